@@ -69,6 +69,14 @@ pub(crate) fn authorize(route: &Route, call: &Call, state: &State) -> Result<(),
     if !call.host.access.enabled() {
         return if route.needs_acls() { Err(ApiError::acl_disabled()) } else { Ok(()) };
     }
+    if route.access != Access::Open
+        && call.bearer(state).is_ok_and(|it| it.authorizer.is_for_proxy())
+        && !is_for_proxies(route, call)
+    {
+        return Err(ApiError::forbidden(
+            "Permission denied: a token with the templated policy weft/proxy can only run a proxy",
+        ));
+    }
     match rule(route, call) {
         Rule::Open => {
             call.authorization.mark_checked();
@@ -78,6 +86,21 @@ pub(crate) fn authorize(route: &Route, call: &Call, state: &State) -> Result<(),
         // The handler checks the permission; here the token must only exist.
         Rule::Inside => call.bearer(state).map(drop),
     }
+}
+
+/// Whether a proxy needs an endpoint to find its registration and its bootstrap configuration.
+fn is_for_proxies(route: &Route, call: &Call) -> bool {
+    route.verb == Verb::Get
+        && match route.path {
+            "/v1/acl/token/self"
+            | "/v1/agent/self"
+            | "/v1/agent/xds"
+            | "/v1/agent/services"
+            | "/v1/agent/service/{service_id}"
+            | "/v1/catalog/node-services/{node}" => true,
+            "/v1/config/{kind}/{name}" => call.path_pair().0 == "proxy-defaults",
+            _ => false,
+        }
 }
 
 /// Verifies that the handler checked a permission, and marks responses from which ACLs removed elements.

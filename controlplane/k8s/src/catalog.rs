@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
+use weft_model::names::namespace::{DEFAULT, join, split};
 
 use crate::http::{Error, encode};
 use crate::kubernetes::{Key, Labels, text};
@@ -44,6 +45,7 @@ struct State {
 
 impl Instance {
     pub(crate) fn new((node, node_address): (&str, &str), id: String, mut service: Value, is_ready: bool) -> Self {
+        let id = join(text(&service["Namespace"]), &id);
         service["ID"] = json!(id);
         service["Meta"][EXTERNAL_SOURCE.0] = json!(EXTERNAL_SOURCE.1);
         let digest = names::digest(&format!("{node_address}{service}"), 16);
@@ -207,7 +209,7 @@ impl Catalog {
                 None => Some(json!({"Node": {"Verb": "delete", "Node": {"Node": node}}})),
                 Some(_) if id.is_empty() => None,
                 Some(_) => Some(
-                    json!({"Service": {"Verb": "delete", "Node": node, "Service": {"ID": id, "Service": stored.name}}}),
+                    json!({"Service": {"Verb": "delete", "Node": node, "Service": in_namespace_of(id, json!({"ID": id, "Service": stored.name}))}}),
                 ),
             };
             return stored.and_then(removal).iter().map(Value::to_string).collect();
@@ -229,10 +231,13 @@ impl Catalog {
                 Some(true) => ("passing", "Ready"),
                 Some(false) | None => ("critical", "Not ready, or being deleted"),
             };
-            let check = json!({
-                "Node": node, "CheckID": check_id(id), "Name": "Kubernetes readiness", "Type": "kubernetes-readiness",
-                "ServiceID": id, "Status": status, "Output": output,
-            });
+            let check = in_namespace_of(
+                id,
+                json!({
+                    "Node": node, "CheckID": check_id(id), "Name": "Kubernetes readiness", "Type": "kubernetes-readiness",
+                    "ServiceID": id, "Status": status, "Output": output,
+                }),
+            );
             operations.push(json!({"Check": {"Verb": "set", "Check": check}}).to_string());
         }
         operations
@@ -304,7 +309,17 @@ impl Catalog {
 }
 
 fn check_id(instance: &str) -> String {
-    format!("kubernetes:{instance}")
+    let (namespace, id) = split(instance);
+    join(namespace, &format!("kubernetes:{id}"))
+}
+
+/// Gives a service or check the namespace of a full name or ID. Older servers know only `default`, without the field.
+pub(crate) fn in_namespace_of(full: &str, mut definition: Value) -> Value {
+    let namespace = split(full).0;
+    if namespace != DEFAULT {
+        definition["Namespace"] = json!(namespace);
+    }
+    definition
 }
 
 fn of_node<'a, T>(rows: &'a BTreeMap<Slot, T>, node: &'a str) -> impl Iterator<Item = &'a Slot> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use weft_model::names::namespace::{DEFAULT, join};
 
 use crate::config::kinds::CUSTOM_KINDS;
 use crate::kubernetes::resource::{
@@ -16,6 +17,7 @@ use crate::kubernetes::watch::{Table, Watch};
 use crate::kubernetes::{Key, Kubernetes, Object, Resource};
 use crate::names::INJECTED_LABEL;
 use crate::owners::Owners;
+use crate::owners::mirroring::mirror;
 use crate::owners::uses::Subject;
 use crate::pod::Pod;
 use crate::report::Reporter;
@@ -54,6 +56,16 @@ impl Cluster {
     /// The namespace with this name, if it belongs to the mesh.
     pub(crate) fn mesh_namespace(&self, settings: &Settings, name: &str) -> Option<&Object> {
         self.namespace(name).filter(|namespace| settings.is_in_mesh(namespace))
+    }
+
+    /// The namespace of the mesh for the objects of a namespace.
+    pub(crate) fn mirror(&self, settings: &Settings, namespace: &str) -> &str {
+        self.namespace(namespace).map_or(DEFAULT, |namespace| mirror(settings, namespace))
+    }
+
+    /// The full name of a service that an object of a namespace defines.
+    pub(crate) fn service_name(&self, settings: &Settings, namespace: &str, name: &str) -> String {
+        join(self.mirror(settings, namespace), name)
     }
 
     /// Checks that the objects of a namespace may run a service, and write its config entries.

@@ -107,6 +107,9 @@ impl Http {
     async fn exchange(&self, request: Request<'_>) -> Result<Bytes, Error> {
         let mut builder = http::Request::builder().method(request.method).uri(request.path);
         builder = builder.header(header::CONTENT_TYPE, request.content_type);
+        if let Some((name, value)) = request.header {
+            builder = builder.header(name, value);
+        }
         if let Some(token) = request.token {
             builder = builder.header(header::AUTHORIZATION, format!("Bearer {token}"));
         }
@@ -139,12 +142,13 @@ pub(crate) struct Request<'a> {
     pub(crate) path: &'a str,
     pub(crate) content_type: &'a str,
     pub(crate) token: Option<&'a str>,
+    pub(crate) header: Option<(&'a str, &'a str)>,
     pub(crate) body: &'a [u8],
 }
 
 impl<'a> Request<'a> {
     pub(crate) const fn new(method: &'a Method, path: &'a str, body: &'a [u8]) -> Self {
-        Self { method, path, content_type: JSON, token: None, body }
+        Self { method, path, content_type: JSON, token: None, header: None, body }
     }
 
     fn name(&self) -> String {

@@ -12,6 +12,8 @@ pub(crate) const GATEWAY_LABEL: &str = "weft.internal/gateway";
 pub(crate) const SYNCED_LABEL: &str = "weft.internal/synced";
 /// The annotation of a namespace that lists the names of the services that the namespace may use.
 pub(crate) const SERVICES_ANNOTATION: &str = "weft.internal/services";
+/// The label of a namespace that chooses its namespace in the mesh, and the annotation of the pods outside `default`.
+pub(crate) const NAMESPACE_KEY: &str = "weft.internal/namespace";
 /// The annotation of a namespace whose pods may be mesh gateways.
 pub(crate) const MESH_GATEWAYS_ANNOTATION: &str = "weft.internal/mesh-gateways";
 pub(crate) const FINALIZER: &str = "weft.internal/config-entry";

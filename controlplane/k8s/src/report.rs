@@ -42,6 +42,8 @@ pub(crate) struct Report {
     pub(crate) failures: BTreeMap<String, String>,
     /// The first problems of objects.
     pub(crate) problems: Vec<String>,
+    /// What is left to do in the namespaces that move.
+    pub(crate) moves: Vec<String>,
 }
 
 /// Something about one object that its owner has to change.
@@ -69,6 +71,7 @@ struct Findings {
     counts: BTreeMap<&'static str, usize>,
     failures: BTreeMap<String, String>,
     problems: BTreeMap<&'static str, Vec<Problem>>,
+    moves: Vec<String>,
 }
 
 /// Collects the findings of the loops. Cheap to clone.
@@ -76,6 +79,11 @@ struct Findings {
 pub(crate) struct Reporter(watch::Sender<Findings>);
 
 impl Reporter {
+    pub(crate) fn set_moves(&self, lines: Vec<String>) {
+        let lines = lines.into_iter().take(PROBLEMS_MAX).map(|line| shortened(&line)).collect();
+        self.0.send_if_modified(|findings| std::mem::replace(&mut findings.moves, lines) != findings.moves);
+    }
+
     /// Replaces the number of the things with this name, and their problems.
     pub(crate) fn set(&self, things: &'static str, count: usize, problems: Vec<Problem>) {
         self.0.send_if_modified(|findings| {
@@ -165,7 +173,7 @@ pub(crate) async fn publish(context: Context, replica: String) {
 }
 
 async fn report(context: &Context, replica: &str, findings: Findings, problems: &BTreeSet<Problem>) -> Report {
-    let Findings { counts, mut failures, .. } = findings;
+    let Findings { counts, mut failures, moves, .. } = findings;
     let raft = async {
         let leader: String = context.servers.get("/v1/status/leader").await?;
         Ok::<_, Error>((leader, context.servers.get::<Vec<String>>("/v1/status/peers").await?.len()))
@@ -183,6 +191,7 @@ async fn report(context: &Context, replica: &str, findings: Findings, problems: 
         raft_peers,
         counts: counts.into_iter().map(|(things, count)| (things.to_owned(), count)).collect(),
         failures,
+        moves,
         problems: problems.iter().take(PROBLEMS_MAX).map(line).collect(),
     }
 }

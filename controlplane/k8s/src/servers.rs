@@ -12,6 +12,9 @@ use weft_model::secret::Secret;
 use crate::http::{Error, Http, Request, encode, unless};
 use crate::settings::Settings;
 
+/// The header with which lists have all namespaces, and answers have full names such as `shop/api`.
+const FULL_NAMES: (&str, &str) = ("x-weft-names", "full");
+
 /// A client of the servers, which changes to the next address when one does not answer. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Servers {
@@ -113,7 +116,11 @@ impl Servers {
 
     async fn send<T: DeserializeOwned>(&self, method: &Method, path: &str, body: &[u8]) -> Result<T, Error> {
         let (number, client) = self.current.lock().clone();
-        let request = Request { token: self.token.as_ref().map(Secret::reveal), ..Request::new(method, path, body) };
+        let request = Request {
+            token: self.token.as_ref().map(Secret::reveal),
+            header: Some(FULL_NAMES),
+            ..Request::new(method, path, body)
+        };
         let outcome = client.send(request).await;
         // A server that is cut off from the others answers that it has no leader.
         let is_cut_off = |text: &str| text.contains("No cluster leader");

@@ -45,6 +45,8 @@ pub struct Settings {
 pub(crate) struct Switches {
     pub(crate) standard_app_protocol: Option<bool>,
     pub(crate) enforce_name_owners: Option<bool>,
+    #[serde(rename = "consulNamespaces.mirroringK8S")]
+    pub(crate) mirroring: Option<bool>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -156,6 +158,11 @@ impl Settings {
         switch.unwrap_or(self.is_new)
     }
 
+    /// Whether the namespaces without a label are mirrored in the mesh.
+    pub(crate) fn mirrors_namespaces(&self) -> bool {
+        self.is_on(self.switches.mirroring)
+    }
+
     /// Whether a namespace is refused the names of others.
     pub(crate) fn enforces_owners(&self) -> bool {
         self.is_on(self.switches.enforce_name_owners)
@@ -225,6 +232,7 @@ pub(crate) fn pattern_fits(pattern: &str, name: &str) -> bool {
 
 /// Checks that the list of a namespace, if it has one, has the name of a service.
 pub(crate) fn may_use(namespace: &Object, service: &str) -> Result<(), String> {
+    let service = service.split_once('/').filter(|(of, _)| *of == namespace.name()).map_or(service, |(_, name)| name);
     // The catalog ignores the case of names.
     let name = service.to_lowercase();
     if listed_names(namespace).is_none_or(|mut patterns| patterns.any(|pattern| pattern_fits(&pattern, &name))) {

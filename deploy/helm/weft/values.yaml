@@ -142,6 +142,12 @@ connectInject:
   # Whether a namespace is refused the service names of others, and settings of the whole mesh. null means true in a new
   # installation, and false in one that began with a version without this value.
   enforceNameOwners: null
+  consulNamespaces:
+    # Whether the services of a namespace are in the mesh's namespace with its name, instead of "default". The label
+    # weft.internal/namespace of a namespace wins. null: as for enforceNameOwners.
+    mirroringK8S: null
+  # Whether the roles admin, edit and view cover weft's resources and the routes of the Gateway API, if owners are enforced.
+  aggregateRoles: true
   # With "Ignore", pods start without a sidecar while no controller answers.
   failurePolicy: Fail
   # Only one release in a cluster installs weft's kinds of resources. They stay when it is uninstalled.

@@ -138,7 +138,7 @@ pub(crate) async fn set_up_servers(context: &Context) -> Result<(), Error> {
     let secrets = Secrets { kubernetes: &context.kubernetes, settings: &context.settings };
     if let Some(place) = &context.settings.bootstrap_token {
         let management = context.servers.with_token(Some(secrets.value(place, new_token).await?.as_str().into()));
-        for role in context.settings.agent_tokens.iter().map(String::as_str).chain([tokens::CONTROLLER]) {
+        for role in tokens::roles(&context.settings) {
             let created = tokens::create(&management, &context.settings, role, secrets.token(role).await?).await;
             created.map_err(|error| match error.is(StatusCode::FORBIDDEN) {
                 true => Error::Invalid(format!(
@@ -206,9 +206,7 @@ async fn maintain_webhooks(context: &Context) -> Result<(), Error> {
 
 async fn maintain_tokens(context: &Context) -> Result<(), Error> {
     // Servers that have lost their data, or got an older snapshot, do not know the tokens.
-    if context.settings.bootstrap_token.is_some()
-        && context.servers.get::<Value>("/v1/acl/token/self").await.is_err_and(|error| error.is(StatusCode::FORBIDDEN))
-    {
+    if context.settings.bootstrap_token.is_some() && !tokens::are_current(&context.servers, &context.settings).await {
         set_up_servers(context).await?;
     }
     Ok(())

@@ -30,14 +30,49 @@ fn rules(role: &str, cluster: &str) -> String {
     }
 }
 
+/// The rules of a role for the services outside `default`, which servers accept from feature level 10 on.
+fn namespace_rules(role: &str) -> String {
+    let access = if role == CONTROLLER { "policy = \"write\" intentions = \"write\"" } else { "policy = \"read\"" };
+    format!("namespace_prefix \"\" {{\n  service_prefix \"\" {{ {access} }}\n}}\n")
+}
+
+pub(super) fn roles(settings: &Settings) -> impl Iterator<Item = &str> {
+    settings.agent_tokens.iter().map(String::as_str).chain([CONTROLLER])
+}
+
+/// Whether the servers know the controller's token, and the policies of all roles cover all namespaces.
+pub(super) async fn are_current(servers: &Servers, settings: &Settings) -> bool {
+    for role in roles(settings) {
+        match servers.get::<Value>(&format!("/v1/acl/policy/name/{}_{role}", settings.owner())).await {
+            Ok(policy) if !text(&policy["Rules"]).contains(&namespace_rules(role)) => return false,
+            Err(error) if error.is(StatusCode::FORBIDDEN) => return false,
+            Ok(_) | Err(_) => {}
+        }
+    }
+    true
+}
+
 /// Writes the policy of a role, and creates its token with this secret unless it exists.
 pub(super) async fn create(management: &Servers, settings: &Settings, role: &str, secret: Secret) -> Result<(), Error> {
     let name = format!("{}_{role}", settings.owner());
     let description = format!("{role} of the Kubernetes cluster {}", settings.cluster);
-    let policy = json!({"Name": name, "Description": description, "Rules": rules(role, &settings.cluster)});
+    let policy =
+        |more: &str| json!({"Name": name, "Description": description, "Rules": rules(role, &settings.cluster) + more});
     let policies: Vec<Value> = management.get("/v1/acl/policies").await?;
     let id = policies.iter().find(|stored| stored["Name"] == name).map(|stored| format!("/{}", text(&stored["ID"])));
-    management.put::<IgnoredAny>(&format!("/v1/acl/policy{}", id.unwrap_or_default()), &policy).await?;
+    let path = format!("/v1/acl/policy{}", id.as_deref().unwrap_or_default());
+    match management.put::<IgnoredAny>(&path, &policy(&namespace_rules(role))).await {
+        // The servers are older, or in the middle of their upgrade. The maintenance tries again.
+        Err(Error::Status { text, .. }) if text.contains("feature level") || text.contains("namespace") => match id {
+            Some(_) => {}
+            None if settings.mirrors_namespaces() => {
+                let remedy = "upgrade the servers, or set connectInject.consulNamespaces.mirroringK8S to false";
+                return Err(Error::Invalid(format!("the servers have no namespaces ({text}): {remedy}")));
+            }
+            None => drop(management.put::<IgnoredAny>(&path, &policy("")).await?),
+        },
+        outcome => drop(outcome?),
+    }
     let own = management.with_token(Some(secret.clone()));
     if unless(StatusCode::FORBIDDEN, own.get::<IgnoredAny>("/v1/acl/token/self").await)?.is_none() {
         // The token is not local, because a secondary datacenter forwards the writes of config entries to the primary.

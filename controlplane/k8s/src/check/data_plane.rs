@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Installation, Lines, cluster};
+use super::{Installation, Lines, cluster, tenants};
 use crate::http::Error;
 use crate::kubernetes::resource::{GATEWAY_CLASS, NAMESPACE, POD, SERVICE_ACCOUNT};
 use crate::kubernetes::{Object, items, text};
@@ -23,7 +23,8 @@ struct Findings {
 pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
     let Installation { kubernetes, settings } = installation;
     lines.section = "Mesh";
-    let problems = installation.report().await.map(|report| report.unwrap_or_default().problems);
+    let report = installation.report().await.map(Option::unwrap_or_default);
+    let problems = report.clone().map(|report| report.problems);
     lines.advise(
         "all pods, Services, routes and resources take effect",
         problems,
@@ -57,7 +58,8 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
         none,
         &format!("kubectl label --overwrite namespace NAME{}", labels.collect::<String>()),
     );
-    let found = installation.examine(&namespaces.unwrap_or_default()).await;
+    let namespaces = namespaces.unwrap_or_default();
+    let found = installation.examine(&namespaces).await;
     let part = |part: fn(Findings) -> Vec<String>| found.clone().map(part);
     let restart = "kubectl -n NAMESPACE rollout restart deployment,statefulset,daemonset";
     lines.advise("all pods of these namespaces have a proxy", part(|it| it.without_proxy), restart);
@@ -69,12 +71,9 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
             .map(|(service, all)| format!("{service} runs in {}", all.into_iter().collect::<Vec<_>>().join(" and ")))
             .collect()
     });
-    let remedy = "the mesh has no namespaces: if these are different services, give their service accounts the annotation consul.hashicorp.com/service-name";
+    let remedy = "if these are different services, give their namespaces the label weft.internal/namespace=mirror";
     lines.advise("each service runs in one namespace", shared, remedy);
-    let open = (!settings.enforces_owners())
-        .then(|| "each namespace of the mesh can run, redirect and open the services of all others".to_owned());
-    let remedy = "change the objects above that would be refused, and run \"weft k8s install --set connectInject.enforceNameOwners=true\"";
-    lines.advise("the owners of names are enforced", Ok(open.into_iter().collect()), remedy);
+    tenants::check(settings, &namespaces, report.map(|report| report.moves), lines);
     if cluster::check_gateway_api(kubernetes, lines).await && settings.gateways.enabled {
         let classes = kubernetes.list(&GATEWAY_CLASS, "", "").await.map(|classes| {
             let has_own = classes.iter().any(|class| class.spec["controllerName"] == GATEWAY_CONTROLLER);

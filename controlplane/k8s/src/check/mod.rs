@@ -5,6 +5,7 @@ mod cluster;
 mod cni;
 mod control_plane;
 mod data_plane;
+mod tenants;
 
 use http::StatusCode;
 
@@ -123,6 +124,7 @@ pub async fn status(kubernetes: &Kubernetes, namespace: Option<&str>) -> Result<
         ("ACLs", on(settings.bootstrap_token.is_some())),
         ("TLS", on(settings.tls.is_some())),
         ("Owners of names", on(settings.enforces_owners())),
+        ("Mirroring", on(settings.mirrors_namespaces())),
         ("Servers", servers),
         ("Controllers", pods(replicas(&installation.read(&DEPLOYMENT, "controller").await?))),
     ];

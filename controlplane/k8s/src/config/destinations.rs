@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use weft_model::config_entry::{BACKENDS_MAX, Backend, Kind, VirtualPort};
+use weft_model::names::namespace::DEFAULT;
 
 use super::entries::Entries;
 use super::protocols::{Port, Protocols};
@@ -45,6 +46,7 @@ pub(crate) struct Destinations<'a> {
     settings: &'a Settings,
     cluster: &'a Cluster,
     all: &'a Groups,
+    represented: &'a BTreeMap<Key, String>,
     /// The groups of pods that each Service selects, without those that get no calls.
     selected: BTreeMap<Key, Vec<(&'a Group, &'a Selection)>>,
     /// The groups of each service, with their generations.
@@ -77,7 +79,7 @@ impl<'a> Member<'a> {
 }
 
 impl<'a> Destinations<'a> {
-    pub(crate) fn new(settings: &'a Settings, cluster: &'a Cluster, all: &'a Groups) -> Self {
+    pub(crate) fn new(settings: &'a Settings, cluster: &'a Cluster, all: &'a Groups, represented: &'a BTreeMap<Key, String>) -> Self {
         let (mut selected, mut groups) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
         for (group, generation) in all.pods.iter() {
             groups.entry(group.service.as_str()).or_default().push((&**group, *generation));
@@ -85,7 +87,7 @@ impl<'a> Destinations<'a> {
                 selected.entry(Key::new(&group.namespace, &selection.service)).or_default().push((&**group, selection));
             }
         }
-        Self { settings, cluster, all, selected, groups, routed: BTreeMap::new(), protocols: Protocols::default() }
+        Self { settings, cluster, all, represented, selected, groups, routed: BTreeMap::new(), protocols: Protocols::default() }
     }
 
     /// Whether pods with sidecars run a service with this name.
@@ -94,9 +96,12 @@ impl<'a> Destinations<'a> {
     }
 
     /// The services that run in a namespace.
-    pub(crate) fn services_in(&self, namespace: &str) -> Vec<&str> {
+    pub(crate) fn services_in(&self, namespace: &str) -> Vec<String> {
+        if self.cluster.mirror(self.settings, namespace) != DEFAULT {
+            return vec![format!("{namespace}/*")];
+        }
         let runs_there = |groups: &[(&Group, u64)]| groups.iter().any(|(group, _)| group.namespace == namespace);
-        self.groups.iter().filter(|(_, groups)| runs_there(groups)).map(|(service, _)| *service).collect()
+        self.groups.iter().filter(|(_, groups)| runs_there(groups)).map(|(service, _)| (*service).to_owned()).collect()
     }
 
     fn listed(&self, service: &Object) -> Option<&'a Listed> {
@@ -104,15 +109,8 @@ impl<'a> Destinations<'a> {
     }
 
     /// The service that the annotation of a Service without a selector names.
-    fn annotated<'s>(&self, service: &'s Object) -> Option<&'s str> {
-        let may_name = service.namespace() == self.settings.sync.write_namespace
-            || self.cluster.mesh_namespace(self.settings, service.namespace()).is_some();
-        Annotations(service.annotations()).text(annotations::SERVICE).filter(|name| {
-            may_name
-                && service.spec["selector"].is_null()
-                && name.len() <= NAME_MAX
-                && name.contains(char::is_alphanumeric)
-        })
+    fn annotated(&self, service: &Object) -> Option<&'a str> {
+        self.represented.get(&service.key()).map(String::as_str)
     }
 
     fn members<'s>(&self, service: &'s Object, port: u16) -> Vec<Member<'s>>
@@ -130,8 +128,11 @@ impl<'a> Destinations<'a> {
         let (selected, mut members) = (self.selected.get(&service.key()).map_or(&[][..], Vec::as_slice), Vec::new());
         for (group, selection) in selected {
             let Some((target, tags)) = selection.targets.get(&port) else { continue };
-            let all = self.groups.get(group.service.as_str()).into_iter().flatten().filter(|it| it.0.has_port);
-            let is_whole = all.count() == selected.iter().filter(|it| it.0.service == group.service).count();
+            // The two names of a service that moves fail over to each other.
+            let mut names = self.cluster.owners.other_names(&group.service);
+            names.push(group.service.clone());
+            let all = names.iter().filter_map(|name| self.groups.get(name.as_str())).flatten().filter(|it| it.0.has_port);
+            let is_whole = all.count() == selected.iter().filter(|it| names.contains(&it.0.service)).count();
             let backend = Backend {
                 tags: tags.clone(),
                 scope_tag: if is_whole { self.settings.owner() } else { String::new() },
@@ -342,14 +343,15 @@ impl<'a> Destinations<'a> {
         protocol: &str,
     ) -> (String, bool) {
         let members = self.members(service, port);
-        let is_alone = members.iter().all(|member| member.port.service == members[0].port.service);
+        let is_alone = members.iter().all(|member| local_name(member.port.service) == local_name(members[0].port.service));
+        let named = self.cluster.service_name(self.settings, service.namespace(), service.name());
         let own = members.iter().find(|it| (is_alone && it.is_whole) || local_name(it.port.service) == service.name());
         let name = match own {
             _ if !self.default_ports(service).contains(&port) => None,
             _ if members.iter().any(|member| !member.port.is_default || member.is_shared()) => None,
             Some(member) => Some(member.port.service),
             // The name of the Service may also be that of a service whose pods it does not select.
-            None => Some(service.name()).filter(|name| (members.is_empty() || !is_alone) && !self.has_pods(name)),
+            None => Some(named.as_str()).filter(|name| (members.is_empty() || !is_alone) && !self.has_pods(name)),
         };
         if let Some(name) = name.filter(|name| !self.is_router(name) && self.check_owner(service, name).is_ok()) {
             let port = Port { service: name, name: None, is_default: true };
@@ -362,7 +364,8 @@ impl<'a> Destinations<'a> {
     }
 
     fn is_router(&self, name: &str) -> bool {
-        self.routed.values().any(|(router, _)| router == name)
+        let others = self.cluster.owners.other_names(name);
+        self.routed.values().any(|(router, _)| router == name || others.contains(router))
     }
 
     pub(crate) fn set_router(&mut self, (service, port): (&Object, u16), router: String, protocol: String) {
@@ -500,6 +503,22 @@ impl<'a> Destinations<'a> {
         }
         Some((json!({"Service": self.backend(entries, service, number, protocol).ok()?}), protocol.clone()))
     }
+}
+
+/// The full names of the services that Services without a selector name in their annotation.
+pub(super) fn represented(settings: &Settings, cluster: &Cluster) -> BTreeMap<Key, String> {
+    let of_service = |service: &Object| {
+        let name = Annotations(service.annotations()).text(annotations::SERVICE)?;
+        let (namespace, is_valid) = (service.namespace(), name.len() <= NAME_MAX && name.contains(char::is_alphanumeric));
+        let is_for_copies = namespace == settings.sync.write_namespace;
+        let is_copy = is_for_copies && service.label(names::SYNCED_LABEL).is_some();
+        let name = cluster.owners.resolve(if is_copy { DEFAULT } else { cluster.mirror(settings, namespace) }, name);
+        // Other addresses could displace the cluster IP of a Service's resolver.
+        let is_alias = name.to_lowercase().starts_with(&format!("{}_", settings.owner()));
+        let may_name = is_for_copies || cluster.mesh_namespace(settings, namespace).is_some();
+        (may_name && is_valid && !is_alias && service.spec["selector"].is_null()).then(|| (service.key(), name))
+    };
+    cluster.all(&SERVICE).filter_map(|service| of_service(service)).collect()
 }
 
 /// The name of a service without its namespace.

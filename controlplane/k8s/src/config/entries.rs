@@ -199,7 +199,10 @@ fn protocol(document: &Value) -> &str {
 /// The names in an entry that may be those of other entries.
 pub(crate) fn mentions(document: &Value) -> BTreeSet<String> {
     let of_field = |(key, value): (&String, &Value)| match value.as_str() {
-        Some(name) if matches!(key.as_str(), "Name" | "Service") => BTreeSet::from([name.to_owned()]),
+        Some(name) if matches!(key.as_str(), "Name" | "Service" | "From" | "To") => BTreeSet::from([name.to_owned()]),
+        None if matches!(key.as_str(), "Callers" | "Except") && value[0].is_string() => {
+            crate::kubernetes::items(value).iter().map(|name| text(name).to_owned()).collect()
+        }
         Some(_) | None => mentions(value),
     };
     let of_fields = document.as_object().into_iter().flatten().flat_map(of_field);

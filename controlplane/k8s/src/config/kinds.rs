@@ -4,10 +4,16 @@
 use serde_json::{Map, Value, json};
 use weft_model::Faults;
 use weft_model::config_entry::{ConfigEntry, Kind};
+use weft_model::names::WILDCARD;
+use weft_model::names::namespace::{DEFAULT, split};
 
-use crate::kubernetes::{Object, Resource};
+use crate::kubernetes::{Object, Resource, text};
+use crate::owners::Owners;
 
 pub(crate) const GROUP: &str = "weft.internal";
+
+/// The namespace in which an entry is decoded to find its names without one. Kubernetes reserves the prefix.
+const UNQUALIFIED: &str = "kube-weft-unqualified";
 
 /// A kind of resource, and the kind of its config entries.
 pub(crate) struct CustomKind {
@@ -37,11 +43,11 @@ pub(crate) const CUSTOM_KINDS: &[CustomKind] = &[
 
 impl CustomKind {
     /// The config entry of a resource. Its name is `spec.destination.name` for intentions, and `spec.name` or the name of
-    /// the resource for the other kinds.
+    /// the resource for the other kinds. `own` is the resource's namespace in the mesh.
     ///
     /// # Errors
     /// All faults of the entry, each with its field.
-    pub(crate) fn entry(&self, resource: &Object) -> Result<ConfigEntry, String> {
+    pub(crate) fn entry(&self, resource: &Object, own: &str, owners: &Owners) -> Result<ConfigEntry, String> {
         let mut document = resource.spec.as_object().cloned().unwrap_or_default();
         if self.entry == Kind::ServiceIntentions {
             let name = document.shift_remove("destination").map(|destination| destination["name"].clone());
@@ -54,8 +60,50 @@ impl CustomKind {
         {
             return Err("spec: backends and ports come from Services: write a Service instead".to_owned());
         }
-        document.entry("name").or_insert_with(|| json!(resource.name()));
-        checked(self.entry, document).map_err(|faults| format!("spec: {faults}"))
+        let name = text(document.entry("name").or_insert_with(|| json!(resource.name()))).to_owned();
+        let decode = |namespace: &str, name: &str| {
+            let mut document = document.clone();
+            document.insert("name".to_owned(), json!(name));
+            document.extend((namespace != DEFAULT).then(|| ("Namespace".to_owned(), json!(namespace))));
+            checked(self.entry, document).map_err(|faults| format!("spec: {faults}"))
+        };
+        let entry = match text(&resource.spec["destination"]["namespace"]) {
+            _ if !self.entry.has_namespaces() => return decode(DEFAULT, &name),
+            WILDCARD => return decode(DEFAULT, &format!("{WILDCARD}/{name}")),
+            "" => decode(own, &name)?,
+            chosen => decode(chosen, &name)?,
+        };
+        let (namespace, name) = split(entry.name());
+        if namespace != own || !owners.moving.contains(own) {
+            return Ok(entry);
+        }
+        let fields = decode(UNQUALIFIED, name)?.serialize_document(serde_json::value::Serializer);
+        let mut fields = fields.map_err(|error| error.to_string())?;
+        resolve(&mut fields, own, owners);
+        fields["Name"] = json!(entry.name());
+        // Intentions may have both `web` and `default/web`, to be right after the move. Until then, a denial wins.
+        if let Some(Value::Array(sources)) = fields.get_mut("Sources") {
+            let key = |source: &Value| [&source["Name"], &source["Peer"]].map(|part| text(part).to_owned());
+            sources.sort_by_cached_key(|source| (key(source), source["Action"] != "deny", source["Action"] == "allow"));
+            sources.dedup_by_key(|source| key(source));
+        }
+        checked(self.entry, fields.as_object().cloned().unwrap_or_default())
+    }
+}
+
+/// Gives the names that were written without a namespace their meaning during a move.
+fn resolve(value: &mut Value, own: &str, owners: &Owners) {
+    // The services of peers do not move.
+    let own = if value.get("Peer").is_some_and(|peer| peer != "") { DEFAULT } else { own };
+    match value {
+        Value::String(full) => {
+            if let (UNQUALIFIED, name) = split(full) {
+                *full = owners.resolve(own, name);
+            }
+        }
+        Value::Array(items) => items.iter_mut().for_each(|item| resolve(item, own, owners)),
+        Value::Object(fields) => fields.values_mut().for_each(|field| resolve(field, own, owners)),
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 

@@ -10,6 +10,10 @@ pub(crate) mod entries;
 pub(crate) mod kinds;
 mod objects;
 mod protocols;
+mod moves;
+#[cfg(test)]
+mod namespace_tests;
+mod progress;
 pub(crate) mod resources;
 #[cfg(test)]
 mod service_tests;
@@ -90,10 +94,13 @@ impl<'a> Plan<'a> {
         mut entries: Entries<'a>,
     ) -> Self {
         let resources = resources::plan(settings, cluster, &mut entries);
-        let mut destinations = Destinations::new(settings, cluster, groups);
+        moves::copy_entries(&cluster.owners, &mut entries);
+        let represented = destinations::represented(settings, cluster);
+        let mut destinations = Destinations::new(settings, cluster, groups, &represented);
         destinations.add_protocols(&mut entries);
         let gateway_api = gateway_api::plan(settings, cluster, certificates, &mut destinations, &mut entries);
         let (addresses, mut problems) = destinations.addresses(&mut entries);
+        moves::complete(&cluster.owners, &mut entries);
         problems.extend(resources.iter().flat_map(|resource| resource.problems(&entries)));
         Self { entries, addresses, resources, gateway_api, problems }
     }
@@ -184,6 +191,7 @@ async fn round(
     let own = cluster.namespace(&settings.namespace);
     let unreported: Vec<_> =
         unreported.filter_map(|(source, why)| Some(Problem::of(NAMESPACE, own?, format!("{source}: {why}")))).collect();
+    reporter.set_moves(progress::lines(settings, cluster, &stored));
     reporter.set("config entries", plan.entries.wanted.len(), [problems, unreported].concat());
     written
 }

@@ -6,6 +6,8 @@ use serde_json::{Value, json};
 use weft_model::config_entry::{
     ConfigEntry, Kind, MESH_NAME, ProxyDefaults, ServiceDefaults, ServiceIntentions, TerminatingGateway,
 };
+use weft_model::names::WILDCARD;
+use weft_model::names::namespace::split;
 
 use super::conditions::{Conditions, Fault};
 use super::entries::{Entries, WantedEntry};
@@ -14,6 +16,8 @@ use super::{Outcome, Update};
 use crate::cluster::Cluster;
 use crate::kubernetes::{Object, Resource};
 use crate::names::FINALIZER;
+use crate::owners::Owners;
+use crate::owners::mirroring::mirror;
 use crate::owners::uses::Subject;
 use crate::pod::annotations::Annotations;
 use crate::report::Problem;
@@ -54,7 +58,13 @@ pub(super) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
             }
             let valid = entry.as_ref().and_then(|entry| entry.as_ref().ok());
             let (notices, is_permissive) = (valid.map(notices).unwrap_or_default(), valid.is_some_and(is_permissive));
-            let fault = entry.and_then(|entry| entry.and_then(|entry| add(entries, object, &source, &entry)).err());
+            if let Some((entry, former)) = valid.and_then(|it| Some((it, former_name(settings, cluster, object, it)?)))
+            {
+                // As before the move, an older resource or somebody else may have this entry.
+                let _ = add(entries, (object, &source), entry, former);
+            }
+            let fault =
+                entry.and_then(|entry| entry.and_then(|it| add(entries, (object, &source), &it, it.name())).err());
             entries.frozen.extend(fault.as_ref().is_some_and(keeps_entry).then_some(source));
             planned.push(Planned {
                 resource: kind.resource,
@@ -83,6 +93,17 @@ pub(crate) fn source(resource: &Resource, object: &Object) -> String {
     format!("{} {}", resource.kind, object.key())
 }
 
+/// The name that the entry of a resource had before its namespace began to move.
+fn former_name<'a>(settings: &Settings, cluster: &Cluster, object: &Object, entry: &'a ConfigEntry) -> Option<&'a str> {
+    match split(entry.name()) {
+        (namespace, _) if namespace != object.namespace() || !cluster.owners.moving.contains(namespace) => None,
+        (_, WILDCARD) => {
+            (!settings.enforces_owners() && object.spec["destination"]["namespace"].is_null()).then_some(WILDCARD)
+        }
+        _ => cluster.owners.former_name(entry.name()),
+    }
+}
+
 /// Whether the last entry of a resource with this fault stays in force.
 fn keeps_entry(fault: &Fault) -> bool {
     fault.reason != NOT_OWNER
@@ -104,7 +125,7 @@ fn owned_entry(
         Fault::new("NamespaceNotInMesh", format!("the namespace {} is not in the mesh: label it", object.namespace()))
     };
     let namespace = cluster.mesh_namespace(settings, object.namespace()).ok_or_else(outside)?;
-    let entry = entry(settings, namespace, kind, object)?;
+    let entry = entry(settings, (namespace, &cluster.owners), kind, object)?;
     let reason = if only_forbids(&entry) { "NameNotAllowed" } else { NOT_OWNER };
     for subject in Subject::of_entry(&entry) {
         cluster.owners.check(settings, namespace.name(), &subject).map_err(Fault::with(reason))?;
@@ -115,12 +136,12 @@ fn owned_entry(
 /// The entry of a resource, without a look at the owners of its names.
 pub(crate) fn entry(
     settings: &Settings,
-    namespace: &Object,
+    (namespace, owners): (&Object, &Owners),
     kind: &CustomKind,
     object: &Object,
 ) -> Result<ConfigEntry, Fault> {
-    let entry = kind.entry(object).map_err(Fault::with("Invalid"))?;
-    if entry.name().starts_with(&format!("{}_", settings.owner())) {
+    let entry = kind.entry(object, mirror(settings, namespace), owners).map_err(Fault::with("Invalid"))?;
+    if entry.name().to_lowercase().starts_with(&format!("{}_", settings.owner())) {
         return Err(Fault::new(
             "NameNotAllowed",
             format!("names that begin with {}_ belong to the controller", settings.owner()),
@@ -136,8 +157,13 @@ pub(crate) fn entry(
     Ok(entry)
 }
 
-fn add(entries: &mut Entries<'_>, object: &Object, source: &str, entry: &ConfigEntry) -> Result<(), Fault> {
-    let key = (entry.kind(), entry.name().to_owned());
+fn add(
+    entries: &mut Entries<'_>,
+    (object, source): (&Object, &str),
+    entry: &ConfigEntry,
+    name: &str,
+) -> Result<(), Fault> {
+    let key = (entry.kind(), name.to_owned());
     let migrates =
         Annotations(object.annotations()).switch(MIGRATE).map_err(Fault::with("Invalid"))?.unwrap_or_default();
     match (entries.check_free(&key), entries.is_foreign(&key)) {

@@ -72,9 +72,10 @@ fn check(planner: &Planner<'_, '_, '_>, gateway: &Object, listeners: &[Listener]
     let namespace = planner.cluster.mesh_namespace(planner.settings, gateway.namespace());
     let namespace = namespace
         .ok_or_else(|| invalid(format!("the namespace {} is not in the mesh: label it", gateway.namespace())))?;
+    let name = &planner.cluster.service_name(planner.settings, namespace.name(), name);
     // Pods that come later must not end a Gateway that runs.
     let runs = planner.entries.is_written_by(Some(&(Kind::ApiGateway, name.to_owned())), &source(&GATEWAY, gateway));
-    if !is_label(name) || (planner.destinations.has_pods(name) && !runs) {
+    if !is_label(gateway.name()) || (planner.destinations.has_pods(name) && !runs) {
         return Err(invalid(format!(
             "the name {name:?} must be a DNS label that no service of the mesh has, because it is the Gateway's identity"
         )));
@@ -214,6 +215,7 @@ impl PlannedGateway {
         by_listener: &[ListenerRoutes],
     ) -> Result<(), String> {
         let (name, source, owner) = (self.object.name(), source(&GATEWAY, &self.object), planner.settings.owner());
+        let name = &planner.cluster.service_name(planner.settings, self.object.namespace(), name);
         let mut by_port = BTreeMap::<u16, Vec<(&Listener, &ListenerRoutes)>>::new();
         for (listener, routes) in
             self.listeners.iter().zip(by_listener).filter(|(listener, _)| listener.refusal.is_none())
@@ -241,7 +243,7 @@ impl PlannedGateway {
                 }
             }
             let (section, route) =
-                (format!("port-{port}"), format!("{owner}_{}_{name}_{port}", self.object.namespace()));
+                (format!("port-{port}"), format!("{owner}_{}_{}_{port}", self.object.namespace(), self.object.name()));
             let mut rules = Vec::new();
             for (number, (protocol, routes)) in by_protocol(ordered(listeners)).into_iter().enumerate() {
                 let router = format!("{route}_{number}");

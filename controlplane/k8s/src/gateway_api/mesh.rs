@@ -50,7 +50,12 @@ pub(super) fn plan(planner: &mut Planner<'_, '_, '_>, routes: &mut [Route]) {
         .filter_map(|((key, port), attached)| Some(((cluster.get(&SERVICE, key)?, *port), attached)))
         .collect();
     // Of several Services for one service of the mesh, the one with its name gets its router.
-    services.sort_by_cached_key(|((service, _), _)| (!planner.destinations.has_pods(service.name()), service.age()));
+    services.sort_by_cached_key(|((service, _), _)| {
+        let own = planner.cluster.mirror(planner.settings, service.namespace());
+        let name = planner.cluster.owners.resolve(own, service.name());
+        let mut names = planner.cluster.owners.other_names(&name).into_iter().chain([name]);
+        (!names.any(|name| planner.destinations.has_pods(&name)), service.age())
+    });
     for (service, attached) in services {
         match add_router(planner, routes, service, attached) {
             Ok(added) => attachments.extend(added),

@@ -15,7 +15,17 @@ pub(super) fn of(kind: Kind) -> Value {
     if kind == Kind::ServiceIntentions {
         let fields = schema["properties"].as_object_mut().unwrap();
         let name = fields.shift_remove("name").unwrap();
-        fields.shift_insert(0, "destination".to_owned(), json!({"type": "object", "properties": {"name": name}}));
+        fields.shift_insert(
+            0,
+            "destination".to_owned(),
+            json!({"type": "object", "properties": {"name": name, "namespace": name}}),
+        );
+    }
+    // The decoder joins these namespaces with the name beside them, so no type has the field.
+    for path in ["upstreamConfig/properties/overrides", "listeners/items/properties/services", "services"] {
+        if let Some(fields) = schema.pointer_mut(&format!("/properties/{path}/items/properties")) {
+            fields["namespace"] = json!({"type": "string"});
+        }
     }
     if kind == Kind::ServiceResolver {
         schema["properties"].as_object_mut().unwrap().retain(|field, _| field != "backends" && field != "ports");

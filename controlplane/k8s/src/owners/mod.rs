@@ -1,10 +1,12 @@
-//! Which namespace of Kubernetes owns the name of a service: those that list it in their annotation, or else the first one
-//! that has used it. The namespace of the installation may use all names. Only `store` has IO.
+//! Which namespace of Kubernetes owns the name of a service. A name in the mesh's namespace `default` belongs to those that
+//! list it in their annotation, or else to the first one that has used it. Each other namespace of the mesh belongs to the
+//! one with its name. The namespace of the installation may use all names. Only `store` has IO.
 //!
 //! ```text
 //! watches ─> Cluster ─> uses of names ─> claims in the key/value store ─> Cluster with Owners ─> the other loops
 //! ```
 
+pub(crate) mod mirroring;
 pub(crate) mod store;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -13,12 +15,14 @@ pub(crate) mod uses;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use weft_model::names::namespace::{DEFAULT, split};
 
 use crate::cluster::Cluster;
 use crate::kubernetes::Object;
 use crate::kubernetes::resource::NAMESPACE;
 use crate::names::SERVICES_ANNOTATION;
 use crate::settings::{Settings, listed_names, pattern_fits};
+use mirroring::{Mirroring, is_in_default, mirror};
 use uses::{Subject, Use};
 
 /// The most names that one namespace can claim.
@@ -35,7 +39,7 @@ struct Claim {
     runs: bool,
 }
 
-/// The claims of each name, from the oldest to the newest.
+/// The claims of each name, from the oldest to the newest. Names outside `default` have one only during a move.
 type Claims = BTreeMap<String, Vec<Claim>>;
 
 #[derive(Clone, Debug, Default)]
@@ -43,6 +47,12 @@ pub(crate) struct Owners {
     claims: Claims,
     /// The patterns in the annotations of namespaces, each with its namespace.
     lists: Vec<(String, String)>,
+    /// The namespaces whose new pods are outside `default`.
+    mirrored: BTreeMap<String, Mirroring>,
+    /// The namespaces whose services have their former names and their new ones.
+    pub(crate) moving: BTreeSet<String>,
+    /// Whether mirrored namespaces can claim names in `default`, for pods that are older than all claims.
+    adopts: bool,
     /// A number that changes when an unchanged object may have got or lost the right to a name.
     pub(crate) generation: u64,
 }
@@ -55,19 +65,27 @@ fn claimed_name(service: &str) -> String {
 impl Owners {
     fn new<'a>(settings: &Settings, claims: Claims, namespaces: impl Iterator<Item = &'a Object>) -> Self {
         let is_synced = |name: &str| settings.sync.to_catalog && settings.sync.namespaces.contains(name);
-        let mut lists = Vec::new();
+        let (mut lists, mut mirrored) = (Vec::new(), BTreeMap::new());
         for namespace in namespaces.filter(|it| settings.watches(it.name()) || is_synced(it.name())) {
+            if mirror(settings, namespace) != DEFAULT {
+                mirrored.insert(namespace.name().to_owned(), Mirroring::of(settings, namespace));
+            }
             // A lone `*` only lifts the limit of the namespace.
             let patterns = listed_names(namespace).into_iter().flatten().filter(|pattern| pattern != "*");
             lists.extend(patterns.map(|pattern| (pattern, namespace.name().to_owned())));
         }
-        Self { claims, lists, generation: 0 }
+        Self { claims, lists, mirrored, ..Self::default() }
     }
 
     /// The owners of a claimed name: the namespaces with the most specific pattern for it, or else that of its first claim.
-    fn of(&self, name: &str) -> Vec<&str> {
+    fn of<'a>(&'a self, name: &'a str) -> Vec<&'a str> {
+        if !is_in_default(name) {
+            return vec![split(name).0];
+        }
+        // The list of a mirrored namespace has its new names.
+        let counts = |of: &str| self.adopts || !self.mirrored.contains_key(of) || self.claim(of, name).is_some();
         let rank = |pattern: &str| (!pattern.ends_with('*'), pattern.len());
-        let fitting = || self.lists.iter().filter(|(pattern, _)| pattern_fits(pattern, name));
+        let fitting = || self.lists.iter().filter(|(pattern, of)| pattern_fits(pattern, name) && counts(of));
         match fitting().map(|(pattern, _)| rank(pattern)).max() {
             Some(best) => fitting().filter(|it| rank(&it.0) == best).map(|it| it.1.as_str()).collect(),
             None => self.claims.get(name).into_iter().flatten().take(1).map(|it| it.namespace.as_str()).collect(),
@@ -80,7 +98,7 @@ impl Owners {
 
     /// Checks that a namespace owns something, if the installation enforces that.
     pub(crate) fn check(&self, settings: &Settings, namespace: &str, subject: &Subject) -> Result<(), String> {
-        if settings.enforces_owners() { self.owns(settings, namespace, subject) } else { Ok(()) }
+        if subject.is_enforced(settings) { self.owns(settings, namespace, subject) } else { Ok(()) }
     }
 
     /// Checks that a namespace owns something.
@@ -95,8 +113,21 @@ impl Owners {
                 ));
             }
         };
-        let state = match &self.of(&claimed_name(service))[..] {
-            owners if owners.contains(&namespace) => return Ok(()),
+        let name = claimed_name(service);
+        // A service with the name of a Service's resolver would get its calls.
+        if name.starts_with(&format!("{}_", settings.owner())) || split(&name).1.contains('/') || name.trim() != name {
+            return Err(format!("the name {service:?} is reserved: choose another one"));
+        }
+        let has_left = is_in_default(&name) && self.mirroring(namespace) == Mirroring::Only;
+        let state = match &self.of(&name)[..] {
+            owners if owners.contains(&namespace) && !has_left => return Ok(()),
+            _ if !is_in_default(&name) || self.mirrored.contains_key(namespace) => {
+                let (other, own) = (split(&name).0, &settings.namespace);
+                return Err(format!(
+                    "the name {service:?} belongs to the namespace {other} of the mesh, not to {namespace}: put a resource \
+                     into its namespace or into {own}, and recreate a pod"
+                ));
+            }
             [] => format!("is not among the names of the namespace {namespace}, which can claim {CLAIMS_MAX}"),
             [""] => "belongs to a service outside this cluster".to_owned(),
             [owner, ..] => format!("belongs to the namespace {owner}"),
@@ -111,7 +142,14 @@ impl Owners {
     fn lacks(&self, settings: &Settings, namespace: &str, name: &str, runs: bool) -> bool {
         let is_allowed = || {
             let owners = self.of(name);
-            !settings.enforces_owners() || owners.is_empty() || owners.contains(&namespace)
+            let is_mirrored = self.mirrored.contains_key(namespace);
+            if !is_in_default(name) {
+                let is_new = runs || self.former_name(name).is_none();
+                let is_own = owners == [namespace] && !name.ends_with('*');
+                return is_mirrored && self.moving.contains(namespace) && is_own && is_new;
+            }
+            (!is_mirrored || self.adopts)
+                && (!settings.enforces_owners() || owners.is_empty() || owners.contains(&namespace))
         };
         // Administrators write the intentions of a service before it runs in another namespace.
         (runs || namespace != settings.namespace)
@@ -129,12 +167,22 @@ impl Owners {
             all.retain(|claim| !settings.enforces_owners() || owners.of(name).contains(&claim.namespace.as_str()));
             !all.is_empty()
         });
-        Self { claims, ..owners }
+        let mut owners = Self { claims, ..owners };
+        owners.find_moves();
+        owners
     }
 
     /// Records uses in their order. `outside` are the names without an owner that have instances outside the cluster.
     fn record(&mut self, settings: &Settings, uses: &[Use], outside: BTreeSet<String>) {
         self.claims.extend(outside.into_iter().map(|name| (name, vec![Claim::default()])));
+        let running: BTreeSet<_> =
+            uses.iter().filter(|it| it.runs).filter_map(|it| it.subject.claimed_name()).collect();
+        self.claims.retain(|name, _| match split(name).0 {
+            DEFAULT => true,
+            namespace => {
+                self.moving.contains(namespace) && (self.mirrored.contains_key(namespace) || running.contains(name))
+            }
+        });
         let mut counts = BTreeMap::<String, usize>::new();
         self.claims.values().flatten().for_each(|claim| *counts.entry(claim.namespace.clone()).or_default() += 1);
         for (name, one) in uses.iter().filter_map(|one| Some((one.subject.claimed_name()?, one))) {
@@ -151,14 +199,18 @@ impl Owners {
                 *count += 1;
             }
         }
+        self.adopts = false;
+        self.find_moves();
     }
 
-    /// Sets the generation of the owners that follow `former`. A new claim concerns only the new object that has made it.
+    /// Sets the generation of the owners that follow `former`. A new claim concerns only the new object that has made it,
+    /// except during a move.
     fn follow(&mut self, former: &Self) {
         let stays = |(name, claims): (&String, &Vec<Claim>)| {
             claims.iter().all(|claim| self.claim(&claim.namespace, name).is_some())
         };
-        let is_same = self.lists == former.lists && former.claims.iter().all(stays);
+        let is_same = (&self.lists, &self.moving) == (&former.lists, &former.moving)
+            && if self.moving.is_empty() { former.claims.iter().all(stays) } else { self.claims == former.claims };
         self.generation = former.generation + u64::from(!is_same);
     }
 }

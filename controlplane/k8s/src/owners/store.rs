@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
+use super::mirroring::is_in_default;
 use super::uses::{self, Subject, Use};
 use super::{Claim, Claims, Owners};
 use crate::cluster::Cluster;
@@ -20,8 +21,8 @@ use crate::config::kinds::CUSTOM_KINDS;
 use crate::controller::Context;
 use crate::http::{Error, encode, unless};
 use crate::kubernetes::resource::{GATEWAY, GATEWAY_CLASS, NAMESPACE, SERVICE, SERVICE_ACCOUNT};
-use crate::kubernetes::text;
 use crate::kubernetes::watch::changes;
+use crate::kubernetes::{Object, text};
 use crate::names::{self, CLUSTER_META};
 use crate::report::Problem;
 use crate::settings::Settings;
@@ -53,7 +54,8 @@ pub(crate) async fn watch(
     mut watched: watch::Receiver<Cluster>,
     tasks: &mut JoinSet<()>,
 ) -> watch::Receiver<Cluster> {
-    let ((sender, mut receiver), context) = (watch::channel(Cluster::default()), context.clone());
+    let owners = Arc::new(Owners { adopts: !context.settings.is_new, ..Owners::default() });
+    let ((sender, mut receiver), context) = (watch::channel(Cluster { owners, ..Cluster::default() }), context.clone());
     tasks.spawn(async move {
         let (mut retries, mut next_audit) = (context.retries("claiming of names"), Instant::now());
         loop {
@@ -100,7 +102,9 @@ fn may_change_claims(settings: &Settings, former: &Cluster, cluster: &Cluster) -
 async fn round(context: &Context, cluster: &Cluster, is_audit: bool) -> Result<Owners, Error> {
     let settings = &context.settings;
     let stored = if is_audit { read_all(context).await? } else { cluster.owners.claims.clone() };
-    let (mut owners, uses) = (Owners::remaining(settings, cluster, stored.clone()), uses::all(settings, cluster));
+    let mut owners = Owners::remaining(settings, cluster, stored.clone());
+    owners.adopts = cluster.owners.adopts && stored.is_empty();
+    let uses = uses::all(settings, cluster, &owners);
     // The first use of each name wins.
     let named = uses.iter().rev().filter_map(|one| Some((one.subject.claimed_name()?, one)));
     let new = named.filter(|(name, one)| owners.lacks(settings, &one.key.namespace, name, one.runs));
@@ -114,7 +118,7 @@ async fn round(context: &Context, cluster: &Cluster, is_audit: bool) -> Result<O
     write(context, &stored, &owners.claims).await?;
     owners.follow(&cluster.owners);
     // If owners are enforced, the loop of each object reports its refusal.
-    let warnings = uses.into_iter().filter(|_| !settings.enforces_owners()).filter_map(|one| {
+    let warnings = uses.into_iter().filter(|one| !one.subject.is_enforced(settings)).filter_map(|one| {
         let message = warning(&owners.owns(settings, &one.key.namespace, &one.subject).err()?);
         Some(Problem { resource: one.resource, key: one.key, uid: one.uid, message })
     });
@@ -174,14 +178,16 @@ async fn runs_outside(context: &Context, namespace: &str, name: &str) -> Result<
 }
 
 /// The owners of some names, for a replica without watches.
-pub(crate) async fn read(context: &Context, namespace: &str, subjects: &[Subject]) -> Result<Owners, Error> {
-    let (settings, mut owners) = (&context.settings, Owners::default());
-    for name in subjects.iter().filter_map(Subject::claimed_name) {
+pub(crate) async fn read(context: &Context, namespace: &Object, subjects: &[Subject]) -> Result<Owners, Error> {
+    let settings = &context.settings;
+    // Only all lists together tell the owner.
+    let mut owners = Owners { lists: Vec::new(), ..Owners::new(settings, Claims::new(), std::iter::once(namespace)) };
+    for name in subjects.iter().filter_map(Subject::claimed_name).filter(|name| is_in_default(name)) {
         let record = context.servers.value::<Record>(&key(settings, &name)).await?;
         owners.claims.extend(record.map(|record| (name, record.claims)));
     }
     // The leader removes a claim when another namespace lists the name, so the usual case needs no list of namespaces.
-    if subjects.iter().all(|subject| owners.owns(settings, namespace, subject).is_ok()) {
+    if subjects.iter().all(|subject| owners.owns(settings, namespace.name(), subject).is_ok()) {
         return Ok(owners);
     }
     let namespaces = context.kubernetes.list(&NAMESPACE, "", "").await?;
@@ -189,8 +195,8 @@ pub(crate) async fn read(context: &Context, namespace: &str, subjects: &[Subject
 }
 
 /// Like [`read`], with the claims that the leader will record for a new object.
-pub(crate) async fn foresee(context: &Context, namespace: &str, subjects: &[Subject]) -> Result<Owners, Error> {
-    let mut owners = read(context, namespace, subjects).await?;
+pub(crate) async fn foresee(context: &Context, namespace: &Object, subjects: &[Subject]) -> Result<Owners, Error> {
+    let (mut owners, namespace) = (read(context, namespace, subjects).await?, namespace.name());
     for name in subjects.iter().filter_map(Subject::claimed_name) {
         if owners.of(&name).is_empty() && owners.lacks(&context.settings, namespace, &name, false) {
             let first = if runs_outside(context, namespace, &name).await? { "" } else { namespace };

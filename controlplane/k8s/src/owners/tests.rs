@@ -12,7 +12,8 @@ use crate::testing::{cluster_of, documents, pod, settings};
 pub(crate) fn claimed(settings: &Settings, former: &Cluster, objects: Vec<Value>) -> Cluster {
     let cluster = cluster_of(objects);
     let mut owners = Owners::remaining(settings, &cluster, former.owners.claims.clone());
-    owners.record(settings, &uses::all(settings, &cluster), BTreeSet::new());
+    let uses = uses::all(settings, &cluster, &owners);
+    owners.record(settings, &uses, BTreeSet::new());
     owners.follow(&former.owners);
     Cluster { owners: Arc::new(owners), ..cluster }
 }

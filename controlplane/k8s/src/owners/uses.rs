@@ -1,7 +1,10 @@
 //! The names that the objects of a cluster use.
 
-use weft_model::config_entry::{ConfigEntry, Kind, ServiceDefaults, TerminatingGateway};
+use weft_model::config_entry::{ConfigEntry, ServiceDefaults, TerminatingGateway};
+use weft_model::names::{WILDCARD, namespace};
 
+use super::Owners;
+use super::mirroring::is_in_default;
 use crate::cluster::Cluster;
 use crate::config::kinds::CUSTOM_KINDS;
 use crate::config::resources;
@@ -26,9 +29,8 @@ pub(crate) enum Subject {
 impl Subject {
     /// What a namespace must own to write an entry.
     pub(crate) fn of_entry(entry: &ConfigEntry) -> Vec<Self> {
-        use Kind::{ExportedServices, Invariant, JwtProvider, Mesh, ProxyDefaults};
         let kind = entry.kind().as_str();
-        if matches!(entry.kind(), ExportedServices | Invariant | JwtProvider | Mesh | ProxyDefaults) {
+        if !entry.kind().has_namespaces() {
             return vec![Self::Mesh(format!("the entry {kind}"))];
         }
         // All transparent proxies send the calls to these addresses to the service.
@@ -38,10 +40,15 @@ impl Subject {
         // A terminating gateway gets the identities of its services.
         let linked = entry.document::<TerminatingGateway>().into_iter().flat_map(|gateway| &gateway.services);
         let subject = |name: &str| match name {
-            "*" => Self::Mesh(format!("the entry {kind} for {name}")),
+            WILDCARD | namespace::ALL => Self::Mesh(format!("the entry {kind} for {name}")),
             _ => Self::Service(name.to_owned()),
         };
         std::iter::once(entry.name()).chain(linked.map(|service| service.name.as_str())).map(subject).collect()
+    }
+
+    /// Whether other namespaces than the owner are refused. No earlier version had names outside `default`.
+    pub(crate) fn is_enforced(&self, settings: &Settings) -> bool {
+        settings.enforces_owners() || matches!(self, Self::Service(service) if !is_in_default(&service.to_lowercase()))
     }
 
     pub(super) fn claimed_name(&self) -> Option<String> {
@@ -80,14 +87,15 @@ impl Use {
 }
 
 /// The uses in the order in which they claim names: instances before configuration, and older objects first.
-pub(super) fn all(settings: &Settings, cluster: &Cluster) -> Vec<Use> {
+pub(super) fn all(settings: &Settings, cluster: &Cluster, owners: &Owners) -> Vec<Use> {
     let mut pods: Vec<_> = cluster.pods.iter().collect();
     pods.dedup_by(|one, other| one.0.namespace == other.0.namespace && one.1.workload == other.1.workload);
     let mut uses: Vec<_> = pods.into_iter().filter_map(|(key, pod)| Use::of_pod(settings, cluster, key, pod)).collect();
     for gateway in own_gateways(settings, cluster) {
         let namespace = cluster.mesh_namespace(settings, gateway.namespace());
         if namespace.is_some_and(|namespace| may_use(namespace, gateway.name()).is_ok()) {
-            uses.push(Use::new(GATEWAY, gateway, Subject::Service(gateway.name().to_owned()), true));
+            let name = cluster.service_name(settings, gateway.namespace(), gateway.name());
+            uses.push(Use::new(GATEWAY, gateway, Subject::Service(name), true));
         }
     }
     for service in cluster.all(&SERVICE) {
@@ -97,7 +105,8 @@ pub(super) fn all(settings: &Settings, cluster: &Cluster) -> Vec<Use> {
     for kind in CUSTOM_KINDS {
         for object in cluster.all(&kind.resource) {
             let namespace = cluster.mesh_namespace(settings, object.namespace());
-            let entry = namespace.and_then(|namespace| resources::entry(settings, namespace, kind, object).ok());
+            let entry =
+                namespace.and_then(|namespace| resources::entry(settings, (namespace, owners), kind, object).ok());
             uses.extend(entry.iter().flat_map(Subject::of_entry).map(|it| Use::new(kind.resource, object, it, false)));
         }
     }

@@ -8,6 +8,7 @@ use std::net::Ipv4Addr;
 use std::num::NonZero;
 
 use serde_json::{Value, json};
+use weft_model::names::namespace;
 
 use super::annotations::{self, Annotations, expected};
 use super::{ADMIN_PORT, LOGIN_CONTAINER, PROXY_CONTAINER, READY_PORT, REDIRECT_CONTAINER, Workload};
@@ -187,11 +188,12 @@ impl Containers<'_> {
     /// The variables that tell `weft connect` the servers and the proxy's registration.
     fn environment(&self) -> Vec<Value> {
         let settings = self.settings;
+        let own = self.annotations.text(names::NAMESPACE_KEY).unwrap_or_default();
         let mut all = vec![
             field("POD_NAME", "metadata.name"),
             field("POD_NAMESPACE", "metadata.namespace"),
             field("NODE_NAME", "spec.nodeName"),
-            variable("CONNECT_PROXY_ID", &names::proxy("$(POD_NAMESPACE)", "$(POD_NAME)")),
+            variable("CONNECT_PROXY_ID", &namespace::join(own, &names::proxy("$(POD_NAMESPACE)", "$(POD_NAME)"))),
             variable("CONNECT_NODE_NAME", &names::node(&settings.cluster, "$(NODE_NAME)")),
             variable(
                 "WEFT_HTTP_ADDR",

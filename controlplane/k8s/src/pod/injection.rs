@@ -1,14 +1,16 @@
 //! Puts a proxy into a new pod.
 
 use serde_json::{Value, json};
+use weft_model::names::namespace::split;
 
 use super::annotations::{self, Annotations, expected, with_defaults};
 use super::containers::{self, Containers, PROXY_USER, Program, variable};
 use super::workload::{Gateway, running_containers};
 use super::{CONTAINERS_MAX, LOGIN_CONTAINER, PROXY_CONTAINER, Workload, probes};
 use crate::kubernetes::{Labels, Object, items, text};
-use crate::names::{GATEWAY_LABEL, INJECT_LABEL, INJECTED_LABEL};
 use crate::prober::Probe;
+use crate::names::{GATEWAY_LABEL, INJECT_LABEL, INJECTED_LABEL, NAMESPACE_KEY};
+use crate::owners::mirroring::Mirroring;
 use crate::settings::Settings;
 
 /// The containers of the sidecars of other meshes, which redirect the same connections.
@@ -76,11 +78,18 @@ pub(crate) fn inject(mut pod: Object, around: Surroundings<'_>) -> Result<Inject
     let mut annotations = with_defaults(pod.annotations(), namespace.annotations(), &settings.inject.defaults);
     annotations.remove(annotations::EXPOSED_PATHS);
     annotations.insert(annotations::SPARE_PORTS.to_owned(), "true".to_owned());
+    annotations.remove(NAMESPACE_KEY);
+    if Mirroring::of(settings, namespace) != Mirroring::Off {
+        annotations.insert(NAMESPACE_KEY.to_owned(), namespace.name().to_owned());
+    }
     pod.metadata.annotations = Some(annotations.clone());
     let mut workload = Workload::read(&pod)?;
     // A later change of the account must not rename a pod, whose token has the former name.
     let service = workload.service(settings, namespace, around.account)?;
-    pod.metadata.annotations.get_or_insert_default().insert(annotations::SERVICE.to_owned(), service);
+    pod.metadata
+        .annotations
+        .get_or_insert_default()
+        .insert(annotations::SERVICE.to_owned(), split(&service).1.to_owned());
     let given = Annotations(&annotations);
     let containers = Containers { settings, annotations: given, program: program(given, &workload)? };
     let mut added = vec![containers.login(around.controller_ca)];

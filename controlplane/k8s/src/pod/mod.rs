@@ -13,7 +13,7 @@ pub(crate) mod registration;
 pub(crate) mod selection;
 #[cfg(test)]
 mod tests;
-mod upstreams;
+pub(crate) mod upstreams;
 mod workload;
 
 pub(crate) use workload::{Workload, port_number};

@@ -3,13 +3,14 @@
 use serde_json::{Value, json};
 use weft_mesh::endpoints::OUTBOUND_ONLY;
 use weft_model::catalog::{EXCLUDED_PORTS_META, REDIRECTED_PORTS_META, STABLE_PORTS_META};
+use weft_model::names::namespace::split;
 
 use super::containers::listed;
 use super::ports::{Port, Ports};
 use super::selection::{Selection, ServiceIndex, cluster_ip, load_balancer};
 use super::workload::{Gateway, WanAddress};
-use super::{PUBLIC_PORT, Place, Pod, Workload};
-use crate::catalog::Instance;
+use super::{PUBLIC_PORT, Place, Pod, Workload, upstreams};
+use crate::catalog::{Instance, in_namespace_of};
 use crate::cluster::Cluster;
 use crate::kubernetes::resource::SERVICE_ACCOUNT;
 use crate::kubernetes::{Key, Object};
@@ -67,6 +68,7 @@ pub(crate) fn register(
     let own = [("k8s-namespace", &key.namespace), ("pod-name", &key.name), (POD_UID_META, &pod.uid)];
     meta.extend(own.map(|(key, value)| (key.to_owned(), value.clone())));
     let common = json!({"Service": name, "Address": place.address, "Tags": workload.tags, "Meta": meta});
+    let (common, (mirror, name_there)) = (in_namespace_of(&name, common), split(&name));
     let node = names::node(&settings.cluster, &place.node);
     let instance = |id, service| Instance::new((&node, &place.node_address), id, service, pod.is_ready);
     let proxy_id = names::proxy(&key.namespace, &key.name);
@@ -76,7 +78,7 @@ pub(crate) fn register(
     }
     let mut with_former = [services.clone(), former.selecting(&key.namespace, &pod.labels)].concat();
     with_former.sort_by_key(|service| service.age());
-    let ports = Ports::of(workload, &name, &with_former);
+    let ports = Ports::of(workload, name_there, &with_former);
     let id = names::instance(&key.namespace, &key.name);
     let mut sidecar = with_ports(common.clone(), &ports, |port| port.public, PUBLIC_PORT);
     sidecar["Tags"] = tags(settings, (key, pod), workload, &services);
@@ -93,6 +95,8 @@ pub(crate) fn register(
     if !has_port {
         sidecar["Meta"][OUTBOUND_ONLY] = json!("true");
     }
+    let upstreams = workload.upstreams.iter().map(|it| upstreams::registered(it, mirror, &cluster.owners)).collect();
+    let workload = &Workload { upstreams, ..workload.clone() };
     sidecar["Kind"] = json!("connect-proxy");
     sidecar["Service"] = json!(format!("{name}-sidecar-proxy"));
     sidecar["Proxy"] = proxy(workload, (&name, &id), &ports, &services);

@@ -6,11 +6,12 @@ use std::num::NonZero;
 
 use serde_json::Value;
 use weft_model::catalog::{ExposePath, ServiceKind, TransparentProxy, Upstream};
+use weft_model::names::namespace::{DEFAULT, join};
 
 use super::annotations::{self, Annotations, expected};
 use super::{ADMIN_PORT, PUBLIC_PORT, READY_PORT, upstreams};
 use crate::kubernetes::{Labels, Object, items, text};
-use crate::names::{GATEWAY_LABEL, MESH_GATEWAYS_ANNOTATION, is_label};
+use crate::names::{GATEWAY_LABEL, MESH_GATEWAYS_ANNOTATION, NAMESPACE_KEY, is_label};
 use crate::settings::{Settings, may_use};
 
 /// The most ports of a service instance.
@@ -23,6 +24,8 @@ pub(crate) struct Workload {
     /// `None` for an application with a sidecar.
     pub(crate) gateway: Option<Gateway>,
     pub(crate) account: String,
+    /// Whether the pod is in the mirror of its namespace. A pod keeps the identity with which it has started.
+    pub(crate) is_mirrored: bool,
     /// The name in the annotation `connect-service`.
     requested_name: Option<String>,
     /// The name of a pod that has neither a service account of its own nor that annotation.
@@ -141,6 +144,7 @@ impl Workload {
                 .map(|kind| Gateway::read(kind, chosen.first(), annotations))
                 .transpose()?,
             account: pod.spec["serviceAccountName"].as_str().unwrap_or("default").to_owned(),
+            is_mirrored: annotations.text(NAMESPACE_KEY).is_some(),
             requested_name: annotations.text(annotations::SERVICE).map(str::to_owned),
             fallback_name: fallback_name.unwrap_or_else(|| text(&pod.spec["containers"][0]["name"])).to_owned(),
             upstreams: upstreams::read(annotations, &declared_ports)?,
@@ -160,7 +164,7 @@ impl Workload {
         })
     }
 
-    /// The name of the pod's service, which is its identity in the mesh. `account` is its service account, if that exists.
+    /// The full name of the pod's service, which is its identity in the mesh. `account` is its service account, if that exists.
     pub(crate) fn service(
         &self,
         settings: &Settings,
@@ -168,7 +172,9 @@ impl Workload {
         account: Option<&Object>,
     ) -> Result<String, String> {
         let annotated = account.and_then(|account| Annotations(account.annotations()).text(annotations::SERVICE_NAME));
-        let of_account = annotated.or_else(|| Some(self.account.as_str()).filter(|name| *name != "default"));
+        // In a mirrored namespace, no other tenant shares the account `default`. Without ACLs, labels give a better name.
+        let is_own = |name: &&str| *name != "default" || (self.is_mirrored && settings.bootstrap_token.is_some());
+        let of_account = annotated.or_else(|| Some(self.account.as_str()).filter(is_own));
         let name = match (self.requested_name.as_deref(), of_account, settings.bootstrap_token.is_some()) {
             (_, None, true) => {
                 return Err(
@@ -196,14 +202,17 @@ impl Workload {
             ));
         }
         self.check_mesh_gateway(settings, namespace)?;
-        may_use(namespace, name).map(|()| name.to_owned())
+        may_use(namespace, name).map(|()| join(if self.is_mirrored { namespace.name() } else { DEFAULT }, name))
+    }
+
+    fn is_mesh_gateway(&self) -> bool {
+        self.gateway.as_ref().is_some_and(|gateway| gateway.kind == ServiceKind::MeshGateway)
     }
 
     /// Checks that a namespace may run the pod, if that is a mesh gateway. The controller registers pods with its own
     /// token, which has `mesh:write`.
     fn check_mesh_gateway(&self, settings: &Settings, namespace: &Object) -> Result<(), String> {
-        let is_mesh_gateway = self.gateway.as_ref().is_some_and(|gateway| gateway.kind == ServiceKind::MeshGateway);
-        if is_mesh_gateway && !settings.allows_mesh_gateways(namespace) {
+        if self.is_mesh_gateway() && !settings.allows_mesh_gateways(namespace) {
             return Err(format!(
                 "the namespace {} may not run a mesh gateway, which gets the calls of all services between datacenters: \
                  give it the annotation {MESH_GATEWAYS_ANNOTATION}=true",

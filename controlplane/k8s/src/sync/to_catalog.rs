@@ -6,8 +6,9 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
+use weft_model::names::namespace::DEFAULT;
 
-use crate::catalog::{AUDIT_PAUSE, Catalog, Instance};
+use crate::catalog::{AUDIT_PAUSE, Catalog, Instance, in_namespace_of};
 use crate::cluster::Cluster;
 use crate::controller::Context;
 use crate::endpoints::Groups;
@@ -33,7 +34,7 @@ struct Endpoint<'a> {
     is_ready: bool,
 }
 
-/// The name of a Service in the catalog; `None` if it is not copied.
+/// The full name of a Service in the catalog; `None` if it is not copied.
 pub(crate) fn synced_name(settings: &Settings, cluster: &Cluster, service: &Object) -> Result<Option<String>, String> {
     let (sync, annotations, namespace) = (&settings.sync, Annotations(service.annotations()), service.namespace());
     let is_copy = service.label(SYNCED_LABEL).is_some();
@@ -54,7 +55,7 @@ pub(crate) fn synced_name(settings: &Settings, cluster: &Cluster, service: &Obje
         ));
     }
     let Some(in_namespace) = cluster.namespace(namespace) else { return Ok(None) };
-    may_use(in_namespace, name).map(|()| Some(name.to_owned()))
+    may_use(in_namespace, name).map(|()| Some(cluster.service_name(settings, namespace, name)))
 }
 
 /// The instances of a Service. `slices` are its EndpointSlices.
@@ -81,18 +82,20 @@ fn instances(
         *unique.entry((endpoint.address, endpoint.port)).or_default() |= endpoint.is_ready;
     }
     let node = format!("{}-sync", settings.cluster);
-    let instance = |((address, port), is_ready)| {
+    let is_mirrored = cluster.mirror(settings, namespace) != DEFAULT;
+    let instance = |name: &str, (&(address, port), &is_ready): (&(&str, u64), &bool)| {
         let weights = json!({"Passing": weight, "Warning": 1});
         let definition =
             json!({"Service": name, "Address": address, "Port": port, "Tags": tags, "Meta": meta, "Weights": weights});
         Instance::new(
             (&node, "127.0.0.1"),
             format!("{namespace}.{}_{address}_{port}", service.name()),
-            definition,
+            if is_mirrored { in_namespace_of(name, definition) } else { definition },
             is_ready,
         )
     };
-    Ok(unique.into_iter().map(instance).collect())
+    let names = std::iter::once(name.as_str()).chain(cluster.owners.former_name(&name));
+    Ok(names.flat_map(|name| unique.iter().map(move |endpoint| instance(name, endpoint))).collect())
 }
 
 fn endpoints<'a>(

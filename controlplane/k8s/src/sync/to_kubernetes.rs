@@ -7,6 +7,7 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;
+use weft_model::names::namespace::{DEFAULT, split};
 
 use crate::cluster::Cluster;
 use crate::controller::Context;
@@ -45,9 +46,21 @@ fn copy(settings: &Settings, summary: &Summary) -> Value {
         service["metadata"]["annotations"] = json!({annotations::SERVICE: summary.name});
         service["spec"] = json!({"type": "ClusterIP", "ports": [{"name": "mesh", "port": 80}]});
     } else {
-        service["spec"] = json!({"type": "ExternalName", "externalName": format!("{}.service.{}", summary.name, settings.sync.domain)});
+        let host = match split(&summary.name) {
+            (DEFAULT, name) => format!("{name}.service.{}", settings.sync.domain),
+            (namespace, name) => format!("{name}.service.{namespace}.ns.{}", settings.sync.domain),
+        };
+        service["spec"] = json!({"type": "ExternalName", "externalName": host});
     }
     service
+}
+
+/// The name of the copy of a service. It is invalid if it could also be that of a service in another namespace.
+fn copied_name(service: &str) -> String {
+    match split(service) {
+        (namespace, name) if namespace != DEFAULT && !service.contains("--") => format!("{name}--{namespace}"),
+        _ => service.to_owned(),
+    }
 }
 
 fn is_current(stored: &Object, wanted: &Value) -> bool {
@@ -84,8 +97,10 @@ async fn round(
     }
     let (cluster, namespace) = (cluster.borrow().clone(), &settings.sync.write_namespace);
     let (mut wanted, mut problems) = (BTreeMap::new(), Vec::new());
+    // A service of `default` keeps its copy if that of another one would have the same name.
+    summaries.sort_by_key(|summary| split(&summary.name).0 != DEFAULT);
     for summary in summaries.iter().filter(|summary| summary.kind.is_empty() && summary.name != "consul") {
-        let key = Key::new(namespace, &format!("{}{}", settings.sync.kubernetes_prefix, summary.name));
+        let key = Key::new(namespace, &format!("{}{}", settings.sync.kubernetes_prefix, copied_name(&summary.name)));
         let is_foreign =
             cluster.get(&SERVICE, &key).is_some_and(|it| it.label(SYNCED_LABEL) != Some(&settings.owner()));
         if !is_label(&key.name) {
@@ -95,7 +110,7 @@ async fn round(
             );
             problems.extend(cluster.namespace(namespace).map(|namespace| Problem::of(NAMESPACE, namespace, why)));
         } else if !is_foreign {
-            wanted.insert(key, copy(settings, summary));
+            wanted.entry(key).or_insert_with(|| copy(settings, summary));
         }
     }
     let (count, services) = (wanted.len(), cluster.table(&SERVICE));

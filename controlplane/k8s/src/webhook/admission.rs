@@ -13,8 +13,9 @@ use crate::config::resources::notices;
 use crate::controller::Context;
 use crate::kubernetes::resource::{NAMESPACE, SERVICE_ACCOUNT};
 use crate::kubernetes::{Key, Object};
-use crate::owners::store;
+use crate::owners::mirroring::mirror;
 use crate::owners::uses::Subject;
+use crate::owners::{Owners, store};
 use crate::pod::Workload;
 use crate::pod::injection::{Injection, Surroundings, inject};
 
@@ -86,7 +87,7 @@ async fn injection(context: &Context, namespace: &str, pod: Object) -> Result<In
     let mut injection = inject(pod, Surroundings { settings, namespace: &namespace, account, controller_ca })?;
     let service = injection.pod.as_ref().map(|pod| Workload::read(pod)?.service(settings, &namespace, account));
     if let Some(Ok(service)) = service {
-        injection.warnings.extend(check_owners(context, namespace.name(), vec![Subject::Service(service)]).await?);
+        injection.warnings.extend(check_owners(context, &namespace, vec![Subject::Service(service)]).await?);
     }
     Ok(injection)
 }
@@ -96,9 +97,11 @@ pub(super) async fn validate(context: &Context, Review { request }: Review) -> V
     let kind = CUSTOM_KINDS.iter().find(|kind| request.kind["kind"] == kind.resource.kind);
     let Some((kind, object)) = kind.zip(request.object) else { return reviewed(&request.uid, Ok(json!({}))) };
     let checked = async {
-        let entry = kind.entry(&object)?;
+        let namespace = context.kubernetes.read(&NAMESPACE.path_of(&Key::new("", &request.namespace))).await;
+        let namespace: Object = namespace.map_err(|error| error.to_string())?;
+        let entry = kind.entry(&object, mirror(&context.settings, &namespace), &Owners::default())?;
         let mut warnings = notices(&entry);
-        warnings.extend(check_owners(context, &request.namespace, Subject::of_entry(&entry)).await?);
+        warnings.extend(check_owners(context, &namespace, Subject::of_entry(&entry)).await?);
         Ok(json!({"warnings": warnings}))
     };
     reviewed(&request.uid, checked.await)
@@ -107,17 +110,20 @@ pub(super) async fn validate(context: &Context, Review { request }: Review) -> V
 /// Refuses what belongs to another namespace, or returns a warning if the installation does not enforce owners.
 async fn check_owners(
     context: &Context,
-    namespace: &str,
+    namespace: &Object,
     mut subjects: Vec<Subject>,
 ) -> Result<Option<String>, String> {
     // Objects are admitted while the servers are down. The leader checks each one again before it takes effect.
     let owners = timeout(OWNERS_TIMEOUT, store::foresee(context, namespace, &subjects)).await.ok().and_then(Result::ok);
     subjects.retain(|subject| owners.is_some() || matches!(subject, Subject::Mesh(_)));
     let owners = owners.unwrap_or_default();
-    match subjects.iter().find_map(|subject| owners.owns(&context.settings, namespace, subject).err()) {
-        Some(why) if context.settings.enforces_owners() => Err(why),
-        refusal => Ok(refusal.as_deref().map(store::warning)),
-    }
+    let (settings, namespace) = (&context.settings, namespace.name());
+    subjects.iter().try_for_each(|subject| owners.check(settings, namespace, subject))?;
+    Ok(subjects
+        .iter()
+        .find_map(|subject| owners.owns(settings, namespace, subject).err())
+        .as_deref()
+        .map(store::warning))
 }
 
 fn reviewed(uid: &str, outcome: Result<Value, String>) -> Value {

@@ -5,8 +5,9 @@ use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use weft_model::acl::is_identity_name;
+use weft_model::acl::{Template, is_service_identity};
 use weft_model::catalog::ServiceKind;
+use weft_model::names::namespace::{join, split};
 use weft_model::secret::Secret;
 
 use super::Refusal;
@@ -15,6 +16,7 @@ use crate::http::{Error, Http, Request, encode};
 use crate::kubernetes::resource::{NAMESPACE, POD, SERVICE_ACCOUNT, TOKEN_REVIEW};
 use crate::kubernetes::{Key, items, text};
 use crate::names::{self, POD_UID_META};
+use crate::owners::mirroring::is_in_default;
 use crate::owners::store;
 use crate::owners::uses::Subject;
 use crate::pod::Pod;
@@ -76,16 +78,34 @@ pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Value, Refu
         services.map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, format!("the pod {pod} is not registered: {why}")))?;
     let mut token = Secret::default();
     if context.settings.bootstrap_token.is_some() {
-        let identities: Vec<_> = services.iter().map(|name| json!({"ServiceName": name})).collect();
-        // With the UID of the pod as its accessor ID, a pod has one token at a time.
-        let description = token_description(&context.settings, &pod.to_string());
-        let wanted =
-            json!({"AccessorID": uid, "Description": description, "Local": true, "ServiceIdentities": identities});
-        context.servers.delete_token(&uid).await.map_err(unavailable)?;
-        token = text(&context.servers.put::<Value>("/v1/acl/token", &wanted).await.map_err(unavailable)?["SecretID"])
-            .into();
+        token = create_token(context, (&pod, &uid), &services).await.map_err(unavailable)?;
     }
     Ok(json!(Credentials { token, ca: context.servers_ca.as_deref().unwrap_or_default().to_owned() }))
+}
+
+async fn create_token(context: &Context, (pod, uid): (&Key, &str), services: &[String]) -> Result<Secret, Error> {
+    let Context { settings, servers, .. } = context;
+    let identities: Vec<_> = services.iter().map(|name| json!({"ServiceName": name})).collect();
+    // With the UID of the pod as its accessor ID, a pod has one token at a time.
+    let description = token_description(settings, &pod.to_string());
+    let plain = json!({"AccessorID": uid, "Description": description, "Local": true, "ServiceIdentities": identities});
+    let mut wanted = plain.clone();
+    // Whoever can create a pod can read its token, and could register the addresses of other tenants with it.
+    if settings.enforces_owners() || !is_in_default(&services[0]) {
+        wanted["TemplatedPolicies"] = json!([{"TemplateName": Template::Proxy.as_str()}]);
+    }
+    servers.delete_token(uid).await?;
+    let token: Value = match servers.put("/v1/acl/token", &wanted).await {
+        // Older servers lack the templated policy.
+        Err(Error::Status { text, .. })
+            if is_in_default(&services[0])
+                && (text.contains("feature level") || text.contains("no such ACL templated")) =>
+        {
+            servers.put("/v1/acl/token", &plain).await?
+        }
+        outcome => outcome?,
+    };
+    Ok(text(&token["SecretID"]).into())
 }
 
 /// The name and the UID of the pod for which a token was issued, or why the token is refused.
@@ -123,7 +143,7 @@ async fn identities(context: &Context, key: &Key, uid: &str) -> Result<Result<Ve
     };
     let (node, filter) = (
         names::node(&settings.cluster, &place.node),
-        format!("ID == {}", json!(names::proxy(&key.namespace, &key.name))),
+        format!("ID == {}", json!(join(split(&service).0, &names::proxy(&key.namespace, &key.name)))),
     );
     let found: Value =
         servers.get(&format!("/v1/catalog/node-services/{}?filter={}", encode(&node), encode(&filter))).await?;
@@ -134,15 +154,13 @@ async fn identities(context: &Context, key: &Key, uid: &str) -> Result<Result<Ve
     let linked = if is_terminating { linked_services(context, &service).await? } else { Vec::new() };
     let linked = linked.into_iter().filter(|name| may_use(&namespace, name).is_ok());
     let mut services: Vec<_> = std::iter::once(service).chain(linked).collect();
-    if settings.enforces_owners() {
-        let subjects: Vec<_> = services.iter().cloned().map(Subject::Service).collect();
-        let owners = store::read(context, &key.namespace, &subjects).await?;
-        let check = |name: &String| owners.owns(settings, &key.namespace, &Subject::Service(name.clone()));
-        if let Err(why) = check(&services[0]) {
-            return Ok(Err(why));
-        }
-        services.retain(|name| check(name).is_ok());
+    let subjects = services.iter().cloned().map(Subject::Service).filter(|subject| subject.is_enforced(settings));
+    let owners = store::read(context, &namespace, &subjects.collect::<Vec<_>>()).await?;
+    let check = |name: &String| owners.check(settings, &key.namespace, &Subject::Service(name.clone()));
+    if let Err(why) = check(&services[0]) {
+        return Ok(Err(why));
     }
+    services.retain(|name| check(name).is_ok());
     for name in services.iter().filter(|_| !settings.allows_mesh_gateways(&namespace)) {
         // The identity of a mesh gateway is enough to register another instance of it.
         let filter = encode("ServiceKind == \"mesh-gateway\"");
@@ -161,6 +179,6 @@ async fn linked_services(context: &Context, gateway: &str) -> Result<Vec<String>
     Ok(items(&entry["Services"])
         .iter()
         .map(|service| text(&service["Name"]).to_owned())
-        .filter(|name| is_identity_name(name))
+        .filter(|name| is_service_identity(name))
         .collect())
 }

@@ -29,6 +29,12 @@ impl Authorizer {
         Self { rules, fallback }
     }
 
+    /// Whether the ACL token has the templated policy `weft/proxy`.
+    #[must_use]
+    pub const fn is_for_proxy(&self) -> bool {
+        self.rules.is_for_proxy
+    }
+
     /// Whether the ACL token has this permission.
     #[must_use]
     pub fn allows(&self, need: &Permission) -> bool {

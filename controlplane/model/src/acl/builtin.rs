@@ -5,7 +5,7 @@ use super::resource::{GlobalResource, NamedResource};
 use super::rules::{Rule, Rules};
 use crate::names::namespace;
 
-/// Consul's templated policies. Some need the name of a service or node.
+/// The templated policies. Some need the name of a service or node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Template {
     ApiGateway,
@@ -14,9 +14,12 @@ pub enum Template {
     NomadClient,
     NomadServer,
     Service,
+    /// weft's own: grants nothing, and keeps its token from the endpoints of the REST API that a proxy does not need.
+    Proxy,
 }
 
 impl Template {
+    /// Consul's templated policies, which the API lists.
     pub const ALL: [Self; 6] =
         [Self::ApiGateway, Self::Dns, Self::Node, Self::NomadClient, Self::NomadServer, Self::Service];
 
@@ -30,13 +33,14 @@ impl Template {
             Self::NomadClient => "builtin/nomad-client",
             Self::NomadServer => "builtin/nomad-server",
             Self::Service => "builtin/service",
+            Self::Proxy => "weft/proxy",
         }
     }
 
     /// Parses a templated policy's name in Consul's API, such as `builtin/service`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|template| template.as_str() == text)
+        Self::ALL.into_iter().chain([Self::Proxy]).find(|template| template.as_str() == text)
     }
 
     /// Whether the templated policy needs the name of a service or node.
@@ -55,6 +59,7 @@ impl Template {
             Self::NomadClient => "Lets a Nomad client register its workloads",
             Self::NomadServer => "Lets a Nomad server register itself and create tokens",
             Self::Service => "Lets a service and its sidecar proxy register, and discover other services",
+            Self::Proxy => "Limits a token to what the proxy of a registered service needs",
         }
     }
 
@@ -65,6 +70,7 @@ impl Template {
         match self {
             Self::Service => service_identity(name),
             Self::Node => node_identity(name),
+            Self::Proxy => Rules { is_for_proxy: true, ..Rules::default() },
             Self::Dns => {
                 prefixes(&[(NamedResource::Node, Read), (NamedResource::Service, Read), (NamedResource::Query, Read)])
             }

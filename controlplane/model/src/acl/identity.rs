@@ -43,11 +43,13 @@ pub struct Identities {
 }
 
 impl Identities {
-    /// Whether an identity is that of a service outside the namespace `default`.
+    /// Whether an identity is that of a service outside the namespace `default`, or `weft/proxy`, which has the same
+    /// feature level.
     pub(super) fn has_namespaces(&self) -> bool {
         let named = self.templates.iter().filter(|it| Template::parse(&it.template).is_some_and(Template::needs_name));
         let mut names = self.services.iter().map(|it| &it.service).chain(named.map(|it| &it.name));
         names.any(|name| name.contains('/') && is_service_identity(name))
+            || self.templates.iter().any(|it| it.template == Template::Proxy.as_str())
     }
 
     /// Checks the service identities, node identities and templated policies. `owner` names their owner in error texts,

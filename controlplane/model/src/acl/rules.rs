@@ -35,6 +35,9 @@ pub struct Rules {
     /// Likewise for the blocks `namespace_prefix`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) namespace_prefixes: BTreeMap<String, Self>,
+    /// Whether the rules have the templated policy `weft/proxy`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_for_proxy: bool,
 }
 
 impl Rules {
@@ -145,6 +148,7 @@ impl Rules {
 
     /// Adds the rules of another ACL policy.
     pub fn merge(&mut self, other: &Self) {
+        self.is_for_proxy |= other.is_for_proxy;
         let blocks =
             [(&mut self.namespaces, &other.namespaces), (&mut self.namespace_prefixes, &other.namespace_prefixes)];
         for (own, others) in blocks {

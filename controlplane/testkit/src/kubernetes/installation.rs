@@ -33,7 +33,7 @@ pub struct Installation {
 }
 
 impl Installation {
-    /// `values` are flags of Helm.
+    /// `values` are flags of Helm. Unless they mirror namespaces, all services are in `default`.
     pub async fn start(name: &str, values: &str) -> Self {
         let scratch = Scratch::new();
         let (dir, namespace) = (scratch.path().display().to_string(), format!("{name}-apps"));
@@ -60,6 +60,7 @@ impl Installation {
                --set externalServers.enabled=true,externalServers.httpsPort={http},externalServers.grpcPort={grpc} \
                --set 'externalServers.hosts={{127.0.0.2,127.0.0.1}},connectInject.k8sAllowNamespaces={{{namespace},{name}-other}}' \
                --set 'syncCatalog.k8sAllowNamespaces={{{namespace},{name}}}' \
+               --set connectInject.consulNamespaces.mirroringK8S=false \
                --set connectInject.installCRDs=false,connectInject.apiGateway.managedGatewayClass.enabled=false {values}"
         ))
         .await;

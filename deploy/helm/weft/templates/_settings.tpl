@@ -13,6 +13,7 @@ and the controller decides them: see controlplane/k8s/src/bootstrap/defaults.rs.
 {{- $switches := dict -}}
 {{- range $key, $value := dict
   "standardAppProtocol" $inject.standardAppProtocol
+  "consulNamespaces.mirroringK8S" $inject.consulNamespaces.mirroringK8S
   "enforceNameOwners" $inject.enforceNameOwners
 -}}
 {{- if kindIs "bool" $value }}{{ $_ := set $switches $key $value }}

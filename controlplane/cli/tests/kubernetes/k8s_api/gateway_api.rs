@@ -43,7 +43,7 @@ spec:
 #[ignore = "needs a cluster: make kubernetes"]
 async fn the_status_follows_grants_secrets_and_deletions() {
     let weft =
-        Installation::start("routes", "--set connectInject.apiGateway.managedGatewayClass.serviceType=ClusterIP,connectInject.enforceNameOwners=false").await;
+        Installation::start("routes", "--set connectInject.apiGateway.managedGatewayClass.serviceType=ClusterIP").await;
     weft.add_service("api").await;
     sh("kubectl create namespace routes-other; kubectl label namespace routes-other weft.internal/inject=enabled
         kubectl -n routes-other create service clusterip cart --tcp 80")

@@ -4,6 +4,7 @@ mod chart;
 mod faults;
 mod gateway_api;
 mod obstacles;
+mod mirroring;
 mod owners;
 mod pods;
 pub(crate) mod resources;

@@ -65,7 +65,7 @@ async fn a_pod_is_an_instance_while_it_exists() {
 #[tokio::test]
 #[ignore = "needs a cluster: make kubernetes"]
 async fn a_pod_gets_only_the_identity_of_its_account() {
-    let mut weft = Installation::start("identity", "").await;
+    let mut weft = Installation::start("identity", "--set connectInject.enforceNameOwners=false").await;
     weft.add_service("web").await;
     let refusal = weft.core("POST", "pods", &Installation::pod("default", "a")).await.unwrap_err();
     assert!(refusal.contains("create an account with the name of the service"), "{refusal}");

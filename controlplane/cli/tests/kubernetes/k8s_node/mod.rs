@@ -6,6 +6,7 @@ mod probes;
 mod restricted;
 mod upgrade;
 mod services;
+mod tenants;
 
 use weft_testkit::kubernetes::{sh, until_prints};
 
@@ -74,9 +75,10 @@ fn intentions(destination: &str, sources: &[(&str, &str)]) -> String {
     )
 }
 
+/// Creates a namespace whose services are in `default`.
 async fn add_to_mesh(namespace: &str) {
     sh(&format!(
-        "kubectl create namespace {namespace}; kubectl label namespace {namespace} weft.internal/inject=enabled"
+        "kubectl create namespace {namespace}; kubectl label namespace {namespace} weft.internal/inject=enabled weft.internal/namespace=default"
     ))
     .await;
 }
