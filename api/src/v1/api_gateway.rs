@@ -63,3 +63,18 @@ pub(crate) fn check_certificate(entry: &InlineCertificate) -> Result<(), String>
         Err("PrivateKey: the key does not belong to the first certificate in Certificate".to_owned())
     }
 }
+
+/// Checks that Envoy can read the CA certificates of a gateway. It would reject their listener or cluster.
+pub(crate) fn check_authorities(gateway: &ApiGateway) -> Result<(), String> {
+    const END: &str = "-----END CERTIFICATE-----";
+    let check = |place: String, pem: &str| {
+        let pem: String = pem.lines().flat_map(|line| [line.trim(), "\n"]).collect();
+        let mut blocks = pem.split_inclusive(END).filter(|block| block.contains("-----"));
+        blocks.try_for_each(|block| CertificateInfo::from_pem(block).map(drop)).map_err(|why| format!("{place}: {why}"))
+    };
+    for (at, listener) in gateway.listeners.iter().enumerate() {
+        check(format!("Listeners[{at}].TLS.ClientCACertificates"), &listener.tls.client_ca_certificates)?;
+    }
+    let mut backends = gateway.tls_backends.iter().enumerate();
+    backends.try_for_each(|(at, backend)| check(format!("TLSBackends[{at}].CACertificates"), &backend.ca_certificates))
+}

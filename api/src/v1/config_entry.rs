@@ -61,6 +61,7 @@ pub(super) fn decode(
     restrictions::check_size(&entry).map_err(ApiError::oversized)?;
     let checked = entry.validate().and_then(|()| restrictions::check_entry(&entry));
     checked.map_err(|faults| ApiError::failed(faults.to_string()))?;
+    entry.document().map_or(Ok(()), api_gateway::check_authorities).map_err(ApiError::bad_request)?;
     check_destination(call, &entry)?;
     Ok(entry)
 }

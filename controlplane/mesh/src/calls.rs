@@ -134,6 +134,7 @@ fn upstreams(mesh: &Mesh, view: &StateView<'_>) -> BTreeSet<(ServiceName, Target
         let exposed = listeners.flat_map(|listener| view.ingress_services(listener).into_keys());
         let bound = entry.value.document::<ApiGateway>().into_iter().flat_map(|own| gateway::bind(mesh, view, own));
         let routed = bound.flat_map(|listener| listener.routes).flat_map(|route| gateway::route_services(&route));
+        let routed = routed.chain(gateway::route_services(&entry.value));
         found.extend(exposed.chain(routed).map(|service| (entry.value.name().into(), here(service))));
     }
     found.retain(|(_, target)| !target.service.is_wildcard());

@@ -82,6 +82,10 @@ pub const NAMESPACES: u32 = 10;
 /// The feature level from which resolvers may have backends and ports.
 pub const BACKENDS: u32 = 10;
 
+/// The feature level from which routes may have CORS policies and headers in redirects, and API gateways server names,
+/// client certificates, weights for TCP, and backends with TLS.
+pub const GATEWAY_FIELDS: u32 = 10;
+
 /// The feature level from which client agents may join with a token.
 pub const MACHINES: u32 = 10;
 
@@ -195,6 +199,14 @@ pub const FEATURES: &[Feature] = &[
         level: MORE_VIRTUAL_IPS,
         name: "virtual IPs of routed, linked and imported services",
         is_written_by: |_| false,
+    },
+    Feature {
+        level: GATEWAY_FIELDS,
+        name: "CORS, and further fields of routers and API gateways",
+        is_written_by: |command| {
+            writes_entry(command, |entry| entry.level() >= GATEWAY_FIELDS)
+                || copies(command, |row| matches!(row, Row::Entry(entry) if entry.value.level() >= GATEWAY_FIELDS))
+        },
     },
     Feature {
         level: PEER_ROUTES,

@@ -9,6 +9,7 @@ mod authorization;
 mod bad_input;
 mod bad_registration;
 mod changes;
+mod cors;
 mod data_path;
 mod demo;
 mod edges;

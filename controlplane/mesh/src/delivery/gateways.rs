@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use weft_model::ServiceName;
-use weft_model::config_entry::{ApiGateway, HttpRoute, HttpRouteMatch, HttpRouteRule, IngressGateway, Kind};
+use weft_model::config_entry::{
+    ApiGateway, HttpRoute, HttpRouteMatch, HttpRouteRule, IngressGateway, Kind, TlsBackend,
+};
 
 use super::{GATEWAY_KINDS, GatewayRule, Listener, Router, Table};
 use crate::defaults::Defaults;
@@ -21,11 +23,33 @@ pub(super) fn tables(router: &Router<'_>, name: &ServiceName) -> Vec<Table> {
             bound.into_iter().flatten().partition(|one| one.listener.protocol == "http");
         tables.extend(of_http_listeners(router, &http));
         for bound in tcp {
-            let service = bound.routes.first().and_then(|route| gateway::route_services(route).pop_first());
-            tables.extend(service.and_then(|service| of_service(router, bound.listener.port, &service, false)));
+            let services = bound.routes.iter().flat_map(|route| gateway::route_services(route));
+            tables.extend(
+                services.filter_map(|service| of_service(router, bound.listener.connections(), &service, false)),
+            );
+        }
+        for backend in entry.value.document::<ApiGateway>().into_iter().flat_map(|own| &own.tls_backends) {
+            tables.extend(of_tls_backend(router, backend, &tables));
         }
     }
     tables
+}
+
+/// The requests for a backend with TLS reach its services as connections, from each listener that has a route to it.
+fn of_tls_backend(router: &Router<'_>, backend: &TlsBackend, tables: &[Table]) -> Vec<Table> {
+    let leads_there = |table: &&Table| table.routing.all_targets().any(|to| to.service.as_str() == backend.name);
+    let mut found = Vec::new();
+    for listener in tables.iter().filter(leads_there).filter_map(|table| table.listener.as_ref()) {
+        for service in &backend.services {
+            let table =
+                of_service(router, (listener.port, &listener.server_name), &service.name.as_str().into(), false);
+            found.extend(table.map(|table| Table {
+                listener: table.listener.map(|own| Listener { host: listener.host.clone(), ..own }),
+                ..table
+            }));
+        }
+    }
+    found
 }
 
 /// An ingress gateway calls each service as a sidecar does.
@@ -35,7 +59,7 @@ fn of_ingress(router: &Router<'_>, gateway: &IngressGateway) -> Vec<Table> {
         let is_http = listener.protocol != "tcp";
         for (name, ingress) in router.view.ingress_services(listener) {
             let Some(service) = listener.service(name.as_str()) else { continue };
-            let Some(mut table) = of_service(router, listener.port, &name, is_http) else { continue };
+            let Some(mut table) = of_service(router, (listener.port, hosts::ANY), &name, is_http) else { continue };
             let edits = http_route::header_edits(service.request_headers.as_slice(), &mut Vec::new());
             for route in &mut Arc::make_mut(&mut table.routing).routes {
                 let Action::Forward(forward) = &mut route.action else { continue };
@@ -49,12 +73,18 @@ fn of_ingress(router: &Router<'_>, gateway: &IngressGateway) -> Vec<Table> {
 }
 
 /// The table of a listener that leaves all routing to the discovery chain of a service.
-fn of_service(router: &Router<'_>, port: u16, service: &ServiceName, is_http: bool) -> Option<Table> {
+fn of_service(
+    router: &Router<'_>,
+    (port, server_name): (u16, &str),
+    service: &ServiceName,
+    is_http: bool,
+) -> Option<Table> {
     gateway::check_protocol(router.view, service, is_http).ok()?;
     let routing = router.routing(service, is_http).ok()?;
     let rule = GatewayRule { services: BTreeSet::from([service.clone()]), tokens: Vec::new() };
     let listener = Listener {
         port,
+        server_name: server_name.to_owned(),
         host: hosts::ANY.to_owned(),
         named_hosts: Vec::new(),
         rules: vec![rule; routing.routes.len()],
@@ -64,7 +94,7 @@ fn of_service(router: &Router<'_>, port: u16, service: &ServiceName, is_http: bo
 
 /// A table for each port and host of an API gateway, with the matches of its routes in the order of precedence.
 fn of_http_listeners(router: &Router<'_>, listeners: &[BoundListener<'_>]) -> Vec<Table> {
-    let mut by_host = BTreeMap::<(u16, String), Vec<_>>::new();
+    let mut by_host = BTreeMap::<((u16, &str), String), Vec<_>>::new();
     for BoundListener { listener, routes, .. } in listeners {
         for route in routes.iter().filter_map(|route| route.document::<HttpRoute>()) {
             for (position, rule) in route.rules.iter().enumerate() {
@@ -74,14 +104,18 @@ fn of_http_listeners(router: &Router<'_>, listeners: &[BoundListener<'_>]) -> Ve
                     let routing = of_match(router, (route, position), (rule, found));
                     for host in gateway::domains(listener, route) {
                         let rank = (http_route::precedence(found, Defaults::of(router.view)), origin.tokens.is_empty());
-                        by_host.entry((listener.port, host)).or_default().push((rank, routing.clone(), origin.clone()));
+                        by_host.entry((listener.connections(), host)).or_default().push((
+                            rank,
+                            routing.clone(),
+                            origin.clone(),
+                        ));
                     }
                 }
             }
         }
     }
     let mut tables = Vec::new();
-    for ((port, host), mut matches) in by_host {
+    for (((port, server_name), host), mut matches) in by_host {
         matches.sort_by(|one, other| Ord::cmp(&one.0, &other.0));
         let (mut all, mut rules) = (Routing::default(), Vec::new());
         for (_, routing, origin) in matches {
@@ -92,7 +126,13 @@ fn of_http_listeners(router: &Router<'_>, listeners: &[BoundListener<'_>]) -> Ve
         tables.push(Table {
             is_http: true,
             routing: Arc::new(all),
-            listener: Some(Listener { port, host, named_hosts: Vec::new(), rules }),
+            listener: Some(Listener {
+                port,
+                server_name: server_name.to_owned(),
+                host,
+                named_hosts: Vec::new(),
+                rules,
+            }),
         });
     }
     tables

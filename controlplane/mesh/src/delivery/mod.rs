@@ -62,6 +62,8 @@ pub(crate) struct Table {
 #[derive(Debug, PartialEq)]
 pub(crate) struct Listener {
     pub(crate) port: u16,
+    /// The pattern of the server names (SNI).
+    pub(crate) server_name: String,
     /// The pattern of the hosts.
     pub(crate) host: String,
     /// The `Hosts` that an ingress gateway names for the service of the table.
@@ -192,11 +194,13 @@ impl<'a> Router<'a> {
     /// ingress gateway have no patterns, so each of them serves any host.
     pub(crate) fn serves(&self, gateway: &ServiceName, table: &Table, host: &str) -> bool {
         let Some(own) = &table.listener else { return true };
-        let rank = |listener: &Listener| (listener.host == host, listener.host.len());
+        // Clients send the host as the server name too.
+        let rank = |it: &Listener| [&it.server_name, &it.host].map(|pattern| (pattern == host, pattern.len()));
+        let fits = |it: &&Listener| hosts::matches(&it.server_name, host) && hosts::matches(&it.host, host);
         let tables = self.of_gateway(gateway);
         let others = tables.iter().filter_map(|other| other.listener.as_ref()).filter(|other| other.port == own.port);
-        let best = others.filter(|other| hosts::matches(&other.host, host)).map(rank).max();
-        hosts::matches(&own.host, host) && best == Some(rank(own))
+        let best = others.filter(fits).map(rank).max();
+        fits(&own) && best == Some(rank(own))
     }
 
     pub(crate) fn is_gateway(&self, name: &ServiceName) -> bool {

@@ -41,7 +41,7 @@ pub fn bind<'a>(mesh: &Mesh, view: &StateView<'_>, gateway: &'a ApiGateway) -> V
         let mut own: Vec<_> = routes.iter().filter(|route| attaches(gateway, listener, route)).cloned().collect();
         let mut displaced = Vec::new();
         if listener.protocol == "tcp" {
-            let owner = owner(gateway, listener.port, &routes).map(ConfigEntry::name);
+            let owner = owner(gateway, listener, &routes).map(ConfigEntry::name);
             let others = own.extract_if(.., |route| Some(route.name()) != owner);
             displaced.extend(others.map(|route| route.name().to_owned()));
         }
@@ -80,9 +80,13 @@ pub(super) fn required_tokens(route: &ConfigEntry) -> impl Iterator<Item = &JwtR
     filters.filter_map(|filters| filters.jwt.as_ref())
 }
 
-/// The first of the routes that asks for a listener with this port.
-pub(super) fn owner<'a>(gateway: &ApiGateway, port: u16, routes: &'a [Arc<ConfigEntry>]) -> Option<&'a ConfigEntry> {
-    let listeners = || gateway.listeners.iter().filter(|listener| listener.port == port);
+/// The first of the routes that asks for the connections of a listener.
+pub(super) fn owner<'a>(
+    gateway: &ApiGateway,
+    of: &ApiGatewayListener,
+    routes: &'a [Arc<ConfigEntry>],
+) -> Option<&'a ConfigEntry> {
+    let listeners = || gateway.listeners.iter().filter(|listener| listener.connections() == of.connections());
     routes.iter().map(|route| &**route).find(|route| listeners().any(|listener| attaches(gateway, listener, route)))
 }
 
@@ -160,12 +164,14 @@ pub(super) fn parents(route: &ConfigEntry) -> &[ResourceReference] {
     of_http.or_else(|| route.document::<TcpRoute>().map(|route| route.parents.as_slice())).unwrap_or_default()
 }
 
-/// The services of an `http-route` or `tcp-route`.
+/// The services of an `http-route` or `tcp-route`, or those behind the `TLSBackends` of an `api-gateway`.
 #[must_use]
 pub fn route_services(route: &ConfigEntry) -> BTreeSet<ServiceName> {
     let rules = route.document::<HttpRoute>().into_iter().flat_map(|route| &route.rules);
     let of_http = rules.flat_map(|rule| &rule.services).map(|service| &service.name);
     let of_tcp =
         route.document::<TcpRoute>().into_iter().flat_map(|route| &route.services).map(|service| &service.name);
-    of_http.chain(of_tcp).map(ServiceName::from).collect()
+    let backends = route.document::<ApiGateway>().into_iter().flat_map(|gateway| &gateway.tls_backends);
+    let of_backends = backends.flat_map(|backend| &backend.services).map(|service| &service.name);
+    of_http.chain(of_tcp).chain(of_backends).map(ServiceName::from).collect()
 }

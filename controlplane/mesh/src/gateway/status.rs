@@ -141,7 +141,7 @@ fn bind_to(
     let rivals = if is_tcp { binding::accepted(mesh, view, gateway, Kind::TcpRoute) } else { Vec::new() };
     let check = |listener: &ApiGatewayListener| {
         binding::fit(listener, route)?;
-        match binding::owner(gateway, listener.port, &rivals).filter(|owner| owner.name() != route.name()) {
+        match binding::owner(gateway, listener, &rivals).filter(|owner| owner.name() != route.name()) {
             Some(owner) => Err(format!("the listener {} already has the tcp-route {}", listener.name, owner.name())),
             None => Ok(()),
         }

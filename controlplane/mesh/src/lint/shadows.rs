@@ -25,7 +25,10 @@ pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code,
         && let Ok(routing) = chain::chain(context.view, &entry.name().into(), &context.mesh.scope().datacenter).requests
     {
         let routes = &routing.routes;
-        let pairs = shadowed(routes, route_covers).map(|(earlier, later)| (&routes[earlier].name, &routes[later].name));
+        // Of the routes that are compiled from one written route, the last one has its match.
+        let is_last = |at: usize| routes.get(at + 1).is_none_or(|next| next.name != routes[at].name);
+        let pairs = shadowed(routes, route_covers).filter(|(_, later)| is_last(*later));
+        let pairs = pairs.map(|(earlier, later)| (&routes[earlier].name, &routes[later].name));
         // The user has not written the last route.
         let written = pairs.filter(|(_, later)| routes.last().is_some_and(|default| default.name != **later));
         found.extend(written.map(|(earlier, later)| {

@@ -139,6 +139,7 @@ impl FlatRoute {
         let own = to.into_iter().flat_map(|to| [&to.request_headers, &to.response_headers]);
         let edits = own.chain(self.splits.iter().flat_map(|to| [&to.request_headers, &to.response_headers])).flatten();
         let of_reply = self.route.respond.iter().map(|reply| &reply.headers);
+        let of_reply = of_reply.chain(self.route.redirect.iter().map(|reply| &reply.headers));
         for headers in edits.flat_map(|edits| [&edits.add, &edits.set]).chain(of_reply) {
             if headers.len() > HEADERS_MAX
                 || headers.iter().any(|(name, value)| name.len() + value.len() > HEADER_BYTES_MAX)

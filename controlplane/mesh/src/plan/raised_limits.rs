@@ -31,7 +31,8 @@ impl RaisedLimits {
     }
 
     /// The higher one of each limit.
-    pub(super) fn max_with(self, other: Self) -> Self {
+    #[must_use]
+    pub fn max_with(self, other: Self) -> Self {
         let idle = self.tcp_idle_ms.into_iter().chain(other.tcp_idle_ms).max_by_key(|ms| (*ms == 0, *ms));
         Self {
             request_headers_kb: self.request_headers_kb.max(other.request_headers_kb).filter(|kb| *kb > HEADERS_KB),

@@ -31,6 +31,17 @@ const LEVELS: &[(&str, &str, u32, &str)] = &[
     ("service-router", "a negative timeout", 8, r#"{"Routes": [{"Destination": {"IdleTimeout": "-1s"}}]}"#),
     ("service-resolver", "Backends", 10, r#"{"Backends": [{}]}"#),
     ("service-resolver", "Ports", 10, r#"{"Ports": [{"Port": 80}]}"#),
+    ("service-router", "Routes.CORS", 10, r#"{"Routes": [{"CORS": {}}]}"#),
+    ("service-router", "Routes.Redirect.Headers", 10, r#"{"Routes": [{"Redirect": {"Headers": {"a": "b"}}}]}"#),
+    ("tcp-route", "Services.Weight", 10, r#"{"Services": [{"Weight": 1}]}"#),
+    ("api-gateway", "Listeners.TLS.ServerName", 10, r#"{"Listeners": [{"TLS": {"ServerName": "a"}}]}"#),
+    (
+        "api-gateway",
+        "Listeners.TLS.ClientCACertificates",
+        10,
+        r#"{"Listeners": [{"TLS": {"ClientCACertificates": "a"}}]}"#,
+    ),
+    ("api-gateway", "TLSBackends", 10, r#"{"TLSBackends": [{}]}"#),
     ("mesh", "ConsulDefaults", 8, r#"{"ConsulDefaults": true}"#),
     ("http-route", "a rule without matches", 8, r#"{"Rules": [{}]}"#),
 ];

@@ -58,7 +58,8 @@ pub fn check_entry(entry: &ConfigEntry) -> Result<(), Faults> {
         ConfigEntry::ApiGateway(gateway) => {
             for (position, listener) in gateway.listeners.iter().enumerate() {
                 ciphers(&format!("Listeners[{position}].TLS"), &listener.tls.cipher_suites, &mut faults);
-                let mut on_port = gateway.listeners.iter().filter(|other| other.port == listener.port);
+                let mut on_port =
+                    gateway.listeners.iter().filter(|other| other.connections() == listener.connections());
                 if on_port.all(|other| other.tls.certificates.is_empty())
                     && let Err(reason) = check_plain_text(&listener.tls)
                 {

@@ -7,11 +7,11 @@ use weft_model::discovery_chain::{CompiledChain, CompiledResolver, CompiledRoute
 use weft_model::{Timeout, re2};
 
 use super::forward::millis;
-use super::sticky;
 use super::{
     Action, Balance, Criteria, Destination, Fault, Forward, HashPolicy, HeaderEdits, Leg, MILLION, Mirror, Redirect,
     Respond, Retries, Rewrite, Route, Routing, SHARES, TargetPolicy, Timeouts, millionths,
 };
+use super::{cors, sticky};
 use crate::Notice;
 use crate::defaults::Defaults;
 
@@ -22,21 +22,31 @@ const LEGS_MAX: usize = 20_000;
 pub(crate) fn compile(chain: &CompiledChain, defaults: Defaults, notices: &mut Vec<Notice>) -> Routing {
     let mut compiler = Compiler { chain, defaults, targets: BTreeMap::new(), ignored: Vec::new() };
     let Some(start) = chain.nodes.get(&chain.start_node) else { return Routing::default() };
-    let mut routes: Vec<Route> = match start.routes.as_slice() {
+    let (mut routes, mut policies): (Vec<Route>, Vec<_>) = match start.routes.as_slice() {
         [] => {
             let forward = Box::new(compiler.forward(start, &Criteria::any(), None));
             let criteria = Criteria::any();
             let route = Route { name: String::new(), criteria, callers: Vec::new(), action: Action::Forward(forward) };
-            sticky::apply(route, start.sticky.as_ref())
+            (sticky::apply(route, start.sticky.as_ref()), Vec::new())
         }
         routes => {
             let last = routes.len() - 1;
             let place = |position: usize| if position == last { "default".to_owned() } else { position.to_string() };
-            routes.iter().enumerate().flat_map(|(position, route)| compiler.route(&place(position), route)).collect()
+            let compiled = routes.iter().enumerate().flat_map(|(position, route)| {
+                compiler.route(&place(position), route).into_iter().map(|one| (one, route.definition.cors.as_ref()))
+            });
+            compiled.unzip()
         }
     };
     limit_legs(&mut routes, &mut compiler.ignored);
     add_earlier_shares(&mut routes);
+    // The default route has no CORS policy, and may have taken the place of a removed route.
+    policies.truncate(routes.len().saturating_sub(1));
+    if policies.iter().any(Option::is_some) {
+        policies.push(None);
+        routes = routes.into_iter().zip(policies).flat_map(|(route, policy)| cors::apply(route, policy)).collect();
+        limit_legs(&mut routes, &mut compiler.ignored);
+    }
     let about = format!("discovery chain of {}", chain.service_name);
     notices.extend(compiler.ignored.into_iter().map(|reason| Notice::new(&about, reason)));
     Routing { routes, targets: compiler.targets }

@@ -10,6 +10,7 @@ mod balance;
 mod compile;
 mod compose;
 mod condition;
+mod cors;
 mod criteria;
 mod decide;
 mod forward;

@@ -14,6 +14,7 @@ pub struct Redirect {
     pub path: Option<RedirectPath>,
     pub strip_query: bool,
     pub status: u32,
+    pub headers: Vec<(String, String)>,
 }
 
 /// The new path of a redirected request.
@@ -43,6 +44,7 @@ impl Redirect {
             path: whole.or_else(|| prefix().map(RedirectPath::Rewrite)),
             strip_query: redirect.strip_query,
             status: if redirect.status == 0 { 301 } else { redirect.status },
+            headers: redirect.headers.clone().into_iter().collect(),
         }
     }
 }

@@ -3,11 +3,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Entry;
-use super::shared::{not_one_of, validate_header_size, validate_name, validate_tls_versions};
+use super::inline_certificate::validate_authorities;
+use super::shared::{is_host_pattern, not_one_of, validate_header_size, validate_name, validate_tls_versions};
+use super::{Entry, TlsBackend};
 use crate::catalog::Meta;
 use crate::faults::Faults;
-use crate::feature::DATACENTERS;
+use crate::feature::{DATACENTERS, GATEWAY_FIELDS};
 use crate::intention::JwtRequirement;
 
 /// The `api-gateway` config entry. Its name is the service name of the gateway.
@@ -16,6 +17,8 @@ use crate::intention::JwtRequirement;
 pub struct ApiGateway {
     pub name: String,
     pub listeners: Vec<ApiGatewayListener>,
+    #[serde(rename = "TLSBackends", skip_serializing_if = "Vec::is_empty")]
+    pub tls_backends: Vec<TlsBackend>,
     #[serde(skip_serializing_if = "Meta::is_empty")]
     pub meta: Meta,
 }
@@ -50,6 +53,13 @@ pub struct ApiGatewayTls {
     pub max_version: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cipher_suites: Vec<String>,
+    /// The listener gets only the connections of its port that ask for this name (SNI). `*.` stands for one or more labels,
+    /// and `*` for all other connections. Not part of Consul.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub server_name: String,
+    /// The certificates in PEM of which one must have signed that of a client. Not part of Consul.
+    #[serde(rename = "ClientCACertificates", skip_serializing_if = "String::is_empty")]
+    pub client_ca_certificates: String,
 }
 
 /// A reference to another config entry, such as a certificate or a gateway.
@@ -79,6 +89,7 @@ impl Entry for ApiGateway {
     fn normalize(&mut self) {
         for listener in &mut self.listeners {
             listener.protocol.make_ascii_lowercase();
+            listener.tls.server_name.make_ascii_lowercase();
             for certificate in listener.tls.certificates.iter_mut().filter(|found| found.kind.is_empty()) {
                 "inline-certificate".clone_into(&mut certificate.kind);
             }
@@ -90,6 +101,10 @@ impl Entry for ApiGateway {
     }
 
     fn level(&self) -> u32 {
+        let is_new = |tls: &ApiGatewayTls| !tls.server_name.is_empty() || !tls.client_ca_certificates.is_empty();
+        if !self.tls_backends.is_empty() || self.listeners.iter().any(|listener| is_new(&listener.tls)) {
+            return GATEWAY_FIELDS;
+        }
         let mut certificates = self.listeners.iter().flat_map(|listener| &listener.tls.certificates);
         if certificates.any(|certificate| certificate.kind == BUILTIN_CA) { DATACENTERS } else { 0 }
     }
@@ -99,14 +114,23 @@ impl Entry for ApiGateway {
         if self.listeners.is_empty() {
             faults.say("api gateway must have at least one listener");
         }
+        for (position, backend) in self.tls_backends.iter().enumerate() {
+            let place = format!("TLSBackends[{position}]");
+            backend.validate(&place, faults);
+            if self.tls_backends[..position].iter().any(|earlier| earlier.name == backend.name) {
+                faults.add(format!("{place}.Name"), format!("{:?} is the name of an earlier backend", backend.name));
+            }
+        }
         for (position, listener) in self.listeners.iter().enumerate() {
             listener.validate(&format!("Listeners[{position}]"), faults);
             for earlier in &self.listeners[..position] {
                 if earlier.name == listener.name {
                     faults.say(format!("multiple listeners with the name, {:?}", listener.name));
                 }
-                let alike = earlier.protocol == listener.protocol && earlier.hostname == listener.hostname;
-                if earlier.port == listener.port && !alike {
+                let alike = earlier.protocol == listener.protocol
+                    && earlier.hostname == listener.hostname
+                    && earlier.tls.client_ca_certificates == listener.tls.client_ca_certificates;
+                if earlier.connections() == listener.connections() && !alike {
                     faults.say(format!("listeners {:?} and {:?} cannot be merged", earlier.name, listener.name));
                 }
             }
@@ -115,6 +139,12 @@ impl Entry for ApiGateway {
 }
 
 impl ApiGatewayListener {
+    /// The port and the server name of the listener's connections. Listeners with the same ones are merged.
+    #[must_use]
+    pub fn connections(&self) -> (u16, &str) {
+        (self.port, if self.tls.server_name.is_empty() { "*" } else { &self.tls.server_name })
+    }
+
     fn validate(&self, place: &str, faults: &mut Faults) {
         let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         if self.name.is_empty() || self.name.len() > 63 || !self.name.bytes().all(fits) {
@@ -147,6 +177,21 @@ impl ApiGatewayListener {
         }
         validate_header_size(&format!("{place}.MaxRequestHeadersKB"), self.max_request_headers_kb, faults);
         let tls = &self.tls;
+        if !tls.server_name.is_empty() && !is_host_pattern(&tls.server_name) {
+            let why = format!("must be a host name, a domain after \"*.\", or \"*\", not {:?}", tls.server_name);
+            faults.add(format!("{place}.TLS.ServerName"), why);
+        }
+        if !tls.server_name.is_empty() && self.protocol == "http" && tls.certificates.is_empty() {
+            faults
+                .add(format!("{place}.TLS.ServerName"), "needs Certificates, or the protocol tcp to pass TLS through");
+        }
+        if !tls.client_ca_certificates.is_empty() {
+            let place = format!("{place}.TLS.ClientCACertificates");
+            validate_authorities(&place, &tls.client_ca_certificates, faults);
+            if tls.certificates.is_empty() {
+                faults.add(place, "needs Certificates");
+            }
+        }
         validate_tls_versions(&format!("{place}.TLS"), &tls.min_version, &tls.max_version, &tls.cipher_suites, faults);
     }
 }

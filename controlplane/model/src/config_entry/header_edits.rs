@@ -97,14 +97,18 @@ impl HeaderModifiers {
     }
 }
 
+/// Whether the text can be a method or the name of a header.
+pub(super) fn is_token(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte))
+}
+
 /// Why proxies cannot add or remove a header; `None` if they can.
 #[must_use]
 pub fn header_fault(name: &str, value: &str) -> Option<String> {
-    let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     if name.starts_with(':') || OF_PROXIES.iter().any(|own| own.eq_ignore_ascii_case(name)) {
         return Some(format!("the header {name:?} cannot be changed"));
     }
-    if name.is_empty() || !name.bytes().all(is_token) {
+    if !is_token(name) {
         return Some(format!("{name:?} is not a valid header name"));
     }
     if value.chars().any(char::is_control) {

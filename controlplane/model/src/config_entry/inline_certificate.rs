@@ -49,6 +49,13 @@ impl Entry for InlineCertificate {
     }
 }
 
+/// Checks a field with the certificates of CAs.
+pub(super) fn validate_authorities(place: &str, pem: &str, faults: &mut Faults) {
+    if !has_block(pem, |label| label == "CERTIFICATE") || has_block(pem, |label| label != "CERTIFICATE") {
+        faults.add(place, "must be certificates in PEM, without a private key");
+    }
+}
+
 /// Whether the text contains a complete PEM block whose label satisfies `fits`.
 fn has_block(text: &str, fits: impl Fn(&str) -> bool) -> bool {
     let begins = text.lines().filter_map(|line| line.trim().strip_prefix("-----BEGIN ")?.strip_suffix("-----"));

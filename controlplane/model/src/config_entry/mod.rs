@@ -32,6 +32,7 @@ mod service_splitter;
 mod shared;
 mod tcp_route;
 mod terminating_gateway;
+mod tls_backend;
 mod upstream_config;
 mod version_constraint;
 
@@ -80,14 +81,15 @@ pub use service_intentions::{ServiceIntentions, Source};
 pub(crate) use service_resolver::LOCAL_FIRST;
 pub use service_resolver::{PrioritizeByLocality, Redirect, ResolverFailover, ResolverTarget, ServiceResolver, Subset};
 pub use service_router::{
-    Route, RouteAbort, RouteBackOff, RouteCookie, RouteDelay, RouteDestination, RouteFault, RouteGrpc, RouteHeader,
-    RouteHttpMatch, RouteMatch, RouteMirror, RouteQueryParam, RouteRange, RouteRedirect, RouteRegexRewrite,
-    RouteRespond, ServiceRouter,
+    Route, RouteAbort, RouteBackOff, RouteCookie, RouteCors, RouteDelay, RouteDestination, RouteFault, RouteGrpc,
+    RouteHeader, RouteHttpMatch, RouteMatch, RouteMirror, RouteQueryParam, RouteRange, RouteRedirect,
+    RouteRegexRewrite, RouteRespond, ServiceRouter,
 };
 pub(crate) use service_splitter::percent;
 pub use service_splitter::{ServiceSplitter, Split, Sticky, StickyCookie};
 pub use tcp_route::{TcpRoute, TcpRouteService};
 pub use terminating_gateway::{LinkedService, TerminatingGateway};
+pub use tls_backend::TlsBackend;
 pub use upstream_config::{
     ActiveHealthCheck, ConnectionPool, KEEPALIVE_PROBES_MAX, KEEPALIVE_SECONDS_MAX, Keepalive, Limits,
     PassiveHealthCheck, RetryBudget, UpstreamConfig, UpstreamDefaults,

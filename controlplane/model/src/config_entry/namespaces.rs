@@ -59,7 +59,11 @@ const fn references(kind: Kind) -> &'static [Reference] {
         ],
         Kind::IngressGateway => &[Reference("Listeners.Services", "Name", Service)],
         Kind::TerminatingGateway | Kind::ExportedServices => &[Reference("Services", "Name", Service)],
-        Kind::ApiGateway => &[Reference("Listeners.TLS.Certificates", "Name", Entry)],
+        Kind::ApiGateway => &[
+            Reference("Listeners.TLS.Certificates", "Name", Entry),
+            Reference("TLSBackends", "Name", Plain),
+            Reference("TLSBackends.Services", "Name", Plain),
+        ],
         Kind::HttpRoute => &[Reference("Parents", "Name", Service), Reference("Rules.Services", "Name", Service)],
         Kind::TcpRoute => &[Reference("Parents", "Name", Service), Reference("Services", "Name", Service)],
         Kind::Invariant => &[

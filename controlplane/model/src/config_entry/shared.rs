@@ -151,3 +151,10 @@ pub(super) fn validate_header_size(place: &str, size_kb: Option<u32>, faults: &m
         faults.add(place, format!("must be between 1 and 8192, not {size}"));
     }
 }
+
+/// Whether the text is a DNS name, such a name after `*.`, or `*`.
+pub(super) fn is_host_pattern(text: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    let mut labels = text.strip_prefix("*.").unwrap_or(text).split('.');
+    text == "*" || (text.len() <= 253 && labels.all(|label| !label.is_empty() && label.bytes().all(is_plain)))
+}

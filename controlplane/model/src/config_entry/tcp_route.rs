@@ -4,9 +4,13 @@ use serde::{Deserialize, Serialize};
 
 use super::Entry;
 use super::api_gateway::ResourceReference;
-use super::shared::validate_name;
+use super::shared::{is_default, validate_name};
 use crate::catalog::Meta;
 use crate::faults::Faults;
+use crate::feature::GATEWAY_FIELDS;
+
+const SERVICES_MAX: usize = 128;
+const WEIGHT_MAX: u32 = 1_000_000;
 
 /// The `tcp-route` config entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -19,11 +23,14 @@ pub struct TcpRoute {
     pub meta: Meta,
 }
 
-/// The service that receives the TCP connections of a `tcp-route`.
+/// A service that receives the TCP connections of a `tcp-route`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TcpRouteService {
     pub name: String,
+    /// The share of the connections, if there are several services. Not part of Consul.
+    #[serde(skip_serializing_if = "is_default")]
+    pub weight: u32,
 }
 
 impl Entry for TcpRoute {
@@ -34,12 +41,23 @@ impl Entry for TcpRoute {
     fn validate(&self, faults: &mut Faults) {
         validate_name(&self.name, faults);
         validate_parents(&self.parents, faults);
-        if self.services.len() > 1 {
-            faults.say("tcp-route currently only supports one service");
-        }
-        if self.services.iter().any(|service| service.name.is_empty()) {
-            faults.say("Service name is required");
-        }
+        validate_services("Services", &self.services, faults);
+    }
+
+    fn level(&self) -> u32 {
+        if self.services.iter().any(|service| service.weight > 0) { GATEWAY_FIELDS } else { 0 }
+    }
+}
+
+pub(super) fn validate_services(place: &str, services: &[TcpRouteService], faults: &mut Faults) {
+    if services.len() > 1 && services.iter().any(|service| service.weight == 0) {
+        faults.say("tcp-route currently only supports one service, unless each has a Weight");
+    }
+    if services.iter().any(|service| service.name.is_empty()) {
+        faults.say("Service name is required");
+    }
+    if services.len() > SERVICES_MAX || services.iter().any(|service| service.weight > WEIGHT_MAX) {
+        faults.add(place, format!("must be at most {SERVICES_MAX}, each with a Weight of at most {WEIGHT_MAX}"));
     }
 }
 

@@ -183,21 +183,23 @@ fn cluster(called: IpAddr) -> Resource {
     };
     let transport_socket = Some(socket("raw_buffer", any(&RawBuffer {})));
     let transport = InternalUpstreamTransport { transport_socket, ..InternalUpstreamTransport::default() };
-    let address_name_specifier = Some(AddressNameSpecifier::ServerListenerName(INTERNAL_LISTENER.to_owned()));
-    let listener = EnvoyInternalAddress { address_name_specifier, ..EnvoyInternalAddress::default() };
-    let address = Some(Address { address: Some(address::Address::EnvoyInternalAddress(listener)) });
-    let host_identifier = Some(HostIdentifier::Endpoint(Endpoint { address, ..Endpoint::default() }));
-    let lb_endpoints = vec![LbEndpoint { host_identifier, ..LbEndpoint::default() }];
     Resource::of(&Cluster {
         name: on_demand::resource(called),
         alt_stat_name: STATS.to_owned(),
         circuit_breakers: Some(circuit_breakers(&Limits::default(), RetryBudget::default())),
         transport_socket: Some(socket("internal_upstream", any(&transport))),
-        load_assignment: Some(ClusterLoadAssignment {
-            cluster_name: on_demand::resource(called),
-            endpoints: vec![LocalityLbEndpoints { lb_endpoints, ..LocalityLbEndpoints::default() }],
-            ..ClusterLoadAssignment::default()
-        }),
+        load_assignment: Some(internal_endpoint(on_demand::resource(called), INTERNAL_LISTENER)),
         ..Cluster::default()
     })
+}
+
+/// The endpoints of a cluster that leads to an internal listener.
+pub(super) fn internal_endpoint(cluster_name: String, listener: &str) -> ClusterLoadAssignment {
+    let address_name_specifier = Some(AddressNameSpecifier::ServerListenerName(listener.to_owned()));
+    let listener = EnvoyInternalAddress { address_name_specifier, ..EnvoyInternalAddress::default() };
+    let address = Some(Address { address: Some(address::Address::EnvoyInternalAddress(listener)) });
+    let host_identifier = Some(HostIdentifier::Endpoint(Endpoint { address, ..Endpoint::default() }));
+    let lb_endpoints = vec![LbEndpoint { host_identifier, ..LbEndpoint::default() }];
+    let endpoints = vec![LocalityLbEndpoints { lb_endpoints, ..LocalityLbEndpoints::default() }];
+    ClusterLoadAssignment { cluster_name, endpoints, ..ClusterLoadAssignment::default() }
 }

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use weft_mesh::authz::Authorization;
-use weft_mesh::plan::{EdgeTls, Inbound, LeafRequest, Origination, PeerService, SecretRef};
+use weft_mesh::plan::{EdgeTls, Inbound, LeafRequest, Origination, PeerService, SecretRef, TlsBackendCluster};
 use weft_mesh::settings::{TlsRules, TlsVersion};
 use weft_model::config_entry::Protocol;
 use weft_proto::any;
 use weft_proto::envoy::core::{
-    ApiConfigSource, ApiVersion, ConfigSource, TransportSocket, api_config_source, config_source, transport_socket,
+    ApiConfigSource, ApiVersion, ConfigSource, DataSource, TransportSocket, api_config_source, config_source,
+    data_source, transport_socket,
 };
 use weft_proto::envoy::extension::tls::common_tls_context::{
     CombinedCertificateValidationContext, ValidationContextType,
@@ -99,15 +100,54 @@ fn verifying(rules: &TlsRules, protocol: Protocol, (sni, spiffe_id): (&str, &str
     socket(any(&context))
 }
 
-/// The TLS transport socket of a gateway's listener for clients outside the mesh, which need no certificate.
+/// The TLS transport socket of a gateway's listener for clients outside the mesh.
 pub(super) fn edge(spec: &EdgeTls, is_http: bool) -> TransportSocket {
+    let verifies = !spec.client_roots.is_empty();
     let common = CommonTlsContext {
         tls_params: Some(parameters(&spec.rules)),
         tls_certificate_sds_secret_configs: spec.certificates.iter().map(referenced).collect(),
+        validation_context_type: verifies.then(|| trusting(&spec.client_roots, Vec::new())),
         alpn_protocols: if is_http { vec!["h2".to_owned(), "http/1.1".to_owned()] } else { Vec::new() },
         ..CommonTlsContext::default()
     };
-    socket(any(&DownstreamTlsContext { common_tls_context: Some(common), ..DownstreamTlsContext::default() }))
+    socket(any(&DownstreamTlsContext {
+        common_tls_context: Some(common),
+        require_client_certificate: verifies.then(|| boolean(true)),
+        // A resumed session would be accepted after the client's certificate has expired.
+        disable_stateful_session_resumption: verifies,
+        session_ticket_keys_type: verifies
+            .then_some(downstream_tls_context::SessionTicketKeysType::DisableStatelessSessionResumption(true)),
+        ..DownstreamTlsContext::default()
+    }))
+}
+
+/// The TLS transport socket from an API gateway to an application.
+pub(super) fn to_backend(spec: &TlsBackendCluster) -> TransportSocket {
+    use subject_alt_name_matcher::SanType;
+    let matcher = |name: &String| SubjectAltNameMatcher {
+        san_type: if name.contains(':') { SanType::Uri } else { SanType::Dns }.into(),
+        ..uri(exact(name))
+    };
+    let common = CommonTlsContext {
+        tls_params: Some(parameters(&TlsRules { min: TlsVersion::V1_2, ..TlsRules::default() })),
+        alpn_protocols: vec![if spec.cluster.protocol == Protocol::Http { "http/1.1" } else { "h2" }.to_owned()],
+        validation_context_type: Some(trusting(&spec.roots, spec.names.iter().map(matcher).collect())),
+        ..CommonTlsContext::default()
+    };
+    let sni = spec.server_name.clone();
+    socket(any(&UpstreamTlsContext { common_tls_context: Some(common), sni, ..UpstreamTlsContext::default() }))
+}
+
+/// Accepts the certificates of these CAs that have one of the names, or without `names` all of them.
+fn trusting(pem: &str, names: Vec<SubjectAltNameMatcher>) -> ValidationContextType {
+    // Envoy cannot read indented PEM, which a heredoc often has.
+    let specifier =
+        Some(data_source::Specifier::InlineString(pem.lines().flat_map(|line| [line.trim(), "\n"]).collect()));
+    ValidationContextType::ValidationContext(CertificateValidationContext {
+        trusted_ca: Some(DataSource { specifier, ..DataSource::default() }),
+        match_typed_subject_alt_names: names,
+        ..CertificateValidationContext::default()
+    })
 }
 
 /// The TLS transport socket from a terminating gateway to a service, whose certificate must have one of `names`.

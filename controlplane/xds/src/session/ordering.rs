@@ -91,7 +91,13 @@ impl<'a> PushOrder<'a> {
         let Some(resource) = self.set.get(pointer.of, &pointer.name) else {
             return Readiness::Ready;
         };
-        if !state.subscription.covers(&pointer.name) {
+        // An Envoy with an older bootstrap configuration rejects internal listeners, and never gets their clusters. Only the
+        // routes to these clusters fail.
+        let is_rejected_listener = |to: &Ref| {
+            to.of == ResourceType::Listener
+                && self.set.get(to.of, &to.name).is_some_and(|it| self.types[to.of].has_rejected(it))
+        };
+        if !state.subscription.covers(&pointer.name) || resource.refs().iter().any(is_rejected_listener) {
             Readiness::Ready
         } else if state.holds(&pointer.name) {
             // A cluster without its endpoints, or without its members, would answer requests with an error.

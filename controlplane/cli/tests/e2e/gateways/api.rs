@@ -15,11 +15,11 @@ fn route(name: &str, hostnames: &[&str], rules: &Value) -> Value {
     json!({ "Kind": "http-route", "Name": name, "Parents": [{ "Name": "edge" }], "Hostnames": hostnames, "Rules": rules })
 }
 
-fn rule(kind: &str, path: &str, service: &str) -> Value {
+pub(super) fn rule(kind: &str, path: &str, service: &str) -> Value {
     json!({ "Matches": [{ "Path": { "Match": kind, "Value": path } }], "Services": [{ "Name": service }] })
 }
 
-fn inline(name: &str, identity: &Identity) -> Value {
+pub(super) fn inline(name: &str, identity: &Identity) -> Value {
     json!({ "Kind": "inline-certificate", "Name": name, "Certificate": identity.chain, "PrivateKey": identity.key })
 }
 

@@ -3,6 +3,7 @@
 mod api;
 mod ingress;
 mod terminating;
+mod tls;
 
 use std::sync::Arc;
 

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Map;
 use weft_model::config_entry::{
     ApiGateway, ApiGatewayListener, ApiGatewayPolicy, BUILTIN_CA, FileSystemCertificate, HttpRoute, HttpRouteMatch,
-    HttpRouteRule, Kind, Protocol, ResourceReference, TlsDirection,
+    HttpRouteRule, Kind, Protocol, ResourceReference, TcpRoute, TcpRouteService, TlsDirection,
 };
+use weft_model::discovery_chain::digest;
 use weft_state::StateView;
 
 use super::edge::{self, Edge};
@@ -27,16 +28,40 @@ type Choices = BTreeSet<BTreeSet<String>>;
 /// Adds the listeners and clusters of an API gateway to its plan.
 pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &Gateway<'_>) {
     let entry = gateway.entry::<ApiGateway>(plan, mesh, view);
-    // Listeners with the same port have the same protocol and host name.
-    let mut by_port = BTreeMap::<u16, Vec<BoundListener<'_>>>::new();
+    // Listeners with the same port and server name have the same protocol and host name.
+    let mut by_port = BTreeMap::<u16, BTreeMap<&str, Vec<BoundListener<'_>>>>::new();
     for bound in gateway::bind(mesh, view, &entry) {
-        by_port.entry(bound.listener.port).or_default().push(bound);
+        let (port, server_name) = bound.listener.connections();
+        by_port.entry(port).or_default().entry(server_name).or_default().push(bound);
     }
     let (mut edge, mut choices) = (Edge::new(plan, mesh, view, gateway), Choices::new());
-    for (port, listeners) in &by_port {
+    edge.tls_backends = &entry.tls_backends;
+    for (port, by_name) in &by_port {
         let about = format!("listener on port {port} of {}", gateway.service.id);
-        if let Err(why) = add_listener(&mut edge, &about, (*port, listeners), &mut choices) {
-            edge.plan.notice(about, format!("{why}; the port is closed"));
+        let is_shared = by_name.values().flatten().any(|bound| !bound.listener.tls.server_name.is_empty());
+        let (mut prefix, mut chains) = ("http".to_owned(), Vec::new());
+        for (name, listeners) in by_name {
+            let server_names = Vec::from_iter((*name != hosts::ANY).then(|| (*name).to_owned()));
+            // The name of a route table is a part of the names of statistics, which dots would divide.
+            let table = if server_names.is_empty() { port.to_string() } else { format!("{port}_{}", digest(name)) };
+            match chain(&mut edge, &about, (table, listeners), &mut choices) {
+                Ok((tls, traffic)) => chains.push(EdgeChain { server_names, tls, traffic }),
+                // A listener with a wider server name must not get these connections.
+                Err(why) if is_shared => {
+                    edge.plan.notice(&about, format!("{why}; the connections for {name} are closed"));
+                    chains.push(EdgeChain { server_names, tls: None, traffic: EdgeTraffic::Split(Vec::new()) });
+                }
+                Err(why) => edge.plan.notice(&about, format!("{why}; the port is closed")),
+            }
+            // Envoy keeps the socket of a listener only while its name stays.
+            match tcp_services(listeners) {
+                [only] if !is_shared && only.weight == 0 => prefix.clone_from(&only.name),
+                [_, ..] if !is_shared => "tcp".clone_into(&mut prefix),
+                _ => {}
+            }
+        }
+        if !chains.is_empty() {
+            edge.listen(&prefix, *port, &chains);
         }
     }
     edge.finish(&by_port.keys().copied().collect());
@@ -47,30 +72,31 @@ pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &
     }
 }
 
-fn add_listener(
+/// The filter chain of listeners that have the same connections. `table` is the name of its route table.
+fn chain(
     edge: &mut Edge<'_>,
     about: &str,
-    (port, listeners): (u16, &[BoundListener<'_>]),
+    (table, listeners): (String, &[BoundListener<'_>]),
     choices: &mut Choices,
-) -> Result<(), String> {
+) -> Result<(Option<EdgeTls>, EdgeTraffic), String> {
     let has_tls = listeners.iter().any(|bound| !bound.listener.tls.certificates.is_empty());
     if has_tls && listeners.iter().all(|bound| bound.certificates.is_empty()) {
         return Err("none of the certificates can be used".to_owned());
     }
     listeners.iter().filter(|_| !has_tls).try_for_each(|bound| restrictions::check_plain_text(&bound.listener.tls))?;
-    let (prefix, names, traffic) = if listeners.iter().any(|bound| bound.listener.protocol == "http") {
+    let (names, traffic) = if listeners.iter().any(|bound| bound.listener.protocol == "http") {
         let hosts = virtual_hosts(edge, listeners);
         let groups = hosts.iter().flat_map(|host| &host.groups);
         choices.extend(groups.map(RouteGroup::providers).filter(|providers| !providers.is_empty()));
         let names = hosts.iter().map(|host| host.name.clone()).collect();
-        let mut traffic = edge.http(EdgeRoutes { name: port.to_string(), hosts }, true);
+        let mut traffic = edge.http(EdgeRoutes { name: table, hosts }, true);
         if let EdgeTraffic::Http(http) = &mut traffic {
             let sizes = listeners
                 .iter()
                 .filter_map(|bound| bound.listener.max_request_headers_kb.or(http.max_request_headers_kb));
             http.max_request_headers_kb = sizes.min();
         }
-        ("http".to_owned(), names, traffic)
+        (names, traffic)
     } else {
         if listeners
             .iter()
@@ -78,15 +104,15 @@ fn add_listener(
         {
             return Err("a JWT policy needs the protocol http".to_owned());
         }
-        let route = listeners.iter().flat_map(|bound| &bound.routes).next();
-        let service =
-            route.and_then(|route| gateway::route_services(route).pop_first()).ok_or("no tcp-route is bound")?;
-        let upstream = edge.upstream(&service, false, Map::new())?;
-        (service.to_string(), Vec::new(), EdgeTraffic::Tcp(upstream.outbound))
+        let services = Some(tcp_services(listeners)).filter(|all| !all.is_empty()).ok_or("no tcp-route is bound")?;
+        (Vec::new(), edge.tcp(services)?)
     };
-    let tls = tls(edge, about, listeners, names);
-    edge.listen(&prefix, port, &[EdgeChain { server_names: Vec::new(), tls, traffic }]);
-    Ok(())
+    Ok((tls(edge, about, listeners, names), traffic))
+}
+
+fn tcp_services<'a>(listeners: &'a [BoundListener<'_>]) -> &'a [TcpRouteService] {
+    let route = listeners.iter().flat_map(|bound| &bound.routes).find_map(|route| route.document::<TcpRoute>());
+    route.map_or(&[], |route| &route.services)
 }
 
 fn requires_token(policy: &ApiGatewayPolicy) -> bool {
@@ -170,7 +196,7 @@ fn group(
 /// The TLS of a port. `names` are the hosts of its routes.
 fn tls(edge: &mut Edge<'_>, about: &str, listeners: &[BoundListener<'_>], mut names: Vec<String>) -> Option<EdgeTls> {
     let first = listeners.iter().find(|bound| !bound.certificates.is_empty())?.listener;
-    names.extend(hosts::parse(&first.hostname));
+    names.extend([&first.hostname, &first.tls.server_name].into_iter().flat_map(|name| hosts::parse(name)));
     let mut certificates = Vec::new();
     for reference in listeners.iter().flat_map(|bound| &bound.certificates) {
         let certificate = certificate(edge, reference, &names);
@@ -188,7 +214,7 @@ fn tls(edge: &mut Edge<'_>, about: &str, listeners: &[BoundListener<'_>], mut na
     };
     // The listeners of a port share its handshakes, which have to satisfy all of them.
     let rules = listeners.iter().map(of_listener).reduce(TlsRules::and)?;
-    Some(EdgeTls { rules, certificates })
+    Some(EdgeTls { rules, certificates, client_roots: first.tls.client_ca_certificates.clone() })
 }
 
 /// Adds the secret of a certificate.

@@ -7,20 +7,22 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 use weft_model::ServiceName;
-use weft_model::config_entry::{Protocol, TlsDirection};
+use weft_model::config_entry::{Protocol, TcpRouteService, TlsBackend, TlsDirection};
 use weft_state::StateView;
 
 use super::addresses::distinct;
 use super::{
     EdgeChain, EdgeHttp, EdgeListener, EdgeRoutes, EdgeTls, EdgeTraffic, Gateway, GatewayAddress, GatewayPart,
-    LeafRequest, RouteGroup, SecretRef, VirtualHost,
+    LeafRequest, RouteGroup, SecretRef, TlsBackendCluster, VirtualHost,
 };
 use crate::address::Bind;
 use crate::defaults::Defaults;
 use crate::gateway::hosts;
 use crate::opaque::Opaque;
 use crate::plan::filters::Extensions;
-use crate::plan::{ExtensionKind, Listeners, Outbound, Part, Plan, RaisedLimits, RouteTable, outbound, telemetry};
+use crate::plan::{
+    Cluster, ExtensionKind, Listeners, Outbound, Part, Plan, RaisedLimits, RouteTable, outbound, telemetry,
+};
 use crate::routing::{Action, Criteria, PathCriterion, Respond, Route};
 use crate::settings::TlsRules;
 use crate::{Mesh, Notice, effective};
@@ -32,6 +34,7 @@ pub(super) struct Edge<'a> {
     pub(super) view: &'a StateView<'a>,
     gateway: &'a Gateway<'a>,
     listeners: Listeners,
+    pub(super) tls_backends: &'a [TlsBackend],
     /// The services that the gateway calls, each with the settings that it was added with.
     upstreams: BTreeMap<ServiceName, (Settings, Result<Upstream, String>)>,
     /// The hosts of the certificate from the mesh's CA; `None` if no listener uses it.
@@ -68,6 +71,7 @@ impl<'a> Edge<'a> {
             view,
             gateway,
             listeners,
+            tls_backends: &[],
             upstreams: BTreeMap::new(),
             certified: None,
             trusted_hops,
@@ -121,11 +125,43 @@ impl<'a> Edge<'a> {
         for part in parts {
             if let Part::Routes(routes) = part {
                 table = Some(routes);
+            } else if is_http
+                && let Some(cluster) = part.cluster()
+                && let Some(backend) = self.tls_backends.iter().find(|it| it.name == cluster.id.target.service.as_str())
+            {
+                self.add_tls_backend(about, backend, cluster);
             } else {
                 self.plan.parts.insert(part);
             }
         }
         Ok(Upstream { outbound: Arc::new(outbound), table })
+    }
+
+    fn add_tls_backend(&mut self, about: &str, backend: &TlsBackend, cluster: &Arc<Cluster>) {
+        let traffic = self.tcp(&backend.services).unwrap_or_else(|why| {
+            self.plan.notice(about, format!("the requests for {} fail: {why}", backend.name));
+            EdgeTraffic::Split(Vec::new())
+        });
+        let names = Some(backend.subject_alt_names.clone()).filter(|names| !names.is_empty());
+        self.plan.add_gateway_part(GatewayPart::TlsBackend(Box::new(TlsBackendCluster {
+            cluster: Arc::clone(cluster),
+            traffic,
+            server_name: backend.sni.clone(),
+            roots: backend.ca_certificates.clone(),
+            names: names.unwrap_or_else(|| vec![backend.sni.clone()]),
+            form: self.listeners.form,
+        })));
+    }
+
+    /// Adds the clusters of services that get connections, and returns the traffic of the filter chain that uses them.
+    pub(super) fn tcp(&mut self, services: &[TcpRouteService]) -> Result<EdgeTraffic, String> {
+        let mut legs = Vec::new();
+        for service in services {
+            let name = service.name.as_str().into();
+            crate::gateway::check_protocol(self.view, &name, false)?;
+            legs.push((self.upstream(&name, false, Map::new())?.outbound, service.weight));
+        }
+        Ok(if let [(only, _)] = &legs[..] { EdgeTraffic::Tcp(Arc::clone(only)) } else { EdgeTraffic::Split(legs) })
     }
 
     /// Adds a route table, and returns the traffic of the filter chain that uses it.
@@ -227,7 +263,7 @@ pub(super) fn tls(
     if matches!(versions.tls_min_version.as_str(), "" | "TLS_AUTO") {
         "TLSv1_2".clone_into(&mut versions.tls_min_version);
     }
-    EdgeTls { rules: TlsRules::read(Some(&versions), about, notices), certificates }
+    EdgeTls { rules: TlsRules::read(Some(&versions), about, notices), certificates, client_roots: String::new() }
 }
 
 /// A route that the gateway answers itself.

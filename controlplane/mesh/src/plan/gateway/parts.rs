@@ -11,7 +11,7 @@ use super::TokenRequirement;
 use crate::address::Bind;
 use crate::authz::Expr;
 use crate::plan::{
-    ClusterId, ConnectionFilter, ExtensionFilterRef, Inbound, ListenerForm, OtlpLog, Outbound, Tokens, Tracing,
+    Cluster, ClusterId, ConnectionFilter, ExtensionFilterRef, Inbound, ListenerForm, OtlpLog, Outbound, Tokens, Tracing,
 };
 use crate::routing::{Balance, HeaderEdits, Route};
 use crate::settings::TlsRules;
@@ -33,6 +33,22 @@ pub enum GatewayPart {
     LinkedRoutes(Arc<Inbound>),
     /// The cluster and the endpoints of a service behind a terminating gateway.
     LinkedCluster(Box<LinkedCluster>),
+    /// The cluster of an application that expects TLS from an API gateway.
+    TlsBackend(Box<TlsBackendCluster>),
+}
+
+/// A cluster whose TLS connections run inside TCP connections of the mesh.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TlsBackendCluster {
+    pub cluster: Arc<Cluster>,
+    /// Where the connections go.
+    pub traffic: EdgeTraffic,
+    pub server_name: String,
+    /// The CA certificates in PEM.
+    pub roots: String,
+    /// The host names and URIs of which the application's certificate needs one. Never empty.
+    pub names: Vec<String>,
+    pub form: ListenerForm,
 }
 
 /// A certificate from the mesh's CA that a gateway needs besides the leaf of its own service.
@@ -69,6 +85,8 @@ pub struct EdgeChain {
 pub enum EdgeTraffic {
     /// Passes them on to an upstream.
     Tcp(Arc<Outbound>),
+    /// Divides them among upstreams, each with its weight. Without any, closes them.
+    Split(Vec<(Arc<Outbound>, u32)>),
     /// Routes their requests.
     Http(EdgeHttp),
 }
@@ -93,12 +111,14 @@ pub struct EdgeHttp {
     pub tracing: Option<Tracing>,
 }
 
-/// The TLS of a filter chain. Clients need no certificate.
+/// The TLS of a filter chain.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EdgeTls {
     pub rules: TlsRules,
     /// The proxy chooses among them by the server name that the client asks for, and else takes the first.
     pub certificates: Vec<SecretRef>,
+    /// The CA certificates in PEM that verify clients; empty: clients need no certificate.
+    pub client_roots: String,
 }
 
 /// A reference to an SDS secret.

@@ -10,7 +10,7 @@ use super::{EdgeListener, EdgeTraffic, GatewayPart, NextHop};
 use crate::Mesh;
 use crate::address::Bind;
 use crate::delivery::{End, Router};
-use crate::plan::{Part, Plan, PlannedUpstream};
+use crate::plan::{Outbound, Part, Plan, PlannedUpstream};
 
 impl Plan {
     /// The upstreams of a gateway, once for each listener that leads to them. Empty for a sidecar.
@@ -51,12 +51,18 @@ impl Plan {
     fn of_edge(&self, router: &Router<'_>, listener: &EdgeListener, trust_domain: &str) -> Vec<PlannedUpstream> {
         let mut found = Vec::new();
         let Bind::Tcp { port, .. } = listener.bind else { return found };
+        let of_connections = |outbound: &Outbound| {
+            Some(forwarded(outbound.name.clone(), &listener.name, outbound.cluster.as_ref()?.name(trust_domain)))
+        };
         for chain in &listener.chains {
             let http = match &chain.traffic {
                 EdgeTraffic::Http(http) => http,
                 EdgeTraffic::Tcp(outbound) => {
-                    let cluster = outbound.cluster.as_ref().map(|cluster| cluster.name(trust_domain));
-                    found.extend(cluster.map(|cluster| forwarded(outbound.name.clone(), &listener.name, cluster)));
+                    found.extend(of_connections(outbound));
+                    continue;
+                }
+                EdgeTraffic::Split(legs) => {
+                    found.extend(legs.iter().filter_map(|(outbound, _)| of_connections(outbound)));
                     continue;
                 }
             };

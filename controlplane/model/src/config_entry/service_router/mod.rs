@@ -1,6 +1,7 @@
 //! `service-router`: routes HTTP requests for a service by path, header, query parameter, method and more. The first
 //! route that matches applies.
 
+mod cors;
 mod criteria;
 mod destination;
 mod reply;
@@ -11,7 +12,9 @@ use super::Entry;
 use super::shared::validate_name;
 use crate::catalog::Meta;
 use crate::faults::Faults;
+use crate::feature::{ENTRY_ADDITIONS, GATEWAY_FIELDS};
 
+pub use cors::RouteCors;
 pub use criteria::{RouteCookie, RouteGrpc, RouteHeader, RouteHttpMatch, RouteMatch, RouteQueryParam, RouteRange};
 pub use destination::{
     RouteAbort, RouteBackOff, RouteDelay, RouteDestination, RouteFault, RouteMirror, RouteRegexRewrite,
@@ -46,6 +49,8 @@ pub struct Route {
     /// Answers matching requests. Consul has no such answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub respond: Option<RouteRespond>,
+    #[serde(rename = "CORS", skip_serializing_if = "Option::is_none")]
+    pub cors: Option<RouteCors>,
 }
 
 impl Entry for ServiceRouter {
@@ -54,7 +59,8 @@ impl Entry for ServiceRouter {
             let http = route.criteria.as_mut().and_then(|criteria| criteria.http.as_mut());
             let methods = http.into_iter().flat_map(|http| &mut http.methods);
             let retried = route.destination.iter_mut().flat_map(|destination| &mut destination.retry_methods);
-            methods.chain(retried).for_each(|method| method.make_ascii_uppercase());
+            let allowed = route.cors.iter_mut().flat_map(|cors| &mut cors.allow_methods);
+            methods.chain(retried).chain(allowed).for_each(|method| method.make_ascii_uppercase());
         }
     }
 
@@ -73,6 +79,15 @@ impl Entry for ServiceRouter {
                 std::iter::once(destination.service.as_str()).chain(mirrors)
             })
             .collect()
+    }
+
+    fn level(&self) -> u32 {
+        let is_new = |route: &Route| route.cors.is_some() || route.redirect.iter().any(|it| !it.headers.is_empty());
+        match (self.routes.iter().any(is_new), self.has_additions()) {
+            (true, _) => GATEWAY_FIELDS,
+            (false, true) => ENTRY_ADDITIONS,
+            (false, false) => 0,
+        }
     }
 
     fn has_consul_forms(&self) -> bool {
@@ -108,6 +123,10 @@ impl Route {
         }
         if let Some(redirect) = &self.redirect {
             redirect.validate(&format!("{place}.Redirect"), http.is_some_and(RouteHttpMatch::has_prefix), faults);
+        }
+        if let Some(cors) = &self.cors {
+            let changes = self.destination.as_ref().and_then(|to| to.request_headers.as_ref());
+            cors.validate(&format!("{place}.CORS"), changes, faults);
         }
         if let Some(respond) = &self.respond {
             respond.validate(&format!("{place}.Respond"), faults);

@@ -33,6 +33,9 @@ pub struct RouteRedirect {
     /// 301, 302, 303, 307 or 308; 0 means 301.
     #[serde(skip_serializing_if = "is_default")]
     pub status: u32,
+    /// Further headers of the response.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
 }
 
 /// Answers requests with a fixed response.
@@ -68,8 +71,12 @@ impl RouteRedirect {
                 faults.add(format!("{place}.{field}"), format!("must start with '/', not {path:?}"));
             }
         }
-        if *self == (Self { status: self.status, ..Self::default() }) {
-            faults.add(place, "should change the Scheme, Host, Port, Path, PathPrefix or query");
+        if *self == Self::default() {
+            faults.add(place, "should change the Scheme, Host, Port, Path, PathPrefix or query, or have a Status");
+        }
+        validate_headers(place, &self.headers, faults);
+        if self.headers.keys().any(|name| name.eq_ignore_ascii_case("location")) {
+            faults.add(format!("{place}.Headers"), "cannot contain Location: use Scheme, Host, Port and Path");
         }
         for (field, text) in [("Host", &self.host), ("Path", &self.path), ("PathPrefix", &self.path_prefix)] {
             if text.contains(['\r', '\n', ' ', '\0']) {
@@ -90,10 +97,14 @@ impl RouteRespond {
                 format!("is too long (limit: {BODY_MAX} bytes, has {})", self.body.len()),
             );
         }
-        for (name, value) in &self.headers {
-            if let Some(fault) = header_fault(name, value) {
-                faults.add(format!("{place}.Headers[{name:?}]"), fault);
-            }
+        validate_headers(place, &self.headers, faults);
+    }
+}
+
+fn validate_headers(place: &str, headers: &BTreeMap<String, String>, faults: &mut Faults) {
+    for (name, value) in headers {
+        if let Some(fault) = header_fault(name, value) {
+            faults.add(format!("{place}.Headers[{name:?}]"), fault);
         }
     }
 }

@@ -16,6 +16,8 @@ mod router;
 pub(super) mod rule;
 mod tcp_proxy;
 
+use std::sync::Arc;
+
 use weft_mesh::authz::Authorization;
 use weft_mesh::plan::{EdgeHttp, ExposedPath, ExtensionFilterRef, Inbound, Outbound};
 use weft_mesh::settings::Settings;
@@ -153,6 +155,13 @@ pub(super) fn separate(chain: &mut FilterChain, name: String) -> Option<Resource
 /// called.
 pub(super) fn passthrough(cluster: &str, settings: &Settings) -> Filter {
     network(tcp_proxy::NAME, tcp_proxy::passthrough(cluster, settings))
+}
+
+/// The network filters that divide connections among upstreams by weight. A chain without filters closes its connections.
+pub(super) fn split(legs: &[(Arc<Outbound>, u32)], trust_domain: &str, settings: &Settings) -> Vec<Filter> {
+    let Some((first, _)) = legs.first() else { return Vec::new() };
+    let proxy = network(tcp_proxy::NAME, tcp_proxy::split(first, legs, trust_domain, settings));
+    connection::before(&first.connection_filters, proxy)
 }
 
 /// The network filters of the listener for an exposed path. Its route configuration has the same name.

@@ -1,5 +1,7 @@
 //! The TCP proxy filter, which forwards connections to a cluster.
 
+use std::sync::Arc;
+
 use weft_mesh::plan::{ConnectionFilter, Inbound, ListenerForm, Outbound};
 use weft_mesh::routing::Hashed;
 use weft_mesh::settings::Settings;
@@ -47,6 +49,21 @@ pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings)
         idle_timeout,
         hash_policy: spec.hashes_source.then(source_ip).into_iter().collect(),
         ..after(&spec.connection_filters, proxy)
+    })
+}
+
+/// The filter for several upstreams, each with its weight. It has the statistics of the `first` one.
+pub(super) fn split(first: &Outbound, legs: &[(Arc<Outbound>, u32)], trust_domain: &str, settings: &Settings) -> Any {
+    let clusters = legs.iter().filter_map(|(leg, weight)| {
+        let name = leg.cluster.as_ref()?.name(trust_domain);
+        Some(weighted_cluster::ClusterWeight { name, weight: *weight, metadata_match: None })
+    });
+    let raised = legs.iter().fold(first.raised, |all, (leg, _)| all.max_with(leg.raised));
+    any(&TcpProxy {
+        cluster_specifier: Some(ClusterSpecifier::WeightedClusters(WeightedCluster { clusters: clusters.collect() })),
+        idle_timeout: raised.tcp_idle_ms.map(millis),
+        hash_policy: legs.iter().any(|(leg, _)| leg.hashes_source).then(source_ip).into_iter().collect(),
+        ..after(&first.connection_filters, proxy(first.stat_prefix.clone(), String::new(), settings))
     })
 }
 

@@ -6,7 +6,7 @@ use weft_model::discovery_chain::Target;
 use weft_proto::any;
 use weft_proto::envoy::core::TrafficDirection;
 use weft_proto::envoy::filter::listener::proxy_protocol::ProxyProtocol;
-use weft_proto::envoy::listener::{FilterChain, FilterChainMatch, Listener, ListenerFilter, listener_filter};
+use weft_proto::envoy::listener::{Filter, FilterChain, FilterChainMatch, Listener, ListenerFilter, listener_filter};
 use weft_proto::envoy::route::{Route, RouteConfiguration, VirtualHost};
 
 use crate::resources::common::bind_address;
@@ -20,10 +20,7 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
     let chain = |chain: &EdgeChain| FilterChain {
         filter_chain_match: (!chain.server_names.is_empty())
             .then(|| FilterChainMatch { server_names: chain.server_names.clone(), ..FilterChainMatch::default() }),
-        filters: match &chain.traffic {
-            EdgeTraffic::Tcp(outbound) => filter::outbound(outbound, trust_domain, settings),
-            EdgeTraffic::Http(http) => filter::edge(http, settings),
-        },
+        filters: filters(&chain.traffic, trust_domain, settings),
         transport_socket: chain.tls.as_ref().map(|spec| tls::edge(spec, matches!(chain.traffic, EdgeTraffic::Http(_)))),
         ..FilterChain::default()
     };
@@ -42,6 +39,14 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
         access_log: access_log::of_listener(settings.access_log.as_ref()),
         ..Listener::default()
     })
+}
+
+pub(super) fn filters(traffic: &EdgeTraffic, trust_domain: &str, settings: &Settings) -> Vec<Filter> {
+    match traffic {
+        EdgeTraffic::Tcp(outbound) => filter::outbound(outbound, trust_domain, settings),
+        EdgeTraffic::Split(legs) => filter::split(legs, trust_domain, settings),
+        EdgeTraffic::Http(http) => filter::edge(http, settings),
+    }
 }
 
 fn proxy_protocol() -> ListenerFilter {

@@ -3,6 +3,7 @@
 mod edge;
 mod secret;
 mod terminating;
+mod tls_backend;
 
 use weft_mesh::Mesh;
 use weft_mesh::plan::GatewayPart;
@@ -18,6 +19,9 @@ pub(super) fn build(mesh: &Mesh, view: &StateView<'_>, part: &GatewayPart, trust
     match part {
         GatewayPart::Listener(spec) => {
             Built::of([edge::listener(spec, trust_domain, &mesh.listener_settings(view, spec.form))])
+        }
+        GatewayPart::TlsBackend(spec) => {
+            Built::of(tls_backend::resources(spec, trust_domain, &mesh.listener_settings(view, spec.form)))
         }
         GatewayPart::Routes(table) => Built::of([edge::routes(table, trust_domain)]),
         GatewayPart::Tokens(tokens) => Built::of([jwt_authn::of_gateway(tokens)]),

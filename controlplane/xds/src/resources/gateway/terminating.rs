@@ -19,7 +19,7 @@ use crate::set::Resource;
 
 /// How long an idle HTTP connection to a service stays open. Servers commonly close theirs after 5 seconds, and a request
 /// that is sent at this moment would fail.
-const IDLE_MS: u64 = 4000;
+pub(super) const IDLE_MS: u64 = 4000;
 
 pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingListener) -> Built {
     let settings = mesh.listener_settings(view, spec.form);

@@ -89,7 +89,9 @@ fn route(route: &Spec, to: &Clusters<'_>) -> Route {
             ..plain
         },
         routing::Action::Redirect(redirect) => {
-            Route { action: Some(Action::Redirect(self::redirect(redirect))), ..plain }
+            let headers = HeaderEdits { set: redirect.headers.clone(), ..HeaderEdits::default() };
+            let action = Some(Action::Redirect(self::redirect(redirect)));
+            Route { action, response_headers_to_add: added(&headers), ..plain }
         }
         routing::Action::Respond(respond) => {
             let body = data_source::Specifier::InlineString(respond.body.clone());
