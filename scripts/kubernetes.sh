@@ -15,9 +15,10 @@ conda_packages=(
     coredns-1.8.4-ha8f183a_0.tar.bz2:c08a38880c25d4e5ac2be81f308530d3be55a25b7ee6cbeea67552a449273c7e
 )
 gateway_api=v1.6.3:7c5d0a931d6ffb3e08ac4d5318969faaa6acf25a40ad13cc5978c22117e9b64b
+definitions=(gatewayclasses gateways httproutes grpcroutes tlsroutes tcproutes backendtlspolicies referencegrants)
 debian_packages=(etcd-server containerd runc containernetworking-plugins busybox-static)
 
-tools=$WEFT_CACHE/kubernetes-$(echo "${conda_packages[*]} $gateway_api ${debian_packages[*]}" | sha256sum | cut -c -8)
+tools=$WEFT_CACHE/kubernetes-$(echo "${conda_packages[*]} $gateway_api ${definitions[*]} ${debian_packages[*]}" | sha256sum | cut -c -8)
 if [ ! -d "$tools" ]; then
     echo "fetching Kubernetes into $tools" >&2
     [ "$(uname -m)" = x86_64 ] || { echo "the Kubernetes test cluster needs an x86-64 machine" >&2; exit 1; }
@@ -37,8 +38,9 @@ if [ ! -d "$tools" ]; then
     done
     curl -sSfL --retry 3 -o gateway-api.zip "https://proxy.golang.org/sigs.k8s.io/gateway-api/@v/${gateway_api%:*}.zip"
     echo "${gateway_api#*:}  gateway-api.zip" | sha256sum --check --quiet >&2
-    unzip -q -j gateway-api.zip '*/config/crd/standard/*'{gatewayclasses,_gateways,httproutes,grpcroutes,referencegrants}.yaml \
-        -d tools/gateway-api
+    for kind in "${definitions[@]}"; do
+        unzip -q -j gateway-api.zip "*/config/crd/standard/*_$kind.yaml" -d tools/gateway-api
+    done
     mv tools "$tools"
 fi
 echo "$tools"

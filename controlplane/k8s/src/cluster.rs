@@ -10,8 +10,7 @@ use weft_model::names::namespace::{DEFAULT, join};
 
 use crate::config::kinds::CUSTOM_KINDS;
 use crate::kubernetes::resource::{
-    ENDPOINT_SLICE, GATEWAY, GATEWAY_CLASS, GRPC_ROUTE, HTTP_ROUTE, NAMESPACE, NODE, POD, REFERENCE_GRANT, SERVICE,
-    SERVICE_ACCOUNT,
+    ENDPOINT_SLICE, NAMESPACE, NODE, POD, REFERENCE_GRANT, ROUTING_KINDS, SERVICE, SERVICE_ACCOUNT,
 };
 use crate::kubernetes::watch::{Table, Watch};
 use crate::kubernetes::{Key, Kubernetes, Object, Resource};
@@ -104,8 +103,8 @@ pub(crate) async fn watch(
     }
     if settings.inject.enabled {
         watches.push(reduced(SERVICE_ACCOUNT, without_version));
-        let routing = [GATEWAY_CLASS, GATEWAY, HTTP_ROUTE, GRPC_ROUTE, REFERENCE_GRANT];
-        let whole = routing.into_iter().chain(CUSTOM_KINDS.iter().map(|kind| kind.resource));
+        let routing = ROUTING_KINDS.into_iter().chain([REFERENCE_GRANT]);
+        let whole = routing.chain(CUSTOM_KINDS.iter().map(|kind| kind.resource));
         watches.extend(whole.map(|resource| reduced(resource, |object| object)));
         let (of_slices, slices) =
             (sender.clone(), Watch { resource: ENDPOINT_SLICE, labels: "", read: |slice| Slice::read(&slice) });

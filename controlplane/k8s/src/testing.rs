@@ -8,8 +8,7 @@ use serde_json::{Value, json};
 use crate::cluster::Cluster;
 use crate::config::kinds::CUSTOM_KINDS;
 use crate::kubernetes::resource::{
-    ENDPOINT_SLICE, GATEWAY, GATEWAY_CLASS, GRPC_ROUTE, HTTP_ROUTE, NAMESPACE, NODE, REFERENCE_GRANT, SECRET, SERVICE,
-    SERVICE_ACCOUNT,
+    ENDPOINT_SLICE, NAMESPACE, NODE, REFERENCE_GRANT, ROUTING_KINDS, SECRET, SERVICE, SERVICE_ACCOUNT,
 };
 use crate::kubernetes::{Object, text};
 use crate::pod::Pod;
@@ -56,20 +55,9 @@ pub(crate) fn cluster(yaml: &str) -> Cluster {
 }
 
 pub(crate) fn cluster_of(documents: Vec<Value>) -> Cluster {
-    let plain = [
-        ENDPOINT_SLICE,
-        GATEWAY,
-        GATEWAY_CLASS,
-        GRPC_ROUTE,
-        HTTP_ROUTE,
-        NAMESPACE,
-        NODE,
-        REFERENCE_GRANT,
-        SECRET,
-        SERVICE,
-        SERVICE_ACCOUNT,
-    ];
-    let kinds: Vec<_> = plain.into_iter().chain(CUSTOM_KINDS.iter().map(|kind| kind.resource)).collect();
+    let plain = [ENDPOINT_SLICE, NAMESPACE, NODE, REFERENCE_GRANT, SECRET, SERVICE, SERVICE_ACCOUNT];
+    let kinds: Vec<_> =
+        plain.into_iter().chain(ROUTING_KINDS).chain(CUSTOM_KINDS.iter().map(|kind| kind.resource)).collect();
     let mut cluster = Cluster::default();
     for (second, mut document) in (0..).zip(documents) {
         document["metadata"]["creationTimestamp"] = json!(jiff::Timestamp::from_second(second).unwrap());

@@ -43,7 +43,7 @@ impl Writer {
 
     pub(super) async fn read(&self) -> Result<Stored, Error> {
         let mut stored = Stored::new();
-        for row in KINDS.iter().filter(|row| !matches!(row.kind, Kind::TcpRoute | Kind::FileSystemCertificate)) {
+        for row in KINDS.iter().filter(|row| row.kind != Kind::FileSystemCertificate) {
             for document in self.servers.get::<Vec<Value>>(&format!("/v1/config/{}", row.name)).await? {
                 let name =
                     if row.kind == Kind::Mesh { weft_model::config_entry::MESH_NAME } else { text(&document["Name"]) };

@@ -5,7 +5,7 @@ use weft_model::config_entry::Kind;
 
 use super::route::{Attachment, Route};
 use super::rule::{self, Filters, Match, Precedence};
-use super::{Planner, Reference, may_refer};
+use super::{Planner, Reference, may_refer, tls_policy};
 use crate::config::conditions::Fault;
 use crate::config::destinations::splitter;
 use crate::kubernetes::resource::SERVICE;
@@ -220,6 +220,14 @@ impl Compiler<'_, '_, '_, '_> {
     fn resolve(&mut self, backend: &Value, protocol: &mut Option<String>) -> Option<String> {
         let service = service(self.planner, self.route, self.parent, backend);
         let name = service.and_then(|(service, port)| {
+            let usual =
+                protocol.clone().unwrap_or_else(|| if self.route.is_grpc() { "grpc" } else { "http" }.to_owned());
+            if self.parent.protocol.is_none()
+                && let Some(name) = tls_policy::backend(self.planner, (service, port), &usual, self.parent.source)?
+            {
+                *protocol = Some(usual);
+                return Ok(name);
+            }
             let from = (self.route.resource.kind, self.route.object.namespace());
             let may_change = may_refer(self.planner.cluster, from, (SERVICE.kind, &service.key()));
             let Planner { destinations, entries, .. } = &mut *self.planner;

@@ -1,22 +1,21 @@
-//! Gateways. Each becomes an `api-gateway`, and each of its ports an `http-route` that leads to `service-router` entries
-//! with the routes of all listeners of the port, in the order that the Gateway API demands.
+//! Gateways: their routes and their status. Each becomes an `api-gateway`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use weft_model::config_entry::{Kind, SERVICE_ROUTERS_META};
+use weft_model::config_entry::Kind;
 
-use super::Planner;
-use super::backends::{Compiled, Parent, Rules, compile};
+use super::backends::{Parent, Rules, compile};
 use super::hostnames::{Specificity, intersection, specificity};
-use super::listeners::{Certificates, Listener, own_gateways, secret_source};
+use super::listeners::{Certificates, Listener, own_gateways};
+use super::ports::{ListenerRoutes, Port};
 use super::route::{Attachment, Route};
-use super::rule::respond;
+use super::{Planner, class, connections};
 use crate::config::conditions::{Conditions, Fault};
 use crate::config::resources::source;
 use crate::config::{Outcome, Update};
-use crate::kubernetes::resource::{GATEWAY, GATEWAY_API, SERVICE};
+use crate::kubernetes::resource::{GATEWAY, GATEWAY_API, GATEWAY_CLASS, SERVICE};
 use crate::kubernetes::{Key, Object, items, text};
 use crate::names::is_label;
 use crate::pod::selection::{cluster_ip, load_balancer};
@@ -24,6 +23,8 @@ use crate::pod::selection::{cluster_ip, load_balancer};
 /// The most bytes that one route, and all routes, may take in the entries of a Gateway, which one transaction writes.
 const ROUTE_BYTES_MAX: usize = 128 << 10;
 const GATEWAY_BYTES_MAX: usize = 700 << 10;
+/// What each host name of a TLSRoute counts as, for its listener and its `tcp-route`.
+const TCP_ROUTE_BYTES: usize = 1536;
 
 /// A Gateway, and what the plan has found out about it.
 pub(super) struct PlannedGateway {
@@ -36,9 +37,6 @@ pub(super) struct PlannedGateway {
     /// The bytes of the routes that are attached.
     bytes: usize,
 }
-
-/// The routes of proxies for one listener, each with the specificity of its host name.
-type ListenerRoutes = Vec<(Specificity, Compiled)>;
 
 pub(super) fn plan(
     planner: &mut Planner<'_, '_, '_>,
@@ -85,17 +83,26 @@ fn check(planner: &Planner<'_, '_, '_>, gateway: &Object, listeners: &[Listener]
         .may_configure(planner.settings, namespace.name(), name)
         .and_then(|()| planner.entries.check_free(&(Kind::ApiGateway, name.to_owned())))
         .map_err(&invalid)?;
-    if !items(&gateway.spec["addresses"]).is_empty() {
+    let class = planner.cluster.get(&GATEWAY_CLASS, &Key::new("", text(&gateway.spec["gatewayClassName"])));
+    if let Some(fault) = class.and_then(class::refusal).filter(|_| !runs) {
+        return Err(fault);
+    }
+    let is_any_ip = |address: &Value| {
+        text(&address["value"]).is_empty() && address["type"].as_str().is_none_or(|it| it == "IPAddress")
+    };
+    if !items(&gateway.spec["addresses"]).iter().all(is_any_ip) {
         return Err(Fault::new(
             "UnsupportedAddress",
-            "spec.addresses is not supported: use the annotations of your load balancer in spec.infrastructure",
+            "spec.addresses cannot choose an address: use the annotations of your load balancer in spec.infrastructure",
         ));
     }
     // A Gateway that ignored one of these fields would be less protected than its owner expects.
-    if !gateway.spec["tls"].is_null() || !gateway.spec["infrastructure"]["parametersRef"].is_null() {
+    if !gateway.spec["tls"]["backend"]["clientCertificateRef"].is_null()
+        || !gateway.spec["infrastructure"]["parametersRef"].is_null()
+    {
         return Err(Fault::new(
             "InvalidParameters",
-            "spec.tls and spec.infrastructure.parametersRef are not supported",
+            "spec.tls.backend and spec.infrastructure.parametersRef are not supported",
         ));
     }
     match listeners.iter().all(|listener| listener.refusal.is_some() || listener.conflict.is_some()) {
@@ -134,13 +141,21 @@ impl PlannedGateway {
         });
         // A route that no listener allows must not change the protocol of a service.
         let rules = rules.map(|rules| {
-            (!hosts.is_empty()).then(|| compile(planner, route, &rules, Parent { source: &source, protocol: None }))
+            let parent = Parent { source: &source, protocol: None };
+            (!hosts.is_empty()).then(|| {
+                if route.is_http() {
+                    compile(planner, route, &rules, parent)
+                } else {
+                    connections::compile(planner, route, parent)
+                }
+            })
         });
         let (compiled, mut attachment) = rules
             .map(Option::unwrap_or_default)
             .unwrap_or_else(|fault| (Vec::new(), Attachment { refusal: Some(fault), ..Attachment::default() }));
         let bytes = compiled.iter().map(|one| one.route.to_string().len()).sum::<usize>();
-        let names = || hosts.values().flatten().map(|(_, host)| host.len() + 16);
+        let overhead = if route.is_http() { 16 } else { TCP_ROUTE_BYTES };
+        let names = || hosts.values().flatten().map(|(_, host)| host.len() + overhead);
         let bytes = bytes * names().count() + names().sum::<usize>() * compiled.len();
         if bytes > ROUTE_BYTES_MAX.min(GATEWAY_BYTES_MAX - self.bytes) {
             let why = format!(
@@ -153,7 +168,7 @@ impl PlannedGateway {
         for (listener, hosts) in hosts.into_iter().filter(|_| attachment.refusal.is_none()) {
             self.listeners[listener].attached += 1;
             for (rank, host) in hosts {
-                by_listener[listener].extend(compiled.iter().map(|one| (rank, for_host(one.clone(), &host))));
+                by_listener[listener].extend(compiled.iter().map(|one| (rank, host.clone(), one.clone())));
             }
         }
         for (position, hosts) in selected {
@@ -223,52 +238,24 @@ impl PlannedGateway {
             by_port.entry(listener.port).or_default().push((listener, routes));
         }
         let mut ports = Vec::new();
-        for (port, listeners) in
-            by_port.into_iter().filter(|(_, all)| all.iter().any(|(listener, _)| listener.fault().is_none()))
-        {
-            let mut references = Vec::new();
-            for secret in listeners.iter().flat_map(|(listener, _)| &listener.secrets) {
-                let certificate = format!("{owner}_{}_{}", secret.namespace, secret.name);
-                if let Some(Ok(fields)) =
-                    certificates.get(secret).filter(|_| !references.contains(&json!({"Name": certificate})))
-                {
-                    // Another Gateway or port may have added the certificate.
-                    let _ = planner.entries.add(
-                        Kind::InlineCertificate,
-                        &certificate,
-                        &secret_source(secret),
-                        fields.clone(),
-                    );
-                    references.push(json!({"Name": certificate}));
-                }
-            }
-            let (section, route) =
-                (format!("port-{port}"), format!("{owner}_{}_{}_{port}", self.object.namespace(), self.object.name()));
-            let mut rules = Vec::new();
-            for (number, (protocol, routes)) in by_protocol(ordered(listeners)).into_iter().enumerate() {
-                let router = format!("{route}_{number}");
-                planner.entries.add_virtual(
-                    (Kind::ServiceRouter, json!({"Routes": routes})),
-                    &router,
-                    &protocol,
-                    &source,
-                )?;
-                rules.push(json!({"Services": [{"Name": router}]}));
-            }
-            let parents = json!([{"Name": name, "SectionName": section}]);
-            planner.entries.add(
-                Kind::HttpRoute,
-                &route,
-                &source,
-                json!({"Parents": parents, "Rules": rules, "Meta": {SERVICE_ROUTERS_META: "true"}}),
-            )?;
-            ports.push(json!({"Name": section, "Port": port, "Protocol": "http", "TLS": {"Certificates": references}}));
+        for (number, listeners) in by_port {
+            let prefix = format!("{owner}_{}_{}_{number}", self.object.namespace(), self.object.name());
+            let mut port = Port {
+                entries: planner.entries,
+                certificates,
+                owner: &owner,
+                source: &source,
+                gateway: name,
+                prefix,
+                number,
+            };
+            ports.extend(port.add(listeners)?);
         }
-        if ports.is_empty() {
-            Ok(())
-        } else {
-            planner.entries.add(Kind::ApiGateway, name, &source, json!({"Listeners": ports}))
+        let (mut fields, backends) = (json!({"Listeners": ports}), planner.policies.of_gateway(&source));
+        if !backends.is_empty() {
+            fields["TLSBackends"] = backends.into();
         }
+        if ports.is_empty() { Ok(()) } else { planner.entries.add(Kind::ApiGateway, name, &source, fields) }
     }
 
     pub(super) fn update(&self, outcome: &Outcome<'_>) -> Update {
@@ -333,58 +320,4 @@ fn listener_status(of_gateway: Conditions<'_>, listener: &Listener, unwritten: O
             conflicted,
         ],
     })
-}
-
-fn for_host(mut compiled: Compiled, host: &str) -> Compiled {
-    if !host.is_empty() {
-        compiled.route["Match"]["HTTP"]["Hosts"] = json!([host]);
-    }
-    compiled
-}
-
-/// The routes of a port in the order of precedence. A request uses only the listener with the most specific host name.
-fn ordered(mut listeners: Vec<(&Listener, &ListenerRoutes)>) -> Vec<Compiled> {
-    listeners.sort_by_key(|(listener, _)| specificity(&listener.hostname));
-    let of_listener = |(listener, routes): (&Listener, &ListenerRoutes)| {
-        let mut routes = if listener.fault().is_none() { routes.clone() } else { Vec::new() };
-        routes.sort_by_key(|(host, compiled)| (*host, compiled.precedence));
-        let unmatched = Compiled {
-            precedence: Default::default(),
-            route: respond(json!({"PathPrefix": "/"}), 404),
-            protocol: None,
-        };
-        let (port, unmatched) = (listener.port, for_host(unmatched, &listener.hostname));
-        routes.into_iter().map(move |(_, compiled)| with_port(compiled, port)).chain([unmatched])
-    };
-    listeners.into_iter().flat_map(of_listener).collect()
-}
-
-/// A redirect without a port has the usual one of its scheme, and without a scheme that of the listener. Proxies keep the port
-/// of the request unless they replace the host.
-fn with_port(mut compiled: Compiled, listener: u16) -> Compiled {
-    let redirect = &compiled.route["Redirect"];
-    let port = match (redirect["Scheme"].as_str(), redirect["Host"].is_string()) {
-        (None, true) => Some(listener),
-        (Some(scheme), false) => Some(if scheme == "https" { 443 } else { 80 }),
-        (None, false) | (Some(_), true) => None,
-    };
-    if let Some(port) = port.filter(|_| redirect["Port"].is_null() && !matches!(listener, 80 | 443)) {
-        compiled.route["Redirect"]["Port"] = json!(port);
-    }
-    compiled
-}
-
-/// Cuts routes into runs whose backends have one protocol, because all targets of a router need the same.
-fn by_protocol(routes: Vec<Compiled>) -> Vec<(String, Vec<Value>)> {
-    let mut runs = Vec::<(Option<String>, Vec<Value>)>::new();
-    for Compiled { route, protocol, .. } in routes {
-        match runs.last_mut().filter(|run| run.0.is_none() || protocol.is_none() || run.0 == protocol) {
-            Some(run) => {
-                run.0 = run.0.take().or(protocol);
-                run.1.push(route);
-            }
-            None => runs.push((protocol, vec![route])),
-        }
-    }
-    runs.into_iter().map(|(protocol, routes)| (protocol.unwrap_or_else(|| "http".to_owned()), routes)).collect()
 }

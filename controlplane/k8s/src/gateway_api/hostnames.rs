@@ -11,8 +11,10 @@ pub(super) fn specificity(hostname: &str) -> Specificity {
 
 /// The hosts that both names stand for; `None` if there are none.
 pub(super) fn intersection<'a>(one: &'a str, other: &'a str) -> Option<&'a str> {
-    let covers = |wide: &str, narrow: &str| {
-        wide.is_empty() || wide == narrow || wide.strip_prefix('*').is_some_and(|domain| narrow.ends_with(domain))
-    };
     if covers(one, other) { Some(other) } else { covers(other, one).then_some(one) }
+}
+
+/// Whether `wide` stands for all hosts of `narrow`.
+pub(super) fn covers(wide: &str, narrow: &str) -> bool {
+    wide.is_empty() || wide == narrow || wide.strip_prefix('*').is_some_and(|domain| narrow.ends_with(domain))
 }

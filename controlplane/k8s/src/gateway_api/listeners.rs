@@ -1,6 +1,6 @@
 //! The listeners of a Gateway: their faults, their certificates, and the routes that they allow.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rustls::sign::CertifiedKey;
@@ -8,19 +8,25 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
 
+use super::authorities::{self, Validation};
+use super::class::is_own;
 use super::route::Route;
-use super::{Reference, is_own, may_refer};
+use super::{Reference, may_refer, tls_policy};
 use crate::bootstrap::{CERTIFICATE, PRIVATE_KEY};
 use crate::cluster::Cluster;
 use crate::config::conditions::Fault;
 use crate::http::Error;
-use crate::kubernetes::resource::{GATEWAY, GATEWAY_API, GATEWAY_CLASS, GRPC_ROUTE, HTTP_ROUTE, SECRET};
-use crate::kubernetes::{Key, Kubernetes, Object, items, selects, text};
+use crate::kubernetes::resource::{
+    BACKEND_TLS_POLICY, CONFIG_MAP, GATEWAY, GATEWAY_API, GATEWAY_CLASS, GRPC_ROUTE, HTTP_ROUTE, SECRET, TCP_ROUTE,
+    TLS_ROUTE,
+};
+use crate::kubernetes::{Key, Kubernetes, Object, Resource, items, selects, text};
 use crate::pod::{ADMIN_PORT, READY_PORT};
 use crate::settings::Settings;
 
-/// The fields of the `inline-certificate` of each Secret that a Gateway may use, or why the Secret has none.
-pub(crate) type Certificates = BTreeMap<Key, Result<Value, String>>;
+/// The fields of the `inline-certificate` of each Secret that a Gateway may use, and the CA certificates of each
+/// ConfigMap; or why the object has none.
+pub(crate) type Certificates = BTreeMap<(Resource, Key), Result<Value, String>>;
 
 /// A listener of a Gateway.
 #[derive(Clone)]
@@ -28,7 +34,10 @@ pub(super) struct Listener {
     pub(super) name: String,
     pub(super) port: u16,
     pub(super) hostname: String,
-    pub(super) is_https: bool,
+    pub(super) protocol: String,
+    terminates_tls: bool,
+    /// The CA certificates that verify clients; empty: clients need no certificate.
+    pub(super) client_roots: String,
     /// The kinds of routes that the listener allows and weft supports.
     pub(super) kinds: Vec<&'static str>,
     namespaces: Value,
@@ -56,31 +65,40 @@ pub(crate) fn own_gateways<'a>(settings: &Settings, cluster: &'a Cluster) -> Vec
     gateways
 }
 
-/// Reads the Secrets that Gateways refer to and may use. The controller cannot list or watch Secrets.
+/// Reads the Secrets and ConfigMaps that Gateways may use. The controller cannot list or watch these kinds.
 pub(crate) async fn read_certificates(
     kubernetes: &Kubernetes,
     settings: &Settings,
     cluster: &Cluster,
 ) -> Result<Certificates, Error> {
     let mut certificates = Certificates::new();
-    for gateway in own_gateways(settings, cluster)
-        .into_iter()
-        .filter(|it| cluster.mesh_namespace(settings, it.namespace()).is_some())
-    {
-        let references =
-            items(&gateway.spec["listeners"]).iter().flat_map(|listener| items(&listener["tls"]["certificateRefs"]));
-        let keys: Vec<_> = references.filter_map(|reference| secret(cluster, gateway, reference).ok()).collect();
-        for key in keys {
-            if !certificates.contains_key(&key) {
-                let found = match kubernetes.get(&SECRET, &key).await {
-                    Err(error) if error.is_refusal() => Some(Err(error.to_string())),
-                    found => found?.map(|secret| certificate(&secret)),
-                };
-                certificates.extend(found.map(|found| (key, found)));
-            }
-        }
+    for (resource, key) in referenced(settings, cluster) {
+        let read = if resource == SECRET { certificate } else { authorities::read };
+        let found = match kubernetes.get(&resource, &key).await {
+            Err(error) if error.is_refusal() => Some(Err(error.to_string())),
+            found => found?.map(|object| read(&object)),
+        };
+        certificates.extend(found.map(|found| ((resource, key), found)));
     }
     Ok(certificates)
+}
+
+fn referenced(settings: &Settings, cluster: &Cluster) -> BTreeSet<(Resource, Key)> {
+    let mut gateways = own_gateways(settings, cluster);
+    gateways.retain(|gateway| cluster.mesh_namespace(settings, gateway.namespace()).is_some());
+    let policies =
+        cluster.all(&BACKEND_TLS_POLICY).filter(|it| !gateways.is_empty() && settings.watches(it.namespace()));
+    let mut validations: Vec<_> = policies.map(|policy| tls_policy::validation(policy)).collect();
+    let mut found = BTreeSet::new();
+    for gateway in gateways {
+        for listener in items(&gateway.spec["listeners"]) {
+            let secrets = items(&listener["tls"]["certificateRefs"]).iter().flat_map(|it| secret(cluster, gateway, it));
+            found.extend(secrets.map(|key| (SECRET, key)));
+            validations.extend(Validation::of_clients(gateway, listener));
+        }
+    }
+    found.extend(validations.iter().flat_map(|it| it.config_maps(cluster)).flatten().map(|key| (CONFIG_MAP, key)));
+    found
 }
 
 /// The fields of the `inline-certificate` of a Secret.
@@ -131,19 +149,27 @@ impl Listener {
     fn read(cluster: &Cluster, gateway: &Object, certificates: &Certificates, given: &Value) -> Self {
         let port = given["port"].as_u64().and_then(|port| u16::try_from(port).ok()).unwrap_or_default();
         let (protocol, allowed) = (text(&given["protocol"]), items(&given["allowedRoutes"]["kinds"]));
-        let refusal = match protocol {
-            "HTTP" | "HTTPS" if [ADMIN_PORT, READY_PORT].contains(&port) => {
-                Some(Fault::new("PortUnavailable", format!("Envoy itself uses the port {port}")))
+        let refusal = if route_kinds(protocol).is_empty() {
+            Some(Fault::new(
+                "UnsupportedProtocol",
+                format!("expected HTTP, HTTPS, TLS or TCP, found the protocol {protocol}"),
+            ))
+        } else {
+            let is_taken = [ADMIN_PORT, READY_PORT].contains(&port);
+            is_taken.then(|| Fault::new("PortUnavailable", format!("Envoy itself uses the port {port}")))
+        };
+        let terminates_tls = protocol == "HTTPS" || (protocol == "TLS" && given["tls"]["mode"] != "Passthrough");
+        let (client_roots, of_clients) = match Validation::of_clients(gateway, given) {
+            None => (Ok(String::new()), None),
+            Some(validation) if validation.fields["mode"].as_str().is_none_or(|mode| mode == "AllowValidOnly") => {
+                validation.resolve(cluster, certificates)
             }
-            "HTTP" | "HTTPS" => None,
-            other => {
-                Some(Fault::new("UnsupportedProtocol", format!("expected the protocol HTTP or HTTPS, found {other}")))
-            }
+            Some(_) => (Err(Fault::new("UnsupportedValue", "spec.tls.frontend needs the mode AllowValidOnly")), None),
         };
         let is = |one: &Value, kind: &str| {
             one["kind"] == kind && one["group"].as_str().unwrap_or(GATEWAY_API) == GATEWAY_API
         };
-        let supported = [HTTP_ROUTE.kind, GRPC_ROUTE.kind].into_iter().filter(|_| protocol.starts_with("HTTP"));
+        let supported = route_kinds(protocol).iter().copied();
         let kinds: Vec<_> =
             supported.filter(|kind| allowed.is_empty() || allowed.iter().any(|one| is(one, kind))).collect();
         let other_kind = allowed.iter().find(|one| !kinds.iter().any(|kind| is(one, kind)));
@@ -151,28 +177,29 @@ impl Listener {
             .map(|one| Fault::new("InvalidRouteKinds", format!("the kind {} is not supported", text(&one["kind"]))));
         let usable = |reference| {
             let key = secret(cluster, gateway, reference)?;
-            match certificates.get(&key) {
+            match certificates.get(&(SECRET, key.clone())) {
                 Some(Ok(_)) => Ok(key),
                 Some(Err(why)) => Err(Fault::new("InvalidCertificateRef", format!("the Secret {key}: {why}"))),
                 None => Err(Fault::new("InvalidCertificateRef", format!("the Secret {key} does not exist"))),
             }
         };
         let secrets = match items(&given["tls"]["certificateRefs"]) {
-            [] if protocol == "HTTPS" => {
-                Err(Fault::new("InvalidCertificateRef", "an HTTPS listener needs tls.certificateRefs"))
-            }
+            _ if !terminates_tls => Ok(Vec::new()),
+            [] => Err(Fault::new("InvalidCertificateRef", "a listener that terminates TLS needs tls.certificateRefs")),
             references => references.iter().map(usable).collect::<Result<Vec<_>, _>>(),
         };
         Self {
             name: text(&given["name"]).to_owned(),
             port,
             hostname: text(&given["hostname"]).to_owned(),
-            is_https: protocol == "HTTPS",
+            protocol: protocol.to_owned(),
+            terminates_tls,
             kinds,
             namespaces: given["allowedRoutes"]["namespaces"].clone(),
-            unresolved: secrets.clone().err().or(other_kind),
+            unresolved: secrets.clone().err().or(of_clients).or(other_kind),
             secrets: secrets.unwrap_or_default(),
-            refusal,
+            refusal: refusal.or(client_roots.clone().err()),
+            client_roots: client_roots.unwrap_or_default(),
             conflict: None,
             attached: 0,
         }
@@ -194,7 +221,7 @@ impl Listener {
 
     /// Why the gateway does not serve this listener.
     pub(super) fn fault(&self) -> Option<&Fault> {
-        let without_certificate = self.unresolved.as_ref().filter(|_| self.is_https && self.secrets.is_empty());
+        let without_certificate = self.unresolved.as_ref().filter(|_| self.terminates_tls && self.secrets.is_empty());
         self.refusal.as_ref().or(self.conflict.as_ref()).or(without_certificate)
     }
 
@@ -214,15 +241,26 @@ impl Listener {
     }
 }
 
+/// The kinds of routes for the protocol of a listener; none if weft does not support the protocol.
+fn route_kinds(protocol: &str) -> &'static [&'static str] {
+    match protocol {
+        "HTTP" | "HTTPS" => &[HTTP_ROUTE.kind, GRPC_ROUTE.kind],
+        "TLS" => &[TLS_ROUTE.kind],
+        "TCP" => &[TCP_ROUTE.kind],
+        _ => &[],
+    }
+}
+
 fn conflict(listener: &Value, all: &[Value]) -> Option<Fault> {
     let port = &listener["port"];
-    let is_http = |one: &&Value| text(&one["protocol"]).starts_with("HTTP");
+    let is_supported = |one: &&Value| !route_kinds(text(&one["protocol"])).is_empty();
+    let has_tls = |one: &Value| matches!(text(&one["protocol"]), "HTTPS" | "TLS");
     let others =
-        || all.iter().filter(is_http).filter(|other| other["name"] != listener["name"] && other["port"] == *port);
-    if !is_http(&listener) {
+        || all.iter().filter(is_supported).filter(|other| other["name"] != listener["name"] && other["port"] == *port);
+    if !is_supported(&listener) {
         return None;
     }
-    if others().any(|other| other["protocol"] != listener["protocol"]) {
+    if others().any(|other| other["protocol"] != listener["protocol"] && !(has_tls(other) && has_tls(listener))) {
         return Some(Fault::new(
             "ProtocolConflict",
             format!("the listeners of the port {port} have different protocols"),

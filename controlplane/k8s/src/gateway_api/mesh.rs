@@ -76,6 +76,12 @@ fn refused(fault: Fault) -> Attachment {
 /// The ports of a Service to which a route applies. Without a port in the reference, these are the ones that declare the
 /// route's protocol and the default ones: other ports may not speak HTTP.
 fn parent_ports(planner: &Planner<'_, '_, '_>, route: &Route, key: &Key, fields: &Value) -> Result<Vec<u16>, Fault> {
+    if !route.is_http() {
+        return Err(Fault::new(
+            "UnsupportedValue",
+            format!("the parent of a {} must be a Gateway", route.resource.kind),
+        ));
+    }
     let namespace = route.object.namespace();
     if planner.cluster.mesh_namespace(planner.settings, namespace).is_none() {
         return Err(Fault::new(

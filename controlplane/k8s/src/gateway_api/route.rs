@@ -1,15 +1,15 @@
-//! An HTTPRoute or a GRPCRoute, and its status for each parent.
+//! A route of any kind, and its status for each parent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::Reference;
+use super::{Reference, status_list};
 use crate::cluster::Cluster;
 use crate::config::conditions::{Conditions, Fault};
 use crate::config::{Outcome, Update};
-use crate::kubernetes::resource::{GATEWAY, GRPC_ROUTE, HTTP_ROUTE};
+use crate::kubernetes::resource::{GATEWAY, GRPC_ROUTE, HTTP_ROUTE, TCP_ROUTE, TLS_ROUTE};
 use crate::kubernetes::{Object, Resource, items};
 use crate::names::GATEWAY_CONTROLLER;
 use crate::settings::Settings;
@@ -41,9 +41,14 @@ impl Route {
             let objects = cluster.all(&resource).filter(|object| settings.watches(object.namespace()));
             objects.map(move |object| Self { resource, object: Arc::clone(object), parents: BTreeMap::new() })
         };
-        let mut routes: Vec<_> = of_kind(HTTP_ROUTE).chain(of_kind(GRPC_ROUTE)).collect();
+        let mut routes: Vec<_> = [HTTP_ROUTE, GRPC_ROUTE, TLS_ROUTE, TCP_ROUTE].into_iter().flat_map(of_kind).collect();
         routes.sort_by_cached_key(|route| route.object.age());
         routes
+    }
+
+    /// Whether the route is for requests, and not for connections.
+    pub(super) fn is_http(&self) -> bool {
+        [HTTP_ROUTE, GRPC_ROUTE].contains(&self.resource)
     }
 
     pub(super) fn is_grpc(&self) -> bool {
@@ -85,10 +90,7 @@ impl Route {
             );
             parents.push(json!({"parentRef": reference, "controllerName": GATEWAY_CONTROLLER, "conditions": all}));
         }
-        // Another controller may keep its parents last too. Only a change of the content is a reason to write.
-        let stored = items(&object.status["parents"]);
-        let is_same = stored.len() == parents.len() && parents.iter().all(|parent| stored.contains(parent));
-        let status = if is_same { Value::Null } else { json!({"parents": parents}) };
+        let status = status_list(object, "parents", &parents);
         Update { resource: self.resource, object: Arc::clone(&self.object), status, finalizers: None, faults }
     }
 }

@@ -92,6 +92,8 @@ pub(super) struct Filters {
     pub(super) destination: Map<String, Value>,
     /// The route's `Redirect`.
     pub(super) redirect: Option<Value>,
+    /// The route's `CORS`.
+    cors: Option<Value>,
     /// The replacement of the matched prefix of the path.
     prefix: Option<String>,
     /// The `requestMirror` of each such filter.
@@ -105,9 +107,13 @@ impl Filters {
             match text(&filter["type"]) {
                 "RequestMirror" => this.mirrors.push(filter["requestMirror"].clone()),
                 "RequestRedirect" => this.add_redirect(&filter["requestRedirect"]),
+                "CORS" => this.cors = Some(cors(&filter["cors"])),
                 "URLRewrite" => this.add_rewrite(&filter["urlRewrite"]),
                 _ => this.destination.extend([header_changes(filter)?]),
             }
+        }
+        if let Some((redirect, changes)) = this.redirect.as_mut().zip(this.destination.get("ResponseHeaders")) {
+            redirect["Headers"] = reply_headers(changes);
         }
         let mut set = |field: &str, value: &Value| {
             this.destination.extend((!value.is_null()).then(|| (field.to_owned(), value.clone())))
@@ -142,11 +148,10 @@ impl Filters {
 
     fn add_redirect(&mut self, given: &Value) {
         self.prefix = given["path"]["replacePrefixMatch"].as_str().map(str::to_owned);
-        let is_usual =
-            matches!((text(&given["scheme"]), given["port"].as_u64()), ("http", Some(80)) | ("https", Some(443)));
+        let is_usual = given["scheme"].as_str().is_some_and(|scheme| given["port"] == usual_port(scheme));
         self.redirect = Some(json!({
             "Scheme": given["scheme"], "Host": given["hostname"], "Path": given["path"]["replaceFullPath"],
-            "Port": if is_usual && given["hostname"].is_string() { &Value::Null } else { &given["port"] },
+            "Port": if is_usual { &Value::Null } else { &given["port"] },
             "Status": given["statusCode"].as_u64().unwrap_or(302),
         }));
     }
@@ -174,9 +179,13 @@ impl Filters {
                 ),
             };
             action[prefix_field] = json!(prefix);
-            json!({"Match": {"HTTP": criteria}, field: action})
+            let mut route = json!({"Match": {"HTTP": criteria}, field: action});
+            if let Some(cors) = &self.cors {
+                route["CORS"] = cors.clone();
+            }
+            route
         };
-        self.with_prefixes(criteria).into_iter().map(route).collect()
+        self.with_prefixes(criteria).into_iter().map(route).flat_map(with_usual_port).collect()
     }
 
     /// The criteria with the text that replaces their prefix. Proxies replace text, and the Gateway API whole segments.
@@ -197,6 +206,41 @@ impl Filters {
             None => vec![(criteria.clone(), Some(format!("{new}/")))],
         }
     }
+}
+
+fn cors(given: &Value) -> Value {
+    json!({
+        "AllowOrigins": given["allowOrigins"], "AllowMethods": given["allowMethods"],
+        "AllowHeaders": given["allowHeaders"], "ExposeHeaders": given["exposeHeaders"],
+        "AllowCredentials": given["allowCredentials"], "MaxAge": format!("{}s", given["maxAge"].as_u64().unwrap_or(5)),
+    })
+}
+
+/// The headers that these changes give a response which has none.
+fn reply_headers(changes: &Value) -> Value {
+    let mut headers = Map::new();
+    for (name, value) in ["Set", "Add"].iter().filter_map(|field| changes[field].as_object()).flatten() {
+        let append = |first: &mut Value| *first = json!(format!("{},{}", text(first), text(value)));
+        headers.entry(name.to_lowercase()).and_modify(append).or_insert_with(|| value.clone());
+    }
+    headers.into()
+}
+
+pub(super) const fn usual_port(scheme: &str) -> u64 {
+    if scheme.eq_ignore_ascii_case("https") { 443 } else { 80 }
+}
+
+/// A redirect with a scheme and without a port leads to the usual port of the scheme, which its URL should not show. Proxies
+/// can replace the port in the request's host but not remove it, so requests with a port get a route of their own.
+fn with_usual_port(route: Value) -> Vec<Value> {
+    let redirect = &route["Redirect"];
+    let scheme = redirect["Scheme"].as_str().filter(|_| redirect["Host"].is_null() && redirect["Port"].is_null());
+    let Some(scheme) = scheme else { return vec![route] };
+    let (mut replacing, has_port) = (route.clone(), json!({"Name": ":authority", "Regex": ".*:[0-9]+"}));
+    replacing["Redirect"]["Port"] = json!(usual_port(scheme));
+    replacing["Match"]["HTTP"]["Header"] =
+        items(&route["Match"]["HTTP"]["Header"]).iter().cloned().chain([has_port]).collect();
+    vec![replacing, route]
 }
 
 /// The field of a route's destination or of a split for a filter that changes headers.

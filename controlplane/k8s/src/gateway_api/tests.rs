@@ -1,20 +1,21 @@
 //! The cases in `testdata/routes`, which are modelled on the conformance suite of the Gateway API.
 //!
 //! A case has `objects` besides those of [`around`], the `entries` of others, the `status` of objects, and `requests`. A
-//! request is `METHOD URL [HEADER=VALUE…] [from SERVICE]`: without `from`, it goes to the Gateway `edge`.
+//! request is `METHOD URL [HEADER=VALUE…] [sni=NAME | from SERVICE]`: without `from`, it goes to the Gateway `edge`.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 use weft_mesh::request::Request;
-use weft_mesh::routing::Route;
-use weft_model::config_entry::{HttpRoute, Kind};
+use weft_model::config_entry::{ApiGateway, HttpRoute, Kind, TcpRoute};
 use weft_state::StateView;
 
 use super::Certificates;
+use super::hostnames::{covers, specificity};
 use crate::config::Update;
 use crate::config::tests::{Planned, namespace, outcomes, service};
+use crate::kubernetes::resource::{CONFIG_MAP, SECRET};
 use crate::kubernetes::{Key, items, text};
 use crate::names::GATEWAY_CONTROLLER;
 use crate::testing::{documents, object, pod};
@@ -71,10 +72,13 @@ fn certificates() -> Certificates {
     };
     let (valid, other_key) =
         (secret(&signing_key.serialize_pem()), secret(&rcgen::KeyPair::generate().unwrap().serialize_pem()));
+    let saved = format!("\u{feff}{}", cert.pem().replace('\n', "\r\n"));
+    let authority = crate::kubernetes::Object { data: json!({"ca.crt": saved}), ..Default::default() };
     [
-        (Key::new("shop", "site"), valid.clone()),
-        (Key::new("other", "site"), valid),
-        (Key::new("shop", "broken"), other_key),
+        ((SECRET, Key::new("shop", "site")), valid.clone()),
+        ((SECRET, Key::new("other", "site")), valid),
+        ((SECRET, Key::new("shop", "broken")), other_key),
+        ((CONFIG_MAP, Key::new("shop", "ca")), super::authorities::read(&authority)),
     ]
     .into()
 }
@@ -98,17 +102,29 @@ fn summary(update: &Update) -> String {
     let own = update.status["conditions"].is_array().then(|| unusual(&update.status));
     own.into_iter()
         .chain(items(&update.status["parents"]).iter().map(unusual))
+        .chain(items(&update.status["ancestors"]).iter().map(unusual))
         .chain(listeners)
         .collect::<Vec<_>>()
         .join("; ")
 }
 
-/// The routes of a port of the Gateway `edge`, as its Envoy gets them.
-fn of_gateway(planned: &Planned, port: &str) -> Option<Vec<Route>> {
-    let entry =
-        StateView::new(&planned.state).config_entry(Kind::HttpRoute, &format!("k8s_dc1_shop_edge_{port}"))?.value;
+/// The answer of the Gateway `edge`, or the services and weights for a connection.
+fn of_gateway(planned: &Planned, request: &Request, server_name: &str) -> Option<String> {
+    let (view, port) = (StateView::new(&planned.state), request.authority.split_once(':').map_or("80", |it| it.1));
+    let gateway = view.config_entry(Kind::ApiGateway, "edge")?.value;
+    let listeners = gateway.document::<ApiGateway>()?.listeners.iter();
+    let listeners = listeners.filter(|it| it.port.to_string() == port && covers(&it.tls.server_name, server_name));
+    let name = listeners.min_by_key(|it| specificity(&it.tls.server_name))?.name.replace("port-", "k8s_dc1_shop_edge_");
+    if let Some(entry) = view.config_entry(Kind::TcpRoute, &name) {
+        let services = entry.value.document::<TcpRoute>()?.services.iter().map(|service| {
+            let name = service.name.split(['_', '-']).find(|part| !["k8s", "dc1", "shop"].contains(part));
+            format!("{}*{}", name.unwrap(), service.weight)
+        });
+        return Some(services.collect::<Vec<_>>().join(" "));
+    }
+    let entry = view.config_entry(Kind::HttpRoute, &name)?.value;
     let routers = entry.document::<HttpRoute>()?.rules.iter().map(|rule| planned.routes(&rule.services[0].name));
-    Some(routers.flat_map(|routes| routes[..routes.len() - 1].to_vec()).collect())
+    Some(outcomes(routers.flat_map(|routes| routes[..routes.len() - 1].to_vec()).collect(), request))
 }
 
 fn answer(planned: &Planned, line: &str) -> String {
@@ -127,11 +143,13 @@ fn answer(planned: &Planned, line: &str) -> String {
         headers,
         ..Request::default()
     };
-    let routes = match (caller, authority.split_once('.').unwrap_or((authority, "shop"))) {
-        (Some(caller), (name, namespace)) => planned.routes_to(&Key::new(namespace, name), caller),
-        (None, _) => of_gateway(planned, authority.split_once(':').map_or("80", |(_, port)| port)),
+    let found = match (caller, authority.split_once('.').unwrap_or((authority, "shop"))) {
+        (Some(caller), (name, namespace)) => {
+            planned.routes_to(&Key::new(namespace, name), caller).map(|routes| outcomes(routes, &request))
+        }
+        (None, _) => of_gateway(planned, &request, line.split_once(" sni=").map_or("", |it| it.1)),
     };
-    routes.map_or_else(|| "closed".to_owned(), |routes| outcomes(routes, &request))
+    found.unwrap_or_else(|| "closed".to_owned())
 }
 
 fn differences(mut case: Case) -> Vec<String> {
@@ -170,6 +188,31 @@ fn routes_of_services_decide_as_the_specification_says() {
 #[test]
 fn routes_of_gateways_decide_as_the_specification_says() {
     check(include_str!("../../testdata/routes/gateway.yaml"));
+}
+
+#[test]
+fn connections_and_tls_follow_the_specification() {
+    check(include_str!("../../testdata/routes/tls.yaml"));
+}
+
+#[test]
+fn a_class_has_its_features_and_a_finalizer_while_it_is_used() {
+    let gateway = documents("{kind: Gateway, metadata: {name: edge, namespace: shop}, spec: {gatewayClassName: weft}}");
+    for (gateways, finalizers) in [(gateway, 1), (Vec::new(), 0)] {
+        let planned = Planned::of([around(), gateways].concat(), &[], &Certificates::new());
+        let class = planned.updates.iter().find(|update| update.object.name() == "weft").unwrap();
+        assert_eq!(class.finalizers.as_ref().unwrap().len(), finalizers);
+        let features: Vec<_> = items(&class.status["supportedFeatures"]).iter().map(|it| text(&it["name"])).collect();
+        assert!(features.is_sorted() && features.contains(&"TLSRoute"));
+    }
+}
+
+#[test]
+fn a_redirect_has_the_response_headers_of_its_rule() {
+    let rule = "filters: [{type: RequestRedirect}, {type: ResponseHeaderModifier, responseHeaderModifier:
+        {set: [{name: A, value: b}], add: [{name: a, value: c}, {name: d, value: e}]}}]";
+    let redirect = super::rule::Filters::of_rule(&documents(rule)[0]).unwrap().redirect.unwrap();
+    assert_eq!(redirect["Headers"], json!({"a": "b,c", "d": "e"}));
 }
 
 #[test]

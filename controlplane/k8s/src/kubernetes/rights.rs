@@ -4,9 +4,8 @@
 use serde::Serialize;
 
 use super::resource::{
-    CONFIG_MAP, DEPLOYMENT, ENDPOINT_SLICE, EVENT, GATEWAY, GATEWAY_CLASS, GRPC_ROUTE, HTTP_ROUTE, LEASE,
-    MUTATING_WEBHOOKS, NAMESPACE, NODE, POD, REFERENCE_GRANT, SECRET, SERVICE, SERVICE_ACCOUNT, TOKEN_REVIEW,
-    VALIDATING_WEBHOOKS,
+    CONFIG_MAP, DEPLOYMENT, ENDPOINT_SLICE, EVENT, GATEWAY_CLASS, LEASE, MUTATING_WEBHOOKS, NAMESPACE, NODE, POD,
+    REFERENCE_GRANT, ROUTING_KINDS, SECRET, SERVICE, SERVICE_ACCOUNT, TOKEN_REVIEW, VALIDATING_WEBHOOKS,
 };
 use crate::config::kinds::CUSTOM_KINDS;
 use crate::kubernetes::Resource;
@@ -76,13 +75,16 @@ pub(crate) fn rights() -> Vec<Right> {
         right(Inject, Cluster, SERVICE_ACCOUNT, READ),
         right(Inject, Cluster, TOKEN_REVIEW, &["create"]),
         right(Inject, Cluster, REFERENCE_GRANT, WATCH),
+        // The finalizer of a class.
+        right(Inject, Cluster, GATEWAY_CLASS, &["patch"]),
         // The certificates and the pods of Gateways.
         right(Gateways, Cluster, SECRET, &["get"]),
+        right(Gateways, Cluster, CONFIG_MAP, &["get"]),
         right(Gateways, Cluster, DEPLOYMENT, APPLY),
         right(Gateways, Cluster, SERVICE, APPLY),
         right(Gateways, Cluster, SERVICE_ACCOUNT, APPLY),
     ];
-    for resource in [GATEWAY_CLASS, GATEWAY, HTTP_ROUTE, GRPC_ROUTE] {
+    for resource in ROUTING_KINDS {
         rights.extend([right(Inject, Cluster, resource, WATCH), status(resource)]);
     }
     for kind in CUSTOM_KINDS {

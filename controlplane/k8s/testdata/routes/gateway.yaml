@@ -82,8 +82,14 @@ objects:
         - {matches: [{path: {value: /host}}], filters: [{type: RequestRedirect, requestRedirect: {hostname: b.test}}]}
         - {matches: [{path: {value: /tls}}], filters: [{type: RequestRedirect, requestRedirect: {scheme: https, hostname: b.test, port: 443, statusCode: 301}}]}
         - {matches: [{path: {value: /old}}], filters: [{type: RequestRedirect, requestRedirect: {path: {type: ReplacePrefixMatch, replacePrefixMatch: /new}}}]}
+        - {matches: [{path: {value: /same}}], filters: [{type: RequestRedirect, requestRedirect: {statusCode: 307}}, {type: CORS, cors: {allowOrigins: ["*"]}}]}
+        - {matches: [{path: {value: /usual}}], filters: [{type: RequestRedirect, requestRedirect: {scheme: https, port: 443}}]}
 status: {r: ok}
 requests:
+  GET a.test/same: 307 ://:0
+  OPTIONS a.test/same origin=x access-control-request-method=PUT: 204
+  GET a.test/usual: 302 https://:0
+  "GET a.test:8080/usual": 302 https://:443
   GET a.test/host: 302 ://b.test:0
   "GET a.test:8080/host": 302 ://b.test:8080
   "GET a.test:8080/tls": 301 https://b.test:0
@@ -125,7 +131,7 @@ objects:
         - {name: secure, port: 443, protocol: HTTPS, tls: {certificateRefs: [{name: site}]}}
   - {kind: HTTPRoute, name: r, spec: {parentRefs: [{name: edge, port: 80}], rules: [{}]}}
   - {kind: GRPCRoute, name: g, spec: {parentRefs: [{name: edge, port: 80}], rules: [{backendRefs: [{name: cart, port: 80}]}]}}
-  - {kind: Gateway, name: tcp, spec: {listeners: [{name: l, port: 80, protocol: TCP}]}}
+  - {kind: Gateway, name: udp, spec: {listeners: [{name: l, port: 80, protocol: UDP}]}}
   - {kind: Gateway, name: web, spec: {listeners: [{name: l, port: 80, protocol: HTTP}]}}
   - {kind: Gateway, name: outside/apart, spec: {listeners: [{name: l, port: 80, protocol: HTTP}]}}
 status:
@@ -134,7 +140,13 @@ status:
     plain(0) Accepted=ProtocolConflict Programmed=Invalid Conflicted=ProtocolConflict;
     secure(0) Accepted=ProtocolConflict Programmed=Invalid Conflicted=ProtocolConflict
   r: Accepted=NotAllowedByListeners
-  tcp: Accepted=ListenersNotValid Programmed=Invalid; l(0) Accepted=UnsupportedProtocol Programmed=Invalid
+  udp: Accepted=ListenersNotValid Programmed=Invalid; l(0) Accepted=UnsupportedProtocol Programmed=Invalid
   web: Accepted=Invalid Programmed=Invalid; l(0) Programmed=Invalid
   apart: Accepted=Invalid Programmed=Invalid; l(0) Programmed=Invalid
 requests: {POST a.test/a.B/C: cart, "GET a.test:443/": closed}
+---
+name: a class with parameters
+objects:
+  - {kind: GatewayClass, name: /tuned, spec: {controllerName: weft.internal/gateway-controller, parametersRef: {kind: ConfigMap, name: x}}}
+  - {kind: Gateway, name: edge, spec: {gatewayClassName: tuned, listeners: [{name: l, port: 80, protocol: HTTP}]}}
+status: {tuned: Accepted=InvalidParameters, edge: Accepted=InvalidParameters Programmed=Invalid; l(0) Programmed=Invalid}

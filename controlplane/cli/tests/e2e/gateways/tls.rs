@@ -112,7 +112,7 @@ async fn a_gateway_verifies_backends_with_tls() {
         client.expect(&format!("/{name}"), "", wanted).await;
     }
     entry["TLSBackends"][2]["CACertificates"] =
-        json!(format!("{}{}", Authority::new().pem, authority.pem).replace('\n', "\r\n  "));
+        json!(authority.pem.replace('\n', "\r\n  "));
     agent.write_config(&entry).await;
     client.expect("/other-ca", "", "web GET").await;
     entry["TLSBackends"][2]["CACertificates"] = json!(other.pem.replace("MII", "AAA"));

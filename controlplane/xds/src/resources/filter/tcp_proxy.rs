@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use weft_mesh::plan::{ConnectionFilter, Inbound, ListenerForm, Outbound};
-use weft_mesh::routing::Hashed;
+use weft_mesh::routing::{Hashed, SHARES};
 use weft_mesh::settings::Settings;
 use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::{ClusterSpecifier, WeightedCluster, weighted_cluster};
 use weft_proto::envoy::filter::network::tcp_proxy::{TcpProxy, UpstreamConnectMode};
@@ -54,9 +54,15 @@ pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings)
 
 /// The filter for several upstreams, each with its weight. It has the statistics of the `first` one.
 pub(super) fn split(first: &Outbound, legs: &[(Arc<Outbound>, u32)], trust_domain: &str, settings: &Settings) -> Any {
-    let clusters = legs.iter().filter_map(|(leg, weight)| {
-        let name = leg.cluster.as_ref()?.name(trust_domain);
-        Some(weighted_cluster::ClusterWeight { name, weight: *weight, metadata_match: None })
+    let total: u64 = legs.iter().map(|(_, weight)| u64::from(*weight)).sum();
+    let clusters = legs.iter().flat_map(|(leg, weight)| {
+        let only = leg.cluster.iter().filter(|_| leg.split.is_empty()).map(|cluster| (cluster, SHARES));
+        only.chain(leg.split.iter().map(|(cluster, share)| (cluster, *share))).map(move |(cluster, share)| {
+            // The product of a weight and a share may not fit into Envoy's field.
+            let scaled = (u64::from(*weight) * u64::from(share) * u64::from(SHARES)).div_ceil(total.max(1));
+            let weight = u32::try_from(scaled).unwrap_or(u32::MAX);
+            weighted_cluster::ClusterWeight { name: cluster.name(trust_domain), weight, metadata_match: None }
+        })
     });
     let raised = legs.iter().fold(first.raised, |all, (leg, _)| all.max_with(leg.raised));
     any(&TcpProxy {

@@ -16,7 +16,7 @@ use crate::resources::route::action::{self, Clusters};
 use crate::resources::{access_log, agent_log, tls};
 use crate::set::Resource;
 
-pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Settings) -> Resource {
+pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Settings) -> Vec<Resource> {
     let chain = |chain: &EdgeChain| FilterChain {
         filter_chain_match: (!chain.server_names.is_empty())
             .then(|| FilterChainMatch { server_names: chain.server_names.clone(), ..FilterChainMatch::default() }),
@@ -25,7 +25,18 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
         ..FilterChain::default()
     };
     let has_server_names = spec.chains.iter().any(|chain| !chain.server_names.is_empty());
-    Resource::of(&Listener {
+    let (mut filter_chains, mut resources) = (spec.chains.iter().map(chain).collect::<Vec<_>>(), Vec::new());
+    for (built, chain) in filter_chains.iter_mut().zip(&spec.chains) {
+        let has_weights = match &chain.traffic {
+            EdgeTraffic::Tcp(outbound) => !outbound.split.is_empty(),
+            EdgeTraffic::Split(_) => true,
+            EdgeTraffic::Http(_) => false,
+        };
+        if has_weights {
+            resources.extend(filter::separate(built, format!("{}/{}", spec.name, chain.server_names.join(","))));
+        }
+    }
+    resources.push(Resource::of(&Listener {
         name: spec.name.clone(),
         address: Some(bind_address(&spec.bind)),
         traffic_direction: TrafficDirection::Outbound.into(),
@@ -35,10 +46,11 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
             .into_iter()
             .chain(has_server_names.then(tls_inspector))
             .collect(),
-        filter_chains: spec.chains.iter().map(chain).collect(),
+        filter_chains,
         access_log: access_log::of_listener(settings.access_log.as_ref()),
         ..Listener::default()
-    })
+    }));
+    resources
 }
 
 pub(super) fn filters(traffic: &EdgeTraffic, trust_domain: &str, settings: &Settings) -> Vec<Filter> {

@@ -18,7 +18,7 @@ pub(super) use secret::leaf;
 pub(super) fn build(mesh: &Mesh, view: &StateView<'_>, part: &GatewayPart, trust_domain: &str) -> Built {
     match part {
         GatewayPart::Listener(spec) => {
-            Built::of([edge::listener(spec, trust_domain, &mesh.listener_settings(view, spec.form))])
+            Built::of(edge::listener(spec, trust_domain, &mesh.listener_settings(view, spec.form)))
         }
         GatewayPart::TlsBackend(spec) => {
             Built::of(tls_backend::resources(spec, trust_domain, &mesh.listener_settings(view, spec.form)))

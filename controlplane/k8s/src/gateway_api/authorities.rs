@@ -1,0 +1,84 @@
+//! The CA certificates in ConfigMaps, with which Gateways verify clients and backends.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
+use serde_json::Value;
+
+use super::listeners::Certificates;
+use super::{Reference, may_refer};
+use crate::cluster::Cluster;
+use crate::config::conditions::Fault;
+use crate::kubernetes::resource::{CONFIG_MAP, GATEWAY};
+use crate::kubernetes::{Key, Object, Resource, items, text};
+
+const FIELD: &str = "ca.crt";
+const BYTES_MAX: usize = 64 << 10;
+
+/// The certificates of a ConfigMap in PEM, without the other text of its field.
+pub(super) fn read(config_map: &Object) -> Result<Value, String> {
+    let given = text(&config_map.data[FIELD]).trim_start_matches('\u{feff}');
+    let block = |der: Result<CertificateDer<'_>, _>| {
+        let der = der.ok().filter(|der| x509_parser::parse_x509_certificate(der).is_ok())?;
+        let lines: Vec<_> = der.chunks(48).map(|chunk| STANDARD.encode(chunk)).collect();
+        Some(format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n")))
+    };
+    let pem: Option<String> = CertificateDer::pem_slice_iter(given.as_bytes()).map(block).collect();
+    let pem = pem.filter(|pem| (1..=BYTES_MAX).contains(&pem.len()));
+    pem.map(Value::from).ok_or_else(|| format!("expected certificates in PEM in {FIELD}, of at most {BYTES_MAX} bytes"))
+}
+
+/// The `validation` of a Gateway or a BackendTLSPolicy.
+pub(super) struct Validation<'a> {
+    pub(super) resource: Resource,
+    pub(super) object: &'a Object,
+    pub(super) fields: &'a Value,
+}
+
+impl<'a> Validation<'a> {
+    /// The validation of the clients of a listener; `None` if they need no certificate.
+    pub(super) fn of_clients(gateway: &'a Object, listener: &Value) -> Option<Self> {
+        let frontend = &gateway.spec["tls"]["frontend"];
+        let of_port = items(&frontend["perPort"]).iter().find(|it| it["port"] == listener["port"]);
+        let fields = &of_port.map_or(&frontend["default"], |it| &it["tls"])["validation"];
+        let terminates =
+            !items(&listener["tls"]["certificateRefs"]).is_empty() && listener["tls"]["mode"] != "Passthrough";
+        (terminates && !fields.is_null()).then_some(Self { resource: GATEWAY, object: gateway, fields })
+    }
+
+    /// For each reference, its ConfigMap if the object may use it.
+    pub(super) fn config_maps(&self, cluster: &Cluster) -> Vec<Result<Key, Fault>> {
+        let key = |reference| {
+            let reference = Reference::read(reference, self.object, ("", CONFIG_MAP.kind));
+            if !reference.is(&CONFIG_MAP) {
+                let reason = if self.resource == GATEWAY { "InvalidCACertificateKind" } else { "InvalidKind" };
+                return Err(Fault::new(reason, format!("a CA has the kind {}: expected a ConfigMap", reference.kind)));
+            }
+            let key = reference.key;
+            if !may_refer(cluster, (self.resource.kind, self.object.namespace()), (CONFIG_MAP.kind, &key)) {
+                let why = format!("no ReferenceGrant in the namespace {} allows the ConfigMap {key}", key.namespace);
+                return Err(Fault::new("RefNotPermitted", why));
+            }
+            Ok(key)
+        };
+        items(&self.fields["caCertificateRefs"]).iter().map(key).collect()
+    }
+
+    /// The certificates of all valid references, or the fault that there are none; and the first invalid reference.
+    pub(super) fn resolve(&self, cluster: &Cluster, known: &Certificates) -> (Result<String, Fault>, Option<Fault>) {
+        let (mut pem, mut unresolved, invalid) = (String::new(), None, Fault::with("InvalidCACertificateRef"));
+        for key in self.config_maps(cluster) {
+            let found = key.and_then(|key| match known.get(&(CONFIG_MAP, key.clone())) {
+                Some(found) => found.as_ref().map_err(|why| invalid(format!("the ConfigMap {key}: {why}"))),
+                None => Err(invalid(format!("the ConfigMap {key} does not exist"))),
+            });
+            match found {
+                Ok(found) => pem.push_str(text(found)),
+                Err(fault) => unresolved = unresolved.or(Some(fault)),
+            }
+        }
+        let why = unresolved.as_ref().map_or("expected caCertificateRefs", |fault| &fault.message);
+        (if pem.is_empty() { Err(Fault::new("NoValidCACertificate", why)) } else { Ok(pem) }, unresolved)
+    }
+}

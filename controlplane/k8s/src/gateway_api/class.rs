@@ -1,0 +1,56 @@
+//! The GatewayClasses of weft: their status, and the finalizer that keeps them while Gateways use them.
+
+use std::sync::Arc;
+
+use serde_json::json;
+
+use crate::config::conditions::{Conditions, Fault};
+use crate::config::{Outcome, Update};
+use crate::kubernetes::Object;
+use crate::kubernetes::resource::GATEWAY_CLASS;
+use crate::names::GATEWAY_CONTROLLER;
+
+const FINALIZER: &str = "gateway-exists-finalizer.gateway.networking.k8s.io";
+
+/// The features by which the conformance suite chooses its tests. The Gateway API demands this order.
+const FEATURES: &str = "BackendTLSPolicy BackendTLSPolicySANValidation GRPCRoute GRPCRouteNamedRouteRule Gateway \
+    GatewayAddressEmpty GatewayFrontendClientCertificateValidation GatewayHTTPListenerIsolation \
+    GatewayHTTPSListenerDetectMisdirectedRequests GatewayInfrastructure GatewayPort8080 HTTPRoute \
+    HTTPRoute303RedirectStatusCode HTTPRoute307RedirectStatusCode HTTPRoute308RedirectStatusCode \
+    HTTPRouteBackendProtocolH2C HTTPRouteBackendProtocolWebSocket HTTPRouteBackendRequestHeaderModification \
+    HTTPRouteBackendTimeout HTTPRouteCORS HTTPRouteDestinationPortMatching HTTPRouteHostRewrite \
+    HTTPRouteMethodMatching HTTPRouteNamedRouteRule HTTPRouteParentRefPort HTTPRoutePathRedirect HTTPRoutePathRewrite \
+    HTTPRoutePortRedirect HTTPRouteQueryParamMatching HTTPRouteRequestMirror HTTPRouteRequestMultipleMirrors \
+    HTTPRouteRequestPercentageMirror HTTPRouteRequestTimeout HTTPRouteResponseHeaderModification \
+    HTTPRouteSchemeRedirect ReferenceGrant TCPRoute TLSRoute TLSRouteModeMixed TLSRouteModeTerminate";
+
+pub(super) fn is_own(class: &Object) -> bool {
+    class.spec["controllerName"] == GATEWAY_CONTROLLER
+}
+
+/// Why a class is not accepted.
+pub(super) fn refusal(class: &Object) -> Option<Fault> {
+    let why = || {
+        let name = class.name();
+        format!(
+            "the GatewayClass {name} has a parametersRef: remove it, and use the values of connectInject.apiGateway"
+        )
+    };
+    (!class.spec["parametersRef"].is_null()).then(|| Fault::new("InvalidParameters", why()))
+}
+
+pub(super) fn update(object: &Arc<Object>, is_used: bool, outcome: &Outcome<'_>) -> Update {
+    let conditions = Conditions { object, former: &object.status["conditions"], now: outcome.now };
+    let (refusal, features) = (refusal(object), FEATURES.split(' ').map(|name| json!({"name": name})));
+    let status = json!({
+        "conditions": [conditions.unless("Accepted", refusal.as_ref())],
+        "supportedFeatures": features.collect::<Vec<_>>(),
+    });
+    let mut finalizers = object.metadata.finalizers.clone().unwrap_or_default();
+    finalizers.retain(|name| is_used || name != FINALIZER);
+    if is_used && !object.is_being_deleted() && finalizers.iter().all(|name| name != FINALIZER) {
+        finalizers.push(FINALIZER.to_owned());
+    }
+    let (object, faults) = (Arc::clone(object), refusal.into_iter().collect());
+    Update { resource: GATEWAY_CLASS, object, status, finalizers: Some(finalizers), faults }
+}

@@ -1,0 +1,48 @@
+//! Compiles a TCPRoute or a TLSRoute for a Gateway into the `Services` of a `tcp-route`.
+
+use serde_json::{Value, json};
+use weft_model::config_entry::Kind;
+
+use super::Planner;
+use super::backends::{self, Compiled, Parent};
+use super::route::{Attachment, Route};
+use crate::config::conditions::Fault;
+use crate::kubernetes::{Object, items};
+use crate::names;
+
+/// The services of a route, and its status. Without a valid backend, the list of services is empty.
+pub(super) fn compile(
+    planner: &mut Planner<'_, '_, '_>,
+    route: &Route,
+    parent: Parent<'_>,
+) -> (Vec<Compiled>, Attachment) {
+    let mut attachment = Attachment { source: parent.source.to_owned(), ..Attachment::default() };
+    let mut shares = Vec::new();
+    // The Gateway API allows one rule.
+    for reference in items(&route.object.spec["rules"][0]["backendRefs"]) {
+        let name =
+            backends::service(planner, route, parent, reference).and_then(|(service, port)| backend(planner, service, port));
+        let name = name.map_err(|fault| attachment.unresolved.get_or_insert(fault)).ok();
+        shares.push((name, reference["weight"].as_u64().unwrap_or(1)));
+    }
+    shares.retain(|(_, weight)| *weight > 0);
+    if shares.iter().all(|(name, _)| name.is_none()) {
+        shares.clear();
+    }
+    let service = |(name, weight): (Option<String>, u64)| json!({"Name": name.unwrap_or_else(|| nowhere(planner, parent.source)), "Weight": weight});
+    let route: Value = shares.into_iter().map(service).collect();
+    (vec![Compiled { precedence: Default::default(), route, protocol: None }], attachment)
+}
+
+/// A service without instances, which closes the connections of invalid backends.
+fn nowhere(planner: &mut Planner<'_, '_, '_>, source: &str) -> String {
+    let name = format!("{}_invalid-backend-{}", planner.settings.owner(), names::digest(source, 12));
+    // Another route of the Gateway may have added the entry.
+    let _ = planner.entries.add(Kind::ServiceDefaults, &name, source, json!({"Protocol": "tcp"}));
+    name
+}
+
+/// The service that gets the connections for a port of a Service.
+pub(super) fn backend(planner: &mut Planner<'_, '_, '_>, service: &Object, port: u16) -> Result<String, Fault> {
+    planner.destinations.backend(planner.entries, service, port, "tcp").map_err(Fault::with("UnsupportedValue"))
+}

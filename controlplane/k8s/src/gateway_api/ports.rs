@@ -1,0 +1,216 @@
+//! The config entries of one port of a Gateway: listeners of its `api-gateway`, each with a `tcp-route`, or with an
+//! `http-route` that leads to `service-router` entries in the order that the Gateway API demands.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use weft_model::config_entry::{Kind, SERVICE_ROUTERS_META};
+
+use super::backends::Compiled;
+use super::hostnames::{Specificity, covers, specificity};
+use super::listeners::{Certificates, Listener, secret_source};
+use super::rule::{respond, usual_port};
+use crate::config::entries::Entries;
+use crate::kubernetes::items;
+use crate::kubernetes::resource::SECRET;
+use crate::names;
+
+/// The routes of a listener from the oldest to the newest, each with the specificity of its own host name, and the hosts
+/// that it has in common with the listener.
+pub(super) type ListenerRoutes = Vec<(Specificity, String, Compiled)>;
+
+type Attached<'a> = (&'a Listener, &'a ListenerRoutes);
+
+pub(super) struct Port<'a, 'e> {
+    pub(super) entries: &'a mut Entries<'e>,
+    pub(super) certificates: &'a Certificates,
+    pub(super) owner: &'a str,
+    pub(super) source: &'a str,
+    /// The name of the `api-gateway`.
+    pub(super) gateway: &'a str,
+    /// The beginning of the names of the port's entries.
+    pub(super) prefix: String,
+    pub(super) number: u16,
+}
+
+impl Port<'_, '_> {
+    /// Adds the entries of the port, and returns its listeners of the `api-gateway`.
+    pub(super) fn add(&mut self, mut all: Vec<Attached<'_>>) -> Result<Vec<Value>, String> {
+        // A client uses only the listener with the most specific host name.
+        all.sort_by_key(|(listener, _)| specificity(&listener.hostname));
+        let Some((first, routes)) = all.iter().copied().find(|(listener, _)| listener.fault().is_none()) else {
+            return Ok(Vec::new());
+        };
+        match (first.protocol.as_str(), all.len()) {
+            ("TCP", _) => Ok(vec![self.tcp("", &[], routes.first().map_or(&Value::Null, |it| &it.2.route))?]),
+            ("HTTP", _) | ("HTTPS", 1) => {
+                let routers = self.routers("", all.iter().copied().flat_map(ordered).collect())?;
+                Ok(vec![self.http("", &[first], &routers)?])
+            }
+            _ => Ok([self.https(&all)?, self.tls(&all)?].concat()),
+        }
+    }
+
+    /// The HTTPS listeners of a port whose clients choose a listener by the server name. A request for the host of another
+    /// listener gets status 421, after which a browser opens a new connection.
+    fn https(&mut self, all: &[Attached<'_>]) -> Result<Vec<Value>, String> {
+        let own: Vec<_> =
+            all.iter().copied().filter(|(it, _)| it.protocol == "HTTPS" && it.fault().is_none()).collect();
+        if own.is_empty() {
+            return Ok(Vec::new());
+        }
+        let hosts = || all.iter().map(|(listener, _)| listener.hostname.as_str());
+        let misdirected = self.routers("-misdirected", hosts().map(|host| answer(host, 421)).collect())?;
+        let (mut listeners, mut of_all) = (Vec::new(), Vec::new());
+        for (listener, routes) in own.iter().copied() {
+            let name = &listener.hostname;
+            let narrower = hosts().filter(|host| host != name && covers(name, host)).map(|host| answer(host, 421));
+            let routers = self.routers(&suffix(name), narrower.chain(ordered((listener, routes))).collect())?;
+            listeners.push(self.http(name, &[listener], &[&routers[..], &misdirected].concat())?);
+            of_all.extend(routers);
+        }
+        // Load balancers often send no server name.
+        if hosts().all(|host| !host.is_empty()) {
+            listeners.push(self.http("", &own.iter().map(|it| it.0).collect::<Vec<_>>(), &of_all)?);
+        }
+        Ok(listeners)
+    }
+
+    /// A listener for each host name of the port's TLSRoutes. The other names of TLS listeners, and those of invalid
+    /// listeners, are closed, so that no wider listener gets their connections.
+    fn tls(&mut self, all: &[Attached<'_>]) -> Result<Vec<Value>, String> {
+        let mut by_host = BTreeMap::new();
+        for (position, (listener, routes)) in all.iter().copied().enumerate() {
+            let is_own = |host: &str| all[..position].iter().all(|(narrower, _)| !covers(&narrower.hostname, host));
+            let is_valid = listener.fault().is_none();
+            if is_valid && listener.protocol != "TLS" {
+                continue;
+            }
+            let mut routes: Vec<_> = routes.iter().filter(|(_, host, _)| is_valid && is_own(host)).collect();
+            routes.sort_by_key(|(rank, ..)| *rank);
+            for (_, host, compiled) in routes {
+                by_host.entry(host.as_str()).or_insert((Some(listener), &compiled.route));
+            }
+            if all.len() > 1 || by_host.is_empty() {
+                by_host.entry(&listener.hostname).or_insert((None, &Value::Null));
+            }
+        }
+        let mut listeners = Vec::new();
+        for (host, (listener, services)) in by_host {
+            listeners.push(self.tcp(if host.is_empty() { "*" } else { host }, listener.as_slice(), services)?);
+        }
+        Ok(listeners)
+    }
+
+    /// Adds routes, and returns the rules of an `http-route` that lead to them.
+    fn routers(&mut self, suffix: &str, routes: Vec<Compiled>) -> Result<Vec<Value>, String> {
+        let mut rules = Vec::new();
+        for (number, (protocol, routes)) in by_protocol(routes).into_iter().enumerate() {
+            let name = format!("{}{suffix}_{number}", self.prefix);
+            self.entries.add_virtual(
+                (Kind::ServiceRouter, json!({"Routes": routes})),
+                &name,
+                &protocol,
+                self.source,
+            )?;
+            rules.push(json!({"Services": [{"Name": name}]}));
+        }
+        Ok(rules)
+    }
+
+    fn http(&mut self, server_name: &str, of: &[&Listener], rules: &[Value]) -> Result<Value, String> {
+        self.route(Kind::HttpRoute, server_name, json!({"Rules": rules, "Meta": {SERVICE_ROUTERS_META: "true"}}))?;
+        Ok(self.listener("http", server_name, of))
+    }
+
+    /// Without services, the listener closes its connections.
+    fn tcp(&mut self, server_name: &str, of: &[&Listener], services: &Value) -> Result<Value, String> {
+        if !items(services).is_empty() {
+            self.route(Kind::TcpRoute, server_name, json!({"Services": services}))?;
+        }
+        Ok(self.listener("tcp", server_name, of))
+    }
+
+    fn route(&mut self, kind: Kind, server_name: &str, mut fields: Value) -> Result<(), String> {
+        fields["Parents"] = json!([{"Name": self.gateway, "SectionName": self.section(server_name)}]);
+        self.entries.add(kind, &format!("{}{}", self.prefix, suffix(server_name)), self.source, fields)
+    }
+
+    fn section(&self, server_name: &str) -> String {
+        format!("port-{}{}", self.number, suffix(server_name))
+    }
+
+    /// A listener of the `api-gateway` with the certificates of these listeners of the Gateway.
+    fn listener(&mut self, protocol: &str, server_name: &str, of: &[&Listener]) -> Value {
+        let mut references = Vec::new();
+        for secret in of.iter().flat_map(|listener| &listener.secrets) {
+            let name = format!("{}_{}_{}", self.owner, secret.namespace, secret.name);
+            let reference = json!({"Name": name});
+            if let Some(Ok(fields)) = self.certificates.get(&(SECRET, secret.clone()))
+                && !references.contains(&reference)
+            {
+                // Another Gateway or listener may have added the certificate.
+                let _ = self.entries.add(Kind::InlineCertificate, &name, &secret_source(secret), fields.clone());
+                references.push(reference);
+            }
+        }
+        let (mut tls, roots) = (json!({"Certificates": references}), of.first().map_or("", |it| &it.client_roots));
+        // Older servers refuse these fields even if they are empty.
+        for (field, value) in [("ServerName", server_name), ("ClientCACertificates", roots)] {
+            if !value.is_empty() {
+                tls[field] = json!(value);
+            }
+        }
+        json!({"Name": self.section(server_name), "Port": self.number, "Protocol": protocol, "TLS": tls})
+    }
+}
+
+/// The part of a name that stands for a server name.
+fn suffix(server_name: &str) -> String {
+    if server_name.is_empty() { String::new() } else { format!("-{}", names::digest(server_name, 24)) }
+}
+
+/// The routes of a listener in the order of precedence. The last one answers all other requests for the listener's hosts.
+fn ordered((listener, routes): Attached<'_>) -> impl Iterator<Item = Compiled> {
+    let mut routes = if listener.fault().is_none() { routes.clone() } else { Vec::new() };
+    routes.sort_by_key(|(rank, _, compiled)| (*rank, compiled.precedence));
+    let routes = routes.into_iter().map(move |(_, host, compiled)| with_port(for_host(compiled, &host), listener));
+    routes.chain([answer(&listener.hostname, 404)])
+}
+
+fn answer(host: &str, status: u16) -> Compiled {
+    let route = respond(json!({"PathPrefix": "/"}), status);
+    for_host(Compiled { precedence: Default::default(), route, protocol: None }, host)
+}
+
+fn for_host(mut compiled: Compiled, host: &str) -> Compiled {
+    if !host.is_empty() {
+        compiled.route["Match"]["HTTP"]["Hosts"] = json!([host]);
+    }
+    compiled
+}
+
+/// A redirect to another host without a scheme has the scheme of the listener, and by default also its port.
+fn with_port(mut compiled: Compiled, listener: &Listener) -> Compiled {
+    let redirect = &compiled.route["Redirect"];
+    if redirect["Scheme"].is_null() && redirect["Host"].is_string() {
+        let port = redirect["Port"].as_u64().unwrap_or(listener.port.into());
+        compiled.route["Redirect"]["Port"] = json!((port != usual_port(&listener.protocol)).then_some(port));
+    }
+    compiled
+}
+
+/// Cuts routes into runs whose backends have one protocol, because all targets of a router need the same.
+fn by_protocol(routes: Vec<Compiled>) -> Vec<(String, Vec<Value>)> {
+    let mut runs = Vec::<(Option<String>, Vec<Value>)>::new();
+    for Compiled { route, protocol, .. } in routes {
+        match runs.last_mut().filter(|run| run.0.is_none() || protocol.is_none() || run.0 == protocol) {
+            Some(run) => {
+                run.0 = run.0.take().or(protocol);
+                run.1.push(route);
+            }
+            None => runs.push((protocol, vec![route])),
+        }
+    }
+    runs.into_iter().map(|(protocol, routes)| (protocol.unwrap_or_else(|| "http".to_owned()), routes)).collect()
+}

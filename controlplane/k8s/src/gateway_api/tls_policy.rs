@@ -1,0 +1,170 @@
+//! BackendTLSPolicies. Each port of a Service that has one becomes an item of `TLSBackends` in the `api-gateway` of each
+//! Gateway that routes requests to it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use weft_model::config_entry::Kind;
+
+use super::authorities::Validation;
+use super::gateway::PlannedGateway;
+use super::listeners::Certificates;
+use super::{Planner, Reference, connections, status_list};
+use crate::cluster::Cluster;
+use crate::config::conditions::{Conditions, Fault};
+use crate::config::kinds::checked;
+use crate::config::resources::source;
+use crate::config::{Outcome, Update};
+use crate::kubernetes::resource::{BACKEND_TLS_POLICY, GATEWAY, SERVICE};
+use crate::kubernetes::{Object, items};
+use crate::names::{self, GATEWAY_CONTROLLER};
+use crate::pod::selection::tcp_ports;
+
+/// The most bytes of the `TLSBackends` of one Gateway.
+const BYTES_MAX: usize = 200 << 10;
+/// The limit of the Gateway API for the status of a policy.
+const ANCESTORS_MAX: usize = 16;
+
+pub(super) struct TlsPolicies {
+    /// From the oldest to the newest.
+    all: Vec<Policy>,
+    /// The `TLSBackends` by the source of their Gateway, each with its bytes.
+    backends: BTreeMap<String, Vec<(Value, usize)>>,
+}
+
+struct Policy {
+    object: Arc<Object>,
+    /// The fields of a backend, without its name and its services.
+    fields: Result<Value, Fault>,
+    unresolved: Option<Fault>,
+    /// The sources of the Gateways that use a target, each with the reason why the policy does not apply there.
+    ancestors: BTreeMap<String, Option<Fault>>,
+}
+
+pub(super) fn validation(policy: &Object) -> Validation<'_> {
+    Validation { resource: BACKEND_TLS_POLICY, object: policy, fields: &policy.spec["validation"] }
+}
+
+/// The name under which a Gateway sends requests of this protocol to a port; `None` if the port has no policy.
+pub(super) fn backend(
+    planner: &mut Planner<'_, '_, '_>,
+    (service, port): (&Object, u16),
+    protocol: &str,
+    source: &str,
+) -> Result<Option<String>, Fault> {
+    let Some(mut fields) = planner.policies.choose(service, port, source).transpose()? else { return Ok(None) };
+    let (owner, digest) = (planner.settings.owner(), names::digest(&format!("{source} {protocol}"), 12));
+    let name = format!("{owner}_{}_{}_tls-{port}_{digest}", service.namespace(), service.name());
+    (fields["Name"], fields["Services"]) =
+        (json!(name), json!([{"Name": connections::backend(planner, service, port)?}]));
+    let backends = planner.policies.backends.entry(source.to_owned()).or_default();
+    if backends.iter().all(|(known, _)| known["Name"] != name) {
+        let (bytes, unsupported) = (fields.to_string().len(), Fault::with("UnsupportedValue"));
+        if backends.iter().map(|(_, bytes)| bytes).sum::<usize>() + bytes > BYTES_MAX {
+            return Err(unsupported(format!("the CA certificates of a Gateway's backends may take {BYTES_MAX} bytes")));
+        }
+        planner
+            .entries
+            .add(Kind::ServiceDefaults, &name, source, json!({"Protocol": protocol}))
+            .map_err(unsupported)?;
+        backends.push((fields, bytes));
+    }
+    Ok(Some(name))
+}
+
+impl TlsPolicies {
+    pub(super) fn new(cluster: &Cluster, certificates: &Certificates) -> Self {
+        let read = |object: &Arc<Object>| {
+            let (pem, unresolved) = validation(object).resolve(cluster, certificates);
+            let fields = fields(&object.spec["validation"], pem);
+            Policy { object: Arc::clone(object), fields, unresolved, ancestors: BTreeMap::new() }
+        };
+        let mut all: Vec<_> = cluster.all(&BACKEND_TLS_POLICY).map(read).collect();
+        all.sort_by_cached_key(|policy| policy.object.age());
+        Self { all, backends: BTreeMap::new() }
+    }
+
+    /// The fields of the oldest policy for a port, else of the oldest one for its whole Service.
+    fn choose(&mut self, service: &Object, port: u16, source: &str) -> Option<Result<Value, Fault>> {
+        let mut winners = BTreeMap::<Option<&str>, (&str, &Result<Value, Fault>)>::new();
+        for Policy { object, fields, ancestors, .. } in &mut self.all {
+            let (object, fields) = (&**object, &*fields);
+            for target in items(&object.spec["targetRefs"]) {
+                let (reference, section) = (Reference::read(target, object, ("", "")), target["sectionName"].as_str());
+                if !reference.is(&SERVICE)
+                    || object.namespace() != service.namespace()
+                    || reference.key != service.key()
+                {
+                    continue;
+                }
+                let (winner, _) = *winners.entry(section).or_insert((object.name(), fields));
+                let fault = ancestors.entry(source.to_owned()).or_default();
+                if let Some(name) = section.filter(|name| tcp_ports(service).all(|(_, it)| it["name"] != *name)) {
+                    *fault =
+                        Some(Fault::new("TargetNotFound", format!("the Service {} has no port {name}", reference.key)));
+                } else if winner != object.name() {
+                    *fault = Some(Fault::new("Conflicted", format!("the older policy {winner} has the same target")));
+                }
+            }
+        }
+        let section = tcp_ports(service).find(|(number, _)| *number == port).and_then(|(_, it)| it["name"].as_str());
+        let (name, fields) = *winners.get(&section).or_else(|| winners.get(&None))?;
+        let invalid =
+            |fault: Fault| Fault::new("UnsupportedValue", format!("the BackendTLSPolicy {name}: {}", fault.message));
+        Some(fields.clone().map_err(invalid))
+    }
+
+    pub(super) fn of_gateway(&self, source: &str) -> Vec<Value> {
+        self.backends.get(source).into_iter().flatten().map(|(fields, _)| fields.clone()).collect()
+    }
+
+    pub(super) fn updates(&self, gateways: &[PlannedGateway], outcome: &Outcome<'_>) -> Vec<Update> {
+        self.all.iter().map(|policy| policy.update(gateways, outcome)).collect()
+    }
+}
+
+/// Checks the fields as the servers will, so that a fault in them does not stop the other routes of a Gateway.
+fn fields(validation: &Value, pem: Result<String, Fault>) -> Result<Value, Fault> {
+    if validation["wellKnownCACertificates"].as_str().is_some_and(|name| !name.is_empty()) {
+        return Err(Fault::new("Invalid", "wellKnownCACertificates is not supported: use caCertificateRefs"));
+    }
+    let name = |one: &Value| one[if one["type"] == "URI" { "uri" } else { "hostname" }].clone();
+    let fields = json!({
+        "Name": "requests", "Services": [{"Name": "connections"}], "SNI": validation["hostname"], "CACertificates": pem?,
+        "SubjectAltNames": items(&validation["subjectAltNames"]).iter().map(name).collect::<Value>(),
+    });
+    let listeners = json!([{"Name": "http", "Port": 80, "Protocol": "http"}]);
+    let entry = [("Name", json!("gateway")), ("Listeners", listeners), ("TLSBackends", json!([fields]))];
+    let entry = entry.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
+    checked(Kind::ApiGateway, entry).map(|_| fields).map_err(Fault::with("Invalid"))
+}
+
+impl Policy {
+    fn update(&self, gateways: &[PlannedGateway], outcome: &Outcome<'_>) -> Update {
+        let (object, mut faults) = (&*self.object, Vec::new());
+        let (own, mut ancestors): (Vec<_>, Vec<_>) = items(&object.status["ancestors"])
+            .iter()
+            .cloned()
+            .partition(|it| it["controllerName"] == GATEWAY_CONTROLLER);
+        for PlannedGateway { object: gateway, .. } in gateways {
+            let Some(fault) = self.ancestors.get(&source(&GATEWAY, gateway)) else { continue };
+            let reference = json!({
+                "group": GATEWAY.group, "kind": GATEWAY.kind, "namespace": gateway.namespace(), "name": gateway.name(),
+            });
+            let former =
+                own.iter().find(|it| it["ancestorRef"] == reference).map_or(&Value::Null, |it| &it["conditions"]);
+            let conditions = Conditions { object, former, now: outcome.now };
+            let (refusal, unresolved) = (fault.as_ref().or(self.fields.as_ref().err()), self.unresolved.as_ref());
+            faults.extend(refusal.or(unresolved).cloned());
+            ancestors.push(json!({
+                "ancestorRef": reference, "controllerName": GATEWAY_CONTROLLER,
+                "conditions": [conditions.unless("Accepted", refusal), conditions.unless("ResolvedRefs", unresolved)],
+            }));
+        }
+        ancestors.truncate(ANCESTORS_MAX);
+        faults.dedup();
+        let status = status_list(object, "ancestors", &ancestors);
+        Update { resource: BACKEND_TLS_POLICY, object: Arc::clone(&self.object), status, finalizers: None, faults }
+    }
+}
