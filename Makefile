@@ -14,7 +14,7 @@ DEPLOY_TESTS := controlplane/cli/tests/deploy
 # The released commits are those with recorded files.
 RELEASES := $(notdir $(patsubst %/,%,$(dir $(wildcard controlplane/cli/tests/released/*/state.txt))))
 
-.PHONY: help setup build build-tests dist package image release install demo demo-federation clients dashboards ui kubernetes kubernetes-shell test check fix bench jepsen soak upgrades selftest sim fuzz-api fuzz nightly
+.PHONY: help setup build build-tests dist package image release install demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check fix bench jepsen soak upgrades selftest sim fuzz-api fuzz nightly
 
 help: ## list the make targets
 	@echo 'weft: a service mesh in one binary'
@@ -70,6 +70,10 @@ ui: build ## test the web UI in Chromium; PICTURES=1 writes the manual's screens
 
 kubernetes: build ## test the chart and the controller with Kubernetes and real pods; FULL=1: 5,000 pods, two datacenters
 	@$(ENV); $(DEPLOY_TESTS)/kubernetes/test.sh $(if $(FULL),full)
+
+conformance: build ## run the conformance suite of the Gateway API and write its report; ONLY=CORS PROFILES=GATEWAY-HTTP
+	@scripts/setup.sh $$(command -v go >/dev/null || echo golang-go)
+	@ONLY='$(ONLY)' PROFILES='$(PROFILES)' $(DEPLOY_TESTS)/kubernetes/conformance/test.sh
 
 kubernetes-shell: build ## open a shell in a Kubernetes cluster with one node, and with images of weft and Envoy
 	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh) WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft PATH=$$CARGO_TARGET_DIR/debug:$$PATH \

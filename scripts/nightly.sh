@@ -9,12 +9,12 @@ export WEFT_NO_SKIP=1
 # The variables of the calling make would reach every stage.
 unset MAKEFLAGS
 
-stages=(clients release ui-endurance slow-tests measuring-tests kubernetes without-k8s upgrades jepsen wan-outage enforced
-    recovery sim selftest fuzz fuzz-api)
+stages=(clients release ui-endurance slow-tests measuring-tests kubernetes conformance without-k8s upgrades jepsen
+    wan-outage enforced recovery sim selftest fuzz fuzz-api)
 
 run() {
     case $1 in
-        clients | release | upgrades | jepsen | sim | selftest | fuzz | fuzz-api) make "$1" ;;
+        clients | release | conformance | upgrades | jepsen | sim | selftest | fuzz | fuzz-api) make "$1" ;;
         ui-endurance) make ui SCRIPT=endurance.js ;;
         slow-tests) export_programs && ignored_tests 'not test(/(^|::)alone::/)' ;;
         measuring-tests) ignored_tests 'test(/(^|::)alone::/)' --no-capture ;;
