@@ -9,7 +9,8 @@ use weft_model::Command;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::{
-    ConfigEntry, ENTERPRISE_KINDS, InlineCertificate, Kind, MESH_NAME, ServiceDefaults, ServiceIntentions, ServiceResolver, namespaces,
+    ConfigEntry, ENTERPRISE_KINDS, InlineCertificate, Kind, MESH_NAME, ServiceDefaults, ServiceIntentions,
+    ServiceResolver, namespaces,
 };
 use weft_model::decode::DecodeError;
 use weft_state::StateView;

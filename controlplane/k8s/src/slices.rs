@@ -39,6 +39,8 @@ pub(crate) struct Slice {
 struct Endpoint {
     address: Ipv4Addr,
     is_ready: bool,
+    /// Like `is_ready`, but also while its pod is being deleted.
+    is_serving: bool,
     node: Box<str>,
     pod: Box<str>,
     uid: Box<str>,
@@ -51,6 +53,7 @@ impl Slice {
             Some(Endpoint {
                 address: text(&it["addresses"][0]).parse().ok()?,
                 is_ready: it["conditions"]["ready"] != false,
+                is_serving: it["conditions"]["serving"] == true,
                 node: text(&it["nodeName"]).into(),
                 pod: text(&it["targetRef"]["name"]).into(),
                 uid: text(&it["targetRef"]["uid"]).into(),
@@ -138,10 +141,11 @@ impl Slices {
             let slices: Vec<_> = slices.filter(|slice| slice.service == key.name).collect();
             let has_selector = cluster.get(&SERVICE, &key).is_some_and(|it| it.spec["selector"].is_object());
             let (mut listed, mut manual) = (Listed::default(), BTreeSet::new());
+            let has_ready = slices.iter().flat_map(|slice| &slice.endpoints).any(|endpoint| endpoint.is_ready);
             for slice in &slices {
                 let is_manual = slice.is_manual || !has_selector;
                 manual.extend(slice.endpoints.iter().filter(|_| is_manual).map(|endpoint| endpoint.address));
-                listed.add(settings, cluster, (&key, slice), is_manual.then(|| &*owners), meshed);
+                listed.add(settings, cluster, (&key, slice, has_ready), is_manual.then(|| &*owners), meshed);
             }
             if slices.iter().any(|it| it.has_other_addresses) && slices.iter().all(|it| it.endpoints.is_empty()) {
                 listed.fault = Some("its EndpointSlices have no IPv4 address".to_owned());
@@ -174,12 +178,13 @@ impl Listed {
         &mut self,
         settings: &Settings,
         cluster: &Cluster,
-        (service, slice): (&Key, &Slice),
+        (service, slice, has_ready): (&Key, &Slice, bool),
         owners: Option<&Owners<'_>>,
         meshed: Meshed<'_>,
     ) {
         let mut count: usize = self.endpoints.values().map(BTreeSet::len).sum();
-        for endpoint in slice.endpoints.iter().filter(|it| it.is_ready && !(meshed.has_left)(&it.uid)) {
+        let called = slice.endpoints.iter().filter(|it| if has_ready { it.is_ready } else { it.is_serving });
+        for endpoint in called.filter(|it| !(meshed.has_left)(&it.uid)) {
             let (address, named) = (endpoint.address, Key::new(&service.namespace, &endpoint.pod));
             let owner = owners.and_then(|owners| owners.get(&address));
             let is_special = address.is_loopback() || address.is_link_local() || address.is_unspecified();

@@ -20,6 +20,9 @@ use crate::{Mesh, Notice, destinations, queries};
 /// The key in the metadata of a sidecar whose application only calls others. With the value `true`, it gets no calls.
 pub const OUTBOUND_ONLY: &str = "weft-outbound-only";
 
+/// The key in the metadata of a sidecar whose instance is being removed, but still serves.
+pub const TERMINATING: &str = "weft-terminating";
+
 /// The endpoints of a discovery chain target, sorted by address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoints {
@@ -188,7 +191,14 @@ pub(crate) fn endpoints(mesh: &Mesh, view: &StateView<'_>, target: &Target, mode
         return endpoints;
     }
     let origin = origin(target, local);
-    let instances = instances(view, origin.as_ref(), target);
+    let mut instances = instances(view, origin.as_ref(), target);
+    if target.selection.is_some() && instances.iter().all(|(_, weight)| weight.is_none()) && !has_failover(view, target)
+    {
+        // As with kube-proxy, such instances bridge the time until their successors are known.
+        for (instance, weight) in &mut instances {
+            *weight = instance.service.value.meta.contains_key(TERMINATING).then_some(1);
+        }
+    }
     let lacks_port = instances.is_empty() && !target.port.is_empty() && target.selection.is_none();
     let mut direct = Endpoints::of(instances, &target.port, Network::to(origin.as_ref()));
     direct.notices.extend(lacks_port.then(|| unknown_port(view, origin.as_ref(), target)).flatten());
@@ -209,6 +219,10 @@ pub(crate) fn endpoints(mesh: &Mesh, view: &StateView<'_>, target: &Target, mode
         return Endpoints { notices: vec![Notice::new(about, reason)], ..Endpoints::default() };
     }
     mesh.gateways(view, origin.as_ref().filter(|_| mode == GatewayMode::Remote)).value.clone()
+}
+
+fn has_failover(view: &StateView<'_>, target: &Target) -> bool {
+    view.document::<ServiceResolver>(target.service.as_str()).is_some_and(|resolver| !resolver.failover.is_empty())
 }
 
 /// The first datacenter on the way to `target` that needs a healthy mesh gateway and has none.

@@ -43,6 +43,8 @@ pub(crate) struct Pod {
     /// `None` until the pod has an address, and after its containers have ended for good.
     pub(crate) place: Option<Place>,
     pub(crate) is_ready: bool,
+    /// Whether the pod is being deleted, and still passes its probes.
+    pub(crate) is_terminating: bool,
     /// Whether the containers have ended for good.
     pub(crate) has_ended: bool,
     pub(crate) workload: Result<Workload, String>,
@@ -70,6 +72,7 @@ impl Pod {
             place: runs.then_some(Place { node, node_address, address }),
             // A pod that is being deleted gets no new calls, but its proxy needs its registration until the end.
             is_ready: is_ready && !pod.is_being_deleted(),
+            is_terminating: is_ready && pod.is_being_deleted(),
             has_ended,
             workload: Workload::read(pod),
         }

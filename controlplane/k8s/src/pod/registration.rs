@@ -1,7 +1,7 @@
 //! The instances of the catalog that a pod becomes.
 
 use serde_json::{Value, json};
-use weft_mesh::endpoints::OUTBOUND_ONLY;
+use weft_mesh::endpoints::{OUTBOUND_ONLY, TERMINATING};
 use weft_model::catalog::{EXCLUDED_PORTS_META, REDIRECTED_PORTS_META, STABLE_PORTS_META};
 use weft_model::names::namespace::split;
 
@@ -90,6 +90,9 @@ pub(crate) fn register(
     }
     if workload.has_spare_ports && ports.all.len() > 1 {
         sidecar["Meta"][STABLE_PORTS_META] = json!("true");
+    }
+    if pod.is_terminating {
+        sidecar["Meta"][TERMINATING] = json!("true");
     }
     let has_port = ports.default != 0;
     if !has_port {

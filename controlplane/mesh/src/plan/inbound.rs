@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use weft_model::ServiceName;
-use weft_model::catalog::{Indexed, Proxy, STABLE_PORTS_META, Service};
+use weft_model::catalog::{Indexed, Proxy, REDIRECTED_PORTS_META, STABLE_PORTS_META, Service};
 use weft_model::config_entry::Protocol;
 use weft_state::StateView;
 
@@ -239,6 +239,11 @@ fn with_filters(
         ];
         for (field, _) in for_http.into_iter().filter(|(_, is_set)| *is_set) {
             plan.notice(about, format!("{field} has no effect: it needs an HTTP protocol"));
+        }
+        // Services and routes change the protocol of a pod. Without these settings, Envoy would answer the last requests
+        // of its draining HTTP connections with status 500.
+        if inbound.form.is_uniform() && plan.registration.meta.contains_key(REDIRECTED_PORTS_META) {
+            with_filters(plan, view, (about, extensions), Inbound { protocol: Protocol::Http, ..inbound.clone() });
         }
         return Inbound { is_permissive, extensions: Vec::new(), ..inbound };
     }

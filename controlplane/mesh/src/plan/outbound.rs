@@ -259,7 +259,8 @@ pub(super) fn prepare_chain(
         logs: filters.logs.clone(),
         tracing: listeners.tracing.clone(),
     };
-    if policy.protocol.is_http() {
+    // When a port stops speaking HTTP, Envoy's draining connections still need routes to clusters that exist.
+    if policy.protocol.is_http() || (has_backends && listeners.is_sidecar && !is_for_own_proxy) {
         parts.push(Part::Routes(Arc::new(table)));
     }
     Ok((outbound, parts))
