@@ -39,7 +39,7 @@ impl Ports {
         let all_spare = workload.spare_ports();
         let (mut this, mut spare) = (Self { all, default: 0 }, all_spare.clone());
         // The kernel redirects undeclared ports to the first listener. A new Service must not give it another meaning.
-        let main = if spare.is_empty() { default } else { first(services.first()) };
+        let main = if spare.is_empty() { default } else { services.iter().flat_map(targets).next() };
         if let Some(number) = main.filter(|number| workload.ports.len() <= 1 && !this.has(*number)) {
             this.all = vec![Port { name: number.to_string(), number, public: PUBLIC_PORT }];
         }

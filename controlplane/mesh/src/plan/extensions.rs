@@ -121,8 +121,15 @@ pub(super) fn patched(part: Part, patches: &[PropertyPatch]) -> Part {
         | Part::Hop(_)
         | Part::Endpoints(_) => return part,
     };
+    // The routes of a virtual port are those of its backends.
+    let has_backend = |name: &String| {
+        let Part::Routes(table) = part.inner() else { return false };
+        table.routing.targets.keys().any(|target| target.selection.is_some() && target.service.as_str() == name)
+    };
     let applies = |patch: &&PropertyPatch| {
-        let is_for = |service: &String| patch.services.is_empty() || patch.services.contains(service);
+        let is_for = |service: &String| {
+            patch.services.is_empty() || patch.services.iter().any(|name| name == service || has_backend(name))
+        };
         resources.contains(&patch.resource)
             && patch.is_outbound == service.is_some()
             && service.as_ref().is_none_or(is_for)
