@@ -99,7 +99,9 @@ pub(crate) fn register(
         sidecar["Meta"][OUTBOUND_ONLY] = json!("true");
     }
     let upstreams = workload.upstreams.iter().map(|it| upstreams::registered(it, mirror, &cluster.owners)).collect();
-    let workload = &Workload { upstreams, ..workload.clone() };
+    let mut workload = workload.clone();
+    workload.upstreams = upstreams;
+    let workload = &workload;
     sidecar["Kind"] = json!("connect-proxy");
     sidecar["Service"] = json!(format!("{name}-sidecar-proxy"));
     sidecar["Proxy"] = proxy(workload, (&name, &id), &ports, &services);

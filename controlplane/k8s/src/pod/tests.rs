@@ -41,7 +41,7 @@ fn a_mesh_gateway_needs_the_namespace_of_the_installation_or_an_annotation() {
     let mut pod = admit(gateway, &with_gateways()).unwrap().pod.unwrap();
     (pod.spec["nodeName"], pod.status) = (json!("n1"), json!({"hostIP": "10.0.0.1", "podIP": "10.1.0.1"}));
     let (cluster, key) = (cluster_of(vec![namespace("shop")]), Key::new("shop", "a"));
-    assert!(register(&settings(), &cluster, &ServiceIndex::default(), &key, &Pod::read(&pod)).is_err());
+    assert!(register(&settings(), &cluster, [&ServiceIndex::default(); 2], &key, &Pod::read(&pod)).is_err());
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn pods_get_their_containers_and_instances() {
             (json!("n1"), json!({"hostIP": "10.0.0.1", "podIP": "10.1.0.1"}));
         let (cluster, key) = (cluster_of(vec![with_gateways()]), Key::new("shop", "a"));
         let instances =
-            register(&settings(), &cluster, &ServiceIndex::default(), &key, &Pod::read(&injected)).unwrap().instances;
+            register(&settings(), &cluster, [&ServiceIndex::default(); 2], &key, &Pod::read(&injected)).unwrap().instances;
         result["instances"] =
             instances.iter().map(|instance| serde_json::from_str::<Value>(&instance.service).unwrap()).collect();
         compare(&dir.join(format!("{name}.golden.yaml")), &serde_saphyr::to_string(&result).unwrap());
