@@ -79,7 +79,12 @@ impl<'a> Member<'a> {
 }
 
 impl<'a> Destinations<'a> {
-    pub(crate) fn new(settings: &'a Settings, cluster: &'a Cluster, all: &'a Groups, represented: &'a BTreeMap<Key, String>) -> Self {
+    pub(crate) fn new(
+        settings: &'a Settings,
+        cluster: &'a Cluster,
+        all: &'a Groups,
+        represented: &'a BTreeMap<Key, String>,
+    ) -> Self {
         let (mut selected, mut groups) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
         for (group, generation) in all.pods.iter() {
             groups.entry(group.service.as_str()).or_default().push((&**group, *generation));
@@ -87,7 +92,16 @@ impl<'a> Destinations<'a> {
                 selected.entry(Key::new(&group.namespace, &selection.service)).or_default().push((&**group, selection));
             }
         }
-        Self { settings, cluster, all, represented, selected, groups, routed: BTreeMap::new(), protocols: Protocols::default() }
+        Self {
+            settings,
+            cluster,
+            all,
+            represented,
+            selected,
+            groups,
+            routed: BTreeMap::new(),
+            protocols: Protocols::default(),
+        }
     }
 
     /// Whether pods with sidecars run a service with this name.
@@ -131,7 +145,8 @@ impl<'a> Destinations<'a> {
             // The two names of a service that moves fail over to each other.
             let mut names = self.cluster.owners.other_names(&group.service);
             names.push(group.service.clone());
-            let all = names.iter().filter_map(|name| self.groups.get(name.as_str())).flatten().filter(|it| it.0.has_port);
+            let all =
+                names.iter().filter_map(|name| self.groups.get(name.as_str())).flatten().filter(|it| it.0.has_port);
             let is_whole = all.count() == selected.iter().filter(|it| names.contains(&it.0.service)).count();
             let backend = Backend {
                 tags: tags.clone(),
@@ -343,7 +358,8 @@ impl<'a> Destinations<'a> {
         protocol: &str,
     ) -> (String, bool) {
         let members = self.members(service, port);
-        let is_alone = members.iter().all(|member| local_name(member.port.service) == local_name(members[0].port.service));
+        let is_alone =
+            members.iter().all(|member| local_name(member.port.service) == local_name(members[0].port.service));
         let named = self.cluster.service_name(self.settings, service.namespace(), service.name());
         let own = members.iter().find(|it| (is_alone && it.is_whole) || local_name(it.port.service) == service.name());
         let name = match own {
@@ -509,7 +525,8 @@ impl<'a> Destinations<'a> {
 pub(super) fn represented(settings: &Settings, cluster: &Cluster) -> BTreeMap<Key, String> {
     let of_service = |service: &Object| {
         let name = Annotations(service.annotations()).text(annotations::SERVICE)?;
-        let (namespace, is_valid) = (service.namespace(), name.len() <= NAME_MAX && name.contains(char::is_alphanumeric));
+        let (namespace, is_valid) =
+            (service.namespace(), name.len() <= NAME_MAX && name.contains(char::is_alphanumeric));
         let is_for_copies = namespace == settings.sync.write_namespace;
         let is_copy = is_for_copies && service.label(names::SYNCED_LABEL).is_some();
         let name = cluster.owners.resolve(if is_copy { DEFAULT } else { cluster.mirror(settings, namespace) }, name);

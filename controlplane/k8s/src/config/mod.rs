@@ -8,12 +8,12 @@ pub(crate) mod conditions;
 pub(crate) mod destinations;
 pub(crate) mod entries;
 pub(crate) mod kinds;
-mod objects;
-mod protocols;
 mod moves;
 #[cfg(test)]
 mod namespace_tests;
+mod objects;
 mod progress;
+mod protocols;
 pub(crate) mod resources;
 #[cfg(test)]
 mod service_tests;

@@ -20,8 +20,8 @@ pub(super) fn compile(
     let mut shares = Vec::new();
     // The Gateway API allows one rule.
     for reference in items(&route.object.spec["rules"][0]["backendRefs"]) {
-        let name =
-            backends::service(planner, route, parent, reference).and_then(|(service, port)| backend(planner, service, port));
+        let name = backends::service(planner, route, parent, reference)
+            .and_then(|(service, port)| backend(planner, service, port));
         let name = name.map_err(|fault| attachment.unresolved.get_or_insert(fault)).ok();
         shares.push((name, reference["weight"].as_u64().unwrap_or(1)));
     }

@@ -8,9 +8,9 @@ use super::containers::{self, Containers, PROXY_USER, Program, variable};
 use super::workload::{Gateway, running_containers};
 use super::{CONTAINERS_MAX, LOGIN_CONTAINER, PROXY_CONTAINER, Workload, probes};
 use crate::kubernetes::{Labels, Object, items, text};
-use crate::prober::Probe;
 use crate::names::{GATEWAY_LABEL, INJECT_LABEL, INJECTED_LABEL, NAMESPACE_KEY};
 use crate::owners::mirroring::Mirroring;
+use crate::prober::Probe;
 use crate::settings::Settings;
 
 /// The containers of the sidecars of other meshes, which redirect the same connections.

@@ -57,8 +57,9 @@ fn pods_get_their_containers_and_instances() {
         (injected.spec["nodeName"], injected.status) =
             (json!("n1"), json!({"hostIP": "10.0.0.1", "podIP": "10.1.0.1"}));
         let (cluster, key) = (cluster_of(vec![with_gateways()]), Key::new("shop", "a"));
-        let instances =
-            register(&settings(), &cluster, [&ServiceIndex::default(); 2], &key, &Pod::read(&injected)).unwrap().instances;
+        let instances = register(&settings(), &cluster, [&ServiceIndex::default(); 2], &key, &Pod::read(&injected))
+            .unwrap()
+            .instances;
         result["instances"] =
             instances.iter().map(|instance| serde_json::from_str::<Value>(&instance.service).unwrap()).collect();
         compare(&dir.join(format!("{name}.golden.yaml")), &serde_saphyr::to_string(&result).unwrap());

@@ -111,8 +111,7 @@ async fn a_gateway_verifies_backends_with_tls() {
     for (name, .., wanted) in cases {
         client.expect(&format!("/{name}"), "", wanted).await;
     }
-    entry["TLSBackends"][2]["CACertificates"] =
-        json!(authority.pem.replace('\n', "\r\n  "));
+    entry["TLSBackends"][2]["CACertificates"] = json!(authority.pem.replace('\n', "\r\n  "));
     agent.write_config(&entry).await;
     client.expect("/other-ca", "", "web GET").await;
     entry["TLSBackends"][2]["CACertificates"] = json!(other.pem.replace("MII", "AAA"));

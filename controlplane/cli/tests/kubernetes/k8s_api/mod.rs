@@ -3,8 +3,8 @@
 mod chart;
 mod faults;
 mod gateway_api;
-mod obstacles;
 mod mirroring;
+mod obstacles;
 mod owners;
 mod pods;
 pub(crate) mod resources;

@@ -4,9 +4,9 @@ mod calls;
 mod federation;
 mod probes;
 mod restricted;
-mod upgrade;
 mod services;
 mod tenants;
+mod upgrade;
 
 use weft_testkit::kubernetes::{sh, until_prints};
 
