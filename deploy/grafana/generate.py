@@ -12,7 +12,12 @@ DATASOURCE = {"type": "prometheus", "uid": "${datasource}"}
 WIDTH = 24
 # Grafana's name and the height of each kind of panel.
 KINDS = {"stat": ("stat", 4), "graph": ("timeseries", 9), "table": ("table", 10)}
-COLUMNS = {"consul_source_service": "Service", "consul_destination_service": "Service", "instance": "Instance"}
+COLUMNS = {
+    "consul_source_service": "Service",
+    "consul_destination_service": "Service",
+    "consul_destination_namespace": "Namespace",
+    "instance": "Instance",
+}
 OF_DASHBOARDS = {"by": "", "rate": "$__rate_interval", "unit": "short"}
 OF_ALERTS = {"rate": "5m", "edge": 'consul_destination_service!=""', "proxy": 'job!=""', "agent": 'job!=""'}
 

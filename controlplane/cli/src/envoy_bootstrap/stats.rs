@@ -8,7 +8,7 @@ use super::options::Options;
 use super::{Proxy, essential_stats};
 
 /// The tags that Envoy has by default: Consul's dashboards select by them, and they tell the time series apart.
-const ESSENTIAL_TAGS: &[&str] = &["service_subset", "service", "datacenter", "target"];
+const ESSENTIAL_TAGS: &[&str] = &["service_subset", "service", "namespace", "datacenter", "target"];
 
 /// Builds Envoy's `stats_config`: the built-in statistics tags, then those of the user.
 pub(super) fn config(proxy: &Proxy, options: &Options) -> Value {
