@@ -1,5 +1,6 @@
 //! Virtual IPs exist while the mesh can call the service, and are the same on all servers.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use serde_json::json;
@@ -7,7 +8,7 @@ use weft_model::catalog::{Proxy, ServiceKind, ServicePort, TransparentProxy};
 use weft_model::command::Target;
 use weft_model::config_entry::{ConfigEntry, Kind, ServiceResolver};
 use weft_model::feature::MORE_VIRTUAL_IPS;
-use weft_model::{Command, Reply, ServiceName, Topic};
+use weft_model::{Command, Reply, ServiceName, Topic, TransparentTopic};
 use weft_state::{State, StateView};
 
 use crate::support::{register, run};
@@ -107,24 +108,20 @@ fn a_manual_virtual_ip_moves_to_the_service_that_was_assigned_last() {
     let before = ip(&state, "web");
     let moved = run(&state, 4, choose("db", &[2, 9]));
     assert_eq!(moved.reply, Ok(Reply::Assigned(Some(vec![ServiceName::from("web")]))));
-    assert!(moved.changed.0.contains(&Topic::Transparent(weft_model::TransparentTopic::Address(addresses(&[2])[0]))));
-    assert_eq!(
-        moved.changed.0.iter().filter(|topic| !matches!(topic, Topic::Transparent(_))).collect::<Vec<_>>(),
-        [&Topic::Connect("db".into()), &Topic::Connect("web".into()), &Topic::MeshDestinations]
-    );
+    let topics = |services: &[&str], chosen: &[u8]| -> BTreeSet<Topic> {
+        let automatic = services.iter().filter_map(|name| StateView::new(&state).virtual_ip(&(*name).into()));
+        let addresses = automatic.map(IpAddr::V4).chain(addresses(chosen)).map(TransparentTopic::Address);
+        let of_services = services.iter().map(|name| Topic::Connect((*name).into()));
+        addresses.map(Topic::Transparent).chain(of_services).chain([Topic::MeshDestinations]).collect()
+    };
+    assert_eq!(moved.changed.0, topics(&["db", "web"], &[1, 2, 3, 9]));
     assert_eq!(chosen(&moved.state, "web"), addresses(&[1, 3]));
     assert_eq!(chosen(&moved.state, "db"), addresses(&[2, 9]));
     assert_eq!(ip(&moved.state, "web"), before, "the automatic virtual IP stays");
     let again = run(&moved.state, 5, choose("db", &[2, 9]));
     assert_eq!((again.reply, again.changed.0.len()), (Ok(Reply::Assigned(Some(vec![]))), 0));
     let none = run(&moved.state, 5, choose("db", &[]));
-    assert_eq!(
-        (
-            chosen(&none.state, "db"),
-            none.changed.0.iter().filter(|topic| !matches!(topic, Topic::Transparent(_))).count()
-        ),
-        (vec![], 2)
-    );
+    assert_eq!((chosen(&none.state, "db"), none.changed.0), (vec![], topics(&["db"], &[2, 9])));
     assert_eq!(State::decode(&moved.state.encode()).unwrap(), moved.state);
 }
 

@@ -163,7 +163,7 @@ fn lint_grows_with_the_services_and_plans_no_replica() {
             of_lint + count_queries(|| calls::declared(shared.mesh(), &view)).1
         });
         // Each replica has a node, which is read twice.
-        assert!(replicated <= small + 2 * 34 * 9 && large < 11 * small, "{mode}: {small} {replicated} {large}");
+        assert!(replicated <= small + 2 * 34 * 9 && 10 * large <= 101 * small, "{mode}: {small} {replicated} {large}");
     }
 }
 
