@@ -255,14 +255,6 @@ impl State {
         self.derived.gateways.iter().map(|(node, id)| (node, id))
     }
 
-    /// The nodes and IDs of the sidecars and Connect-native instances of a service.
-    pub fn mesh_instance_ids<'a>(
-        &'a self,
-        service: &'a ServiceName,
-    ) -> impl Iterator<Item = (&'a NodeName, &'a ServiceId)> {
-        self.instances_in(&self.derived.by_destination, service).map(|(node, instance)| (&node.name, &instance.id))
-    }
-
     /// The topics with a row in the table of changes that were touched at or after a log index.
     pub fn touched_since(&self, index: u64) -> impl Iterator<Item = &Topic> {
         self.touched.iter().filter(move |(_, at)| **at >= index).map(|(topic, _)| topic)

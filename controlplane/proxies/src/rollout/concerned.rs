@@ -40,10 +40,11 @@ pub(crate) fn registered_of(
     services: &BTreeSet<ServiceName>,
     others: impl Iterator<Item = ProxyId>,
 ) -> Vec<Registered> {
-    let ids = services.iter().flat_map(|service| state.mesh_instance_ids(service)).chain(state.gateway_ids());
+    let view = StateView::untracked(state);
+    let sidecars = services.iter().flat_map(|service| view.mesh_registrations(service));
+    let ids = sidecars.map(|(node, sidecar)| (node, &sidecar.id)).chain(state.gateway_ids());
     let mut ids: BTreeSet<_> = ids.map(|(node, id)| ProxyId { node: node.clone(), id: id.clone() }).collect();
     ids.extend(others);
-    let view = StateView::new(state);
     ids.iter().filter_map(|ProxyId { node, id }| Registered::of(node, &view.own_service(node, id)?)).collect()
 }
 
