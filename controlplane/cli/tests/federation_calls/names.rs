@@ -100,3 +100,22 @@ async fn both_proxies_call_services_whose_names_dns_does_not_allow() {
         upstream.until_answered_by("dc2").await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn equal_names_of_two_namespaces_get_their_own_calls() {
+    let federation = Federation::new().await;
+    let [mut dc1, mut dc2] = federation.start().await;
+    let services = [("api", "dc2-default"), ("shop/api", "dc2-shop")];
+    for (service, answer) in services {
+        dc2.start_service_with(service, Protocol::Tcp, ProxyKind::Own, answer).await;
+        let sources = json!([{"Name": "bank/*", "Action": "allow"}]);
+        dc1.write_config(&json!({"Kind": "service-intentions", "Name": service, "Sources": sources})).await;
+    }
+    dc2.start_gateway("");
+    let upstreams =
+        ["default/api", "shop/api"].map(|name| Upstream::new(name, Protocol::Tcp, "dc2", "remote").patient());
+    dc1.start_caller("bank/web", ProxyKind::Own, &upstreams).await;
+    for (upstream, (_, answer)) in upstreams.iter().zip(services) {
+        upstream.until_answered_by(answer).await;
+    }
+}

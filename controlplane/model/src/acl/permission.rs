@@ -31,7 +31,9 @@ impl fmt::Display for Permission {
         match self {
             Self::Global(resource, wanted) => write!(f, "'{}:{}'", resource.as_str(), wanted.as_str()),
             Self::Named(resource, name, wanted) => write!(f, "'{}:{}' on {name:?}", resource.as_str(), wanted.as_str()),
-            Self::LiteralService(name, wanted) => write!(f, "'service:{}' on {name:?}", wanted.as_str()),
+            Self::LiteralService(name, wanted) => {
+                write!(f, "'service:{}' on {name:?}, which has no Namespace", wanted.as_str())
+            }
             Self::AllServices(wanted) => write!(f, "'service:{}' on all names of all namespaces", wanted.as_str()),
             Self::Prefix(resource, prefix, wanted) => {
                 write!(f, "'{}:{}' on all names with prefix {prefix:?}", resource.as_str(), wanted.as_str())

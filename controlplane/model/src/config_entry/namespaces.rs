@@ -97,10 +97,11 @@ impl Kind {
     }
 }
 
-/// Gives a document the namespace of its request or command, unless it has one or its kind has none.
+/// Gives a document the namespace of its request or command, unless it has one, also in its name, or its kind has none.
 pub fn set_default(document: &mut Value, namespace: &str) {
     let Some(object) = document.as_object_mut().filter(|_| !namespace::is_default(namespace)) else { return };
-    if Kind::parse(&text(object, "Kind")).is_some_and(Kind::has_namespaces) && text(object, NAMESPACE).is_empty() {
+    let has_own = !text(object, NAMESPACE).is_empty() || text(object, "Name").contains('/');
+    if Kind::parse(&text(object, "Kind")).is_some_and(Kind::has_namespaces) && !has_own {
         set(object, NAMESPACE, namespace);
     }
 }

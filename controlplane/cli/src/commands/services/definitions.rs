@@ -18,11 +18,11 @@ pub(super) struct Definition {
 }
 
 /// The function with which a command validates each service definition.
-type Validator = fn(&ServiceDefinition) -> Result<(), Faults>;
+type Validator<'a> = &'a dyn Fn(&ServiceDefinition) -> Result<(), Faults>;
 
 /// Reads the service definitions of all files. A fault in one definition is an error for all, before any service is
 /// changed.
-pub(super) fn load(files: &[String], validate: Validator) -> Result<Vec<Definition>, Failure> {
+pub(super) fn load(files: &[String], validate: Validator<'_>) -> Result<Vec<Definition>, Failure> {
     let mut all = Vec::new();
     for file in files {
         let document = document::load(file)?;
@@ -31,9 +31,10 @@ pub(super) fn load(files: &[String], validate: Validator) -> Result<Vec<Definiti
     Ok(all)
 }
 
-/// Checks that an agent would accept the service definition.
-pub(super) fn is_valid(service: &ServiceDefinition) -> Result<(), Faults> {
-    service.clone().into_registration(&Node::default(), (1, 1), true).map(drop)
+/// Checks that an agent would accept the service definition from a command in this namespace.
+pub(super) fn is_valid(service: &ServiceDefinition, namespace: &str) -> Result<(), Faults> {
+    let namespace = if service.namespace.is_empty() { namespace } else { &service.namespace }.to_owned();
+    ServiceDefinition { namespace, ..service.clone() }.into_registration(&Node::default(), (1, 1), true).map(drop)
 }
 
 /// Accepts every service definition that can be parsed.
@@ -43,7 +44,7 @@ pub(super) fn is_readable(_: &ServiceDefinition) -> Result<(), Faults> {
 
 /// Reads the service definitions of a parsed file. Other keys are ignored: they may be settings of the agent in the
 /// same file.
-fn services(document: &Value, validate: Validator) -> Result<Vec<Definition>, Faults> {
+fn services(document: &Value, validate: Validator<'_>) -> Result<Vec<Definition>, Faults> {
     const KEYS: [&str; 2] = ["service", "services"];
     let (mut found, mut faults) = (Vec::new(), Faults::default());
     for (key, block) in KEYS.into_iter().filter_map(|key| Some((key, document::field(document, key)?))) {
@@ -78,7 +79,7 @@ mod tests {
     use super::*;
 
     fn read(document: Value) -> Vec<Definition> {
-        services(&document, is_valid).unwrap()
+        services(&document, &|service| is_valid(service, "")).unwrap()
     }
 
     fn names(document: Value) -> Vec<String> {
@@ -86,7 +87,12 @@ mod tests {
     }
 
     fn faults(document: Value) -> Vec<String> {
-        services(&document, is_valid).unwrap_err().0.iter().map(weft_model::Fault::in_file).collect()
+        services(&document, &|service| is_valid(service, ""))
+            .unwrap_err()
+            .0
+            .iter()
+            .map(weft_model::Fault::in_file)
+            .collect()
     }
 
     #[test]

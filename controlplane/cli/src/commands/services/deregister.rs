@@ -33,7 +33,7 @@ impl Deregister {
             }
             (Some(id), []) => vec![id.clone()],
             (None, files) => {
-                let found = definitions::load(files, definitions::is_readable)?;
+                let found = definitions::load(files, &definitions::is_readable)?;
                 found.iter().map(|found| found.service.service_id().to_string()).collect()
             }
         };

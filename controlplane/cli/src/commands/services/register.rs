@@ -68,7 +68,7 @@ impl Register {
                 return Err(Failure::new("Service registration requires arguments or flags, not both."));
             }
             (Some(service), []) => vec![service],
-            (None, files) => definitions::load(files, definitions::is_valid)?
+            (None, files) => definitions::load(files, &|it| definitions::is_valid(it, self.http.namespace(env)))?
                 .into_iter()
                 .map(|it| (weft_names::namespace::join(&it.service.namespace, it.service.name.as_str()), it.written))
                 .collect(),

@@ -211,3 +211,28 @@ async fn forged_identities_are_refused(policy: &str) {
         assert_eq!(gets_in(dir, ports[3], issuer, names).await, *what == "our web", "{what} at a private service");
     }
 }
+
+#[tokio::test]
+async fn a_namespace_is_exported_and_admitted_by_its_wildcard() {
+    let clusters = two_clusters("default_intention_policy = \"deny\"").await;
+    let ([east, west], dir) = (&clusters.servers[..], clusters.path()) else { unreachable!() };
+    let (backend, port) = (Backend::http("east").await, free_port());
+    let upstream = json!({"DestinationName": "shop/api", "DestinationPeer": "supplier", "LocalBindPort": port});
+    register(west, "bank/web", 9, json!([upstream])).await;
+    for name in ["shop/api", "other/api"] {
+        register(east, name, backend.port, json!([])).await;
+    }
+    configure(east, "service-defaults", "shop/api", json!({"Protocol": "http"})).await;
+    export(east, "customer", &["*", "shop/*"]).await;
+    let _gateway = gateway(dir, east, "east-gateway").await;
+    peer(east, west).await;
+    let _sidecars =
+        tokio::join!(envoy(dir, west, "bank/web"), Sidecar::start_own(dir, "shop/api", &east.setup.address));
+    for (source, status) in [("*", 403), ("bank/*", 200)] {
+        let sources = json!([{"Name": source, "Peer": "customer", "Action": "allow"}]);
+        configure(east, "service-intentions", "shop/api", json!({"Sources": sources})).await;
+        until_status(source, port, status).await;
+    }
+    let imported = json!([{"Service": "api", "Namespace": "shop", "SourcePeer": "supplier"}]);
+    assert_eq!(get(west, "/v1/imported-services").await, imported);
+}
