@@ -17,10 +17,12 @@ use http::request::Parts;
 use http::{HeaderValue, StatusCode};
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use weft_model::acl::{AccessLevel, Permission};
 use weft_model::command::IntentionKey;
 use weft_model::config_entry::Kind;
+use weft_model::feature::NAMESPACES;
 use weft_model::feature::REVISIONS;
-use weft_model::names::WILDCARD;
+use weft_model::names::{ALL, WILDCARD};
 use weft_model::{Command, ConfigOp, ServiceName, Topic, TxnOp};
 use weft_state::State;
 use weft_state::history::Subject;
@@ -121,6 +123,19 @@ impl WrittenPolicy {
 }
 
 impl Written {
+    /// The services whose connections are cut. `*` includes the other namespaces if the writer may decide about them.
+    fn cut_services(&self, call: &Call) -> Vec<ServiceName> {
+        let (mut services, state) = (self.guarded_services(), call.host.store.current());
+        let decides = self.topics.contains(&Topic::DefaultPolicy)
+            || call
+                .acl_filter(&state)
+                .is_ok_and(|filter| filter.allows(&Permission::Intention(ALL.into(), AccessLevel::Write)));
+        if decides && state.level() >= NAMESPACES && services.contains(&WILDCARD.into()) {
+            services.push(ALL.into());
+        }
+        services
+    }
+
     /// The services whose intentions the write names. The default policy stands for all services.
     #[allow(clippy::wildcard_enum_match_arm, reason = "the other topics do not decide who may call")]
     fn guarded_services(&self) -> Vec<ServiceName> {
@@ -217,7 +232,7 @@ impl PolicyWrite {
         if self.cuts() {
             // The cut follows the new rules, so that a caller who connects again meets them.
             let has_rules = ChangeReport::of(call, change, CUT_DELAY_MAX.min(wait.duration / 2)).await.complete;
-            let services = self.written.0.lock().guarded_services();
+            let services = self.written.0.lock().cut_services(call);
             let Some(index) = self.cut(call, services.clone()).await else {
                 let report = ChangeReport::incomplete(change.index);
                 return if self.reports { incomplete(answer, report).await } else { answer };

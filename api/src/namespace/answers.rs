@@ -100,6 +100,7 @@ impl Conversion {
         let pairs: &[_] = match key {
             "Upstreams" => &[("DestinationName", "DestinationNamespace")],
             "Gateway" | "Service" if object.contains_key("Name") => &[("Name", "Namespace")],
+            "" if self.path == "/v1/internal/ui/services" => &[("Name", "Namespace")],
             _ => &NAMES,
         };
         let mut own = outer.to_owned();

@@ -5,6 +5,7 @@ pub(crate) mod answers;
 
 use http::HeaderMap;
 use weft_model::config_entry::Kind;
+use weft_model::feature::NAMESPACES;
 use weft_model::health::Check;
 use weft_model::names::{WILDCARD, namespace};
 use weft_state::State;
@@ -56,11 +57,12 @@ impl Scope {
                 given.into_iter().map(|(.., name)| name).find(|name| !name.is_empty()).unwrap_or_default().to_owned(),
             )
         };
-        let given =
-            read("ns", "X-Consul-Namespace", &|name| match GLOBAL.iter().any(|it| route.path.starts_with(it)) {
-                true => Err("Namespaces are a Consul Enterprise feature".to_owned()),
+        let given = read("ns", "X-Consul-Namespace", &|name| {
+            match GLOBAL.iter().any(|it| route.path.starts_with(it)) {
+                true => Err("Namespaces are a Consul Enterprise feature for keys, sessions and ACL objects: only services have them in weft".to_owned()),
                 false => namespace::check(name),
-            })?;
+            }
+        })?;
         read("partition", "X-Consul-Partition", &|_| Err("Partitions are a Consul Enterprise feature".to_owned()))?;
         Ok(Self { given, has_full_names: headers.get(FULL_NAMES.0).is_some_and(|form| form == FULL_NAMES.1) })
     }
@@ -91,11 +93,14 @@ impl Scope {
         check.service_id.is_empty() || self.lists(state, check.service_name.as_str())
     }
 
-    /// Likewise for a config entry. A slash in the name of a route or certificate is a plain character until the cluster uses namespaces.
+    /// Likewise for a config entry. Until the cluster uses namespaces, a slash is a plain character in the name of a route
+    /// or certificate, and in all names of an upgraded cluster.
     pub(crate) fn lists_entry(&self, state: &State, kind: Kind, name: &str) -> bool {
         !kind.has_namespaces()
             || self.lists(state, name)
-            || (self.name().is_empty() && !kind.is_of_service() && !state.uses_namespaces())
+            || (self.name().is_empty()
+                && !state.uses_namespaces()
+                && (!kind.is_of_service() || state.first_level() < NAMESPACES))
     }
 
     /// The rest of a request's path with the full name or ID.
@@ -119,7 +124,10 @@ impl Scope {
     pub(crate) fn qualify_query(&self, route: &Route, mut query: Query) -> Query {
         let is_global = || Kind::parse(query.text("kind")).is_some_and(|kind| !kind.has_namespaces());
         if let Some((_, names)) = PARAMETERS.iter().find(|(begin, _)| route.path.starts_with(begin) && !is_global()) {
-            query.values_mut(names).for_each(|value| *value = namespace::qualify(self.name(), value));
+            query
+                .values_mut(names)
+                .filter(|value| *value != WILDCARD)
+                .for_each(|value| *value = namespace::qualify(self.name(), value));
         }
         query
     }

@@ -81,7 +81,7 @@ function editor(from, to, stored, all) {
     </div>
     ${suggestions([...new Set(['*', ...(topology?.Services.flatMap((service) => withWildcards(service.Name)) ?? [])])])}
     <p class="muted">
-      <code>*</code> stands for all services. This intention has the precedence ${precedence(from, to)}; the highest match decides.
+      <code>*</code> stands for the services of <code>default</code>, and <code>NAMESPACE/*</code> for those of a namespace. This intention has the precedence ${precedence(from, to)}; the highest match decides.
       ${now ? html`Now: ${mark(now.decision)} by ${ruleOf(now)}.` : nothing}
     </p>
     ${draft.Action ? nothing : permissions(draft.Permissions, (Permissions) => set({ Permissions }))}

@@ -45,7 +45,7 @@ export function serviceLink(service) {
   const named = typeof service === 'string' ? { name: service } : (service ?? { name: OUTSIDE });
   const address = serviceHref(named);
   const place = named.place ? html` <span class="chip">${named.place}</span>` : nothing;
-  return html`${address ? html`<a href=${address}>${named.name}</a>` : named.name === '*' ? '* (all services)' : named.name}${place}`;
+  return html`${address ? html`<a href=${address}>${named.name}</a>` : named.name === '*' ? '* (all services of default)' : named.name}${place}`;
 }
 
 /** @param {{From: string | null, Peer: string | null}} call a refusal or a tapped request */

@@ -10,6 +10,7 @@ use weft_mesh::{Mesh, Scope, Written, review, review_on_client};
 use weft_model::catalog::Node;
 use weft_model::command::Target;
 use weft_model::intention::DefaultPolicy;
+use weft_model::names::namespace;
 use weft_model::registration::{CheckBody, Registration, ServiceDefinition};
 use weft_model::{CheckId, Command, ServiceId};
 use weft_secret_file::Durability;
@@ -48,7 +49,7 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
         log_notices(common, node, &written);
     }
     for definition in &definitions.checks {
-        let service = ServiceId::from(definition.service_id.as_str());
+        let service = ServiceId::from(namespace::join(&definition.namespace, &definition.service_id));
         if !service.is_empty() && StateView::new(&store.current()).own_service(&node.name, &service).is_none() {
             let (check, service) = (&definition.name, service.as_str());
             bail!("check {check:?} of the configuration: service_id {service:?} is not a service of this agent");

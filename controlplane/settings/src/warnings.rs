@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use weft_api::access::AgentToken;
 use weft_model::intention::DefaultPolicy;
+use weft_model::names::namespace;
 use weft_model::registration::CheckBody;
 
 use super::{Config, Definitions};
@@ -37,7 +38,7 @@ impl Config {
 /// Services and checks that the configuration files define more than once.
 fn duplicate_definitions(definitions: &Definitions) -> Vec<String> {
     let services = definitions.services.iter().map(|service| ("service", service.service_id().to_string()));
-    let checks = definitions.checks.iter().map(|check| ("check", check.own_id().to_owned()));
+    let checks = definitions.checks.iter().map(|check| ("check", namespace::join(&check.namespace, check.own_id())));
     let mut known = BTreeSet::new();
     let again = services.chain(checks).filter(|named| !known.insert(named.clone()));
     let again: BTreeSet<_> = again.collect();

@@ -56,6 +56,7 @@ const KEYS: &[&str] = &[
     "http_handler_config",
     "key",
     "name",
+    "namespace",
     "passingonly",
     "prefix",
     "service",
@@ -118,6 +119,7 @@ fn one(item: &Value) -> Result<Watch, String> {
         }
         other => return Err(format!("Unsupported watch type: {other}")),
     };
+    params.extend(given("namespace")?.map(|name| ("ns", encode(&name, SEGMENT))));
     params.extend(given("datacenter")?.map(|name| ("dc", encode(&name, SEGMENT))));
     if fields.get("stale").map(read::boolean).transpose()? == Some(true) {
         params.push(("stale", String::new()));

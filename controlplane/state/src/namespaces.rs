@@ -52,6 +52,19 @@ impl State {
         self.is_literal(name).then(|| Permission::LiteralService(name.clone(), AccessLevel::Read))
     }
 
+    /// The name and the ID of an instance in `default`, as far as they would take the place of those of a namespace. Their
+    /// writer needs the permission for that namespace too.
+    pub(crate) fn names_taken_by(&self, node: &NodeName, service: &Service) -> Vec<ServiceName> {
+        let is_in_mesh = service.native || service.kind.is_gateway();
+        let is_new = self.uses_namespaces && !self.is_literal(service.name.as_str());
+        let name = (service.has_literal_name() && (is_in_mesh || is_new)).then(|| service.name.clone());
+        let holder = self.first_instance_in(namespace::split(service.id.as_str()).0);
+        let takes_id = service.namespace.is_empty()
+            && holder.is_some_and(|holder| !holder.has_literal_name())
+            && !self.services.contains_key(&(node.clone(), service.id.clone()));
+        name.into_iter().chain(takes_id.then(|| service.id.as_str().into())).collect()
+    }
+
     /// Keeps a namespace apart from the services in `default` whose names begin like its own.
     pub(crate) fn check_namespace(&self, service: &Service) -> Result<(), String> {
         let (name, namespace) = (&service.name, service.name.namespace());

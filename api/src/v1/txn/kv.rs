@@ -17,7 +17,7 @@ pub(super) struct KvRequest {
     flags: u64,
     index: u64,
     session: String,
-    _namespace: String,
+    pub(super) namespace: String,
     _partition: String,
 }
 

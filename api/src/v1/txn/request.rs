@@ -4,6 +4,7 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
 use weft_model::TxnOp;
+use weft_model::names::namespace;
 
 use super::{catalog, kv};
 use crate::body;
@@ -85,7 +86,8 @@ pub(super) fn ops(call: &Call) -> Result<Vec<Op>, ApiError> {
             }
             ops_max = OPS_MAX;
         }
-        if request.kv.is_some() && !call.scope.name().is_empty() {
+        if request.kv.as_ref().is_some_and(|kv| !namespace::is_default(&kv.namespace) || !call.scope.name().is_empty())
+        {
             return Err(refused("keys have no namespaces: send the operations on keys without one"));
         }
         ops.extend(request.config.map(|config| config.into_op(call)));

@@ -74,10 +74,10 @@ impl HttpFlags {
         })
     }
 
-    /// The namespace that the user has chosen; empty for `default`.
+    /// The namespace that the user has chosen, or an empty text.
     pub(crate) fn namespace<'a>(&'a self, env: &'a Env) -> &'a str {
         let given = non_empty(&self.namespace).or_else(|| env.get("NAMESPACE"));
-        given.filter(|name| !name.eq_ignore_ascii_case("default")).unwrap_or_default()
+        given.map(|name| if name.eq_ignore_ascii_case("default") { "default" } else { name }).unwrap_or_default()
     }
 
     /// Returns the TLS settings for connections to the agent.

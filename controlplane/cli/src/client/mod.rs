@@ -28,6 +28,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use weft_model::secret::Secret;
+use weft_names::namespace;
 
 pub(crate) use address::{Address, GRPC, HTTP, Security, is_local};
 use body::Body;
@@ -81,7 +82,7 @@ pub(crate) struct Client {
     notices: Notices,
     changes: Arc<Mutex<Changes>>,
     datacenter: Option<String>,
-    /// Empty for `default`.
+    /// Empty if the user has chosen none.
     namespace: String,
     stale: bool,
 }
@@ -135,12 +136,27 @@ impl Client {
 
     /// The namespace of the names that have none; empty for `default`.
     pub(crate) fn namespace(&self) -> &str {
-        &self.namespace
+        if namespace::is_default(&self.namespace) { "" } else { &self.namespace }
+    }
+
+    /// The client for requests that have only full names.
+    pub(crate) fn without_namespace(self) -> Self {
+        Self { namespace: String::new(), ..self }
+    }
+
+    /// The full name of the service in an argument.
+    pub(crate) fn qualify(&self, argument: &str) -> String {
+        namespace::qualify(&self.namespace, argument)
+    }
+
+    /// Whether a full name is in the chosen namespace, or the user has chosen none.
+    pub(crate) fn includes(&self, name: &str) -> bool {
+        self.namespace.is_empty() || namespace::split(name).0 == self.namespace
     }
 
     /// The full name or ID for one in the client's namespace.
     pub(crate) fn full_name(&self, local: &str) -> String {
-        weft_names::namespace::join(&self.namespace, local)
+        namespace::join(&self.namespace, local)
     }
 
     /// The indexes of the changes of policy that this client has made.
@@ -174,7 +190,9 @@ impl Client {
         let (target, body) = (format!("{}{path}", self.path_prefix), Body::Empty);
         let is_write = method != http::Method::GET;
         let request = Request { client: self, method, target, body, timeout: REQUEST_TIMEOUT };
-        let namespace = Some(self.namespace()).filter(|name| !name.is_empty());
+        // Tokens have no namespaces. The agent refuses one where it would change the meaning of rules.
+        let is_global = path.starts_with("/v1/acl/log") || (path.starts_with("/v1/acl/") && !is_write);
+        let namespace = Some(self.namespace()).filter(|name| !name.is_empty() && !is_global);
         let request = request.param_if("dc", self.datacenter.as_deref()).param_if("ns", namespace);
         self.write_params.iter().filter(|_| is_write).fold(request, |request, (name, value)| request.param(name, value))
     }

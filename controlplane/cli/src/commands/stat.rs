@@ -62,8 +62,8 @@ impl Stat {
         let edges =
             self.calls.request(client, "/v1/weft/edges").read_json().await.context("Error reading the calls")?;
         let topology = client.get("/v1/weft/topology").read().await.context("Error listing services")?;
-        let services = self.services(&edges, &topology)?;
-        let remote = self.remote_services(&edges);
+        let services = self.services(client, &edges, &topology)?;
+        let remote = self.remote_services(client, &edges);
         let all: Vec<_> = services.iter().chain(&remote).collect();
         let has_fault = all.iter().any(|service| service.state == Health::Failing);
         let text = listing(&all) + &hints(&services, &edges.typed, &topology) + &figures::incomplete(&edges.typed);
@@ -84,23 +84,25 @@ impl Stat {
     }
 
     /// The selected services of other datacenters and of peers, with the calls from this datacenter.
-    fn remote_services(&self, edges: &Json<EdgesAnswer>) -> Vec<Row> {
+    fn remote_services(&self, client: &Client, edges: &Json<EdgesAnswer>) -> Vec<Row> {
         let all = edges.typed.remote_services.iter().enumerate();
-        all.filter(|(_, one)| self.services.is_empty() || self.services.contains(&one.name.to_string()))
-            .map(|(at, one)| Row {
-                name: labels::placed(one.name.as_str(), Some(&one.datacenter), Some(&one.peer)),
-                state: one.calls.state(),
-                instances: "-".to_owned(),
-                figures: one.calls.figures.clone(),
-                json: edges.raw["RemoteServices"][at].clone(),
-            })
-            .collect()
+        all.filter(|(_, one)| {
+            self.services.is_empty() || self.services.iter().any(|name| one.name == *client.qualify(name))
+        })
+        .map(|(at, one)| Row {
+            name: labels::placed(one.name.as_str(), Some(&one.datacenter), Some(&one.peer)),
+            state: one.calls.state(),
+            instances: "-".to_owned(),
+            figures: one.calls.figures.clone(),
+            json: edges.raw["RemoteServices"][at].clone(),
+        })
+        .collect()
     }
 
     /// The figures of the selected services, each with its state and instances.
-    fn services(&self, edges: &Json<EdgesAnswer>, topology: &Topology) -> Result<Vec<Row>, Failure> {
+    fn services(&self, client: &Client, edges: &Json<EdgesAnswer>, topology: &Topology) -> Result<Vec<Row>, Failure> {
         let (observed, registered) = (&edges.typed.services, &topology.services);
-        let mut names = self.services.clone();
+        let mut names = Vec::from_iter(self.services.iter().map(|name| client.qualify(name)));
         if names.is_empty() {
             let is_filtered = self.calls.from.is_some() || self.calls.to.is_some();
             let in_mesh = registered.iter().filter(|service| service.mesh && !is_filtered).map(|service| &service.name);

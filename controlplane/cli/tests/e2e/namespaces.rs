@@ -95,3 +95,26 @@ async fn consuls_clients_read_back_what_they_wrote() {
     }
     assert_eq!(agent.get("/v1/config/service-resolver").await, json!([]));
 }
+
+#[tokio::test]
+async fn a_token_of_default_takes_no_name_of_a_namespace() {
+    let scratch = Scratch::new();
+    let acl =
+        r#"acl { enabled = true, default_policy = "deny", tokens { initial_management = "root", default = "root" } }"#;
+    let agent = Agent::dev_with(&scratch, &["--hcl", acl]).await;
+    agent.put("/v1/acl/policy", &json!({"Name": "old", "Rules": r#"service_prefix "" { policy = "write" }"#})).await;
+    let token = agent.send("PUT", "/v1/acl/token", json!({"Policies": [{"Name": "old"}]}).to_string()).await.json();
+    let path = format!("/v1/agent/service/register?token={}", token["SecretID"].as_str().unwrap());
+    let status = async |service: Value| agent.send("PUT", &path, service.to_string()).await.status;
+    assert_eq!(status(json!({"Name": "old/name"})).await, 200);
+    agent.register(&json!({"Name": "db", "Namespace": "a"})).await;
+    for (service, expected) in [
+        (json!({"Name": "old/other"}), 200),
+        (json!({"Name": "old/edge", "Kind": "terminating-gateway"}), 403),
+        (json!({"Name": "web", "Namespace": "a"}), 403),
+        (json!({"Name": "b/db"}), 403),
+        (json!({"Name": "mine", "ID": "a/web"}), 403),
+    ] {
+        assert_eq!(status(service.clone()).await, expected, "{service}");
+    }
+}

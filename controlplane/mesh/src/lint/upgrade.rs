@@ -10,7 +10,7 @@ use weft_model::acl::{AccessLevel, Authorizer, BindingRule, Fallback, GlobalReso
 use weft_model::catalog::{Meta, ServiceKind};
 use weft_model::config_entry::{
     ApiGateway, ConfigEntry, HttpRoute, Invariant, JwtProvider, Kind, Mesh, ProxyDefaults, ServiceDefaults,
-    ServiceResolver, ServiceRouter,
+    ServiceIntentions, ServiceResolver, ServiceRouter,
 };
 use weft_model::discovery_chain::{is_ambiguous, protocol};
 use weft_model::filter::{CLAIMS, Filter, SERVICE_ACCOUNT};
@@ -33,6 +33,7 @@ const CHECKS: &[Check] = &[
     certificate_keys,
     assertions,
     new_listeners,
+    full_names,
     super::restrictions::of_entry,
 ];
 
@@ -60,6 +61,12 @@ type Found = (&'static str, String, String);
 
 fn sentence_if(is_concerned: bool, sentence: &str) -> Vec<String> {
     Vec::from_iter(is_concerned.then(|| sentence.to_owned()))
+}
+
+fn full_names(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
+    let names = entry.document::<ServiceIntentions>().into_iter().flat_map(ServiceIntentions::names);
+    let older = names.filter(|name| !name.is_in_default() && !context.view.state().uses_namespaces());
+    older.map(|name| format!("{name} is the service {} of the namespace {}", name.local(), name.namespace())).collect()
 }
 
 fn new_listeners(_: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, Kind};
 use weft_model::intention::{Action, DefaultPolicy};
-use weft_model::names::WILDCARD;
+use weft_model::names::{ALL, WILDCARD};
 use weft_state::{State, StateView};
 
 use super::access::{self, Access};
@@ -84,6 +84,7 @@ pub fn access_changes(
             entries
                 .map(|entry| ServiceName::from(entry.value.name()))
                 .chain([WILDCARD.into()])
+                .chain(comparison.other_namespaces())
                 .chain(routed.iter().cloned()),
         );
         names.extend(views[0].registered_services().filter_map(|service| service.mesh_destination().cloned()));
@@ -118,6 +119,11 @@ impl<'a> Comparison<'a> {
         Self { states, shows, budget: Budget::default() }
     }
 
+    /// The wildcard for the namespaces that no intention names, if the cluster uses namespaces.
+    fn other_namespaces(&self) -> Option<ServiceName> {
+        self.states[1].view.state().uses_namespaces().then(|| ALL.into())
+    }
+
     pub(super) fn routed_names(&self) -> BTreeSet<ServiceName> {
         self.states.iter().flat_map(|state| state.router.routed_names()).collect()
     }
@@ -140,7 +146,8 @@ impl<'a> Comparison<'a> {
     /// The callers whose access to a service may differ.
     fn callers(&self, to: &ServiceName, is_routed: bool) -> BTreeSet<Caller> {
         let [was, is] = self.states.each_ref().map(|state| state.destination(to));
-        let mut callers: BTreeSet<_> = was.callers().chain(is.callers()).filter(|_| was != is).collect();
+        let others = self.other_namespaces().as_ref().map(Caller::own);
+        let mut callers: BTreeSet<_> = was.callers().chain(is.callers()).chain(others).filter(|_| was != is).collect();
         if is_routed {
             let [was, is] = self.states.each_ref().map(|state| state.inputs(&WILDCARD.into(), to));
             if was != is {

@@ -119,7 +119,7 @@ pub fn to_full_names(kind: Kind, document: &mut Value) -> Result<(), String> {
     let form = if kind.is_of_service() { Service } else { Entry };
     qualify(object, &Reference("", "Name", form), ("", ""))?;
     let name = text(object, "Name");
-    let entry = (own.as_str(), namespace::split(&name).1);
+    let entry = (own.as_str(), name.as_str());
     each(kind, document, &mut |object, reference| qualify(object, reference, entry))
 }
 
@@ -145,6 +145,7 @@ pub fn to_consul_form(document: &mut Value, splits_name: bool) {
     }));
 }
 
+/// `entry` has the field `Namespace` and the full name of the entry.
 fn qualify(object: &mut Object, Reference(path, key, form): &Reference, entry: (&str, &str)) -> Result<(), String> {
     let (given, name) = (text(object, NAMESPACE), text(object, key));
     let fault = |reason: String| format!("{}: {reason}", [path, NAMESPACE].join(".").trim_start_matches('.'));
@@ -154,7 +155,7 @@ fn qualify(object: &mut Object, Reference(path, key, form): &Reference, entry: (
     let within = if given.is_empty() { entry.0 } else { &given };
     if namespace::is_default(&given)
         && namespace::is_default(entry.0)
-        && (*form == Entry || name.is_empty() && *form == Service)
+        && (*form == Entry || (name.is_empty() && *form == Service && !entry.1.contains('/')))
     {
         return Ok(());
     }
@@ -163,7 +164,7 @@ fn qualify(object: &mut Object, Reference(path, key, form): &Reference, entry: (
     }
     // A target with only a namespace is the entry's own service there.
     if name.is_empty() && !given.is_empty() && *key == "Service" {
-        set(object, key, entry.1);
+        set(object, key, namespace::split(entry.1).1);
     }
     for value in names(object, key).filter(|value| *form != Caller || **value != WILDCARD) {
         let written = scalar(value);

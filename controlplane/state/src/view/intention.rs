@@ -115,7 +115,7 @@ impl StateView<'_> {
             self.note(Topic::Cut(name.watched_as()));
             index
         };
-        service.with_wildcards().map(of).max().unwrap_or(0)
+        service.with_wildcards().filter(|name| name.covers(service)).map(of).max().unwrap_or(0)
     }
 
     pub(crate) fn entry_intentions(&self, destination: &str) -> impl Iterator<Item = Intention> {

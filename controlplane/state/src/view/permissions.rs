@@ -128,6 +128,7 @@ impl StateView<'_> {
     fn to_set_service(&self, node: &NodeName, service: &Service) -> Vec<Permission> {
         let mut required = vec![service.permission(AccessLevel::Write)];
         required.extend(self.instance_permission(node, &service.id));
+        required.extend(self.state.names_taken_by(node, service).iter().map(service_write));
         match service.kind {
             // Callers of a service connect to every sidecar that names it.
             ServiceKind::ConnectProxy => {

@@ -122,8 +122,14 @@ impl Apply {
         let request = transaction::request(client, &steps).param_if("mark", pruned_mark.as_deref());
         let plan = dry_run(request, &steps).await?;
         let is_listed = |object: &String| steps.iter().any(|step| step.object == *object);
-        let added: Vec<_> =
-            plan.typed.marked.iter().flatten().map(changes::object).filter(|object| !is_listed(object)).collect();
+        let added: Vec<_> = plan
+            .typed
+            .marked
+            .iter()
+            .flatten()
+            .map(changes::object)
+            .filter(|object| !is_listed(object) && is_chosen(client, object))
+            .collect();
         if !added.is_empty() {
             return Err(nothing_written(
                 added.iter().map(|object| format!("{object}: another write has just marked it")),
@@ -228,8 +234,13 @@ async fn pruned(client: &Client, mark: &str, kept: &Entries) -> Result<Vec<Step>
             steps.push(Step { object: format!("{kind}/{name}"), config });
         }
     }
-    steps.retain(|step| !kept.contains_key(&step.object));
+    steps.retain(|step| !kept.contains_key(&step.object) && is_chosen(client, &step.object));
     Ok(steps)
+}
+
+/// Whether `KIND/NAME` is in the namespace of the command. `--prune` leaves the other namespaces alone.
+fn is_chosen(client: &Client, object: &str) -> bool {
+    object.split_once('/').is_some_and(|(_, name)| client.includes(name))
 }
 
 fn mark_of<'a>(entry: &'a EntryRow<'_>) -> Option<&'a String> {

@@ -40,25 +40,27 @@ pub(crate) struct Expose {
 
 impl Expose {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
-        let (client, gateway) = (self.http.client(env)?, &self.ingress_gateway);
+        let client = self.http.client(env)?;
+        let [gateway, service] = &[&self.ingress_gateway, &self.service].map(|name| client.qualify(name));
+        let client = client.without_namespace();
         let found =
             client.get(format!("/v1/config/ingress-gateway/{}", encode_segment(gateway))).fetch_optional().await;
         let found = found.context(format!("Error reading config entry ingress-gateway/{gateway}"))?;
         let entry = found.unwrap_or_else(|| json!({"Kind": "ingress-gateway", "Name": gateway}));
         let index = entry["ModifyIndex"].as_u64().unwrap_or_default().to_string();
-        let written = client.put("/v1/config").param("cas", &index).json(self.added_to(entry)?).send().await;
+        let written = client.put("/v1/config").param("cas", &index).json(self.added_to(entry, service)?).send().await;
         if !written.context(format!("Error writing config entry ingress-gateway/{gateway}"))?.is_true() {
             return Err(Failure::new(format!(
                 "ingress-gateway/{gateway} was changed meanwhile: run the command again"
             )));
         }
         output::print(&format!("Successfully updated config entry for ingress service {gateway:?}"))?;
-        self.allow(&client).await?;
+        self.allow(&client, gateway, service).await?;
         self.wait.finish(&client).await
     }
 
     /// The config entry with the service. An item of the service on this port keeps its other fields.
-    fn added_to(&self, mut entry: Value) -> Result<Value, Failure> {
+    fn added_to(&self, mut entry: Value, service: &str) -> Result<Value, Failure> {
         let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
         let mut listeners = list(&entry["Listeners"]);
         let new = json!({"Port": self.port, "Protocol": self.protocol});
@@ -69,14 +71,13 @@ impl Expose {
             return Err(Failure::new(format!("--protocol: the listener on port {port} has {found}, not {wanted}")));
         }
         let mut services = list(&listener["Services"]);
-        find_or_add(&mut services, "Name", json!({"Name": self.service}))["Hosts"] = json!(self.host);
+        find_or_add(&mut services, "Name", json!({"Name": service}))["Hosts"] = json!(self.host);
         listener["Services"] = services.into();
         entry["Listeners"] = listeners.into();
         Ok(entry)
     }
 
-    async fn allow(&self, client: &Client) -> Result<(), Failure> {
-        let (gateway, service) = (&self.ingress_gateway, &self.service);
+    async fn allow(&self, client: &Client, gateway: &str, service: &str) -> Result<(), Failure> {
         let [read, write] = [Client::get, Client::put].map(|request| {
             request(client, "/v1/connect/intentions/exact").param("source", gateway).param("destination", service)
         });

@@ -164,6 +164,7 @@ async fn all(request: Request<'_>) -> Result<Json<AllProxies>, Failure> {
 pub(crate) async fn find(client: &Client, name: &str, node: Option<&str>) -> Result<ProxyRow, Failure> {
     let mut found = all(client.get(PATH)).await?.typed.proxies;
     found.retain(|proxy| node.is_none_or(|node| proxy.node.as_str().eq_ignore_ascii_case(node)));
+    let name = &*client.qualify(name);
     let is_id = found.iter().any(|proxy| proxy.id == name);
     found.retain(|proxy| if is_id { proxy.id == name } else { proxy.service == name });
     match found.as_slice() {

@@ -75,7 +75,7 @@ impl Proxy {
             flags => flags,
         };
         Ok(match given {
-            (Some(id), _) => Some(Wanted::Id(id.to_owned())),
+            (Some(id), _) => Some(Wanted::Id(weft_names::namespace::qualify(self.http.namespace(env), id))),
             (None, Some(ip)) => Some(Wanted::Ip(ip.parse().context(format!("--upstream-ip {ip:?}"))?)),
             (None, None) => None,
         })

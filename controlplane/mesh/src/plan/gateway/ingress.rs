@@ -122,7 +122,11 @@ impl Listener<'_> {
             // There is nothing to choose from, so clients need no particular Host header.
             domains.push(hosts::ANY.to_owned());
         } else if written.is_empty() && hosts::is_name(name.local()) {
-            domains.push(format!("{}.*", dns_labels(&name.local().to_ascii_lowercase(), name.as_str())));
+            let (local, datacenter) = (name.local().to_ascii_lowercase(), &edge.mesh.scope().datacenter);
+            domains.push(format!("{}.*", dns_labels(&local, name.as_str())));
+            domains.extend(
+                (!name.is_in_default()).then(|| format!("{local}.ingress.{datacenter}.dc.{}.ns.*", name.namespace())),
+            );
         }
         domains.retain(|domain| self.taken.insert(domain.clone()));
         let request_headers = header_edits(service.request_headers.as_slice(), &mut ignored);
