@@ -58,6 +58,10 @@ pub(crate) async fn serve(mut down: Conn, caller: Option<Rc<Peer>>, current: Lis
         return serve_called(down, (&live, target), tcp, &current).await;
     }
     let log = Log::begin(&live, target, down.ends, caller.as_deref());
+    // Only the chain in which a transparent proxy closes denied connections has this log.
+    if live.logs.has_refusals {
+        crate::access_log::agent::refused_connection(&log.entry());
+    }
     let is_admitted = may(tcp, caller.as_deref());
     if tcp.rules.is_some() {
         live.stats.judged(is_admitted);

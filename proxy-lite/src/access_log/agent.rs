@@ -123,7 +123,7 @@ pub(crate) fn refused_request(entry: &Entry<'_>, request: &RequestLine, rule: &s
     queue(|queues| &queues.refused_requests, || of_request(entry, request, Some(rule)));
 }
 
-/// Reports a connection that RBAC denies.
+/// Reports a connection that intentions deny.
 pub(crate) fn refused_connection(entry: &Entry<'_>) {
     queue(|queues| &queues.refused_connections, || of_connection(common(entry)));
 }
@@ -169,11 +169,12 @@ fn of_request(entry: &Entry<'_>, request: &RequestLine, rule: Option<&str>) -> H
 
 fn common(entry: &Entry<'_>) -> AccessLogCommon {
     let started = duration(entry.started.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
-    let remote = entry.remote.and_then(|remote| if let NetAddr::Ip(ip) = remote { Some(socket(ip)) } else { None });
+    let address = |end: &NetAddr| if let NetAddr::Ip(ip) = end { Some(socket(ip)) } else { None };
     AccessLogCommon {
         start_time: Some(Timestamp { seconds: started.seconds, nanos: started.nanos }),
         duration: Some(duration(entry.duration)),
-        downstream_remote_address: remote,
+        downstream_remote_address: entry.remote.and_then(address),
+        downstream_local_address: entry.local.and_then(address),
         tls_properties: entry.peer.map(|peer| with_peer(&peer.id)),
         upstream_cluster: entry.cluster.unwrap_or_default().to_owned(),
         ..AccessLogCommon::default()

@@ -100,8 +100,9 @@ impl Caller {
     fn refuse(&self, live: &ActiveListener, mut incoming: Incoming<'_>) -> Next {
         let mut reply = Failure::Denied.reply();
         if live.logs.has_refusals {
-            let named = incoming.http.routes.denials.as_ref().zip(self.peer.as_ref());
-            let named = named.and_then(|(denials, peer)| denials.first_match(&peer.id, incoming.sent));
+            let caller = self.peer.as_ref().map_or("", |peer| &peer.id);
+            let named =
+                incoming.http.routes.denials.as_ref().and_then(|denials| denials.first_match(caller, incoming.sent));
             let rule = named.unwrap_or(agent::DEFAULT_RULE);
             line(&mut reply.headers, agent::RULE_HEADER, rule.as_bytes());
             let (status, details) = (Some(reply.status), Some(reply.details));

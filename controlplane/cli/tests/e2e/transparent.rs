@@ -200,19 +200,41 @@ async fn virtual_addresses_lead_to_services(own: OwnProxy, uses_tproxy: bool) {
     until_answered(&outside, "outside").await;
 
     agent.intend("web", "api", "deny").await;
-    until_answered(&format!("http://{virtual_ip}/"), "").await;
+    until_reported(&agent, &format!("http://{virtual_ip}/"), ("http", "RBAC: access denied")).await;
+    let revision = &agent.get("/v1/config/service-intentions/api").await["ModifyIndex"];
+    until_answered(
+        &format!("-o /dev/null -w %header{{x-weft-rule}} http://{virtual_ip}/"),
+        &format!("web~api@{revision}"),
+    )
+    .await;
+    until_reported(&agent, &format!("http://{THERE}:{}/", ports[0]), ("tcp", "")).await;
     until_answered(&outside, "outside").await;
     // An assigned address does not lead around the intention.
     let assign = async |addresses: &[&str]| {
         agent.put("/v1/internal/service-virtual-ip", &json!({ "Service": "api", "ManualVIPs": addresses })).await
     };
     assign(&[HERE]).await;
-    until_answered(&outside, "").await;
+    until_answered(&outside, "RBAC: access denied").await;
     assign(&[]).await;
     until_answered(&outside, "outside").await;
     let only = json!({ "Kind": "mesh", "TransparentProxy": { "MeshDestinationsOnly": true } });
     agent.write_config(&only).await;
     until_answered(&outside, "").await;
+    let config = json!({ "transparent_destinations": "all" });
+    agent.write_config(&json!({ "Kind": "proxy-defaults", "Name": "global", "Config": config })).await;
+    until_reported(&agent, &format!("http://{virtual_ip}/"), ("tcp", "")).await;
+}
+
+/// Calls `api` until the latest refusal is one of the caller's own sidecar.
+async fn until_reported(agent: &Agent, url: &str, (protocol, answer): (&str, &str)) {
+    until_ok(&format!("the refusal of {url} is reported"), 5 * SECOND, async || {
+        until_answered(url, answer).await;
+        tokio::time::sleep(SECOND / 5).await;
+        let latest = &agent.get("/v1/weft/refusals").await["Recent"][0];
+        let found = ["From", "To", "Rule", "Proxy", "Protocol"].map(|field| latest[field].as_str().unwrap_or_default());
+        if found == ["web", "api", "web~api", "web-sidecar-proxy", protocol] { Ok(()) } else { Err(latest.to_string()) }
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -74,9 +74,11 @@ async fn get(probe: &Probe, url: &Url, user_agent: Option<&HeaderValue>) -> Resu
         }
     }
     let (head, body) = Http::new(config)?.client.send(request).await?.into_parts();
+    // Many servers end a body without a length by closing the connection without an alert of TLS.
+    let has_end = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING].iter().any(|it| head.headers.contains_key(it));
     // A hook may send its head at once, and end its body when its work is done.
     match Limited::new(body, BODY_BYTES_MAX).collect().await {
-        Err(error) if !error.is::<http_body_util::LengthLimitError>() => Err(error),
+        Err(error) if has_end && !error.is::<http_body_util::LengthLimitError>() => Err(error),
         Ok(_) | Err(_) => Ok(Response::from_parts(head, ())),
     }
 }

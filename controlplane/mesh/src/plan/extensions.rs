@@ -106,6 +106,7 @@ pub(super) fn patched(part: Part, patches: &[PropertyPatch]) -> Part {
         | Part::Transparent(_)
         | Part::Gateway(_)
         | Part::Passthrough(_)
+        | Part::DeniedRoutes(_)
         | Part::Exposed(_)
         | Part::RateLimits(_)
         | Part::SharedLimit(_)

@@ -47,8 +47,10 @@ impl TransparentListener {
             for port in redirection.iter().flat_map(|it| &it.excluded) {
                 self.forward((*address, *port), EXCLUDED, self.others.clone());
             }
-            for (port, public) in ports.iter().filter(|_| is_reached) {
-                if !may_bypass {
+            for (port, public) in ports {
+                if !is_reached {
+                    self.deny(access, (*address, Some(*port)), || Protocol::Tcp);
+                } else if !may_bypass {
                     self.forward((*address, *port), &name, Passthrough::Nowhere);
                 } else if redirection.as_ref().is_none_or(|it| it.redirected.contains(port)) {
                     self.forward((*address, *port), &name, Passthrough::Instance(target.clone()));

@@ -8,6 +8,7 @@
 
 mod authorizer;
 mod cluster;
+mod denied;
 mod destinations;
 mod exposed;
 mod extensions;
@@ -48,6 +49,7 @@ use filters::Extensions;
 
 pub use authorizer::{AuthorizationService, Authorizer, CheckHeaders, LocalAuthorizer};
 pub use cluster::{AggregateCluster, Cluster, ClusterId, ConnectionPool, Limits, OutlierDetection, RetryBudget};
+pub use denied::{called_service, denying_rule};
 pub use destinations::CalledHosts;
 pub use exposed::ExposedPath;
 pub use extensions::{Extension, ExtensionFilterRef, ExtensionKind, ExtensionSettings, HeaderProcessor, PatchedPart};
@@ -142,6 +144,8 @@ pub enum Part {
     Transparent(Arc<TransparentListener>),
     /// The cluster for connections that a transparent proxy does not balance.
     Passthrough(Passthrough),
+    /// The route table with which a transparent proxy refuses requests by the rule with this name.
+    DeniedRoutes(Arc<str>),
     /// The route table of an HTTP upstream.
     Routes(Arc<RouteTable>),
     /// The cluster of a target.

@@ -57,6 +57,10 @@ pub struct TransparentListener {
 pub enum TransparentChain {
     Upstream(Arc<Outbound>),
     Passthrough(Passthrough),
+    /// Closes connections that no intention allows, and reports them.
+    DeniedConnections,
+    /// Answers requests with status 403 and the name of this rule, and reports them.
+    DeniedRequests(Arc<str>),
 }
 
 /// Where a transparent proxy forwards connections without balancing them.
@@ -147,6 +151,8 @@ pub(super) fn add(
     plan.parts.insert(Part::Passthrough(listener.others.clone()));
     let others = listener.chains.values().filter_map(|chain| match chain {
         TransparentChain::Passthrough(to) => Some(Part::Passthrough(to.clone())),
+        TransparentChain::DeniedConnections => Some(Part::Passthrough(Passthrough::Nowhere)),
+        TransparentChain::DeniedRequests(rule) => Some(Part::DeniedRoutes(Arc::clone(rule))),
         TransparentChain::Upstream(_) => None,
     });
     plan.parts.extend(others);
@@ -228,10 +234,10 @@ fn all_services(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>) -> Services 
 pub(super) struct Access<'a> {
     pub(super) mesh: &'a Mesh,
     pub(super) view: &'a StateView<'a>,
-    caller: ServiceName,
+    pub(super) caller: ServiceName,
     /// Whether all services are judged. One topic then stands for a kind of entry: otherwise each proxy would subscribe
     /// to five for each service.
-    is_for_all: bool,
+    pub(super) is_for_all: bool,
 }
 
 impl<'a> Access<'a> {
@@ -304,7 +310,7 @@ impl TransparentListener {
                 destination = &rest;
             }
             if !access.reaches(name) {
-                self.refuse(destination);
+                self.deny_service(&access, destination);
                 continue;
             }
             let ports = destination.ports.iter().map(|(number, port)| (Some(*number), port.as_str()));
@@ -322,7 +328,14 @@ impl TransparentListener {
         }
         for (origin, name, address) in &services.imported {
             let called = match origin {
-                Origin::Datacenter(_) if !access.is_allowed(name) => continue,
+                Origin::Datacenter(_) if !access.is_allowed(name) => {
+                    let virtual_ip = Some(*address);
+                    self.deny_service(
+                        &access,
+                        &MeshDestination { name: name.clone(), virtual_ip, ..Default::default() },
+                    );
+                    continue;
+                }
                 Origin::Datacenter(datacenter) => Upstream { datacenter: datacenter.clone(), ..named(name) },
                 // The intentions of a peer are not known.
                 Origin::Peer(peer) => Upstream { destination_peer: peer.clone(), ..named(name) },

@@ -41,6 +41,7 @@ impl TransparentListener {
             let chain = mesh.port_chain(view, &destination.name, port.port, protocol);
             let is_open = |to: &Target| to.is_plain() || !to.peer.is_empty() || access.is_allowed(&to.service);
             if chain.value.requests.as_ref().is_ok_and(|routing| !routing.targets.keys().any(is_open)) {
+                destination.chosen_ips.iter().for_each(|ip| self.deny(access, (*ip, Some(port.port)), || protocol));
                 continue;
             }
             let name = format!("{}:{}", destination.name, port.port);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use weft_api::host::{Refusal, RefusedPair, ReportingProxy, RequestLine, TappedRequest};
 use weft_mesh::Mesh;
 use weft_mesh::authz::split_revision;
+use weft_mesh::plan::{called_service, denying_rule};
 use weft_model::catalog::ServiceKind;
 use weft_model::config_entry::{Document as _, Protocol, TerminatingGateway};
 use weft_model::discovery_chain::is_ambiguous;
@@ -14,7 +15,7 @@ use weft_names::{Identity, ServerName, SpiffeId};
 use weft_proto::envoy::access_log_entry::tls_properties::certificate_properties::subject_alt_name::San;
 use weft_proto::envoy::access_log_entry::{AccessLogCommon, HttpAccessLogEntry, TcpAccessLogEntry};
 use weft_proto::envoy::core::socket_address::PortSpecifier;
-use weft_proto::envoy::core::{RequestMethod, address};
+use weft_proto::envoy::core::{Address, RequestMethod, address};
 use weft_state::StateView;
 use weft_xds::resources::agent_log::RULE_HEADER;
 
@@ -69,8 +70,12 @@ impl<'a> Reader<'a> {
 
     pub(super) fn refused_request(&self, entry: &HttpAccessLogEntry) -> Option<Refusal> {
         let common = entry.common_properties.as_ref()?;
-        let refusal =
-            self.refusal(common, self.called(common)?, self.caller(common), rule(entry).unwrap_or(UNKNOWN_RULE));
+        let refusal = match common.tls_properties {
+            Some(_) => {
+                self.refusal(common, self.called(common)?, self.caller(common), rule(entry).unwrap_or(UNKNOWN_RULE))
+            }
+            None => self.refused_by_caller(common)?,
+        };
         Some(Refusal { request: Some(request_line(entry)?), ..refusal })
     }
 
@@ -78,6 +83,10 @@ impl<'a> Reader<'a> {
     /// one that denies the caller now.
     pub(super) fn refused_connection(&self, entry: &TcpAccessLogEntry) -> Option<Refusal> {
         let common = entry.common_properties.as_ref()?;
+        // A public listener reports only connections with TLS, or whose handshake has failed.
+        if common.tls_properties.is_none() && common.downstream_transport_failure_reason.is_empty() {
+            return self.refused_by_caller(common);
+        }
         let to = self.called(common)?;
         let Some(caller) = self.caller(common).filter(|_| is_verified(&common.downstream_transport_failure_reason))
         else {
@@ -86,6 +95,16 @@ impl<'a> Reader<'a> {
         let authorization = self.mesh.authorization(self.view, &to, Protocol::Tcp);
         let rule = authorization.value.as_ref()?.rule_that_denies(&caller.trust_domain, &caller.service);
         Some(self.refusal(common, to, Some(caller), rule.unwrap_or(UNKNOWN_RULE)))
+    }
+
+    /// A call of its own application that a transparent proxy has refused. The refusal is listed under another service,
+    /// so the proxy does not choose the rule.
+    fn refused_by_caller(&self, common: &AccessLogCommon) -> Option<Refusal> {
+        let to = called_service(self.mesh, self.view, socket(common.downstream_local_address.as_ref())?)?;
+        let rule = denying_rule(self.mesh, self.view, self.service, &to);
+        let caller =
+            Caller { service: self.service.clone(), peer: None, trust_domain: self.view.trust_domain()?.to_owned() };
+        Some(self.refusal(common, to, Some(caller), rule.as_deref().unwrap_or(UNKNOWN_RULE)))
     }
 
     pub(super) fn tapped(&self, entry: &HttpAccessLogEntry) -> Option<TappedRequest> {
@@ -123,7 +142,9 @@ impl<'a> Reader<'a> {
             time: self.time(common),
             pair: RefusedPair { to, from, peer: peer.flatten(), rule: short(rule) },
             revision,
-            address: remote(common).map(|address| address.to_string()).unwrap_or_default(),
+            address: socket(common.downstream_remote_address.as_ref())
+                .map(|address| address.to_string())
+                .unwrap_or_default(),
             proxy: self.proxy.clone(),
             request: None,
         }
@@ -173,8 +194,8 @@ fn spiffe_id(common: &AccessLogCommon) -> Option<&str> {
     names.iter().find_map(|name| if let Some(San::Uri(uri)) = &name.san { Some(uri.as_str()) } else { None })
 }
 
-fn remote(common: &AccessLogCommon) -> Option<SocketAddr> {
-    let address::Address::SocketAddress(socket) = common.downstream_remote_address.as_ref()?.address.as_ref()? else {
+fn socket(address: Option<&Address>) -> Option<SocketAddr> {
+    let address::Address::SocketAddress(socket) = address?.address.as_ref()? else {
         return None;
     };
     let Some(PortSpecifier::PortValue(port)) = socket.port_specifier else { return None };

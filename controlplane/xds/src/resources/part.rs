@@ -6,7 +6,7 @@ use weft_mesh::plan::Cluster;
 use weft_mesh::{Mesh, Notice, Part, names};
 use weft_state::StateView;
 
-use super::filter::{ext_authz, extension, jwt_authn, local_ratelimit, ratelimit};
+use super::filter::{denied, ext_authz, extension, jwt_authn, local_ratelimit, ratelimit};
 use super::{
     callers, cluster, endpoint, gateway, listener, mesh_gateway, on_demand, property_override, route, runtime, secret,
     spans,
@@ -89,6 +89,7 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
             let settings = mesh.settings(view);
             Built::of([cluster::passthrough(to, &settings.value.outgoing, domain)])
         }
+        Part::DeniedRoutes(rule) => Built::of([denied::routes(rule)]),
         Part::Routes(table) => Built::of([route::outbound(table, domain)]),
         Part::Aggregate(spec) => Built::of([cluster::aggregate(spec, domain)]),
         Part::Cluster(spec) => {

@@ -32,6 +32,8 @@ pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings:
         name: name.clone(),
         filters: match chain {
             TransparentChain::Upstream(outbound) => filter::outbound(outbound, trust_domain, settings),
+            TransparentChain::DeniedConnections => vec![filter::denied::connections(spec.form, settings)],
+            TransparentChain::DeniedRequests(rule) => vec![filter::denied::requests(rule, spec.form, settings)],
             TransparentChain::Passthrough(to) => {
                 vec![filter::passthrough(&names::passthrough(to, trust_domain), settings)]
             }

@@ -1,6 +1,7 @@
 //! The chart on a node that runs its pods: real servers, sidecars and gateways, and a machine outside the cluster.
 
 mod calls;
+mod denied;
 mod federation;
 mod probes;
 mod restricted;

@@ -2,7 +2,7 @@
 
 use weft_testkit::kubernetes::{apply, sh, try_sh, until_prints};
 
-use super::{Diagnosis, VALUES, add_to_mesh, intentions, probes, until_answers};
+use super::{Diagnosis, VALUES, add_to_mesh, denied, intentions, probes, until_answers};
 
 const FILES_OF_NODE: &str = "cd /run/cluster; stat -c '%n %a' cni/* cni-bin/*; cat cni/*";
 const AGENT_LOG: &str = "kubectl -n weft logs daemonset/weft-cni";
@@ -34,6 +34,7 @@ async fn pods_without_privileges_are_redirected() {
 
     other_pods_start_without_the_agent().await;
     a_pod_waits_for_the_plugin(&files).await;
+    denied::check().await;
     probes::check().await;
 
     // The product that owns the configuration writes it again.

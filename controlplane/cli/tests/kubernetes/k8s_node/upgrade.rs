@@ -95,7 +95,7 @@ fn loops(pod: &str) -> Vec<(String, &'static str)> {
     let calls = if pod == "outside" { &[("edge/", "api-v"), ("edge/old/", "new")][..] } else { &CALLS };
     let curl = |(url, answer): &(&str, &'static str)| {
         ["keep-alive", "close"].map(|mode| {
-            (format!("curl -sSfN --max-time 60 --rate 2/s -H 'connection: {mode}' 'http://{url}?[1-7200]'"), *answer)
+            (format!("curl -sSN --fail-with-body --max-time 60 --rate 2/s -H 'connection: {mode}' 'http://{url}?[1-7200]'"), *answer)
         })
     };
     let open = "for _ in 1 2 3; do for _ in $(seq 3600); do echo open; sleep 1; done | nc echo 7000; echo closed; done";

@@ -154,13 +154,17 @@ fn http1_options(listener: &Listener<'_>) -> Option<Http1ProtocolOptions> {
     else {
         return options;
     };
+    Some(tolerant(options.unwrap_or_default()))
+}
+
+pub(super) fn tolerant(options: Http1ProtocolOptions) -> Http1ProtocolOptions {
     let offer = StringMatcher { match_pattern: Some(MatchPattern::Prefix("TLS/".to_owned())), ignore_case: true };
-    Some(Http1ProtocolOptions {
+    Http1ProtocolOptions {
         accept_http_10: true,
         default_host_for_http_10: "localhost".to_owned(),
         ignore_http_11_upgrade: vec![offer],
-        ..options.unwrap_or_default()
-    })
+        ..options
+    }
 }
 
 fn access_logs_to_agent(listener: &Listener<'_>) -> Vec<AccessLog> {

@@ -2,6 +2,7 @@
 //! [`AFTER_EXTENSIONS`], in the order in which they process requests.
 
 pub(super) mod connection;
+pub(super) mod denied;
 pub(super) mod ext_authz;
 pub(super) mod extension;
 pub(super) mod fault;

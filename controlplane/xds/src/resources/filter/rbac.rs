@@ -38,9 +38,12 @@ pub(super) fn http(listener: &Listener<'_>) -> Option<FilterSettings> {
         // On an API gateway, only routes that require a JWT have rules.
         return Some(FilterSettings::Fixed(any(&http::rbac::Rbac::default())));
     }
+    matches!(listener, Listener::Inbound(_)).then(|| FilterSettings::Fixed(nobody()))
+}
+
+pub(super) fn nobody() -> Any {
     let nobody = Rbac { action: Action::Allow.into(), ..Rbac::default() };
-    let config = http::rbac::Rbac { rules: Some(nobody), ..http::rbac::Rbac::default() };
-    matches!(listener, Listener::Inbound(_)).then(|| FilterSettings::Fixed(any(&config)))
+    any(&http::rbac::Rbac { rules: Some(nobody), ..http::rbac::Rbac::default() })
 }
 
 /// A filter without rules. Routes can have rules for it that only report.
@@ -62,13 +65,17 @@ pub(in crate::resources) fn http_rules(authorization: &Authorization) -> Any {
 
 /// The rule of an API gateway's route: it allows the requests that meet the condition, from any client.
 pub(in crate::resources) fn of_route(condition: &Expr) -> Any {
-    let principals = vec![identified(principal::Identifier::Any(true))];
-    let policy = Policy { principals, permissions: vec![permission(condition)], ..Policy::default() };
+    let policy = of_any_client(condition);
     let rules =
         Rbac { action: Action::Allow.into(), policies: HashMap::from([("jwt".to_owned(), policy)]), ..Rbac::default() };
     any(&http::rbac::RbacPerRoute {
         rbac: Some(http::rbac::Rbac { rules: Some(rules), ..http::rbac::Rbac::default() }),
     })
+}
+
+pub(super) fn of_any_client(condition: &Expr) -> Policy {
+    let principals = vec![identified(principal::Identifier::Any(true))];
+    Policy { principals, permissions: vec![permission(condition)], ..Policy::default() }
 }
 
 /// The RBAC filter for connections to a service whose protocol is TCP.

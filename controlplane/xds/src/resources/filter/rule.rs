@@ -1,7 +1,7 @@
 //! The filter that names the rule which denies a request, for the reply and the access logs. It is a
 //! second RBAC filter with shadow rules only: the filter that decides replies before its own shadow rules are recorded.
 
-use weft_mesh::authz::{Authorization, DEFAULT_RULE, Denial};
+use weft_mesh::authz::{Authorization, DEFAULT_RULE, Denial, Expr};
 use weft_proto::envoy::core::header_value_option::HeaderAppendAction;
 use weft_proto::envoy::core::{HeaderValue, HeaderValueOption};
 use weft_proto::envoy::filter::http::rbac::{Rbac as Filter, RbacPerRoute};
@@ -38,7 +38,14 @@ pub(in crate::resources) fn of_host(authorization: &Authorization) -> Option<(St
     (!rules.policies.is_empty()).then(|| (NAME.to_owned(), any(&RbacPerRoute { rbac: Some(filter(Some(rules))) })))
 }
 
-fn filter(shadow_rules: Option<Rbac>) -> Filter {
+/// Like [`of_host`], for one rule that denies all requests.
+pub(super) fn for_all(rule: &str) -> (String, Any) {
+    let policies = [(rule.to_owned(), rbac::of_any_client(&Expr::Always(true)))].into();
+    let rules = Rbac { action: Action::Deny.into(), policies, ..Rbac::default() };
+    (NAME.to_owned(), any(&RbacPerRoute { rbac: Some(filter(Some(rules))) }))
+}
+
+pub(super) fn filter(shadow_rules: Option<Rbac>) -> Filter {
     // No counter for each rule: a name contains the revision, so every write would add a counter for good.
     Filter { shadow_rules, shadow_rules_stat_prefix: PREFIX.to_owned(), ..Filter::default() }
 }

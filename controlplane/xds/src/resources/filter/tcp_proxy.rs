@@ -92,7 +92,7 @@ fn source_ip() -> HashPolicy {
     HashPolicy { policy_specifier: Some(hash_policy::PolicySpecifier::SourceIp(hash_policy::SourceIp {})) }
 }
 
-fn proxy(stat_prefix: String, cluster: String, settings: &Settings) -> TcpProxy {
+pub(super) fn proxy(stat_prefix: String, cluster: String, settings: &Settings) -> TcpProxy {
     TcpProxy {
         stat_prefix,
         cluster_specifier: Some(ClusterSpecifier::Cluster(cluster)),

@@ -1,0 +1,82 @@
+//! The calls that a transparent proxy refuses itself, because no intention allows them. The proxy gets no clusters of
+//! these services. It reports the called address, for which the server finds the service and the rule.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use weft_model::ServiceName;
+use weft_model::config_entry::{Protocol, ServiceResolver};
+use weft_model::discovery_chain::protocol;
+use weft_state::{MeshDestination, StateView};
+
+use super::transparent::Access;
+use super::{TransparentChain, TransparentListener};
+use crate::Mesh;
+
+impl TransparentListener {
+    /// Refuses the calls to all addresses of a service.
+    pub(super) fn deny_service(&mut self, access: &Access<'_>, destination: &MeshDestination) {
+        let (view, name) = (access.view, destination.name.as_str());
+        let of_port = |port: &str| {
+            let own =
+                view.service_defaults(name).and_then(|defaults| defaults.port_protocol(port).map(Protocol::parse));
+            own.unwrap_or_else(|| Protocol::parse(&protocol(view, name)))
+        };
+        let named = destination.ports.iter().map(|(number, port)| (Some(*number), port.as_str()));
+        for (number, port) in named.chain([(None, "")]) {
+            for address in destination.virtual_ip.iter().chain(&destination.chosen_ips) {
+                self.deny(access, (*address, number), || of_port(port));
+            }
+        }
+    }
+
+    /// Refuses the calls to a port of an address, or to all its other ports.
+    pub(super) fn deny(
+        &mut self,
+        access: &Access<'_>,
+        (ip, port): (IpAddr, Option<u16>),
+        protocol: impl Fn() -> Protocol,
+    ) {
+        let Access { mesh, view, .. } = *access;
+        let address = SocketAddr::new(ip, port.unwrap_or_default());
+        // With all destinations, replies would cost a chain for each service of the mesh.
+        let replies = !access.is_for_all && self.form.reports() && protocol().is_http();
+        let service = replies.then(|| called_service(mesh, view, address)).flatten();
+        // A connection ends with its chain, so that it is not refused any more when its service is allowed.
+        let (name, chain) = match service.and_then(|service| denying_rule(mesh, view, &access.caller, &service)) {
+            Some(rule) => (format!("denied {address}"), TransparentChain::DeniedRequests(rule)),
+            None => ("denied".to_owned(), TransparentChain::DeniedConnections),
+        };
+        let called = self.addresses.entry(ip).or_default();
+        match port {
+            Some(port) => drop(called.by_port.entry(port).or_insert_with(|| name.clone())),
+            None => called.others = Some(name.clone()),
+        }
+        self.chains.insert(name, chain);
+    }
+}
+
+/// The service whose intentions decide about the calls to an address; the first one if there are several.
+#[must_use]
+pub fn called_service(mesh: &Mesh, view: &StateView<'_>, address: SocketAddr) -> Option<ServiceName> {
+    let owners = mesh.owners(view.state());
+    let Some((origin, name)) = owners.value.get(&address.ip()).and_then(|owners| owners.first()) else {
+        let mut instances = view.sidecars_at(address.ip()).into_iter();
+        return instances.find(|(_, sidecar)| sidecar.ports.contains_key(&address.port())).map(|(service, _)| service);
+    };
+    let mut ports = view.document::<ServiceResolver>(name.as_str()).into_iter().flat_map(|resolver| &resolver.ports);
+    let chain = match ports.find(|port| port.port == address.port()) {
+        Some(port) => mesh.port_chain(view, name, port.port, Protocol::parse(&port.protocol)),
+        None => mesh.chain(view, name),
+    };
+    let targets = chain.value.requests.iter().flat_map(|routing| routing.targets.keys()).map(|target| &target.service);
+    Some(targets.filter(|_| origin.is_none()).min_by_key(|service| *service != name).unwrap_or(name).clone())
+}
+
+/// The name of the rule that denies the connections between two services of this mesh.
+#[must_use]
+pub fn denying_rule(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, to: &ServiceName) -> Option<Arc<str>> {
+    let authorization = mesh.authorization(view, to, Protocol::Tcp);
+    let rules = authorization.value.as_ref()?;
+    rules.rule_that_denies(&rules.trust_domain, from).map(Arc::from)
+}
