@@ -228,11 +228,13 @@ impl Config {
             (Assembler { resources, before, identities, stats, writers, targets }, BTreeMap::new());
         let stays = |live: &Arc<ActiveListener>, listener: &Arc<Listener>| {
             let mut targets = live.from.targets.iter().flatten();
-            // The listener may have kept its former routes because an endpoint was missing.
+            // The listener may have kept its former routes or clusters because an endpoint was missing.
+            let is_current =
+                |target: &Target| same(Some(&target.cluster), resources.clusters.get(&target.cluster.name));
             Arc::ptr_eq(&live.from.listener, listener)
                 && same(live.from.routes.as_ref(), resources.routes_of(listener))
                 && live.from.filters.iter().map(Some).eq(resources.filters_of(listener))
-                && !targets.any(|target| has_changed(target))
+                && targets.all(|target| !has_changed(target) && is_current(target))
         };
         for (name, listener) in &*resources.listeners {
             if config.listeners.get(name).is_some_and(|live| stays(live, listener)) {
@@ -387,6 +389,7 @@ impl Assembler<'_> {
         if is_http
             && is_local
             && cluster.protocol == Protocol::Tcp
+            && !matches!(cluster.discovery, Discovery::Aggregate(_))
             && let Some(former) = self.before.targets.get(name).filter(|former| former.speaks() != Protocol::Tcp)
         {
             self.targets.insert(name.to_owned(), Arc::clone(former));

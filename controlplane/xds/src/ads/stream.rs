@@ -68,7 +68,8 @@ impl<'a> Stream<'a> {
             node: identity.node.clone(),
             is_own_proxy,
             session: if is_own_proxy {
-                session.without_former_versions()
+                // The versions that can ask for destinations also let a connection wait for its chain.
+                session.without_former_versions().with_warmed_chains(!asked.can_ask())
             } else {
                 session.with_clusters_first(asked.can_ask())
             },

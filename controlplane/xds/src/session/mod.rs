@@ -96,6 +96,13 @@ impl Session {
         Self { has_clusters_first, ..self }
     }
 
+    /// Sets whether the client gets the new filter chains of a transparent listener before their addresses.
+    #[must_use]
+    pub fn with_warmed_chains(mut self, warms_chains: bool) -> Self {
+        self.types[ResourceType::Listener].warms_chains = warms_chains;
+        self
+    }
+
     /// Processes an xDS request. Returns the ACK or NACK that it contains, if it matches the last response.
     pub fn receive(&mut self, request: Request) -> Result<Option<Acknowledgement>, TooManyNames> {
         let of = request.of;
@@ -125,6 +132,9 @@ impl Session {
             None => Some(Span::until(offer.index)),
         };
         let before = before.unwrap_or_default();
+        if self.types[ResourceType::Listener].warms_chains {
+            self.types[ResourceType::Listener].remember_kept(&before.set);
+        }
         for of in ResourceType::all() {
             for name in before.set.changed(&offer.set, of) {
                 self.types[of].resource_changed(name, span);

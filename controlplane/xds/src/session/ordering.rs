@@ -44,6 +44,9 @@ impl<'a> PushOrder<'a> {
         let Some(target) = is_replaced.then_some(ResourceType::Cluster).or(self.kind.points_to) else {
             return Readiness::Ready;
         };
+        if is_replaced && self.awaits_subscription(resource) {
+            return Readiness::Later;
+        }
         let pointers = resource.refs().iter().filter(|pointer| pointer.of == target);
         let readiness = pointers.map(|pointer| self.target(pointer)).fold(Readiness::Ready, worse);
         match readiness {
@@ -53,12 +56,32 @@ impl<'a> PushOrder<'a> {
         }
     }
 
+    /// Whether a cluster with endpoints becomes an aggregate of clusters whose endpoints the client has yet to subscribe to.
+    /// weft's own proxy does that after its acknowledgement, and its earlier versions would keep the former endpoints.
+    fn awaits_subscription(&self, cluster: &Resource) -> bool {
+        let endpoints = &self.types[ResourceType::ClusterLoadAssignment];
+        let is_unasked =
+            |to: &Ref| to.of == ResourceType::ClusterLoadAssignment && !endpoints.subscription.covers(&to.name);
+        let is_member = |to: &&Ref| to.of == ResourceType::Cluster && self.types[to.of].holds(&to.name);
+        let mut members = cluster.refs().iter().filter(is_member).filter_map(|to| self.set.get(to.of, &to.name));
+        endpoints.subscription.covers(cluster.name()) && members.any(|member| member.refs().iter().any(is_unasked))
+    }
+
     /// Whether the client has the latest version of a listener with its routes and filters. The connections that wait
     /// for a cluster of an internal listener go there as soon as the cluster arrives.
     fn serves(&self, listener: &Ref) -> bool {
         let is_held = |to: &Ref| self.types[to.of].holds(&to.name) || self.set.get(to.of, &to.name).is_none();
         let latest = self.set.get(listener.of, &listener.name);
         latest.is_none_or(|latest| self.types[listener.of].has(latest) && latest.refs().iter().all(is_held))
+    }
+
+    /// Whether the client has yet to get a resource, or one that it refers to. After a rejection, it may never do so.
+    pub(super) fn is_awaited(&self, to: &Ref) -> bool {
+        let resource = self.set.get(to.of, &to.name);
+        !matches!(to.of, ResourceType::Secret | ResourceType::Listener)
+            && !self.types.iter().any(|(_, state)| state.has_failed())
+            && resource
+                .is_some_and(|it| !self.types[to.of].holds(&to.name) || it.refs().iter().any(|to| self.is_awaited(to)))
     }
 
     /// Whether a resource of this type can be removed: the client must have acknowledged the latest version of all

@@ -148,7 +148,12 @@ impl Resource {
 
     /// This resource for clients that have a version of it. Others get `first` before.
     pub(crate) fn after(self, first: Self) -> Self {
-        Self { first: Some(Arc::new(Self { is_first: true, ..first })), ..self }
+        Self { first: Some(Arc::new(first.into_first())), ..self }
+    }
+
+    /// This resource as a version after whose acknowledgement the client gets the newest one.
+    pub(crate) fn into_first(self) -> Self {
+        Self { is_first: true, ..self }
     }
 
     pub(crate) const fn is_first(&self) -> bool {

@@ -40,6 +40,33 @@ fn an_aggregate_cluster_uses_its_first_member_with_a_healthy_endpoint() {
 }
 
 #[test]
+fn a_cluster_that_becomes_an_aggregate_uses_members_whose_endpoints_come_later() {
+    let mut proxy = TestConfig::default();
+    proxy.listen_tcp(&[("all", 1)]);
+    ["all", "first"].iter().for_each(|name| proxy.cluster(name, Protocol::Tcp, LbPolicy::Random));
+    proxy.endpoints("all", &[1]);
+    proxy.aggregate("all", &["first"]);
+    proxy.assemble(None);
+    assert_eq!(target_name(&proxy).unwrap(), "all");
+    proxy.endpoints("first", &[2]);
+    assert_eq!(target_name(&proxy).unwrap(), "first");
+}
+
+#[test]
+fn an_http_cluster_can_become_an_aggregate() {
+    let mut proxy = TestConfig::default();
+    proxy.listen_http();
+    proxy.route("all");
+    for name in ["all", "first"] {
+        proxy.cluster(name, Protocol::Http2, LbPolicy::Random);
+        proxy.endpoints(name, &[1]);
+    }
+    proxy.aggregate("all", &["first"]);
+    proxy.assemble(None);
+    assert_eq!(proxy.config.targets.get("all").unwrap().member().cluster.name, "first");
+}
+
+#[test]
 fn an_aggregate_cluster_cannot_be_a_member() {
     let mut proxy = TestConfig::default();
     proxy.listen_tcp(&[("all", 1)]);

@@ -4,6 +4,7 @@
 mod acknowledgement;
 mod deliver;
 mod subscribe;
+mod warming;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -58,6 +59,8 @@ pub(super) struct TypeState {
     rejected: HashMap<Name, Version>,
     /// Whether the client loses the former version of a resource when it rejects a new one.
     pub(super) drops_former_versions: bool,
+    /// Whether the client gets the new filter chains of a listener before the listener itself.
+    pub(super) warms_chains: bool,
     /// Names of resources that may differ between the client and the latest resource set.
     dirty: BTreeSet<Name>,
     /// The resources of a rejected response that the client may not have rejected. They are sent again after the next
@@ -145,8 +148,11 @@ impl TypeState {
     /// subscribed to the type.
     pub(super) fn is_settled(&self) -> bool {
         let waits = self.pending.is_some() || self.backlog() > 0;
-        let failed = !self.deferred.is_empty() || !self.rejected.is_empty();
-        !self.subscription.started() || !(waits || failed)
+        !self.subscription.started() || !(waits || self.has_failed())
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        !self.deferred.is_empty() || !self.rejected.is_empty()
     }
 
     /// Whether a resource to which the client has not subscribed has changes that the client does not have yet.
@@ -208,9 +214,9 @@ impl TypeState {
         match offered {
             Some(resource) if !forced && (self.has(resource) || self.has_rejected(resource)) => Due::Nothing,
             Some(resource) => match push_order.put(resource) {
-                Readiness::Ready => {
+                Readiness::Ready => self.warm(resource, push_order).unwrap_or_else(|| {
                     Due::Put(resource.first().filter(|_| !self.holds(name)).unwrap_or(resource).clone())
-                }
+                }),
                 readiness @ (Readiness::Soon | Readiness::Later) => Due::Wait(readiness),
             },
             None if self.copies.contains_key(name) => match push_order.removal() {

@@ -1,0 +1,42 @@
+//! Warms the new filter chains of a transparent listener for weft's own proxy of version 0.1.0. That proxy closes the
+//! connections for a chain whose routes or endpoints it lacks, so it gets a chain before any address leads there.
+
+use std::sync::Arc;
+
+use weft_proto::Message as _;
+use weft_proto::envoy::listener::Listener;
+
+use super::{Due, Held, TypeState};
+use crate::session::ordering::{PushOrder, Readiness};
+use crate::set::{Resource, ResourceSet, ResourceType};
+
+impl TypeState {
+    /// What is due before this version of a listener; `None` if it can be sent.
+    pub(super) fn warm(&self, new: &Resource, push_order: &PushOrder<'_>) -> Option<Due> {
+        let Held::Acked(held) = self.copies.get(new.name()).filter(|_| self.warms_chains)? else { return None };
+        let awaited: Vec<_> = new.refs().iter().filter(|pointer| push_order.is_awaited(pointer)).collect();
+        if awaited.is_empty() {
+            return None;
+        }
+        if held.is_first() && awaited.iter().any(|pointer| held.refs().contains(pointer)) {
+            return Some(Due::Wait(Readiness::Later));
+        }
+        let mut both = Listener::decode(held.body().clone()).ok().filter(|it| it.filter_chain_matcher.is_some())?;
+        let mut added = Listener::decode(new.body().clone()).ok()?.filter_chains;
+        added.retain(|chain| both.filter_chains.iter().all(|former| former.name != chain.name));
+        if added.is_empty() {
+            return None;
+        }
+        both.filter_chains.extend(added);
+        Some(Due::Put(Arc::new(Resource::of(&both).into_first())))
+    }
+
+    /// Keeps the content of the listeners that the client has from an earlier stream, before their set is replaced.
+    pub(in crate::session) fn remember_kept(&mut self, set: &ResourceSet) {
+        for listener in set.iter(ResourceType::Listener) {
+            if self.has(listener) {
+                self.copies.insert(listener.name().clone(), Held::Acked(Arc::clone(listener)));
+            }
+        }
+    }
+}
