@@ -162,7 +162,10 @@ impl Slices {
 
 fn owners(cluster: &Cluster) -> Owners<'_> {
     let mut owners = Owners::new();
-    for (key, slice) in cluster.slices.iter().filter(|(_, slice)| !slice.is_manual) {
+    // Anybody can give a slice the label of the controller, which writes only those of Services with a selector.
+    let lacks_selector = |key: &Key| cluster.get(&SERVICE, key).is_some_and(|it| !it.spec["selector"].is_object());
+    let is_managed = |key: &Key, it: &Slice| !it.is_manual && !lacks_selector(&Key::new(&key.namespace, &it.service));
+    for (key, slice) in cluster.slices.iter().filter(|(key, slice)| is_managed(key, slice)) {
         owners.extend(slice.endpoints.iter().map(|endpoint| (endpoint.address, (key.namespace.as_str(), None))));
     }
     // A cluster IP is no endpoint in any namespace.

@@ -185,6 +185,13 @@ impl<'a> Destinations<'a> {
                 None => all.push(backend),
             }
         }
+        // A service that moves fails over to its other name, where only the selected pods may get the calls too.
+        for backend in all.clone().into_iter().filter(|backend| backend.start_at.is_empty()) {
+            let mut others = self.cluster.owners.other_names(&backend.service);
+            others.retain(|name| self.has_pods(name) && all.iter().all(|known| known.service != *name));
+            let unnamed = Backend { service_subset: String::new(), ..backend };
+            all.extend(others.into_iter().map(|service| Backend { service, ..unnamed.clone() }));
+        }
         all.extend(self.plain_backends(service, port));
         for backend in &mut all {
             backend.client_affinity = service.spec["sessionAffinity"] == "ClientIP";

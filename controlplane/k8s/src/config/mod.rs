@@ -7,6 +7,7 @@
 pub(crate) mod conditions;
 pub(crate) mod destinations;
 pub(crate) mod entries;
+mod hints;
 pub(crate) mod kinds;
 mod moves;
 #[cfg(test)]
@@ -100,6 +101,7 @@ impl<'a> Plan<'a> {
         let (addresses, mut problems) = destinations.addresses(&mut entries);
         moves::complete(&cluster.owners, &mut entries);
         problems.extend(resources.iter().flat_map(|resource| resource.problems(&entries)));
+        problems.extend(hints::permissions_beside_tcp(cluster, groups, &entries));
         Self { entries, addresses, resources, gateway_api, problems }
     }
 

@@ -58,6 +58,7 @@ impl VirtualIps {
         let unwanted = |service: &String| -> Vec<_> {
             own.get(service).into_iter().flatten().filter(|ip| !all.contains(ip)).cloned().collect()
         };
+        let mut outcome = Ok(());
         let due = wanted.keys().filter(|service| !self.confirmed.contains_key(*service));
         for service in due.chain(own.keys().filter(|service| !unwanted(service).is_empty())).collect::<BTreeSet<_>>() {
             let addresses = wanted.get(service).unwrap_or(&none);
@@ -72,9 +73,11 @@ impl VirtualIps {
                 {
                     tracing::warn!("the servers refuse the addresses of the service {service:?}: {status} {text}");
                 }
+                Err(error @ Error::Status { .. }) => outcome = Err(error),
                 Err(error) => return Err(error),
             }
         }
+        outcome?;
         let unassigned: BTreeSet<_> = wanted
             .iter()
             .filter(|(service, _)| !self.confirmed.contains_key(*service))

@@ -1,7 +1,7 @@
 //! The names that the objects of a cluster use.
 
 use weft_model::config_entry::{ConfigEntry, ServiceDefaults, TerminatingGateway};
-use weft_model::names::{WILDCARD, namespace};
+use weft_model::names::WILDCARD;
 
 use super::Owners;
 use super::mirroring::is_in_default;
@@ -40,7 +40,7 @@ impl Subject {
         // A terminating gateway gets the identities of its services.
         let linked = entry.document::<TerminatingGateway>().into_iter().flat_map(|gateway| &gateway.services);
         let subject = |name: &str| match name {
-            WILDCARD | namespace::ALL => Self::Mesh(format!("the entry {kind} for {name}")),
+            WILDCARD => Self::Mesh(format!("the entry {kind} for {name}")),
             _ => Self::Service(name.to_owned()),
         };
         std::iter::once(entry.name()).chain(linked.map(|service| service.name.as_str())).map(subject).collect()

@@ -76,7 +76,7 @@ fn a_bad_annotation_is_refused_with_its_name() {
         (keys::UPSTREAMS, "db"),
         (keys::UPSTREAMS, "db:0"),
         (keys::UPSTREAMS, ":5432"),
-        (keys::UPSTREAMS, "db.svc.team.ns:5432"),
+        (keys::UPSTREAMS, "db.svc.Team.ns:5432"),
         (keys::TRANSPARENT, "yes"),
         (keys::EXCLUDE_INBOUND_PORTS, "1-5"),
         (keys::EXCLUDE_OUTBOUND_CIDRS, "10.0.0.0/8 --remove"),

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::timeout;
+use weft_model::names::namespace::DEFAULT;
 
 use crate::config::kinds::CUSTOM_KINDS;
 use crate::config::resources::notices;
@@ -97,8 +98,11 @@ pub(super) async fn validate(context: &Context, Review { request }: Review) -> V
     let kind = CUSTOM_KINDS.iter().find(|kind| request.kind["kind"] == kind.resource.kind);
     let Some((kind, object)) = kind.zip(request.object) else { return reviewed(&request.uid, Ok(json!({}))) };
     let checked = async {
-        let namespace = context.kubernetes.read(&NAMESPACE.path_of(&Key::new("", &request.namespace))).await;
-        let namespace: Object = namespace.map_err(|error| error.to_string())?;
+        let key = Key::new("", &request.namespace);
+        let Ok(Ok(Some(namespace))) = timeout(OWNERS_TIMEOUT, context.kubernetes.get(&NAMESPACE, &key)).await else {
+            // The leader checks the names again before the resource takes effect.
+            return kind.entry(&object, DEFAULT, &Owners::default()).map(|entry| json!({"warnings": notices(&entry)}));
+        };
         let entry = kind.entry(&object, mirror(&context.settings, &namespace), &Owners::default())?;
         let mut warnings = notices(&entry);
         warnings.extend(check_owners(context, &namespace, Subject::of_entry(&entry)).await?);

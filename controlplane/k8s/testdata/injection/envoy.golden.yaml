@@ -12,6 +12,7 @@ metadata:
     consul.hashicorp.com/transparent-proxy: "False"
     consul.hashicorp.com/transparent-proxy-overwrite-probes: "true"
     weft.internal/proxy: envoy
+    weft.internal/spare-ports: "true"
   labels:
     weft.internal/injected: "true"
 spec:
@@ -163,14 +164,16 @@ instances:
   ID: shop.a
 - Service: web-sidecar-proxy
   Address: 10.1.0.1
-  Tags: []
+  Tags:
+  - k8s_dc1
+  - k8s__ec205b9b21372e078fd4
   Meta:
     k8s-namespace: shop
     pod-name: a
     pod-uid: ""
     weft-outbound-only: "true"
     external-source: kubernetes
-    weft-k8s-digest: d4f88f5a83a8ae34
+    weft-k8s-digest: aaf89015944d287b
   Port: 20000
   Kind: connect-proxy
   Proxy:

@@ -13,6 +13,7 @@ metadata:
     consul.hashicorp.com/transparent-proxy: "true"
     consul.hashicorp.com/transparent-proxy-overwrite-probes: "true"
     weft.internal/proxy: weft
+    weft.internal/spare-ports: "true"
   labels:
     weft.internal/gateway: mesh
     weft.internal/injected: "true"

@@ -27,6 +27,7 @@ metadata:
     prometheus.io/scrape: "true"
     weft.internal/exposed-paths: "[{\"ListenerPort\":20302,\"Path\":\"/grpc.health.v1.Health/Check\",\"LocalPathPort\":9000,\"Protocol\":\"http2\",\"ParsedFromCheck\":false}]"
     weft.internal/proxy: weft
+    weft.internal/spare-ports: "true"
   labels:
     weft.internal/injected: "true"
 spec:
@@ -123,6 +124,9 @@ spec:
     - "20301"
     - --exclude-inbound-port
     - "20401"
+    - --exclude-inbound-port
+    - >-
+      20002,20003,20004,20005,20006,20007,20008,20009,20010,20011,20012,20013,20014,20015,20016,20017,20018,20019,20020,20021,20022,20023,20024,20025,20026,20027,20028,20029,20030,20031
     - --exclude-outbound-cidr
     - 10.0.0.0/8
     terminationMessagePolicy: FallbackToLogsOnError
@@ -329,13 +333,20 @@ instances:
   Tags:
   - a,b
   - c
+  - k8s_dc1
+  - k8s__ec205b9b21372e078fd4
+  - k8s__a947a1f07ac199a8bfbc
+  - k8s__1822e18a17db08065dc8
   Meta:
     k8s-namespace: shop
     pod-name: a
     pod-uid: ""
     version: v1
+    weft-redirected-ports: 6060,8080
+    weft-excluded-ports: "6060"
+    weft-stable-ports: "true"
     external-source: kubernetes
-    weft-k8s-digest: 18585a68608ad64c
+    weft-k8s-digest: aeeb851927c62d8c
   Ports:
   - Name: http
     Port: 20000

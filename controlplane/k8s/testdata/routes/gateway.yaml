@@ -28,7 +28,7 @@ objects:
   - {kind: ReferenceGrant, name: cart, spec: {from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: other}], to: [{group: "", kind: Service, name: cart}]}}
   - {kind: ReferenceGrant, name: for-grpc, spec: {from: [{group: gateway.networking.k8s.io, kind: GRPCRoute, namespace: other}], to: [{group: "", kind: Service}]}}
   - {kind: ReferenceGrant, name: other/misplaced, spec: {from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: other}], to: [{group: "", kind: Service}]}}
-status: {edge: ok; selected(1) ok; all(3) ok, granted: ResolvedRefs=RefNotPermitted, kind: ResolvedRefs=InvalidKind, plain: ResolvedRefs=RefNotPermitted}
+status: {edge: ok; selected(1) ok; all(3) ok, granted: ResolvedRefs=RefNotPermitted, kind: ResolvedRefs=InvalidKind, plain: ok}
 requests: {GET a.test/cart: cart, GET a.test/mail: 500, GET a.test/: 404, "GET a.test:81/": 500, "GET a.test:81/cart": cart}
 ---
 name: host names of listeners and routes

@@ -194,6 +194,8 @@ spec:
                           type: string
                         envoyClusterJSON:
                           type: string
+                        namespace:
+                          type: string
                   defaults:
                     type: object
                     properties:
@@ -475,6 +477,8 @@ spec:
                 type: object
                 properties:
                   name:
+                    type: string
+                  namespace:
                     type: string
               sources:
                 type: array
@@ -893,6 +897,10 @@ spec:
                         status:
                           type: integer
                           minimum: 0
+                        headers:
+                          type: object
+                          additionalProperties:
+                            type: string
                     respond:
                       type: object
                       properties:
@@ -905,6 +913,29 @@ spec:
                           type: object
                           additionalProperties:
                             type: string
+                    cors:
+                      type: object
+                      properties:
+                        allowOrigins:
+                          type: array
+                          items:
+                            type: string
+                        allowMethods:
+                          type: array
+                          items:
+                            type: string
+                        allowHeaders:
+                          type: array
+                          items:
+                            type: string
+                        exposeHeaders:
+                          type: array
+                          items:
+                            type: string
+                        allowCredentials:
+                          type: boolean
+                        maxAge:
+                          x-kubernetes-preserve-unknown-fields: true
               meta:
                 type: object
                 additionalProperties:
@@ -1684,6 +1715,8 @@ spec:
                                 minimum: 0
                               maxEjectionTime:
                                 x-kubernetes-preserve-unknown-fields: true
+                          namespace:
+                            type: string
               defaults:
                 type: object
                 properties:
@@ -1803,6 +1836,8 @@ spec:
                       type: string
                     disableAutoHostRewrite:
                       type: boolean
+                    namespace:
+                      type: string
               meta:
                 type: object
                 additionalProperties:

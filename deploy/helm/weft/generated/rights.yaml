@@ -15,7 +15,9 @@
 - {"when":"inject","scope":"cluster","group":"","resource":"serviceaccounts","verbs":["get","list","watch"]}
 - {"when":"inject","scope":"cluster","group":"authentication.k8s.io","resource":"tokenreviews","verbs":["create"]}
 - {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"referencegrants","verbs":["list","watch"]}
+- {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"gatewayclasses","verbs":["patch"]}
 - {"when":"gateways","scope":"cluster","group":"","resource":"secrets","verbs":["get"]}
+- {"when":"gateways","scope":"cluster","group":"","resource":"configmaps","verbs":["get"]}
 - {"when":"gateways","scope":"cluster","group":"apps","resource":"deployments","verbs":["get","create","patch"]}
 - {"when":"gateways","scope":"cluster","group":"","resource":"services","verbs":["get","create","patch"]}
 - {"when":"gateways","scope":"cluster","group":"","resource":"serviceaccounts","verbs":["get","create","patch"]}
@@ -27,6 +29,12 @@
 - {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"httproutes/status","verbs":["patch"]}
 - {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"grpcroutes","verbs":["list","watch"]}
 - {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"grpcroutes/status","verbs":["patch"]}
+- {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"tlsroutes","verbs":["list","watch"]}
+- {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"tlsroutes/status","verbs":["patch"]}
+- {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"tcproutes","verbs":["list","watch"]}
+- {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"tcproutes/status","verbs":["patch"]}
+- {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"backendtlspolicies","verbs":["list","watch"]}
+- {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"backendtlspolicies/status","verbs":["patch"]}
 - {"when":"inject","scope":"cluster","group":"weft.internal","resource":"servicedefaults","verbs":["list","watch","patch"]}
 - {"when":"inject","scope":"cluster","group":"weft.internal","resource":"servicedefaults/status","verbs":["patch"]}
 - {"when":"inject","scope":"cluster","group":"weft.internal","resource":"serviceintentions","verbs":["list","watch","patch"]}

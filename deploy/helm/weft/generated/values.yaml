@@ -86,6 +86,9 @@ connectInject:
   default: switch
   standardAppProtocol: any
   enforceNameOwners: any
+  consulNamespaces:
+    mirroringK8S: any
+  aggregateRoles: switch
   failurePolicy: any
   installCRDs: switch
   transparentProxy:

@@ -24,8 +24,7 @@ run() {
 run api k8s_api --skip scale
 run node k8s_node::calls --nocapture
 if [ "${1:-}" = full ]; then
-    run node k8s_node::tenants::tenants --nocapture
-    run node k8s_node::tenants::a_namespace_moves --nocapture
+    run node k8s_node::tenants --nocapture --test-threads 1
     run api k8s_api::scale --nocapture
     run node k8s_node::services --nocapture
     run node k8s_node::federation --nocapture

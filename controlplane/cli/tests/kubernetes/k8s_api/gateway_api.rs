@@ -87,8 +87,8 @@ async fn the_status_follows_grants_secrets_and_deletions() {
     // Another round of the controller changes no status.
     let versions = weft.get("gateways,httproutes,grpcroutes,deployments", "{..resourceVersion}");
     let before = sh(&versions).await;
-    weft.apply("{apiVersion: weft.internal/v1alpha1, kind: Mesh, metadata: {name: mesh}}").await;
-    sh("kubectl -n routes-apps wait --for condition=Synced mesh/mesh").await;
+    apply("routes", "{apiVersion: weft.internal/v1alpha1, kind: Mesh, metadata: {name: mesh}}").await;
+    sh("kubectl -n routes wait --for condition=Synced mesh/mesh").await;
     assert_eq!(sh(&versions).await, before);
 
     sh("kubectl -n routes-apps delete gateway/edge grpcroute/api").await;

@@ -3,7 +3,7 @@ import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).parents[1]))
-import images  # noqa: E402
+import images
 
 programs, directory = map(pathlib.Path, sys.argv[1:])
 for name, program, command in [("echo-basic", "echo-basic", ["server"]), ("echo-advanced", "echo", ["client", "serve"])]:
