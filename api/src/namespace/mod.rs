@@ -7,13 +7,13 @@ use http::HeaderMap;
 use weft_model::config_entry::Kind;
 use weft_model::feature::NAMESPACES;
 use weft_model::health::Check;
+use weft_model::names::namespace::FULL_NAMES;
 use weft_model::names::{WILDCARD, namespace};
 use weft_state::State;
 
 use crate::error::ApiError;
 use crate::query::Query;
 use crate::route::{Route, Verb};
-use crate::wire::FULL_NAMES;
 
 /// Paths of endpoints that have no namespaces in Consul either. They ignore the namespace and partition of a request.
 const WITHOUT: [&str; 5] = ["/v1/catalog/nodes", "/v1/coordinate/", "/v1/event/", "/v1/operator/", "/v1/status/"];
@@ -30,6 +30,11 @@ const PARAMETERS: [(&str, &[&str]); 6] = [
     ("/v1/weft/proxies", &["service"]),
     ("/v1/weft/revisions", &["name"]),
 ];
+
+/// Whether an endpoint reads the namespace of a request.
+pub(crate) fn applies_to(route: &Route) -> bool {
+    !WITHOUT.iter().chain(&GLOBAL).any(|begin| route.path.starts_with(begin))
+}
 
 /// The namespaces that a request is about, and the form of names in its response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -126,7 +131,7 @@ impl Scope {
         if let Some((_, names)) = PARAMETERS.iter().find(|(begin, _)| route.path.starts_with(begin) && !is_global()) {
             query
                 .values_mut(names)
-                .filter(|value| *value != WILDCARD)
+                .filter(|value| *value != WILDCARD || route.path.starts_with("/v1/weft/revisions"))
                 .for_each(|value| *value = namespace::qualify(self.name(), value));
         }
         query

@@ -10,6 +10,7 @@ const DURATION: &str = r"^([0-9]{1,5}(\.[0-9]{1,5})?(ns|us|µs|ms|s|m|h)){1,3}$"
 
 const PRETTY: Param = param("pretty", Form::Flag, "Indent the JSON of the response.");
 const DC: Param = param("dc", Form::Text, "The datacenter to query; by default this agent's.");
+const NS: Param = param("ns", Form::Text, "The namespace of services; by default `default`. `*` lists all.");
 const STALE: Param = param("stale", Form::Flag, "Let any server answer, even if its data is older than the leader's.");
 const CONSISTENT: Param =
     param("consistent", Form::Flag, "Linearizable read, as without this parameter. Cannot be combined with `stale`.");
@@ -60,6 +61,9 @@ fn options(route: &Route) -> Vec<Param> {
     }
     if route.options == Options::Blocking {
         options.extend([INDEX, WAIT, MAX_STALE]);
+    }
+    if crate::namespace::applies_to(route) {
+        options.push(NS);
     }
     if route.policy {
         options.extend([ENFORCED, CUT, OVERRIDE]);

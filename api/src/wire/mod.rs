@@ -49,9 +49,6 @@ pub(crate) use weft_state::wire::{
 
 use crate::host::Contact;
 
-/// The header, with its value, by which a client asks for full names such as `shop/web`, and for all namespaces in lists.
-pub const FULL_NAMES: (&str, &str) = ("x-weft-names", "full");
-
 /// Go's zero time, which stands for no time.
 pub(crate) const NEVER: &str = "0001-01-01T00:00:00Z";
 

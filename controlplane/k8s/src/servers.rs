@@ -7,13 +7,11 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
+use weft_model::names::namespace::FULL_NAMES;
 use weft_model::secret::Secret;
 
 use crate::http::{Error, Http, Request, encode, unless};
 use crate::settings::Settings;
-
-/// The header with which lists have all namespaces, and answers have full names such as `shop/api`.
-const FULL_NAMES: (&str, &str) = ("x-weft-names", "full");
 
 /// A client of the servers, which changes to the next address when one does not answer. Cheap to clone.
 #[derive(Clone)]

@@ -199,6 +199,11 @@ impl Settings {
         format!("{}_{}", self.cluster, self.datacenter)
     }
 
+    /// Whether a name is of the form that the controller gives to the entries of Services, routes and Gateways.
+    pub(crate) fn is_reserved(&self, name: &str) -> bool {
+        name.to_lowercase().starts_with(&format!("{}_", self.owner()))
+    }
+
     /// The URLs of a port of the servers.
     pub(crate) fn server_urls(&self, port: u16) -> Vec<String> {
         let scheme = if self.tls.is_some() { "https" } else { "http" };

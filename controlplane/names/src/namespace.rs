@@ -7,6 +7,9 @@ pub const DEFAULT: &str = "default";
 /// one namespace.
 pub const ALL: &str = "*/*";
 
+/// The header, with its value, by which a client asks for full names such as `shop/web`, and for all namespaces in lists.
+pub const FULL_NAMES: (&str, &str) = ("x-weft-names", "full");
+
 /// Whether a text can name a namespace: it is a DNS label in lower case.
 #[must_use]
 pub fn is_valid(text: &str) -> bool {

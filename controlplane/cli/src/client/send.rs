@@ -10,7 +10,7 @@ use http_body_util::BodyExt;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
-use weft_api::wire::FULL_NAMES;
+use weft_model::names::namespace::FULL_NAMES;
 use weft_net::http_client::{self, ResponseBody};
 
 use super::body::HyperBody;

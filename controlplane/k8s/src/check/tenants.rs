@@ -24,7 +24,7 @@ pub(super) fn check(settings: &Settings, namespaces: &[Object], moves: Result<Ve
     });
     let remedy = format!(
         "do what these lines say, give callers outside this cluster the new names, and then run \
-         \"kubectl label --overwrite namespace NAME {NAMESPACE_KEY}=mirror-only\""
+         \"kubectl label --overwrite namespace NAME {NAMESPACE_KEY}=mirror-only\", unless the namespace moves back"
     );
     lines.advise("no namespace is moving", moves.map(|moves| mislabelled.chain(moves).collect()), &remedy);
 }

@@ -179,11 +179,7 @@ impl<'a> Destinations<'a> {
             } else if !backend.tags.is_empty() {
                 backend.service_subset = self.subset(entries, service, &backend.service).unwrap_or_default();
             }
-            let key = (&backend.service, backend.port, &backend.tags);
-            match all.iter_mut().find(|known| (&known.service, known.port, &known.tags) == key) {
-                Some(known) => known.endpoints.extend(backend.endpoints),
-                None => all.push(backend),
-            }
+            merge(&mut all, backend);
         }
         // A service that moves fails over to its other name, where only the selected pods may get the calls too.
         for backend in all.clone().into_iter().filter(|backend| backend.start_at.is_empty()) {
@@ -192,12 +188,31 @@ impl<'a> Destinations<'a> {
             let unnamed = Backend { service_subset: String::new(), ..backend };
             all.extend(others.into_iter().map(|service| Backend { service, ..unnamed.clone() }));
         }
-        all.extend(self.plain_backends(service, port));
+        self.plain_backends(service, port).for_each(|backend| merge(&mut all, backend));
+        all.extend(self.without_pods(service, port));
         for backend in &mut all {
             backend.client_affinity = service.spec["sessionAffinity"] == "ClientIP";
             backend.node_local = service.spec["internalTrafficPolicy"] == "Local";
         }
         all
+    }
+
+    /// The service with the name of a Service that has no endpoints. It may have instances on machines, or a failover.
+    fn without_pods(&self, service: &Object, port: u16) -> Option<Backend> {
+        if !service.spec["selector"].is_object() || self.selected.contains_key(&service.key()) {
+            return None;
+        }
+        let name = self.cluster.service_name(self.settings, service.namespace(), service.name());
+        let is_empty = !self.has_pods(&name) && self.listed(service).is_none_or(|listed| listed.endpoints.is_empty());
+        (is_empty && self.default_ports(service).contains(&port) && self.check_owner(service, &name).is_ok()).then(
+            || Backend {
+                service: name,
+                tags: vec![names::selected_by(&self.settings.cluster, service.namespace(), service.name())],
+                scope_tag: self.settings.owner(),
+                start_at: Backend::SPLITTER.to_owned(),
+                ..Backend::default()
+            },
+        )
     }
 
     fn plain_backends(&self, service: &Object, port: u16) -> impl Iterator<Item = Backend> {
@@ -260,7 +275,13 @@ impl<'a> Destinations<'a> {
         let name = format!("{}_{protocol}-{port}", self.alias(service));
         if !entries.wanted.contains_key(&(Kind::ServiceResolver, name.clone())) {
             let mut backends = self.backends(entries, (service, port), Backend::SPLITTER);
-            backends.resize_with(backends.len().clamp(1, BACKENDS_MAX), Backend::default);
+            if backends.len() > BACKENDS_MAX {
+                return Err(format!(
+                    "the port {port} of the Service {} leads to more than {BACKENDS_MAX} services",
+                    service.key()
+                ));
+            }
+            backends.resize_with(backends.len().max(1), Backend::default);
             let (entry, source) = (json!({"Backends": backends}), format!("the backend {}:{port}", service.key()));
             entries.add_virtual((Kind::ServiceResolver, entry), &name, protocol, &source)?;
         }
@@ -292,13 +313,15 @@ impl<'a> Destinations<'a> {
                 service.key()
             )
         })?;
+        // The callers apply a route. Envoy would close the connections to a port whose own protocol changes.
+        let is_for_callers = self.has_standard_app_protocol() && app_protocol(service, port).is_none();
         for member in members {
             let name = member.port.service;
             match self.protocols.of(entries, member.port) {
                 Some(other) if other != protocol => {
                     return Err(format!("the service {name} has the protocol {other}: set it to {protocol}"));
                 }
-                _ if member.is_shared() || default.is_none() => {}
+                _ if is_for_callers || member.is_shared() || default.is_none() => {}
                 Some(_) if self.check_owner(service, name).is_err() => {}
                 Some(_) | None => {
                     self.check_owner(service, name)?;
@@ -311,9 +334,35 @@ impl<'a> Destinations<'a> {
         Ok(protocol)
     }
 
+    /// Whether the sync has created a Service for a service of the catalog.
+    fn is_copy(&self, service: &Object) -> bool {
+        service.namespace() == self.settings.sync.write_namespace && service.label(names::SYNCED_LABEL).is_some()
+    }
+
+    /// The services of other namespaces to which the annotation, splitters and resolvers of a backend lead.
+    pub(crate) fn foreign_targets(&self, entries: &Entries<'_>, service: &Object, port: u16) -> Vec<String> {
+        let mut open: Vec<_> = self.members(service, port).iter().map(|it| it.port.service.to_owned()).collect();
+        open.extend(self.without_pods(service, port).map(|backend| backend.service));
+        let (mut seen, mut foreign) = (BTreeSet::new(), Vec::new());
+        while let Some(name) = open.pop().filter(|_| !self.is_copy(service)) {
+            if self.cluster.owners.check(self.settings, service.namespace(), &Subject::Service(name.clone())).is_err() {
+                foreign.push(name);
+            } else if seen.insert(name.clone()) {
+                open.extend(entries.targets(&name));
+            }
+        }
+        foreign
+    }
+
+    /// Checks that the routes of another namespace would not take a router away from the other callers of a port.
+    pub(crate) fn check_no_router(&self, entries: &Entries<'_>, service: &Object, port: u16) -> Result<(), String> {
+        let mut whole =
+            self.members(service, port).into_iter().filter(|it| it.is_whole && !self.is_router(it.port.service));
+        whole.try_for_each(|it| entries.check_free(&(Kind::ServiceRouter, it.port.service.to_owned())))
+    }
+
     fn check_name(&self, service: &Object, name: &str) -> Result<(), String> {
-        // The sync names services of the catalog in its own namespace.
-        if service.namespace() == self.settings.sync.write_namespace && service.label(names::SYNCED_LABEL).is_some() {
+        if self.is_copy(service) {
             return Ok(());
         }
         self.cluster.namespace(service.namespace()).map_or(Ok(()), |namespace| may_use(namespace, name))
@@ -454,7 +503,9 @@ impl<'a> Destinations<'a> {
         if let Some(name) = self.annotated(service) {
             self.check_name(service, name)?;
             let mut routers = tcp_ports(service).filter_map(|(port, _)| self.routed.get(&(service.key(), port)));
-            let has_room = known.get(name).is_none_or(|addresses| addresses.ips.len() < ADDRESSES_MAX);
+            // Other namespaces than the owner must not displace the addresses that operators have assigned.
+            let most = if self.is_copy(service) || self.check_owner(service, name).is_ok() { ADDRESSES_MAX } else { 1 };
+            let has_room = known.get(name).is_none_or(|addresses| addresses.ips.len() < most);
             // Such a Service stands for all ports of its service.
             if is_new && has_room && routers.all(|(router, _)| router == name) {
                 // A service behind a terminating gateway has no instances in the mesh, so only a resolver lets it have
@@ -538,11 +589,20 @@ pub(super) fn represented(settings: &Settings, cluster: &Cluster) -> BTreeMap<Ke
         let is_copy = is_for_copies && service.label(names::SYNCED_LABEL).is_some();
         let name = cluster.owners.resolve(if is_copy { DEFAULT } else { cluster.mirror(settings, namespace) }, name);
         // Other addresses could displace the cluster IP of a Service's resolver.
-        let is_alias = name.to_lowercase().starts_with(&format!("{}_", settings.owner()));
+        let is_alias = settings.is_reserved(&name);
         let may_name = is_for_copies || cluster.mesh_namespace(settings, namespace).is_some();
         (may_name && is_valid && !is_alias && service.spec["selector"].is_null()).then(|| (service.key(), name))
     };
     cluster.all(&SERVICE).filter_map(|service| of_service(service)).collect()
+}
+
+/// Adds a backend, or its endpoints to the one with the same instances.
+fn merge(all: &mut Vec<Backend>, backend: Backend) {
+    let key = (&backend.service, backend.port, &backend.tags);
+    match all.iter_mut().find(|known| (&known.service, known.port, &known.tags) == key) {
+        Some(known) => known.endpoints.extend(backend.endpoints),
+        None => all.push(backend),
+    }
 }
 
 /// The name of a service without its namespace.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use weft_model::config_entry::{Kind, MESH_NAME, PROXY_DEFAULTS_NAME};
+use weft_model::config_entry::{ConfigEntry, Kind, MESH_NAME, PROXY_DEFAULTS_NAME};
 
 use crate::kubernetes::text;
 use crate::names::{CLUSTER_META, SOURCE_META};
@@ -22,6 +22,8 @@ pub(crate) struct StoredEntry {
     port_protocols: Value,
     allows_permissive: bool,
     pub(crate) mentions: BTreeSet<String>,
+    /// The whole entry, if it may come from a resource.
+    document: Option<Value>,
 }
 
 impl StoredEntry {
@@ -35,6 +37,8 @@ impl StoredEntry {
             port_protocols: document["PortProtocols"].clone(),
             allows_permissive: allows_permissive(document),
             mentions: mentions(document),
+            document: (meta[CLUSTER_META] == owner && !text(&document["Name"]).starts_with(&format!("{owner}_")))
+                .then(|| document.clone()),
         }
     }
 }
@@ -55,8 +59,8 @@ pub(crate) struct WantedEntry {
 pub(crate) struct Entries<'a> {
     stored: &'a Stored,
     pub(crate) wanted: BTreeMap<EntryKey, WantedEntry>,
-    /// The sources that have a fault. Their entries stay as they are.
-    pub(crate) frozen: BTreeSet<String>,
+    /// The entries that stay as they are, because their sources have a fault.
+    pub(crate) frozen: BTreeSet<EntryKey>,
     /// The sources that the servers have refused a moment ago, each with the reason.
     refused: &'a BTreeMap<String, String>,
 }
@@ -92,7 +96,25 @@ impl<'a> Entries<'a> {
 
     /// The stored entry, if the controller must leave it as it is.
     fn fixed(&self, key: &EntryKey) -> Option<&StoredEntry> {
-        self.stored.get(key).filter(|stored| stored.source.as_ref().is_none_or(|source| self.frozen.contains(source)))
+        self.stored.get(key).filter(|stored| stored.source.is_none() || self.frozen.contains(key))
+    }
+
+    /// Keeps those stored entries of a resource for which `stays` holds.
+    pub(super) fn freeze(&mut self, source: &str, stays: impl Fn(&ConfigEntry) -> bool) {
+        for (key, stored) in self.stored.iter().filter(|(_, stored)| stored.source.as_deref() == Some(source)) {
+            let entry = stored.document.clone().and_then(|document| ConfigEntry::decode(document).ok());
+            self.frozen.extend(entry.as_ref().is_none_or(&stays).then(|| key.clone()));
+        }
+    }
+
+    /// The services to which this cluster's splitter and resolver of a service lead, before or after they are written.
+    pub(super) fn targets(&self, service: &str) -> BTreeSet<String> {
+        let of_kind = |kind| {
+            let key = (kind, service.to_owned());
+            let stored = self.stored.get(&key).filter(|it| it.source.is_some()).map(|it| it.mentions.clone());
+            self.wanted.get(&key).map(|it| mentions(&it.fields)).into_iter().chain(stored).flatten()
+        };
+        [Kind::ServiceSplitter, Kind::ServiceResolver].into_iter().flat_map(of_kind).collect()
     }
 
     /// Adds an entry, unless another source or somebody else has it.

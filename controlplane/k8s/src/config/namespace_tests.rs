@@ -9,7 +9,7 @@ use weft_state::State;
 
 use super::entries::{Entries, EntryKey, Stored, StoredEntry};
 use super::tests::{namespace, service};
-use super::{Plan, kinds, progress};
+use super::{Outcome, Plan, kinds, progress};
 use crate::cluster::Cluster;
 use crate::endpoints::Pods;
 use crate::gateway_api::Certificates;
@@ -141,5 +141,71 @@ fn no_resource_writes_an_entry_outside_its_namespace() {
             let resource = format!("{{kind: {kind}, metadata: {{namespace: {from}, name: a}}, spec: {{{spec}}}}}");
             assert_eq!(planned(&resource), planned(""), "{resource}");
         }
+    }
+}
+
+/// The reasons of all faults beside the mirrored `shop`, and the names of the `stored` entries that stay because of one.
+fn faults(resources: &str, stored: &Stored) -> Vec<String> {
+    let (cluster, mut pods, none) =
+        (next(&Cluster::default(), "mirror", &[true], resources), Pods::default(), BTreeMap::new());
+    pods.update(&new(), cluster.clone(), |_, _| {});
+    let plan = Plan::new(&new(), &cluster, &pods.groups, &Certificates::new(), Entries::new(stored, &none));
+    let updates = plan.updates(&Outcome { refused: &none, deployed: &BTreeMap::new(), now: "now" });
+    let faults = updates.iter().filter(|it| it.resource.kind != "Gateway").flat_map(|it| &it.faults);
+    faults.map(|it| it.reason.to_owned()).chain(plan.entries.frozen.iter().map(|key| key.1.clone())).collect()
+}
+
+#[test]
+fn a_shared_gateway_reaches_a_third_namespace_only_with_its_grant() {
+    let gateway = format!(
+        "{{kind: GatewayClass, metadata: {{name: weft}}, spec: {{controllerName: {}}}}}",
+        crate::names::GATEWAY_CONTROLLER
+    ) + "
+---
+{kind: Gateway, metadata: {namespace: weft, name: edge},
+ spec: {gatewayClassName: weft, listeners: [{name: a, port: 80, protocol: HTTP, allowedRoutes: {namespaces: {from: All}}}]}}
+---
+{kind: HTTPRoute, metadata: {namespace: shop, name: a},
+ spec: {parentRefs: [{name: edge, namespace: weft}], rules: [{backendRefs: [{name: api, port: 80}]}]}}";
+    let grant = "{kind: ReferenceGrant, metadata: {namespace: other, name: a},
+        spec: {from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: shop}], to: [{kind: Service, name: db}]}}";
+    for detour in [
+        "{kind: ServiceResolver, metadata: {namespace: shop, name: api}, spec: {redirect: {service: other/db}}}",
+        "{kind: ServiceSplitter, metadata: {namespace: shop, name: api}, spec: {splits: [{weight: 100, service: x}]}}\n---
+{kind: ServiceResolver, metadata: {namespace: shop, name: x}, spec: {failover: {'*': {service: other/db}}}}",
+    ] {
+        assert_eq!(faults(&[&gateway, detour].join("\n---\n"), &Stored::new()), ["RefNotPermitted"], "{detour}");
+        assert_eq!(faults(&[&gateway, detour, grant].join("\n---\n"), &Stored::new()), [""; 0], "{detour}");
+    }
+}
+
+#[test]
+fn no_namespace_keeps_the_entries_of_a_service_from_changing() {
+    let pin =
+        "{kind: ServiceResolver, metadata: {namespace: bank, name: a}, spec: {redirect: {service: k8s_dc1_shop_api}}}";
+    assert_eq!(faults(pin, &Stored::new()), ["NotOwner"]);
+    let consumer = |count: usize| {
+        let matches = vec![json!({"path": {"type": "Exact", "value": "/a".repeat(400)}}); count];
+        let parent = json!({"group": "", "kind": "Service", "name": "api", "namespace": "shop"});
+        let rule = json!({"matches": matches, "backendRefs": [{"name": "api", "namespace": "shop", "port": 80}]});
+        let route = json!({"kind": "HTTPRoute", "metadata": {"namespace": "bank", "name": "a"}, "spec": {"parentRefs": [parent], "rules": [rule]}});
+        let http = "{kind: ServiceDefaults, metadata: {namespace: shop, name: api}, spec: {protocol: http}}";
+        faults(&format!("{route}\n---\n{http}"), &Stored::new()).join(" ")
+    };
+    assert_eq!([8, 64].map(consumer), ["", "UnsupportedValue"]);
+}
+
+#[test]
+fn a_resource_with_a_fault_keeps_no_entry_that_opens_another_namespace() {
+    let faulty = "{kind: ServiceIntentions, metadata: {namespace: shop, name: a},
+        spec: {destination: {name: default/k8s_dc1_x}, sources: [{name: a, action: deny}]}}";
+    for (name, action, stays) in [("bank", "allow", false), ("bank", "deny", true), ("shop/api", "allow", true)] {
+        let entry = json!({
+            "Kind": "service-intentions", "Name": name, "CreateIndex": 1, "ModifyIndex": 2,
+            "Sources": [{"Name": "shop/web", "Action": action, "Precedence": 9, "Type": "consul"}],
+            "Meta": {crate::names::CLUSTER_META: "k8s_dc1", crate::names::SOURCE_META: "ServiceIntentions shop/a"},
+        });
+        let stored = [((Kind::ServiceIntentions, name.to_owned()), StoredEntry::read(&entry, "k8s_dc1"))].into();
+        assert_eq!(faults(faulty, &stored).contains(&name.to_owned()), stays, "{name} {action}");
     }
 }

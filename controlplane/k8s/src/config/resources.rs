@@ -10,7 +10,7 @@ use weft_model::names::WILDCARD;
 use weft_model::names::namespace::split;
 
 use super::conditions::{Conditions, Fault};
-use super::entries::{Entries, WantedEntry};
+use super::entries::{Entries, WantedEntry, mentions};
 use super::kinds::{CUSTOM_KINDS, CustomKind};
 use super::{Outcome, Update};
 use crate::cluster::Cluster;
@@ -25,8 +25,6 @@ use crate::settings::{Settings, may_use};
 
 /// The annotation with which a resource takes over an entry that somebody else has written.
 const MIGRATE: &str = "consul.hashicorp.com/migrate-entry";
-/// The reason of a resource for something that belongs to another namespace.
-const NOT_OWNER: &str = "NotOwner";
 
 /// A resource, and why its entry is not written.
 pub(crate) struct Planned {
@@ -48,8 +46,14 @@ pub(super) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
             |object: &Arc<Object>| (!object.is_being_deleted()).then(|| owned_entry(settings, cluster, kind, object));
         let objects: Vec<_> = objects.into_iter().map(|object| (object, read(object))).collect();
         // A resource with a fault keeps its last entry: without it, an intention that denies would be gone.
-        let faulty = objects.iter().filter(|(_, entry)| matches!(entry, Some(Err(fault)) if keeps_entry(fault)));
-        entries.frozen.extend(faulty.map(|(object, _)| source(&kind.resource, object)));
+        let freeze = |entries: &mut Entries<'_>, object: &Object| {
+            let stays = |it: &ConfigEntry| only_forbids(it) || check_owner(settings, cluster, object, it).is_ok();
+            entries.freeze(&source(&kind.resource, object), stays);
+        };
+        objects
+            .iter()
+            .filter(|(_, entry)| matches!(entry, Some(Err(_))))
+            .for_each(|(object, _)| freeze(entries, object));
         for (object, entry) in objects {
             let source = source(&kind.resource, object);
             // The resources of other namespaces may belong to another installation, unless this one has written their entry.
@@ -65,7 +69,9 @@ pub(super) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
             }
             let fault =
                 entry.and_then(|entry| entry.and_then(|it| add(entries, (object, &source), &it, it.name())).err());
-            entries.frozen.extend(fault.as_ref().is_some_and(keeps_entry).then_some(source));
+            if fault.is_some() {
+                freeze(entries, object);
+            }
             planned.push(Planned {
                 resource: kind.resource,
                 object: Arc::clone(object),
@@ -104,11 +110,6 @@ fn former_name<'a>(settings: &Settings, cluster: &Cluster, object: &Object, entr
     }
 }
 
-/// Whether the last entry of a resource with this fault stays in force.
-fn keeps_entry(fault: &Fault) -> bool {
-    fault.reason != NOT_OWNER
-}
-
 /// Whether the deletion of an entry could only allow more.
 fn only_forbids(entry: &ConfigEntry) -> bool {
     let denies = |all: &ServiceIntentions| all.sources.iter().all(|source| json!(source.action) == "deny");
@@ -126,11 +127,15 @@ fn owned_entry(
     };
     let namespace = cluster.mesh_namespace(settings, object.namespace()).ok_or_else(outside)?;
     let entry = entry(settings, (namespace, &cluster.owners), kind, object)?;
-    let reason = if only_forbids(&entry) { "NameNotAllowed" } else { NOT_OWNER };
-    for subject in Subject::of_entry(&entry) {
-        cluster.owners.check(settings, namespace.name(), &subject).map_err(Fault::with(reason))?;
-    }
-    Ok(entry)
+    check_owner(settings, cluster, object, &entry).map(|()| entry).map_err(Fault::with("NotOwner"))
+}
+
+fn check_owner(settings: &Settings, cluster: &Cluster, object: &Object, entry: &ConfigEntry) -> Result<(), String> {
+    // A discovery chain that leads to an entry of the controller would keep it from being deleted.
+    let is_in_chain = matches!(entry.kind(), Kind::ServiceRouter | Kind::ServiceSplitter | Kind::ServiceResolver);
+    let fields = is_in_chain.then(|| entry.serialize_document(serde_json::value::Serializer).ok()).flatten();
+    let reserved = fields.iter().flat_map(mentions).filter(|name| settings.is_reserved(name)).map(Subject::Service);
+    reserved.chain(Subject::of_entry(entry)).try_for_each(|it| cluster.owners.check(settings, object.namespace(), &it))
 }
 
 /// The entry of a resource, without a look at the owners of its names.
@@ -141,7 +146,7 @@ pub(crate) fn entry(
     object: &Object,
 ) -> Result<ConfigEntry, Fault> {
     let entry = kind.entry(object, mirror(settings, namespace), owners).map_err(Fault::with("Invalid"))?;
-    if entry.name().to_lowercase().starts_with(&format!("{}_", settings.owner())) {
+    if settings.is_reserved(entry.name()) {
         return Err(Fault::new(
             "NameNotAllowed",
             format!("names that begin with {}_ belong to the controller", settings.owner()),

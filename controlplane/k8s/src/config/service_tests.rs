@@ -86,3 +86,13 @@ fn readiness_and_nodes_count_as_the_service_says() {
     assert_eq!(with("internalTrafficPolicy", json!("Local")), "10.1.0.3");
     assert_eq!(with("publishNotReadyAddresses", json!(true)), "10.1.0.1 10.1.0.2 10.1.0.3");
 }
+
+#[test]
+fn a_service_without_pods_fails_over() {
+    let resolver = json!({
+        "kind": "ServiceResolver", "metadata": {"namespace": "shop", "name": "old"},
+        "spec": {"failover": {"*": {"service": "api"}}},
+    });
+    let objects = [service("shop", "old", &json!({"app": "old"})), api("shop", 1, "v1", &[8080]), resolver];
+    assert_eq!(planned(&objects).endpoints("old", 80), "10.1.0.1:20000");
+}

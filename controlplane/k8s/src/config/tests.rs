@@ -125,7 +125,7 @@ impl Planned {
         let chain = mesh.port_chain(&view, &format!("k8s_dc1_shop_{service}").into(), port, Protocol::Tcp);
         for mut target in chain.value.connections.as_ref().unwrap().all_targets().cloned() {
             let client = Client { node: "k8s-node-n1".into(), address: "".into() };
-            std::sync::Arc::make_mut(target.selection.as_mut().unwrap()).client = Some(client);
+            target.selection.iter_mut().for_each(|it| std::sync::Arc::make_mut(it).client = Some(client.clone()));
             found.extend(mesh.endpoints(&view, &target).value.list.iter().map(|it| format!("{}:{}", it.ip, it.port)));
         }
         Vec::from_iter(found).join(" ")

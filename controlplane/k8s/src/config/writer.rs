@@ -124,7 +124,7 @@ impl Writer {
             }
         }
         for (key, former) in stored.iter().filter(|(key, _)| !entries.wanted.contains_key(key)) {
-            let Some(source) = former.source.clone().filter(|source| !entries.frozen.contains(source)) else {
+            let Some(source) = former.source.clone().filter(|_| !entries.frozen.contains(key)) else {
                 continue;
             };
             let operation = operation("delete-cas", former.modify_index, json!({"Kind": key.0, "Name": key.1}));

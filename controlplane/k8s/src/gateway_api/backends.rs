@@ -1,15 +1,19 @@
 //! Compiles a route for one parent: resolves the backends of its rules, and adds the splitters that divide requests.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value, json};
 use weft_model::config_entry::Kind;
+use weft_model::names::namespace::split;
 
 use super::route::{Attachment, Route};
 use super::rule::{self, Filters, Match, Precedence};
 use super::{Planner, Reference, may_refer, tls_policy};
 use crate::config::conditions::Fault;
 use crate::config::destinations::splitter;
+use crate::config::entries::Entries;
 use crate::kubernetes::resource::SERVICE;
-use crate::kubernetes::{Object, items};
+use crate::kubernetes::{Key, Object, items, text};
 use crate::names;
 use crate::pod::port_number;
 use crate::pod::selection::tcp_ports;
@@ -19,6 +23,7 @@ use crate::pod::selection::tcp_ports;
 pub(super) struct Parent<'a> {
     /// The source of the parent's config entries.
     pub(super) source: &'a str,
+    pub(super) namespace: &'a str,
     /// The protocol of a Service, which all backends must have; `None` for a Gateway.
     pub(super) protocol: Option<&'a str>,
 }
@@ -302,7 +307,34 @@ pub(super) fn service<'a>(
     };
     planner.destinations.check_backend(service, port.unwrap_or_default()).map_err(Fault::with("UnsupportedValue"))?;
     let missing = || Fault::new("BackendNotFound", format!("the Service {key} has no port {}", backend["port"]));
-    Ok((service, port.ok_or_else(missing)?))
+    let port = port.ok_or_else(missing)?;
+    // A Gateway lends its identity to the backends of other namespaces, which must not pass its calls on to third ones.
+    if parent.protocol.is_none() && parent.namespace != key.namespace {
+        for name in planner.destinations.foreign_targets(planner.entries, service, port) {
+            let (namespace, local) = split(&name);
+            let (from, to) = ((route.resource.kind, key.namespace.as_str()), Key::new(namespace, local));
+            if namespace == key.namespace || !may_refer(cluster, from, (SERVICE.kind, &to)) {
+                let why =
+                    format!("the Service {key} leads to {name}, and no ReferenceGrant in {namespace} allows that");
+                return Err(Fault::new("RefNotPermitted", why));
+            }
+        }
+    }
+    Ok((service, port))
+}
+
+/// The names of the splitters that were added for the rules of a route.
+pub(super) fn splitters(entries: &Entries<'_>, compiled: &[Compiled]) -> BTreeSet<String> {
+    let targets = compiled.iter().map(|one| text(&one.route["Destination"]["Service"]).to_owned());
+    targets.filter(|name| entries.wanted.contains_key(&(Kind::ServiceSplitter, name.clone()))).collect()
+}
+
+/// Removes the splitters of a route that is refused.
+pub(super) fn remove_splitters(entries: &mut Entries<'_>, compiled: &[Compiled]) {
+    for name in splitters(entries, compiled) {
+        entries.wanted.remove(&(Kind::ServiceDefaults, name.clone()));
+        entries.wanted.remove(&(Kind::ServiceSplitter, name));
+    }
 }
 
 fn fields(service: &str) -> Map<String, Value> {

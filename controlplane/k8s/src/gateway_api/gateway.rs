@@ -141,7 +141,7 @@ impl PlannedGateway {
         });
         // A route that no listener allows must not change the protocol of a service.
         let rules = rules.map(|rules| {
-            let parent = Parent { source: &source, protocol: None };
+            let parent = Parent { source: &source, namespace: self.object.namespace(), protocol: None };
             (!hosts.is_empty()).then(|| {
                 if route.is_http() {
                     compile(planner, route, &rules, parent)
@@ -162,6 +162,7 @@ impl PlannedGateway {
                 "the matches of the route take {bytes} bytes for all its host names and listeners: a route may take {ROUTE_BYTES_MAX}, and all routes of a Gateway {GATEWAY_BYTES_MAX}"
             );
             attachment.refusal = Some(Fault::new("UnsupportedValue", why));
+            super::backends::remove_splitters(planner.entries, &compiled);
         } else {
             self.bytes += bytes;
         }

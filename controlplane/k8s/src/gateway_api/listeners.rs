@@ -24,6 +24,9 @@ use crate::kubernetes::{Key, Kubernetes, Object, Resource, items, selects, text}
 use crate::pod::{ADMIN_PORT, READY_PORT};
 use crate::settings::Settings;
 
+/// The most ConfigMaps of one namespace that a round reads.
+const CONFIG_MAPS_MAX: usize = 64;
+
 /// The fields of the `inline-certificate` of each Secret that a Gateway may use, and the CA certificates of each
 /// ConfigMap; or why the object has none.
 pub(crate) type Certificates = BTreeMap<(Resource, Key), Result<Value, String>>;
@@ -71,8 +74,15 @@ pub(crate) async fn read_certificates(
     settings: &Settings,
     cluster: &Cluster,
 ) -> Result<Certificates, Error> {
-    let mut certificates = Certificates::new();
+    let (mut certificates, mut counts) = (Certificates::new(), BTreeMap::<String, usize>::new());
     for (resource, key) in referenced(settings, cluster) {
+        if resource == CONFIG_MAP
+            && *counts.entry(key.namespace.clone()).and_modify(|it| *it += 1).or_insert(1) > CONFIG_MAPS_MAX
+        {
+            let why = format!("a namespace can have {CONFIG_MAPS_MAX} ConfigMaps with CA certificates");
+            certificates.insert((resource, key), Err(why));
+            continue;
+        }
         let read = if resource == SECRET { certificate } else { authorities::read };
         let found = match kubernetes.get(&resource, &key).await {
             Err(error) if error.is_refusal() => Some(Err(error.to_string())),

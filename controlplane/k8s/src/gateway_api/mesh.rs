@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
 
 use super::Planner;
-use super::backends::{Compiled, Parent, Rules, compile};
+use super::backends::{Compiled, Parent, Rules, compile, remove_splitters, splitters};
 use super::route::{Attachment, Route};
 use super::rule::respond;
 use crate::config::conditions::Fault;
@@ -19,6 +19,16 @@ use crate::pod::selection::{cluster_ip, tcp_ports};
 
 /// The position of a route among all routes, and the position of the parent in the route.
 type Position = (usize, usize);
+
+/// The most bytes that the routes of other namespaces add to the entries of a Service, which are written together: for one
+/// namespace, and for all.
+const CONSUMER_BYTES_MAX: usize = 48 << 10;
+const CONSUMERS_BYTES_MAX: usize = 192 << 10;
+/// What a splitter counts at least, because a transaction also has a limit of operations.
+const SPLITTER_BYTES_MIN: usize = 1 << 10;
+
+/// The bytes of the accepted routes of other namespaces for one Service, by the positions of the routes.
+type Consumers = BTreeMap<usize, usize>;
 
 pub(super) fn plan(planner: &mut Planner<'_, '_, '_>, routes: &mut [Route]) {
     let mut attachments = Vec::new();
@@ -49,15 +59,19 @@ pub(super) fn plan(planner: &mut Planner<'_, '_, '_>, routes: &mut [Route]) {
         .iter()
         .filter_map(|((key, port), attached)| Some(((cluster.get(&SERVICE, key)?, *port), attached)))
         .collect();
-    // Of several Services for one service of the mesh, the one with its name gets its router.
-    services.sort_by_cached_key(|((service, _), _)| {
+    // Of several Services for one service of the mesh, one with routes of its own namespace gets its router, and then the
+    // one with its name.
+    services.sort_by_cached_key(|((service, _), attached)| {
+        let has_producer =
+            attached.iter().any(|((index, _), _)| routes[*index].object.namespace() == service.namespace());
         let own = planner.cluster.mirror(planner.settings, service.namespace());
         let name = planner.cluster.owners.resolve(own, service.name());
         let mut names = planner.cluster.owners.other_names(&name).into_iter().chain([name]);
-        (!names.any(|name| planner.destinations.has_pods(&name)), service.age())
+        (!has_producer, !names.any(|name| planner.destinations.has_pods(&name)), service.age())
     });
+    let mut consumers = BTreeMap::<Key, Consumers>::new();
     for (service, attached) in services {
-        match add_router(planner, routes, service, attached) {
+        match add_router(planner, routes, service, attached, consumers.entry(service.0.key()).or_default()) {
             Ok(added) => attachments.extend(added),
             Err(fault) => attachments.extend(attached.iter().map(|(position, _)| (*position, refused(fault.clone())))),
         }
@@ -116,10 +130,14 @@ fn add_router(
     routes: &[Route],
     (service, port): (&Object, u16),
     attached: &[(Position, Rc<Rules>)],
+    consumers: &mut Consumers,
 ) -> Result<Vec<(Position, Attachment)>, Fault> {
     let is_producer = |route: &Route| route.object.namespace() == service.namespace();
     let of_producer = || attached.iter().map(|((index, _), _)| &routes[*index]).filter(|route| is_producer(route));
     let (is_grpc, has_producer) = (of_producer().any(Route::is_grpc), of_producer().next().is_some());
+    if !has_producer {
+        planner.destinations.check_no_router(planner.entries, service, port).map_err(Fault::with("Conflicted"))?;
+    }
     let default = has_producer.then_some(if is_grpc { "grpc" } else { "http" });
     let protocol = planner.destinations.require_http(planner.entries, (service, port), default);
     let protocol = protocol.map_err(Fault::with("UnsupportedValue"))?;
@@ -139,10 +157,18 @@ fn add_router(
                 format!("the Service {} has a GRPCRoute, which takes precedence", service.key()),
             ))
         } else {
-            let (compiled, attachment) =
-                compile(planner, route, rules, Parent { source: &source, protocol: Some(&protocol) });
-            by_callers.entry((is_producer(route), route.object.namespace())).or_default().extend(compiled);
-            attachment
+            let parent = Parent { source: &source, namespace: service.namespace(), protocol: Some(&protocol) };
+            let (compiled, attachment) = compile(planner, route, rules, parent);
+            if is_producer(route) || admits(planner, consumers, (routes, position.0), &compiled) {
+                by_callers.entry((is_producer(route), route.object.namespace())).or_default().extend(compiled);
+                attachment
+            } else {
+                remove_splitters(planner.entries, &compiled);
+                let why = format!(
+                    "the routes of another namespace may take {CONSUMER_BYTES_MAX} bytes of a Service, and those of all {CONSUMERS_BYTES_MAX}"
+                );
+                refused(Fault::new("UnsupportedValue", why))
+            }
         };
         attachments.push((*position, attachment));
     }
@@ -170,4 +196,24 @@ fn add_router(
     added.map_err(Fault::with("Conflicted"))?;
     planner.destinations.set_router((service, port), name, protocol);
     Ok(attachments)
+}
+
+/// Counts a route of another namespace, if its Service has room for it.
+fn admits(
+    planner: &Planner<'_, '_, '_>,
+    consumers: &mut Consumers,
+    (routes, index): (&[Route], usize),
+    compiled: &[Compiled],
+) -> bool {
+    let namespace = routes[index].object.namespace();
+    let callers = json!(planner.destinations.services_in(namespace)).to_string().len();
+    let of_splitters = splitters(planner.entries, compiled).into_iter().map(|name| {
+        planner.entries.wanted[&(Kind::ServiceSplitter, name)].fields.to_string().len().max(SPLITTER_BYTES_MIN)
+    });
+    let bytes: usize = compiled.iter().map(|one| one.route.to_string().len() + callers).chain(of_splitters).sum();
+    let own: usize = consumers.iter().filter(|it| routes[*it.0].object.namespace() == namespace).map(|it| it.1).sum();
+    if own + bytes <= CONSUMER_BYTES_MAX && consumers.values().sum::<usize>() + bytes <= CONSUMERS_BYTES_MAX {
+        consumers.insert(index, bytes);
+    }
+    consumers.contains_key(&index)
 }

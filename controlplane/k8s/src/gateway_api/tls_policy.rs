@@ -77,7 +77,7 @@ impl TlsPolicies {
     pub(super) fn new(cluster: &Cluster, certificates: &Certificates) -> Self {
         let read = |object: &Arc<Object>| {
             let (pem, unresolved) = validation(object).resolve(cluster, certificates);
-            let fields = fields(&object.spec["validation"], pem);
+            let fields = fields(&object.spec, pem);
             Policy { object: Arc::clone(object), fields, unresolved, ancestors: BTreeMap::new() }
         };
         let mut all: Vec<_> = cluster.all(&BACKEND_TLS_POLICY).map(read).collect();
@@ -125,7 +125,11 @@ impl TlsPolicies {
 }
 
 /// Checks the fields as the servers will, so that a fault in them does not stop the other routes of a Gateway.
-fn fields(validation: &Value, pem: Result<String, Fault>) -> Result<Value, Fault> {
+fn fields(spec: &Value, pem: Result<String, Fault>) -> Result<Value, Fault> {
+    if spec["options"].as_object().is_some_and(|options| !options.is_empty()) {
+        return Err(Fault::new("Invalid", "options is not supported: remove it"));
+    }
+    let validation = &spec["validation"];
     if validation["wellKnownCACertificates"].as_str().is_some_and(|name| !name.is_empty()) {
         return Err(Fault::new("Invalid", "wellKnownCACertificates is not supported: use caCertificateRefs"));
     }

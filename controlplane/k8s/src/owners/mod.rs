@@ -115,7 +115,7 @@ impl Owners {
         };
         let name = claimed_name(service);
         // A service with the name of a Service's resolver would get its calls.
-        if name.starts_with(&format!("{}_", settings.owner())) || split(&name).1.contains('/') || name.trim() != name {
+        if settings.is_reserved(&name) || split(&name).1.contains('/') || name.trim() != name {
             return Err(format!("the name {service:?} is reserved: choose another one"));
         }
         let has_left = is_in_default(&name) && self.mirroring(namespace) == Mirroring::Only;

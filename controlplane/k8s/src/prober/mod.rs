@@ -82,7 +82,9 @@ async fn serve(listener: TcpListener, probes: Arc<[Probe]>) {
         while connections.try_join_next().is_some() {}
         clients.retain(|_, client| Arc::strong_count(client) > 1);
         let client = clients.entry(address.ip()).or_default();
-        if connections.len() < CONNECTIONS_MAX && Arc::strong_count(client) <= CLIENT_CONNECTIONS_MAX {
+        // Each address can have a first connection, so that other pods cannot keep the kubelet out.
+        let most = if connections.len() < CONNECTIONS_MAX { CLIENT_CONNECTIONS_MAX } else { 1 };
+        if Arc::strong_count(client) <= most {
             connections.spawn(connection(stream, Arc::clone(&probes), Arc::clone(client)));
         }
     }
