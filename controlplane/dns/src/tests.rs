@@ -164,7 +164,7 @@ fn names_are_parsed_as_in_consul() {
         ("1.2.web.service.consul.", service("web", Some("1.2"))),
         ("service.service.consul.", service("service", None)),
         ("web.service.default.ns.default.ap.dc1.dc.consul.", service("web", None)),
-        ("web.service.other.ns.consul.", ParsedName::Unknown),
+        ("web.service.other.ns.consul.", service("other/web", None)),
         ("web.service.dc2.consul.", ParsedName::Unknown),
         ("_web._tcp.consul.", service("web", None)),
         ("_web._tcp.service.dc1.consul.", service("web", None)),

@@ -26,7 +26,7 @@ pub(crate) fn of_port(
     // Clusters of another protocol get other names, so that the former ones serve until the listener has changed.
     let (pool, is_http) = (format!("{}:{} {}", resolver.name, port.port, port.protocol), protocol.is_http());
     let routing = Pool { view, datacenter, resolver, name: pool, backends: &port.backends, is_http }.routing()?;
-    let mut routing = expanded(view, routing, is_http)?;
+    let mut routing = expanded(view, routing, is_http);
     for forward in routing.forwards() {
         forward.timeouts.request_ms =
             forward.timeouts.request_ms.or(Timeouts::of(None, resolver.request_timeout).request_ms);
@@ -35,18 +35,38 @@ pub(crate) fn of_port(
 }
 
 /// Replaces the targets whose resolvers have backends. The backends of backends do not count.
-pub(crate) fn expanded(view: &StateView<'_>, routing: Routing, is_http: bool) -> Result<Routing, String> {
+pub(crate) fn expanded(view: &StateView<'_>, mut routing: Routing, is_http: bool) -> Routing {
     let mut replacements = BTreeMap::new();
     for target in routing.all_targets().filter(|target| target.peer.is_empty() && target.selection.is_none()) {
         let resolver = view.document::<ServiceResolver>(target.service.as_str());
         let Some(resolver) = resolver.filter(|resolver| !resolver.backends.is_empty()) else { continue };
         let (datacenter, name, backends) = (&target.datacenter, resolver.name.clone(), &resolver.backends[..]);
-        let mut own = Pool { view, datacenter, resolver, name, backends, is_http }.routing()?;
+        // Routes of several owners share a routing, so only those to this target fail: it has no instances of its own.
+        let Ok(mut own) = (Pool { view, datacenter, resolver, name, backends, is_http }).routing() else { continue };
         let Some(forward) = own.forwards().last().cloned() else { continue };
         let legs = forward.legs.clone();
         replacements.insert(target.clone(), Replacement { legs, targets: own.targets, settings: Some(forward) });
     }
-    Ok(replaced(routing, &replacements))
+    limit_legs(&mut routing, &mut replacements);
+    replaced(routing, &replacements)
+}
+
+/// Removes the replacements that bring the most legs while the routes would get too many.
+fn limit_legs(routing: &mut Routing, replacements: &mut BTreeMap<Target, Replacement>) {
+    let mut counts = BTreeMap::<&Target, usize>::new();
+    for Leg { target, .. } in routing.forwards().flat_map(|forward| &forward.legs) {
+        if let Some(replacement) = replacements.get(target) {
+            *counts.entry(target).or_default() += replacement.legs.len();
+        }
+    }
+    let (mut counts, mut sum) = (Vec::from_iter(counts), 0);
+    counts.sort_by_key(|(_, count)| *count);
+    for (target, count) in counts {
+        sum += count;
+        if sum > routing::LEGS_MAX {
+            replacements.remove(target);
+        }
+    }
 }
 
 /// The targets that take the place of one target.

@@ -56,15 +56,15 @@ pub(crate) fn chain(view: &StateView<'_>, service: &ServiceName, datacenter: &Da
     let entries = CHAIN_KINDS.into_iter().filter_map(|kind| view.config_entry(kind, service.as_str()));
     let mut notices: Vec<Notice> = entries.flat_map(|entry| no_effect::entry(&entry.value)).collect();
     let routing = |chain: &CompiledChain, is_http, notices: &mut Vec<Notice>| {
-        backends::expanded(view, routing::compile(chain, defaults, notices), is_http).map(Arc::new)
+        Arc::new(backends::expanded(view, routing::compile(chain, defaults, notices), is_http))
     };
-    let requests = compiled.as_ref().map_err(Clone::clone).and_then(|chain| routing(chain, true, &mut notices));
+    let requests = compiled.as_ref().map_err(Clone::clone).map(|chain| routing(chain, true, &mut notices));
     let has_backends = requests.iter().flat_map(|all| all.targets.keys()).any(|target| target.selection.is_some());
     let connections = match &compiled {
         // The chain has a router or splitter. With protocol `tcp` it has neither.
         Ok(chain) if chain.start_target().is_none() || has_backends => {
             let tcp = Overrides { protocol: "tcp".into(), ..Overrides::default() };
-            self::compiled(view, service, datacenter, tcp).and_then(|chain| routing(&chain, false, &mut Vec::new()))
+            self::compiled(view, service, datacenter, tcp).map(|chain| routing(&chain, false, &mut Vec::new()))
         }
         Ok(_) | Err(_) => requests.clone(),
     };

@@ -279,7 +279,8 @@ fn tables(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>, call: &Call
     };
     let routing = if call.port.is_empty() { routing } else { Arc::new(routing.at_port(&call.port)) };
     let routing = peers::with_imported_routes(mesh, view, routing, is_http, &mut Vec::new());
-    Ok(vec![Rc::new(Table { is_http, routing, listener: None })])
+    let of_ports = call.at_peer.is_none().then(|| router.of_virtual_ports(to, &call.port));
+    Ok([vec![Rc::new(Table { is_http, routing, listener: None })], of_ports.unwrap_or_default()].concat())
 }
 
 /// Counts the sidecars of the caller. Also returns the settings with which they call the service `to`. A sidecar's

@@ -43,9 +43,13 @@ pub fn passthrough(to: &Passthrough, trust_domain: &str) -> String {
             let prefixes = vec![Prefix::Passthrough, Prefix::Customized(digest(&address.to_string()))];
             ClusterName { prefixes, ..target.cluster_name(trust_domain) }.to_string()
         }
+        Passthrough::Loopback(port) => format!("loopback-{port}"),
         Passthrough::Nowhere => "no-destination".to_owned(),
     }
 }
+
+/// How the names of the filter chains begin with which a transparent proxy refuses denied calls.
+pub const DENIED_CHAIN: &str = "denied ";
 
 /// The name of the listener of an exposed path: `exposed_path_health:<ip>:<port>`. It is also the name of its routes.
 #[must_use]

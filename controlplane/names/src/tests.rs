@@ -64,7 +64,7 @@ fn cluster_names_keep_their_bytes() {
         let (name, text) = (cluster(prefixes, labels, place), format!("{text}.{DOMAIN}"));
         assert_eq!((name.to_string(), text.parse()), (text.clone(), Ok(name)));
     }
-    for other in ["local_app", "server.dc1.consul", "dc2.internal.1-2.consul", "api.other.dc1.internal.1-2.consul"] {
+    for other in ["local_app", "server.dc1.consul", "dc2.internal.1-2.consul", "api.no_label.dc1.internal.1-2.consul"] {
         assert_eq!((other.parse::<ClusterName>(), other.parse::<ServerName>()), (Err(NameError), Err(NameError)));
     }
 }

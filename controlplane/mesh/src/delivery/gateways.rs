@@ -12,7 +12,7 @@ use super::{GATEWAY_KINDS, GatewayRule, Listener, Router, Table};
 use crate::defaults::Defaults;
 use crate::gateway::{self, BoundListener, hosts};
 use crate::plan::TokenRequirement;
-use crate::routing::{Action, Routing, http_route};
+use crate::routing::{Action, Route, Routing, http_route};
 
 pub(super) fn tables(router: &Router<'_>, name: &ServiceName) -> Vec<Table> {
     let mut tables = Vec::new();
@@ -30,6 +30,10 @@ pub(super) fn tables(router: &Router<'_>, name: &ServiceName) -> Vec<Table> {
         }
         for backend in entry.value.document::<ApiGateway>().into_iter().flat_map(|own| &own.tls_backends) {
             tables.extend(of_tls_backend(router, backend, &tables));
+            for listener in tables.iter_mut().filter(|table| table.is_http).filter_map(|table| table.listener.as_mut())
+            {
+                listener.tls_backends.insert(backend.name.as_str().into());
+            }
         }
     }
     tables
@@ -37,16 +41,28 @@ pub(super) fn tables(router: &Router<'_>, name: &ServiceName) -> Vec<Table> {
 
 /// The requests for a backend with TLS reach its services as connections, from each listener that has a route to it.
 fn of_tls_backend(router: &Router<'_>, backend: &TlsBackend, tables: &[Table]) -> Vec<Table> {
-    let leads_there = |table: &&Table| table.routing.all_targets().any(|to| to.service.as_str() == backend.name);
+    let leads_there = |route: &Route| match &route.action {
+        Action::Forward(forward) => forward.legs.iter().any(|leg| leg.target.service.as_str() == backend.name),
+        Action::Redirect(_) | Action::Respond(_) => false,
+    };
+    let has_it = |table: &&Table| table.routing.all_targets().any(|to| to.service.as_str() == backend.name);
     let mut found = Vec::new();
-    for listener in tables.iter().filter(leads_there).filter_map(|table| table.listener.as_ref()) {
+    for (listener, routes) in
+        tables.iter().filter(has_it).filter_map(|it| Some((it.listener.as_ref()?, &it.routing.routes)))
+    {
         for service in &backend.services {
-            let table =
-                of_service(router, (listener.port, &listener.server_name), &service.name.as_str().into(), false);
-            found.extend(table.map(|table| Table {
-                listener: table.listener.map(|own| Listener { host: listener.host.clone(), ..own }),
-                ..table
-            }));
+            let name = ServiceName::from(service.name.as_str());
+            let Some(mut table) = of_service(router, (listener.port, &listener.server_name), &name, false) else {
+                continue;
+            };
+            let mut rule = GatewayRule { services: BTreeSet::from([name]), tokens: Vec::new() };
+            for (origin, _) in listener.rules.iter().zip(routes).filter(|(_, route)| leads_there(route)) {
+                rule.services.extend(origin.services.iter().cloned());
+                rule.tokens.extend(origin.tokens.iter().cloned());
+            }
+            let rules = vec![rule; table.routing.routes.len()];
+            table.listener = table.listener.map(|own| Listener { host: listener.host.clone(), rules, ..own });
+            found.push(table);
         }
     }
     found
@@ -87,6 +103,7 @@ fn of_service(
         server_name: server_name.to_owned(),
         host: hosts::ANY.to_owned(),
         named_hosts: Vec::new(),
+        tls_backends: BTreeSet::new(),
         rules: vec![rule; routing.routes.len()],
     };
     Some(Table { is_http, routing, listener: Some(listener) })
@@ -131,6 +148,7 @@ fn of_http_listeners(router: &Router<'_>, listeners: &[BoundListener<'_>]) -> Ve
                 server_name: server_name.to_owned(),
                 host,
                 named_hosts: Vec::new(),
+                tls_backends: BTreeSet::new(),
                 rules,
             }),
         });

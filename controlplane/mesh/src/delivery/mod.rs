@@ -17,7 +17,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use weft_model::catalog::{DestinationType, Service};
-use weft_model::config_entry::{Kind, Protocol, ServiceDefaults};
+use weft_model::config_entry::{Kind, Protocol, ServiceDefaults, ServiceResolver, VirtualPort};
 use weft_model::discovery_chain::{Target, protocol};
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::{SERVERS, WILDCARD};
@@ -70,6 +70,8 @@ pub(crate) struct Listener {
     pub(crate) named_hosts: Vec<String>,
     /// For each route of the table, the rule from which it is compiled.
     pub(crate) rules: Vec<GatewayRule>,
+    /// The targets whose requests do not end there: further tables take them as connections.
+    pub(crate) tls_backends: BTreeSet<ServiceName>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -135,7 +137,7 @@ impl<'a> Router<'a> {
         }
     }
 
-    /// The tables that take the calls of `from` for a port of `to`: one for a sidecar, any number for a gateway.
+    /// The tables that take the calls of `from` for a port of `to`: at least one for a sidecar, any number for a gateway.
     ///
     /// # Errors
     /// The discovery chain of `to` does not compile.
@@ -147,7 +149,19 @@ impl<'a> Router<'a> {
         }
         let caller = Service { name: from.clone(), ..Service::default() };
         let upstream = effective::unregistered_upstream(self.view, &caller, to, port);
-        Ok(vec![self.of_upstream(to, protocol_in(&upstream.config).is_http())?])
+        let own = self.of_upstream(to, protocol_in(&upstream.config).is_http())?;
+        Ok(once(own).chain(self.of_virtual_ports(to, port)).collect())
+    }
+
+    /// The tables of transparent proxies for the `Ports` of a resolver. They count as calls for the default port.
+    pub(crate) fn of_virtual_ports(&self, to: &ServiceName, port: &str) -> Vec<Rc<Table>> {
+        let resolver = self.view.document::<ServiceResolver>(to.as_str()).filter(|_| port.is_empty());
+        let table = |port: &VirtualPort| {
+            let protocol = Protocol::parse(&port.protocol);
+            let routing = self.mesh.port_chain(self.view, to, port.port, protocol).value.requests.clone().ok()?;
+            Some(Rc::new(Table { is_http: protocol.is_http(), routing, listener: None }))
+        };
+        resolver.into_iter().flat_map(|resolver| &resolver.ports).filter_map(table).collect()
     }
 
     /// The table of a sidecar that sends requests, or connections, to a service.
@@ -330,7 +344,9 @@ impl Table {
         for leg in forward.legs.iter().filter(|_| abort.is_none_or(|(_, share)| share < MILLION)) {
             let failover = self.routing.targets.get(&leg.target).into_iter().flat_map(|target| &target.failover);
             let targets = once(&leg.target).chain(failover.map(|(target, _)| target));
-            ends.extend(targets.map(|target| End::Target { target, forward, leg }));
+            let is_end =
+                |to: &&Target| self.listener.as_ref().is_none_or(|own| !own.tls_backends.contains(&to.service));
+            ends.extend(targets.filter(is_end).map(|target| End::Target { target, forward, leg }));
         }
         ends
     }

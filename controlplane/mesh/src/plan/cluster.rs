@@ -168,7 +168,13 @@ impl ClusterId {
             false => Some(digest(&format!("{} {}", self.customization, self.target.subset))),
         };
         let of_backend = self.target.selection.as_deref().map(|Selection { pool, backend, .. }| {
-            digest(&format!("{} {pool} {} {}", self.customization, backend.port, backend.tags.join(" ")))
+            digest(&format!(
+                "{} {pool} {} {} {}",
+                self.customization,
+                backend.port,
+                backend.datacenter,
+                backend.tags.join(" ")
+            ))
         });
         let customization = of_backend.or(customization);
         let port = Some(std::mem::take(&mut name.labels.port)).filter(|port| !port.is_empty());

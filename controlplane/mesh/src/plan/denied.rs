@@ -12,6 +12,7 @@ use weft_state::{MeshDestination, StateView};
 use super::transparent::Access;
 use super::{TransparentChain, TransparentListener};
 use crate::Mesh;
+use crate::names::DENIED_CHAIN;
 
 impl TransparentListener {
     /// Refuses the calls to all addresses of a service.
@@ -44,8 +45,8 @@ impl TransparentListener {
         let service = replies.then(|| called_service(mesh, view, address)).flatten();
         // A connection ends with its chain, so that it is not refused any more when its service is allowed.
         let (name, chain) = match service.and_then(|service| denying_rule(mesh, view, &access.caller, &service)) {
-            Some(rule) => (format!("denied {address}"), TransparentChain::DeniedRequests(rule)),
-            None => ("denied".to_owned(), TransparentChain::DeniedConnections),
+            Some(rule) => (format!("{DENIED_CHAIN}{address}"), TransparentChain::DeniedRequests(rule)),
+            None => (format!("{DENIED_CHAIN}connections"), TransparentChain::DeniedConnections),
         };
         let called = self.addresses.entry(ip).or_default();
         match port {

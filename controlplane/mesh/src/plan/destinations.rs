@@ -1,7 +1,7 @@
 //! The filter chains of a transparent proxy for the addresses in `Destination` of `service-defaults`. An IP address selects
 //! its chain with the port. A host name does so as the server name of TLS, or as the host of an HTTP request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -23,6 +23,11 @@ pub struct CalledHosts {
     pub by_server_name: BTreeMap<String, String>,
     /// The chain of all other connections, which routes requests by their host.
     pub http: Option<String>,
+}
+
+/// The IP addresses of all destinations.
+pub(super) fn ips(mesh: &Mesh, view: &StateView<'_>) -> BTreeSet<IpAddr> {
+    mesh.outside(view).value.iter().flat_map(|(_, to)| &to.addresses).filter_map(|it| it.parse().ok()).collect()
 }
 
 /// Adds the filter chains of all destinations. The addresses of the mesh's services keep their chains.

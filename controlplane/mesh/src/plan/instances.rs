@@ -6,7 +6,9 @@ use weft_model::discovery_chain::{Target, protocol};
 use weft_state::{Sidecar, StateView};
 
 use super::transparent::{Access, REFUSED};
-use super::{Listeners, Passthrough, Plan, TransparentChain, TransparentListener, is_permissive, outbound};
+use super::{
+    Listeners, Passthrough, Plan, TransparentChain, TransparentListener, destinations, is_permissive, outbound,
+};
 
 /// The names of the filter chains for the proxy's own instance, and for ports that bypass the called sidecar.
 const OWN: &str = "own instance";
@@ -19,45 +21,33 @@ pub(super) fn is_dialed_directly(view: &StateView<'_>, service: &ServiceName) ->
 }
 
 impl TransparentListener {
-    /// Adds the addresses of those instances of a service that can be called directly.
+    /// Adds the addresses of the instances that can be called directly.
+    ///
+    /// A registration can have any address. So it gets no virtual IP, and it closes or opens no port that an allowed
+    /// instance or a `Destination` has.
     pub(super) fn add_instances(
         &mut self,
         (plan, access, listeners): (&Plan, &Access<'_>, &Listeners),
-        service: &ServiceName,
-        all: &[Sidecar],
+        mut all: Vec<(ServiceName, Sidecar)>,
     ) {
-        let (view, is_direct) = (access.view, is_dialed_directly(access.view, service));
-        let is_direct = |it: &&Sidecar| is_direct || it.is_dialed_directly || it.redirection.is_some();
-        if !all.iter().any(|sidecar| is_direct(&sidecar)) {
-            return;
+        let Access { mesh, view, .. } = *access;
+        all.retain(|(service, it)| {
+            (is_dialed_directly(view, service) || it.is_dialed_directly || it.redirection.is_some())
+                && !mesh.owners(view.state()).value.contains_key(&it.address)
+        });
+        let is_own = |(service, it): &(ServiceName, Sidecar)| {
+            *service == plan.service && outbound::own_address(view, &plan.proxy).parse() == Ok(it.address)
+        };
+        let (own, mut others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_own);
+        let outside = destinations::ips(mesh, view);
+        own.iter().filter(|(_, it)| !outside.contains(&it.address)).for_each(|(_, it)| self.add_own(it));
+        for (service, instance) in others.iter().filter(|(service, _)| access.reaches(service)) {
+            self.add_allowed((access, listeners), service, instance);
         }
-        let datacenter = access.mesh.scope().datacenter.clone();
-        let target = Target { service: service.clone(), datacenter, ..Target::default() }.named_in(view);
-        // Direct calls would bypass the filters of the upstream.
-        let may_bypass =
-            listeners.extensions.outbound.may_be_bypassed(Protocol::parse(&protocol(view, service.as_str())));
-        let own = (*service == plan.service).then(|| outbound::own_address(view, &plan.proxy).parse().ok()).flatten();
-        let (is_reached, name) = (access.reaches(service), format!("instances of {service}"));
-        for Sidecar { address, ports, redirection, .. } in all.iter().filter(is_direct) {
-            // The kernel does not redirect the proxy's connections to its own address, so TLS would reach the application.
-            if own == Some(*address) {
-                ports.keys().for_each(|port| self.forward((*address, *port), OWN, Passthrough::Anywhere));
-                continue;
-            }
-            for port in redirection.iter().flat_map(|it| &it.excluded) {
-                self.forward((*address, *port), EXCLUDED, self.others.clone());
-            }
-            for (port, public) in ports {
-                if !is_reached {
-                    self.deny(access, (*address, Some(*port)), || Protocol::Tcp);
-                } else if !may_bypass {
-                    self.forward((*address, *port), &name, Passthrough::Nowhere);
-                } else if redirection.as_ref().is_none_or(|it| it.redirected.contains(port)) {
-                    self.forward((*address, *port), &name, Passthrough::Instance(target.clone()));
-                } else {
-                    let to = Passthrough::Sidecar(target.clone(), (*address, *public).into());
-                    self.forward((*address, *port), &format!("instance {address}:{port}"), to);
-                }
+        others.retain(|(_, it)| !outside.contains(&it.address));
+        for (service, instance @ Sidecar { address, redirection, .. }) in &others {
+            for (port, _) in proxied_ports(instance).filter(|_| !access.reaches(service)) {
+                self.deny(access, (*address, Some(*port)), || Protocol::Tcp);
             }
             // Other calls would leave in plain text, only to be refused.
             if redirection.is_some() && !is_permissive(view, service, &mut Vec::new()) {
@@ -65,5 +55,54 @@ impl TransparentListener {
                 self.chains.insert(REFUSED.to_owned(), TransparentChain::Passthrough(Passthrough::Nowhere));
             }
         }
+        for (_, Sidecar { address, redirection, .. }) in &others {
+            for port in redirection.iter().flat_map(|it| &it.excluded) {
+                self.forward((*address, *port), EXCLUDED, self.others.clone());
+            }
+        }
     }
+
+    /// The kernel does not redirect the proxy's connections to its own address, so TLS would reach the application.
+    fn add_own(&mut self, Sidecar { address, ports, .. }: &Sidecar) {
+        for port in ports.keys() {
+            match self.others == Passthrough::Nowhere {
+                // The registered address may be that of another machine.
+                true => self.forward((*address, *port), &format!("{OWN} {port}"), Passthrough::Loopback(*port)),
+                false => self.forward((*address, *port), OWN, Passthrough::Anywhere),
+            }
+        }
+    }
+
+    fn add_allowed(
+        &mut self,
+        (access, listeners): (&Access<'_>, &Listeners),
+        service: &ServiceName,
+        instance: &Sidecar,
+    ) {
+        let Sidecar { address, redirection, .. } = instance;
+        let (view, datacenter) = (access.view, access.mesh.scope().datacenter.clone());
+        let target = Target { service: service.clone(), datacenter, ..Target::default() }.named_in(view);
+        // Direct calls would bypass the filters of the upstream.
+        let may_bypass =
+            listeners.extensions.outbound.may_be_bypassed(Protocol::parse(&protocol(view, service.as_str())));
+        let name = format!("instances of {service}");
+        for (port, public) in proxied_ports(instance) {
+            if !may_bypass {
+                self.forward((*address, *port), &name, Passthrough::Nowhere);
+            } else if redirection.as_ref().is_none_or(|it| it.redirected.contains(port)) {
+                self.forward((*address, *port), &name, Passthrough::Instance(target.clone()));
+            } else {
+                let to = Passthrough::Sidecar(target.clone(), (*address, *public).into());
+                self.forward((*address, *port), &format!("instance {address}:{port}"), to);
+            }
+        }
+    }
+}
+
+/// The ports of an application that do not bypass its sidecar, each with the port of its public listener.
+fn proxied_ports(instance: &Sidecar) -> impl Iterator<Item = (&u16, &u16)> {
+    instance
+        .ports
+        .iter()
+        .filter(|(port, _)| instance.redirection.as_ref().is_none_or(|it| !it.excluded.contains(*port)))
 }

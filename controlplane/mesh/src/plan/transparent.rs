@@ -32,7 +32,7 @@ use crate::{Mesh, authz, effective, names};
 const PEER_SERVICES_MAX: usize = 1000;
 
 /// The name of the filter chain that closes connections.
-pub(super) const REFUSED: &str = "refused";
+pub(super) const REFUSED: &str = "refused connections";
 
 /// The listener to which the connections of the application are redirected.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -72,6 +72,8 @@ pub enum Passthrough {
     Instance(Target),
     /// To this listener of an instance of this service.
     Sidecar(Target, SocketAddr),
+    /// To this port of the proxy's own application.
+    Loopback(u16),
     /// The connections are closed.
     Nowhere,
 }
@@ -135,9 +137,7 @@ pub(super) fn add(
     let demand = OnDemandSettings::read(&Opaque::new(&about, [&proxy.config]), &mut plan.notices);
     let asked = asked.filter(|_| demand.is_on(view));
     // A service of the mesh keeps its address if a `Destination` has the same one.
-    let outside = mesh.outside(view);
-    let fixed: Asked =
-        outside.value.iter().flat_map(|(_, to)| &to.addresses).filter_map(|it| it.parse().ok()).collect();
+    let fixed = destinations::ips(mesh, view);
     let services = match asked {
         Some(asked) if asked.len() <= ADDRESSES_MAX => on_demand::services_at(mesh, view, &(asked | &fixed)),
         Some(_) => {
@@ -297,6 +297,7 @@ impl TransparentListener {
             let without_addresses = MeshDestination { name, ..MeshDestination::default() };
             self.add_upstream(plan, mesh, view, listeners, &upstream, (&without_addresses, None));
         }
+        let mut instances = services.instances.clone();
         for destination in &services.local {
             let name = &destination.name;
             let rest;
@@ -320,12 +321,10 @@ impl TransparentListener {
                 self.add_upstream(plan, mesh, view, listeners, &upstream, (destination, number));
             }
             if services.are_all && (destination.is_dialed_directly || is_dialed_directly(view, name)) {
-                self.add_instances((plan, &access, listeners), name, &view.sidecars_of(name));
+                instances.extend(view.sidecars_of(name).into_iter().map(|sidecar| (name.clone(), sidecar)));
             }
         }
-        for (service, instance) in &services.instances {
-            self.add_instances((plan, &access, listeners), service, std::slice::from_ref(instance));
-        }
+        self.add_instances((plan, &access, listeners), instances);
         for (origin, name, address) in &services.imported {
             let called = match origin {
                 Origin::Datacenter(_) if !access.is_allowed(name) => {

@@ -16,7 +16,7 @@ use crate::Notice;
 use crate::defaults::Defaults;
 
 /// The most legs of all routes together.
-const LEGS_MAX: usize = 20_000;
+pub(crate) const LEGS_MAX: usize = 20_000;
 
 /// Compiles the chain. Parts that proxies do not support are left out with a notice.
 pub(crate) fn compile(chain: &CompiledChain, defaults: Defaults, notices: &mut Vec<Notice>) -> Routing {

@@ -47,6 +47,15 @@ fn preflight(route: &Route) -> Route {
     Route { name: route.name.clone(), criteria, callers: route.callers.clone(), action }
 }
 
+impl Route {
+    /// Whether the proxy itself answers preflight requests by this route. Browsers send them without credentials.
+    #[must_use]
+    pub fn answers_preflights(&self) -> bool {
+        matches!(self.action, Action::Respond(Respond { status: 204, .. }))
+            && self.criteria.headers.iter().any(|header| header.name == REQUEST_METHOD && !header.invert)
+    }
+}
+
 fn header(name: &str, matcher: Matcher) -> HeaderCriterion {
     HeaderCriterion { name: name.to_owned(), matcher, invert: false }
 }

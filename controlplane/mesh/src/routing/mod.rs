@@ -24,7 +24,7 @@ use weft_model::ServiceName;
 use weft_model::discovery_chain::Target;
 
 pub use balance::{Balance, HashPolicy, Hashed, SlowStart};
-pub(crate) use compile::{compile, shares};
+pub(crate) use compile::{LEGS_MAX, compile, shares};
 pub(crate) use compose::compose;
 pub use condition::Condition;
 pub(crate) use criteria::host as host_criterion;

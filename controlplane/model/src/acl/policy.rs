@@ -31,11 +31,12 @@ impl Policy {
     #[must_use]
     pub fn builtin() -> &'static [Self; 2] {
         static BUILTIN: LazyLock<[Policy; 2]> = LazyLock::new(|| {
-            let policy = |id, name: &str, description: &str, rules: &Rules| Policy {
+            let policy = |id, name: &str, description: &str, rules: Rules| Policy {
                 id,
                 name: name.to_owned(),
                 description: description.to_owned(),
-                rules: rules.to_string(),
+                // The text is that of Consul without namespaces. The ID of the policy decides what it grants.
+                rules: Rules { namespace_prefixes: Default::default(), ..rules }.to_string(),
                 datacenters: Vec::new(),
             };
             [
@@ -43,13 +44,13 @@ impl Policy {
                     Policy::MANAGEMENT,
                     "global-management",
                     "Builtin Policy that grants unlimited access",
-                    &management(),
+                    management(),
                 ),
                 policy(
                     Policy::READ_ONLY,
                     "builtin/global-read-only",
                     "Builtin Policy that grants unlimited read access to all components",
-                    &read_only(),
+                    read_only(),
                 ),
             ]
         });

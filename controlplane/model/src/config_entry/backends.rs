@@ -105,7 +105,15 @@ pub(super) fn validate(place: &str, backends: &[Backend], faults: &mut Faults) {
     if backends.len() > BACKENDS_MAX {
         faults.add(place, format!("cannot contain more than {BACKENDS_MAX} backends, has {}", backends.len()));
     }
+    let mut seen = std::collections::BTreeSet::new();
     for (position, backend) in backends.iter().enumerate() {
+        let Backend { service, service_subset, port, port_name, tags, datacenter, .. } = backend;
+        if !seen.insert((service, service_subset, port, port_name, tags, datacenter)) {
+            faults.add(
+                format!("{place}[{position}]"),
+                "has the service, port and tags of an earlier backend: join the two",
+            );
+        }
         let path = |field: &str| format!("{place}[{position}].{field}");
         if !matches!(backend.start_at.as_str(), "" | Backend::ROUTER | Backend::SPLITTER) {
             faults.add(path("StartAt"), format!("must be router, splitter or empty, not {:?}", backend.start_at));

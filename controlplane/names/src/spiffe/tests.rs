@@ -73,7 +73,8 @@ fn anything_but_the_canonical_spelling_is_refused() {
         "spiffe://td.consul/ns/default/dc/dc1/svc/web/",
         "spiffe://td.consul/ns/default/dc/dc1/svc/",
         "spiffe://td.consul//ns/default/dc/dc1/svc/web",
-        "spiffe://td.consul/ns/other/dc/dc1/svc/web",
+        "spiffe://td.consul/ns/Other/dc/dc1/svc/web",
+        "spiffe://td.consul/ns/*/dc/dc1/svc/web",
         "spiffe://td.consul/ns/default/dc/dc1/svc/web?x=1",
         "spiffe://td.consul/ns/default/dc/dc1/svc/web#x",
         "spiffe://td.consul/ns/default/dc/dc1/svc/w%65b",
@@ -93,7 +94,7 @@ fn anything_but_the_canonical_spelling_is_refused() {
 
 #[test]
 fn names_that_cannot_be_a_path_segment_are_refused() {
-    for name in ["", ".", "..", "a/b", "a\0", "a\n", &"x".repeat(3000)] {
+    for name in ["", ".", "..", "a/b/c", "a/..", "A/b", "a\0", "a\n", &"x".repeat(3000)] {
         assert!(service(name).is_err(), "{name:?}");
     }
 }

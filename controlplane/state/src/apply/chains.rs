@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use weft_model::command::ApplyError;
-use weft_model::config_entry::Kind;
+use weft_model::config_entry::{Kind, ServiceIntentions};
 use weft_model::discovery_chain::{Overrides, Request, affected, compile};
+use weft_model::intention::Action;
+use weft_model::names::{WILDCARD, namespace};
 
 use crate::State;
 
@@ -44,7 +46,7 @@ impl<'a> Chains<'a> {
         // expects.
         let own = affected_services.take(name);
         for service in own.into_iter().chain(affected_services) {
-            if !self.checked.insert(service.clone()) {
+            if !self.may_block(&service, name) || !self.checked.insert(service.clone()) {
                 continue;
             }
             let (datacenter, overrides) = (datacenter.clone(), Overrides::default());
@@ -56,5 +58,22 @@ impl<'a> Chains<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Whether the chain of `dependent` can keep the entries of `changed` from changing. Anybody can write a chain that
+    /// leads into another namespace, so it counts only if an intention there admits the namespace of `dependent`.
+    fn may_block(&self, dependent: &str, changed: &str) -> bool {
+        let (from, to) = (namespace::split(dependent).0, namespace::split(changed).0);
+        let admits = |destination: String| {
+            let entry = self.after.config.get(&(Kind::ServiceIntentions, destination));
+            let intentions = entry.and_then(|entry| entry.value.document::<ServiceIntentions>());
+            intentions.into_iter().flat_map(|it| &it.sources).any(|source| {
+                source.action != Some(Action::Deny) && [from, WILDCARD].contains(&source.name.namespace())
+            })
+        };
+        from == to
+            || [from, to].contains(&namespace::DEFAULT)
+            || !self.after.uses_namespaces()
+            || [changed.to_owned(), namespace::join(to, WILDCARD), namespace::ALL.to_owned()].into_iter().any(admits)
     }
 }

@@ -18,7 +18,7 @@ const STEP: i64 = 10;
 /// The least time between two lines of the agent's log about one pair.
 const LOG_PAUSE: Duration = Duration::from_secs(60);
 
-/// The limits for one called service and for all together.
+/// The limits for one service and for all together.
 pub(super) const RECENT_MAX: usize = Refusals::RECENT_MAX;
 pub(super) const ALL_RECENT_MAX: usize = 20_000;
 pub(super) const PAIRS_MAX: usize = 500;
@@ -32,6 +32,8 @@ pub(super) struct RefusalTable {
     /// The numbers of pairs and of recent refusals of all services.
     pairs: usize,
     recent: usize,
+    /// The number of pairs of each caller.
+    of_callers: BTreeMap<Option<ServiceName>, usize>,
     omitted: Counts,
     expired_at: Timestamp,
     metrics: Arc<Metrics>,
@@ -84,7 +86,16 @@ fn step(time: Timestamp) -> i64 {
 impl RefusalTable {
     pub(super) fn new(metrics: Arc<Metrics>) -> Self {
         let (services, series) = (BTreeMap::new(), BTreeMap::new());
-        Self { services, pairs: 0, recent: 0, omitted: Counts::default(), expired_at: Timestamp(0), metrics, series }
+        Self {
+            services,
+            pairs: 0,
+            recent: 0,
+            of_callers: BTreeMap::new(),
+            omitted: Counts::default(),
+            expired_at: Timestamp(0),
+            metrics,
+            series,
+        }
     }
 
     /// Counts a refusal. If a line in the agent's log is due, returns the number of the pair's refusals since the last one.
@@ -99,11 +110,13 @@ impl RefusalTable {
     fn count(&mut self, refusal: &Refusal, now: Timestamp) -> Option<u64> {
         let pairs = &mut self.services.entry(refusal.pair.to.clone()).or_default().pairs;
         if !pairs.contains_key(&refusal.pair) {
-            if pairs.len() >= PAIRS_MAX || self.pairs >= ALL_PAIRS_MAX {
+            let of_caller = self.of_callers.get(&refusal.pair.from).copied().unwrap_or_default();
+            if pairs.len().max(of_caller) >= PAIRS_MAX || self.pairs >= ALL_PAIRS_MAX {
                 self.omitted.add(now);
                 return None;
             }
             self.pairs += 1;
+            self.of_callers.insert(refusal.pair.from.clone(), of_caller + 1);
         }
         let pair = pairs.entry(refusal.pair.clone()).or_default();
         pair.counts.add(now);
@@ -159,7 +172,11 @@ impl RefusalTable {
             service.recent.retain(|refusal| refusal.time >= start);
             !service.pairs.is_empty() || !service.recent.is_empty()
         });
-        self.pairs = self.services.values().map(|service| service.pairs.len()).sum();
+        self.of_callers.clear();
+        for pair in self.services.values().flat_map(|service| service.pairs.keys()) {
+            *self.of_callers.entry(pair.from.clone()).or_default() += 1;
+        }
+        self.pairs = self.of_callers.values().sum();
         self.recent = self.services.values().map(|service| service.recent.len()).sum();
     }
 

@@ -220,6 +220,10 @@ pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str
     let target = match to {
         Passthrough::Anywhere => None,
         Passthrough::Instance(target) | Passthrough::Sidecar(target, _) => Some(target),
+        Passthrough::Loopback(port) => {
+            let assignment = endpoint::single(&name, ([127, 0, 0, 1], *port).into());
+            return Resource::of(&Cluster { load_assignment: Some(assignment), ..cluster });
+        }
         // A cluster without endpoints closes its connections.
         Passthrough::Nowhere => {
             let assignment = ClusterLoadAssignment { cluster_name: name, ..ClusterLoadAssignment::default() };

@@ -1,6 +1,7 @@
 //! Which connections Envoy closes when it gets other resources.
 
 use prost::Message as _;
+use weft_mesh::names::DENIED_CHAIN;
 use weft_proto::envoy::listener::{FilterChain, Listener};
 
 use crate::set::{ResourceSet, ResourceType};
@@ -24,10 +25,10 @@ pub fn replaced_listeners(was: &ResourceSet, is: &ResourceSet) -> Vec<String> {
     found
 }
 
-/// The settings of a listener itself, and its filter chains that can have connections.
+/// The settings of a listener itself, and its filter chains that can have working connections.
 fn split(mut listener: Listener) -> (Listener, Vec<FilterChain>) {
     let chains = std::mem::take(&mut listener.filter_chains).into_iter().chain(listener.default_filter_chain.take());
-    let chains = chains.filter(|chain| !chain.filters.is_empty()).collect();
+    let chains = chains.filter(|chain| !chain.filters.is_empty() && !chain.name.starts_with(DENIED_CHAIN)).collect();
     // Envoy's comparison does not notice the empty message of the balancer.
     (Listener { filter_chain_matcher: None, connection_balance_config: None, ..listener }, chains)
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use weft_generators::DOMAIN;
 use weft_mesh::authz::{Terms, authz, check, evaluate};
 use weft_model::Command;
-use weft_model::config_entry::Protocol;
+use weft_model::config_entry::{ConfigEntry, Protocol};
 use weft_model::feature::NAMESPACES;
 use weft_model::intention::Action;
 use weft_model::intention::DefaultPolicy::{self, Allow, Deny};
@@ -16,7 +16,7 @@ use weft_names::namespace::covers;
 use weft_names::spiffe::service_id;
 use weft_state::{State, StateView};
 
-use super::prove::{after, intentions, proven};
+use super::prove::{after, applied, intentions, proven};
 
 const NAMED: [&str; 9] = ["web", "db", "a/web", "a/db", "b/db", "*", "a/*", "b/*", "*/*"];
 const SERVICES: [&str; 9] = ["web", "db", "x", "a/web", "a/db", "a/x", "b/db", "b/x", "c/x"];
@@ -107,5 +107,26 @@ proptest! {
                 reaching.push(next);
             }
         }
+    }
+}
+
+#[test]
+fn only_an_admitted_namespace_can_keep_a_subset_from_being_deleted() {
+    let resolver = |mut fields: Value| {
+        fields["Kind"] = json!("service-resolver");
+        Command::ConfigUpsert { entry: ConfigEntry::decode(fields).unwrap().into(), cas: None }
+    };
+    for (from, to, allows, blocks) in [
+        ("b/db", "a/db", true, true),
+        ("*/*", "a/*", true, true),
+        ("b/*", "a/db", false, false),
+        ("a/*", "a/db", true, false),
+    ] {
+        let state = cluster(Deny, &[((from, to), allows)].into());
+        let state = after(&state, resolver(json!({"Name": "a/db", "Subsets": {"v1": {}}})));
+        let state =
+            after(&state, resolver(json!({"Name": "b/x", "Redirect": {"Service": "a/db", "ServiceSubset": "v1"}})));
+        let reply = applied(&state, resolver(json!({"Name": "a/db"})), Some(state.index())).reply;
+        assert_eq!(reply.is_err(), blocks, "{from} to {to}");
     }
 }

@@ -178,6 +178,26 @@ fn older_servers_get_no_command_that_names_an_invariant() {
     }
 }
 
+#[test]
+fn a_proof_follows_virtual_ports_and_backends_with_tls() {
+    let ca = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+    let entries = [
+        json!({"Kind": "service-intentions", "Name": "app", "Sources": [{"Name": "*", "Action": "allow"}]}),
+        json!({"Kind": "service-resolver", "Name": "db", "Ports": [{"Port": 80, "Backends": [{"Service": "app"}]}]}),
+        json!({"Kind": "service-defaults", "Name": "secure", "Protocol": "http"}),
+        json!({"Kind": "api-gateway", "Name": "edge", "Listeners": [{"Name": "a", "Port": 80, "Protocol": "http"}],
+            "TLSBackends": [{"Name": "secure", "Services": [{"Name": "app"}], "SNI": "a.test", "CACertificates": ca}]}),
+        json!({"Kind": "http-route", "Name": "a", "Parents": [{"Name": "edge"}], "Rules": [{"Services": [{"Name": "secure"}]}]}),
+    ];
+    let state = entries.into_iter().fold(State::default(), |state, document| after(&state, entry(document)));
+    for (mode, from, to, holds) in
+        [("Never", "web", "db", false), ("Never", "edge", "secure", false), ("Always", "edge", "secure", true)]
+    {
+        let proof = proven(&state, DefaultPolicy::Deny, json!({mode: [{"From": from, "To": to}]}));
+        assert_eq!(proof.starts_with("holds"), holds, "{from} {mode} {to}: {proof}");
+    }
+}
+
 /// The result for the first assertion of an invariant, as text. Also checks that apply watches all that the proof reads.
 pub(super) fn proven(state: &State, default: DefaultPolicy, document: Value) -> String {
     let (entry, view) = (decoded(named(document)), StateView::new(state));
@@ -251,7 +271,7 @@ pub(super) fn after(state: &State, command: Command) -> State {
     state
 }
 
-fn applied(state: &State, command: Command, proven_on: Option<u64>) -> Applied {
+pub(super) fn applied(state: &State, command: Command, proven_on: Option<u64>) -> Applied {
     let index = state.index() + 1;
     let envelope = Envelope::new(RequestId { origin: 1, sequence: index }, index, Timestamp(0), command);
     apply(state, index, &Envelope { proven_on, ..envelope })

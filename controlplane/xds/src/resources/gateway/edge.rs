@@ -95,12 +95,16 @@ pub(super) fn routes(table: &EdgeRoutes, trust_domain: &str) -> Resource {
 fn of_group(host: &plan::VirtualHost, group: &RouteGroup, trust_domain: &str) -> Vec<Route> {
     let name = |target: &Target| group.clusters.get(target).map(|id| id.name(trust_domain)).unwrap_or_default();
     let clusters = Clusters { protocol: group.protocol, is_for_own_proxy: false, name: &name };
-    let mut routes: Vec<Route> = group.routes.iter().flat_map(|route| action::routes(route, &clusters)).collect();
     let providers = Some(group.providers()).filter(|providers| !providers.is_empty());
     let verify = providers.map(|providers| (jwt_authn::NAME.to_owned(), jwt_authn::of_route(&providers)));
     let require = host.condition(group).map(|condition| (rbac::HTTP.to_owned(), rbac::of_route(&condition)));
-    for route in &mut routes {
-        route.typed_per_filter_config.extend(verify.iter().chain(&require).cloned());
+    let mut routes = Vec::new();
+    for planned in &group.routes {
+        for mut route in action::routes(planned, &clusters) {
+            let filters = verify.iter().chain(&require).filter(|_| !planned.answers_preflights());
+            route.typed_per_filter_config.extend(filters.cloned());
+            routes.push(route);
+        }
     }
     routes
 }

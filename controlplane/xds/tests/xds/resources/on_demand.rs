@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use weft_mesh::plan::{Asked, ListenerForm, TransparentChain, plan_without};
+use weft_mesh::plan::{Asked, ListenerForm, Passthrough, TransparentChain, plan_without};
 use weft_mesh::{Part, ProxyId};
 use weft_model::Command;
 use weft_model::catalog::Node;
@@ -66,6 +66,9 @@ fn a_change_wakes_a_proxy_only_if_it_concerns_an_asked_address() {
             let [mut some, mut all] = [Some(&asked), None].map(|asked| chains(&state, form, asked));
             for chains in [&mut some, &mut all] {
                 chains.retain(|(address, _), _| asked.contains(address));
+                // Only a proxy that asks answers denied requests with their rule.
+                let replying = chains.values_mut().filter(|it| matches!(it, TransparentChain::DeniedRequests(_)));
+                replying.for_each(|chain| *chain = TransparentChain::DeniedConnections);
             }
             assert_eq!(some, all, "row {row}");
         }
@@ -110,6 +113,27 @@ fn proxies_of_an_upgraded_cluster_get_all_destinations_until_a_setting_says_othe
         let fields = json!({ "Mode": "transparent", "Config": { "transparent_destinations": other } });
         assert_eq!(has_all(&step(&state, state.index() + 1, entry("proxy-defaults", "global", fields)).0), is_new);
     }
+}
+
+#[test]
+fn a_registration_neither_opens_nor_closes_the_address_of_another_service() {
+    let run = |state: State, command| step(&state, state.index() + 1, command).0;
+    let outside = json!({ "Destination": { "Addresses": ["10.5.0.5"], "Port": 80 } });
+    let setup = [assign("s1", "10.96.0.1"), entry("service-defaults", "db", outside), intend("s0", "a", "deny")];
+    let state = setup.into_iter().fold(mesh(2, true), run);
+    for address in ["10.96.0.1", "10.5.0.5"] {
+        let meta = json!({ "weft-redirected-ports": "", "weft-excluded-ports": "81" });
+        let fields = json!({ "Address": address, "Connect": { "SidecarService": { "Meta": meta } } });
+        let (taken, asked) =
+            (run(state.clone(), register("a", "10.0.0.2", &fields)), [address.parse().unwrap()].into());
+        assert_eq!(chains(&taken, FORMS[0], Some(&asked)), chains(&state, FORMS[0], Some(&asked)), "{address}");
+    }
+    let closed = entry("mesh", "mesh", json!({ "TransparentProxy": { "MeshDestinationsOnly": true } }));
+    let direct = entry("service-defaults", "s0", json!({ "TransparentProxy": { "DialedDirectly": true } }));
+    let state =
+        [closed, direct, register("s0", "10.0.0.1", &json!({ "Address": "10.7.0.7" }))].into_iter().fold(state, run);
+    let own = &chains(&state, FORMS[0], None)[&([10, 7, 0, 7].into(), 80)];
+    assert_eq!(*own, TransparentChain::Passthrough(Passthrough::Loopback(80)));
 }
 
 fn mesh(services: usize, is_new: bool) -> State {
