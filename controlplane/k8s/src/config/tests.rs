@@ -213,7 +213,7 @@ fn a_service_leads_to_the_pods_that_it_selects() {
     let planned = shop("", &[]);
     assert_eq!(
         ["all", "stable", "db", "cart"].map(|name| planned.call(name)),
-        ["api", "api/stable", "k8s_dc1_shop_db", "cart-a 50%, cart-b 50%"]
+        ["api", "api/stable", "db", "cart-a 50%, cart-b 50%"]
     );
     let planned = shop("", &[json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}})]);
     assert_eq!((planned.call("cart").as_str(), planned.problems.len()), ("cart-a 50%, cart-b 50%", 0));

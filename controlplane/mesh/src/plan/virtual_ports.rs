@@ -39,7 +39,13 @@ impl TransparentListener {
             }
             let protocol = protocol_in(&upstream.config);
             let chain = mesh.port_chain(view, &destination.name, port.port, protocol);
-            let is_open = |to: &Target| to.is_plain() || !to.peer.is_empty() || access.is_allowed(&to.service);
+            // A Service without ready endpoints keeps its chain, and so its open connections.
+            let is_absent = |to: &Target| {
+                to.selection.as_ref().is_some_and(|it| !it.backend.tags.is_empty() && it.backend.port == 0)
+                    && !view.is_in_mesh(&to.service)
+            };
+            let is_open =
+                |to: &Target| to.is_plain() || !to.peer.is_empty() || access.is_allowed(&to.service) || is_absent(to);
             if chain.value.requests.as_ref().is_ok_and(|routing| !routing.targets.keys().any(is_open)) {
                 destination.chosen_ips.iter().for_each(|ip| self.deny(access, (*ip, Some(port.port)), || protocol));
                 continue;
