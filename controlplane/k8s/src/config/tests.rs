@@ -312,15 +312,3 @@ fn a_namespace_configures_only_its_own_names() {
         ]
     );
 }
-
-#[test]
-fn the_weights_of_a_splitter_add_up() {
-    for weights in [&[1.0, 1.0, 1.0][..], &[0.0, 7.0], &[1.0, 1e6, 3.0, 999.0], &[1.0; 16]] {
-        let target = |number: usize| format!("s{number}");
-        let mut fields = super::destinations::splitter(
-            weights.iter().enumerate().map(|(number, weight)| (target(number), *weight, json!({}))),
-        );
-        fields["Name"] = json!("split");
-        super::kinds::checked(Kind::ServiceSplitter, fields.as_object().unwrap().clone()).unwrap();
-    }
-}

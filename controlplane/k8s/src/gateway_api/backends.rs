@@ -10,7 +10,6 @@ use super::route::{Attachment, Route};
 use super::rule::{self, Filters, Match, Precedence};
 use super::{Planner, Reference, may_refer, tls_policy};
 use crate::config::conditions::Fault;
-use crate::config::destinations::splitter;
 use crate::config::entries::Entries;
 use crate::kubernetes::resource::SERVICE;
 use crate::kubernetes::{Key, Object, items, text};
@@ -339,4 +338,27 @@ pub(super) fn remove_splitters(entries: &mut Entries<'_>, compiled: &[Compiled])
 
 fn fields(service: &str) -> Map<String, Value> {
     Map::from_iter([("Service".to_owned(), json!(service))])
+}
+
+/// The fields of a `service-splitter`. Each share has a target, a weight, and the other fields of its split. The sum of
+/// the weights must be above 0.
+pub(super) fn splitter(shares: impl Iterator<Item = (String, f64, Value)>) -> Value {
+    let mut merged = Vec::<(String, f64, Value)>::new();
+    for share in shares {
+        match merged.iter_mut().find(|known| known.0 == share.0) {
+            Some(known) => known.1 += share.1,
+            None => merged.push(share),
+        }
+    }
+    let total: f64 = merged.iter().map(|share| share.1).sum();
+    // Rounding the running sum makes the hundredths of a percent add up to 100 %.
+    let (mut sum, mut given) = (0.0, 0.0);
+    let split = |(target, weight, mut split): (String, f64, Value)| {
+        sum += weight;
+        let until_here = (sum / total * 10_000.0).round();
+        split["Weight"] = json!((until_here - std::mem::replace(&mut given, until_here)) / 100.0);
+        split["Service"] = json!(target);
+        split
+    };
+    json!({"Splits": merged.into_iter().map(split).collect::<Vec<_>>()})
 }

@@ -235,3 +235,15 @@ fn timeouts_retries_and_headers_become_fields_of_the_destination() {
         json!({"RequestHeaders": {"Add": {"b": "c"}, "Set": {"a": "5%%"}, "Remove": ["d"]}})
     );
 }
+
+#[test]
+fn the_weights_of_a_splitter_add_up() {
+    for weights in [&[1.0, 1.0, 1.0][..], &[0.0, 7.0], &[1.0, 1e6, 3.0, 999.0], &[1.0; 16]] {
+        let target = |number: usize| format!("s{number}");
+        let mut fields = super::backends::splitter(
+            weights.iter().enumerate().map(|(number, weight)| (target(number), *weight, json!({}))),
+        );
+        fields["Name"] = json!("split");
+        crate::config::kinds::checked(Kind::ServiceSplitter, fields.as_object().unwrap().clone()).unwrap();
+    }
+}

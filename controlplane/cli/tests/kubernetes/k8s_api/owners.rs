@@ -51,7 +51,8 @@ async fn a_name_belongs_to_one_namespace() {
     let reasons = "kubectl -n owners-other get serviceintentions,serviceresolvers -o 'jsonpath={..reason}'";
     until_prints(reasons, "NotOwner NotOwner").await;
     for kind in ["service-resolver", "service-intentions"] {
-        assert_eq!(weft.weft("GET", &format!("/v1/config/{kind}"), &Value::Null).await.unwrap(), json!([]));
+        let entries = weft.weft("GET", &format!("/v1/config/{kind}"), &Value::Null).await.unwrap();
+        assert!(entries.as_array().unwrap().iter().all(|it| it["Name"] == "k8s_dc1_owners-apps_db"), "{entries}");
     }
     sh("kubectl annotate namespace owners-other 'weft.internal/services=*, db'").await;
     until_prints(reasons, "NotOwner Synced").await;

@@ -4,15 +4,17 @@
 //! leads to a list of backends: the selected pods of each service at the port's target, and the endpoints without a sidecar.
 //! One resolver has these lists and the cluster IP as long as the Service exists, so that each change is one write.
 
+mod resolvers;
+mod routers;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use weft_model::config_entry::{BACKENDS_MAX, Backend, Kind, VirtualPort};
+use weft_model::config_entry::{BACKENDS_MAX, Backend, Kind};
 use weft_model::names::namespace::DEFAULT;
 
 use super::entries::Entries;
 use super::protocols::{Port, Protocols};
-use super::resources::source;
 use crate::cluster::Cluster;
 use crate::endpoints::Groups;
 use crate::kubernetes::resource::SERVICE;
@@ -21,8 +23,7 @@ use crate::names;
 use crate::owners::uses::Subject;
 use crate::pod::annotations::{self, Annotations};
 use crate::pod::registration::Group;
-use crate::pod::selection::{Selection, cluster_ip, tcp_ports};
-use crate::report::Problem;
+use crate::pod::selection::{Selection, tcp_ports};
 use crate::settings::{Settings, may_use};
 use crate::slices::Listed;
 
@@ -296,44 +297,6 @@ impl<'a> Destinations<'a> {
         tcp_ports(service).filter(|(_, port)| port["targetPort"] == first["targetPort"]).map(|it| it.0).collect()
     }
 
-    /// The protocol of a port to which routes lead. A port without one gets its `appProtocol`, or else `default`; without
-    /// a default, the route may not change the port.
-    pub(crate) fn require_http(
-        &mut self,
-        entries: &mut Entries<'_>,
-        (service, port): (&Object, u16),
-        default: Option<&str>,
-    ) -> Result<String, String> {
-        let members = self.members(service, port);
-        let known = members.iter().find_map(|it| self.protocols.of(entries, it.port).filter(|it| it != "tcp"));
-        let protocol = known.or_else(|| app_protocol(service, port).or(default).map(str::to_owned)).ok_or_else(|| {
-            format!(
-                "the port {port} of the Service {} has the protocol tcp, which a route of another namespace cannot change: \
-                 set its appProtocol",
-                service.key()
-            )
-        })?;
-        // The callers apply a route. Envoy would close the connections to a port whose own protocol changes.
-        let is_for_callers = self.has_standard_app_protocol() && app_protocol(service, port).is_none();
-        for member in members {
-            let name = member.port.service;
-            match self.protocols.of(entries, member.port) {
-                Some(other) if other != protocol => {
-                    return Err(format!("the service {name} has the protocol {other}: set it to {protocol}"));
-                }
-                _ if is_for_callers || member.is_shared() || default.is_none() => {}
-                Some(_) if self.check_owner(service, name).is_err() => {}
-                Some(_) | None => {
-                    self.check_owner(service, name)?;
-                    self.protocols.choose(entries, member.port, &protocol).map_err(|why| {
-                        format!("the service {name} has the protocol tcp, and {why}: set its protocol to {protocol}")
-                    })?;
-                }
-            }
-        }
-        Ok(protocol)
-    }
-
     /// Whether the sync has created a Service for a service of the catalog.
     fn is_copy(&self, service: &Object) -> bool {
         service.namespace() == self.settings.sync.write_namespace && service.label(names::SYNCED_LABEL).is_some()
@@ -354,13 +317,6 @@ impl<'a> Destinations<'a> {
         foreign
     }
 
-    /// Checks that the routes of another namespace would not take a router away from the other callers of a port.
-    pub(crate) fn check_no_router(&self, entries: &Entries<'_>, service: &Object, port: u16) -> Result<(), String> {
-        let mut whole =
-            self.members(service, port).into_iter().filter(|it| it.is_whole && !self.is_router(it.port.service));
-        whole.try_for_each(|it| entries.check_free(&(Kind::ServiceRouter, it.port.service.to_owned())))
-    }
-
     fn check_name(&self, service: &Object, name: &str) -> Result<(), String> {
         if self.is_copy(service) {
             return Ok(());
@@ -374,208 +330,9 @@ impl<'a> Destinations<'a> {
         self.cluster.owners.check(self.settings, service.namespace(), &Subject::Service(name.to_owned()))
     }
 
-    /// Whether the `appProtocol` of each port counts, and brings no timeout.
-    fn has_standard_app_protocol(&self) -> bool {
-        self.settings.is_on(self.settings.switches.standard_app_protocol)
-    }
-
-    /// Gives the ports of pods the protocols that their Services declare, unless they have one.
-    pub(crate) fn add_protocols(&mut self, entries: &mut Entries<'_>) {
-        let services: Vec<_> = self.selected.keys().filter_map(|key| self.cluster.get(&SERVICE, key)).collect();
-        for service in services {
-            for (port, protocol) in tcp_ports(service).filter_map(|it| Some((it.0, app_protocol(service, it.0)?))) {
-                let is_first = || {
-                    self.default_ports(service).first() == Some(&port)
-                        && self.members(service, port).iter().all(|member| member.port.is_default)
-                };
-                if self.has_standard_app_protocol() || is_first() {
-                    // A protocol that the user has set in another way wins.
-                    let _ = self.require_http(entries, (service, port), Some(protocol));
-                }
-            }
-        }
-    }
-
-    /// The protocol with which sidecars call a port without routes. Bytes pass a listener of any protocol.
-    fn protocol(&self, entries: &Entries<'_>, service: &Object, port: u16) -> String {
-        let declared = app_protocol(service, port).filter(|_| self.has_standard_app_protocol()).unwrap_or("tcp");
-        let of_member = |it: &Member<'_>| self.protocols.of(entries, it.port).unwrap_or_else(|| declared.to_owned());
-        let all: BTreeSet<_> = self.members(service, port).iter().map(of_member).collect();
-        let protocol = all.first().map_or(declared, String::as_str);
-        if all.len() <= 1 && matches!(protocol, "http" | "http2" | "grpc") { protocol } else { "tcp" }.to_owned()
-    }
-
-    /// The service whose router gets the routes of a port, and whether only the controller uses its name. It is a name
-    /// that callers outside Kubernetes use too, if that stands for the same instances.
-    pub(crate) fn router_of(
-        &mut self,
-        entries: &mut Entries<'_>,
-        (service, port): (&Object, u16),
-        protocol: &str,
-    ) -> (String, bool) {
-        let members = self.members(service, port);
-        let is_alone =
-            members.iter().all(|member| local_name(member.port.service) == local_name(members[0].port.service));
-        let named = self.cluster.service_name(self.settings, service.namespace(), service.name());
-        let own = members.iter().find(|it| (is_alone && it.is_whole) || local_name(it.port.service) == service.name());
-        let name = match own {
-            _ if !self.default_ports(service).contains(&port) => None,
-            _ if members.iter().any(|member| !member.port.is_default || member.is_shared()) => None,
-            Some(member) => Some(member.port.service),
-            // The name of the Service may also be that of a service whose pods it does not select.
-            None => Some(named.as_str()).filter(|name| (members.is_empty() || !is_alone) && !self.has_pods(name)),
-        };
-        if let Some(name) = name.filter(|name| !self.is_router(name) && self.check_owner(service, name).is_ok()) {
-            let port = Port { service: name, name: None, is_default: true };
-            let is_chosen = self.protocols.choose(entries, port, protocol).is_ok();
-            if is_chosen && self.protocols.of(entries, port).is_some_and(|found| found == protocol) {
-                return (name.to_owned(), false);
-            }
-        }
-        (format!("{}_routes-{port}", self.alias(service)), true)
-    }
-
-    fn is_router(&self, name: &str) -> bool {
-        let others = self.cluster.owners.other_names(name);
-        self.routed.values().any(|(router, _)| router == name || others.contains(router))
-    }
-
-    pub(crate) fn set_router(&mut self, (service, port): (&Object, u16), router: String, protocol: String) {
-        self.routed.insert((service.key(), port), (router, protocol));
-    }
-
     /// The name of the resolver of a Service. No name in Kubernetes has an underscore.
     pub(crate) fn alias(&self, service: &Object) -> String {
         format!("{}_{}_{}", self.settings.owner(), service.namespace(), service.name())
-    }
-
-    /// Adds the resolvers of Services and the protocols. Returns the cluster IPs of each name, and the problems of Services.
-    pub(crate) fn addresses(&self, entries: &mut Entries<'_>) -> (BTreeMap<String, Addresses>, Vec<Problem>) {
-        let (mut all, mut problems) = (BTreeMap::<String, Addresses>::new(), Vec::new());
-        let is_in_mesh = |it: &Object| self.cluster.mesh_namespace(self.settings, it.namespace()).is_some();
-        let mut services: Vec<_> =
-            self.cluster.all(&SERVICE).filter(|it| is_in_mesh(it) || self.annotated(it).is_some()).collect();
-        services.sort_by_cached_key(|service| service.age());
-        for service in services {
-            let mut fault = self.fault(service).map(|why| format!("sidecars do not call all its endpoints: {why}"));
-            if let Some(ip) = cluster_ip(service).filter(|_| self.is_destination(entries, service)) {
-                match self.entry_point(entries, service, &all) {
-                    Ok((name, addresses)) => all.entry(name).or_insert(addresses).ips.push(ip.to_owned()),
-                    Err(why) => fault = Some(format!("sidecars cannot call the Service: {why}")),
-                }
-            }
-            problems.extend(fault.map(|why| Problem::of(SERVICE, service, why)));
-        }
-        self.protocols.write(entries, &self.groups);
-        (all, problems)
-    }
-
-    /// Whether sidecars choose the endpoints of a Service, instead of kube-proxy. They begin before a new selector can lead
-    /// to pods with sidecars, and do not stop, which would close their connections.
-    fn is_destination(&self, entries: &Entries<'_>, service: &Object) -> bool {
-        let may_select = |target: &Value| {
-            let mut groups = self.all.pods.keys().filter(|group| group.namespace == service.namespace());
-            service.spec["selector"].is_object()
-                && groups.any(|group| group.ports.all.iter().any(|it| *target == it.number || *target == it.name))
-        };
-        self.annotated(service).is_some()
-            || tcp_ports(service).any(|(port, fields)| {
-                self.selected.contains_key(&service.key())
-                    || self.has_resolver(entries, service)
-                    || self.routed.contains_key(&(service.key(), port))
-                    || !self.members(service, port).is_empty()
-                    || may_select(&fields["targetPort"])
-            })
-    }
-
-    fn has_resolver(&self, entries: &Entries<'_>, service: &Object) -> bool {
-        entries.is_written_by(Some(&(Kind::ServiceResolver, self.alias(service))), &source(&SERVICE, service))
-    }
-
-    /// The name that gets the cluster IP of a Service.
-    fn entry_point(
-        &self,
-        entries: &mut Entries<'_>,
-        service: &Object,
-        known: &BTreeMap<String, Addresses>,
-    ) -> Result<(String, Addresses), String> {
-        let is_new = !self.has_resolver(entries, service);
-        if let Some(name) = self.annotated(service) {
-            self.check_name(service, name)?;
-            let mut routers = tcp_ports(service).filter_map(|(port, _)| self.routed.get(&(service.key(), port)));
-            // Other namespaces than the owner must not displace the addresses that operators have assigned.
-            let most = if self.is_copy(service) || self.check_owner(service, name).is_ok() { ADDRESSES_MAX } else { 1 };
-            let has_room = known.get(name).is_none_or(|addresses| addresses.ips.len() < most);
-            // Such a Service stands for all ports of its service.
-            if is_new && has_room && routers.all(|(router, _)| router == name) {
-                // A service behind a terminating gateway has no instances in the mesh, so only a resolver lets it have
-                // addresses. The resolver of somebody else serves as well.
-                if !self.has_pods(name) && entries.is_linked(name) {
-                    let _ = entries.shared(Kind::ServiceResolver, name);
-                }
-                let generation = self.groups.get(name).into_iter().flatten().map(|it| it.1).min().unwrap_or_default();
-                return Ok((name.to_owned(), Addresses { generation, ..Addresses::default() }));
-            }
-        }
-        self.add_resolver(entries, service)?;
-        Ok((self.alias(service), Addresses { ips: Vec::new(), generation: 1, is_new }))
-    }
-
-    fn add_resolver(&self, entries: &mut Entries<'_>, service: &Object) -> Result<(), String> {
-        let (alias, source, mut ports) = (self.alias(service), source(&SERVICE, service), Vec::new());
-        for (port, _) in tcp_ports(service) {
-            let (protocol, backends) = match self.routed.get(&(service.key(), port)).cloned() {
-                Some((service, protocol)) => {
-                    (protocol, vec![Backend { service, start_at: Backend::ROUTER.to_owned(), ..Backend::default() }])
-                }
-                None => {
-                    (self.protocol(entries, service, port), self.backends(entries, (service, port), Backend::ROUTER))
-                }
-            };
-            ports.push(VirtualPort { port, protocol, backends });
-        }
-        let mut fields = json!({"Ports": ports});
-        let mut members = ports.iter().flat_map(|it| self.members(service, it.port)).map(|member| member.port);
-        if self.has_standard_app_protocol()
-            && ports.iter().any(|it| app_protocol(service, it.port).is_some())
-            && members.all(|port| entries.port_protocol(port.service, port.name).is_none_or(|set| set == "tcp"))
-        {
-            fields["RequestTimeout"] = json!("-1s");
-        }
-        match self.former_redirect(entries, service, &ports) {
-            Some((redirect, protocol)) => {
-                fields["Redirect"] = redirect;
-                entries.add_virtual((Kind::ServiceResolver, fields), &alias, &protocol, &source)
-            }
-            None => entries.add(Kind::ServiceResolver, &alias, &source, fields),
-        }
-    }
-
-    /// Earlier versions gave the alias a discovery chain and a protocol. Sidecars close the connections of a chain that
-    /// disappears, so the alias keeps one.
-    fn former_redirect(
-        &self,
-        entries: &mut Entries<'_>,
-        service: &Object,
-        ports: &[VirtualPort],
-    ) -> Option<(Value, String)> {
-        let (alias, source) = (self.alias(service), source(&SERVICE, service));
-        let had_chain = entries.is_written_by(Some(&(Kind::ServiceDefaults, alias.clone())), &source);
-        let number = *had_chain.then(|| self.default_ports(service))?.first()?;
-        let VirtualPort { protocol, backends, .. } = ports.iter().find(|it| it.port == number)?;
-        let port = |name| Port { service: name, name: None, is_default: true };
-        if let [Backend { service, service_subset, port_name, .. }] = &backends[..]
-            && !service_subset.is_empty()
-            && port_name.is_empty()
-            && self.protocols.of(entries, port(service)).as_deref().unwrap_or("tcp") == protocol
-        {
-            return Some((json!({"Service": service, "ServiceSubset": service_subset}), protocol.clone()));
-        }
-        if let Some((router, _)) = self.routed.get(&(service.key(), number)) {
-            let routes = entries.wanted.get(&(Kind::ServiceRouter, router.clone()))?.fields.clone();
-            entries.add(Kind::ServiceRouter, &alias, &source, routes).ok()?;
-        }
-        Some((json!({"Service": self.backend(entries, service, number, protocol).ok()?}), protocol.clone()))
     }
 }
 
@@ -622,27 +379,4 @@ pub(crate) fn app_protocol(service: &Object, port: u16) -> Option<&'static str> 
         "grpc" => Some("grpc"),
         _ => None,
     }
-}
-
-/// The fields of a `service-splitter`. Each share has a target, a weight, and the other fields of its split. The sum of
-/// the weights must be above 0.
-pub(crate) fn splitter(shares: impl Iterator<Item = (String, f64, Value)>) -> Value {
-    let mut merged = Vec::<(String, f64, Value)>::new();
-    for share in shares {
-        match merged.iter_mut().find(|known| known.0 == share.0) {
-            Some(known) => known.1 += share.1,
-            None => merged.push(share),
-        }
-    }
-    let total: f64 = merged.iter().map(|share| share.1).sum();
-    // Rounding the running sum makes the hundredths of a percent add up to 100 %.
-    let (mut sum, mut given) = (0.0, 0.0);
-    let split = |(target, weight, mut split): (String, f64, Value)| {
-        sum += weight;
-        let until_here = (sum / total * 10_000.0).round();
-        split["Weight"] = json!((until_here - std::mem::replace(&mut given, until_here)) / 100.0);
-        split["Service"] = json!(target);
-        split
-    };
-    json!({"Splits": merged.into_iter().map(split).collect::<Vec<_>>()})
 }
