@@ -36,6 +36,16 @@ impl<'a> ResourceMetrics<'a> {
         str::from_utf8(field(field(pair, 2).next()?, 1).next()?).ok()
     }
 
+    /// Whether the message and its scopes have only valid fields, so that no metric is missed.
+    pub(super) fn is_complete(self) -> bool {
+        let ends_with_field = |message: &[u8]| {
+            fields(message)
+                .last()
+                .map_or(message.is_empty(), |(_, last)| last.as_ptr_range().end == message.as_ptr_range().end)
+        };
+        ends_with_field(self.0) && field(self.0, 2).all(ends_with_field)
+    }
+
     /// The metrics of all scopes with their names; `None` for those of another type.
     pub(super) fn metrics(self) -> impl Iterator<Item = Option<(&'a str, Point<'a>)>> {
         field(self.0, 2).flat_map(|scope| field(scope, 2)).map(metric)
@@ -137,5 +147,6 @@ mod tests {
         assert_eq!((seven, negative.value), (Number { start_nanos: 0, end_nanos: 9, value: Some(7) }, None));
         assert_eq!(Vec::from_iter(times.buckets()), [(0.5, 3), (f64::INFINITY, 4)]);
         assert!((0..bytes.len()).all(|end| ResourceMetrics(&bytes[..end]).metrics().count() == 0));
+        assert!((1..=bytes.len()).all(|end| ResourceMetrics(&bytes[..end]).is_complete() == (end == bytes.len())));
     }
 }

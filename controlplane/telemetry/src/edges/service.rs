@@ -99,6 +99,11 @@ impl Receiver {
         let view = StateView::untracked(&state);
         for (position, resource) in request.get_ref().resource_metrics.iter().enumerate() {
             let resource = ResourceMetrics(resource);
+            if !resource.is_complete() {
+                return Err(Status::invalid_argument(format!(
+                    "resource_metrics[{position}]: is no valid protobuf message"
+                )));
+            }
             // A proxy sends one resource.
             let (0, Some(id), Some(node)) = (position, resource.attribute(PROXY_ID), resource.attribute(NODE)) else {
                 rejected += i64::try_from(resource.metrics().count()).unwrap_or_default();
