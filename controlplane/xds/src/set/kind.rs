@@ -112,7 +112,8 @@ pub static KINDS: [Kind; 7] = [
         wildcard: false,
         parent: Some(Listener),
         points_to: Some(Cluster),
-        referrers: &[Listener],
+        // Envoy acknowledges a listener at once, but keeps the former one until the new one has its routes.
+        referrers: &[Listener, RouteConfiguration],
     },
 ];
 
