@@ -194,7 +194,11 @@ impl Judge<'_> {
     /// or if they do not decide: a peer has its own, and a mesh gateway forwards the connections of others.
     fn decision(&mut self, edge: &ObservedEdge) -> Option<(bool, String)> {
         let may_read = self.filter.allows(&Permission::Intention(edge.to.to_string(), AccessLevel::Read));
-        if !may_read || !edge.peer.is_empty() || self.mesh_gateways.contains(&edge.from) {
+        if !may_read
+            || !edge.peer.is_empty()
+            || self.mesh_gateways.contains(&edge.from)
+            || self.rulings.is_outside(&edge.to)
+        {
             return None;
         }
         let ruling = self.rulings.of(&edge.from, &edge.to);

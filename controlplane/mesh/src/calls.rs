@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::catalog::DestinationType;
-use weft_model::config_entry::{ApiGateway, IngressGateway, Kind, ServiceIntentions};
+use weft_model::config_entry::{ApiGateway, IngressGateway, Kind, ServiceIntentions, ServiceResolver};
 use weft_model::discovery_chain::Target;
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::WILDCARD;
@@ -48,6 +48,12 @@ impl<'a> Rulings<'a> {
     #[must_use]
     pub fn new(mesh: &'a Mesh, view: &'a StateView<'a>) -> Self {
         Self { mesh, view, guards: BTreeMap::new() }
+    }
+
+    /// Whether the calls that proxies report for a name go to backends without sidecars, where no intention decides.
+    #[must_use]
+    pub fn is_outside(&self, to: &ServiceName) -> bool {
+        self.view.document(to.as_str()).is_some_and(ServiceResolver::has_backends) && !self.view.is_in_mesh(to)
     }
 
     pub fn of(&mut self, from: &ServiceName, to: &ServiceName) -> Ruling {

@@ -9,7 +9,7 @@ use weft_model::config_entry::Kind;
 use super::Planner;
 use super::backends::{Compiled, Parent, Rules, compile, remove_splitters, splitters};
 use super::route::{Attachment, Route};
-use super::rule::respond;
+use super::rule::{respond, router};
 use crate::config::conditions::Fault;
 use crate::config::destinations::app_protocol;
 use crate::config::resources::source;
@@ -188,7 +188,7 @@ fn add_router(
         let own = planner.destinations.backend(planner.entries, service, port, &protocol);
         all.push(json!({"Destination": {"Service": own.map_err(Fault::with("UnsupportedValue"))?}}));
     }
-    let fields = json!({"Routes": all});
+    let fields = router(&json!(all));
     let added = match is_virtual {
         true => planner.entries.add_virtual((Kind::ServiceRouter, fields), &name, &protocol, &source),
         false => planner.entries.add(Kind::ServiceRouter, &name, &source, fields),

@@ -108,7 +108,7 @@ impl Port<'_, '_> {
         for (number, (protocol, routes)) in by_protocol(routes).into_iter().enumerate() {
             let name = format!("{}{suffix}_{number}", self.prefix);
             self.entries.add_virtual(
-                (Kind::ServiceRouter, json!({"Routes": routes})),
+                (Kind::ServiceRouter, super::rule::router(&json!(routes))),
                 &name,
                 &protocol,
                 self.source,

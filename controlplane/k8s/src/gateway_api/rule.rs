@@ -266,3 +266,9 @@ pub(super) fn check(routes: impl Iterator<Item = Value>) -> Result<(), String> {
 pub(super) fn respond(criteria: Value, status: u16) -> Value {
     json!({"Match": {"HTTP": criteria}, "Respond": {"Status": status}})
 }
+
+/// The fields of a `service-router` with these routes. Its last routes may get no requests, and its name may have no
+/// instances: the status of each route reports the real faults.
+pub(super) fn router(routes: &Value) -> Value {
+    json!({"Routes": routes, "Meta": {weft_mesh::lint::IGNORE_META: "shadowed-route,unknown-service"}})
+}

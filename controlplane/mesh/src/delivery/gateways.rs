@@ -36,7 +36,17 @@ pub(super) fn tables(router: &Router<'_>, name: &ServiceName) -> Vec<Table> {
             }
         }
     }
+    tables.iter_mut().for_each(name_backends);
     tables
+}
+
+/// A rule names the services of its backends too: the routes of Kubernetes reach them only through generated names.
+fn name_backends(table: &mut Table) {
+    for (rule, route) in table.listener.iter_mut().flat_map(|own| &mut own.rules).zip(&table.routing.routes) {
+        let Action::Forward(forward) = &route.action else { continue };
+        let backends = forward.legs.iter().map(|leg| &leg.target).filter(|to| to.selection.is_some() && !to.is_plain());
+        rule.services.extend(backends.map(|to| to.service.clone()));
+    }
 }
 
 /// The requests for a backend with TLS reach its services as connections, from each listener that has a route to it.

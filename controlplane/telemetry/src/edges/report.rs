@@ -164,11 +164,11 @@ impl ClusterReport {
 impl Callee {
     /// Like [`Self::of`], with the services and subsets of a state. Only a service with a resolver has subsets.
     pub(crate) fn in_state(cluster: &str, mesh: &Mesh, view: &StateView<'_>) -> Option<Self> {
-        let is_prefixed = |(label, rest): (&str, &str)| {
-            label.starts_with('_') || view.config_entry(Kind::ServiceResolver, rest).is_some()
-        };
         Self::of(cluster, &mesh.scope().datacenter, |name| {
-            let may_be_prefixed = name.as_str().split_once('.').is_some_and(is_prefixed);
+            let may_be_prefixed = name.local().split_once('.').is_some_and(|(label, rest)| {
+                let parent = ServiceName::new(name.namespace(), rest);
+                label.starts_with('_') || view.config_entry(Kind::ServiceResolver, parent.as_str()).is_some()
+            });
             !may_be_prefixed || (!view.instances(name).is_empty() && !is_ambiguous(view, name.as_str()))
         })
     }

@@ -5,7 +5,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use weft_api::host::{EdgeQuery, EdgeSummary, ServersAsked};
-use weft_model::{ServiceName, Timestamp};
+use weft_mesh::{Mesh, Scope};
+use weft_model::config_entry::ServiceResolver;
+use weft_model::intention::DefaultPolicy::Deny;
+use weft_model::{Command, ServiceName, Timestamp};
+use weft_state::{State, StateView};
 
 use super::counts::{Count, Counts};
 use super::merge;
@@ -201,4 +205,16 @@ fn calls_of_another_datacenter_replace_the_connections_of_the_mesh_gateway() {
     assert_eq!((api.figures.requests, api.figures.connections, db.figures.connections), (50, Some(2), Some(2)));
     assert!(api.figures.p50 > Some(50.0) && api.trend.contains(&Some(10.0)), "{api:?}");
     assert_eq!((found.incoming.len(), found.not_known), (1, [("dc3".into(), "away".to_owned())].into()));
+}
+
+#[test]
+fn the_calls_to_a_subset_or_port_in_a_namespace_count_for_its_service() {
+    let entry = Box::new(ServiceResolver { name: "shop/api".into(), ..ServiceResolver::default() }.into());
+    let state = State::default().after(Command::ConfigUpsert { entry, cas: None }, Timestamp(0)).state;
+    let scope = Scope { datacenter: "dc1".into(), default_policy: Deny, unsealer: None, dns_domains: Vec::new() };
+    let (mesh, view) = (Mesh::new(scope), StateView::new(&state));
+    for labels in ["api", "v1.api", "_admin.api", "3134d57b~_admin~v1.api"] {
+        let callee = Callee::in_state(&format!("{labels}.shop.dc1.internal.1-2.consul"), &mesh, &view).unwrap();
+        assert_eq!(callee.service, "shop/api", "{labels}");
+    }
 }

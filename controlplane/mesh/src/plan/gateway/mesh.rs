@@ -156,7 +156,7 @@ impl Forwarding {
         let resolvers: BTreeMap<&str, _> = resolvers.map(|resolver| (resolver.name.as_str(), resolver)).collect();
         // A service with the name `_<port>.<service>` must not take the server name of that port.
         let (late, early): (Vec<_>, Vec<_>) =
-            mesh_ports(view).into_iter().partition(|(name, _)| name.as_str().starts_with('_'));
+            mesh_ports(view).into_iter().partition(|(name, _)| name.local().starts_with('_'));
         for (service, ports) in early.into_iter().chain(late) {
             let resolver = resolvers.get(service.as_str());
             let default_subset = resolver.map_or("", |resolver| resolver.default_subset.as_str());

@@ -184,15 +184,19 @@ fn a_proof_follows_virtual_ports_and_backends_with_tls() {
     let entries = [
         json!({"Kind": "service-intentions", "Name": "app", "Sources": [{"Name": "*", "Action": "allow"}]}),
         json!({"Kind": "service-resolver", "Name": "db", "Ports": [{"Port": 80, "Backends": [{"Service": "app"}]}]}),
+        json!({"Kind": "service-resolver", "Name": "pods", "Backends": [{"Service": "app"}]}),
         json!({"Kind": "service-defaults", "Name": "secure", "Protocol": "http"}),
         json!({"Kind": "api-gateway", "Name": "edge", "Listeners": [{"Name": "a", "Port": 80, "Protocol": "http"}],
-            "TLSBackends": [{"Name": "secure", "Services": [{"Name": "app"}], "SNI": "a.test", "CACertificates": ca}]}),
+            "TLSBackends": [{"Name": "secure", "Services": [{"Name": "pods"}], "SNI": "a.test", "CACertificates": ca}]}),
         json!({"Kind": "http-route", "Name": "a", "Parents": [{"Name": "edge"}], "Rules": [{"Services": [{"Name": "secure"}]}]}),
     ];
     let state = entries.into_iter().fold(State::default(), |state, document| after(&state, entry(document)));
-    for (mode, from, to, holds) in
-        [("Never", "web", "db", false), ("Never", "edge", "secure", false), ("Always", "edge", "secure", true)]
-    {
+    for (mode, from, to, holds) in [
+        ("Never", "web", "db", false),
+        ("Never", "edge", "secure", false),
+        ("Always", "edge", "secure", true),
+        ("Always", "edge", "app", true),
+    ] {
         let proof = proven(&state, DefaultPolicy::Deny, json!({mode: [{"From": from, "To": to}]}));
         assert_eq!(proof.starts_with("holds"), holds, "{from} {mode} {to}: {proof}");
     }
