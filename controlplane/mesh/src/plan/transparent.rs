@@ -4,7 +4,8 @@
 //! application ─connects to 240.1.2.3:80─> nftables ─> TransparentListener ─by address─> filter chain of the service
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -238,6 +239,8 @@ pub(super) struct Access<'a> {
     /// Whether all services are judged. One topic then stands for a kind of entry: otherwise each proxy would subscribe
     /// to five for each service.
     pub(super) is_for_all: bool,
+    /// The results of [`Self::reaches`]. A service is asked for again with each of its Services and instances.
+    reached: RefCell<HashMap<ServiceName, bool>>,
 }
 
 impl<'a> Access<'a> {
@@ -266,9 +269,11 @@ impl<'a> Access<'a> {
             self.view.note(Topic::ConfigKind(kind));
             StateView::new(self.view.state()).config_entry(kind, service.as_str()).is_some()
         };
-        self.is_allowed(service)
-            || ((!self.is_for_all || CHAIN_KINDS.into_iter().any(has_entry))
-                && leads_to(self.mesh, self.view, service, |target| self.is_allowed(target)))
+        *self.reached.borrow_mut().entry(service.clone()).or_insert_with(|| {
+            self.is_allowed(service)
+                || ((!self.is_for_all || CHAIN_KINDS.into_iter().any(has_entry))
+                    && leads_to(self.mesh, self.view, service, |target| self.is_allowed(target)))
+        })
     }
 }
 
@@ -281,7 +286,13 @@ impl TransparentListener {
         (sidecar, proxy, listeners): (&Service, &Proxy, &Listeners),
         services: &Services,
     ) {
-        let access = Access { mesh, view, caller: plan.service.clone(), is_for_all: services.are_all };
+        let access = Access {
+            mesh,
+            view,
+            caller: plan.service.clone(),
+            is_for_all: services.are_all,
+            reached: RefCell::default(),
+        };
         let named = |name: &ServiceName| Upstream { destination_name: name.clone(), ..Upstream::default() };
         // The first upstream of a target gets the plain names of its clusters. That must not depend on which addresses
         // were called, because Envoy closes the TCP connections of a chain whose cluster gets another name.

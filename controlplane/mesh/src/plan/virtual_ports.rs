@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use weft_model::catalog::{Proxy, Service, Upstream};
-use weft_model::config_entry::ServiceResolver;
+use weft_model::config_entry::{Backend, Protocol, ServiceResolver, VirtualPort};
 use weft_model::discovery_chain::Target;
 use weft_names::stats;
 use weft_state::MeshDestination;
@@ -23,6 +23,12 @@ impl TransparentListener {
         (destination, resolver): (&MeshDestination, &ServiceResolver),
     ) {
         let Access { mesh, view, .. } = *access;
+        // With all destinations, most Services are denied. One rule for each address needs none of their chains.
+        let is_denied = |it: &Backend| it.port != 0 && !it.service.is_empty() && !access.reaches(&(&it.service).into());
+        let is_closed = |port: &VirtualPort| !port.backends.is_empty() && port.backends.iter().all(is_denied);
+        if access.is_for_all && resolver.ports.iter().all(is_closed) {
+            return destination.chosen_ips.iter().for_each(|ip| self.deny(access, (*ip, None), || Protocol::Tcp));
+        }
         self.refuse(destination);
         for port in resolver.ports.iter().filter(|_| !destination.chosen_ips.is_empty()) {
             // The caller's settings for the first backend apply.

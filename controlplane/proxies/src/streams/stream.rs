@@ -250,7 +250,8 @@ impl source::Subscription for ProxyStream {
             }
             tokio::select! {
                 changed_topics = self.changes.changed() => self.changed_topics.extend(changed_topics),
-                () = leaf_changed(&mut self.leaf) => {}
+                // A leaf needs no new plan, and a new proxy gets nothing without it.
+                () = leaf_changed(&mut self.leaf) => self.rested = Instant::now(),
                 () = self.gateway_leaves.changed() => {}
                 () = self.tap.changed(&self.current_leaf.0) => {}
             }
