@@ -291,6 +291,9 @@ async fn init_writes_all_files_or_none_and_a_secondary_restarts_without_its_toke
     let mut secondary = Server::start(setup, dc.cluster.path());
     let of_primary = format!("/v1/acl/tokens?dc=dc1&token={}", dc.management);
     secondary.get(&of_primary).await;
+    // Until its first copy of the primary, a secondary follows its settings.
+    let has_copy = async || !secondary.get("/v1/connect/ca/roots").await["Roots"][0].is_null();
+    until("the secondary has the roots of the primary", 20 * SECOND, has_copy).await;
     fs::remove_file(dir.join("primary.token")).unwrap();
     let settings = read(dir.join("server.hcl"));
     for settings in [&settings, &settings.replace("\nprimary_", "\n# primary_")] {
