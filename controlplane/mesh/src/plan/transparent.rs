@@ -5,7 +5,7 @@
 //! ```
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -240,7 +240,7 @@ pub(super) struct Access<'a> {
     /// to five for each service.
     pub(super) is_for_all: bool,
     /// The results of [`Self::reaches`]. A service is asked for again with each of its Services and instances.
-    reached: RefCell<HashMap<ServiceName, bool>>,
+    reached: RefCell<BTreeMap<ServiceName, bool>>,
 }
 
 impl<'a> Access<'a> {
