@@ -229,7 +229,6 @@ async fn virtual_addresses_lead_to_services(own: OwnProxy, uses_tproxy: bool) {
 async fn until_reported(agent: &Agent, url: &str, (protocol, answer): (&str, &str)) {
     until_ok(&format!("the refusal of {url} is reported"), 5 * SECOND, async || {
         until_answered(url, answer).await;
-        tokio::time::sleep(SECOND / 5).await;
         let latest = &agent.get("/v1/weft/refusals").await["Recent"][0];
         let found = ["From", "To", "Rule", "Proxy", "Protocol"].map(|field| latest[field].as_str().unwrap_or_default());
         if found == ["web", "api", "web~api", "web-sidecar-proxy", protocol] { Ok(()) } else { Err(latest.to_string()) }
