@@ -4,6 +4,7 @@ mod ca;
 mod control_plane;
 mod envoy;
 mod expose;
+mod gateway;
 mod lookup;
 mod proxy;
 pub(super) mod redirect_traffic;

@@ -1,7 +1,6 @@
 //! `weft connect envoy`: runs Envoy as a sidecar or gateway, or prints its bootstrap configuration.
 
 mod drain;
-mod gateway;
 mod start;
 mod version;
 
@@ -10,6 +9,7 @@ use std::ffi::OsString;
 use weft_model::GoDuration;
 
 use super::control_plane;
+use super::gateway::GatewayFlags;
 use super::sidecar::{ResolvedProxy, SidecarFlags, admin_address};
 use crate::client::{Address, non_empty};
 use crate::env::Env;
@@ -17,7 +17,6 @@ use crate::envoy_bootstrap::{self, ControlPlaneTls, EnvoySettings};
 use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 use drain::Drain;
-use gateway::GatewayFlags;
 
 /// Run Envoy as the sidecar of a service or as a gateway, or print its bootstrap configuration
 ///
