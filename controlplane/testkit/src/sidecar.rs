@@ -13,8 +13,8 @@ const START: Duration = Duration::from_secs(30);
 /// Envoy's flags for one worker thread and no hot restart, so that many Envoys can run at the same time.
 pub const SMALL_ENVOY: [&str; 5] = ["--concurrency", "1", "--disable-hot-restart", "--log-level", "warn"];
 
-/// The program that a sidecar runs.
-#[derive(Clone, Copy, Debug)]
+/// The program that a sidecar or gateway runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProxyKind {
     Envoy,
     Own,
@@ -24,6 +24,52 @@ pub enum ProxyKind {
 pub struct Sidecar {
     pub process: Process,
     admin: Api,
+}
+
+impl ProxyKind {
+    /// This proxy, unless `WEFT_PROXIES` chooses another: `weft`, `envoy` or `swapped`. A test of gateways names one
+    /// combination of proxies, and `make nightly` runs the others.
+    pub fn varied(self) -> Self {
+        match (std::env::var("WEFT_PROXIES").unwrap_or_default().as_str(), self) {
+            ("", _) => self,
+            ("weft", _) | ("swapped", Self::Envoy) => Self::Own,
+            ("envoy", _) | ("swapped", Self::Own) => Self::Envoy,
+            (other, _) => panic!("WEFT_PROXIES: expected weft, envoy or swapped, found {other:?}"),
+        }
+    }
+
+    /// Starts this proxy as the sidecar of a service, and waits until it is live.
+    pub async fn sidecar_for(self, scratch: &Scratch, agent: &Agent, id: &str) -> Sidecar {
+        self.start(scratch, agent, id, &["--sidecar-for", id]).await
+    }
+
+    /// Registers and starts a gateway with this kind, service name and port, and waits until it is live.
+    pub async fn gateway(
+        self,
+        scratch: &Scratch,
+        agent: &Agent,
+        kind: &str,
+        name: &str,
+        port: u16,
+        more: &[&str],
+    ) -> Sidecar {
+        let address = format!("127.0.0.1:{port}");
+        let flags = [&["--gateway", kind, "--register", "--service", name, "--address", &address], more].concat();
+        self.start(scratch, agent, name, &flags).await
+    }
+
+    /// Starts the gateway with this kind and ID, which the agent has a registration of, and waits until it is live.
+    pub async fn registered_gateway(self, scratch: &Scratch, agent: &Agent, kind: &str, id: &str) -> Sidecar {
+        self.start(scratch, agent, id, &["--gateway", kind, "--service", id, "--proxy-id", id]).await
+    }
+
+    async fn start(self, scratch: &Scratch, agent: &Agent, id: &str, flags: &[&str]) -> Sidecar {
+        let launched = match self {
+            Self::Envoy => Sidecar::envoy_of(scratch, agent, id, flags),
+            Self::Own => Sidecar::launch_own_at(free_port(), scratch, agent, id, flags),
+        };
+        launched.live().await
+    }
 }
 
 /// The proxies of a single [`Agent`].
@@ -43,12 +89,12 @@ impl Sidecar {
 
     /// Starts weft's own proxy without waiting until it is live.
     pub fn launch_own(scratch: &Scratch, agent: &Agent, id: &str) -> Self {
-        Self::launch_own_at(free_port(), scratch, agent, id, &[])
+        Self::launch_own_at(free_port(), scratch, agent, id, &["--sidecar-for", id])
     }
 
     /// Starts a new process of weft's own proxy, which replaces `former` by hot restart.
     pub fn take_over(scratch: &Scratch, agent: &Agent, id: &str, former: &Self) -> Self {
-        Self::launch_own_at(former.admin.port(), scratch, agent, id, &["--hot-restart"])
+        Self::launch_own_at(former.admin.port(), scratch, agent, id, &["--sidecar-for", id, "--hot-restart"])
     }
 
     /// Starts the own proxy of this weft binary with this number of worker threads, and waits until it is live.
@@ -60,7 +106,7 @@ impl Sidecar {
 
     fn launch_own_at(admin: u16, scratch: &Scratch, agent: &Agent, id: &str, more: &[&str]) -> Self {
         let (address, state) = (agent.address(), state_dir(scratch, id));
-        let flags = ["--sidecar-for", id, "--http-addr", &address, "--state-dir", state.to_str().unwrap()];
+        let flags = ["--http-addr", &address, "--state-dir", state.to_str().unwrap()];
         Self::own(
             scratch.path(),
             id,

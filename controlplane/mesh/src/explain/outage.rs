@@ -56,7 +56,7 @@ impl Outage {
         Some(match (behind, count.healthy, count.all) {
             (Some(_), 0, _) => Self::new(
                 format!("{name} has no healthy terminating gateway in {datacenter}"),
-                "Start one there with \"weft connect envoy --gateway terminating --register\".",
+                "Start one there with \"weft connect proxy --gateway terminating --register\".",
             ),
             (Some(_), ..) => Self::new(
                 format!("{name} has no healthy instance behind its terminating gateway in {datacenter}"),
@@ -98,7 +98,7 @@ impl Outage {
     }
 
     fn no_gateway(datacenter: &Datacenter) -> Self {
-        let advice = "Start one there with \"weft connect envoy --gateway mesh --register\".";
+        let advice = "Start one there with \"weft connect proxy --gateway mesh --register\".";
         Self::new(format!("{datacenter} has no healthy mesh gateway"), advice)
     }
 }

@@ -1,4 +1,5 @@
-//! The flags with which `weft connect envoy` runs a gateway, and the registration that they describe.
+//! The flags with which `weft connect proxy` and `weft connect envoy` run a gateway, and the registration that they
+//! describe.
 
 use std::net::IpAddr;
 
@@ -7,8 +8,10 @@ use weft_model::catalog::ServiceKind;
 use weft_names::namespace;
 use weft_settings::expand_addresses;
 
+use super::lookup;
+use super::sidecar::{ResolvedProxy, SidecarFlags};
 use crate::client::{Client, is_local, non_empty};
-use crate::commands::connect::lookup;
+use crate::env::Env;
 use crate::failure::{Context, Failure};
 
 /// The port of a gateway whose address has none.
@@ -57,8 +60,44 @@ struct HostPort {
 }
 
 impl GatewayFlags {
-    /// The kind of the gateway; `None` if the command runs a sidecar.
-    pub(super) fn kind(&self) -> Result<Option<ServiceKind>, Failure> {
+    /// Queries the agent for the sidecar or gateway that the flags select, after registering the gateway if they say so.
+    /// With `central`, its config includes that of the proxy-defaults.
+    pub(super) async fn resolve(
+        &self,
+        proxy: &SidecarFlags,
+        env: &Env,
+        central: bool,
+    ) -> Result<ResolvedProxy, Failure> {
+        let Some(kind) = self.kind()? else { return proxy.resolve(env, central).await };
+        let client = proxy.client(env)?.with_service_tokens().await?;
+        let id = self.select(&client, kind, proxy.gateway_id(env)?).await?;
+        let resolved = proxy.resolve_id(env, client, &id, central).await?;
+        if resolved.kind != kind {
+            let (found, expected) = (resolved.kind.as_str(), kind.as_str());
+            return Err(Failure::new(format!("--gateway: {id} is registered as {found}, not as {expected}")));
+        }
+        Ok(resolved)
+    }
+
+    /// The ID by which the flags select the sidecar or gateway. It is known without the agent.
+    pub(super) fn requested_id(&self, proxy: &SidecarFlags, env: &Env) -> Result<String, Failure> {
+        let Some(kind) = self.kind()? else { return proxy.requested_id(env) };
+        let (_, id) = self.name_and_id(kind, proxy.gateway_id(env)?);
+        Ok(proxy.client(env)?.full_name(&id))
+    }
+
+    pub(super) fn registers(&self) -> bool {
+        self.register
+    }
+
+    /// A flag that is given without `--gateway`, and so in the meaning that it has for Consul's built-in proxy.
+    pub(super) fn flag_of_builtin_proxy(&self) -> Option<&'static str> {
+        let flag = self.service.as_ref().map(|_| "--service").or(self.register.then_some("--register"));
+        flag.filter(|_| non_empty(&self.gateway).is_none() && !self.mesh_gateway)
+    }
+
+    /// The kind of the gateway; `None` if the flags name none.
+    fn kind(&self) -> Result<Option<ServiceKind>, Failure> {
         let kind = match (non_empty(&self.gateway), self.mesh_gateway) {
             (None, false) => None,
             (Some("mesh"), _) | (None, true) => Some(ServiceKind::MeshGateway),
@@ -85,7 +124,7 @@ impl GatewayFlags {
     }
 
     /// Registers the gateway or finds its registration, and returns its ID. `id` is the ID that the user gave.
-    pub(super) async fn select(&self, client: &Client, kind: ServiceKind, id: Option<&str>) -> Result<String, Failure> {
+    async fn select(&self, client: &Client, kind: ServiceKind, id: Option<&str>) -> Result<String, Failure> {
         if !self.register {
             for flag in self.registration_flags() {
                 eprintln!("Notice: {flag} has no effect without --register");
@@ -95,10 +134,9 @@ impl GatewayFlags {
                 None => lookup::gateway(client, kind, non_empty(&self.service)).await,
             };
         }
-        let name = non_empty(&self.service).unwrap_or(kind.as_str());
+        let (name, id) = self.name_and_id(kind, id);
         let (own, _) = namespace::split(name);
-        let id = &*namespace::join(own, id.unwrap_or(name));
-        let mut registration = self.registration(kind, name, id, is_local)?;
+        let mut registration = self.registration(kind, name, &id, is_local)?;
         if own != namespace::DEFAULT {
             registration["Namespace"] = own.into();
         }
@@ -107,7 +145,13 @@ impl GatewayFlags {
         request.send().await.context(format!("Error registering service {name:?}"))?;
         // Standard output is for the bootstrap configuration alone.
         eprintln!("Registered service: {name}");
-        Ok(id.to_owned())
+        Ok(id)
+    }
+
+    /// The service name and the ID with which the gateway is registered. `id` is the ID that the user gave.
+    fn name_and_id(&self, kind: ServiceKind, id: Option<&str>) -> (&str, String) {
+        let name = non_empty(&self.service).unwrap_or(kind.as_str());
+        (name, namespace::join(namespace::split(name).0, id.unwrap_or(name)))
     }
 
     /// The given flags that describe a registration.

@@ -1,14 +1,15 @@
-//! `weft connect proxy`: weft's own proxy as a sidecar.
+//! `weft connect proxy`: weft's own proxy as a sidecar or gateway.
 
 use std::ffi::OsString;
 use std::io::IsTerminal as _;
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -21,6 +22,7 @@ use weft_proto::google::protobuf::{Struct, Value};
 use weft_proxy_lite::{ControlPlane, Predecessor, Settings, StateDir};
 
 use super::control_plane;
+use super::gateway::GatewayFlags;
 use super::saved_config::{SavedConfig, default_dir};
 use super::sidecar::{ResolvedProxy, SidecarFlags, admin_address};
 use super::supervisor::{self, Sidecars};
@@ -35,19 +37,24 @@ const ADMIN: &str = "127.0.0.1:19000";
 
 /// The timeout of queries to the agent, if the proxy can also start with its saved registration.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time between attempts to register a gateway that has started without the agent.
+const REGISTRATION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Run weft's own proxy as the sidecar of a service
+/// Run weft's own proxy as the sidecar of a service or as a gateway
 ///
-/// The proxy supports TCP, HTTP/1.1, HTTP/2 and gRPC, and works together with sidecars that run Envoy.
+/// The proxy supports TCP, HTTP/1.1, HTTP/2 and gRPC, and works together with Envoy. A sidecar must be registered;
+/// --register registers a gateway.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   weft connect proxy --sidecar-for web
   weft connect proxy --all
-  weft connect proxy --sidecar-for web --admin-bind 127.0.0.1:19001 --concurrency 1")]
+  weft connect proxy --sidecar-for web --admin-bind 127.0.0.1:19001 --concurrency 1
+  weft connect proxy --gateway api --register --service edge
+  weft connect proxy --gateway mesh --register --address 10.0.0.5:8443 --wan-address 203.0.113.7:443")]
 pub(crate) struct Proxy {
     /// Run a supervised process for each sidecar, while it is registered with the agent
-    #[arg(long, conflicts_with_all = ["state_dir", "sidecar_for", "proxy_id"])]
+    #[arg(long, conflicts_with_all = ["state_dir", "sidecar_for", "proxy_id", "GatewayFlags"])]
     all: bool,
     /// Run the proxy in a child process, and restart it when it ends; SIGUSR2 upgrades both processes to the installed
     /// binary without refusing connections
@@ -70,16 +77,25 @@ pub(crate) struct Proxy {
     /// Level of the log on standard error: error, warn, info, debug or trace
     #[arg(long, value_name = "LEVEL", default_value = "info")]
     log_level: tracing::Level,
-    // This field is last, because clap shows all flags after it under its help heading.
+    // These fields are last, because clap shows all later flags under their help headings.
     #[command(flatten)]
     sidecar: SidecarFlags,
+    #[command(flatten)]
+    gateway: GatewayFlags,
     #[command(flatten)]
     unregistered: UnregisteredFlags,
 }
 
+/// Where the registration with which a proxy starts comes from.
+#[derive(PartialEq)]
+enum Source {
+    Agent,
+    StateDir,
+}
+
 impl Proxy {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        self.unregistered.refuse()?;
+        self.unregistered.refuse(&self.gateway)?;
         let (filter, level) = reload::Layer::new(LevelFilter::from_level(self.log_level));
         let log = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
         let log = log.with_ansi(std::io::stderr().is_terminal());
@@ -99,15 +115,15 @@ impl Proxy {
                 let why = "--supervise needs a state directory for hot restarts: leave out one of the flags";
                 return Err(Failure::new(format!("--state-dir \"\": {why}")));
             }
-            return supervisor::run(Sidecars::One(self.sidecar.requested_id(env)?), env).await;
+            return supervisor::run(Sidecars::One(self.gateway.requested_id(&self.sidecar, env)?), env).await;
         }
         let admin = admin_address(self.admin_bind.as_deref().unwrap_or(ADMIN))?;
-        let requested_id = &*self.sidecar.requested_id(env)?;
+        let requested_id = &*self.gateway.requested_id(&self.sidecar, env)?;
         let path = self.state_dir.as_ref().map_or_else(|| default_dir(env, requested_id), PathBuf::from);
         // With --hot-restart, the process that uses the state directory releases the directory to this process.
         let predecessor = self.hot_restart.then(|| ask_predecessor(&path)).flatten();
         let known = path.is_dir().then(|| open_state(&path));
-        let resolved = self.resolve(env, known.as_ref().and_then(Option::as_ref)).await?;
+        let (resolved, source) = self.resolve(env, known.as_ref().and_then(Option::as_ref)).await?;
         // The state directory is created only now, so that an ID that the agent does not know leaves no directory
         // behind.
         let state = known.unwrap_or_else(|| if path.as_os_str().is_empty() { None } else { open_state(&path) });
@@ -125,7 +141,12 @@ impl Proxy {
             predecessor,
         };
         let stop = stop_signal()?.map(drop);
-        let outcome = weft_proxy_lite::run(settings, stop).await;
+        let mut running = pin!(weft_proxy_lite::run(settings, stop));
+        let must_register = source == Source::StateDir && self.gateway.registers();
+        let outcome = tokio::select! {
+            outcome = &mut running => outcome,
+            () = self.register_when_available(env), if must_register => running.await,
+        };
         outcome.map_err(|error| Failure::new(format!("==> {error:#}")))?;
         Ok(DONE)
     }
@@ -133,16 +154,16 @@ impl Proxy {
 
 impl Proxy {
     /// Queries the agent for the proxy's registration. While the agent is unavailable, the saved registration is used.
-    async fn resolve(&self, env: &Env, state: Option<&StateDir>) -> Result<ResolvedProxy, Failure> {
-        let requested_id = &*self.sidecar.requested_id(env)?;
+    async fn resolve(&self, env: &Env, state: Option<&StateDir>) -> Result<(ResolvedProxy, Source), Failure> {
+        let requested_id = &*self.gateway.requested_id(&self.sidecar, env)?;
         let saved = state.map(|state| SavedConfig::read(state, requested_id)).transpose().unwrap_or_else(|why| {
             tracing::warn!("cannot read the proxy's saved registration from the state directory: {why}");
             None
         });
-        let Some(saved) = saved.flatten() else { return self.query_agent(env).await };
+        let Some(saved) = saved.flatten() else { return Ok((self.query_agent(env).await?, Source::Agent)) };
         // An agent that does not answer must not delay a proxy that can start with its saved registration.
         match timeout(AGENT_TIMEOUT, self.query_agent(env)).await {
-            Ok(Ok(resolved)) => return Ok(resolved),
+            Ok(Ok(resolved)) => return Ok((resolved, Source::Agent)),
             Ok(Err(failure)) => {
                 if !timeout(AGENT_TIMEOUT, self.sidecar.agent_is_unavailable(env)).await.unwrap_or(true) {
                     return Err(failure);
@@ -152,17 +173,27 @@ impl Proxy {
             Err(_) => tracing::warn!("the agent did not respond within {} seconds", AGENT_TIMEOUT.as_secs()),
         }
         tracing::warn!("starting the proxy {:?} with its saved registration", saved.id);
-        self.sidecar.resolve_saved(env, saved)
+        Ok((self.sidecar.resolve_saved(env, saved)?, Source::StateDir))
+    }
+
+    /// Registers a gateway that has started without the agent, which may have lost the registration or have an older one.
+    async fn register_when_available(&self, env: &Env) {
+        let mut logged = String::new();
+        loop {
+            sleep(REGISTRATION_INTERVAL).await;
+            match timeout(AGENT_TIMEOUT, self.gateway.resolve(&self.sidecar, env, false)).await {
+                Ok(Ok(_)) => return,
+                Ok(Err(failure)) if failure.message != logged => {
+                    tracing::warn!("cannot register the gateway yet: {failure}");
+                    logged = failure.message;
+                }
+                Ok(Err(_)) | Err(_) => {}
+            }
+        }
     }
 
     async fn query_agent(&self, env: &Env) -> Result<ResolvedProxy, Failure> {
-        let resolved = self.sidecar.resolve(env, false).await?;
-        if resolved.kind.is_gateway() {
-            let id = &resolved.proxy.id;
-            return Err(Failure::new(format!(
-                "{id} is a gateway, and weft's own proxy runs only sidecars: use \"weft connect envoy --proxy-id {id}\""
-            )));
-        }
+        let resolved = self.gateway.resolve(&self.sidecar, env, false).await?;
         control_plane::warn_if_unreachable(&resolved.control_plane, resolved.tls(env)?.as_ref()).await;
         Ok(resolved)
     }

@@ -37,7 +37,7 @@ const FORMER: &str = "WEFT_FORMER_PROXIES";
 
 /// The sidecars for which the supervisor runs proxy processes.
 pub(super) enum Sidecars {
-    /// The sidecar that the command line selects, by this ID.
+    /// The sidecar or gateway that the command line selects, by this ID.
     One(String),
     /// All sidecars that are registered with the agent.
     All(Box<Client>),

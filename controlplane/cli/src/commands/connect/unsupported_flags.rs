@@ -1,5 +1,6 @@
 //! The flags of Consul's `connect` that weft does not support, and the reasons.
 
+use super::gateway::GatewayFlags;
 use crate::failure::Failure;
 
 const UNREGISTERED: &str =
@@ -9,32 +10,27 @@ const UNREGISTERED: &str =
 #[derive(Debug, clap::Args)]
 pub(super) struct UnregisteredFlags {
     #[arg(long, hide = true)]
-    service: Option<String>,
-    #[arg(long, hide = true)]
     service_addr: Option<String>,
     #[arg(long, hide = true)]
     listen: Option<String>,
     #[arg(long, hide = true)]
     upstream: Vec<String>,
     #[arg(long, hide = true)]
-    register: bool,
-    #[arg(long, hide = true)]
     register_id: Option<String>,
 }
 
 impl UnregisteredFlags {
     /// Returns an error if a flag for a proxy without a registration is given.
-    pub(super) fn refuse(&self) -> Result<(), Failure> {
+    pub(super) fn refuse(&self, gateway: &GatewayFlags) -> Result<(), Failure> {
         let given = [
-            ("--service", self.service.is_some()),
             ("--service-addr", self.service_addr.is_some()),
             ("--listen", self.listen.is_some()),
             ("--upstream", !self.upstream.is_empty()),
-            ("--register", self.register),
             ("--register-id", self.register_id.is_some()),
         ];
-        match given.iter().find(|(_, is_given)| *is_given) {
-            Some((flag, _)) => Err(Failure::new(format!("{flag}: {UNREGISTERED}"))),
+        let given = given.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag));
+        match gateway.flag_of_builtin_proxy().or(given) {
+            Some(flag) => Err(Failure::new(format!("{flag}: {UNREGISTERED}"))),
             None => Ok(()),
         }
     }

@@ -88,23 +88,9 @@ impl Envoy {
         Err(start::replace_process(binary, &bootstrap, &self.extra, &drain))
     }
 
-    /// Queries the agent for the sidecar or gateway that the flags select, after registering the gateway if they say so.
-    async fn resolve(&self, env: &Env) -> Result<ResolvedProxy, Failure> {
-        let central = !self.no_central_config;
-        let Some(kind) = self.gateway.kind()? else { return self.sidecar.resolve(env, central).await };
-        let client = self.sidecar.client(env)?.with_service_tokens().await?;
-        let id = self.gateway.select(&client, kind, self.sidecar.gateway_id(env)?).await?;
-        let resolved = self.sidecar.resolve_id(env, client, &id, central).await?;
-        if resolved.kind != kind {
-            let (found, expected) = (resolved.kind.as_str(), kind.as_str());
-            return Err(Failure::new(format!("--gateway: {id} is registered as {found}, not as {expected}")));
-        }
-        Ok(resolved)
-    }
-
     async fn build(&self, env: &Env) -> Result<(String, Drain), Failure> {
         let admin = admin_address(&self.admin_bind)?;
-        let resolved = self.resolve(env).await?;
+        let resolved = self.gateway.resolve(&self.sidecar, env, !self.no_central_config).await?;
         let ResolvedProxy { client, proxy, control_plane, tls_settings, .. } = &resolved;
         let tls = match control_plane.iter().any(Address::is_secure) {
             true => ControlPlaneTls {
