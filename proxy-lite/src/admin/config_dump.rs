@@ -13,7 +13,7 @@ use crate::access_log::AccessLogs;
 use crate::address::NetAddr;
 use crate::config::{ByName, Cluster, Discovery, Endpoints, FilterChain, Listener};
 use crate::filter::Rules;
-use crate::routes::{Action, Routes};
+use crate::routes::{Action, Host, Routes};
 use crate::tls::Transport;
 
 /// The whole response to `/config_dump`. `include_eds` adds the endpoints.
@@ -129,8 +129,16 @@ fn assignment(name: &str, endpoints: &Endpoints) -> Value {
 }
 
 fn routes(name: &str, routes: &Routes) -> Value {
-    let list = routes.list.iter().map(|route| {
+    let hosts: Vec<_> = routes.hosts.iter().map(|host| virtual_host(routes, host)).collect();
+    json!({ "name": name, "virtual_hosts": hosts })
+}
+
+fn virtual_host(routes: &Routes, host: &Host) -> Value {
+    let list = host.list.iter().map(|route| {
         let mut text = json!({ "name": route.name, "match": format!("{:?}", route.criteria) });
+        if let Some(name) = &route.jwt_requirement {
+            text["typed_per_filter_config"] = json!({ "envoy.filters.http.jwt_authn": { "requirement_name": name } });
+        }
         match &route.action {
             Action::Forward(forward) => {
                 let clusters = forward
@@ -147,12 +155,10 @@ fn routes(name: &str, routes: &Routes) -> Value {
         text
     });
     json!({
-        "name": name,
-        "virtual_hosts": [{
-            "domains": ["*"],
-            "routes": list.collect::<Vec<_>>(),
-            "typed_per_filter_config": { "envoy.filters.http.rbac": described(routes.rules.as_ref()) },
-        }],
+        "name": host.name,
+        "domains": host.domains.iter().map(|domain| &**domain).collect::<Vec<_>>(),
+        "routes": list.collect::<Vec<_>>(),
+        "typed_per_filter_config": { "envoy.filters.http.rbac": described(routes.rules.as_ref()) },
     })
 }
 

@@ -24,7 +24,9 @@ pub(crate) use cluster::{
 pub(crate) use endpoints::{Endpoint, Endpoints};
 pub(crate) use kind::Kind;
 pub(crate) use listener::{ClientCert, ConnectionSource, FilterChain, HttpSettings, Listener, Slashes, Underscores};
+#[cfg(test)]
+pub(crate) use resource::Resource;
 pub use resource::check_resource;
-pub(crate) use resource::{ByName, OwnLeaf, Resource, Resources};
+pub(crate) use resource::{ByName, OwnLeaf, Resources};
 pub(crate) use tcp_proxy::TcpProxy;
 pub(crate) use tracer::{TraceProtocol, Tracer};

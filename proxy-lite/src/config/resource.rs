@@ -9,7 +9,6 @@ use weft_proto::envoy::core::TypedExtensionConfig;
 use weft_proto::envoy::endpoint::ClusterLoadAssignment;
 use weft_proto::envoy::extension::tls::Secret;
 use weft_proto::envoy::listener::Listener as WireListener;
-use weft_proto::envoy::route::RouteConfiguration;
 
 use super::cluster::Cluster;
 use super::destinations::Destinations;
@@ -76,7 +75,7 @@ impl Resource {
                 let (listener, chains) = Listener::read(&WireListener::decode(bytes).map_err(damaged)?)?;
                 Self::Listener(listener, chains)
             }
-            Kind::Routes => Self::Routes(Routes::read(&RouteConfiguration::decode(bytes).map_err(damaged)?)?),
+            Kind::Routes => Self::Routes(Routes::read(bytes, None)?),
             Kind::Secret => match SecretContent::read(&Secret::decode(bytes).map_err(damaged)?)? {
                 SecretContent::Leaf(leaf) => Self::Leaf(leaf),
                 SecretContent::Roots(roots) => Self::Roots(roots),
@@ -95,6 +94,14 @@ pub fn check_resource(type_url: &str, bytes: &[u8]) -> Result<(), String> {
 }
 
 impl Resources {
+    /// Like [`Resource::read`]. A route configuration shares its unchanged parts with its current version.
+    pub(crate) fn read(&self, kind: Kind, name: &str, bytes: &[u8]) -> Result<Resource, Fault> {
+        match self.routes.get(name).filter(|_| kind == Kind::Routes) {
+            Some(former) => Routes::read(bytes, Some(former)).map(Resource::Routes),
+            None => Resource::read(kind, bytes),
+        }
+    }
+
     pub(crate) fn insert(&mut self, name: String, resource: Resource) {
         match resource {
             Resource::Cluster(cluster) => drop(Arc::make_mut(&mut self.clusters).insert(name, cluster.into())),

@@ -30,7 +30,8 @@ pub(crate) struct RequestInfo {
     pub(crate) is_on_stream: bool,
     /// The client speaks gRPC over HTTP/1.1: see `request/grpc_bridge.rs`.
     pub(crate) is_bridged: bool,
-    /// The client is another proxy, which must not take a header of the application for the name of a rule.
+    /// The client gets no header with the name of a rule: it is another proxy, which would believe the application, or it is
+    /// outside the mesh.
     pub(crate) is_inbound: bool,
     /// When a gRPC call ends, however far it has come, and by which limit.
     pub(crate) deadline: Option<(Instant, Expired)>,

@@ -1,5 +1,9 @@
 //! String matchers.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 use regex::bytes::{Regex, RegexBuilder};
 use weft_proto::envoy::matcher::StringMatcher;
 use weft_proto::envoy::matcher::string_matcher::MatchPattern;
@@ -9,6 +13,9 @@ use crate::decode::Fault;
 /// The maximum size of a compiled regular expression in bytes. It is large, because intentions compile to long
 /// expressions.
 pub(crate) const REGEX_BYTES_MAX: usize = 64 << 20;
+
+/// The regular expressions in use, by their patterns. Thousands of routes may have the same one, for methods or ambiguous paths.
+static COMPILED: Mutex<BTreeMap<String, Weak<Regex>>> = Mutex::new(BTreeMap::new());
 
 /// Envoy's `StringMatcher`.
 #[derive(Clone, Debug)]
@@ -25,7 +32,7 @@ enum Form {
     Suffix(Vec<u8>),
     Contains(Vec<u8>),
     /// A regular expression that has to match the whole text.
-    Regex(Regex),
+    Regex(Arc<Regex>),
 }
 
 impl TextMatcher {
@@ -67,9 +74,19 @@ impl TextMatcher {
 }
 
 /// Compiles a regular expression that matches the whole text, with the semantics of RE2 on bytes.
-fn whole(pattern: &str) -> Result<Regex, Fault> {
+fn whole(pattern: &str) -> Result<Arc<Regex>, Fault> {
+    let mut compiled = COMPILED.lock();
+    if let Some(known) = compiled.get(pattern).and_then(Weak::upgrade) {
+        return Ok(known);
+    }
     let regex = RegexBuilder::new(&format!("\\A(?:{pattern})\\z")).unicode(false).size_limit(REGEX_BYTES_MAX).build();
-    regex.map_err(|error| format!("the regular expression {pattern:?} is not supported: {error}"))
+    let regex =
+        Arc::new(regex.map_err(|error| format!("the regular expression {pattern:?} is not supported: {error}"))?);
+    if compiled.len().is_power_of_two() {
+        compiled.retain(|_, regex| regex.strong_count() > 0);
+    }
+    compiled.insert(pattern.to_owned(), Arc::downgrade(&regex));
+    Ok(regex)
 }
 
 #[cfg(test)]

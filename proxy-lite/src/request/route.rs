@@ -46,6 +46,10 @@ impl Incoming<'_> {
             return self.reply(Failure::NoRoute.reply());
         };
         self.record.set_route(route);
+        if !route.allows(self.sent) {
+            self.record.listener().stats.judged(false);
+            return self.reply_for(route, Failure::Denied.reply());
+        }
         let takes_websockets = match &route.action {
             Action::Forward(forward) => forward.takes_websockets,
             Action::Redirect(_) | Action::Respond(_) => None,
@@ -171,7 +175,7 @@ impl Incoming<'_> {
                 keeps_alive,
                 is_on_stream,
                 is_bridged,
-                is_inbound: self.caller.peer.is_some(),
+                is_inbound: self.caller.peer.is_some() || self.http.routes.hides_rules,
                 deadline,
             },
             is_grpc,

@@ -1,6 +1,6 @@
 //! The action of a route that forwards requests to clusters.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use weft_proto::envoy::route::route_action::{ClusterSpecifier, HostRewriteSpecifier};
@@ -26,6 +26,8 @@ pub(crate) struct Forward {
     pub(crate) takes_websockets: Option<bool>,
     pub(crate) path: Option<PathRewrite>,
     pub(crate) host: Option<HostRewrite>,
+    /// The host of a request becomes the host name of its endpoint, if that has one: `auto_host_rewrite`.
+    pub(crate) takes_endpoint_host: bool,
     pub(crate) retries: Option<Arc<RetryPolicy>>,
     pub(crate) hash_policies: Vec<HashPolicy>,
     pub(crate) mirrors: Vec<Mirror>,
@@ -55,16 +57,44 @@ pub(crate) struct WeightedCluster {
 pub(super) struct ClusterNames {
     pub(super) list: Vec<String>,
     known: HashMap<String, usize>,
+    /// The indexes in `list` without a name.
+    free: Vec<usize>,
+    /// The indexes that routes have got since the last [`ClusterNames::take_used`].
+    used: BTreeSet<usize>,
 }
 
 impl ClusterNames {
-    pub(super) fn index(&mut self, name: &str) -> usize {
-        if let Some(index) = self.known.get(name) {
-            return *index;
+    /// Begins with some names of a former list, at their former indexes.
+    pub(super) fn keeping<'a>(former: &[String], kept: impl Iterator<Item = &'a usize>) -> Self {
+        let mut names = Self::default();
+        for &index in kept {
+            if names.list.get(index).is_none_or(String::is_empty) {
+                names.set(index, &former[index]);
+            }
         }
-        self.list.push(name.to_owned());
-        self.known.insert(name.to_owned(), self.list.len() - 1);
-        self.list.len() - 1
+        let is_free = |index: &usize| names.known.get(&names.list[*index]) != Some(index);
+        names.free = (0..names.list.len()).rev().filter(is_free).collect();
+        names
+    }
+
+    pub(super) fn index(&mut self, name: &str) -> usize {
+        let index = self.known.get(name).copied().unwrap_or_else(|| {
+            let index = self.free.pop().unwrap_or(self.list.len());
+            self.set(index, name);
+            index
+        });
+        self.used.insert(index);
+        index
+    }
+
+    pub(super) fn take_used(&mut self) -> Vec<usize> {
+        std::mem::take(&mut self.used).into_iter().collect()
+    }
+
+    fn set(&mut self, index: usize, name: &str) {
+        self.list.resize(self.list.len().max(index + 1), String::new());
+        name.clone_into(&mut self.list[index]);
+        self.known.insert(name.to_owned(), index);
     }
 }
 
@@ -89,11 +119,17 @@ impl Forward {
             takes_websockets: takes_websockets(upgrades)?,
             path: PathRewrite::read(prefix, &wire.prefix_rewrite, wire.regex_rewrite.as_ref())?,
             host: match &wire.host_rewrite_specifier {
-                None => None,
+                None | Some(HostRewriteSpecifier::AutoHostRewrite(_)) => None,
                 Some(HostRewriteSpecifier::HostRewriteLiteral(host)) => visible("host_rewrite_literal", host)
                     .map(|host| HostRewrite { host, tells_former: wire.append_x_forwarded_host }),
-                Some(_) => return Err("the host can only be rewritten by host_rewrite_literal".to_owned()),
+                Some(_) => {
+                    return Err(
+                        "the host can only be rewritten by host_rewrite_literal or auto_host_rewrite".to_owned()
+                    );
+                }
             },
+            takes_endpoint_host: wire.host_rewrite_specifier
+                == Some(HostRewriteSpecifier::AutoHostRewrite(BoolValue { value: true })),
             hash_policies: wire.hash_policy.iter().map(HashPolicy::read).collect::<Result<_, _>>()?,
             mirrors: wire
                 .request_mirror_policies
@@ -113,6 +149,7 @@ impl Forward {
     pub(super) fn is_plain(&self) -> bool {
         self.path.is_none()
             && self.host.is_none()
+            && !self.takes_endpoint_host
             && self.retries.is_none()
             && self.hash_policies.is_empty()
             && self.mirrors.is_empty()

@@ -1,11 +1,14 @@
-//! A route configuration: the RBAC rules for its requests, and the routes. The first route that matches a request
-//! decides what happens to it.
+//! A route configuration: the RBAC rules for its requests, and the virtual hosts with their routes. The first route of its
+//! host that matches a request decides what happens to it.
 
 mod criteria;
+mod domains;
+mod encoded;
 mod fault;
 mod forward;
 mod hash_policy;
 mod header_changes;
+mod host;
 mod mirror;
 mod redirect;
 mod retry;
@@ -16,29 +19,34 @@ mod route;
 mod tests;
 mod timeouts;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use weft_proto::envoy::filter::http::rbac::RbacPerRoute;
 use weft_proto::envoy::rbac::Rbac;
 use weft_proto::envoy::route::{RouteConfiguration, VirtualHost};
+use weft_proto::{Any, Message as _};
 
 pub(crate) use criteria::Random;
 pub(crate) use fault::InjectedFaults;
 pub(crate) use forward::{Forward, WeightedCluster, takes_websockets};
 pub(crate) use hash_policy::{HashPolicy, RequestHash};
 pub(crate) use header_changes::HeaderChanges;
+pub(crate) use host::Host;
 pub(crate) use mirror::Mirror;
 pub(crate) use retry::{RetryPolicy, RetryReason};
 pub(crate) use rewrite::PathRewrite;
 pub(crate) use route::{Action, Route};
 pub(crate) use timeouts::{Expired, Timeouts};
 
+use crate::access_log::agent::RULE_HEADER;
 use crate::decode::refuse::only;
 use crate::decode::{Fault, unpack};
 use crate::filter::{RBAC, Rules};
 use crate::matcher::RequestAttributes;
+use domains::Domains;
 use forward::ClusterNames;
-use route::Shared;
+use redirect::split_port;
 
 const RULE_NAMES: &str = "weft.rule";
 
@@ -52,68 +60,109 @@ pub(crate) struct Routes {
     pub(crate) audit_prefix: Option<Arc<str>>,
     /// RBAC rules that only name the rule by which a request is denied.
     pub(crate) denials: Option<Rules>,
-    pub(crate) list: Vec<Arc<Route>>,
-    /// The names of the clusters that the routes refer to by their index in this list.
+    pub(crate) hosts: Vec<Arc<Host>>,
+    /// The names of the clusters that the routes refer to by their index in this list. An unused index has an empty name.
     pub(crate) clusters: Vec<String>,
+    /// Responses lose the header with the name of a denying rule. As a header change, that would leave no route plain.
+    pub(crate) hides_rules: bool,
+    /// `None`: the first virtual host gets all requests.
+    index: Option<Box<Index>>,
+}
+
+/// What only the tables of gateways need.
+#[derive(Clone, Debug)]
+struct Index {
+    domains: Domains,
+    /// The route configuration without its virtual hosts.
+    table: RouteConfiguration,
 }
 
 impl Routes {
-    pub(crate) fn read(wire: &RouteConfiguration) -> Result<Self, Fault> {
+    /// Reads an encoded route configuration. It shares its unchanged virtual hosts with `former`, its last version.
+    pub(crate) fn read(bytes: &[u8], former: Option<&Self>) -> Result<Self, Fault> {
+        let damaged = |error| format!("the message cannot be decoded: {error}");
+        let (mut table, hosts) = encoded::split(bytes).map_err(damaged)?;
         only!(
-            wire,
+            table,
             reads [
-                name, virtual_hosts, request_headers_to_add, request_headers_to_remove, response_headers_to_add,
-                response_headers_to_remove, most_specific_header_mutations_wins, max_direct_response_body_size_bytes
+                name, request_headers_to_add, request_headers_to_remove, response_headers_to_add,
+                response_headers_to_remove, most_specific_header_mutations_wins, max_direct_response_body_size_bytes,
+                ignore_port_in_host_matching
             ],
-            ignores [validate_clusters, ignore_port_in_host_matching, metadata]
+            ignores [validate_clusters, metadata]
         );
-        let [host] = wire.virtual_hosts.as_slice() else {
-            return Err("expected exactly one virtual host".to_owned());
-        };
-        if host.domains != ["*"] {
-            return Err("the domains of the virtual host have to be *".to_owned());
+        let hides_rules = table.response_headers_to_remove.extract_if(.., |name| name == RULE_HEADER).count() > 0;
+        let (kept, mut names) = former.unwrap_or(&Self::default()).unchanged(&table, &hosts);
+        let (mut routes, mut domains) = (Self { hides_rules, ..Self::default() }, Domains::default());
+        for (position, (encoded, kept)) in hosts.iter().zip(kept).enumerate() {
+            let host = if let Some(kept) = kept {
+                kept
+            } else {
+                let wire = VirtualHost::decode(*encoded).map_err(damaged)?;
+                let mut host = Host::read(&wire, &table, &mut names)?;
+                if hosts.len() == 1 {
+                    routes.read_rules(&wire.typed_per_filter_config)?;
+                } else if wire.typed_per_filter_config.is_empty() {
+                    host.encoded = (*encoded).into();
+                } else {
+                    return Err("typed_per_filter_config is not supported for one of several virtual hosts".to_owned());
+                }
+                Arc::new(host)
+            };
+            host.domains.iter().try_for_each(|domain| domains.insert(domain, position))?;
+            routes.hosts.push(host);
         }
-        only!(
-            host,
-            reads [
-                domains, routes, typed_per_filter_config, request_headers_to_add, request_headers_to_remove,
-                response_headers_to_add, response_headers_to_remove
-            ],
-            ignores [name, virtual_clusters, metadata]
-        );
-        let (shared, mut names) = (Shared::read(wire, host)?, ClusterNames::default());
-        let routes = host.routes.iter().enumerate().map(|(index, route)| {
-            let read = Route::read(route, &shared, &mut names).map(Arc::new);
-            read.map_err(|fault| format!("route {} ({:?}): {fault}", index + 1, route.name))
-        });
-        if let Some(filter) =
-            host.typed_per_filter_config.keys().find(|name| ![RBAC, RULE_NAMES].contains(&name.as_str()))
-        {
-            return Err(format!("typed_per_filter_config of {filter} is not supported for a virtual host"));
-        }
-        let ((rules, audit, audit_prefix), (None, denials, _)) = (rules(host, RBAC)?, rules(host, RULE_NAMES)?) else {
-            return Err(format!("the filter {RULE_NAMES} can only have shadow rules"));
-        };
-        Ok(Self { list: routes.collect::<Result<_, _>>()?, clusters: names.list, rules, audit, audit_prefix, denials })
+        let index = (domains.only() != Some(0)).then(|| Box::new(Index { domains, table }));
+        Ok(Self { clusters: names.list, index, ..routes })
     }
 
-    /// The first route that matches a request.
-    pub(crate) fn find(&self, request: &dyn RequestAttributes, random: &Random) -> Option<&Arc<Route>> {
-        if let Some(first) = self.list.first().filter(|route| route.criteria.is_any()) {
-            return Some(first);
+    /// For each virtual host of a new version, the equal one of this version; and the clusters that these hosts use.
+    fn unchanged(&self, table: &RouteConfiguration, hosts: &[&[u8]]) -> (Vec<Option<Arc<Host>>>, ClusterNames) {
+        let has_same_settings = self.index.as_ref().is_some_and(|index| index.table == *table);
+        let known = if has_same_settings { self.hosts.as_slice() } else { &[] };
+        let known: HashMap<_, _> = known.iter().map(|host| (host.name.as_bytes(), host)).collect();
+        let equal =
+            |new: &&[u8]| known.get(encoded::name(new)?).copied().filter(|host| *host.encoded == **new).cloned();
+        let kept: Vec<_> = hosts.iter().map(equal).collect();
+        let names = ClusterNames::keeping(&self.clusters, kept.iter().flatten().flat_map(|host| &host.clusters));
+        (kept, names)
+    }
+
+    fn read_rules(&mut self, filters: &HashMap<String, Any>) -> Result<(), Fault> {
+        if let Some(filter) = filters.keys().find(|name| ![RBAC, RULE_NAMES].contains(&name.as_str())) {
+            return Err(format!("typed_per_filter_config of {filter} is not supported for a virtual host"));
         }
-        let path = request.path();
-        self.list.iter().find(|route| route.criteria.hold(path, request, random))
+        (self.rules, self.audit, self.audit_prefix) = rules(filters.get(RBAC))?;
+        let (None, denials, _) = rules(filters.get(RULE_NAMES))? else {
+            return Err(format!("the filter {RULE_NAMES} can only have shadow rules"));
+        };
+        self.denials = denials;
+        Ok(())
+    }
+
+    /// The first route of the request's virtual host that matches the request.
+    pub(crate) fn find(&self, request: &dyn RequestAttributes, random: &Random) -> Option<&Arc<Route>> {
+        let position = self.index.as_ref().map_or(Some(0), |index| index.find(request))?;
+        self.hosts.get(position)?.find(request, random)
+    }
+}
+
+impl Index {
+    fn find(&self, request: &dyn RequestAttributes) -> Option<usize> {
+        let host = request.header(":authority")?;
+        let host = std::str::from_utf8(&host).ok()?;
+        let without_port = split_port(host).filter(|_| self.table.ignore_port_in_host_matching);
+        self.domains.find(without_port.map_or(host, |(name, _)| name))
     }
 }
 
 /// The rules of an RBAC filter, its shadow rules, and their prefix.
 type FilterRules = (Option<Rules>, Option<Rules>, Option<Arc<str>>);
 
-/// The configuration of a virtual host for an RBAC filter.
-fn rules(host: &VirtualHost, filter: &str) -> Result<FilterRules, Fault> {
-    let Some(config) = host.typed_per_filter_config.get(filter) else { return Ok((None, None, None)) };
-    let own = unpack::<RbacPerRoute>(config)?.rbac.ok_or("RBAC cannot be disabled for a virtual host")?;
+/// The configuration of a virtual host or a route for an RBAC filter.
+fn rules(config: Option<&Any>) -> Result<FilterRules, Fault> {
+    let Some(config) = config else { return Ok((None, None, None)) };
+    let own = unpack::<RbacPerRoute>(config)?.rbac.ok_or("RBAC cannot be disabled for a virtual host or a route")?;
     if own.matcher.is_some() || own.shadow_matcher.is_some() {
         return Err("RBAC matchers are not supported".to_owned());
     }

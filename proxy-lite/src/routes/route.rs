@@ -1,5 +1,8 @@
 //! A route: the requests that it matches, and what happens to them.
 
+use weft_proto::Any;
+use weft_proto::envoy::filter::http::jwt_authn::PerRouteConfig;
+use weft_proto::envoy::filter::http::jwt_authn::per_route_config::RequirementSpecifier;
 use weft_proto::envoy::route::route::Action as WireAction;
 use weft_proto::envoy::route::{Route as Wire, RouteConfiguration, VirtualHost};
 
@@ -10,9 +13,13 @@ use super::header_changes::{HeaderChanges, Levels};
 use super::redirect::{DirectResponse, Redirect};
 use crate::decode::refuse::only;
 use crate::decode::{Fault, unpack};
+use crate::filter::{RBAC, Rules, Verdict};
+use crate::matcher::RequestAttributes;
 
 /// The name of Envoy's fault filter.
 const FAULT: &str = "envoy.filters.http.fault";
+/// The name of Envoy's filter for JWTs.
+const JWT: &str = "envoy.filters.http.jwt_authn";
 
 /// The default maximum length of the body of a direct response in bytes, as in Envoy.
 const BODY_MAX: u32 = 4096;
@@ -27,6 +34,10 @@ pub(crate) struct Route {
     pub(crate) response_changes: Levels,
     /// The faults for the requests of the route. They have no effect if the listener has no fault filter.
     pub(crate) faults: Option<InjectedFaults>,
+    /// The key in `requirement_map` of the listener's JWT filter; `None`: the route has no requirement of its own.
+    pub(crate) jwt_requirement: Option<Box<str>>,
+    /// The RBAC rules of a gateway's route, with their decision about a client without an identity.
+    rules: Option<Box<(Rules, Verdict)>>,
     /// The route only names a cluster and timeouts, as most routes do.
     pub(crate) is_plain: bool,
 }
@@ -108,13 +119,19 @@ impl Route {
         let read = HeaderChanges::read;
         let request_changes = read(&wire.request_headers_to_add, &wire.request_headers_to_remove)?;
         let response_changes = read(&wire.response_headers_to_add, &wire.response_headers_to_remove)?;
+        let filters = &wire.typed_per_filter_config;
+        if let Some(filter) = filters.keys().find(|filter| ![FAULT, JWT, RBAC].contains(&filter.as_str())) {
+            return Err(format!("typed_per_filter_config of {filter} is not supported for a route"));
+        }
         let mut route = Self {
             name: wire.name.clone(),
             criteria: Criteria::read(matching)?,
             action,
             request_changes: shared.with(request_changes, &shared.request_changes),
             response_changes: shared.with(response_changes, &shared.response_changes),
-            faults: faults(wire)?,
+            faults: filters.get(FAULT).map(|config| InjectedFaults::read(&unpack(config)?)).transpose()?,
+            jwt_requirement: filters.get(JWT).map(jwt_requirement).transpose()?,
+            rules: filters.get(RBAC).map(rules).transpose()?.map(Box::new),
             is_plain: false,
         };
         route.is_plain = route.request_changes.is_empty()
@@ -123,13 +140,24 @@ impl Route {
             && matches!(&route.action, Action::Forward(forward) if forward.is_plain());
         Ok(route)
     }
+
+    /// Whether the route's own RBAC rules allow a request, whose JWTs have been verified before.
+    pub(crate) fn allows(&self, request: &dyn RequestAttributes) -> bool {
+        self.rules.as_deref().is_none_or(|(rules, verdict)| rules.allows_request(verdict, request))
+    }
 }
 
-/// The injected faults of a route. Settings for other filters are an error.
-fn faults(wire: &Wire) -> Result<Option<InjectedFaults>, Fault> {
-    if let Some(filter) = wire.typed_per_filter_config.keys().find(|filter| *filter != FAULT) {
-        return Err(format!("typed_per_filter_config of {filter} is not supported for a route"));
+fn jwt_requirement(config: &Any) -> Result<Box<str>, Fault> {
+    match unpack::<PerRouteConfig>(config)?.requirement_specifier {
+        Some(RequirementSpecifier::RequirementName(name)) => Ok(name.into()),
+        Some(RequirementSpecifier::Disabled(_)) | None => Err(format!("{JWT} needs a requirement_name for a route")),
     }
-    let config = wire.typed_per_filter_config.get(FAULT);
-    config.map(|config| InjectedFaults::read(&unpack(config)?)).transpose()
+}
+
+fn rules(config: &Any) -> Result<(Rules, Verdict), Fault> {
+    let (Some(rules), None, _) = super::rules(Some(config))? else {
+        return Err(format!("{RBAC} needs rules and no shadow rules for a route"));
+    };
+    let verdict = rules.of("");
+    Ok((rules, verdict))
 }

@@ -37,6 +37,10 @@ impl RequestAttributes for Get<'_> {
     }
 }
 
+fn read(table: &RouteConfiguration) -> Result<Routes, Fault> {
+    Routes::read(&table.encode_to_vec(), None)
+}
+
 fn table(routes: Vec<WireRoute>) -> RouteConfiguration {
     let host = VirtualHost { domains: vec!["*".to_owned()], routes, ..VirtualHost::default() };
     RouteConfiguration { virtual_hosts: vec![host], ..RouteConfiguration::default() }
@@ -70,7 +74,7 @@ fn to(cluster: &str) -> ClusterSpecifier {
 
 /// Whether a route with this match takes the request.
 fn fits(matching: RouteMatch, request: &Get<'_>) -> bool {
-    let routes = Routes::read(&table(vec![route("", matching, to("a"))])).unwrap();
+    let routes = read(&table(vec![route("", matching, to("a"))])).unwrap();
     routes.find(request, &LazyCell::new(|| 0)).is_some()
 }
 
@@ -179,7 +183,7 @@ fn the_first_matching_route_decides() {
     let admin = path(PathSpecifier::Prefix("/admin".to_owned()));
     let routes = [("first", admin), ("share", share(30)), ("last", any())];
     let routes = routes.map(|(name, matching)| route(name, matching, to(name)));
-    let routes = Routes::read(&table(routes.to_vec())).unwrap();
+    let routes = read(&table(routes.to_vec())).unwrap();
     assert_eq!(routes.clusters, ["first", "share", "last"]);
     let name = |path: &str, random: fn() -> u64| {
         routes.find(&Get(path, &[]), &LazyCell::new(random)).map(|route| route.name.clone()).unwrap()
@@ -198,11 +202,11 @@ fn requests_are_split_by_weight() {
         };
         let clusters = weights.iter().map(cluster).collect();
         let wire = ClusterSpecifier::WeightedClusters(WeightedCluster { clusters, ..WeightedCluster::default() });
-        Routes::read(&table(vec![route("", any(), wire)]))
+        read(&table(vec![route("", any(), wire)]))
     };
     let routes = split(&[("a", 3), ("none", 0), ("b", 1), ("a", 1)]).unwrap();
     let selected = [|| 0, || 2, || 3, || 4, || 5_u64].map(|random: fn() -> u64| {
-        let Action::Forward(forward) = &routes.list[0].action else { panic!("not forwarded") };
+        let Action::Forward(forward) = &routes.hosts[0].list[0].action else { panic!("not forwarded") };
         routes.clusters[forward.clusters.select(None, &LazyCell::new(random)).unwrap().index].clone()
     });
     assert_eq!(selected, ["a", "a", "b", "a", "a"]);
@@ -214,6 +218,80 @@ fn unsupported_fields_are_named() {
     let mut wire = route("checkout", any(), to("a"));
     let Some(WireAction::Route(action)) = &mut wire.action else { panic!("no action") };
     action.priority = 1;
-    let fault = Routes::read(&table(vec![wire])).unwrap_err();
+    let fault = read(&table(vec![wire])).unwrap_err();
     assert_eq!(fault, "route 1 (\"checkout\"): priority is not supported");
+}
+
+/// A table with a virtual host for each domain, whose requests go to a cluster of the same name.
+fn hosts(domains: impl IntoIterator<Item = impl AsRef<str>>) -> RouteConfiguration {
+    let host = |name: &str| VirtualHost {
+        name: name.to_owned(),
+        domains: vec![name.to_owned()],
+        routes: vec![route("", any(), to(name))],
+        ..VirtualHost::default()
+    };
+    let virtual_hosts = domains.into_iter().map(|domain| host(domain.as_ref())).collect();
+    RouteConfiguration { virtual_hosts, ignore_port_in_host_matching: true, ..RouteConfiguration::default() }
+}
+
+fn cluster_of<'a>(routes: &'a Routes, host: &str) -> Option<&'a str> {
+    let route = routes.find(&Get("/", &[(":authority", host)]), &LazyCell::new(|| 0))?;
+    let Action::Forward(forward) = &route.action else { panic!("not forwarded") };
+    Some(&routes.clusters[forward.clusters.weights().next()?.0])
+}
+
+#[test]
+fn domains_have_the_precedence_of_envoy() {
+    let routes = read(&hosts(["*", "a.*", "a.b.*", "*.test", "*.b.test", "A.b.test", "[::1]"])).unwrap();
+    for (host, domain) in [
+        ("a.B.test:8443", "A.b.test"),
+        ("x.a.b.test", "*.b.test"),
+        (".b.test", "*.test"),
+        ("a.b.c.test", "*.test"),
+        ("a.b.c", "a.b.*"),
+        ("a.b.", "a.*"),
+        ("[::1]", "[::1]"),
+        ("[::1]:80", "[::1]"),
+        ("\u{e9}\u{e9}\u{e9}\u{e9}", "*"),
+        ("", "*"),
+    ] {
+        assert_eq!(cluster_of(&routes, host), Some(domain), "{host}");
+    }
+    let with_ports = read(&RouteConfiguration { ignore_port_in_host_matching: false, ..hosts(["a:80"]) }).unwrap();
+    assert_eq!(["a:80", "a"].map(|host| cluster_of(&with_ports, host)), [Some("a:80"), None]);
+    assert_eq!(cluster_of(&read(&hosts([""; 0])).unwrap(), "a"), None);
+    assert_eq!(read(&hosts(["a", "A"])).unwrap_err(), "the domain a appears twice");
+}
+
+#[test]
+fn a_new_version_reads_only_its_changed_hosts() {
+    for count in [10, 100] {
+        let mut wire = hosts((0..count).map(|host| format!("h{host}")));
+        let former = read(&wire).unwrap();
+        let read_again = |wire: &RouteConfiguration| {
+            let routes = Routes::read(&wire.encode_to_vec(), Some(&former)).unwrap();
+            (routes.hosts.iter().filter(|host| Arc::strong_count(host) == 1).count(), routes)
+        };
+        wire.virtual_hosts[3].routes = vec![route("", any(), to("new"))];
+        wire.virtual_hosts.remove(1);
+        let (new, routes) = read_again(&wire);
+        assert_eq!((new, routes.clusters.len()), (1, count));
+        assert_eq!(routes.clusters[..5], ["h0", "new", "h2", "", "h4"]);
+        assert_eq!(["h1", "h3", "h9"].map(|host| cluster_of(&routes, host)), [None, Some("new"), Some("h9")]);
+        wire.request_headers_to_remove.push("x-secret".to_owned());
+        assert_eq!(read_again(&wire).0, count - 1, "the settings of the table apply to all hosts");
+    }
+}
+
+#[test]
+fn the_rules_of_a_route_apply_and_those_of_one_among_several_hosts_are_rejected() {
+    let allows_nothing =
+        weft_proto::envoy::filter::http::rbac::Rbac { rules: Some(Rbac::default()), ..Default::default() };
+    let filters = HashMap::from([(RBAC.to_owned(), weft_proto::any(&RbacPerRoute { rbac: Some(allows_nothing) }))]);
+    let mut wire = hosts(["a", "b"]);
+    wire.virtual_hosts[0].routes[0].typed_per_filter_config.clone_from(&filters);
+    let routes = read(&wire).unwrap();
+    assert_eq!([0, 1].map(|host| routes.hosts[host].list[0].allows(&Get("/", &[]))), [false, true]);
+    wire.virtual_hosts[1].typed_per_filter_config = filters;
+    assert!(read(&wire).is_err());
 }

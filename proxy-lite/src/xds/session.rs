@@ -10,7 +10,7 @@ use weft_proto::envoy::core::Node;
 use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse, Resource as WireResource};
 use weft_proto::google::rpc::Status;
 
-use crate::config::{Kind, Resource, Resources};
+use crate::config::{Kind, Resources};
 
 /// `INVALID_ARGUMENT`
 const REFUSED: i32 = 3;
@@ -128,7 +128,7 @@ impl Session {
             }
             received.names.insert(name.clone());
             let bytes = resource.resource.map(|any| any.value).unwrap_or_default();
-            match Resource::read(kind, &bytes) {
+            match self.resources.read(kind, &name, &bytes) {
                 Ok(read) => {
                     self.resources.insert(name.clone(), read);
                     let message = self.has_messages.then(|| Bytes::from(bytes));
