@@ -2,7 +2,7 @@
 //! is derived once per change.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use weft_model::config_entry::{Destination, InlineCertificate, Protocol};
 use weft_model::discovery_chain::Target;
@@ -21,7 +21,7 @@ use crate::exposed_checks::{self, ExposedCheck};
 use crate::memo::{Derived, Memo};
 use crate::mesh_gateways::{self, GatewayMode};
 use crate::peers::ImportedRoutes;
-use crate::plan::{self, ListenerForm, Owners};
+use crate::plan::{self, CachedRoutes, HttpRoutes, ListenerForm, Owners};
 use crate::settings::{self, Settings};
 use crate::trust::{self, Trust};
 
@@ -65,6 +65,7 @@ pub struct Mesh {
     gateways: Memo<Option<Origin>, Endpoints>,
     authorizations: Memo<(ServiceName, Protocol), Option<Authorization>>,
     exposed_checks: Memo<NodeName, Vec<ExposedCheck>>,
+    http_routes: Memo<(ServiceName, ListenerForm), Mutex<HttpRoutes>>,
     settings: Memo<(), Settings>,
     trust: Memo<(), Option<Trust>>,
     /// `None`: transparent proxies are planned with all destinations.
@@ -87,6 +88,7 @@ impl Mesh {
             gateways: Memo::with_room(ROOM),
             authorizations: Memo::with_room(ROOM),
             exposed_checks: Memo::with_room(ROOM),
+            http_routes: Memo::with_room(8),
             settings: Memo::with_room(ROOM),
             trust: Memo::with_room(ROOM),
             sample: None,
@@ -234,6 +236,11 @@ impl Mesh {
     /// The checks that the sidecars of a node expose.
     pub(crate) fn exposed_checks(&self, view: &StateView<'_>, node: &NodeName) -> Arc<Derived<Vec<ExposedCheck>>> {
         self.exposed_checks.read(view, node, |view| exposed_checks::of_node(view, node))
+    }
+
+    /// The routes of an API gateway as its last plan has left them.
+    pub(crate) fn http_routes(&self, view: &StateView<'_>, gateway: &ServiceName, form: ListenerForm) -> CachedRoutes {
+        CachedRoutes(self.http_routes.get(view.state(), &(gateway.clone(), form), |_| Mutex::default()))
     }
 
     /// The settings as listeners of this form have them.

@@ -37,11 +37,25 @@ pub(super) struct Refusal {
 #[must_use]
 pub fn bind<'a>(mesh: &Mesh, view: &StateView<'_>, gateway: &'a ApiGateway) -> Vec<BoundListener<'a>> {
     let routes = [Kind::HttpRoute, Kind::TcpRoute].map(|kind| accepted(mesh, view, gateway, kind)).concat();
+    bind_routes(mesh, view, gateway, &routes)
+}
+
+/// Like [`bind`], without the `http-route` entries, of which a gateway may have thousands.
+pub(crate) fn bind_tcp<'a>(mesh: &Mesh, view: &StateView<'_>, gateway: &'a ApiGateway) -> Vec<BoundListener<'a>> {
+    bind_routes(mesh, view, gateway, &accepted(mesh, view, gateway, Kind::TcpRoute))
+}
+
+fn bind_routes<'a>(
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    gateway: &'a ApiGateway,
+    routes: &[Arc<ConfigEntry>],
+) -> Vec<BoundListener<'a>> {
     let bound = |listener: &'a ApiGatewayListener| {
         let mut own: Vec<_> = routes.iter().filter(|route| attaches(gateway, listener, route)).cloned().collect();
         let mut displaced = Vec::new();
         if listener.protocol == "tcp" {
-            let owner = owner(gateway, listener, &routes).map(ConfigEntry::name);
+            let owner = owner(gateway, listener, routes).map(ConfigEntry::name);
             let others = own.extract_if(.., |route| Some(route.name()) != owner);
             displaced.extend(others.map(|route| route.name().to_owned()));
         }
@@ -69,7 +83,7 @@ pub(super) fn accepted(mesh: &Mesh, view: &StateView<'_>, gateway: &ApiGateway, 
 
 /// Whether a route is bound even if it is not accepted. Otherwise a route without a JWT would get the requests for which
 /// this one requires a JWT.
-pub(super) fn stays_bound(route: &ConfigEntry) -> bool {
+pub(crate) fn stays_bound(route: &ConfigEntry) -> bool {
     required_tokens(route).any(|required| !required.providers.is_empty())
 }
 
@@ -90,7 +104,8 @@ pub(super) fn owner<'a>(
     routes.iter().map(|route| &**route).find(|route| listeners().any(|listener| attaches(gateway, listener, route)))
 }
 
-fn attaches(gateway: &ApiGateway, listener: &ApiGatewayListener, route: &ConfigEntry) -> bool {
+/// Whether a route names a listener and fits it.
+pub(crate) fn attaches(gateway: &ApiGateway, listener: &ApiGatewayListener, route: &ConfigEntry) -> bool {
     let is_named = parents(route).iter().any(|parent| parent.name == gateway.name && selects(parent, listener));
     is_named && fit(listener, route).is_ok()
 }
@@ -126,12 +141,25 @@ pub(crate) fn domains(listener: &ApiGatewayListener, route: &HttpRoute) -> BTree
 
 /// Checks that a route has services, and that a gateway can call all of them.
 pub(super) fn accept(mesh: &Mesh, view: &StateView<'_>, route: &ConfigEntry) -> Result<(), Refusal> {
-    let services = route_services(route);
+    accept_services(mesh, view, &route_services(route), route.kind())
+}
+
+/// Whether an `http-route` with these services is accepted.
+pub(crate) fn accepts_http(mesh: &Mesh, view: &StateView<'_>, services: &BTreeSet<ServiceName>) -> bool {
+    accept_services(mesh, view, services, Kind::HttpRoute).is_ok()
+}
+
+fn accept_services(
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    services: &BTreeSet<ServiceName>,
+    kind: Kind,
+) -> Result<(), Refusal> {
     if services.is_empty() {
         return Err(Refusal { reason: "NoUpstreamServicesTargeted", message: "the route has no Services".to_owned() });
     }
     let callable = |service: &ServiceName| {
-        check_protocol(view, service, route.kind() == Kind::HttpRoute)?;
+        check_protocol(view, service, kind == Kind::HttpRoute)?;
         mesh.chain(view, service).value.compiled.as_ref().map(drop).map_err(Clone::clone)
     };
     services.iter().try_for_each(callable).map_err(|message| Refusal { reason: "InvalidDiscoveryChain", message })

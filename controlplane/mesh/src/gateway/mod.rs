@@ -11,6 +11,6 @@ pub(crate) mod hosts;
 mod status;
 
 pub use binding::{BoundListener, bind, route_services};
-pub(crate) use binding::{check_protocol, domains};
+pub(crate) use binding::{accepts_http, attaches, bind_tcp, check_protocol, domains, stays_bound};
 pub(crate) use status::notices;
 pub use status::{Condition, conditions};

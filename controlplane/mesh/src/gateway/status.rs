@@ -96,7 +96,7 @@ fn of_gateway(mesh: &Mesh, view: &StateView<'_>, gateway: &ApiGateway) -> Vec<Co
             .map(|why| ("InvalidJWTProviders", why))
     });
     let accepted = Condition::unless("Accepted", "the gateway is valid", fault);
-    let conflicts = binding::bind(mesh, view, gateway).into_iter().map(|bound| conflict(gateway, &bound));
+    let conflicts = binding::bind_tcp(mesh, view, gateway).into_iter().map(|bound| conflict(gateway, &bound));
     std::iter::once(accepted).chain(references).chain(conflicts).collect()
 }
 

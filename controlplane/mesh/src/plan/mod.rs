@@ -104,6 +104,8 @@ pub struct Plan {
     pub of_entries: Vec<Notice>,
     /// The upstreams that have no listener, by name, each with its element of `notices`.
     pub omitted: BTreeMap<String, Notice>,
+    /// Keeps the virtual hosts of an API gateway cached for its next plan.
+    http_routes: Option<CachedRoutes>,
 }
 
 /// A part of a proxy's planned configuration, from which xDS resources are built. It has all settings that are specific
@@ -271,6 +273,7 @@ impl Plan {
             notices: Vec::new(),
             of_entries: Vec::new(),
             omitted: BTreeMap::new(),
+            http_routes: None,
         })
     }
 

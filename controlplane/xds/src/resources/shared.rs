@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use sha2::{Digest as _, Sha256};
 use weft_mesh::memo::{Derived, Memo};
-use weft_mesh::plan::{Asked, Cluster, Coverage, ListenerForm, Template};
+use weft_mesh::plan::{Asked, Cluster, Coverage, EdgeRoutes, GatewayPart, ListenerForm, Template};
 use weft_mesh::{Mesh, Part};
 use weft_model::catalog::Service;
 use weft_state::{State, StateView};
 
+use super::gateway::EncodedHosts;
 use super::group::Group;
 use super::part::{self, Built};
 
@@ -22,8 +23,9 @@ pub type Compiled = Arc<Derived<Built>>;
 pub struct SharedResources {
     mesh: Arc<Mesh>,
     parts: Memo<Arc<Part>, Built>,
-    /// The listeners with all destinations, which are too large to keep many unused ones.
+    /// The listeners with all destinations and the route tables of gateways, which are too large to keep many unused ones.
     large_parts: Memo<Arc<Part>, Built>,
+    hosts: EncodedHosts,
     /// By the digest of the registration and of the asked addresses.
     groups: Memo<([u8; 32], ListenerForm), Group>,
     plans: AtomicU64,
@@ -42,6 +44,7 @@ impl SharedResources {
             mesh,
             parts,
             large_parts: Memo::with_room(1),
+            hosts: EncodedHosts::default(),
             groups: Memo::with_room(ROOM),
             plans: AtomicU64::new(0),
             clusters_by_name,
@@ -54,10 +57,10 @@ impl SharedResources {
         &self.mesh
     }
 
-    /// How many parts of proxy configurations all streams together have built.
+    /// How many parts of proxy configurations and virtual hosts of gateways all streams together have built.
     #[must_use]
     pub fn builds(&self) -> u64 {
-        self.parts.computed() + self.large_parts.computed()
+        self.parts.computed() + self.large_parts.computed() + self.hosts.encoded()
     }
 
     /// How often all streams together have planned the upstreams of a sidecar, or a gateway.
@@ -74,6 +77,9 @@ impl SharedResources {
 
     /// `None` for a part that only one group uses, and that each request of a proxy may replace.
     fn cache_of(&self, part: &Part) -> Option<&Memo<Arc<Part>, Built>> {
+        if edge_routes(part.inner()).is_some() {
+            return Some(&self.large_parts);
+        }
         let Part::Transparent(listener) = part.inner() else { return Some(&self.parts) };
         match listener.coverage {
             Coverage::All => Some(&self.large_parts),
@@ -100,11 +106,19 @@ impl SharedResources {
     }
 
     pub(super) fn part(&self, state: &State, part: &Arc<Part>) -> Compiled {
-        let build = |view: &StateView<'_>| part::build(&self.mesh, view, part);
+        let build = |view: &StateView<'_>| match edge_routes(part) {
+            Some(table) => Built::of(view.trust_domain().map(|domain| self.hosts.table(table, domain))),
+            None => part::build(&self.mesh, view, part),
+        };
         self.cache_of(part).map_or_else(|| Derived::of(state, build), |cache| cache.get(state, part, build))
     }
 
     pub(super) fn cluster_by_name(&self, state: &State, spec: &Arc<Cluster>) -> Compiled {
         self.clusters_by_name.get(state, spec, |view| part::build_by_name(&self.mesh, view, spec))
     }
+}
+
+fn edge_routes(part: &Part) -> Option<&EdgeRoutes> {
+    let Part::Gateway(part) = part else { return None };
+    if let GatewayPart::Routes(table) = &**part { Some(table) } else { None }
 }

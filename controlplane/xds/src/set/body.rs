@@ -30,7 +30,7 @@ use weft_proto::envoy::runtime::Runtime;
 use super::{Name, ResourceType};
 
 /// A reference from one xDS resource to another.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ref {
     /// The type of the referenced resource.
     pub of: ResourceType,

@@ -1,5 +1,6 @@
 //! An xDS resource: its name, its version, which is a hash of the encoded message, and the message, encoded once.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -104,6 +105,15 @@ impl Resource {
             ResourceType::ExtensionConfig => Self::decode_as::<TypedExtensionConfig>(body),
         };
         decoded.map_err(|source| Undecodable { of, source })
+    }
+
+    /// This resource with the fields of further messages of its type. If the fields are in the order of their numbers, the
+    /// result has the bytes of one message with all of them.
+    pub(crate) fn merged(&self, others: &[Arc<Self>]) -> Self {
+        let all = || std::iter::once(self).chain(others.iter().map(Arc::as_ref));
+        let body = all().map(|part| &part.body[..]).collect::<Vec<_>>().concat();
+        let refs: HashSet<_> = all().flat_map(Self::refs).collect();
+        Self::assemble(self.of, &self.name, &body, refs.into_iter().cloned().collect())
     }
 
     fn decode_as<M: Body>(body: &[u8]) -> Result<Self, prost::DecodeError> {

@@ -2,40 +2,43 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Map;
 use weft_model::config_entry::{
-    ApiGateway, ApiGatewayListener, ApiGatewayPolicy, BUILTIN_CA, FileSystemCertificate, HttpRoute, HttpRouteMatch,
-    HttpRouteRule, Kind, Protocol, ResourceReference, TcpRoute, TcpRouteService, TlsDirection,
+    ApiGateway, ApiGatewayPolicy, BUILTIN_CA, FileSystemCertificate, Kind, ResourceReference, TcpRoute,
+    TcpRouteService, TlsDirection,
 };
 use weft_model::discovery_chain::digest;
 use weft_state::StateView;
 
+use super::api_host::Choices;
 use super::edge::{self, Edge};
+use super::http_routes::HttpRoutes;
 use super::{
-    EdgeChain, EdgeRoutes, EdgeTls, EdgeTokens, EdgeTraffic, Gateway, GatewayPart, GatewaySecret, RouteGroup,
-    SecretRef, SecretSource, TokenRequirement, VirtualHost,
+    EdgeChain, EdgeTls, EdgeTokens, EdgeTraffic, Gateway, GatewayPart, GatewaySecret, SecretRef, SecretSource,
+    TokenRequirement,
 };
-use crate::defaults::Defaults;
 use crate::gateway::{self, BoundListener, hosts};
 use crate::plan::{Plan, Tokens};
-use crate::routing::http_route;
 use crate::settings::TlsRules;
 use crate::{Mesh, restrictions};
 
-/// The providers that the routes of a gateway name; see [`EdgeTokens::choices`].
-type Choices = BTreeSet<BTreeSet<String>>;
-
 /// Adds the listeners and clusters of an API gateway to its plan.
 pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &Gateway<'_>) {
+    let cached = mesh.http_routes(view, &gateway.service.name, gateway.form);
+    cached.with(|routes| add_with(plan, mesh, view, gateway, routes));
+    plan.http_routes = Some(cached);
+}
+
+fn add_with(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &Gateway<'_>, routes: &mut HttpRoutes) {
     let entry = gateway.entry::<ApiGateway>(plan, mesh, view);
     // Listeners with the same port and server name have the same protocol and host name.
     let mut by_port = BTreeMap::<u16, BTreeMap<&str, Vec<BoundListener<'_>>>>::new();
-    for bound in gateway::bind(mesh, view, &entry) {
+    for bound in gateway::bind_tcp(mesh, view, &entry) {
         let (port, server_name) = bound.listener.connections();
         by_port.entry(port).or_default().entry(server_name).or_default().push(bound);
     }
     let (mut edge, mut choices) = (Edge::new(plan, mesh, view, gateway), Choices::new());
     edge.tls_backends = &entry.tls_backends;
+    routes.update(&edge, &entry);
     for (port, by_name) in &by_port {
         let about = format!("listener on port {port} of {}", gateway.service.id);
         let is_shared = by_name.values().flatten().any(|bound| !bound.listener.tls.server_name.is_empty());
@@ -44,7 +47,7 @@ pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &
             let server_names = Vec::from_iter((*name != hosts::ANY).then(|| (*name).to_owned()));
             // The name of a route table is a part of the names of statistics, which dots would divide.
             let table = if server_names.is_empty() { port.to_string() } else { format!("{port}_{}", digest(name)) };
-            match chain(&mut edge, &about, (table, listeners), &mut choices) {
+            match chain(&mut edge, &about, (table, listeners), routes, &mut choices) {
                 Ok((tls, traffic)) => chains.push(EdgeChain { server_names, tls, traffic }),
                 // A listener with a wider server name must not get these connections.
                 Err(why) if is_shared => {
@@ -77,6 +80,7 @@ fn chain(
     edge: &mut Edge<'_>,
     about: &str,
     (table, listeners): (String, &[BoundListener<'_>]),
+    routes: &mut HttpRoutes,
     choices: &mut Choices,
 ) -> Result<(Option<EdgeTls>, EdgeTraffic), String> {
     let has_tls = listeners.iter().any(|bound| !bound.listener.tls.certificates.is_empty());
@@ -84,12 +88,8 @@ fn chain(
         return Err("none of the certificates can be used".to_owned());
     }
     listeners.iter().filter(|_| !has_tls).try_for_each(|bound| restrictions::check_plain_text(&bound.listener.tls))?;
-    let (names, traffic) = if listeners.iter().any(|bound| bound.listener.protocol == "http") {
-        let hosts = virtual_hosts(edge, listeners);
-        let groups = hosts.iter().flat_map(|host| &host.groups);
-        choices.extend(groups.map(RouteGroup::providers).filter(|providers| !providers.is_empty()));
-        let names = hosts.iter().map(|host| host.name.clone()).collect();
-        let mut traffic = edge.http(EdgeRoutes { name: table, hosts }, true);
+    let (names, traffic) = if let Some(first) = listeners.iter().find(|bound| bound.listener.protocol == "http") {
+        let (names, mut traffic) = routes.add_table(edge, (table, first.listener), choices);
         if let EdgeTraffic::Http(http) = &mut traffic {
             let sizes = listeners
                 .iter()
@@ -117,80 +117,6 @@ fn tcp_services<'a>(listeners: &'a [BoundListener<'_>]) -> &'a [TcpRouteService]
 
 fn requires_token(policy: &ApiGatewayPolicy) -> bool {
     TokenRequirement::of(policy.jwt.as_ref()).is_some()
-}
-
-/// A virtual host for each host name of the routes, with their matches in the order of precedence.
-fn virtual_hosts(edge: &mut Edge<'_>, listeners: &[BoundListener<'_>]) -> Vec<VirtualHost> {
-    let mut by_domain = BTreeMap::<String, Vec<_>>::new();
-    for bound in listeners {
-        for route in bound.routes.iter().filter_map(|route| route.document::<HttpRoute>()) {
-            let domains = gateway::domains(bound.listener, route);
-            for (position, rule) in route.rules.iter().enumerate() {
-                for found in rule.effective_matches() {
-                    let routed = route.uses_service_routers().then(|| router_group(edge, bound.listener, rule));
-                    let own = || group(edge, bound.listener, (&route.name, position), (rule, found));
-                    let group = routed.flatten().unwrap_or_else(own);
-                    // If two listeners of a port have the route, the one that requires a JWT applies.
-                    let rank = || (http_route::precedence(found, Defaults::of(edge.view)), group.tokens.is_empty());
-                    for domain in &domains {
-                        by_domain.entry(domain.clone()).or_default().push((rank(), group.clone()));
-                    }
-                }
-            }
-        }
-    }
-    let host = |(domain, mut groups): (String, Vec<(_, RouteGroup)>)| {
-        // The sort is stable, so that the older route and the earlier rule win among equal matches.
-        groups.sort_by(|one, other| Ord::cmp(&one.0, &other.0));
-        let groups = groups.into_iter().map(|(_, group)| group).collect();
-        VirtualHost { name: domain.clone(), domains: vec![domain], groups, ..VirtualHost::default() }
-    };
-    by_domain.into_iter().map(host).collect()
-}
-
-/// The routes of the `service-router` of a rule's only service. `None` if the rule has no such service.
-fn router_group(edge: &mut Edge<'_>, listener: &ApiGatewayListener, rule: &HttpRouteRule) -> Option<RouteGroup> {
-    let [service] = &rule.services[..] else { return None };
-    edge.view.config_entry(Kind::ServiceRouter, &service.name)?;
-    let mut group = edge.upstream(&service.name.as_str().into(), true, Map::new()).ok()?.routes();
-    // The last route matches all requests, which would not reach the next rule.
-    group.routes.pop();
-    Some(RouteGroup { tokens: TokenRequirement::of_rule(listener, rule), ..group })
-}
-
-/// The routes for one match of the rule at `position` in an `http-route`.
-fn group(
-    edge: &mut Edge<'_>,
-    listener: &ApiGatewayListener,
-    (route, position): (&str, usize),
-    (rule, found): (&HttpRouteRule, &HttpRouteMatch),
-) -> RouteGroup {
-    let (mut upstreams, mut ignored) = (Vec::new(), Vec::new());
-    for service in &rule.services {
-        match edge.upstream(&service.name.as_str().into(), true, Map::new()) {
-            Ok(upstream) => upstreams.push((service, upstream)),
-            Err(why) => ignored.push(format!("{} gets no requests: {why}", service.name)),
-        }
-        if edge.view.config_entry(Kind::ServiceRouter, &service.name).is_some() {
-            ignored.push(format!("the service-router of {} has no effect on the gateway's requests", service.name));
-        }
-    }
-    let is_grpc = upstreams.iter().all(|(_, upstream)| upstream.is_grpc());
-    let routings =
-        upstreams.iter().filter_map(|(service, upstream)| Some((*service, &*upstream.table.as_ref()?.routing)));
-    let (name, routings) = (format!("{route}[{position}]"), routings.collect::<Vec<_>>());
-    let routes = http_route::routes(&name, (rule, found), &routings, is_grpc, Defaults::of(edge.view), &mut ignored);
-    for why in ignored {
-        edge.plan
-            .of_entries
-            .push(crate::Notice::new(format!("http-route {route}"), format!("Rules[{position}]: {why}")));
-    }
-    RouteGroup {
-        protocol: if is_grpc { Protocol::Grpc } else { Protocol::Http },
-        routes,
-        clusters: upstreams.iter().flat_map(|(_, upstream)| upstream.routes().clusters).collect(),
-        tokens: TokenRequirement::of_rule(listener, rule),
-    }
 }
 
 /// The TLS of a port. `names` are the hosts of its routes.

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use serde_json::{Map, Value};
 use weft_model::ServiceName;
 use weft_model::config_entry::{Protocol, TcpRouteService, TlsBackend, TlsDirection};
+use weft_model::discovery_chain::Target;
 use weft_state::StateView;
 
 use super::addresses::distinct;
 use super::{
     EdgeChain, EdgeHttp, EdgeListener, EdgeRoutes, EdgeTls, EdgeTraffic, Gateway, GatewayAddress, GatewayPart,
-    LeafRequest, RouteGroup, SecretRef, TlsBackendCluster, VirtualHost,
+    LeafRequest, RouteGroup, SecretRef, SharedHost, TlsBackendCluster, VirtualHost,
 };
 use crate::address::Bind;
 use crate::defaults::Defaults;
@@ -21,7 +22,8 @@ use crate::gateway::hosts;
 use crate::opaque::Opaque;
 use crate::plan::filters::Extensions;
 use crate::plan::{
-    Cluster, ExtensionKind, Listeners, Outbound, Part, Plan, RaisedLimits, RouteTable, outbound, telemetry,
+    Cluster, ExtensionKind, ListenerForm, Listeners, Outbound, Part, Plan, RaisedLimits, RouteTable, outbound,
+    telemetry,
 };
 use crate::routing::{Action, Criteria, PathCriterion, Respond, Route};
 use crate::settings::TlsRules;
@@ -164,16 +166,30 @@ impl<'a> Edge<'a> {
         Ok(if let [(only, _)] = &legs[..] { EdgeTraffic::Tcp(Arc::clone(only)) } else { EdgeTraffic::Split(legs) })
     }
 
+    /// Adds a route table that requires no JWTs, and returns the traffic of the filter chain that uses it.
+    pub(super) fn http(&mut self, name: String, hosts: Vec<VirtualHost>) -> EdgeTraffic {
+        let groups = hosts.iter().flat_map(|host| &host.groups);
+        let keeps_header_case = self.keeps_header_case(groups.flat_map(|group| group.clusters.keys()));
+        let hosts = hosts.into_iter().map(|host| SharedHost(self.complete(host).into())).collect();
+        self.add_table(EdgeRoutes { name, hosts }, false, keeps_header_case)
+    }
+
+    /// Gives a virtual host the settings that all hosts of the gateway have.
+    pub(super) fn complete(&self, host: VirtualHost) -> VirtualHost {
+        let mut filters = self.listeners.extensions.outbound.http.iter();
+        let has_shared_limit = filters.any(|filter| filter.kind == ExtensionKind::SharedLimit);
+        VirtualHost { has_shared_limit, is_for_own_proxy: self.listeners.form == ListenerForm::OwnProxy, ..host }
+    }
+
+    /// Whether the service of one of these targets needs the case of header names.
+    pub(super) fn keeps_header_case<'t>(&self, targets: impl Iterator<Item = &'t Target>) -> bool {
+        let mut called = targets.filter_map(|target| self.upstreams.get(&target.service));
+        called.any(|(_, upstream)| upstream.as_ref().is_ok_and(|it| it.outbound.keeps_header_case))
+    }
+
     /// Adds a route table, and returns the traffic of the filter chain that uses it.
-    pub(super) fn http(&mut self, mut routes: EdgeRoutes, has_tokens: bool) -> EdgeTraffic {
+    pub(super) fn add_table(&mut self, routes: EdgeRoutes, has_tokens: bool, keeps_header_case: bool) -> EdgeTraffic {
         let filters = &self.listeners.extensions.outbound;
-        let has_shared_limit = filters.http.iter().any(|filter| filter.kind == ExtensionKind::SharedLimit);
-        routes.hosts.iter_mut().for_each(|host| host.has_shared_limit = has_shared_limit);
-        let groups = routes.hosts.iter().flat_map(|host| &host.groups);
-        let mut called =
-            groups.flat_map(|group| group.clusters.keys()).filter_map(|target| self.upstreams.get(&target.service));
-        let keeps_header_case =
-            called.any(|(_, upstream)| upstream.as_ref().is_ok_and(|it| it.outbound.keeps_header_case));
         let http = EdgeHttp {
             routes: routes.name.clone(),
             form: self.listeners.form,
@@ -228,8 +244,8 @@ impl<'a> Edge<'a> {
         let free = gateway.addresses.iter().filter(|it| !ports.contains(&it.port) && Some(it.port) != of_bootstrap);
         for bind in free.filter_map(|address| address.bind().ok()) {
             let ready = respond(PathCriterion::Exact("/ready".to_owned()), 200, "LIVE\n", Vec::new());
-            let routes = EdgeRoutes { name: "ready".to_owned(), hosts: vec![any_host("ready", ready)] };
-            let chain = EdgeChain { server_names: Vec::new(), tls: None, traffic: self.http(routes, false) };
+            let traffic = self.http("ready".to_owned(), vec![any_host("ready", ready)]);
+            let chain = EdgeChain { server_names: Vec::new(), tls: None, traffic };
             self.add_listener("ready", bind, &[chain]);
         }
     }

@@ -11,7 +11,7 @@ use weft_model::names::{WILDCARD, namespace};
 use weft_state::StateView;
 
 use super::edge::{self, Edge};
-use super::{EdgeChain, EdgeRoutes, EdgeTls, EdgeTraffic, Gateway, SecretRef, VirtualHost};
+use super::{EdgeChain, EdgeTls, EdgeTraffic, Gateway, SecretRef, VirtualHost};
 use crate::Mesh;
 use crate::defaults::Defaults;
 use crate::gateway::{check_protocol, hosts};
@@ -85,8 +85,8 @@ impl Listener<'_> {
                 Ok((host, None)) => hosts.push(host),
                 Ok((host, tls)) => {
                     let server_names = host.domains.clone();
-                    let routes = EdgeRoutes { name: format!("{}_{name}", spec.port), hosts: vec![host] };
-                    chains.push(EdgeChain { server_names, tls, traffic: edge.http(routes, false) });
+                    let table = format!("{}_{name}", spec.port);
+                    chains.push(EdgeChain { server_names, tls, traffic: edge.http(table, vec![host]) });
                 }
                 Err(why) => edge.plan.notice(&self.about, format!("{why}; {name} is not exposed")),
             }
@@ -97,7 +97,7 @@ impl Listener<'_> {
             if !hosts.iter().flat_map(|host| &host.domains).any(|domain| domain == hosts::ANY) {
                 hosts.push(edge::any_host("unknown host", self.not_found()));
             }
-            let traffic = edge.http(EdgeRoutes { name: spec.port.to_string(), hosts }, false);
+            let traffic = edge.http(spec.port.to_string(), hosts);
             chains.push(EdgeChain { server_names: Vec::new(), tls, traffic });
         }
         edge.listen(&spec.protocol, spec.port, &chains);

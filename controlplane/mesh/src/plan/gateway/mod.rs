@@ -7,7 +7,9 @@
 
 mod addresses;
 mod api;
+mod api_host;
 mod edge;
+mod http_routes;
 mod ingress;
 mod mesh;
 mod parts;
@@ -32,6 +34,7 @@ use crate::restrictions::limits;
 use crate::{Mesh, effective, no_effect};
 
 pub use addresses::GatewayAddress;
+pub(crate) use http_routes::{CachedRoutes, HttpRoutes};
 pub use mesh::{Hop, MeshGatewayListener, NextHop, SniChain};
 pub use parts::*;
 pub use token_requirement::TokenRequirement;

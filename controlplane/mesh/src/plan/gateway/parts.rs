@@ -1,6 +1,8 @@
 //! The parts that only ingress, API and terminating gateways have.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 use std::sync::Arc;
 
 use weft_model::ServiceName;
@@ -133,8 +135,12 @@ pub struct SecretRef {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EdgeRoutes {
     pub name: String,
-    pub hosts: Vec<VirtualHost>,
+    pub hosts: Vec<SharedHost>,
 }
+
+/// A virtual host that successive plans share. Comparing it with itself does not read its routes.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct SharedHost(pub Arc<VirtualHost>);
 
 /// The routes for some hosts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -146,6 +152,7 @@ pub struct VirtualHost {
     pub response_headers: HeaderEdits,
     /// Whether requests count for a limit that all instances of the gateway share.
     pub has_shared_limit: bool,
+    pub is_for_own_proxy: bool,
     /// The routes in matching order.
     pub groups: Vec<RouteGroup>,
 }
@@ -241,6 +248,26 @@ impl LeafRequest {
             Self::Linked(service) => format!("leaf:{service}"),
             Self::Hosts(_) => "leaf-with-hosts".to_owned(),
         }
+    }
+}
+
+impl Deref for SharedHost {
+    type Target = VirtualHost;
+
+    fn deref(&self) -> &VirtualHost {
+        &self.0
+    }
+}
+
+impl Ord for SharedHost {
+    fn cmp(&self, other: &Self) -> Ordering {
+        if Arc::ptr_eq(&self.0, &other.0) { Ordering::Equal } else { self.0.cmp(&other.0) }
+    }
+}
+
+impl PartialOrd for SharedHost {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Builds the resources that only ingress, API and terminating gateways have.
 
 mod edge;
+mod routes;
 mod secret;
 mod terminating;
 mod tls_backend;
@@ -12,6 +13,7 @@ use weft_state::StateView;
 use super::Built;
 use super::filter::jwt_authn;
 
+pub(super) use routes::EncodedHosts;
 pub(super) use secret::leaf;
 
 /// Builds the resources for a part of a gateway's configuration.
@@ -23,7 +25,7 @@ pub(super) fn build(mesh: &Mesh, view: &StateView<'_>, part: &GatewayPart, trust
         GatewayPart::TlsBackend(spec) => {
             Built::of(tls_backend::resources(spec, trust_domain, &mesh.listener_settings(view, spec.form)))
         }
-        GatewayPart::Routes(table) => Built::of([edge::routes(table, trust_domain)]),
+        GatewayPart::Routes(table) => Built::of([EncodedHosts::default().table(table, trust_domain)]),
         GatewayPart::Tokens(tokens) => Built::of([jwt_authn::of_gateway(tokens)]),
         GatewayPart::Secret(spec) => Built::of(secret::build(mesh, view, spec)),
         GatewayPart::Terminating(spec) => terminating::listener(mesh, view, spec),

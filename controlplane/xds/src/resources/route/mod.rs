@@ -29,7 +29,11 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
         host_rewrite_specifier: linked
             .filter(|linked| linked.rewrites_host)
             .map(|_| HostRewriteSpecifier::AutoHostRewrite(boolean(true))),
-        hash_policy: linked.iter().flat_map(|linked| &linked.hash).map(|it| action::hash_policy(it, false)).collect(),
+        hash_policy: linked
+            .iter()
+            .flat_map(|linked| &linked.hash)
+            .map(|it| action::hash_policy(it, inbound.form == ListenerForm::OwnProxy))
+            .collect(),
         // The caller's proxy limits the time of a request. A second limit here would end requests for which the caller
         // allows more time.
         timeout: Some(inbound.request_timeout_ms.map(millis).unwrap_or_default()),

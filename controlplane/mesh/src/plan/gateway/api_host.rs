@@ -1,0 +1,95 @@
+//! Plans one virtual host of an API gateway from its `http-route` entries. The result is kept between plans, so each input
+//! besides the routes needs a place in `Backend` or in the settings of `HttpRoutes`.
+
+use std::collections::BTreeSet;
+
+use serde_json::Map;
+use weft_model::config_entry::{ApiGatewayListener, HttpRoute, HttpRouteMatch, HttpRouteRule, Kind, Protocol};
+
+use super::edge::Edge;
+use super::{RouteGroup, SharedHost, TokenRequirement, VirtualHost};
+use crate::Notice;
+use crate::defaults::Defaults;
+use crate::routing::http_route;
+
+/// The providers that routes name; see [`EdgeTokens::choices`](super::EdgeTokens::choices).
+pub(super) type Choices = BTreeSet<BTreeSet<String>>;
+
+#[derive(Debug)]
+pub(super) struct PlannedHost {
+    /// `None`: no route is bound.
+    pub(super) host: Option<SharedHost>,
+    pub(super) choices: Choices,
+    pub(super) notices: Vec<Notice>,
+}
+
+/// The virtual host with the matches of these routes in the order of precedence.
+pub(super) fn plan<'r>(
+    edge: &mut Edge<'_>,
+    domain: &str,
+    routes: impl Iterator<Item = (&'r ApiGatewayListener, &'r HttpRoute)>,
+) -> PlannedHost {
+    let (mut groups, mut notices) = (Vec::new(), Vec::new());
+    for (listener, route) in routes {
+        for (position, rule) in route.rules.iter().enumerate() {
+            for found in rule.effective_matches() {
+                let routed = route.uses_service_routers().then(|| router_group(edge, listener, rule));
+                let own = || group(edge, listener, (&route.name, position), (rule, found), &mut notices);
+                let group = routed.flatten().unwrap_or_else(own);
+                // If two listeners of a port have the route, the one that requires a JWT applies.
+                groups.push(((http_route::precedence(found, Defaults::of(edge.view)), group.tokens.is_empty()), group));
+            }
+        }
+    }
+    // The sort is stable, so that the older route and the earlier rule win among equal matches.
+    groups.sort_by(|one, other| Ord::cmp(&one.0, &other.0));
+    let groups: Vec<_> = groups.into_iter().map(|(_, group)| group).collect();
+    let choices = groups.iter().map(RouteGroup::providers).filter(|providers| !providers.is_empty()).collect();
+    let host =
+        VirtualHost { name: domain.to_owned(), domains: vec![domain.to_owned()], groups, ..VirtualHost::default() };
+    PlannedHost { host: (!host.groups.is_empty()).then(|| SharedHost(edge.complete(host).into())), choices, notices }
+}
+
+/// The routes of the `service-router` of a rule's only service. `None` if the rule has no such service.
+fn router_group(edge: &mut Edge<'_>, listener: &ApiGatewayListener, rule: &HttpRouteRule) -> Option<RouteGroup> {
+    let [service] = &rule.services[..] else { return None };
+    edge.view.config_entry(Kind::ServiceRouter, &service.name)?;
+    let mut group = edge.upstream(&service.name.as_str().into(), true, Map::new()).ok()?.routes();
+    // The last route matches all requests, which would not reach the next rule.
+    group.routes.pop();
+    Some(RouteGroup { tokens: TokenRequirement::of_rule(listener, rule), ..group })
+}
+
+/// The routes for one match of the rule at `position` in an `http-route`.
+fn group(
+    edge: &mut Edge<'_>,
+    listener: &ApiGatewayListener,
+    (route, position): (&str, usize),
+    (rule, found): (&HttpRouteRule, &HttpRouteMatch),
+    notices: &mut Vec<Notice>,
+) -> RouteGroup {
+    let (mut upstreams, mut ignored) = (Vec::new(), Vec::new());
+    for service in &rule.services {
+        match edge.upstream(&service.name.as_str().into(), true, Map::new()) {
+            Ok(upstream) => upstreams.push((service, upstream)),
+            Err(why) => ignored.push(format!("{} gets no requests: {why}", service.name)),
+        }
+        if edge.view.config_entry(Kind::ServiceRouter, &service.name).is_some() {
+            ignored.push(format!("the service-router of {} has no effect on the gateway's requests", service.name));
+        }
+    }
+    let is_grpc = upstreams.iter().all(|(_, upstream)| upstream.is_grpc());
+    let routings =
+        upstreams.iter().filter_map(|(service, upstream)| Some((*service, &*upstream.table.as_ref()?.routing)));
+    let (name, routings) = (format!("{route}[{position}]"), routings.collect::<Vec<_>>());
+    let routes = http_route::routes(&name, (rule, found), &routings, is_grpc, Defaults::of(edge.view), &mut ignored);
+    for why in ignored {
+        notices.push(Notice::new(format!("http-route {route}"), format!("Rules[{position}]: {why}")));
+    }
+    RouteGroup {
+        protocol: if is_grpc { Protocol::Grpc } else { Protocol::Http },
+        routes,
+        clusters: upstreams.iter().flat_map(|(_, upstream)| upstream.routes().clusters).collect(),
+        tokens: TokenRequirement::of_rule(listener, rule),
+    }
+}

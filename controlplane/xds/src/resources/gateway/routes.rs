@@ -1,0 +1,99 @@
+//! Builds the route tables of ingress and API gateways. Each virtual host is encoded once, and a table is the concatenation
+//! of its hosts. So a table changes at once for all hosts, and a new version encodes only the changed ones.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use weft_mesh::plan::{self, EdgeRoutes, RouteGroup, SharedHost};
+use weft_model::discovery_chain::Target;
+use weft_proto::envoy::route::{Route, RouteConfiguration, VirtualHost};
+
+use crate::resources::agent_log;
+use crate::resources::filter::{jwt_authn, ratelimit, rbac};
+use crate::resources::route::action::{self, Clusters};
+use crate::set::Resource;
+
+/// The encodings of the virtual hosts that plans have.
+#[derive(Debug, Default)]
+pub(in crate::resources) struct EncodedHosts(Mutex<Cache>);
+
+#[derive(Debug, Default)]
+struct Cache {
+    trust_domain: String,
+    /// By the address of the host, which the weak pointer keeps from being used again.
+    hosts: HashMap<usize, (Weak<plan::VirtualHost>, Arc<Resource>)>,
+    /// The number of hosts at which the cache next drops those that no plan has.
+    sweep_at: usize,
+    encoded: u64,
+}
+
+impl EncodedHosts {
+    pub(in crate::resources) fn table(&self, table: &EdgeRoutes, trust_domain: &str) -> Resource {
+        let name = Resource::of(&RouteConfiguration { name: table.name.clone(), ..RouteConfiguration::default() });
+        let mut rest: Vec<_> = table.hosts.iter().map(|host| self.0.lock().get(host, trust_domain)).collect();
+        rest.push(Arc::new(Resource::of(&RouteConfiguration {
+            // A load balancer in front of the gateway may have another port than the listener.
+            ignore_port_in_host_matching: true,
+            // Clients outside the mesh do not learn the names of its services and rules.
+            response_headers_to_remove: vec![agent_log::RULE_HEADER.to_owned()],
+            ..RouteConfiguration::default()
+        })));
+        name.merged(&rest)
+    }
+
+    /// How many hosts have been encoded so far.
+    pub(in crate::resources) fn encoded(&self) -> u64 {
+        self.0.lock().encoded
+    }
+}
+
+impl Cache {
+    fn get(&mut self, SharedHost(host): &SharedHost, trust_domain: &str) -> Arc<Resource> {
+        if self.trust_domain != trust_domain {
+            *self = Self { trust_domain: trust_domain.to_owned(), ..Self::default() };
+        }
+        if self.hosts.len() > self.sweep_at {
+            self.hosts.retain(|_, (host, _)| host.strong_count() > 0);
+            self.sweep_at = self.hosts.len() + self.hosts.len() / 8;
+        }
+        let (_, encoded) = self.hosts.entry(Arc::as_ptr(host).addr()).or_insert_with(|| {
+            self.encoded += 1;
+            let table =
+                RouteConfiguration { virtual_hosts: vec![virtual_host(host, trust_domain)], ..Default::default() };
+            (Arc::downgrade(host), Arc::new(Resource::of(&table)))
+        });
+        Arc::clone(encoded)
+    }
+}
+
+fn virtual_host(host: &plan::VirtualHost, trust_domain: &str) -> VirtualHost {
+    VirtualHost {
+        name: host.name.clone(),
+        domains: host.domains.clone(),
+        routes: host.groups.iter().flat_map(|group| of_group(host, group, trust_domain)).collect(),
+        request_headers_to_add: action::added(&host.request_headers),
+        request_headers_to_remove: host.request_headers.remove.clone(),
+        response_headers_to_add: action::added(&host.response_headers),
+        response_headers_to_remove: host.response_headers.remove.clone(),
+        rate_limits: host.has_shared_limit.then(ratelimit::of_route).into_iter().collect(),
+        ..VirtualHost::default()
+    }
+}
+
+fn of_group(host: &plan::VirtualHost, group: &RouteGroup, trust_domain: &str) -> Vec<Route> {
+    let name = |target: &Target| group.clusters.get(target).map(|id| id.name(trust_domain)).unwrap_or_default();
+    let clusters = Clusters { protocol: group.protocol, is_for_own_proxy: host.is_for_own_proxy, name: &name };
+    let providers = Some(group.providers()).filter(|providers| !providers.is_empty());
+    let verify = providers.map(|providers| (jwt_authn::NAME.to_owned(), jwt_authn::of_route(&providers)));
+    let require = host.condition(group).map(|condition| (rbac::HTTP.to_owned(), rbac::of_route(&condition)));
+    let mut routes = Vec::new();
+    for planned in &group.routes {
+        for mut route in action::routes(planned, &clusters) {
+            let filters = verify.iter().chain(&require).filter(|_| !planned.answers_preflights());
+            route.typed_per_filter_config.extend(filters.cloned());
+            routes.push(route);
+        }
+    }
+    routes
+}
