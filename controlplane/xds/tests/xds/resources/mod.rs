@@ -3,6 +3,7 @@
 pub(crate) mod authority;
 mod datacenters;
 mod dry_run;
+mod gateway_routes;
 mod golden;
 mod growth;
 mod laws;
