@@ -45,16 +45,16 @@ struct Arguments {
     /// Path of an etcd binary to measure too
     #[arg(long, global = true)]
     etcd: Option<PathBuf>,
-    /// Path of an Envoy binary to run in `proxy` and `mesh`
+    /// Path of an Envoy binary to run in `proxy`, `gateway` and `mesh`
     #[arg(long, global = true, env = "WEFT_ENVOY")]
     envoy: Option<PathBuf>,
-    /// Skip weft in `store`, `failover` and `footprint`
+    /// Skip weft in `store`, `failover`, `footprint` and `gateway`
     #[arg(long, global = true)]
     peers_only: bool,
     /// Run fewer and shorter measurements
     #[arg(long, global = true)]
     short: bool,
-    /// Run only the cases of `store` and `proxy` whose names start with this prefix
+    /// Run only the cases of `store`, `proxy` and `gateway` whose names start with this prefix
     #[arg(long, global = true, default_value = "")]
     case: String,
     /// Number of servers [default: 3 in `store`, 1 in `mesh`]
@@ -93,6 +93,9 @@ enum Bench {
     /// HAProxy if it is on PATH. `--case reporting` measures instead what reports of calls and refusals cost an Envoy,
     /// and `--case names` what names on refusals cost it
     Proxy,
+    /// Measure calls through a mesh gateway and an API gateway, and the time until a new route answers: weft's own proxy,
+    /// Envoy, and HAProxy if it is on PATH
+    Gateway(proxy::gateway::Options),
     /// Run all benchmarks
     All,
 }
@@ -131,6 +134,11 @@ async fn main() -> anyhow::Result<()> {
     }
     if run(&Bench::Proxy) {
         proxy::run(&arguments.weft, arguments.envoy.as_deref(), &arguments.case, arguments.short).await?;
+    }
+    if let Bench::Gateway(options) = &arguments.bench {
+        proxy::gateway::run(&arguments, options).await?;
+    } else if matches!(arguments.bench, Bench::All) {
+        proxy::gateway::run(&arguments, &proxy::gateway::Options::parse_from(["gateway"])).await?;
     }
     for product in arguments.products() {
         if run(&Bench::Store) {

@@ -4,6 +4,7 @@ use std::process::{Child, Command};
 
 use anyhow::Context;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+use tokio::runtime::{self, Runtime};
 
 /// One core for callers and backends, and one for all proxies. On a machine with one core they share it.
 #[derive(Clone, Copy)]
@@ -22,10 +23,11 @@ impl Cores {
         Ok(Self { all, load: only(first), proxies: only(second) })
     }
 
-    /// Pins the calling thread to the load generator's core.
-    pub(super) fn take_load(&self) {
+    /// The runtime of callers and backends. They share one thread, so that the proxies are the bottleneck.
+    pub(super) fn generator(self) -> std::io::Result<Runtime> {
         // If the thread cannot be pinned to a core, the measured figures only vary more.
-        let _ = sched_setaffinity(None, &self.load);
+        let pin = move || _ = sched_setaffinity(None, &self.load);
+        runtime::Builder::new_multi_thread().worker_threads(1).enable_all().on_thread_start(pin).build()
     }
 
     /// Starts a process on the proxies' core. A process inherits the CPU affinity of the thread that starts it.

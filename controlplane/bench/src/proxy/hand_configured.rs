@@ -26,19 +26,29 @@ pub(super) async fn sides(
     home: &Path,
 ) -> anyhow::Result<Vec<Side>> {
     let authority = home.join("authority.pem");
-    let (_, roots) = api.get("/v1/agent/connect/ca/roots").await?;
-    std::fs::write(&authority, text(&roots["Roots"][0], "RootCert")?)?;
+    std::fs::write(&authority, root(api).await?)?;
     let mut sides = Vec::new();
     for (service, listen_port, upstream_port) in [("caller", entry, public), ("callee", public, backend)] {
-        let (_, leaf) = api.get(&format!("/v1/agent/connect/ca/leaf/{service}")).await?;
         let certificate = home.join(format!("{listen_port}.pem"));
-        std::fs::write(&certificate, [text(&leaf, "CertPEM")?, text(&leaf, "PrivateKeyPEM")?].join("\n"))?;
+        std::fs::write(&certificate, leaf(api, service).await?)?;
         let is_caller = listen_port == entry;
         sides.push(Side { is_caller, listen_port, upstream_port, certificate, authority: authority.clone() });
     }
     Ok(sides)
 }
 
-fn text<'a>(value: &'a Value, field: &str) -> anyhow::Result<&'a str> {
+/// The root certificate of the mesh in PEM.
+pub(super) async fn root(api: &mut Connection) -> anyhow::Result<String> {
+    let (_, roots) = api.get("/v1/agent/connect/ca/roots").await?;
+    text(&roots["Roots"][0], "RootCert").map(str::to_owned)
+}
+
+/// The certificate of a service and its key in PEM.
+pub(super) async fn leaf(api: &mut Connection, service: &str) -> anyhow::Result<String> {
+    let (_, leaf) = api.get(&format!("/v1/agent/connect/ca/leaf/{service}")).await?;
+    Ok([text(&leaf, "CertPEM")?, text(&leaf, "PrivateKeyPEM")?].join("\n"))
+}
+
+pub(super) fn text<'a>(value: &'a Value, field: &str) -> anyhow::Result<&'a str> {
     value[field].as_str().with_context(|| format!("the agent's response has no field {field}"))
 }

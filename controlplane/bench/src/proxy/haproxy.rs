@@ -1,4 +1,4 @@
-//! HAProxy as a sidecar.
+//! HAProxy as a sidecar, and the settings that it also has as a gateway.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -18,13 +18,26 @@ pub(super) fn command(protocol: Protocol, side: &Side, file: &Path) -> anyhow::R
     let plain = if protocol == Protocol::Http2 { "proto h2" } else { "" };
     let (bind, server) = if side.is_caller { (plain, tls.as_str()) } else { (tls.as_str(), plain) };
     let (bind, server) = (format!("{} {bind}", side.listen_port), format!("{} {server}", side.upstream_port));
-    std::fs::write(file, configuration(protocol, &bind, &server))?;
+    let sections = format!(
+        "frontend f
+  bind 127.0.0.1:{bind}
+  default_backend b
+backend b
+  server s 127.0.0.1:{server}
+"
+    );
+    with_sections(protocol, &sections, file)
+}
+
+/// Like [`command`], with these frontends and backends.
+pub(super) fn with_sections(protocol: Protocol, sections: &str, file: &Path) -> anyhow::Result<Command> {
+    std::fs::write(file, configuration(protocol, sections))?;
     let mut command = Command::new("haproxy");
     command.arg("-db").arg("-f").arg(file);
     Ok(command)
 }
 
-fn configuration(protocol: Protocol, bind: &str, server: &str) -> String {
+fn configuration(protocol: Protocol, sections: &str) -> String {
     let mode = match protocol {
         Protocol::Http1 | Protocol::Http2 => "mode http\n  http-reuse always",
         Protocol::Tcp => "mode tcp",
@@ -40,11 +53,6 @@ defaults
   timeout connect 10s
   timeout client 300s
   timeout server 300s
-frontend f
-  bind 127.0.0.1:{bind}
-  default_backend b
-backend b
-  server s 127.0.0.1:{server}
-"
+{sections}"
     )
 }

@@ -3,13 +3,13 @@
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail, ensure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
-use super::load::{ANSWER, BULK_ANSWER, Load};
+use super::Protocol;
+use super::entry::{Entry, Stream, Url};
+use super::load::{ANSWER, BULK_ANSWER, Load, PACE};
 
-const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: api\r\n\r\n";
 const LAST_REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: api\r\nconnection: close\r\n\r\n";
 const BULK_REQUEST: &[u8] = b"GET /bulk HTTP/1.1\r\nhost: api\r\n\r\n";
 
@@ -18,31 +18,70 @@ const HEAD_END: &[u8] = b"\r\n\r\n";
 /// Buffer size for a head with the headers that proxies add.
 const ROOM: usize = 8 << 10;
 
-/// Sends requests one after the other until the deadline, at least one, and returns the duration of each.
-pub(super) async fn call(stream: &mut TcpStream, load: Load, until: Instant) -> anyhow::Result<Vec<Duration>> {
-    let (request, length) = match load {
-        Load::Requests => (REQUEST, ANSWER),
-        Load::Connections => (LAST_REQUEST, ANSWER),
-        Load::Bulk => (BULK_REQUEST, BULK_ANSWER),
-    };
-    let (mut times, mut buffer, mut start) = (Vec::new(), vec![0; length + ROOM], Instant::now());
-    let entry = stream.peer_addr()?;
-    loop {
-        if load == Load::Connections {
-            *stream = TcpStream::connect(entry).await?;
-        }
-        stream.write_all(request).await?;
-        read_answer(stream, &mut buffer, length).await?;
-        let end = Instant::now();
-        times.push(end - start);
-        start = end;
-        if end >= until {
-            return Ok(times);
+/// The client side of an HTTP/1.1 connection.
+pub(super) struct Caller {
+    stream: Stream,
+    entry: Entry,
+    requests: Vec<Vec<u8>>,
+}
+
+impl Caller {
+    pub(super) fn new(stream: Stream, entry: Entry) -> Self {
+        Self { stream, requests: entry.urls.iter().map(request).collect(), entry }
+    }
+
+    /// Sends requests one after the other until the deadline, at least one, and returns the duration of each.
+    pub(super) async fn call(&mut self, load: Load, until: Instant) -> anyhow::Result<Vec<Duration>> {
+        let (fixed, length) = match load {
+            Load::Requests | Load::Paced => (None, ANSWER),
+            Load::Connections => (Some(LAST_REQUEST), ANSWER),
+            Load::Bulk => (Some(BULK_REQUEST), BULK_ANSWER),
+        };
+        let (mut times, mut buffer, mut start) = (Vec::new(), vec![0; length + ROOM], Instant::now());
+        let mut pace = tokio::time::interval(PACE);
+        loop {
+            match load {
+                Load::Connections => self.stream = self.entry.connect(Protocol::Http1).await?,
+                Load::Paced => start = pace.tick().await.into_std(),
+                Load::Requests | Load::Bulk => {}
+            }
+            send(&mut self.stream, fixed.unwrap_or(&self.requests[times.len() % self.requests.len()])).await?;
+            read_answer(&mut self.stream, &mut buffer, length).await?;
+            let end = Instant::now();
+            times.push(end - start);
+            start = end;
+            if end >= until {
+                return Ok(times);
+            }
         }
     }
 }
 
-async fn read_answer(stream: &mut TcpStream, buffer: &mut [u8], length: usize) -> anyhow::Result<()> {
+/// Makes one call, and returns the status of its response.
+pub(super) async fn status(stream: &mut Stream, url: &Url) -> anyhow::Result<u16> {
+    send(stream, &request(url)).await?;
+    let mut response = Vec::with_capacity(ROOM);
+    loop {
+        ensure!(stream.read_buf(&mut response).await? > 0, "the connection was closed before the response");
+        let Some(end) = end_of_head(&response) else { continue };
+        let head = std::str::from_utf8(&response[..end])?;
+        let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+        if response.len() >= end + length.context("a response has no content-length")?.parse::<usize>()? {
+            return Ok(head.split(' ').nth(1).unwrap_or_default().parse()?);
+        }
+    }
+}
+
+fn request((host, path): &Url) -> Vec<u8> {
+    format!("GET {path} HTTP/1.1\r\nhost: {host}\r\n\r\n").into_bytes()
+}
+
+async fn send(stream: &mut Stream, message: &[u8]) -> std::io::Result<()> {
+    stream.write_all(message).await?;
+    stream.flush().await
+}
+
+async fn read_answer(stream: &mut Stream, buffer: &mut [u8], length: usize) -> anyhow::Result<()> {
     let (mut filled, mut whole) = (0, None);
     while whole != Some(filled) {
         let read = stream.read(&mut buffer[filled..]).await?;
@@ -61,7 +100,7 @@ fn end_of_head(text: &[u8]) -> Option<usize> {
 }
 
 /// Answers requests without bodies until the client closes the connection.
-pub(super) async fn serve(mut stream: TcpStream) -> anyhow::Result<()> {
+pub(super) async fn serve(mut stream: Stream) -> anyhow::Result<()> {
     static ANSWERS: LazyLock<[Vec<u8>; 2]> = LazyLock::new(|| {
         let head = |length| format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\n\r\n").into_bytes();
         [ANSWER, BULK_ANSWER].map(|length| [head(length), vec![b'a'; length]].concat())
@@ -74,7 +113,7 @@ pub(super) async fn serve(mut stream: TcpStream) -> anyhow::Result<()> {
         }
         filled += read;
         while let Some(end) = end_of_head(&buffer[..filled]) {
-            stream.write_all(&ANSWERS[usize::from(buffer.starts_with(b"GET /bulk"))]).await?;
+            send(&mut stream, &ANSWERS[usize::from(buffer.starts_with(b"GET /bulk"))]).await?;
             buffer.copy_within(end..filled, 0);
             filled -= end;
         }

@@ -5,14 +5,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
+use super::entry::{Entry, Stream};
 use super::load::{ANSWER, STREAMS};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-
-/// The header block of `GET http://api/`: method, scheme and path from HPACK's static table, and the authority.
-const REQUEST: &[u8] = b"\x82\x86\x84\x01\x03api";
 
 /// Status 200 in HPACK's static table.
 const OK: u8 = 0x88;
@@ -59,14 +56,14 @@ impl Frame<'_> {
 
 /// An HTTP/2 connection with buffers for received bytes, of which `read` are processed, and for the next write.
 struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     received: Vec<u8>,
     read: usize,
     out: Vec<u8>,
 }
 
 impl Connection {
-    fn new(stream: TcpStream) -> Self {
+    fn new(stream: Stream) -> Self {
         Self { stream, received: Vec::with_capacity(64 << 10), read: 0, out: Vec::with_capacity(64 << 10) }
     }
 
@@ -77,6 +74,7 @@ impl Connection {
     /// Writes the output buffer to the connection, then reads from it. Returns false if the connection is closed.
     async fn exchange(&mut self) -> anyhow::Result<bool> {
         self.stream.write_all(&self.out).await?;
+        self.stream.flush().await?;
         self.out.clear();
         self.received.drain(..self.read);
         self.read = 0;
@@ -109,21 +107,22 @@ fn put(out: &mut Vec<u8>, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
 pub(super) struct Caller {
     connection: Connection,
     next_stream: u32,
+    request: Vec<u8>,
 }
 
 impl Caller {
-    pub(super) fn new(stream: TcpStream) -> Self {
+    pub(super) fn new(stream: Stream, entry: &Entry) -> Self {
         let mut connection = Connection::new(stream);
         connection.out.extend_from_slice(PREFACE);
         connection.put(SETTINGS, 0, 0, &[]);
         // Open the flow-control window to its maximum, so that it needs no more updates.
         connection.put(WINDOW_UPDATE, 0, 0, &(0x7fff_ffff - WINDOW as u32).to_be_bytes());
-        Self { connection, next_stream: 1 }
+        Self { connection, next_stream: 1, request: request(entry) }
     }
 
     fn send_request(&mut self) -> u32 {
         let stream = self.next_stream;
-        self.connection.put(HEADERS, END_HEADERS | END_STREAM, stream, REQUEST);
+        self.connection.put(HEADERS, END_HEADERS | END_STREAM, stream, &self.request);
         self.next_stream += 2;
         stream
     }
@@ -161,8 +160,15 @@ impl Caller {
     }
 }
 
+/// The header block of a `GET` for the first URL of an entry, with the indexes of HPACK's static table.
+fn request(entry: &Entry) -> Vec<u8> {
+    let literal = |name: u8, value: &str| [&[name, value.len() as u8], value.as_bytes()].concat();
+    let ((host, path), scheme) = (&entry.urls[0], if entry.server_name.is_some() { 0x87 } else { 0x86 });
+    [vec![0x82, scheme], if path == "/" { vec![0x84] } else { literal(4, path) }, literal(1, host)].concat()
+}
+
 /// Answers HTTP/2 requests until the client closes the connection.
-pub(super) async fn serve(stream: TcpStream) -> anyhow::Result<()> {
+pub(super) async fn serve(stream: Stream) -> anyhow::Result<()> {
     // Status 200, and content-length by its index in HPACK's static table.
     let length = ANSWER.to_string();
     let head = [&[OK, 0x0f, 0x0d, length.len() as u8], length.as_bytes()].concat();

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
+use super::entry::Entry;
 use super::pair::Pair;
 use super::{Protocol, http1, http2};
 use crate::stats::Times;
@@ -28,13 +28,20 @@ pub(super) enum Load {
     /// A new connection for each small response.
     Connections,
     Bulk,
+    /// Like `Requests`, but at most [`PACED_RATE`] per second. Only for HTTP/1.1.
+    Paced,
 }
+
+const PACED_RATE: u64 = 2000;
+const PACED_REQUESTS: usize = 8;
+/// The time between two paced requests on one connection.
+pub(super) const PACE: Duration = Duration::from_micros(1_000_000 * PACED_REQUESTS as u64 / PACED_RATE);
 
 /// The number of requests in flight per HTTP/2 connection.
 pub(super) const STREAMS: usize = 8;
 
 /// The timeout for the response to a call through the sidecars.
-const TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The results of one run, or the medians of several runs.
 pub(super) struct ProxyResults {
@@ -64,23 +71,22 @@ impl ProxyResults {
 
 /// Makes one HTTP/1.1 call on a new connection.
 pub(crate) async fn call_once(entry: SocketAddr) -> anyhow::Result<()> {
-    Caller::open(Protocol::Http1, entry).await.map(drop)
+    Caller::open(Protocol::Http1, Entry::plain(entry)).await.map(drop)
 }
 
 /// A client connection.
 pub(super) enum Caller {
-    Http1(TcpStream),
+    Http1(http1::Caller),
     Http2(http2::Caller),
 }
 
 impl Caller {
     /// Connects to the caller's sidecar and makes a first call.
-    pub(super) async fn open(protocol: Protocol, entry: SocketAddr) -> anyhow::Result<Self> {
-        let stream = timeout(TIMEOUT, TcpStream::connect(entry)).await??;
-        stream.set_nodelay(true)?;
+    pub(super) async fn open(protocol: Protocol, entry: Entry) -> anyhow::Result<Self> {
+        let stream = timeout(TIMEOUT, entry.connect(protocol)).await??;
         let mut caller = match protocol {
-            Protocol::Http1 | Protocol::Tcp => Self::Http1(stream),
-            Protocol::Http2 => Self::Http2(http2::Caller::new(stream)),
+            Protocol::Http1 | Protocol::Tcp => Self::Http1(http1::Caller::new(stream, entry)),
+            Protocol::Http2 => Self::Http2(http2::Caller::new(stream, &entry)),
         };
         caller.call(Load::Requests, Duration::ZERO).await?;
         Ok(caller)
@@ -91,7 +97,7 @@ impl Caller {
         let until = Instant::now() + length;
         let calls = async {
             match self {
-                Self::Http1(stream) => http1::call(stream, load, until).await,
+                Self::Http1(caller) => caller.call(load, until).await,
                 Self::Http2(caller) => caller.call(until).await,
             }
         };
@@ -106,15 +112,36 @@ pub(super) async fn run(
     pair: &Pair,
     length: Duration,
 ) -> anyhow::Result<ProxyResults> {
+    measure(generator, (open(generator, (protocol, load), pair).await?, load), pair, length).await
+}
+
+/// Opens the connections for a load. Each begins with another one of the entry's URLs.
+pub(super) async fn open(
+    generator: &Handle,
+    (protocol, load): (Protocol, Load),
+    pair: &Pair,
+) -> anyhow::Result<Vec<Caller>> {
     let connections = match protocol {
         _ if load == Load::Bulk => BULK_REQUESTS,
+        _ if load == Load::Paced => PACED_REQUESTS,
         Protocol::Http1 | Protocol::Tcp => REQUESTS,
         Protocol::Http2 => REQUESTS / STREAMS,
     };
     let mut callers = Vec::new();
-    for _ in 0..connections {
-        callers.push(generator.spawn(Caller::open(protocol, pair.entry)).await??);
+    for number in 0..connections {
+        let (first, rest) = pair.entry.urls.split_at(pair.entry.urls.len() * number / connections);
+        let entry = Entry { urls: [rest, first].concat().into(), ..pair.entry.clone() };
+        callers.push(generator.spawn(Caller::open(protocol, entry)).await??);
     }
+    Ok(callers)
+}
+
+pub(super) async fn measure(
+    generator: &Handle,
+    (callers, load): (Vec<Caller>, Load),
+    pair: &Pair,
+    length: Duration,
+) -> anyhow::Result<ProxyResults> {
     let (busy, start) = (pair.cpu(), Instant::now());
     let calls: Vec<_> =
         callers.into_iter().map(|mut caller| generator.spawn(async move { caller.call(load, length).await })).collect();

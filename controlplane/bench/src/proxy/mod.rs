@@ -4,7 +4,9 @@
 
 pub(crate) mod backend;
 mod cores;
+mod entry;
 pub(crate) mod envoy;
+pub(crate) mod gateway;
 mod hand_configured;
 mod haproxy;
 mod http1;
@@ -19,7 +21,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use tempfile::TempDir;
-use tokio::runtime::{self, Handle};
+use tokio::runtime::Handle;
 
 use crate::agent::{Agent, AgentBinary};
 use cores::Cores;
@@ -46,6 +48,10 @@ impl Protocol {
         }
     }
 
+    fn alpn(self) -> Vec<u8> {
+        if self == Self::Http2 { "h2" } else { "http/1.1" }.into()
+    }
+
     /// The cases of this protocol, with their names.
     const fn cases(self) -> &'static [(&'static str, Load)] {
         match self {
@@ -68,15 +74,32 @@ struct Rounds {
     length: Duration,
 }
 
+impl Rounds {
+    /// Gives the pairs load in turn, and returns the results of each pair.
+    async fn run(
+        self,
+        generator: &Handle,
+        load: (Protocol, Load),
+        pairs: &[Pair],
+    ) -> anyhow::Result<Vec<Vec<ProxyResults>>> {
+        let mut runs: Vec<Vec<ProxyResults>> = pairs.iter().map(|_| Vec::new()).collect();
+        for round in 0..=self.count {
+            for (pair, results) in pairs.iter().zip(&mut runs) {
+                let length = if round == 0 { WARM_UP } else { self.length };
+                let run = load::run(generator, load, pair, length).await.with_context(|| pair.name.clone())?;
+                if round > 0 {
+                    results.push(run);
+                }
+            }
+        }
+        Ok(runs)
+    }
+}
+
 pub(crate) async fn run(weft: &Path, envoy: Option<&Path>, cases: &str, short: bool) -> anyhow::Result<()> {
     let cores = Cores::split()?;
     let setup = BenchSetup { weft, agent: Agent::start(&AgentBinary::Weft(weft.to_owned())).await?, cores };
-    // Callers and backends share one thread, so that the proxies are the bottleneck.
-    let generator = runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .on_thread_start(move || cores.take_load())
-        .build()?;
+    let generator = cores.generator()?;
     let rounds = match short {
         true => Rounds { count: 3, length: Duration::from_secs(2) },
         false => Rounds { count: 7, length: Duration::from_secs(4) },
@@ -110,18 +133,8 @@ async fn compare(
             pairs.push(Pair::start(setup, kind, protocol, backend, home.path()).await?);
         }
         for &(case, load) in chosen {
-            let mut runs: Vec<Vec<ProxyResults>> = kinds.iter().map(|_| Vec::new()).collect();
-            for round in 0..=rounds.count {
-                for ((kind, pair), results) in kinds.iter().zip(&pairs).zip(&mut runs) {
-                    let length = if round == 0 { WARM_UP } else { rounds.length };
-                    let run = load::run(generator, (protocol, load), pair, length).await;
-                    let run = run.with_context(|| format!("{} {case}", kind.name()))?;
-                    if round > 0 {
-                        results.push(run);
-                    }
-                }
-            }
-            print_results(case, kinds, &pairs, &runs);
+            let runs = rounds.run(generator, (protocol, load), &pairs).await.context(case)?;
+            print_results(("proxy", case), kinds, &pairs, &runs);
         }
     }
     Ok(())
@@ -129,7 +142,7 @@ async fn compare(
 
 /// Prints one line per pair of sidecars. The lines of Envoy and HAProxy end with the ratios of weft's figures to
 /// theirs.
-fn print_results(case: &str, kinds: &[ProxyKind], pairs: &[Pair], runs: &[Vec<ProxyResults>]) {
+fn print_results((bench, case): (&str, &str), kinds: &[ProxyKind], pairs: &[Pair], runs: &[Vec<ProxyResults>]) {
     let mut of_weft = None;
     for ((kind, pair), runs) in kinds.iter().zip(pairs).zip(runs) {
         let own = ProxyResults::medians(runs);
@@ -139,7 +152,7 @@ fn print_results(case: &str, kinds: &[ProxyKind], pairs: &[Pair], runs: &[Vec<Pr
             Some(of_weft) => ratios(of_weft, all),
         };
         println!(
-            "proxy  {:7} {case:5} {:7.0}/s  p50 {:6.2} ms  p99 {:6.2} ms  {:5.1} us CPU per request  {:4.1} MiB idle{ratios}",
+            "{bench}  {:7} {case:5} {:7.0}/s  p50 {:6.2} ms  p99 {:6.2} ms  {:5.1} us CPU per request  {:4.1} MiB idle{ratios}",
             kind.name(),
             own.per_second,
             own.p50,
@@ -147,7 +160,7 @@ fn print_results(case: &str, kinds: &[ProxyKind], pairs: &[Pair], runs: &[Vec<Pr
             own.cpu_each,
             pair.idle_mib,
         );
-        of_weft = of_weft.or(Some(all));
+        of_weft = of_weft.or(matches!(kind, ProxyKind::Weft).then_some(all));
     }
 }
 

@@ -10,6 +10,7 @@ use serde_json::json;
 use weft_testkit::free_port;
 
 use super::cores::Cores;
+use super::entry::Entry;
 use super::load::Caller;
 use super::{Protocol, envoy, hand_configured, haproxy, loopback};
 use crate::agent::Agent;
@@ -62,11 +63,11 @@ pub(super) struct BenchSetup<'a> {
     pub(super) cores: Cores,
 }
 
-/// Two running proxies.
+/// Two running sidecars, or one gateway.
 pub(super) struct Pair {
     proxies: Vec<Process>,
-    /// The address of the caller's sidecar, to which the caller connects.
-    pub(super) entry: SocketAddr,
+    pub(super) name: String,
+    pub(super) entry: Entry,
     /// Memory of both proxies before the load, in MiB.
     pub(super) idle_mib: f64,
 }
@@ -110,22 +111,33 @@ impl Pair {
                     let service = json!({"Name": name, "Port": port, "Connect": {"SidecarService": sidecar}});
                     api.put("/v1/agent/service/register", &service).await?;
                 }
-                vec![sidecar(setup, kind, &name, home)?, sidecar(setup, kind, &caller, home)?]
+                let sidecar = |service: &str| command(setup, kind, (service, &["--sidecar-for", service]), home);
+                vec![sidecar(&name)?, sidecar(&caller)?]
             }
         };
-        let mut pair = Self { proxies: Vec::new(), entry: loopback(entry), idle_mib: 0.0 };
+        Self::of(setup, (name, commands), (protocol, Entry::plain(loopback(entry))), home).await
+    }
+
+    /// Starts proxies, and waits for a successful call.
+    pub(super) async fn of(
+        setup: &BenchSetup<'_>,
+        (name, commands): (String, Vec<Command>),
+        (protocol, entry): (Protocol, Entry),
+        home: &Path,
+    ) -> anyhow::Result<Self> {
+        let mut pair = Self { proxies: Vec::new(), name: name.clone(), entry, idle_mib: 0.0 };
         for (number, command) in commands.into_iter().enumerate() {
             let log = home.join(format!("{name}-{number}.log"));
             pair.proxies.push(Process::start(command, log, |command| setup.cores.spawn_proxy(command))?);
         }
         pair.wait_ready(protocol).await?;
-        pair.idle_mib = pair.proxies.iter().map(|proxy| stats::anonymous_mib(proxy.child.id())).sum();
+        pair.idle_mib = pair.memory_mib();
         Ok(pair)
     }
 
     async fn wait_ready(&self, protocol: Protocol) -> anyhow::Result<()> {
         let start = Instant::now();
-        while let Err(refusal) = Caller::open(protocol, self.entry).await {
+        while let Err(refusal) = Caller::open(protocol, self.entry.clone()).await {
             if start.elapsed() > START_TIMEOUT {
                 let logs: Vec<_> = self.proxies.iter().map(|proxy| server_log::last_lines(&proxy.log)).collect();
                 return Err(refusal.context(logs.join("\n")));
@@ -135,17 +147,26 @@ impl Pair {
         Ok(())
     }
 
+    pub(super) fn memory_mib(&self) -> f64 {
+        self.proxies.iter().map(|proxy| stats::anonymous_mib(proxy.child.id())).sum()
+    }
+
     /// CPU time that both proxies have used.
     pub(super) fn cpu(&self) -> Duration {
         self.proxies.iter().map(|proxy| stats::cpu(proxy.child.id())).sum()
     }
 }
 
-/// The command that starts the sidecar of a service.
-fn sidecar(setup: &BenchSetup<'_>, kind: &ProxyKind, service: &str, home: &Path) -> anyhow::Result<Command> {
+/// The command that starts the proxy which `flags` select.
+pub(super) fn command(
+    setup: &BenchSetup<'_>,
+    kind: &ProxyKind,
+    (name, flags): (&str, &[&str]),
+    home: &Path,
+) -> anyhow::Result<Command> {
     let admin = free_port();
     let (agent, admin) = (setup.agent.http.to_string(), loopback(admin).to_string());
-    let of = ["--sidecar-for", service, "--http-addr", &agent, "--admin-bind", &admin];
+    let of = [flags, &["--http-addr", &agent, "--admin-bind", &admin]].concat();
     let mut weft = Command::new(setup.weft);
     let (ProxyKind::Envoy(binary) | ProxyKind::SilentEnvoy(binary) | ProxyKind::NamingEnvoy(binary)) = kind else {
         weft.args(["connect", "proxy"]).args(of).args(["--concurrency", "1"]).env("STATE_DIRECTORY", home);
@@ -165,5 +186,5 @@ fn sidecar(setup: &BenchSetup<'_>, kind: &ProxyKind, service: &str, home: &Path)
         // The same filters, without those for refusals and taps.
         config["node"]["metadata"]["listener_form"] = json!(1);
     }
-    envoy::command(binary, &config, &home.join(format!("{service}.json")))
+    envoy::command(binary, &config, &home.join(format!("{name}.json")))
 }
