@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use weft_proto::envoy::core::address::Address as Wire;
+use weft_proto::envoy::core::envoy_internal_address::AddressNameSpecifier;
 use weft_proto::envoy::core::socket_address::PortSpecifier;
 use weft_proto::envoy::core::{Address, Pipe};
 
@@ -18,6 +19,8 @@ pub(crate) enum NetAddr {
     Name(String, u16),
     /// A Unix socket with its file mode; 0: the default mode.
     Path(PathBuf, u32),
+    /// A listener without a socket, to which only the clusters of this proxy connect.
+    Internal(String),
 }
 
 impl NetAddr {
@@ -35,7 +38,11 @@ impl NetAddr {
                 })
             }
             Some(Wire::Pipe(Pipe { path, mode })) => Ok(Self::Path(path.into(), *mode)),
-            Some(Wire::EnvoyInternalAddress(_)) | None => Err("the address is missing or internal".to_owned()),
+            Some(Wire::EnvoyInternalAddress(internal)) => match &internal.address_name_specifier {
+                Some(AddressNameSpecifier::ServerListenerName(name)) => Ok(Self::Internal(name.clone())),
+                None => Err("an internal address has no name".to_owned()),
+            },
+            None => Err("the address is missing".to_owned()),
         }
     }
 }
@@ -46,6 +53,7 @@ impl fmt::Display for NetAddr {
             Self::Ip(address) => write!(f, "{address}"),
             Self::Name(host, port) => write!(f, "{host}:{port}"),
             Self::Path(path, _) => write!(f, "{}", path.display()),
+            Self::Internal(name) => write!(f, "envoy://{name}/"),
         }
     }
 }

@@ -85,14 +85,29 @@ impl Reader {
             read
         };
         let read = ready!(read)?;
+        self.note(read);
+        Poll::Ready(Ok(read))
+    }
+
+    /// Whether the next read is likely to be large.
+    pub(crate) const fn expects_much(&self) -> bool {
+        self.size > 0
+    }
+
+    /// Records the size of a read.
+    pub(crate) fn note(&mut self, read: usize) {
         clock::pass();
         self.size = match read {
             ..MUCH => 0,
             _ if read < READ_FIRST * 3 / 4 => READ_FIRST,
             _ => READ_MAX,
         };
-        Poll::Ready(Ok(read))
     }
+}
+
+/// Lends the thread's buffer of [`READ_FIRST`] bytes.
+pub(crate) fn with_scratch<T>(read: impl FnOnce(&mut [u8]) -> T) -> T {
+    SCRATCH.with_borrow_mut(|scratch| read(scratch))
 }
 
 /// Makes room for this number of further bytes.

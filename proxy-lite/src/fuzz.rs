@@ -1,7 +1,10 @@
 //! Invariants of the parsers for untrusted bytes, one function for each parser. A test calls them with valid messages
 //! that are damaged at random; `make fuzz` calls them with libFuzzer.
 
+use rustls::server::Acceptor;
+
 use crate::config::{ClientCert, HttpSettings, Slashes, Underscores};
+use crate::inspect::{self, Unparsed};
 use crate::{http1, http2};
 
 /// Parses the head of a request, and checks that the forwarded head is parsed as the same request.
@@ -17,6 +20,7 @@ pub fn request(bytes: &[u8]) {
         client_cert: ClientCert::Set,
         takes_websockets: true,
         age_max: None,
+        trusted_hops: None,
         tracer: None,
         head_max: 60 << 10,
     };
@@ -41,6 +45,33 @@ pub fn frames(bytes: &[u8]) {
 /// Decodes an HPACK header block, and checks that the size of the decoded headers is bounded.
 pub fn headers(bytes: &[u8]) {
     http2::fuzz::headers(bytes);
+}
+
+/// Parses the first message of a TLS client, and checks that rustls finds no other server name in it.
+pub fn client_hello(bytes: &[u8]) {
+    let Ok(own) = stable(inspect::client_hello::server_name, bytes) else { return };
+    let (mut acceptor, mut rest) = (Acceptor::default(), bytes);
+    while !rest.is_empty() && acceptor.read_tls(&mut rest).is_ok() {}
+    if let Ok(Some(accepted)) = acceptor.accept()
+        && let Some(name) = accepted.client_hello().server_name()
+    {
+        assert_eq!(own.as_deref(), Some(name));
+    }
+}
+
+/// Parses a header of the PROXY protocol, and checks that it has exactly the length that it reports.
+pub fn proxy_header(bytes: &[u8]) {
+    let Ok(header) = stable(inspect::proxy_header::read, bytes) else { return };
+    assert_eq!(inspect::proxy_header::read(&bytes[..header.length]), Ok(header));
+    assert_eq!(inspect::proxy_header::read(&bytes[..header.length - 1]), Err(Unparsed::Incomplete));
+}
+
+/// Parses the first bytes of a connection, and checks that fewer of them give no other result.
+fn stable<T: PartialEq>(parse: fn(&[u8]) -> Result<T, Unparsed>, bytes: &[u8]) -> Result<T, Unparsed> {
+    let whole = parse(bytes);
+    let mut parts = (0..bytes.len()).step_by(bytes.len() / 64 + 1).map(|length| parse(&bytes[..length]));
+    assert!(parts.all(|part| part == Err(Unparsed::Incomplete) || part == whole));
+    whole
 }
 
 #[cfg(test)]
@@ -70,6 +101,11 @@ mod tests {
     ];
     const HEADERS: [&[u8]; 2] =
         [b"\x82\x86\x84\x41\x8c\xf1\xe3\xc2\xe5\xf2\x3a\x6b\xa0\xab\x90\xf4\xff", b"\x40\x01a\x01b\xbe"];
+    const HELLOS: [&[u8]; 1] =
+        [b"\x16\x03\x01\0\x46\x01\0\0\x42\x03\x030123456789abcdef0123456789abcdef\0\0\x02\xc0\x2b\x01\0\
+        \0\x17\0\0\0\x0b\0\x09\0\0\x06a.test\0\x0d\0\x04\0\x02\x04\x03"];
+    const PROXY_HEADERS: [&[u8]; 2] =
+        [b"PROXY TCP6 ::1 2001:db8::1 1 65535\r\nGET", b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0fabcdefghijkl\x04\0\0GET"];
 
     /// A function that checks a parser, and valid messages for the parser.
     type Parser = (fn(&[u8]), &'static [&'static [u8]]);
@@ -99,9 +135,16 @@ mod tests {
     #[test]
     fn damaged_messages_are_rejected_or_unambiguous() {
         let mut rng = weft_testkit::seeded();
-        let parsers: [Parser; 5] =
-            [(request, &REQUESTS), (answer, &ANSWERS), (body, &BODIES), (frames, &FRAMES), (headers, &HEADERS)];
-        for round in 0..20_000 {
+        let parsers: [Parser; 7] = [
+            (request, &REQUESTS),
+            (answer, &ANSWERS),
+            (body, &BODIES),
+            (frames, &FRAMES),
+            (headers, &HEADERS),
+            (client_hello, &HELLOS),
+            (proxy_header, &PROXY_HEADERS),
+        ];
+        for round in 0..28_000 {
             let (parser, known) = parsers[round % parsers.len()];
             let bytes = damage(known[rng.random_range(0..known.len())], &mut rng);
             let outcome = std::panic::catch_unwind(|| parser(&bytes));

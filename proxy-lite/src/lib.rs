@@ -1,4 +1,4 @@
-//! weft's own sidecar proxy. It takes the same xDS resources as Envoy and interoperates with Envoy sidecars.
+//! weft's own proxy, for sidecars and gateways. It takes the same xDS resources as Envoy and interoperates with Envoy.
 //!
 //! [`run()`] starts the proxy, and returns when it ends or when another process has taken over. The section "The own
 //! proxy" of `docs/ARCHITECTURE.md` has the threads, the phases of a request and the table of the modules.
@@ -11,6 +11,7 @@ mod address;
 mod admin;
 mod buffer;
 mod certificate;
+mod clients;
 mod clock;
 mod config;
 mod conn;
@@ -24,6 +25,7 @@ mod hot_restart;
 mod http1;
 mod http2;
 mod ids;
+mod inspect;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod layers;
@@ -31,6 +33,7 @@ mod lifecycle;
 mod listener;
 mod matcher;
 mod proxy;
+mod refresh;
 mod reports;
 mod request;
 mod routes;
@@ -44,6 +47,7 @@ mod worker;
 mod xds;
 
 pub use admin::SetLogLevel;
+pub use clients::ClientLimits;
 pub use config::check_resource;
 pub use control_plane::ControlPlane;
 pub use hot_restart::Predecessor;

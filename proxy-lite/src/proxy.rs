@@ -18,18 +18,20 @@ use weft_proto::envoy::core::Node;
 use crate::access_log::{Writers, agent};
 use crate::admin::ProxyView;
 use crate::certificate::{Credentials, Issuing};
+use crate::clients::{ClientLimits, Clients};
 use crate::config::{ConnectionSource, Kind, OwnLeaf};
 use crate::control_plane::{ControlPlane, describe};
 use crate::demand::Demand;
 use crate::hot_restart::{ADMIN, Sockets, Successor};
 use crate::lifecycle::Lifecycle;
 use crate::listener::{ActiveListener, Config, adopt, check_bindable, open};
+use crate::refresh::Refresh;
 use crate::request::limit;
 use crate::state::StateStore;
 use crate::stats::Stats;
 use crate::tls::Identities;
 use crate::worker::Threads;
-use crate::xds::{self, Asking, Session, runtime};
+use crate::xds::{self, Asking, Received, Session, runtime};
 
 /// The pause before the next attempt to connect to the control plane. It doubles with each failure.
 const RETRY_MIN: Duration = Duration::from_millis(100);
@@ -48,6 +50,7 @@ pub(crate) struct Proxy {
     credentials: Option<Credentials>,
     store: StateStore,
     identities: Identities,
+    refresh: Refresh,
     /// The configuration that the worker threads use.
     config: Arc<Config>,
     /// By listener name: why the listener does not serve its newest configuration.
@@ -70,7 +73,7 @@ impl Proxy {
     /// A thread cannot be started.
     pub(crate) fn new(
         node: Node,
-        threads: usize,
+        (threads, gateway): (usize, Option<ClientLimits>),
         store: StateStore,
         inherited: Sockets,
         (view, stats, lifecycle): (watch::Sender<ProxyView>, Arc<Stats>, watch::Receiver<Lifecycle>),
@@ -79,7 +82,14 @@ impl Proxy {
         limit::serve(control_plane);
         let demand = Arc::default();
         Ok(Self {
-            threads: Threads::start(threads.max(1), &node.cluster, &stats, &demand)?,
+            threads: Threads::start(
+                threads.max(1),
+                &node.cluster,
+                &stats,
+                &demand,
+                gateway.map(Clients::new).as_ref(),
+            )?,
+            refresh: Refresh::new(gateway.is_some()),
             demand,
             node,
             session: Session::default(),
@@ -108,6 +118,7 @@ impl Proxy {
         let Some(restored) = self.store.restore() else { return };
         self.session = restored.session;
         self.credentials = restored.credentials;
+        self.refresh.files.load(&mut self.session.resources);
         self.apply_config(None).await;
     }
 
@@ -186,12 +197,19 @@ impl Proxy {
         self.connected.send_replace(Some(channel));
         // Listeners that could not be opened, which this proxy has reported to the control plane (NACK).
         let mut refused = BTreeSet::new();
+        // The same for secrets whose files could not be read.
+        let mut unreadable = BTreeSet::<String>::new();
         loop {
             let serves = |name: &String| self.config.listeners.contains_key(name) && !self.faults.contains_key(name);
             let well: Vec<_> = refused.extract_if(.., |name| serves(name)).collect();
             if !well.is_empty() {
                 // The control plane sends these listeners again, and the reply (ACK) clears their error.
                 requests.send(Session::resubscribe(Kind::Listener, well)).await?;
+            }
+            unreadable.retain(|name| self.session.resources.files.contains_key(name));
+            let readable: Vec<_> = unreadable.extract_if(.., |name| self.refresh.files.fault(name).is_none()).collect();
+            if !readable.is_empty() {
+                requests.send(Session::resubscribe(Kind::Secret, readable)).await?;
             }
             let (again, idle_timeout) = (self.again, self.session.resources.destinations.idle_timeout());
             tokio::select! {
@@ -203,11 +221,14 @@ impl Proxy {
                         requests.send(reply).await?;
                         continue;
                     }
-                    let received = asking.receive(&mut self.session, response);
+                    let mut received = asking.receive(&mut self.session, response);
                     for fault in &received.faults {
                         tracing::warn!("rejected a resource of the control plane: {fault}");
                     }
                     let kind = Kind::of(&received.type_url);
+                    if kind == Some(Kind::Secret) {
+                        unreadable.extend(self.read_files(&mut received));
+                    }
                     // Endpoints refer to no other resources, so the subscriptions stay the same.
                     let follows = if kind == Some(Kind::Endpoints) { Vec::new() } else { self.session.update_subscriptions() };
                     self.store.changed();
@@ -239,6 +260,7 @@ impl Proxy {
                     self.apply_config(None).await;
                     self.store.changed();
                 }
+                () = self.refresh.changed(&mut self.session.resources) => self.apply_config(None).await,
                 () = self.store.due() => self.store.save(&mut self.session, self.credentials.as_ref()),
                 () = sleep_until(again.unwrap_or_else(Instant::now)), if again.is_some() => {
                     self.apply_config(None).await;
@@ -246,6 +268,14 @@ impl Proxy {
                 Ok(()) = self.lifecycle.changed() => self.apply_config(None).await,
             }
         }
+    }
+
+    /// Reads the files that received secrets name. Rejects the secrets whose files cannot be used, and returns their names.
+    fn read_files(&mut self, received: &mut Received) -> Vec<String> {
+        self.refresh.files.load(&mut self.session.resources);
+        let faults = received.names.iter().filter_map(|name| Some((name.clone(), self.refresh.files.fault(name)?)));
+        received.faults.extend(faults.clone().map(|(name, fault)| format!("{name}: {fault}")));
+        faults.map(|(name, _)| name).collect()
     }
 
     /// Starts to request certificates for this proxy's own private keys. `None`: this control plane does not sign them,
@@ -349,6 +379,10 @@ impl Proxy {
             tokio::select! {
                 () = sleep_until(self.again.map_or(until, |again| again.min(until))) => {}
                 Ok(()) = self.lifecycle.changed() => {}
+                () = self.refresh.changed(&mut self.session.resources) => {
+                    self.apply_config(None).await;
+                    continue;
+                }
             }
             if Instant::now() >= until {
                 return;

@@ -16,6 +16,7 @@ use weft_proto::envoy::core::Node;
 
 use crate::access_log::agent;
 use crate::admin::{Admin, ProxyView, SetLogLevel};
+use crate::clients::ClientLimits;
 use crate::control_plane::ControlPlane;
 use crate::hot_restart::{ADMIN, Predecessor, Sockets, Successors};
 use crate::lifecycle::{self, DRAIN_TIME, Lifecycle, Listeners};
@@ -34,6 +35,8 @@ pub struct Settings {
     pub control_plane: ControlPlane,
     pub admin: SocketAddr,
     pub threads: usize,
+    /// The limits for the clients of a gateway; `None`: the proxy is a sidecar.
+    pub gateway: Option<ClientLimits>,
     /// Sets the log level of the process; `None`: the admin interface cannot change it.
     pub set_log_level: Option<SetLogLevel>,
     /// The state directory, which makes a start without the control plane possible. `None`: no state is saved.
@@ -47,7 +50,7 @@ pub struct Settings {
 /// # Errors
 /// The proxy cannot start, or does not replace its predecessor in time.
 pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
-    let Settings { node, control_plane, admin, threads, set_log_level, state, mut predecessor } = settings;
+    let Settings { node, control_plane, admin, threads, gateway, set_log_level, state, mut predecessor } = settings;
     raise_file_limit();
     let mut inherited = predecessor.as_mut().map(Predecessor::take_sockets).unwrap_or_default();
     let admin = admin_socket(admin, &mut inherited)?;
@@ -58,7 +61,7 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
     let (lifecycle, wished) = watch::channel(Lifecycle::default());
     let store = StateStore::new(state, &node);
     let seen_by = (view, Arc::clone(&stats), wished.clone());
-    let mut proxy = Proxy::new(node.clone(), threads, store, inherited, seen_by)?;
+    let mut proxy = Proxy::new(node.clone(), (threads, gateway.map(within_file_limit)), store, inherited, seen_by)?;
     let reports = reports::send(node.clone(), control_plane.token.clone(), Arc::clone(&stats), proxy.connection());
     let _reports = AbortOnDropHandle::new(tokio::spawn(reports));
     let logs = agent::Sender { node: node.clone(), token: control_plane.token.clone(), connection: proxy.connection() };
@@ -111,6 +114,15 @@ pub fn raise_file_limit() {
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
         tracing::warn!(%error, "the limit of open files cannot be raised");
     }
+}
+
+/// Lowers the limit of connections, so that clients leave files for the connections to endpoints.
+fn within_file_limit(limits: ClientLimits) -> ClientLimits {
+    let most = getrlimit(Resource::Nofile).current.map_or(usize::MAX, |files| files as usize / 3);
+    if limits.connections > most {
+        tracing::info!("the gateway accepts {most} connections, a third of its limit of open files (ulimit -n)");
+    }
+    ClientLimits { connections: limits.connections.min(most), ..limits }
 }
 
 /// The listening socket of the admin interface. The socket of the previous process is reused if it has the wanted

@@ -1,6 +1,7 @@
 //! The connections of a listener with a TCP proxy.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 use memchr::memmem;
@@ -13,6 +14,7 @@ use crate::config::{Discovery, Protocol};
 use crate::conn::{Conn, Connection, Ends, HalfClose, tunnel};
 use crate::listener::{ActiveListener, ListenerHandle, Service, Tcp};
 use crate::request::Check;
+use crate::routes::hash_of_source;
 use crate::stats::WorkerStats;
 use crate::tls::Peer;
 use crate::upstream::{Choice, Connected, PoolError, Pools, TRIES_MAX, Target, Want, connect};
@@ -20,14 +22,14 @@ use crate::upstream::{Choice, Connected, PoolError, Pools, TRIES_MAX, Target, Wa
 /// Serves the TCP connections that a client tunnels through the streams of an HTTP/2 connection. RBAC rules apply to
 /// each of them.
 pub(crate) async fn serve_tunnels(conn: Conn, caller: Option<Rc<Peer>>, current: ListenerHandle, pools: Rc<Pools>) {
-    let ends = conn.ends;
+    let (ends, client) = (conn.ends, conn.client().cloned());
     let serve = |stream| {
         let (caller, current, pools) = (caller.clone(), current.clone(), Rc::clone(&pools));
+        let mut down = Conn::of_stream(stream).limited(client.as_ref());
         spawn_local(async move {
-            let mut down = Conn::of_stream(stream);
             down.ends = ends;
             if is_tunnel(&mut down).await {
-                serve(down, caller, current, pools).await;
+                serve(down, caller, None, current, pools).await;
             }
         });
     };
@@ -49,10 +51,17 @@ async fn is_tunnel(down: &mut Conn) -> bool {
 }
 
 /// Forwards a client's TCP connection to the cluster of the listener, until it ends or the RBAC rules deny the client.
-pub(crate) async fn serve(mut down: Conn, caller: Option<Rc<Peer>>, current: ListenerHandle, pools: Rc<Pools>) {
+/// `selected` is the cluster that the server name of the connection has selected instead.
+pub(crate) async fn serve(
+    mut down: Conn,
+    caller: Option<Rc<Peer>>,
+    selected: Option<Arc<Target>>,
+    current: ListenerHandle,
+    pools: Rc<Pools>,
+) {
     let Some(live) = current.get() else { return };
     let Service::Tcp(tcp) = &live.service else { return };
-    let Some(target) = tcp.target() else { return };
+    let Some(target) = selected.as_ref().or_else(|| tcp.target()) else { return };
     WorkerStats::called();
     if matches!(target.cluster.discovery, Discovery::Called) {
         return serve_called(down, (&live, target), tcp, &current).await;
@@ -74,6 +83,9 @@ pub(crate) async fn serve(mut down: Conn, caller: Option<Rc<Peer>>, current: Lis
         }
         return log.write(&down, &Entry { termination, ..log.entry() });
     }
+    let Some(_admitted) = live.stats.admit(live.admission.connections_max) else {
+        return log.write(&down, &Entry { flags: Flags::RATE_LIMITED, ..log.entry() });
+    };
     if !tcp.proxy.rates.iter().all(|rate| rate.admit(clock::since_start())) {
         return log.write(&down, &Entry { flags: Flags::RATE_LIMITED, ..log.entry() });
     }
@@ -83,7 +95,9 @@ pub(crate) async fn serve(mut down: Conn, caller: Option<Rc<Peer>>, current: Lis
             return log.write(&down, &Entry { flags: Flags::UNAUTHORIZED_EXTERNAL_SERVICE, ..log.entry() });
         }
     }
-    let (choice, tries_max) = (Choice::default(), tcp.proxy.tries_max.map_or(TRIES_MAX, |most| most as usize));
+    let hash = down.ends.filter(|_| tcp.proxy.hashes_source).map(|(remote, _)| hash_of_source(remote.ip()));
+    let (choice, tries_max) =
+        (Choice { hash, ..Choice::default() }, tcp.proxy.tries_max.map_or(TRIES_MAX, |most| most as usize));
     // HTTP servers get a connection without requests of others.
     let want = if target.speaks() == Protocol::Tcp { Want::Fresh } else { Want::Raw };
     let mut up = match pools.take_within(target, want, &choice, tries_max).await {
@@ -121,7 +135,7 @@ pub(crate) async fn serve(mut down: Conn, caller: Option<Rc<Peer>>, current: Lis
 async fn serve_called(mut down: Conn, (live, target): (&ActiveListener, &Target), tcp: &Tcp, current: &ListenerHandle) {
     let log = Log::begin(live, target, down.ends, None);
     let Some(address) = down.called.map(NetAddr::Ip) else { return };
-    let mut up = match connect(target, &address, Want::Raw).await {
+    let mut up = match connect(target, &address, None, Want::Raw).await {
         Ok(Connected::Single(up) | Connected::Shared(up, _)) => up,
         Err(why) => {
             tracing::debug!(listener = live.name, "a connection to {address} cannot be forwarded: {why}");
@@ -169,6 +183,7 @@ impl<'a> Log<'a> {
             remote: self.ends.as_ref().map(|(remote, _)| remote),
             local: Some(self.ends.as_ref().map_or(&self.live.address, |(_, local)| local)),
             peer: self.caller,
+            server_name: self.live.linked_server_name(),
             own: self.live.secured.as_ref().map(|(_, identity)| &identity.own),
             ..Entry::begun(self.started)
         }
@@ -198,7 +213,7 @@ fn may(tcp: &Tcp, caller: Option<&Peer>) -> bool {
 async fn until_denied(current: &ListenerHandle, first: &Tcp, caller: Option<&Peer>) {
     let was_asked = |cluster: &str| first.proxy.authorizers.iter().any(|asked| asked.cluster == cluster);
     loop {
-        let Some(live) = current.get() else { return };
+        let Some(live) = current.get().filter(|live| !live.closes_connections()) else { return };
         match &live.service {
             Service::Tcp(tcp)
                 if may(tcp, caller) && tcp.proxy.authorizers.iter().all(|one| was_asked(&one.cluster)) => {}

@@ -28,8 +28,8 @@ pub fn in_own_process() -> bool {
     is_isolated
 }
 
-/// Like [`in_own_process`], with a network namespace in which the test may use nftables. The test is [skipped](skip)
-/// without the privileges for that.
+/// Like [`in_own_process`], with a network namespace in which the test may use nftables, and with mounts of its own. The
+/// test is [skipped](skip) without the privileges for that.
 #[must_use]
 pub fn in_own_network() -> bool {
     let works = |command: &mut Command| command.output().is_ok_and(|ended| ended.status.success());
@@ -39,7 +39,7 @@ pub fn in_own_network() -> bool {
     }
     if works(Command::new("unshare").args(["--net", "nft", "list", "ruleset"])) {
         let mut command = Command::new("unshare");
-        command.arg("--net").arg(std::env::current_exe().unwrap());
+        command.args(["--net", "--mount"]).arg(std::env::current_exe().unwrap());
         run_again(command);
     } else {
         skip("this test needs root and nftables");

@@ -70,8 +70,10 @@ impl Address {
             (Part::WithoutPort, NetAddr::Name(host, _)) => Value::text(host.as_str()),
             (Part::Port, NetAddr::Ip(address)) => Value::Number(address.port().into()),
             (Part::Port, NetAddr::Name(_, port)) => Value::Number((*port).into()),
-            (Part::Port, NetAddr::Path(..)) => Value::Missing,
-            (Part::Whole, _) | (Part::WithoutPort, NetAddr::Path(..)) => Value::text(address.to_string()),
+            (Part::Port, NetAddr::Path(..) | NetAddr::Internal(_)) => Value::Missing,
+            (Part::Whole, _) | (Part::WithoutPort, NetAddr::Path(..) | NetAddr::Internal(_)) => {
+                Value::text(address.to_string())
+            }
         }
     }
 }

@@ -129,14 +129,15 @@ pub(crate) fn refused_connection(entry: &Entry<'_>) {
 }
 
 /// Reports a TLS handshake if it has failed because of the client's certificate. The reasons begin as those of Envoy.
-pub(crate) fn refused_handshake(remote: SocketAddr, why: &HandshakeError) {
-    let (reason, tls_properties) = match why {
-        HandshakeError::Unwanted(id) => ("verify cert failed: SAN matcher", Some(with_peer(id))),
+pub(crate) fn refused_handshake(remote: SocketAddr, server_name: Option<&str>, why: &HandshakeError) {
+    let (reason, peer) = match why {
+        HandshakeError::Unwanted(id) => ("verify cert failed: SAN matcher", Some(id.as_str())),
         HandshakeError::NoCertificate | HandshakeError::Certificate(_) | HandshakeError::Identity(_) => {
             ("verify cert failed: no trusted certificate", None)
         }
         HandshakeError::Other(_) => return,
     };
+    let tls_properties = tls(peer, server_name);
     let common = common(&Entry { remote: Some(&NetAddr::Ip(remote)), ..Entry::begun(SystemTime::now()) });
     let common = AccessLogCommon { downstream_transport_failure_reason: reason.to_owned(), tls_properties, ..common };
     queue(|queues| &queues.refused_connections, || of_connection(common));
@@ -175,7 +176,7 @@ fn common(entry: &Entry<'_>) -> AccessLogCommon {
         duration: Some(duration(entry.duration)),
         downstream_remote_address: entry.remote.and_then(address),
         downstream_local_address: entry.local.and_then(address),
-        tls_properties: entry.peer.map(|peer| with_peer(&peer.id)),
+        tls_properties: tls(entry.peer.map(|peer| peer.id.as_str()), entry.server_name),
         upstream_cluster: entry.cluster.unwrap_or_default().to_owned(),
         ..AccessLogCommon::default()
     }
@@ -189,6 +190,12 @@ fn socket(ip: &SocketAddr) -> Address {
     let port_specifier = Some(PortSpecifier::PortValue(ip.port().into()));
     let socket = SocketAddress { address: ip.ip().to_string(), port_specifier, ..SocketAddress::default() };
     Address { address: Some(address::Address::SocketAddress(socket)) }
+}
+
+/// The server name tells the agent which service of a terminating gateway was called.
+fn tls(peer: Option<&str>, server_name: Option<&str>) -> Option<TlsProperties> {
+    let tls_sni_hostname = server_name.unwrap_or_default().to_owned();
+    peer.or(server_name).map(|_| TlsProperties { tls_sni_hostname, ..peer.map(with_peer).unwrap_or_default() })
 }
 
 fn with_peer(id: &str) -> TlsProperties {

@@ -14,7 +14,7 @@ use crate::address::NetAddr;
 use crate::config::{ByName, Cluster, Discovery, Endpoints, FilterChain, Listener};
 use crate::filter::Rules;
 use crate::routes::{Action, Host, Routes};
-use crate::tls::Transport;
+use crate::tls::{ExternalTls, Transport};
 
 /// The whole response to `/config_dump`. `include_eds` adds the endpoints.
 pub(super) fn dump(node: &Node, view: &ProxyView, include_eds: bool) -> Value {
@@ -89,11 +89,12 @@ fn listener(listener: &Listener) -> Value {
             "http_connection_manager": { "stat_prefix": stat_prefix, "rds": { "route_config_name": routes } },
         }),
     };
+    let socket = listener.transport.as_ref().map(transport).or_else(|| listener.external_tls.as_deref().map(external));
     let logs = |logs: &AccessLogs| logs.list.iter().map(|log| log.sink.to_string()).collect::<Vec<_>>();
     json!({
         "name": listener.name,
         "address": address(&listener.address),
-        "filter_chains": [{ "filters": [filter], "transport_socket": listener.transport.as_ref().map(transport) }],
+        "filter_chains": [{ "filters": [filter], "transport_socket": socket }],
         "access_log": logs(&listener.telemetry.logs),
     })
 }
@@ -113,7 +114,7 @@ fn cluster(cluster: &Cluster) -> Value {
         "protocol": format!("{:?}", cluster.protocol),
         "connect_timeout": seconds(cluster.connect_timeout),
         "load_assignment": cluster.inline_endpoints().map(|endpoints| assignment(&cluster.name, endpoints)),
-        "transport_socket": cluster.transport.as_ref().map(transport),
+        "transport_socket": cluster.transport.as_ref().map(transport).or_else(|| cluster.external_tls.as_deref().map(external)),
     })
 }
 
@@ -171,10 +172,15 @@ fn transport(tls: &Transport) -> Value {
     json!({ "name": "envoy.transport_sockets.tls", "sni": tls.server_name, "secrets": [tls.leaf, tls.roots] })
 }
 
+fn external(tls: &ExternalTls) -> Value {
+    json!({ "name": "envoy.transport_sockets.tls", "secrets": Vec::from_iter(tls.secrets()) })
+}
+
 fn address(address: &NetAddr) -> Value {
     match address {
         NetAddr::Ip(ip) => json!({ "socket_address": { "address": ip.ip().to_string(), "port_value": ip.port() } }),
         NetAddr::Name(host, port) => json!({ "socket_address": { "address": host, "port_value": port } }),
+        NetAddr::Internal(name) => json!({ "envoy_internal_address": { "server_listener_name": name } }),
         NetAddr::Path(path, _) => json!({ "pipe": { "path": path.display().to_string() } }),
     }
 }

@@ -41,7 +41,8 @@ fn admin() -> Admin {
     let mut resources = Resources::default();
     resources.insert("local_app".to_owned(), Resource::read(Kind::Cluster, &cluster.encode_to_vec()).unwrap());
     let key = PrivateKeyDer::Pkcs8(b"a private key".to_vec().into());
-    resources.insert("leaf".to_owned(), Resource::Leaf(Leaf { chain: Vec::new(), key }));
+    resources
+        .insert("leaf".to_owned(), Resource::Secret(crate::tls::SecretContent::Leaf(Leaf { chain: Vec::new(), key })));
     let faults = BTreeMap::from([("public_listener".to_owned(), "the address is in use".to_owned())]);
     let (_, view) = watch::channel(ProxyView::of(&Arc::<Config>::default(), &resources, &faults));
     Admin {

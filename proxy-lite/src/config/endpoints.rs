@@ -1,5 +1,9 @@
 //! The endpoints of a cluster.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
 use weft_proto::envoy::core::HealthStatus;
 use weft_proto::envoy::endpoint::lb_endpoint::HostIdentifier;
 use weft_proto::envoy::endpoint::{ClusterLoadAssignment, LbEndpoint};
@@ -19,6 +23,8 @@ pub(crate) struct Endpoints {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Endpoint {
     pub(crate) address: NetAddr,
+    /// The host name, also once `address` is one of its addresses.
+    pub(crate) host: Option<Arc<str>>,
     pub(crate) weight: u32,
     /// Endpoints with a larger number get requests once too few others are healthy.
     pub(crate) priority: u32,
@@ -38,6 +44,23 @@ impl Endpoints {
             overprovisioning: policy.overprovisioning_factor.map_or(140, |factor| factor.value),
         })
     }
+
+    /// The same with an endpoint for each known address of a host name.
+    pub(crate) fn resolved(&self, addresses: &BTreeMap<String, BTreeSet<IpAddr>>) -> Self {
+        let mut list = Vec::new();
+        for endpoint in &self.list {
+            if let NetAddr::Name(host, port) = &endpoint.address
+                && let Some(found) = addresses.get(host)
+            {
+                list.extend(
+                    found.iter().map(|ip| Endpoint { address: NetAddr::Ip((*ip, *port).into()), ..endpoint.clone() }),
+                );
+            } else {
+                list.push(endpoint.clone());
+            }
+        }
+        Self { list, ..*self }
+    }
 }
 
 impl Endpoint {
@@ -45,8 +68,10 @@ impl Endpoint {
         let Some(HostIdentifier::Endpoint(endpoint)) = &wire.host_identifier else {
             return Err("an endpoint has no address".to_owned());
         };
+        let address = NetAddr::read(endpoint.address.as_ref())?;
         Ok(Self {
-            address: NetAddr::read(endpoint.address.as_ref())?,
+            host: if let NetAddr::Name(host, _) = &address { Some(host.as_str().into()) } else { None },
+            address,
             weight: wire.load_balancing_weight.map_or(1, |weight| weight.value).max(1),
             priority,
             is_healthy: match HealthStatus::try_from(wire.health_status) {

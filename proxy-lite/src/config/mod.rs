@@ -8,6 +8,7 @@
 mod cluster;
 mod destinations;
 mod endpoints;
+mod http;
 mod kind;
 mod listener;
 mod resource;
@@ -22,8 +23,9 @@ pub(crate) use cluster::{
     Rate,
 };
 pub(crate) use endpoints::{Endpoint, Endpoints};
+pub(crate) use http::{ClientCert, HttpSettings, Slashes, Underscores};
 pub(crate) use kind::Kind;
-pub(crate) use listener::{ClientCert, ConnectionSource, FilterChain, HttpSettings, Listener, Slashes, Underscores};
+pub(crate) use listener::{Admission, ConnectionSource, FilterChain, Listener};
 #[cfg(test)]
 pub(crate) use resource::Resource;
 pub use resource::check_resource;

@@ -1,6 +1,7 @@
 //! An xDS resource, and the set of all received xDS resources.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use weft_proto::Message as _;
@@ -17,7 +18,7 @@ use super::{Discovery, Endpoints, Kind};
 use crate::decode::Fault;
 use crate::filter::FilterSettings;
 use crate::routes::Routes;
-use crate::tls::{Leaf, Roots, SecretContent, Transport};
+use crate::tls::{ExternalTls, Leaf, OWN_LEAF, Roots, SecretContent, SecretFiles, TlsInputs, Transport, Trust};
 
 /// A decoded resource.
 #[derive(Debug)]
@@ -27,8 +28,7 @@ pub(crate) enum Resource {
     /// A listener, and the further ones for its filter chains.
     Listener(Listener, Vec<Listener>),
     Routes(Routes),
-    Leaf(Leaf),
-    Roots(Roots),
+    Secret(SecretContent),
     Filter(FilterSettings),
 }
 
@@ -58,6 +58,11 @@ pub(crate) struct Resources {
     pub(crate) own_leaf: OwnLeaf,
     pub(crate) leaves: BTreeMap<String, Arc<Leaf>>,
     pub(crate) roots: BTreeMap<String, Arc<Roots>>,
+    /// The secrets whose content comes into `leaves` or `roots` from files.
+    pub(crate) files: BTreeMap<String, Arc<SecretFiles>>,
+    pub(crate) rejected_secrets: BTreeSet<String>,
+    /// The addresses of the host names of endpoints.
+    pub(crate) addresses: BTreeMap<String, BTreeSet<IpAddr>>,
     pub(crate) filters: BTreeMap<String, Arc<FilterSettings>>,
 }
 
@@ -76,10 +81,7 @@ impl Resource {
                 Self::Listener(listener, chains)
             }
             Kind::Routes => Self::Routes(Routes::read(bytes, None)?),
-            Kind::Secret => match SecretContent::read(&Secret::decode(bytes).map_err(damaged)?)? {
-                SecretContent::Leaf(leaf) => Self::Leaf(leaf),
-                SecretContent::Roots(roots) => Self::Roots(roots),
-            },
+            Kind::Secret => Self::Secret(SecretContent::read(&Secret::decode(bytes).map_err(damaged)?)?),
             Kind::Filter => Self::Filter(FilterSettings::read(&TypedExtensionConfig::decode(bytes).map_err(damaged)?)?),
         })
     }
@@ -113,11 +115,25 @@ impl Resources {
                 }
             }
             Resource::Routes(routes) => drop(Arc::make_mut(&mut self.routes).insert(name, routes.into())),
-            Resource::Leaf(leaf) => drop(self.leaves.insert(name, leaf.into())),
-            Resource::Roots(roots) => drop(self.roots.insert(name, roots.into())),
+            Resource::Secret(content) => {
+                self.files.remove(&name);
+                self.set_secret(name, content);
+            }
             // The former value has a state, such as the tokens of rate limits.
             Resource::Filter(filter) if self.filters.get(&name).is_some_and(|known| **known == filter) => {}
             Resource::Filter(filter) => drop(self.filters.insert(name, filter.into())),
+        }
+    }
+
+    pub(crate) fn set_secret(&mut self, name: String, content: SecretContent) {
+        match content {
+            SecretContent::Leaf(leaf) => drop(self.leaves.insert(name, leaf.into())),
+            SecretContent::Roots(roots) => drop(self.roots.insert(name, roots.into())),
+            SecretContent::Files(files) => {
+                // The CAs of a former file are not trusted any more, also if the new file cannot be read.
+                self.roots.remove(&name);
+                self.files.insert(name, files.into());
+            }
         }
     }
 
@@ -135,7 +151,11 @@ impl Resources {
                 Ok(cluster) => Resource::Cluster(cluster),
                 Err(_) => return self.remove(kind, name),
             },
-            Kind::Endpoints | Kind::Secret => return,
+            Kind::Secret => {
+                self.rejected_secrets.insert(name.to_owned());
+                return;
+            }
+            Kind::Endpoints => return,
         };
         self.insert(name.to_owned(), closed);
     }
@@ -149,6 +169,8 @@ impl Resources {
             Kind::Secret => {
                 self.leaves.remove(name);
                 self.roots.remove(name);
+                self.files.remove(name);
+                self.rejected_secrets.remove(name);
             }
             Kind::Filter => drop(self.filters.remove(name)),
         }
@@ -195,9 +217,25 @@ impl Resources {
     /// The certificate of this proxy that the TLS settings of a listener or cluster refer to by this name.
     pub(crate) fn leaf(&self, name: &str) -> Option<&Arc<Leaf>> {
         match &self.own_leaf {
-            OwnLeaf::Secret => self.leaves.get(name),
-            OwnLeaf::Requested(leaf) => leaf.as_ref(),
+            OwnLeaf::Requested(leaf) if name == OWN_LEAF => leaf.as_ref(),
+            OwnLeaf::Requested(_) | OwnLeaf::Secret => self.leaves.get(name),
         }
+    }
+
+    /// TLS settings with those of their secrets that can be used; `None`: a secret has not arrived.
+    pub(crate) fn tls_inputs(&self, settings: &Arc<ExternalTls>) -> Option<TlsInputs> {
+        let is_usable = |name| self.leaves.contains_key(name) || self.roots.contains_key(name);
+        let has_arrived =
+            |name| is_usable(name) || self.files.contains_key(name) || self.rejected_secrets.contains(name);
+        settings.secrets().all(has_arrived).then(|| TlsInputs {
+            settings: Arc::clone(settings),
+            leaves: settings.certificates.iter().filter_map(|name| self.leaves.get(name).cloned()).collect(),
+            roots: match &settings.trust {
+                Trust::Anybody => None,
+                Trust::Inline(roots) => Some(Arc::clone(roots)),
+                Trust::Secret(name) => self.roots.get(name).cloned(),
+            },
+        })
     }
 
     /// The certificates that this proxy may present to TLS peers.
@@ -227,12 +265,14 @@ impl Resources {
                 let of_listeners = self.listeners.values().filter_map(|listener| listener.transport.as_ref());
                 let of_clusters = self.clusters.values().filter_map(|cluster| cluster.transport.as_ref());
                 let leaf = |tls: &Transport| match self.own_leaf {
-                    OwnLeaf::Secret => Some(tls.leaf.clone()),
-                    OwnLeaf::Requested(_) => None,
+                    OwnLeaf::Requested(_) if tls.leaf == OWN_LEAF => None,
+                    OwnLeaf::Requested(_) | OwnLeaf::Secret => Some(tls.leaf.clone()),
                 };
                 let names =
                     of_listeners.chain(of_clusters).flat_map(|tls| leaf(tls).into_iter().chain([tls.roots.clone()]));
-                names.collect()
+                let external = self.listeners.values().map(|listener| &listener.external_tls);
+                let external = external.chain(self.clusters.values().map(|cluster| &cluster.external_tls)).flatten();
+                names.chain(external.flat_map(|tls| tls.secrets().cloned())).collect()
             }
         };
         names.sort();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy as Wire;
 use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::ClusterSpecifier;
+use weft_proto::envoy::kind::hash_policy::PolicySpecifier;
 
 use crate::decode::refuse::{only, refuse};
 use crate::decode::{Fault, duration};
@@ -14,6 +15,10 @@ use crate::filter::{AuthorizationService, ConnectionRate};
 pub(crate) struct TcpProxy {
     /// The clusters with their weights. A weight is never 0. Without a cluster, connections are closed.
     pub(crate) clusters: Vec<(String, u32)>,
+    /// The cluster of a connection is the one with the server name of its TLS handshake.
+    pub(crate) is_by_server_name: bool,
+    /// Load balancers that hash use the address of the client.
+    pub(crate) hashes_source: bool,
     /// The idle timeout of a TCP connection; `None`: unlimited.
     pub(crate) idle: Option<Duration>,
     /// How many endpoints are tried for a connection; `None`: as many as for an HTTP request.
@@ -28,7 +33,7 @@ impl TcpProxy {
     pub(crate) fn read(wire: &Wire) -> Result<Self, Fault> {
         only!(
             wire,
-            reads [stat_prefix, cluster_specifier, idle_timeout, max_connect_attempts, access_log],
+            reads [stat_prefix, cluster_specifier, idle_timeout, max_connect_attempts, hash_policy, access_log],
             ignores [
                 backoff_options, access_log_options, access_log_flush_interval, flush_access_log_on_connected,
                 upstream_connect_mode, max_early_data_bytes
@@ -48,7 +53,11 @@ impl TcpProxy {
         if clusters.is_empty() {
             return Err("a TCP proxy needs a cluster".to_owned());
         }
+        if !wire.hash_policy.iter().all(|it| matches!(it.policy_specifier, Some(PolicySpecifier::SourceIp(_)))) {
+            return Err("hash_policy supports only source_ip".to_owned());
+        }
         Ok(Self {
+            hashes_source: !wire.hash_policy.is_empty(),
             clusters,
             idle: wire.idle_timeout.map(duration).filter(|limit| !limit.is_zero()),
             tries_max: wire.max_connect_attempts.map(|most| most.value),

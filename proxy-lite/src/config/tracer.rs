@@ -19,6 +19,10 @@ pub(crate) struct Tracer {
     pub(crate) path: String,
     /// The share of the requests without a trace for which the listener begins one.
     pub(crate) share: Fraction,
+    /// A request has one span as a server and one as a client, as at gateways.
+    pub(crate) has_upstream_span: bool,
+    /// Whether the proxy writes trace headers for the endpoint.
+    pub(crate) propagates: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,9 +44,13 @@ impl Tracer {
                 host: zipkin.collector_hostname,
                 path: zipkin.collector_endpoint,
                 share: Fraction::of_percent(wire.random_sampling.map_or(100.0, |percent| percent.value)),
+                has_upstream_span: false,
+                propagates: true,
             },
             Err(_) => Self::open_telemetry(unpack(config).ok()?)?,
         };
+        let has_upstream_span = wire.spawn_upstream_span.is_some_and(|on| on.value);
+        let tracer = Self { has_upstream_span, propagates: !wire.no_context_propagation, ..tracer };
         let is_word = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
         (is_word(&tracer.host) && is_word(&tracer.path)).then_some(tracer)
     }
@@ -57,6 +65,8 @@ impl Tracer {
             host: service.authority,
             path: "/opentelemetry.proto.collector.trace.v1.TraceService/Export".to_owned(),
             share: Fraction::read(&by_id.sampling_percentage?).ok()?,
+            has_upstream_span: false,
+            propagates: true,
         })
     }
 }

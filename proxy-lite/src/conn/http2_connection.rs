@@ -7,11 +7,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use socket2::SockRef;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Conn;
 use super::deadline::Deadline;
 use super::unsent::UnsentLimit;
+use crate::clients::BASE_MEMORY;
 use crate::clock;
 use crate::http2::{Keepalive, Liveness, PREFACE, Session, Stream};
 
@@ -47,6 +48,8 @@ struct Task<F> {
     /// The socket has not accepted the current output at once.
     has_waited: bool,
     unsent: UnsentLimit,
+    /// Since when the client of a gateway has left a head or a control frame incomplete.
+    incomplete_since: Option<Instant>,
 }
 
 /// Whether the input of a connection begins with the preface of HTTP/2; `None`: more input is needed.
@@ -170,6 +173,7 @@ impl<F: FnMut(Event)> Task<F> {
             liveness: Deadline::default(),
             has_waited: false,
             unsent: UnsentLimit::default(),
+            incomplete_since: None,
         }
     }
 
@@ -215,6 +219,7 @@ impl<F: FnMut(Event)> Task<F> {
                 self.connection.drain();
             }
             let is_written = self.poll_write(cx)?.is_ready();
+            self.check_limits(cx)?;
             let session = &mut *self.connection.0.borrow_mut();
             if session.is_over && !is_written {
                 // The rest of the output holds a GOAWAY with the reason why the connection ends.
@@ -250,6 +255,24 @@ impl<F: FnMut(Event)> Task<F> {
         }
     }
 
+    /// Applies the limits for the client of a gateway.
+    fn check_limits(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        let Some(limit) = self.conn.limits().map(|limits| limits.header_timeout) else { return Ok(()) };
+        let session = self.connection.0.borrow();
+        self.conn.charge(session.memory() + session.streams.len() * BASE_MEMORY);
+        if !session.is_incomplete(&self.conn.input) {
+            self.incomplete_since = None;
+        } else if self
+            .conn
+            .request_deadline
+            .poll(cx, *self.incomplete_since.get_or_insert_with(clock::now) + limit)
+            .is_ready()
+        {
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "the head of a request has timed out"));
+        }
+        Ok(())
+    }
+
     fn check_liveness(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         let mut now = clock::now();
         loop {
@@ -268,6 +291,9 @@ impl<F: FnMut(Event)> Task<F> {
         let had_settings = shared.borrow().has_settings;
         let taken = shared.borrow_mut().receive(&self.conn.input, clock::now());
         self.conn.consume(taken);
+        if taken > 0 && (!shared.borrow().is_incomplete(&[]) || !shared.borrow().opened.is_empty()) {
+            self.incomplete_since = None;
+        }
         if !had_settings && shared.borrow().has_settings {
             (self.on_event)(Event::Ready);
         }

@@ -4,6 +4,7 @@
 
 mod deadline;
 mod http2_connection;
+mod splice;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;
@@ -13,6 +14,7 @@ mod unsent;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -27,12 +29,14 @@ pub(crate) use tunnel::{HalfClose, tunnel};
 
 use crate::address::NetAddr;
 use crate::buffer::{self, Reader};
+use crate::clients::{Charge, Client, ClientLimits};
 use crate::clock;
 use crate::config::Keepalive;
 use crate::http2;
 use crate::stats::{Active, ClusterStats};
 use crate::tls::{TlsSession, TlsStream};
 use deadline::Deadline;
+use splice::Spliced;
 
 /// The default TCP keep-alive: a silent peer is probed after a minute.
 const KEEPALIVE: Keepalive = Keepalive { time: Some(Duration::from_secs(60)), interval: None, probes: None };
@@ -114,6 +118,10 @@ pub(crate) struct Conn {
     pub(crate) answer_deadline: Deadline,
     /// Counts the open connection in the statistics of its cluster.
     _open: Option<Active<ClusterStats>>,
+    /// The memory that counts for the limits of a gateway's client.
+    charge: Option<Charge>,
+    /// Output that waits in the kernel, before `output`.
+    spliced: Option<Spliced>,
     reader: Reader,
     /// `false`: TLS may still buffer written bytes, and has to be flushed.
     is_flushed: bool,
@@ -140,6 +148,8 @@ impl Conn {
             request_deadline: Deadline::default(),
             answer_deadline: Deadline::default(),
             _open: None,
+            charge: None,
+            spliced: None,
             reader: Reader::default(),
             is_flushed: true,
             was_reset: false,
@@ -155,6 +165,63 @@ impl Conn {
     /// Counts the connection as open in the statistics of its cluster, until it is dropped.
     pub(crate) fn counted(self, open: Active<ClusterStats>) -> Self {
         Self { _open: Some(open), ..self }
+    }
+
+    /// Lets the limits of a gateway's client apply to the connection or stream.
+    pub(crate) fn limited(mut self, client: Option<&Rc<Client>>) -> Self {
+        self.charge = client.map(|client| client.charge(0));
+        self
+    }
+
+    pub(crate) fn client(&self) -> Option<&Rc<Client>> {
+        self.charge.as_ref().map(|charge| &charge.client)
+    }
+
+    pub(crate) fn limits(&self) -> Option<&ClientLimits> {
+        self.client().map(|client| client.limits())
+    }
+
+    /// How long the head of a request may take.
+    pub(crate) fn header_timeout(&self) -> Duration {
+        self.limits().copied().unwrap_or_default().header_timeout
+    }
+
+    /// Charges the client of a gateway with the buffers of this connection, and with `more` bytes.
+    pub(crate) fn charge(&mut self, more: usize) {
+        let bytes = self.memory() + more;
+        if let Some(charge) = &mut self.charge {
+            charge.set(bytes);
+        }
+    }
+
+    /// The same while the connection exchanges bytes with an endpoint.
+    pub(crate) fn charge_with(&mut self, endpoint: &Self, more: usize) {
+        if self.charge.is_some() {
+            // While the client does not read, the stream of the endpoint fills its window.
+            let of_stream = endpoint.stream().map_or(0, |stream| stream.memory(self.is_blocked()));
+            self.charge(endpoint.memory() + of_stream + more);
+        }
+    }
+
+    fn memory(&self) -> usize {
+        let of_tls = if let Stream::Tls(stream) = &self.stream { stream.memory() } else { 0 };
+        self.input.capacity() + self.output.capacity() + of_tls
+    }
+
+    /// Reads bytes that `to` writes next, and returns their number. Between TCP sockets, large amounts stay in the kernel.
+    fn poll_fill_for(&mut self, cx: &mut Context<'_>, to: &mut Self) -> Poll<io::Result<usize>> {
+        if let (Stream::Tcp(socket), Stream::Tcp(_)) = (&self.stream, &to.stream)
+            && self.reader.expects_much()
+        {
+            ready!(socket.poll_read_ready(cx))?;
+            to.spliced = Spliced::read(socket)?;
+            if let Some(Spliced { length, .. }) = to.spliced {
+                self.reader.note(length);
+                self.received += length as u64;
+                return Poll::Ready(Ok(length));
+            }
+        }
+        self.poll_fill(cx)
     }
 
     pub(crate) fn of_stream(stream: http2::Stream) -> Self {
@@ -268,6 +335,12 @@ impl Conn {
             self.sent += (length - self.output.len()) as u64;
             return sent;
         }
+        while let (Some(spliced), Stream::Tcp(socket)) = (&mut self.spliced, &self.stream) {
+            let written = ready!(spliced.poll_write(cx, socket));
+            self.sent +=
+                written.inspect_err(|error| self.was_reset |= error.kind() != io::ErrorKind::BrokenPipe)? as u64;
+            self.spliced.take_if(|spliced| spliced.length == 0);
+        }
         while self.written < self.output.len() {
             let written =
                 ready!(self.stream.poll_write(cx, &self.output[self.written..], is_last && self.is_last_message));
@@ -343,7 +416,10 @@ impl Conn {
 
     /// Whether the last flush has left output that the peer does not accept yet.
     pub(crate) fn is_blocked(&self) -> bool {
-        !self.output.is_empty() || !self.is_flushed || self.stream().is_some_and(http2::Stream::is_sending)
+        !self.output.is_empty()
+            || self.spliced.is_some()
+            || !self.is_flushed
+            || self.stream().is_some_and(http2::Stream::is_sending)
     }
 
     /// Whether the connection should be replaced, because its TLS key cannot encrypt much more.

@@ -42,7 +42,7 @@ enum Side {
     Writer,
 }
 
-/// Copies bytes between two connections. After `idle` without any bytes, both connections are closed.
+/// Copies bytes between the connections of a client and an endpoint. After `idle` without any bytes, both are closed.
 ///
 /// # Errors
 /// One of the connections has failed.
@@ -62,6 +62,7 @@ pub(crate) async fn tunnel(
         if there.is_over() && back.is_over() {
             return Poll::Ready(io::Result::Ok(false));
         }
+        one.charge_with(other, 0);
         let is_last = |half| half == Half::Failed || (half == Half::Ended && half_close == HalfClose::Ends);
         let is_broken = is_last(there) || is_last(back);
         let Some(limit) = is_broken.then_some(REST_MAX).or(idle) else { return Poll::Pending };
@@ -126,7 +127,7 @@ impl Half {
                 std::mem::swap(&mut from.input, &mut to.output);
             }
             ready!(to.poll_flush(cx)).map_err(writer)?;
-            if ready!(from.poll_fill(cx)).map_err(Side::Reader)? == 0 {
+            if ready!(from.poll_fill_for(cx, to)).map_err(Side::Reader)? == 0 {
                 *self = Self::Ending;
             }
         }

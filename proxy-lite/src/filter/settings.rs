@@ -1,5 +1,6 @@
 //! The settings of an HTTP filter that are a resource of their own (ECDS), so that a change of them closes no connection.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use weft_proto::Message as _;
@@ -28,6 +29,8 @@ pub(crate) struct FilterSettings {
 pub(crate) enum Filter {
     RateLimits(RateLimits),
     Tokens(Tokens),
+    /// The requirements that the routes of a gateway name.
+    TokenRequirements(BTreeMap<String, Tokens>),
     Authorizer(Arc<AuthorizationService>),
     SharedLimit(Arc<SharedLimit>),
     /// The filter does nothing.
@@ -46,7 +49,12 @@ impl FilterSettings {
     pub(crate) fn read(wire: &TypedExtensionConfig) -> Result<Self, Fault> {
         let config = wire.typed_config.as_ref().ok_or("there is no typed_config")?;
         let filter = if config.type_url == JwtAuthentication::type_url() {
-            Filter::Tokens(Tokens::read(&unpack(config)?)?)
+            let wire: JwtAuthentication = unpack(config)?;
+            if wire.rules.is_empty() {
+                Filter::TokenRequirements(Tokens::read_requirements(&wire)?)
+            } else {
+                Filter::Tokens(Tokens::read(&wire)?)
+            }
         } else if config.type_url == LocalRateLimit::type_url() {
             RateLimits::read(&unpack(config)?)?.map_or(Filter::Idle, Filter::RateLimits)
         } else if config.type_url == ExtAuthz::type_url() {

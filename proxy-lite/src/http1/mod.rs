@@ -2,6 +2,7 @@
 
 pub(crate) mod body;
 mod fields;
+mod forwarded;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) mod fuzz;
 pub(crate) mod head;

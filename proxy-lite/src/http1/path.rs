@@ -155,6 +155,7 @@ mod tests {
             client_cert: ClientCert::Set,
             takes_websockets: false,
             age_max: None,
+            trusted_hops: None,
             tracer: None,
             head_max: 1,
         }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::mem::MaybeUninit;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use httparse::{Header, Status};
@@ -10,6 +11,7 @@ use serde_json::Value;
 use super::ParseError;
 use super::body::{Body, Framing, Source};
 use super::fields::{Fields, has_clean_lines};
+use super::forwarded::{self, Forwarded};
 use super::path::{NormalizedPath, normalize};
 use crate::config::{HttpSettings, Underscores};
 use crate::filter::jwt::{InvalidToken, Tokens, ValidTokens};
@@ -146,6 +148,8 @@ pub(crate) struct ForwardedRequest<'r> {
     target: Option<String>,
     /// The new value of the request header `x-request-id`, if the client has sent none.
     id: Option<[u8; 36]>,
+    /// `None`: the client is in the mesh.
+    forwarded: Option<Forwarded<'r>>,
 }
 
 impl<'r> ForwardedRequest<'r> {
@@ -164,8 +168,17 @@ impl<'r> ForwardedRequest<'r> {
             is_secured,
             tokens: None,
             target: None,
+            forwarded: None,
             id: (!has_id).then(|| id(rand::random())),
         }
+    }
+
+    /// Lets a gateway add the address of the request's connection. Returns the client that trusted proxies have named.
+    pub(crate) fn set_remote(&mut self, remote: impl FnOnce() -> &'r str) -> Option<IpAddr> {
+        let hops = self.rules.trusted_hops?;
+        let lines = self.request.headers.iter().filter(|header| header.name.eq_ignore_ascii_case(forwarded::FOR));
+        let lines: Vec<_> = lines.map(|header| header.value).filter(|value| !value.is_empty()).collect();
+        self.forwarded.insert(Forwarded::new(&lines, remote().as_bytes(), hops)).named
     }
 
     /// Verifies the tokens of the request, whose headers then have their claims.
@@ -229,6 +242,10 @@ impl<'r> ForwardedRequest<'r> {
         if let Some(id) = &self.id {
             line(out, "x-request-id", id);
         }
+        if let Some(own) = &self.forwarded {
+            line(out, forwarded::FOR, &own.addresses);
+            line(out, forwarded::EXTERNAL_ADDRESS, own.client);
+        }
         if !has_proto {
             line(out, "x-forwarded-proto", self.scheme());
         }
@@ -275,6 +292,8 @@ impl RequestAttributes for ForwardedRequest<'_> {
         let Some(first) = lines.next() else {
             return match name {
                 "x-forwarded-proto" => Some(self.scheme().into()),
+                forwarded::FOR => self.forwarded.as_ref().map(|own| Cow::Borrowed(&*own.addresses)),
+                forwarded::EXTERNAL_ADDRESS => self.forwarded.as_ref().map(|own| own.client.into()),
                 "x-request-id" => self.id.as_ref().map(|id| id.as_slice().into()),
                 _ => {
                     let own = self.claim_headers().filter(|(own, _)| own.eq_ignore_ascii_case(name));
@@ -369,7 +388,8 @@ impl Request<'_, '_> {
             starts_so && rules.dropped.binary_search_by(|known| known.bytes().cmp(small())).is_ok()
         };
         let is_underscored = rules.underscores == Underscores::Drop && name.contains('_');
-        let ends = is_own || is_underscored || is_dropped(name);
+        let is_replaced = rules.trusted_hops.is_some_and(|hops| forwarded::is_replaced(name, hops));
+        let ends = is_own || is_replaced || is_underscored || is_dropped(name);
         !ends && self.fields.passes(header, self.headers)
     }
 }
@@ -409,6 +429,7 @@ mod tests {
             client_cert: ClientCert::Set,
             takes_websockets: true,
             age_max: None,
+            trusted_hops: None,
             tracer: None,
             head_max: 1000,
         }

@@ -18,6 +18,8 @@ const HEAD_MAX: usize = 256 << 10;
 pub(crate) struct RequestInfo {
     /// The method of the request is `HEAD`: the response has no body.
     pub(crate) is_head: bool,
+    /// The body of the request has no minimum rate: it is a gRPC stream, or comes from the mesh.
+    pub(crate) may_pause: bool,
     /// The request asks for an upgrade to another protocol.
     pub(crate) upgrades: bool,
     /// The client waits for `100 Continue` before it sends the body.
@@ -41,6 +43,7 @@ pub(crate) struct RequestInfo {
 #[cfg(any(test, feature = "fuzz"))]
 pub(super) const ORDINARY: RequestInfo = RequestInfo {
     is_head: false,
+    may_pause: false,
     upgrades: false,
     expects_continue: false,
     is_old: false,

@@ -48,6 +48,12 @@ impl Fields {
         (self.length, self.size, self.wrong, self.has_host) = (None, 0, None, false);
     }
 
+    /// The memory of the buffers.
+    pub(super) fn memory(&self) -> usize {
+        let Self { method, protocol, scheme, authority, path, status, lines, cookie, host, .. } = self;
+        [method, protocol, scheme, authority, path, status, lines, cookie, host].map(Vec::capacity).iter().sum()
+    }
+
     /// Adds a decoded header. Once all headers together exceed `size_max`, only their size is counted.
     pub(super) fn add(&mut self, name: &[u8], value: &[u8], size_max: usize) {
         self.size += name.len() + value.len() + 32;

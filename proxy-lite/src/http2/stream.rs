@@ -72,6 +72,14 @@ impl Stream {
             .and_then(|stream| if stream.has_ended { Some(0) } else { stream.left })
     }
 
+    /// The memory of the stream's buffers; `with_window`: once the peer has sent all that it may.
+    pub(crate) fn memory(&self, with_window: bool) -> usize {
+        self.session.borrow().streams.get(&self.id).map_or(0, |stream| {
+            let may_come = (stream.input.left.max(0) as u64).min(stream.left.unwrap_or(u64::MAX));
+            stream.memory() + if with_window && !stream.has_ended { may_come as usize } else { 0 }
+        })
+    }
+
     /// Whether a part of the body waits for its turn or for a window.
     pub(crate) fn is_sending(&self) -> bool {
         self.session.borrow().streams.get(&self.id).is_some_and(super::session::Stream::is_sending)

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use crate::access_log::{Logs, Writers};
 use crate::address::NetAddr;
 use crate::config::{
-    ByName, ConnectionSource, Discovery, FilterChain, HttpSettings, Listener, Protocol, Resources, TcpProxy, Tracer,
+    Admission, ByName, ConnectionSource, Discovery, FilterChain, HttpSettings, Listener, Protocol, Resources, TcpProxy,
+    Tracer,
 };
 use crate::decode::Fault;
 use crate::filter::jwt::Tokens;
@@ -16,7 +17,7 @@ use crate::filter::{AuthorizationService, Filter, FilterSettings, RateLimits, Ru
 use crate::lifecycle::Listeners;
 use crate::routes::Routes;
 use crate::stats::{ListenerName, ListenerStats, Stats};
-use crate::tls::{Identities, Identity, Transport};
+use crate::tls::{ExternalClient, ExternalServer, ExternalTls, Identities, Identity, Transport};
 use crate::upstream::{Balance, Target, same};
 
 /// The configuration of the data path: all listeners by name, and the clusters that they refer to.
@@ -40,6 +41,9 @@ pub(crate) struct ActiveListener {
     /// The TLS settings for client connections, and this proxy's certificate with the trusted roots. `None`: plain
     /// text.
     pub(crate) secured: Option<(Transport, Arc<Identity>)>,
+    /// The TLS for clients outside the mesh.
+    pub(crate) external_tls: Option<Arc<ExternalServer>>,
+    pub(crate) admission: Admission,
     pub(crate) service: Service,
     /// The name of the filter chain.
     pub(crate) chain: Arc<str>,
@@ -56,6 +60,21 @@ pub(crate) struct ActiveListener {
 impl ActiveListener {
     pub(crate) const fn is_http(&self) -> bool {
         matches!(self.service, Service::Http(_))
+    }
+
+    /// Whether the cluster of a connection is the one with the server name of its TLS handshake.
+    pub(crate) const fn is_by_server_name(&self) -> bool {
+        matches!(&self.service, Service::Tcp(tcp) if tcp.proxy.is_by_server_name)
+    }
+
+    /// The server name that selects this filter chain of a terminating gateway.
+    pub(crate) fn linked_server_name(&self) -> Option<&str> {
+        self.name.rsplit_once('#').filter(|_| self.secured.is_some()).map(|(_, key)| key)
+    }
+
+    /// Whether the filter chain has no filters.
+    pub(crate) const fn closes_connections(&self) -> bool {
+        matches!(&self.service, Service::Tcp(tcp) if tcp.targets.is_empty() && !tcp.proxy.is_by_server_name)
     }
 
     /// Whether the listener lets a client pass whatever it sends.
@@ -91,6 +110,7 @@ struct Dependencies {
     targets: Vec<Option<Arc<Target>>>,
     filters: Vec<Arc<FilterSettings>>,
     identity: Option<Arc<Identity>>,
+    external_tls: Option<Arc<ExternalServer>>,
     plain_text: Option<Arc<ActiveListener>>,
 }
 
@@ -100,6 +120,7 @@ impl PartialEq for Dependencies {
         Arc::ptr_eq(&self.listener, &other.listener)
             && same(self.routes.as_ref(), other.routes.as_ref())
             && same(self.identity.as_ref(), other.identity.as_ref())
+            && same(self.external_tls.as_ref(), other.external_tls.as_ref())
             && same(self.plain_text.as_ref(), other.plain_text.as_ref())
             && self.targets.len() == other.targets.len()
             && self.filters.iter().map(Arc::as_ptr).eq(other.filters.iter().map(Arc::as_ptr))
@@ -191,6 +212,11 @@ impl Http {
         self.filter(|filter| if let Filter::Tokens(tokens) = filter { Some(tokens) } else { None })
     }
 
+    /// The verification of JWTs that a route of a gateway requires by this name.
+    pub(crate) fn jwt_requirement(&self, name: &str) -> Option<&Tokens> {
+        self.filter(|filter| if let Filter::TokenRequirements(all) = filter { all.get(name) } else { None })
+    }
+
     /// Whether this proxy has rejected the settings of one of the listener's filters.
     pub(crate) fn has_rejected_filter(&self) -> bool {
         self.filters.iter().any(|settings| matches!(settings.filter, Filter::Rejected))
@@ -247,7 +273,10 @@ impl Config {
                     let is_missing = matches!(error, AssembleError::Missing);
                     // After an error in the new configuration, only listeners without TLS keep their former
                     // configuration: a public listener must not go on with outdated RBAC rules.
-                    let former = before.listeners.get(name).filter(|live| is_missing || live.secured.is_none());
+                    let former = before
+                        .listeners
+                        .get(name)
+                        .filter(|live| is_missing || (live.secured.is_none() && listener.external_tls.is_none()));
                     if let Some(former) = former {
                         config.listeners.insert(name.clone(), Arc::clone(former));
                     }
@@ -257,8 +286,18 @@ impl Config {
                 }
             }
         }
+        if config.listeners.values().any(|live| live.is_by_server_name()) {
+            // Connections for a cluster whose endpoints have not arrived are closed.
+            let names: Vec<_> =
+                endpoints.map_or_else(|| resources.clusters.keys().collect(), |names| names.iter().collect());
+            names.into_iter().for_each(|name| drop(parts.target(name, false)));
+        }
         config.targets = parts.targets;
         (config, faults)
+    }
+
+    pub(crate) fn target(&self, cluster: &str) -> Option<&Arc<Target>> {
+        self.targets.get(cluster)
     }
 
     /// The clusters whose endpoints this proxy checks.
@@ -296,7 +335,9 @@ impl Assembler<'_> {
     ) -> Result<Arc<ActiveListener>, AssembleError> {
         let former = before.and_then(|before| before.plain_text.as_ref());
         let plain_text = listener.plain_text.as_ref().map(|plain| self.live(plain, former)).transpose()?;
-        let from = Dependencies { plain_text, ..self.sources(listener)? };
+        let former = before.and_then(|before| before.external_tls.as_ref());
+        let external_tls = listener.external_tls.as_ref().map(|tls| self.tls_server(tls, former)).transpose()?;
+        let from = Dependencies { plain_text, external_tls, ..self.sources(listener)? };
         if let Some(same) = before.filter(|live| live.from == from) {
             return Ok(Arc::clone(same));
         }
@@ -324,6 +365,8 @@ impl Assembler<'_> {
             name: listener.name.clone(),
             address: listener.address.clone(),
             secured: listener.transport.clone().zip(from.identity.clone()),
+            external_tls: from.external_tls.clone(),
+            admission: listener.admission,
             service,
             chain: Arc::clone(&listener.chain),
             logs: self.writers.logs(&telemetry.logs),
@@ -370,7 +413,15 @@ impl Assembler<'_> {
             // Requests go on without a collector.
             targets.push(self.target(&tracer.cluster, true).ok().flatten());
         }
-        Ok(Dependencies { listener: Arc::clone(listener), routes, targets, filters, identity, plain_text: None })
+        Ok(Dependencies {
+            listener: Arc::clone(listener),
+            routes,
+            targets,
+            filters,
+            identity,
+            external_tls: None,
+            plain_text: None,
+        })
     }
 
     /// The assembled cluster with this name; `None`: the control plane has not sent the cluster.
@@ -397,6 +448,11 @@ impl Assembler<'_> {
         }
         let mut members = Vec::new();
         let endpoints = match &cluster.discovery {
+            Discovery::Inline(endpoints) if cluster.uses_all_addresses => {
+                let resolved = endpoints.resolved(&self.resources.addresses);
+                let before = self.before.targets.get(name).filter(|before| *before.endpoints == resolved);
+                before.map_or_else(|| Arc::new(resolved), |before| Arc::clone(&before.endpoints))
+            }
             Discovery::Inline(endpoints) => Arc::clone(endpoints),
             Discovery::Eds => {
                 check(cluster.protocol)?;
@@ -415,16 +471,19 @@ impl Assembler<'_> {
         check(protocol)?;
         let identity = cluster.transport.as_ref().map(|tls| self.identity(tls)).transpose()?;
         let before = self.before.targets.get(name);
+        let former = before.and_then(|before| before.external_tls.as_ref());
+        let external_tls = cluster.external_tls.as_ref().map(|tls| self.tls_client(tls, former)).transpose()?;
         let balance = Balance::new(cluster, &endpoints, before.map(|before| &before.balance));
         let is_same = |known: &&Arc<Target>| {
             Arc::ptr_eq(&known.balance, &balance)
                 && same(known.identity.as_ref(), identity.as_ref())
+                && same(known.external_tls.as_ref(), external_tls.as_ref())
                 && known.members.iter().map(Arc::as_ptr).eq(members.iter().map(Arc::as_ptr))
         };
         let target = before.filter(is_same).cloned().unwrap_or_else(|| {
             let (cluster, stats) = (Arc::clone(cluster), self.stats.cluster(name));
             stats.members(&endpoints.list);
-            Arc::new(Target { cluster, endpoints, balance, identity, stats, protocol, members })
+            Arc::new(Target { cluster, endpoints, balance, identity, external_tls, stats, protocol, members })
         });
         self.targets.insert(name.to_owned(), Arc::clone(&target));
         Ok(Some(target))
@@ -447,6 +506,32 @@ impl Assembler<'_> {
             }
         }
         if known.is_empty() { Err(AssembleError::Missing) } else { Ok(known) }
+    }
+
+    fn tls_server(
+        &self,
+        tls: &Arc<ExternalTls>,
+        former: Option<&Arc<ExternalServer>>,
+    ) -> Result<Arc<ExternalServer>, AssembleError> {
+        let inputs = self.resources.tls_inputs(tls).ok_or(AssembleError::Missing)?;
+        match former.filter(|former| former.inputs == inputs) {
+            Some(former) => Ok(Arc::clone(former)),
+            None => {
+                ExternalServer::new(inputs).map(Arc::new).map_err(|error| AssembleError::Invalid(error.to_string()))
+            }
+        }
+    }
+
+    fn tls_client(
+        &self,
+        tls: &Arc<ExternalTls>,
+        former: Option<&Arc<ExternalClient>>,
+    ) -> Result<Arc<ExternalClient>, AssembleError> {
+        let inputs = self.resources.tls_inputs(tls).ok_or(AssembleError::Missing)?;
+        Ok(former
+            .filter(|former| former.inputs == inputs)
+            .cloned()
+            .unwrap_or_else(|| ExternalClient::new(inputs).into()))
     }
 
     fn identity(&mut self, tls: &Transport) -> Result<Arc<Identity>, AssembleError> {

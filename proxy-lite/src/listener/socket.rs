@@ -44,7 +44,7 @@ pub(crate) fn open(address: &NetAddr, source: &ConnectionSource, threads: usize)
             let socket = at_path(path, *mode)?;
             (0..threads).map(|_| socket.try_clone().map(Opened::Unix)).collect()
         }
-        NetAddr::Name(name, _) => {
+        NetAddr::Name(name, _) | NetAddr::Internal(name) => {
             Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{name} is not an IP address")))
         }
     }
@@ -72,7 +72,7 @@ pub(crate) fn adopt(
         .map(|socket| {
             Ok(match address {
                 NetAddr::Path(..) => Opened::Unix(socket?.into()),
-                NetAddr::Ip(_) | NetAddr::Name(..) => Opened::Tcp(socket?.into()),
+                NetAddr::Ip(_) | NetAddr::Name(..) | NetAddr::Internal(_) => Opened::Tcp(socket?.into()),
             })
         })
         .collect()
@@ -85,7 +85,7 @@ pub(crate) fn adopt(
 pub(crate) fn check_bindable(address: &NetAddr) -> io::Result<()> {
     match address {
         NetAddr::Ip(address) => bind(*address, false).map(drop),
-        NetAddr::Path(..) | NetAddr::Name(..) => Ok(()),
+        NetAddr::Path(..) | NetAddr::Name(..) | NetAddr::Internal(_) => Ok(()),
     }
 }
 

@@ -9,18 +9,24 @@ use weft_proto::envoy::listener::{FilterChain, FilterChainMatch};
 pub(crate) struct ServerNames(BTreeMap<String, String>);
 
 impl ServerNames {
-    /// Reads the names; `None`: other criteria select the filter chains.
+    /// Reads the names; `None`: other criteria select the filter chains. A chain without criteria gets no name.
     pub(crate) fn read(chains: &[FilterChain]) -> Option<Self> {
         let mut names = BTreeMap::new();
         for chain in chains {
-            let server_names = &chain.filter_chain_match.as_ref()?.server_names;
-            let only = FilterChainMatch { server_names: server_names.clone(), ..FilterChainMatch::default() };
-            if server_names.is_empty() || chain.filter_chain_match.as_ref() != Some(&only) {
+            let Some(criteria) = &chain.filter_chain_match else { continue };
+            let only = FilterChainMatch { server_names: criteria.server_names.clone(), ..FilterChainMatch::default() };
+            if only.server_names.is_empty() || *criteria != only {
                 return None;
             }
-            names.extend(server_names.iter().map(|name| (name.clone(), chain.name.clone())));
+            names.extend(only.server_names.into_iter().map(|name| (name, Self::key(chain).to_owned())));
         }
-        (!names.is_empty()).then_some(Self(names))
+        Some(Self(names))
+    }
+
+    /// What identifies a filter chain in the versions of its listener. The name of a chain with TLS changes with each cut.
+    pub(crate) fn key(chain: &FilterChain) -> &str {
+        let first = chain.filter_chain_match.as_ref().and_then(|criteria| criteria.server_names.first());
+        first.filter(|_| chain.name.is_empty() || chain.transport_socket.is_some()).unwrap_or(&chain.name)
     }
 
     /// The filter chain of the longest name that fits.
@@ -57,6 +63,8 @@ mod tests {
         ] {
             assert_eq!(names.chain(name), wanted, "{name}");
         }
-        assert_eq!(ServerNames::read(&[FilterChain::default()]), None);
+        assert_eq!(ServerNames::read(&[FilterChain::default()]), Some(ServerNames::default()));
+        let unnamed = FilterChain { filter_chain_match: Some(FilterChainMatch::default()), ..FilterChain::default() };
+        assert_eq!(ServerNames::read(&[unnamed]), None);
     }
 }

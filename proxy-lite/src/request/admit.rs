@@ -1,10 +1,10 @@
 //! The phase `admit`: verifies the JWTs of a request, and applies the RBAC rules and the local rate limits. The decision of
 //! RBAC about the client is kept for the next requests of its connection.
 
-use std::cell::RefCell;
+use std::cell::{LazyCell, OnceCell, RefCell};
 use std::net::IpAddr;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use super::failure::Failure;
@@ -22,6 +22,7 @@ use crate::filter::jwt::InvalidToken;
 use crate::filter::{RateLimits, Verdict};
 use crate::http1::request::{ForwardedRequest, Request, line};
 use crate::listener::{ActiveListener, Http, ListenerHandle, Service};
+use crate::routes::Random;
 use crate::tls::{Peer, TlsSession};
 
 /// The client of an HTTP connection, and the decisions about it.
@@ -29,6 +30,8 @@ pub(crate) struct Caller {
     pub(super) peer: Option<Rc<Peer>>,
     /// The remote and the local address of the connection.
     pub(super) addresses: Option<(NetAddr, NetAddr)>,
+    /// The remote IP address as text, for the headers of a gateway.
+    source_text: OnceCell<String>,
     tls: Option<TlsSession>,
     known: RefCell<CachedDecision>,
 }
@@ -41,7 +44,8 @@ struct CachedDecision {
     verdict: Verdict,
     /// The decision about the client by the rules that only count their result.
     audited: Verdict,
-    judged_by: Option<Arc<ActiveListener>>,
+    /// An idle connection does not keep a former configuration in memory.
+    judged_by: Weak<ActiveListener>,
 }
 
 impl Caller {
@@ -52,25 +56,41 @@ impl Caller {
             forwarded_cert: None,
             verdict: Verdict::Denied,
             audited: Verdict::Denied,
-            judged_by: None,
+            judged_by: Weak::new(),
         };
-        Rc::new(Self { peer, addresses, tls: conn.tls().cloned(), known: RefCell::new(known) })
+        Rc::new(Self {
+            peer,
+            addresses,
+            source_text: OnceCell::new(),
+            tls: conn.tls().cloned(),
+            known: RefCell::new(known),
+        })
     }
 
     /// Refuses a request with a local reply, or passes it on to the phase `route`.
     pub(super) fn admit(&self, live: &Arc<ActiveListener>, http: &Http, request: &Request<'_, '_>) -> Next {
         let mut known = self.known.borrow_mut();
-        if known.judged_by.as_ref().is_none_or(|by| !Arc::ptr_eq(by, live)) {
+        if known.judged_by.as_ptr() != Arc::as_ptr(live) {
             *known = self.evaluate(live, http);
         }
         let caller = known.forwarded_cert.as_deref();
-        let mut sent = ForwardedRequest::new(request, &http.settings, caller, self.peer.is_some());
-        let invalid = http.jwt_authn().and_then(|tokens| sent.authenticate(tokens, seconds_since_1970()).err());
+        let mut sent = ForwardedRequest::new(request, &http.settings, caller, self.tls.is_some());
+        let source = || self.source().map(|ip| ip.to_canonical().to_string()).unwrap_or_default();
+        let named = sent.set_remote(|| self.source_text.get_or_init(source));
+        let random: Random = LazyCell::new(rand::random::<u64>);
+        let route = http.routes.find(&sent, &random);
+        let tokens = match route.and_then(|route| route.jwt_requirement.as_deref()) {
+            // While the requirement has not arrived, the request has no claims, and the rules of the route deny it.
+            Some(name) => http.jwt_requirement(name),
+            None => http.jwt_authn(),
+        };
+        let invalid = tokens.and_then(|tokens| sent.authenticate(tokens, seconds_since_1970()).err());
         let admitted = match &http.routes.rules {
             Some(rules) => rules.allows_request(&known.verdict, &sent),
             None => known.verdict == Verdict::Allowed,
         };
         let mut record = Record::begin(live, Some(&sent));
+        record.remote = named.map(|ip| NetAddr::Ip((ip, 0).into()).into());
         if let Some(audit) = http.routes.audit.as_ref().filter(|_| invalid.is_none()) {
             let is_allowed = audit.allows_request(&known.audited, &sent);
             live.stats.audited(is_allowed);
@@ -81,19 +101,23 @@ impl Caller {
         }
         let incoming = Incoming { caller: self, http, request, sent: &sent, record, delay: Duration::ZERO };
         if let Some(InvalidToken { status, text }) = invalid {
-            return incoming.reply(Failure::InvalidJwt(status, text).reply());
+            return incoming.reply_for(route, Failure::InvalidJwt(status, text).reply());
         }
         if !admitted {
             return self.refuse(live, incoming);
+        }
+        if route.is_some_and(|route| !route.allows(&sent)) {
+            live.stats.judged(false);
+            return incoming.reply_for(route, Failure::Denied.reply());
         }
         if http.has_rejected_filter() {
             return incoming.reply(Failure::RejectedFilter.reply());
         }
         if let Some(limits) = http.rate_limits().filter(|limits| !self.is_within(limits, live, &sent)) {
             let headers = limits.reply_headers.clone();
-            return incoming.reply(LocalReply { headers, ..Failure::LocalRateLimit.reply() });
+            return incoming.reply_for(route, LocalReply { headers, ..Failure::LocalRateLimit.reply() });
         }
-        incoming.route()
+        incoming.route(route, &random)
     }
 
     /// Replies to a request that RBAC denies with the name of the rule, and reports it to the agent.
@@ -174,7 +198,7 @@ impl Caller {
         });
         let audited = http.routes.audit.as_ref().zip(self.peer.as_ref());
         let audited = audited.map_or(Verdict::Denied, |(audit, peer)| audit.of(&peer.id));
-        CachedDecision { forwarded_cert, verdict: self.verdict(http), audited, judged_by: Some(Arc::clone(live)) }
+        CachedDecision { forwarded_cert, verdict: self.verdict(http), audited, judged_by: Arc::downgrade(live) }
     }
 }
 

@@ -52,6 +52,21 @@ impl Forwarding<'_> {
     }
 }
 
+/// The questions about a request that its route answers itself, with a redirect or a fixed response.
+pub(super) struct Guard {
+    pub(super) checks: Vec<Check>,
+    pub(super) head: Vec<u8>,
+}
+
+impl Guard {
+    pub(super) async fn ask(mut self, pools: &Rc<Pools>) -> Result<(), Failure> {
+        for check in &self.checks {
+            check.ask(&self.head, pools).await?.apply(&mut self.head);
+        }
+        Ok(())
+    }
+}
+
 /// The question whether a request or a connection is allowed.
 pub(crate) struct Check {
     service: Arc<AuthorizationService>,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::body_rate::BodyRate;
 use super::grpc_bridge;
 use super::replay::Replay;
 use super::route_state::Hooks;
@@ -137,6 +138,8 @@ struct Request {
     is_continued: bool,
     /// The beginning of the body, if the route does not keep it.
     kept: Option<Box<Replay>>,
+    /// `None`: the body may come at any rate.
+    rate: Option<Box<BodyRate>>,
 }
 
 /// Whether the HTTP messages of a client or an endpoint come over the connection itself or on an HTTP/2 stream.
@@ -163,6 +166,7 @@ pub(crate) async fn exchange(
     let mut request = Request {
         continues_at: (info.expects_continue && has_body).then(|| clock::now() + CONTINUE_AFTER),
         is_continued: false,
+        rate: client.limits().filter(|_| has_body && !info.may_pause).and_then(BodyRate::new).map(Box::new),
         kept: may_be_refused.then(|| Box::new(Replay::for_refusals())),
         transfer: Transfer { stays_open: info.upgrades, ..Transfer::new(body, framing) },
         received: None,
@@ -180,6 +184,10 @@ pub(crate) async fn exchange(
             // The rest of a request that the response overtakes would be taken for the next request.
             let keeps_alive = info.keeps_alive && (info.is_on_stream || request.transfer.body.is_done());
             let response = poll_head(cx, endpoint, RequestInfo { keeps_alive, ..info }, &mut head);
+            if response.is_pending() {
+                let kept = hooks.as_mut().and_then(Hooks::replay).or(request.kept.as_deref_mut());
+                client.charge_with(endpoint, kept.map_or(0, |kept| kept.memory()));
+            }
             // The rest of the request's body must not stay in the client's input.
             if response.is_pending()
                 && request.transfer.body.is_done()
@@ -209,7 +217,7 @@ pub(crate) async fn exchange(
             client.flush().await.map_err(ExchangeError::ClientGone)?;
         }
     };
-    (request.continues_at, request.kept) = (None, None);
+    (request.continues_at, request.kept, request.rate) = (None, None, None);
     let client_stays = info.keeps_alive && request.transfer.body.is_done() && !response.ends_by_closing;
     if let Some(hooks) = &mut hooks
         && !hooks.accept(response.status, &mut head)
@@ -232,6 +240,9 @@ pub(crate) async fn exchange(
         request.poll(cx, client, endpoint, transfer.carried, hooks.as_mut())?;
         let forwarded = transfer.poll(cx, endpoint, client, None);
         request.note_progress(transfer.carried);
+        if forwarded.is_pending() {
+            client.charge_with(endpoint, 0);
+        }
         forwarded.map_err(|side| match side {
             Side::Reader(error) => ExchangeError::NoResponse(error),
             Side::Invalid(wrong) => ExchangeError::NoResponse(io::Error::other(wrong)),
@@ -329,7 +340,8 @@ impl Request {
             (Some(self.moved.1), self.timeouts.idle, idle),
         ];
         let limits = limits.into_iter().filter_map(|(since, limit, expired)| Some((since? + limit?, expired)));
-        limits.chain(self.deadline).min_by_key(|(until, _)| *until)
+        let of_rate = self.rate.as_ref().and_then(|rate| Some((rate.due?, Expired::Upload)));
+        limits.chain(self.deadline).chain(of_rate).min_by_key(|(until, _)| *until)
     }
 
     /// Forwards the part of the request that has arrived. Then checks the timeouts, and whether the client is still
@@ -357,6 +369,9 @@ impl Request {
         }
         self.note_progress(answered);
         let is_blocked = self.sent.is_none() && endpoint.is_blocked();
+        if let Some(rate) = &mut self.rate {
+            rate.update(self.transfer.carried, self.sent.is_none() && !is_blocked, clock::now());
+        }
         let next = self.next_timeout(client, is_blocked, hedges);
         // Use the timer of a connection, and not of an HTTP/2 stream: only a connection can use it again for the next
         // request.

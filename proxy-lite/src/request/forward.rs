@@ -17,7 +17,7 @@ use super::serve::After;
 use crate::access_log::{Entry, Flags};
 use crate::conn::{Conn, HalfClose, tunnel};
 use crate::http1::body::{Body, Framing};
-use crate::http1::head::Head;
+use crate::http1::head::{Head, set};
 use crate::http1::response::RequestInfo;
 use crate::listener::ListenerHandle;
 use crate::routes::{Expired, Timeouts};
@@ -39,6 +39,8 @@ pub(super) struct ForwardRequest {
     pub(super) info: RequestInfo,
     pub(super) is_grpc: bool,
     pub(super) may_repeat: bool,
+    /// The host of the request becomes the host name of its endpoint, if that has one.
+    pub(super) takes_endpoint_host: bool,
     pub(super) target: Arc<Target>,
     pub(super) timeouts: Timeouts,
     /// `None`: the route only forwards its requests to a cluster, as most routes do.
@@ -66,6 +68,7 @@ pub(super) async fn forward(
     pools: &Rc<Pools>,
 ) -> After {
     client.consume(request.length);
+    let _memory = client.client().map(|client| client.charge(request.head.capacity()));
     let (mut outcome, mut state) = (Outcome::default(), request.state.take());
     let mut forwarding = Forwarding {
         client,
@@ -172,6 +175,12 @@ impl Forwarding<'_> {
             None => self.connect(want).await.map_err(Unanswered::Failed)?,
         };
         let Self { client, request, state, caller, outcome, .. } = self;
+        if request.takes_endpoint_host
+            && let Some(host) = held.host()
+        {
+            set(&mut request.head, "host", host.as_bytes());
+            request.record.update_request(&request.head);
+        }
         let request: &ForwardRequest = request;
         if !held.conn.accepts_head(&request.head) {
             return Err(Unanswered::Failed(Failure::HeadTooLarge));

@@ -5,6 +5,7 @@
 
 mod admit;
 mod authorize;
+mod body_rate;
 mod connect;
 mod exchange;
 mod failure;

@@ -51,6 +51,7 @@ impl OwnRequest {
             is_on_stream: true,
             is_bridged: false,
             is_inbound: false,
+            may_pause: true,
             deadline: None,
         };
         let (begun, stats) = (clock::now(), &self.target.stats);

@@ -3,7 +3,6 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
 
 use super::admit::Caller;
 use super::exchange::source;
@@ -15,9 +14,6 @@ use crate::clock;
 use crate::conn::{Conn, IDLE_MAX};
 use crate::http1::request::{self, Refusal};
 use crate::listener::{ActiveListener, ListenerHandle, Service};
-
-/// How long the head of a request may take.
-const HEAD_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// A future that is ready once an idle client connection should be closed.
 type Gone<'a> = Option<Pin<Box<dyn Future<Output = ()> + 'a>>>;
@@ -46,13 +42,14 @@ pub(super) async fn read<'a>(
                 Err(refusal) => return Some(refused(refusal, &live)),
             }
         }
-        let limit = if client.input.is_empty() { IDLE_MAX } else { HEAD_TIME_MAX };
+        let limit = if client.input.is_empty() { IDLE_MAX } else { client.header_timeout() };
         // The timeout applies to the whole head of the request, not to each piece of it.
         let deadline = if client.input.is_empty() {
             clock::now() + limit
         } else {
             *until.get_or_insert_with(|| clock::now() + limit)
         };
+        client.charge(0);
         let is_resting = client.input.is_empty();
         let read = std::future::poll_fn(|cx| match client.poll_fill(cx) {
             Poll::Ready(read) => Poll::Ready(Some(read)),
@@ -82,5 +79,5 @@ fn refused(refusal: Refusal, live: &Arc<ActiveListener>) -> Next {
 
 /// The reply to a request that is not read any further. The connection is closed after it.
 fn unread(reply: LocalReply, live: &Arc<ActiveListener>) -> Next {
-    Next::Reply(Box::new(Reply { reply, length: 0, record: Record::begin(live, None) }))
+    Next::Reply(Box::new(Reply { reply, length: 0, guard: None, record: Record::begin(live, None) }))
 }

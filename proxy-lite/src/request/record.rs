@@ -31,6 +31,8 @@ pub(super) struct Record {
     /// The data for the access log; `None`: the listener has no access log.
     logged: Option<Box<Logged>>,
     trace: Option<Box<Trace>>,
+    /// The client that the trusted proxies before a gateway have named.
+    pub(super) remote: Option<Box<NetAddr>>,
 }
 
 struct Logged {
@@ -125,7 +127,7 @@ impl Record {
             (Service::Http(http), Some(request)) => Trace::begin(http, request),
             (Service::Http(_) | Service::Tcp(_), _) => None,
         };
-        Self { live: Arc::clone(live), begun: clock::now(), _active: live.stats.request(), logged, trace }
+        Self { live: Arc::clone(live), begun: clock::now(), _active: live.stats.request(), logged, trace, remote: None }
     }
 
     pub(super) fn set_route(&mut self, route: &Arc<Route>) {
@@ -189,7 +191,9 @@ impl Record {
     /// An access log entry with the data of the client's connection.
     pub(super) fn entry<'a>(&'a self, caller: &'a Caller) -> Entry<'a> {
         let started = self.logged.as_ref().map(|logged| logged.started);
-        caller.entry(&self.live, started.unwrap_or_else(|| SystemTime::now() - (clock::now() - self.begun)))
+        let entry =
+            caller.entry(&self.live, started.unwrap_or_else(|| SystemTime::now() - (clock::now() - self.begun)));
+        Entry { remote: self.remote.as_deref().or(entry.remote), ..entry }
     }
 
     pub(super) fn end(mut self, client: &mut Conn, caller: &Caller, outcome: &Outcome) {

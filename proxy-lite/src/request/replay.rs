@@ -101,6 +101,10 @@ impl Replay {
         }
     }
 
+    pub(super) const fn memory(&self) -> usize {
+        self.bytes.capacity()
+    }
+
     /// Ends the retries of the request. The body is only needed further if copies wait for its end.
     pub(super) fn end_retries(&mut self) {
         if self.copied.is_none() {

@@ -1,11 +1,11 @@
-//! The phase `route`: finds the route of a request, which forwards the request to a cluster or has a local reply.
+//! The phase `route`: follows the route of a request, which forwards the request to a cluster or has a local reply.
 
-use std::cell::LazyCell;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::admit::Caller;
-use super::authorize::Check;
+use super::authorize::{Check, Guard};
 use super::failure::Failure;
 use super::forward::ForwardRequest;
 use super::mirror::MirroredRequest;
@@ -17,6 +17,7 @@ use super::route_changes::{RouteChanges, rewrite};
 use super::route_state::RouteState;
 use super::serve::{Next, Reply};
 use crate::access_log::{Entry, Flags};
+use crate::address::NetAddr;
 use crate::buffer;
 use crate::clock;
 use crate::config::Protocol;
@@ -39,17 +40,12 @@ pub(super) struct Incoming<'r> {
 }
 
 impl Incoming<'_> {
-    /// Decides by the route table what happens to the request.
-    pub(super) fn route(mut self) -> Next {
-        let random: Random = LazyCell::new(rand::random::<u64>);
-        let Some(route) = self.http.routes.find(self.sent, &random) else {
+    /// Decides by its route what happens to the request.
+    pub(super) fn route(mut self, route: Option<&Arc<Route>>, random: &Random) -> Next {
+        let Some(route) = route else {
             return self.reply(Failure::NoRoute.reply());
         };
         self.record.set_route(route);
-        if !route.allows(self.sent) {
-            self.record.listener().stats.judged(false);
-            return self.reply_for(route, Failure::Denied.reply());
-        }
         let takes_websockets = match &route.action {
             Action::Forward(forward) => forward.takes_websockets,
             Action::Redirect(_) | Action::Respond(_) => None,
@@ -58,24 +54,24 @@ impl Incoming<'_> {
             return self.reply(Failure::UpgradeRefused.reply());
         }
         if let Some(reply) = self.inject(route) {
-            return self.reply_for(route, reply);
+            return self.reply_for(Some(route), reply);
         }
         match &route.action {
             Action::Forward(forward) => {
                 let hash = match forward.hash_policies.as_slice() {
                     [] => RequestHash::default(),
-                    policies => HashPolicy::hash(policies, self.sent, self.caller.source(), rand::random::<u64>),
+                    policies => HashPolicy::hash(policies, self.sent, self.source(), rand::random::<u64>),
                 };
-                match forward.clusters.select(hash.hash, &random) {
-                    Some(cluster) => self.forward(route, forward, (cluster, hash), &random),
-                    None => self.reply_for(route, Failure::NoCluster.reply()),
+                match forward.clusters.select(hash.hash, random) {
+                    Some(cluster) => self.forward(route, forward, (cluster, hash), random),
+                    None => self.reply_for(Some(route), Failure::NoCluster.reply()),
                 }
             }
             Action::Redirect(redirect) => {
                 let location = Some(redirect.location(self.sent));
-                self.reply_for(route, LocalReply { location, ..LocalReply::new(redirect.status, "") })
+                self.respond(route, LocalReply { location, ..LocalReply::new(redirect.status, "") })
             }
-            Action::Respond(response) => self.reply_for(route, LocalReply::new(response.status, &response.body)),
+            Action::Respond(response) => self.respond(route, LocalReply::new(response.status, &response.body)),
         }
     }
 
@@ -103,14 +99,14 @@ impl Incoming<'_> {
         random: &Random,
     ) -> Next {
         let Some(whole) = self.http.target(cluster.index) else {
-            return self.reply_for(route, Failure::UnknownCluster.reply());
+            return self.reply_for(Some(route), Failure::UnknownCluster.reply());
         };
         let target = whole.member();
         self.record.set_target(target);
         let request = self.request;
         // Envoy would end its connection with all other requests.
         if target.speaks() == Protocol::Http2 && !request.has_valid_authority() {
-            return self.reply_for(route, Failure::InvalidRequest("the host is not valid for HTTP/2").reply());
+            return self.reply_for(Some(route), Failure::InvalidRequest("the host is not valid for HTTP/2").reply());
         }
         let upgrades = request.is_upgrade();
         let mut head = buffer::take();
@@ -123,11 +119,7 @@ impl Incoming<'_> {
         let limit = of_caller.or_else(|| Some((timeouts.of_call()?, Expired::Call)));
         let deadline = limit.and_then(|(limit, expired)| Some((clock::now().checked_add(limit)?, expired)));
         let body = (request.body.clone(), request.framing);
-        let (caller, protocol) = (self.caller, protocol(self.request.is_on_stream()));
-        let check = |authorizer| {
-            Check::new(authorizer, self.record.listener(), caller.addresses.as_ref(), caller.peer.as_deref(), protocol)
-        };
-        let checks: Vec<_> = self.http.authorizers().map(check).collect();
+        let checks = self.checks();
         let shared_limit = self.http.shared_limit().cloned();
         let state = (!route.is_plain || !checks.is_empty() || shared_limit.is_some()).then(|| {
             let changes = RouteChanges::new(route, cluster);
@@ -175,11 +167,13 @@ impl Incoming<'_> {
                 keeps_alive,
                 is_on_stream,
                 is_bridged,
+                may_pause: self.caller.peer.is_some() || (is_grpc && target.speaks() == Protocol::Http2),
                 is_inbound: self.caller.peer.is_some() || self.http.routes.hides_rules,
                 deadline,
             },
             is_grpc,
             may_repeat: request.may_repeat(),
+            takes_endpoint_host: forward.takes_endpoint_host,
             target: Arc::clone(target),
             // A deadline replaces the response timeout. That of a WebSocket ends with the response that accepts it.
             timeouts: if deadline.is_some() { Timeouts { response: None, ..timeouts } } else { timeouts },
@@ -187,10 +181,39 @@ impl Incoming<'_> {
         }))
     }
 
+    /// The address of the client: the one that trusted proxies have named, or that of the connection.
+    fn source(&self) -> Option<IpAddr> {
+        if let Some(NetAddr::Ip(named)) = self.record.remote.as_deref() {
+            Some(named.ip())
+        } else {
+            self.caller.source()
+        }
+    }
+
+    /// The questions to the authorization services.
+    fn checks(&self) -> Vec<Check> {
+        let check = |authorizer| {
+            let named = self.record.remote.as_deref().cloned();
+            let ends = self.caller.addresses.clone().map(|(remote, local)| (named.unwrap_or(remote), local));
+            let protocol = protocol(self.request.is_on_stream());
+            Check::new(authorizer, self.record.listener(), ends.as_ref(), self.caller.peer.as_deref(), protocol)
+        };
+        self.http.authorizers().map(check).collect()
+    }
+
+    /// Sends the redirect or the fixed response of a route, once the authorization services have allowed the request.
+    fn respond(self, route: &Arc<Route>, reply: LocalReply) -> Next {
+        let (checks, sent) = (self.checks(), self.sent);
+        let mut next = self.reply_for(Some(route), reply);
+        if let (Next::Reply(reply), false) = (&mut next, checks.is_empty()) {
+            sent.write(false, &mut reply.guard.insert(Guard { checks, head: Vec::new() }).head);
+        }
+        next
+    }
+
     /// Sends a local reply with the header changes of a route.
-    fn reply_for(self, route: &Arc<Route>, reply: LocalReply) -> Next {
-        let mut headers = Vec::new();
-        if !route.response_changes.is_empty() {
+    pub(super) fn reply_for(self, route: Option<&Arc<Route>>, mut reply: LocalReply) -> Next {
+        if let Some(route) = route.filter(|route| !route.response_changes.is_empty()) {
             // Command operators in the new headers can refer to headers of the request.
             let mut head = buffer::take();
             self.sent.write(false, &mut head);
@@ -198,10 +221,10 @@ impl Incoming<'_> {
                 redirect.rewrite().into_iter().for_each(|path| rewrite(&mut head, path));
             }
             let entry = Entry { request: Some(&Head(&head)), ..self.entry() };
-            headers = RouteChanges::of_route(route).reply_headers(&entry);
+            reply.headers.extend(RouteChanges::of_route(route).reply_headers(&entry));
             buffer::put_back(head);
         }
-        self.reply(LocalReply { headers, ..reply })
+        self.reply(reply)
     }
 
     /// The data of the request for command operators in headers.
@@ -217,6 +240,6 @@ impl Incoming<'_> {
         // for the next request.
         let stays = request.keeps_alive && request.body.is_done();
         let length = if stays { request.length } else { 0 };
-        Next::Reply(Box::new(Reply { reply, length, record: self.record }))
+        Next::Reply(Box::new(Reply { reply, length, record: self.record, guard: None }))
     }
 }

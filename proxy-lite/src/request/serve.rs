@@ -8,6 +8,7 @@ use tokio::task::spawn_local;
 use tokio::time::timeout;
 
 use super::admit::Caller;
+use super::authorize::Guard;
 use super::forward::{ForwardRequest, forward};
 use super::read::read;
 use super::record::{Outcome, Record};
@@ -35,6 +36,8 @@ pub(super) struct Reply {
     /// The length of the request in the client's input. 0: the request is invalid, and the connection is closed.
     pub(super) length: usize,
     pub(super) record: Record,
+    /// `None`: no service has to allow the reply.
+    pub(super) guard: Option<Guard>,
 }
 
 /// What happens to the client's connection after a request.
@@ -54,8 +57,13 @@ pub(crate) async fn serve(mut client: Conn, caller: Rc<Caller>, current: Listene
         let after = match next {
             Next::Forward(request) => forward(&mut client, request, &caller, &current, &pools).await,
             Next::Reply(reply) => {
-                let Reply { reply, length, record } = *reply;
+                let Reply { mut reply, length, record, guard } = *reply;
                 client.consume(length);
+                if let Some(guard) = guard
+                    && let Err(failure) = Box::pin(guard.ask(&pools)).await
+                {
+                    reply = LocalReply { is_head: reply.is_head, is_grpc: reply.is_grpc, ..failure.reply() };
+                }
                 let (after, outcome) = match delayed(&mut client, reply.delay).await.map_err(|failure| failure.flags())
                 {
                     Ok(()) => (reply.send(&mut client, length > 0).await, Outcome::of_reply(&reply)),
@@ -94,8 +102,14 @@ async fn discard_upload(client: &mut Conn) {
 
 /// Serves the streams of a client's HTTP/2 connection until one side ends the connection.
 pub(crate) async fn serve_streams(client: Conn, caller: Rc<Caller>, current: ListenerHandle, pools: Rc<Pools>) {
+    let limited = client.client().cloned();
     let serve = |stream| {
-        let served = serve(Conn::of_stream(stream), Rc::clone(&caller), current.clone(), Rc::clone(&pools));
+        let served = serve(
+            Conn::of_stream(stream).limited(limited.as_ref()),
+            Rc::clone(&caller),
+            current.clone(),
+            Rc::clone(&pools),
+        );
         spawn_local(served);
     };
     Connection::accept(client, pools.threads, current.until_drained(), serve).await;

@@ -84,7 +84,7 @@ impl HashPolicy {
                 }
                 Hashed::QueryParameter(name) => query_parameter(request, name).map(digest),
                 Hashed::Constant(hash) => Some(*hash),
-                Hashed::SourceIp => source.map(|source| digest(source.to_canonical().to_string())),
+                Hashed::SourceIp => source.map(hash_of_source),
                 Hashed::Cookie(wanted) => {
                     cookie(request, &wanted.name).filter(|value| !value.is_empty()).map(digest).or_else(|| {
                         let attributes = wanted.attributes.as_ref()?;
@@ -106,6 +106,10 @@ impl HashPolicy {
 /// Envoy's hash of a value.
 fn digest(value: impl AsRef<[u8]>) -> u64 {
     XxHash64::oneshot(0, value.as_ref())
+}
+
+pub(crate) fn hash_of_source(source: IpAddr) -> u64 {
+    digest(source.to_canonical().to_string())
 }
 
 impl Cookie {

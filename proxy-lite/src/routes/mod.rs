@@ -30,7 +30,7 @@ use weft_proto::{Any, Message as _};
 pub(crate) use criteria::Random;
 pub(crate) use fault::InjectedFaults;
 pub(crate) use forward::{Forward, WeightedCluster, takes_websockets};
-pub(crate) use hash_policy::{HashPolicy, RequestHash};
+pub(crate) use hash_policy::{HashPolicy, RequestHash, hash_of_source};
 pub(crate) use header_changes::HeaderChanges;
 pub(crate) use host::Host;
 pub(crate) use mirror::Mirror;

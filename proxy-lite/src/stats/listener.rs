@@ -22,6 +22,8 @@ pub(crate) struct ListenerName {
 pub(crate) struct ListenerStats {
     connections: AtomicU64,
     active_connections: AtomicU64,
+    /// The open connections that count for the limit of a filter chain. Each tunnel is one.
+    admitted: AtomicU64,
     received: AtomicU64,
     sent: AtomicU64,
     requests: AtomicU64,
@@ -51,10 +53,22 @@ pub(crate) enum DownstreamEvent {
     WrongCertificate,
     /// The client presented no certificate.
     NoCertificate,
+    /// A connection was refused by the limit of its address or filter chain, by that of the whole gateway, or for memory.
+    Overflow,
+    GlobalOverflow,
+    Overload,
+    /// A connection was closed to make room for those of other addresses.
+    Evicted,
+    HandshakeRate,
+    /// The PROXY header or the first message of TLS has not arrived in time.
+    InspectionTimeout,
+    InvalidProxyHeader,
+    /// A mesh gateway has no cluster for the server name, or a listener no filter chain.
+    NoFilterChain,
 }
 
 /// All events of a listener, with the names of their counters.
-const EVENTS: [(DownstreamEvent, &str); 7] = [
+const EVENTS: [(DownstreamEvent, &str); 15] = [
     (DownstreamEvent::TlsHandshake, "ssl.handshake"),
     (DownstreamEvent::Tls12, "ssl.versions.TLSv1.2"),
     (DownstreamEvent::Tls13, "ssl.versions.TLSv1.3"),
@@ -62,17 +76,31 @@ const EVENTS: [(DownstreamEvent, &str); 7] = [
     (DownstreamEvent::WrongIdentity, "ssl.fail_verify_san"),
     (DownstreamEvent::WrongCertificate, "ssl.fail_verify_error"),
     (DownstreamEvent::NoCertificate, "ssl.fail_verify_no_cert"),
+    (DownstreamEvent::Overflow, "downstream_cx_overflow"),
+    (DownstreamEvent::GlobalOverflow, "downstream_global_cx_overflow"),
+    (DownstreamEvent::Overload, "downstream_cx_overload_reject"),
+    (DownstreamEvent::Evicted, "downstream_cx_evicted"),
+    (DownstreamEvent::HandshakeRate, "ssl.rate_limited"),
+    (DownstreamEvent::InspectionTimeout, "downstream_pre_cx_timeout"),
+    (DownstreamEvent::InvalidProxyHeader, "downstream_cx_proxy_proto_error"),
+    (DownstreamEvent::NoFilterChain, "no_filter_chain_match"),
 ];
-
-/// Counters of connection limits that this proxy does not have. They stay 0, for dashboards that read them.
-const ALWAYS_ZERO: [&str; 3] =
-    ["downstream_cx_overflow", "downstream_cx_overload_reject", "downstream_global_cx_overflow"];
 
 impl ListenerStats {
     /// Counts a client connection, which is open until the returned value is dropped.
     pub(crate) fn connection(self: &Arc<Self>) -> Active<Self> {
         add(&self.connections, 1);
         Active::new(self, |clients| &clients.active_connections)
+    }
+
+    /// Counts a connection for the limit of its filter chain until the result is dropped; `None`: the limit is reached.
+    pub(crate) fn admit(self: &Arc<Self>, most: Option<u64>) -> Option<Active<Self>> {
+        let counted = Active::new(self, |clients| &clients.admitted);
+        if most.is_some_and(|most| read(&self.admitted) > most) {
+            self.happened(DownstreamEvent::Overflow);
+            return None;
+        }
+        Some(counted)
     }
 
     /// The number of open client connections to the listener.
@@ -130,9 +158,6 @@ impl ListenerStats {
         listener.add("downstream_cx_active", Value::Gauge(read(&self.active_connections)));
         for ((_, name), counter) in EVENTS.iter().zip(&self.events) {
             listener.add(name, Value::Counter(read(counter)));
-        }
-        for name in ALWAYS_ZERO {
-            listener.add(name, Value::Counter(0));
         }
         let mut filter = metrics.scope(if name.is_http { "http" } else { "tcp" }, &name.stat_prefix);
         filter.add("downstream_cx_total", Value::Counter(read(&self.connections)));

@@ -31,7 +31,13 @@ fn statistics_have_envoys_names() {
     let address = |port: u16| NetAddr::Ip(([10, 0, 0, 1], port).into());
     let until = Instant::now() + Duration::from_secs(60);
     [1, 9].iter().for_each(|gone| calls.record_ejection(&address(*gone), until));
-    calls.members(&[1, 2, 3].map(|port| Endpoint { address: address(port), weight: 1, priority: 0, is_healthy: true }));
+    calls.members(&[1, 2, 3].map(|port| Endpoint {
+        host: None,
+        address: address(port),
+        weight: 1,
+        priority: 0,
+        is_healthy: true,
+    }));
     calls.happened(UpstreamEvent::Retry);
     assert_eq!(
         text(&stats, r"^cluster\.api\.(upstream_rq_(total|2xx|retry)|membership_.*)$|rejected|connected_state"),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::server::{Acceptor, ServerConnectionData, UnbufferedServerConnection};
+use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
 use rustls::unbuffered::{ConnectionState, EncodeError, EncodeTlsData, UnbufferedStatus};
 use rustls::{CipherSuite, ClientConfig, CommonState, Error, ProtocolVersion, ServerConfig, Side};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 
 use super::records::{Records, record_length};
 use super::stream::TlsStream;
+use crate::inspect::{INSPECTED_MAX, Unparsed, client_hello};
 
 /// The maximum number of received bytes that wait for the end of a handshake message.
 const INPUT_MAX: usize = 128 << 10;
@@ -88,17 +89,17 @@ pub(super) async fn connect(
 }
 
 pub(super) async fn accept(mut tcp: TcpStream, config: Arc<ServerConfig>) -> io::Result<Established> {
-    // Only rustls's acceptor tells the server name. It reads a copy of the first message, and leaves errors to the server.
-    let (mut acceptor, mut input) = (Box::<Acceptor>::default(), Vec::new());
+    // The server of rustls does not tell the server name. It reports the errors of the first message.
+    let mut input = Vec::new();
     let name = loop {
-        let before = input.len();
         read(&mut tcp, &mut input).await?;
-        let mut new = &input[before..];
-        while !new.is_empty() && acceptor.read_tls(&mut new).is_ok() {}
-        match acceptor.accept() {
-            Ok(Some(accepted)) => break accepted.client_hello().server_name().map(str::to_owned),
-            Ok(None) if new.is_empty() => {}
-            Ok(None) | Err(_) => break None,
+        // A client of another protocol would take an alert for an answer.
+        if input.first() != Some(&client_hello::HANDSHAKE) {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the client does not speak TLS"));
+        }
+        match client_hello::server_name(&input) {
+            Err(Unparsed::Incomplete) if input.len() < INSPECTED_MAX => {}
+            name => break name.ok().flatten(),
         }
     };
     Box::pin(shake_hands(UnbufferedServerConnection::new(config).map_err(invalid)?, tcp, input, name)).await

@@ -1,7 +1,9 @@
-//! Mutual TLS: the certificate of this proxy, and the verification of its peers.
+//! Mutual TLS: the certificate of this proxy, and the verification of its peers. `external/` has the TLS of gateways
+//! with programs outside the mesh.
 
 mod alpn;
 mod certs_json;
+mod external;
 mod handshake;
 mod handshake_error;
 mod peer;
@@ -25,23 +27,20 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{CipherSuite, ClientConfig, ServerConfig};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
 
 pub(crate) use alpn::{HTTP_1, HTTP_2, TUNNELS};
 pub(crate) use certs_json::certs_json;
+pub(crate) use external::{ExternalClient, ExternalServer, ExternalTls, TlsInputs, Trust};
 pub(crate) use handshake::TlsSession;
 pub(crate) use handshake_error::HandshakeError;
 pub(crate) use peer::Peer;
-pub(crate) use secret::{Leaf, Roots, SecretContent};
+pub(crate) use secret::{Leaf, Roots, SecretContent, SecretFiles};
 pub(crate) use stream::TlsStream;
-pub(crate) use transport::Transport;
+pub(crate) use transport::{OWN_LEAF, TlsSettings, Transport};
 
 use crate::matcher::TextMatcher;
 use alpn::accepted;
 use verifier::ChainOnly;
-
-/// The timeout of a client's TLS handshake. For endpoints, the connect timeout of their cluster applies.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
 /// A connection stops taking new requests at most this long before one of its certificates expires.
 const LEAVE_BEFORE: Duration = Duration::from_secs(300);
@@ -166,9 +165,8 @@ impl Identity {
         wanted: &Transport,
         is_http: bool,
     ) -> Result<(TlsStream, Rc<Peer>), HandshakeError> {
-        let late = |_| HandshakeError::Other("the TLS handshake has timed out".to_owned());
         let accepting = handshake::accept(stream, Arc::clone(&self.servers[usize::from(is_http)]));
-        let (stream, certificates) = timeout(HANDSHAKE_MAX, accepting).await.map_err(late)??;
+        let (stream, certificates) = accepting.await?;
         Ok((stream, self.proven(&certificates, &wanted.peers)?))
     }
 

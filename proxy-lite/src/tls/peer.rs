@@ -100,7 +100,7 @@ fn uri<'a>(name: &GeneralName<'a>) -> Option<&'a str> {
     if let GeneralName::URI(uri) = name { Some(uri) } else { None }
 }
 
-fn dns<'a>(name: &GeneralName<'a>) -> Option<&'a str> {
+pub(super) fn dns<'a>(name: &GeneralName<'a>) -> Option<&'a str> {
     if let GeneralName::DNSName(name) = name { Some(name) } else { None }
 }
 

@@ -154,6 +154,10 @@ impl Records {
         bytes + (bytes / CONTENT_MAX + 2) * (HEADER + EXPLICIT_NONCE + TAG)
     }
 
+    pub(super) const fn memory(&self) -> usize {
+        self.message.capacity()
+    }
+
     /// Whether a key that cannot be replaced has encrypted half of what is safe.
     pub(super) const fn is_near_key_limit(&self) -> bool {
         self.schedule.is_none() && self.encrypted >= self.encrypted_max / 2

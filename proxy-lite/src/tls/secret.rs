@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use rustls::RootCertStore;
+use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+use rustls::{InconsistentKeys, RootCertStore};
 use weft_proto::envoy::core::DataSource;
 use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::extension::tls::secret;
@@ -39,6 +41,14 @@ pub(crate) struct Roots {
 pub(crate) enum SecretContent {
     Leaf(Leaf),
     Roots(Roots),
+    Files(SecretFiles),
+}
+
+/// A secret whose content is in files on the machine of a gateway.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum SecretFiles {
+    Leaf { chain: String, key: String },
+    Roots(String),
 }
 
 impl fmt::Debug for Leaf {
@@ -54,6 +64,18 @@ impl Leaf {
         Ok(Self { chain: certificates(chain)?, key })
     }
 
+    /// The chain with a key that can sign. The key has to belong to the certificate.
+    pub(crate) fn certified(&self) -> Result<CertifiedKey, Fault> {
+        let key = any_supported_type(&self.key)
+            .map_err(|_| "the private key is not RSA with at least 2048 bits, ECDSA or Ed25519")?;
+        let certified = CertifiedKey::new(self.chain.clone(), key);
+        // rustls cannot compare the key of each certificate that clients accept.
+        if certified.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {
+            return Err("the private key does not belong to the certificate".to_owned());
+        }
+        Ok(certified)
+    }
+
     /// The last second in which the certificate is valid, as Unix time.
     pub(crate) fn valid_until(&self) -> Result<i64, Fault> {
         let first = self.chain.first().ok_or("the certificate chain is empty")?;
@@ -63,10 +85,26 @@ impl Leaf {
 }
 
 impl SecretContent {
+    /// A certificate that can be used for TLS.
+    pub(crate) fn of_leaf(leaf: Leaf) -> Result<Self, Fault> {
+        leaf.certified().map(|_| Self::Leaf(leaf))
+    }
+
     pub(crate) fn read(secret: &Secret) -> Result<Self, Fault> {
         match &secret.r#type {
-            Some(secret::Type::TlsCertificate(certificate)) => leaf(certificate).map(Self::Leaf),
-            Some(secret::Type::ValidationContext(context)) => Roots::read(context).map(Self::Roots),
+            Some(secret::Type::TlsCertificate(certificate)) => {
+                match (file(certificate.certificate_chain.as_ref()), file(certificate.private_key.as_ref())) {
+                    (Some(chain), Some(key)) => Ok(Self::Files(SecretFiles::Leaf { chain, key })),
+                    _ => leaf(certificate).and_then(Self::of_leaf),
+                }
+            }
+            Some(secret::Type::ValidationContext(context)) => {
+                let Some(path) = file(context.trusted_ca.as_ref()) else {
+                    return Roots::read(context).map(Self::Roots);
+                };
+                only!(context, reads[trusted_ca]);
+                Ok(Self::Files(SecretFiles::Roots(path)))
+            }
             Some(secret::Type::SessionTicketKeys(_) | secret::Type::GenericSecret(_)) | None => {
                 Err("a secret of this type is not supported".to_owned())
             }
@@ -75,11 +113,15 @@ impl SecretContent {
 }
 
 impl Roots {
-    fn read(context: &CertificateValidationContext) -> Result<Self, Fault> {
+    pub(crate) fn from_pem(pem: &[u8]) -> Result<Self, Fault> {
+        let certificates = certificates(pem)?;
+        Ok(Self { store: store(&certificates)?, by_domain: BTreeMap::new(), certificates })
+    }
+
+    pub(super) fn read(context: &CertificateValidationContext) -> Result<Self, Fault> {
         only!(context, reads [trusted_ca, custom_validator_config]);
         let Some(validator) = &context.custom_validator_config else {
-            let certificates = certificates(bytes(context.trusted_ca.as_ref())?)?;
-            return Ok(Self { store: store(&certificates)?, by_domain: BTreeMap::new(), certificates });
+            return Self::from_pem(bytes(context.trusted_ca.as_ref())?);
         };
         let config = validator.typed_config.as_ref().ok_or("the certificate validator has no typed_config")?;
         let (mut all, mut by_domain) = (Vec::new(), BTreeMap::new());
@@ -127,6 +169,10 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Fault> {
         Ok(_) => Err("the secret holds no certificate".to_owned()),
         Err(error) => Err(format!("a certificate cannot be read: {error}")),
     }
+}
+
+fn file(source: Option<&DataSource>) -> Option<String> {
+    if let Specifier::Filename(path) = source?.specifier.as_ref()? { Some(path.clone()) } else { None }
 }
 
 fn bytes(source: Option<&DataSource>) -> Result<&[u8], Fault> {

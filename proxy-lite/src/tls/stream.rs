@@ -25,12 +25,33 @@ pub(crate) struct TlsStream {
     sealed: Vec<u8>,
     written: usize,
     is_closed: bool,
+    needs_close_notify: bool,
 }
 
 impl TlsStream {
     pub(super) fn new(tcp: TcpStream, session: TlsSession, records: Records, received: &[u8]) -> Self {
         let (encrypted, is_from_handshake) = (received.to_vec(), !received.is_empty());
-        Self { tcp, session, records, encrypted, is_from_handshake, sealed: Vec::new(), written: 0, is_closed: false }
+        Self {
+            tcp,
+            session,
+            records,
+            encrypted,
+            is_from_handshake,
+            sealed: Vec::new(),
+            written: 0,
+            is_closed: false,
+            needs_close_notify: true,
+        }
+    }
+
+    /// Many programs outside the mesh close a connection without a close_notify. As in Envoy, that is an ordinary end.
+    pub(super) fn of_external_peer(self) -> Self {
+        Self { needs_close_notify: false, ..self }
+    }
+
+    /// The memory of the buffers.
+    pub(crate) const fn memory(&self) -> usize {
+        self.encrypted.capacity() + self.sealed.capacity() + self.records.memory()
     }
 
     pub(crate) const fn is_near_key_limit(&self) -> bool {
@@ -60,6 +81,9 @@ impl TlsStream {
                     ready!(self.tcp.poll_read_ready(cx))?;
                 }
                 if ready!(reader.poll_read(cx, &mut self.tcp, &self.encrypted, input))? == 0 {
+                    if !self.needs_close_notify && self.encrypted.is_empty() {
+                        return Poll::Ready(Ok(0));
+                    }
                     let why = "the peer has closed the connection without a TLS close_notify";
                     return Poll::Ready(Err(io::Error::new(io::ErrorKind::UnexpectedEof, why)));
                 }

@@ -1,4 +1,6 @@
-//! The mutual TLS settings of a transport socket.
+//! The TLS settings of a transport socket.
+
+use std::sync::Arc;
 
 use rustls::CipherSuite;
 use weft_proto::envoy::core::{TransportSocket, transport_socket};
@@ -9,7 +11,8 @@ use weft_proto::envoy::extension::tls::{
     subject_alt_name_matcher::SanType,
 };
 
-use crate::decode::refuse::only;
+use super::ExternalTls;
+use crate::decode::refuse::{only, refuse};
 use crate::decode::{Fault, unpack};
 use crate::matcher::TextMatcher;
 
@@ -30,6 +33,10 @@ const TLS_12: [(&str, CipherSuite); 6] = [
     ("ECDHE-RSA-CHACHA20-POLY1305", CipherSuite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256),
 ];
 
+/// The name of the secret with the certificate of the proxy's own service.
+pub(crate) const OWN_LEAF: &str = "leaf";
+
+/// The settings of mutual TLS within the mesh.
 #[derive(Clone, Debug)]
 pub(crate) struct Transport {
     /// The names of the SDS secrets with this proxy's certificate and with the trusted root certificates.
@@ -46,31 +53,57 @@ pub(crate) struct Transport {
     pub(crate) suites: Vec<CipherSuite>,
 }
 
-impl Transport {
+/// The TLS of a listener or cluster: at most one of both kinds.
+#[derive(Default)]
+pub(crate) struct TlsSettings {
+    pub(crate) mesh: Option<Transport>,
+    pub(crate) external: Option<Arc<ExternalTls>>,
+}
+
+impl TlsSettings {
     /// Reads the TLS settings of a listener.
-    pub(crate) fn downstream(socket: &TransportSocket) -> Result<Self, Fault> {
+    pub(crate) fn downstream(socket: Option<&TransportSocket>) -> Result<Self, Fault> {
+        let Some(socket) = socket else { return Ok(Self::default()) };
         let context: DownstreamTlsContext = unpack(config(socket)?)?;
-        // This proxy resumes no TLS sessions.
+        // This proxy resumes no TLS sessions of clients with a certificate.
         only!(
             context,
             reads [common_tls_context, require_client_certificate],
             ignores [disable_stateful_session_resumption, session_ticket_keys_type]
         );
-        if !context.require_client_certificate.is_some_and(|wanted| wanted.value) {
+        let verifies = context.require_client_certificate.is_some_and(|wanted| wanted.value);
+        let common = context.common_tls_context.unwrap_or_default();
+        if !is_of_mesh(&common) {
+            return Ok(Self { mesh: None, external: Some(ExternalTls::of_listener(common, verifies)?.into()) });
+        }
+        if !verifies {
             return Err("a TLS listener needs require_client_certificate".to_owned());
         }
-        Self::read(context.common_tls_context, String::new())
+        Ok(Self { mesh: Some(Transport::read(common, String::new())?), external: None })
     }
 
     /// Reads the TLS settings of a cluster.
-    pub(crate) fn upstream(socket: &TransportSocket) -> Result<Self, Fault> {
+    pub(crate) fn upstream(socket: Option<&TransportSocket>) -> Result<Self, Fault> {
+        let Some(socket) = socket else { return Ok(Self::default()) };
         let context: UpstreamTlsContext = unpack(config(socket)?)?;
-        only!(context, reads [common_tls_context, sni]);
-        Self::read(context.common_tls_context, context.sni)
+        only!(context, reads [common_tls_context, sni, auto_host_sni]);
+        let common = context.common_tls_context.unwrap_or_default();
+        if is_of_mesh(&common) {
+            refuse!(context, auto_host_sni);
+            return Ok(Self { mesh: Some(Transport::read(common, context.sni)?), external: None });
+        }
+        let server_name = (!context.auto_host_sni).then_some(context.sni);
+        Ok(Self { mesh: None, external: Some(ExternalTls::of_cluster(common, server_name)?.into()) })
     }
+}
 
-    fn read(common: Option<CommonTlsContext>, server_name: String) -> Result<Self, Fault> {
-        let common = common.ok_or("the transport socket has no common_tls_context")?;
+/// Whether the proxy presents the identity of a service: its own, or that of a terminating gateway's linked service.
+fn is_of_mesh(common: &CommonTlsContext) -> bool {
+    common.tls_certificate_sds_secret_configs.iter().any(|secret| secret.name.split(':').next() == Some(OWN_LEAF))
+}
+
+impl Transport {
+    fn read(common: CommonTlsContext, server_name: String) -> Result<Self, Fault> {
         only!(common, reads [tls_params, tls_certificate_sds_secret_configs, validation_context_type, alpn_protocols]);
         let Some(ValidationContextType::CombinedValidationContext(validation)) = common.validation_context_type else {
             return Err("the TLS context needs a combined_validation_context".to_owned());
@@ -94,7 +127,7 @@ impl Transport {
 }
 
 /// The cipher suites of the allowed versions of TLS.
-fn suites(wire: &TlsParameters) -> Result<Vec<CipherSuite>, Fault> {
+pub(super) fn suites(wire: &TlsParameters) -> Result<Vec<CipherSuite>, Fault> {
     only!(wire, reads [tls_minimum_protocol_version, tls_maximum_protocol_version, cipher_suites]);
     let (min, max) = (wire.tls_minimum_protocol_version, wire.tls_maximum_protocol_version);
     let allows =

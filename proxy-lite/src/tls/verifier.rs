@@ -22,7 +22,12 @@ impl ChainOnly {
         self.chain(certificate, above, now).is_ok()
     }
 
-    fn chain(&self, leaf: &CertificateDer<'_>, above: &[CertificateDer<'_>], now: UnixTime) -> Result<(), Error> {
+    pub(super) fn chain(
+        &self,
+        leaf: &CertificateDer<'_>,
+        above: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
         let leaf = ParsedCertificate::try_from(leaf)?;
         verify_server_cert_signed_by_trust_anchor(&leaf, &self.roots, above, now, self.algorithms.all)
     }

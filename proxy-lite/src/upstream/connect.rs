@@ -2,17 +2,20 @@
 
 use std::fmt;
 
+use rustls::CertificateError::NotValidForName;
+use rustls::Error::InvalidCertificate;
 use socket2::SockRef;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 
+use super::internal;
 use super::pool::Want;
 use super::target::Target;
 use crate::address::NetAddr;
 use crate::config::Protocol;
 use crate::conn::{Conn, Stream, prepare};
 use crate::stats::UpstreamEvent;
-use crate::tls::{HTTP_1, HTTP_2, HandshakeError, TUNNELS};
+use crate::tls::{HTTP_1, HTTP_2, HandshakeError, TUNNELS, TlsStream};
 
 pub(crate) enum Connected {
     /// A connection to an endpoint for one HTTP request at a time, or for one TCP connection of a client.
@@ -49,8 +52,13 @@ fn offered(target: &Target, want: Want) -> Vec<Vec<u8>> {
 
 /// As in Envoy, the connect timeout of the cluster includes the TLS handshake: the kernel still accepts connections for
 /// a frozen process, and a mesh gateway accepts them for instances that it cannot reach.
-pub(crate) async fn connect(target: &Target, address: &NetAddr, want: Want) -> Result<Connected, ConnectError> {
-    match timeout(target.cluster.connect_timeout, establish(target, address, want)).await {
+pub(crate) async fn connect(
+    target: &Target,
+    address: &NetAddr,
+    host: Option<&str>,
+    want: Want,
+) -> Result<Connected, ConnectError> {
+    match timeout(target.cluster.connect_timeout, establish(target, address, host, want)).await {
         Ok(connected) => connected.map_err(ConnectError::Failed),
         Err(_) => {
             target.stats.happened(UpstreamEvent::ConnectTimeout);
@@ -59,29 +67,30 @@ pub(crate) async fn connect(target: &Target, address: &NetAddr, want: Want) -> R
     }
 }
 
-async fn establish(target: &Target, address: &NetAddr, want: Want) -> Result<Connected, String> {
+async fn establish(target: &Target, address: &NetAddr, host: Option<&str>, want: Want) -> Result<Connected, String> {
     let open = target.stats.connection();
     let stream = match address {
         NetAddr::Ip(address) => TcpStream::connect(address).await.map(Stream::Tcp),
         NetAddr::Name(host, port) => TcpStream::connect((host.as_str(), *port)).await.map(Stream::Tcp),
         NetAddr::Path(path, _) => UnixStream::connect(path).await.map(Stream::Unix),
+        NetAddr::Internal(listener) => internal::connect(listener).map(Stream::Tcp),
     };
     let stream = stream.map_err(|error| error.to_string())?;
-    if let Stream::Tcp(stream) = &stream {
+    if let Stream::Tcp(stream) = &stream
+        && !matches!(address, NetAddr::Internal(_))
+    {
         let prepared = prepare(&SockRef::from(stream), address, target.cluster.connections.keepalive.as_ref());
         prepared.map_err(|error| error.to_string())?;
     }
+    let stream = match (stream, &target.external_tls) {
+        (stream, None) => stream,
+        (Stream::Tcp(stream), Some(tls)) => Stream::Tls(Box::new(counted(target, tls.connect(stream, host).await)?)),
+        (_, Some(_)) => return Err("TLS is only supported over TCP".to_owned()),
+    };
     match (stream, &target.identity, &target.cluster.transport) {
         (Stream::Tcp(stream), Some(identity), Some(transport)) => {
             let connected = identity.connect(stream, transport, offered(target, want)).await;
-            target.stats.happened(match &connected {
-                Ok(_) => UpstreamEvent::TlsHandshake,
-                Err(HandshakeError::Identity(_) | HandshakeError::Unwanted(_)) => UpstreamEvent::WrongIdentity,
-                Err(HandshakeError::NoCertificate | HandshakeError::Certificate(_) | HandshakeError::Other(_)) => {
-                    UpstreamEvent::TlsError
-                }
-            });
-            let stream = connected.map_err(|why| why.to_string())?;
+            let stream = counted(target, connected)?;
             let agreed = stream.session.protocol.clone();
             let conn = Conn::new(Stream::Tls(Box::new(stream))).counted(open);
             Ok(match agreed.as_deref() {
@@ -104,4 +113,20 @@ async fn establish(target: &Target, address: &NetAddr, want: Want) -> Result<Con
         }
         _ => Err("TLS is only supported over TCP".to_owned()),
     }
+}
+
+/// Counts the result of a TLS handshake.
+fn counted(target: &Target, connected: Result<TlsStream, HandshakeError>) -> Result<TlsStream, String> {
+    target.stats.happened(match &connected {
+        Ok(_) => UpstreamEvent::TlsHandshake,
+        Err(
+            HandshakeError::Identity(_)
+            | HandshakeError::Unwanted(_)
+            | HandshakeError::Certificate(InvalidCertificate(NotValidForName)),
+        ) => UpstreamEvent::WrongIdentity,
+        Err(HandshakeError::NoCertificate | HandshakeError::Certificate(_) | HandshakeError::Other(_)) => {
+            UpstreamEvent::TlsError
+        }
+    });
+    connected.map_err(|why| why.to_string())
 }

@@ -150,7 +150,7 @@ impl EndpointPool {
             if let Some(opened) = std::future::poll_fn(|cx| Poll::Ready(self.at_once(cx, target, want))).await {
                 return Ok((opened, true));
             }
-            if may_share && self.shared.borrow().iter().any(|one| one.connection.has_room()) {
+            if may_share && self.has_room() {
                 if want == Want::Soonest {
                     self.open_further(target, endpoint);
                     has_waited = true;
@@ -198,6 +198,11 @@ impl EndpointPool {
             self.spreads_from.set(after(Some(SPREAD_PAUSE)));
         }
         wanted.is_some()
+    }
+
+    /// Whether an open HTTP/2 connection takes another stream.
+    pub(super) fn has_room(&self) -> bool {
+        self.shared.borrow().iter().any(|one| one.connection.has_room())
     }
 
     fn open_further(self: &Rc<Self>, target: &Arc<Target>, endpoint: usize) {
@@ -378,7 +383,8 @@ impl Connecting {
     async fn connect(self, target: Arc<Target>, endpoint: usize, want: Want) -> Result<Established, ConnectError> {
         let (pool, load) = (Rc::clone(&self.0), Arc::clone(target.balance.load(endpoint)));
         let begun = Instant::now();
-        let connected = connect(&target, &target.endpoints.list[endpoint].address, want).await;
+        let endpoint = &target.endpoints.list[endpoint];
+        let connected = connect(&target, &endpoint.address, endpoint.host.as_deref(), want).await;
         target.stats.connected(connected.is_ok());
         match connected {
             Ok(_) => load.set_silent(false),

@@ -6,6 +6,7 @@ mod connect;
 mod endpoint_pool;
 mod health_check;
 mod idle;
+pub(crate) mod internal;
 mod load;
 mod outlier_detection;
 mod pool;

@@ -70,14 +70,24 @@ pub(crate) enum Want {
 pub(crate) struct Pools {
     /// The number of worker threads.
     pub(crate) threads: usize,
-    /// The connection pools, by cluster and by address of the endpoint. They are kept when the configuration changes, except
-    /// for `keeps_header_case`: HTTP/2 connections from before would go on with names in lower case.
-    all: RefCell<HashMap<(String, bool, NetAddr), Rc<EndpointPool>>>,
+    /// The connection pools, which are kept when the configuration changes.
+    all: RefCell<HashMap<PoolKey, Rc<EndpointPool>>>,
     /// Notified when a request of this thread ends, so that a waiting request can start.
     freed: Rc<Notify>,
     /// The pools of each cluster (`Target`), in the order of its endpoints. The key is the location of the `Target` in
     /// memory, which stays unique while the `Target` exists.
     by_target: RefCell<IdMap<*const Target, Rc<Slots>>>,
+}
+
+/// What the connections of a pool have in common.
+#[derive(PartialEq, Eq, Hash)]
+struct PoolKey {
+    cluster: String,
+    address: NetAddr,
+    host: Option<Arc<str>>,
+    /// HTTP/2 connections from before this setting would go on with names in lower case.
+    keeps_header_case: bool,
+    tls_generation: Option<u64>,
 }
 
 struct Slots {
@@ -112,6 +122,19 @@ impl Call {
 
     fn load(&self) -> &Load {
         self.slots.load(self.chosen)
+    }
+
+    /// Counts a request as pending while its connection is being opened, if the cluster sets a limit for such requests.
+    fn pending(&self, target: &Target) -> Result<Option<Active<ClusterStats>>, PoolError> {
+        let limits = &target.cluster.limits;
+        if !limits.has_pending || target.speaks() == Protocol::Tcp || self.pool().has_room() {
+            return Ok(None);
+        }
+        if !target.stats.may_wait(limits) {
+            target.stats.happened(UpstreamEvent::Overflow);
+            return Err(PoolError::Overflow);
+        }
+        Ok(Some(target.stats.wait()))
     }
 
     /// Takes a connection to the endpoint. A tunnel is only returned once the endpoint has accepted it: until then, no
@@ -192,6 +215,11 @@ impl PooledConn {
         &self.call.slots.endpoints.list[self.call.chosen].address
     }
 
+    /// The host name of the endpoint, if it has one.
+    pub(crate) fn host(&self) -> Option<&str> {
+        self.call.slots.endpoints.list[self.call.chosen].host.as_deref()
+    }
+
     /// Returns the connection to its pool, for the next request.
     pub(crate) fn give_back(self) {
         let Self { conn, usage, call, .. } = self;
@@ -246,6 +274,7 @@ impl Pools {
         while tried.len() < tries_max {
             let Some(chosen) = slots.choose(choice, &tried) else { break };
             let call = Call::begin(&slots, chosen);
+            let _pending = call.pending(target)?;
             match call.take(target, want).await {
                 Ok((Opened { conn, usage }, is_used)) => {
                     return Ok(PooledConn { conn, is_used, usage, call, _request: request });
@@ -289,7 +318,13 @@ impl Pools {
         }
         let mut all = self.all.borrow_mut();
         let pools = target.endpoints.list.iter().map(|endpoint| {
-            let key = (target.cluster.name.clone(), target.cluster.keeps_header_case, endpoint.address.clone());
+            let key = PoolKey {
+                cluster: target.cluster.name.clone(),
+                address: endpoint.address.clone(),
+                host: endpoint.host.clone(),
+                keeps_header_case: target.cluster.keeps_header_case,
+                tls_generation: target.external_tls.as_ref().map(|tls| tls.generation),
+            };
             Rc::clone(all.entry(key).or_insert_with(|| EndpointPool::new(self.threads)))
         });
         let slots = Rc::new(Slots {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::balance::Balance;
 use crate::config::{Cluster, Endpoints, Protocol};
 use crate::stats::ClusterStats;
-use crate::tls::Identity;
+use crate::tls::{ExternalClient, Identity};
 
 /// A cluster with its endpoints, or an aggregate cluster with its members.
 pub(crate) struct Target {
@@ -13,6 +13,7 @@ pub(crate) struct Target {
     pub(crate) endpoints: Arc<Endpoints>,
     pub(crate) balance: Arc<Balance>,
     pub(crate) identity: Option<Arc<Identity>>,
+    pub(crate) external_tls: Option<Arc<ExternalClient>>,
     pub(crate) stats: Arc<ClusterStats>,
     pub(crate) protocol: Protocol,
     /// The members of an aggregate cluster, in order of preference.

@@ -2,6 +2,8 @@
 //! configuration is shared.
 
 mod accept;
+mod connection;
+mod first_bytes;
 mod spread;
 #[cfg(test)]
 mod tests;
@@ -23,13 +25,14 @@ use tokio::task::spawn_local;
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
+use crate::clients::Clients;
 use crate::demand::Demand;
 use crate::lifecycle::Listeners;
 use crate::listener::{ActiveListener, Config, ListenerHandle, Opened, Service};
 use crate::stats::Stats;
-use crate::upstream::{HealthChecks, Pools};
+use crate::upstream::{HealthChecks, Pools, internal};
 use crate::{buffer, clock, request};
-use accept::accept;
+use accept::{accept, accept_internal};
 use spread::{Accepted, Spread};
 
 /// How often the connection pools are checked for connections that were idle for too long.
@@ -67,6 +70,9 @@ struct Thread {
 struct Shared {
     pools: Rc<Pools>,
     demand: Arc<Demand>,
+    /// `None`: the proxy is a sidecar.
+    clients: Option<Arc<Clients>>,
+    config: Rc<RefCell<Arc<Config>>>,
     connections: TaskTracker,
     /// The listeners that get their connections from others.
     chains: Rc<RefCell<HashMap<String, ListenerHandle>>>,
@@ -127,12 +133,19 @@ impl Threads {
     ///
     /// # Errors
     /// A thread cannot be started.
-    pub(crate) fn start(count: usize, service: &str, stats: &Stats, demand: &Arc<Demand>) -> io::Result<Self> {
+    pub(crate) fn start(
+        count: usize,
+        service: &str,
+        stats: &Stats,
+        demand: &Arc<Demand>,
+        clients: Option<&Arc<Clients>>,
+    ) -> io::Result<Self> {
         let start = |number| {
             let (sender, messages) = mpsc::channel(1);
             let (started, start) = std::sync::mpsc::channel();
             let thread = std::thread::Builder::new().name(format!("proxy-{number}"));
             let (service, calls, demand) = (service.to_owned(), stats.worker(), Arc::clone(demand));
+            let clients = clients.cloned();
             let handle = thread.spawn(move || {
                 calls.count_this_thread();
                 let mut builder = Builder::new_current_thread();
@@ -140,7 +153,15 @@ impl Threads {
                 match builder.enable_all().on_thread_unpark(clock::woken).build_local(LocalOptions::default()) {
                     Ok(runtime) => {
                         let _ = started.send(Ok(()));
-                        runtime.block_on(run(messages, service, demand, number == 0, count));
+                        let shared = Shared {
+                            pools: Pools::new(count),
+                            demand,
+                            clients,
+                            config: Rc::default(),
+                            connections: TaskTracker::new(),
+                            chains: Rc::default(),
+                        };
+                        runtime.block_on(run(messages, service, shared, number == 0));
                     }
                     Err(error) => drop(started.send(Err(error))),
                 }
@@ -208,15 +229,9 @@ impl Threads {
 }
 
 /// `is_first`: this thread runs the health checks.
-async fn run(
-    mut messages: mpsc::Receiver<Message>,
-    service: String,
-    demand: Arc<Demand>,
-    is_first: bool,
-    threads: usize,
-) {
+async fn run(mut messages: mpsc::Receiver<Message>, service: String, shared: Shared, is_first: bool) {
     let mut health_checks = is_first.then(HealthChecks::default);
-    let shared = Shared { pools: Pools::new(threads), demand, connections: TaskTracker::new(), chains: Rc::default() };
+    spawn_local(accept_internal(internal::connections(), shared.clone()));
     spawn_local(request::export_spans(service, Rc::clone(&shared.pools)));
     let mut listeners: HashMap<String, Listener> = HashMap::new();
     let mut tidy = tokio::time::interval(TIDY_EVERY);
@@ -262,6 +277,7 @@ fn copies(listeners: &HashMap<String, Listener>) -> Vec<(String, OwnedFd)> {
 
 async fn apply(update: Update, listeners: &mut HashMap<String, Listener>, shared: &Shared) {
     let Update { config, opened, done } = update;
+    shared.config.replace(Arc::clone(&config));
     // Close listening sockets before clients are asked to disconnect: a client that connects in between would not be
     // asked.
     if config.closed != Listeners::None {
@@ -322,7 +338,8 @@ fn age_max(live: &ActiveListener) -> Option<Duration> {
 
 /// The cipher suites that a listener allows; none for a listener without TLS.
 fn suites(live: &ActiveListener) -> &[CipherSuite] {
-    live.secured.as_ref().map_or(&[], |(transport, _)| &transport.suites)
+    let external = live.external_tls.as_ref().map(|tls| &tls.inputs.settings.suites);
+    live.secured.as_ref().map(|(transport, _)| &transport.suites).or(external).map_or(&[], Vec::as_slice)
 }
 
 /// Whether a limit is below another one; `None` is no limit.

@@ -51,7 +51,7 @@ fn start(proxy: &TestConfig) -> (Threads, SocketAddr) {
     let opened = open(&NetAddr::Ip((Ipv4Addr::LOCALHOST, 0).into()), &ConnectionSource::Address, 1).unwrap();
     let [Opened::Tcp(listener)] = opened.as_slice() else { panic!("expected one TCP socket") };
     let (threads, address) = (
-        Threads::start(1, "web", &crate::stats::Stats::default(), &std::sync::Arc::default()).unwrap(),
+        Threads::start(1, "web", &crate::stats::Stats::default(), &std::sync::Arc::default(), None).unwrap(),
         listener.local_addr().unwrap(),
     );
     let config = Arc::new(proxy.config.clone());

@@ -9,4 +9,4 @@ mod session;
 pub(crate) use asking::Asking;
 pub(crate) use client::{connect, subscribe};
 pub(crate) use node::node_name;
-pub(crate) use session::Session;
+pub(crate) use session::{Received, Session};

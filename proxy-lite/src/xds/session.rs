@@ -255,7 +255,7 @@ mod tests {
     fn a_rejected_cluster_is_named_and_has_no_endpoints() {
         let mut session = Session::default();
         session.receive(clusters(&["a"], DiscoveryType::Eds));
-        let received = session.receive(clusters(&["a"], DiscoveryType::LogicalDns));
+        let received = session.receive(clusters(&["a"], DiscoveryType::Static));
         let reply = Session::reply(received, &BTreeMap::new());
         assert!(reply.error_detail.unwrap().message.starts_with("a: "));
         assert!(session.resources.clusters["a"].inline_endpoints().unwrap().list.is_empty());

@@ -110,8 +110,14 @@ pub(super) fn of_sidecar(
 
 /// The filters for all calls through a gateway: those of its registration and of the `service-defaults` with its name.
 /// An API gateway also has the extensions of `proxy-defaults` that name this kind of proxy.
-pub(super) fn of_gateway(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &Service) -> Filters {
-    let (service, form) = (plan.service.clone(), ListenerForm::default());
+pub(super) fn of_gateway(
+    plan: &mut Plan,
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    gateway: &Service,
+    form: ListenerForm,
+) -> Filters {
+    let service = plan.service.clone();
     let found = Extensions::default();
     let mut planner = Planner { plan, mesh, view, proxy: gateway, form, service, suffix: String::new(), found };
     let (defaults, registered) = (planner.add_defaults(), gateway.proxy.as_deref().cloned().unwrap_or_default());
@@ -138,8 +144,9 @@ pub(super) fn of_linked(
     view: &StateView<'_>,
     (gateway, own): (&Service, &Filters),
     service: &ServiceName,
+    form: ListenerForm,
 ) -> Filters {
-    let (service, suffix, form) = (service.clone(), format!("~{service}"), ListenerForm::default());
+    let (service, suffix) = (service.clone(), format!("~{service}"));
     let found = Extensions { inbound: own.clone(), ..Extensions::default() };
     let mut planner = Planner { plan, mesh, view, proxy: gateway, form, service, suffix, found };
     let items = planner.add_defaults().envoy_extensions;

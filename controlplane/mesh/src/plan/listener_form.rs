@@ -47,6 +47,12 @@ impl ListenerForm {
         matches!(self, Self::Reporting | Self::Tolerant | Self::OwnProxy)
     }
 
+    /// Whether the TCP listeners of a gateway can choose an instance by the address of the client.
+    #[must_use]
+    pub const fn hashes_source(self) -> bool {
+        matches!(self, Self::Tolerant | Self::OwnProxy)
+    }
+
     /// Whether a listener with this protocol stays the same when intentions allow a new caller. HTTP listeners have their
     /// intentions in the route table anyway.
     pub(super) const fn separates_callers(self, protocol: Protocol) -> bool {

@@ -255,7 +255,7 @@ pub(super) fn prepare_chain(
         extensions: if policy.protocol.is_http() { filters.http.clone() } else { Vec::new() },
         connection_filters: filters.of_connections(policy.protocol),
         balance,
-        hashes_source: has_source_ip && !listeners.is_sidecar && listeners.form == ListenerForm::Tolerant,
+        hashes_source: has_source_ip && !listeners.is_sidecar && listeners.form.hashes_source(),
         logs: filters.logs.clone(),
         tracing: listeners.tracing.clone(),
     };

@@ -324,18 +324,6 @@ fn identity(state: &State, proxy: &ProxyId) -> Result<ServiceName, StreamRefused
     service.ok_or_else(|| StreamRefused::UnknownProxy(proxy.id.as_str().to_owned()))
 }
 
-/// Refuses to configure weft's own proxy as a gateway, whose listeners it does not support.
-fn require_sidecar(state: &State, proxy: &ProxyId) -> Result<(), StreamRefused> {
-    let registered = StateView::new(state).own_service(&proxy.node, &proxy.id);
-    match registered.filter(|service| service.value.kind.is_gateway()) {
-        Some(_) => Err(StreamRefused::Denied(format!(
-            "{} is a gateway, which weft's own proxy cannot run: use \"weft connect envoy\"",
-            proxy.id
-        ))),
-        None => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -16,11 +16,11 @@ use weft_xds::resources::{ProxyCompiler, Readiness};
 use weft_xds::session::Offer;
 use weft_xds::source::{self, StreamRefused};
 
+use super::Shared;
 use super::freshness::Freshness;
 use super::gateway_leaves::GatewayLeaves;
 use super::notices::Notices;
 use super::tap::Tap;
-use super::{Shared, require_sidecar};
 use crate::authority::LeafWatch;
 
 /// During a burst of changes, the pause between two compilations of an xDS stream's resources is at least
@@ -131,9 +131,6 @@ impl ProxyStream {
         // Authorize the xDS stream again: the token may be deleted or have fewer permissions, and the proxy may have
         // another service.
         self.shared.admit(&state, &self.token, &self.proxy)?;
-        if self.leaf.is_none() {
-            require_sidecar(&state, &self.proxy)?;
-        }
         let has_new_leaf = self.update_leaf()?;
         let of_gateway = self.gateway_leaves.update(&self.shared, &state, &self.token, &mut self.compiler);
         let has_new_tap = self.tap.update(&self.current_leaf.0);

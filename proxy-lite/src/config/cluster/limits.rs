@@ -13,6 +13,8 @@ pub(crate) struct Limits {
     pub(crate) connections: u32,
     /// The maximum number of requests that wait for a connection to an endpoint.
     pub(crate) pending: u32,
+    /// `pending` is not the default.
+    pub(crate) has_pending: bool,
     pub(crate) requests: u32,
     pub(crate) retries: RetryLimit,
 }
@@ -58,6 +60,7 @@ impl Limits {
         Ok(Self {
             connections: limit(|wire| wire.max_connections, 1024),
             pending: limit(|wire| wire.max_pending_requests, 1024),
+            has_pending: limit(|wire| wire.max_pending_requests, 0) > 0,
             requests: limit(|wire| wire.max_requests, 1024),
             retries,
         })

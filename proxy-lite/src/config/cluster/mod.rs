@@ -21,7 +21,7 @@ use weft_proto::envoy::extension::upstream_http::http_protocol_options::explicit
 use super::Endpoints;
 use crate::decode::refuse::{only, refuse};
 use crate::decode::{Fault, duration, unpack};
-use crate::tls::Transport;
+use crate::tls::{ExternalTls, TlsSettings, Transport};
 
 pub(crate) use connections::{ConnectionSettings, Keepalive};
 pub(crate) use health_check::{HealthCheck, HealthRequest};
@@ -69,6 +69,9 @@ pub(crate) struct Cluster {
     pub(crate) connect_timeout: Duration,
     pub(crate) connections: ConnectionSettings,
     pub(crate) transport: Option<Transport>,
+    pub(crate) external_tls: Option<Arc<ExternalTls>>,
+    /// Whether each address of a host name is an endpoint. Otherwise the name is resolved for each new connection.
+    pub(crate) uses_all_addresses: bool,
     pub(crate) limits: Limits,
     pub(crate) outliers: Option<Outliers>,
     pub(crate) health_check: Option<HealthCheck>,
@@ -101,6 +104,7 @@ impl Cluster {
         };
         let http = wire.typed_extension_protocol_options.get(PROTOCOL_OPTIONS);
         let http: Option<HttpProtocolOptions> = http.map(unpack).transpose()?;
+        let tls = TlsSettings::upstream(wire.transport_socket.as_ref())?;
         let (protocol, keeps_header_case) = http.as_ref().map_or(Ok((Protocol::Tcp, false)), protocol)?;
         Ok(Self {
             name: wire.name.clone(),
@@ -111,7 +115,10 @@ impl Cluster {
             panic_percent: panic_percent(wire.common_lb_config.as_ref())?,
             connect_timeout: wire.connect_timeout.map_or(CONNECT_TIMEOUT, duration),
             connections: ConnectionSettings::read(wire, http.as_ref())?,
-            transport: wire.transport_socket.as_ref().map(Transport::upstream).transpose()?,
+            transport: tls.mesh,
+            external_tls: tls.external,
+            uses_all_addresses: wire.cluster_discovery_type
+                == Some(ClusterDiscoveryType::Type(DiscoveryType::StrictDns.into())),
             limits: Limits::read(wire.circuit_breakers.as_ref())?,
             outliers: wire.outlier_detection.as_ref().map(Outliers::read).transpose()?,
             health_check: HealthCheck::read(&wire.health_checks)?,
@@ -157,14 +164,12 @@ impl Discovery {
                 }
                 Ok(Self::Eds)
             }
-            Ok(DiscoveryType::Static | DiscoveryType::StrictDns) => {
+            Ok(DiscoveryType::Static | DiscoveryType::StrictDns | DiscoveryType::LogicalDns) => {
                 let endpoints = Endpoints::read(wire.load_assignment.as_ref().ok_or("there is no load_assignment")?)?;
                 Ok(Self::Inline(Arc::new(endpoints)))
             }
             Ok(DiscoveryType::OriginalDst) => Ok(Self::Called),
-            Ok(DiscoveryType::LogicalDns) | Err(_) => {
-                Err("the cluster type is not EDS, STATIC, STRICT_DNS or ORIGINAL_DST".to_owned())
-            }
+            Err(_) => Err("the cluster type is unknown".to_owned()),
         }
     }
 

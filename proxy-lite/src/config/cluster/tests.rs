@@ -34,7 +34,8 @@ fn settings_that_are_missing_have_envoys_defaults() {
     let cluster = Cluster::read(&eds()).unwrap();
     assert_eq!((cluster.protocol, cluster.panic_percent), (Protocol::Tcp, 50));
     assert_eq!(cluster.policy, Policy::RoundRobin { slow_start: None });
-    let limits = Limits { connections: 1024, pending: 1024, requests: 1024, retries: RetryLimit::Count(3) };
+    let limits =
+        Limits { connections: 1024, pending: 1024, has_pending: false, requests: 1024, retries: RetryLimit::Count(3) };
     assert_eq!(cluster.limits, limits);
     assert_eq!(cluster.outliers, None);
     let wire = Wire { outlier_detection: Some(OutlierDetection::default()), ..eds() };

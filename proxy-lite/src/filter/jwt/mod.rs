@@ -1,5 +1,5 @@
 //! The verification of JSON Web Tokens, with the semantics of Envoy's filter `jwt_authn`. A request without a token
-//! passes; the RBAC rules decide whether it needs one.
+//! passes; the RBAC rules decide whether it needs one. Only a route of an API gateway requires a token itself.
 //!
 //! A token in a location that several providers have must be valid for one of them, and has the claims of each provider
 //! for which it is valid. A header with claims comes from the first provider and location with valid tokens. For Envoy, the
@@ -30,6 +30,8 @@ pub(crate) struct Tokens {
     steps: Vec<Step>,
     /// The headers in which the application receives claims. Clients cannot set them.
     own_headers: Vec<String>,
+    /// A request needs a valid token of one provider, as on a route of a gateway.
+    is_required: bool,
 }
 
 /// Locations whose tokens all have to be valid for one of some providers.
@@ -80,7 +82,54 @@ impl Tokens {
         };
         let providers = all.iter().map(provider).collect::<Result<Vec<_>, Fault>>()?;
         let own_headers = providers.iter().flat_map(Provider::own_headers).cloned().collect();
-        Ok(Self { own_headers, steps: steps(&providers), providers })
+        Ok(Self { own_headers, steps: steps(&providers), providers, is_required: false })
+    }
+
+    /// Reads the requirements that the routes of a gateway name. A provider that cannot be read verifies no token, and
+    /// affects no other route.
+    pub(crate) fn read_requirements(wire: &JwtAuthentication) -> Result<BTreeMap<String, Self>, Fault> {
+        only!(wire, reads[providers, requirement_map], ignores[stat_prefix]);
+        let read = |requirement: &JwtRequirement| {
+            let choices = match &requirement.requires_type {
+                Some(RequiresType::RequiresAny(any)) => any.requirements.as_slice(),
+                Some(_) => std::slice::from_ref(requirement),
+                None => &[],
+            };
+            let mut providers = Vec::new();
+            for choice in choices {
+                let Some(RequiresType::ProviderName(name)) = &choice.requires_type else {
+                    return Err("a route can only require a JWT of one of some providers".to_owned());
+                };
+                let provider = wire.providers.get(name).ok_or_else(|| format!("the JWT provider {name} is missing"))?;
+                let unusable =
+                    |fault: &Fault| tracing::warn!("refusing the tokens of the JWT provider {name}: {fault}");
+                providers.extend(Provider::read(name, provider).inspect_err(unusable));
+            }
+            let own_headers = providers.iter().flat_map(Provider::own_headers).cloned().collect();
+            Ok(Self { own_headers, steps: Vec::new(), providers, is_required: !choices.is_empty() })
+        };
+        wire.requirement_map.iter().map(|(name, requirement)| Ok((name.clone(), read(requirement)?))).collect()
+    }
+
+    /// The tokens of the first provider that has some, all of them valid.
+    fn verify_any(&self, request: &dyn RequestAttributes, now: i64) -> Result<ValidTokens, InvalidToken> {
+        let mut failure = InvalidToken::MISSING;
+        for provider in &self.providers {
+            let found =
+                provider.locations.iter().flat_map(|at| at.tokens(request).into_iter().map(move |text| (at, text)));
+            let (found, mut valid) = (Vec::from_iter(found), ValidTokens::default());
+            match valid.take(provider, found.iter().map(|(_, text)| text.as_str()), &[], now) {
+                Ok(()) if !found.is_empty() => {
+                    valid
+                        .removed
+                        .extend(found.into_iter().filter(|_| !provider.is_forwarded).map(|(at, _)| at.clone()));
+                    return Ok(valid);
+                }
+                Err(own) if own != InvalidToken::UNKNOWN_ISSUER || failure == InvalidToken::MISSING => failure = own,
+                Ok(()) | Err(_) => {}
+            }
+        }
+        Err(failure)
     }
 
     /// Whether only this proxy may set the request header with this name.
@@ -93,6 +142,9 @@ impl Tokens {
     /// # Errors
     /// A token is not valid for any provider.
     pub(crate) fn verify(&self, request: &dyn RequestAttributes, now: i64) -> Result<ValidTokens, InvalidToken> {
+        if self.is_required {
+            return self.verify_any(request, now);
+        }
         let mut valid = ValidTokens::default();
         // The headers of the providers that have had valid tokens so far.
         let mut settled = Vec::new();
@@ -156,6 +208,7 @@ fn optional_provider(requirement: &JwtRequirement) -> Option<&str> {
 }
 
 impl InvalidToken {
+    const MISSING: Self = Self::unauthorized("Jwt is missing");
     const UNKNOWN_ISSUER: Self = Self::unauthorized("Jwt issuer is not configured");
 
     const fn unauthorized(text: &'static str) -> Self {

@@ -33,7 +33,7 @@ pub(in crate::http2) struct Input {
     pub(super) heads: usize,
     window: u32,
     /// The number of bytes that the peer may still send.
-    pub(super) left: i64,
+    pub(in crate::http2) left: i64,
     /// The number of bytes that the reader has taken since the last WINDOW_UPDATE for the stream.
     pub(super) taken: u32,
     /// When the reader has begun to take the current window, how much of it, and whether it had to wait for input.
@@ -63,7 +63,6 @@ impl Input {
     }
 
     /// The memory that the input occupies.
-    #[cfg(test)]
     pub(in crate::http2) fn capacity(&self) -> usize {
         self.pieces.iter().chain([&self.last]).map(Vec::capacity).sum()
     }

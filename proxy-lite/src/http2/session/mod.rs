@@ -189,6 +189,17 @@ impl Session {
         !self.is_over && (self.role == Role::Client || self.output.len() <= OUTPUT_MAX)
     }
 
+    /// The memory of the buffers, with those of all streams.
+    pub(crate) fn memory(&self) -> usize {
+        let of_heads = self.fields.memory() + self.block.as_ref().map_or(0, |block| block.text.capacity());
+        self.output.capacity() + of_heads + self.streams.values().map(Stream::memory).sum::<usize>()
+    }
+
+    /// Whether the peer has begun a head or a control frame, and not ended it. `rest` is the input after the last frame.
+    pub(crate) fn is_incomplete(&self, rest: &[u8]) -> bool {
+        self.block.is_some() || !self.has_settings || (!rest.is_empty() && rest.get(3) != Some(&(Kind::Data as u8)))
+    }
+
     fn break_off(&mut self, id: u32, reset_cause: ResetCause) {
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.reset_cause.get_or_insert(reset_cause);

@@ -12,7 +12,7 @@ use crate::http2::hpack::BLOCK_MAX;
 pub(super) struct Block {
     stream: u32,
     has_ended: bool,
-    text: Vec<u8>,
+    pub(super) text: Vec<u8>,
 }
 
 /// An error of an HTTP/2 stream or of the whole connection (RFC 9113, 5.4).

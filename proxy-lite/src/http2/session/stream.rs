@@ -78,6 +78,12 @@ impl Stream {
         self.reset_cause.is_none() && !(self.has_ended && self.is_finished)
     }
 
+    /// The memory of the buffers.
+    pub(in crate::http2) fn memory(&self) -> usize {
+        let others = self.unsent.iter().map(|(part, ..)| part).chain(&self.trailers);
+        self.input.capacity() + others.map(Vec::capacity).sum::<usize>()
+    }
+
     pub(super) const fn may_send(&self) -> bool {
         self.reset_cause.is_none() && !self.is_finished && self.unsent.is_none()
     }

@@ -34,9 +34,13 @@ pub(super) struct Trace {
     parent_id: Option<u64>,
     /// `None`: the trace is not recorded.
     span: Option<Span>,
+    /// The second span of a gateway, for its call of the endpoint.
+    upstream: Option<Span>,
+    propagates: bool,
 }
 
 /// A span with its destination.
+#[derive(Clone)]
 struct Span {
     tracer: Arc<Tracer>,
     collector: Arc<Target>,
@@ -69,6 +73,7 @@ impl Trace {
         };
         let span = own.is_sampled.then(|| {
             let text = |name| text(&request.header(name).unwrap_or_default());
+            let is_server = request.is_secured || tracer.has_upstream_span;
             let url = format!("{}://{}{}", text(":scheme"), text(":authority"), text(":path"));
             Span {
                 tracer: Arc::clone(tracer),
@@ -76,8 +81,8 @@ impl Trace {
                 trace_id: own.trace_id,
                 id: own.id,
                 parent_id,
-                name: if request.is_secured { "ingress".to_owned() } else { format!("egress {}", text(":authority")) },
-                is_server: request.is_secured,
+                name: if is_server { "ingress".to_owned() } else { format!("egress {}", text(":authority")) },
+                is_server,
                 start: clock::since_1970(),
                 duration: Duration::ZERO,
                 has_failed: false,
@@ -88,24 +93,39 @@ impl Trace {
                 ],
             }
         });
-        Some(Box::new(Self { protocol: tracer.protocol, own, parent_id, span }))
+        Some(Box::new(Self {
+            protocol: tracer.protocol,
+            own,
+            parent_id,
+            span,
+            upstream: None,
+            propagates: tracer.propagates,
+        }))
     }
 
     /// Notes the cluster of the request, and names this span in the head for the endpoint.
     pub(super) fn forward(&mut self, target: &Target, head: &mut Vec<u8>) {
-        headers::write(self.protocol, self.own, self.parent_id, head);
         if let Some(span) = &mut self.span {
             span.attributes.push(("upstream_cluster.name", target.cluster.name.clone()));
+            if span.tracer.has_upstream_span {
+                (self.parent_id, self.own.id) = (Some(span.id), rand::random::<NonZeroU64>().get());
+                let (id, name) = (self.own.id, format!("router {} egress", target.cluster.name));
+                self.upstream = Some(Span { id, parent_id: self.parent_id, name, is_server: false, ..span.clone() });
+            }
+        }
+        if self.propagates {
+            headers::write(self.protocol, self.own, self.parent_id, head);
         }
     }
 
     pub(super) fn end(self, duration: Duration, outcome: &Outcome) {
-        let Some(mut span) = self.span else { return };
         // As in Envoy, a request without a response has the status 0.
         let status = outcome.status.unwrap_or_default();
-        span.attributes.push(("http.status_code", status.to_string()));
-        span.attributes.push(("response_flags", outcome.flags.short()));
-        export::enqueue(Span { duration, has_failed: status == 0 || status >= 500, ..span });
+        for mut span in self.upstream.into_iter().chain(self.span) {
+            span.attributes.push(("http.status_code", status.to_string()));
+            span.attributes.push(("response_flags", outcome.flags.short()));
+            export::enqueue(Span { duration, has_failed: status == 0 || status >= 500, ..span });
+        }
     }
 }
 

@@ -25,6 +25,7 @@ fn cluster(policy: LbPolicy, slow_start: Option<SlowStartConfig>) -> Arc<Cluster
 /// Endpoints with these ports, each with its priority.
 fn endpoints(all: &[(u16, u32)]) -> Arc<Endpoints> {
     let endpoint = |(port, priority): &(u16, u32)| Endpoint {
+        host: None,
         address: NetAddr::Ip(([127, 0, 0, 1], *port).into()),
         weight: 1,
         priority: *priority,

@@ -1,6 +1,7 @@
 //! `weft connect`: sidecar proxies, gateways, and the certificate authority that issues their certificates.
 
 mod ca;
+mod client_limits;
 mod control_plane;
 mod envoy;
 mod expose;

@@ -21,6 +21,7 @@ use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{Struct, Value};
 use weft_proxy_lite::{ControlPlane, Predecessor, Settings, StateDir};
 
+use super::client_limits::LimitFlags;
 use super::control_plane;
 use super::gateway::GatewayFlags;
 use super::saved_config::{SavedConfig, default_dir};
@@ -54,7 +55,7 @@ Examples:
   weft connect proxy --gateway mesh --register --address 10.0.0.5:8443 --wan-address 203.0.113.7:443")]
 pub(crate) struct Proxy {
     /// Run a supervised process for each sidecar, while it is registered with the agent
-    #[arg(long, conflicts_with_all = ["state_dir", "sidecar_for", "proxy_id", "GatewayFlags"])]
+    #[arg(long, conflicts_with_all = ["state_dir", "sidecar_for", "proxy_id", "GatewayFlags", "LimitFlags"])]
     all: bool,
     /// Run the proxy in a child process, and restart it when it ends; SIGUSR2 upgrades both processes to the installed
     /// binary without refusing connections
@@ -82,6 +83,8 @@ pub(crate) struct Proxy {
     sidecar: SidecarFlags,
     #[command(flatten)]
     gateway: GatewayFlags,
+    #[command(flatten)]
+    limits: LimitFlags,
     #[command(flatten)]
     unregistered: UnregisteredFlags,
 }
@@ -136,6 +139,7 @@ impl Proxy {
             control_plane: control_plane_connection(&resolved, env)?,
             admin,
             threads,
+            gateway: self.limits.limits(resolved.kind.is_gateway())?,
             set_log_level: Some(Box::new(move |wanted| level.reload(wanted).map_err(|error| error.to_string()))),
             state,
             predecessor,

@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use weft_model::catalog::ServiceKind;
 use weft_proxy_lite::StateDir;
 
 use super::sidecar::ResolvedProxy;
@@ -22,6 +23,8 @@ const SYSTEM_DIR: &str = "/var/lib/weft-proxy";
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SavedConfig {
     pub(super) id: String,
+    /// `None`: the proxy is a sidecar.
+    pub(super) gateway: Option<ServiceKind>,
     pub(super) service: String,
     pub(super) node: String,
     pub(super) datacenter: String,
@@ -35,6 +38,7 @@ impl SavedConfig {
         let proxy = &resolved.proxy;
         Self {
             id: proxy.id.clone(),
+            gateway: Some(resolved.kind).filter(|kind| kind.is_gateway()),
             service: proxy.service.clone(),
             node: proxy.node.clone(),
             datacenter: proxy.datacenter.clone(),
@@ -100,6 +104,7 @@ mod tests {
             datacenter: text("dc1"),
             control_plane: vec![text("127.0.0.1:8502")],
             token_dir: None,
+            gateway: None,
         };
         assert_eq!(SavedConfig::read(&dir, "web").unwrap(), None);
         saved.write(&dir, "web").unwrap();

@@ -110,13 +110,13 @@ impl SidecarFlags {
 
     /// Completes the saved registration of a proxy with the current flags, which take precedence.
     pub(super) fn resolve_saved(&self, env: &Env, saved: SavedConfig) -> Result<ResolvedProxy, Failure> {
-        let SavedConfig { id, service, node, datacenter, control_plane, token_dir } = saved;
+        let SavedConfig { id, gateway, service, node, datacenter, control_plane, token_dir } = saved;
         let addresses = non_empty(&self.grpc_addr).or_else(|| env.get("GRPC_ADDR")).map(str::to_owned);
         let addresses = addresses.unwrap_or_else(|| control_plane.join(","));
         let client = self.http.client(env)?.with_token_dir(token_dir)?.for_service(&service)?;
         let control_plane = control_plane::addresses(Some(&addresses), client.address(), &XdsAnswer::default(), false)?;
         let proxy = Proxy { id, service, node, datacenter, config: Map::new() };
-        let (kind, tls_settings) = (ServiceKind::ConnectProxy, self.tls_settings(env)?);
+        let (kind, tls_settings) = (gateway.unwrap_or(ServiceKind::ConnectProxy), self.tls_settings(env)?);
         Ok(ResolvedProxy { client, kind, proxy, control_plane, tls_settings })
     }
 

@@ -1,6 +1,8 @@
 //! Ingress, API and terminating gateways: real Envoys, which `weft connect envoy --gateway --register` starts.
 
 mod api;
+mod client_limits;
+mod host_names;
 mod ingress;
 mod terminating;
 mod tls;

@@ -70,7 +70,7 @@ pub(super) fn add(
     }
     let config = effective::proxy(view, service).config;
     let addresses = addresses::read(service, &Opaque::new(&about, [&config]), &about, &mut plan.notices);
-    let mut filters = filters::of_gateway(plan, mesh, view, service);
+    let mut filters = filters::of_gateway(plan, mesh, view, service, form);
     // Mesh gateways read no requests.
     let protocol = if service.kind == ServiceKind::MeshGateway { Protocol::Tcp } else { Protocol::Http };
     let own = service.proxy.as_deref().map_or(Ok(()), |own| limits::GATEWAY.check(&own.config, protocol));

@@ -85,7 +85,7 @@ pub(super) fn add(
     if !tokens.0.is_empty() {
         tokens.0.sort();
         tokens.0.dedup();
-        plan.parts.insert(Part::Tokens(Arc::new(tokens)));
+        plan.parts.insert(Part::Tokens(Arc::new(tokens.for_form(gateway.form))));
     }
     for (name, bind) in binds {
         plan.add_gateway_part(GatewayPart::Terminating(TerminatingListener {
@@ -120,7 +120,7 @@ impl Planner<'_> {
         let (inbound, max_connections) =
             inbound::of_linked(self.view, service, bind.clone(), &about, &mut self.plan.notices)?;
         let own = (self.gateway.service, &self.gateway.filters);
-        let filters = filters::of_linked(self.plan, self.mesh, self.view, own, service);
+        let filters = filters::of_linked(self.plan, self.mesh, self.view, own, service, self.gateway.form);
         filters.check(inbound.protocol)?;
         let tokens = Tokens::of(self.view, service, &mut self.plan.of_entries);
         let has_tokens = inbound.protocol.is_http() && !tokens.0.is_empty();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use weft_mesh::plan::{ConnectionFilter, Inbound, ListenerForm, Outbound};
+use weft_mesh::plan::{ConnectionFilter, Inbound, Outbound};
 use weft_mesh::routing::{Hashed, SHARES};
 use weft_mesh::settings::Settings;
 use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::{ClusterSpecifier, WeightedCluster, weighted_cluster};
@@ -23,7 +23,7 @@ const EARLY_BYTES_MAX: u32 = 64 << 10;
 pub(super) fn inbound(spec: &Inbound, filters: &[ConnectionFilter], settings: &Settings) -> Any {
     let idle_timeout = spec.idle_timeout_ms.map(millis);
     let hashes_source = spec.linked.iter().flat_map(|linked| &linked.hash).any(|it| it.hashed == Hashed::Connection);
-    let hash_policy = (hashes_source && spec.form == ListenerForm::Tolerant).then(source_ip).into_iter().collect();
+    let hash_policy = (hashes_source && spec.form.hashes_source()).then(source_ip).into_iter().collect();
     any(&TcpProxy {
         idle_timeout,
         hash_policy,

@@ -28,7 +28,8 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
             EdgeTraffic::Split(_) => true,
             EdgeTraffic::Http(_) => false,
         };
-        if has_weights {
+        // weft's own proxy closes no connection when its listener changes.
+        if has_weights && spec.form != weft_mesh::plan::ListenerForm::OwnProxy {
             resources.extend(filter::separate(built, format!("{}/{}", spec.name, chain.server_names.join(","))));
         }
     }

@@ -1,5 +1,5 @@
 //! weft's own proxy rejects each field that it neither obeys nor lists as harmless (`only!` in `proxy-lite`). So a new field
-//! in the resources of a sidecar fails this test until somebody has decided what the proxy does with it.
+//! in the resources of a proxy fails this test until somebody has decided what the proxy does with it.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,16 +11,17 @@ use weft_xds::set::ResourceType;
 use super::world::{Case, set_leaves};
 use super::{authority, golden};
 
-/// Parts of the reasons for which the proxy rejects resources on purpose: it runs no extensions.
-const REJECTED: [&str; 2] = ["the filter lua-", "the filter ext-proc-"];
+/// Parts of the reasons for which the proxy rejects resources on purpose: it runs no extensions, and asks no
+/// SDS servers of users.
+const REJECTED: [&str; 3] = ["comes from an SDS server", "the filter lua-", "the filter ext-proc-"];
 
 #[test]
-fn the_own_proxy_knows_every_field_in_the_resources_of_sidecars() {
+fn the_own_proxy_knows_every_field_in_the_resources_of_sidecars_and_gateways() {
     let (mut checked, mut faults) = (0, Vec::new());
     for folder in golden::cases() {
         let case = Case::parse(&fs::read_to_string(folder.join("case.json")).unwrap());
         let (state, shared) = (case.state(authority::fixed()), case.shared());
-        for proxy in case.proxy_ids().into_iter().filter(|proxy| proxy.id.to_string().ends_with("-sidecar-proxy")) {
+        for proxy in case.proxy_ids() {
             let mut compiler = ProxyCompiler::new(shared.clone(), proxy).with_listeners(ListenerForm::OwnProxy);
             let _ = compiler.update(&state, &BTreeSet::new());
             if let Some(service) = compiler.service().cloned() {
@@ -35,7 +36,7 @@ fn the_own_proxy_knows_every_field_in_the_resources_of_sidecars() {
                 for resource in set.iter(of).filter(|resource| !is_extension(resource.name())) {
                     checked += 1;
                     if let Err(fault) = weft_proxy_lite::check_resource(of.kind().type_url, resource.body())
-                        && !REJECTED.iter().any(|reason| fault.starts_with(reason))
+                        && !REJECTED.iter().any(|reason| fault.contains(reason))
                     {
                         faults.push(format!("{}: {}: {fault}", folder.display(), resource.name()));
                     }

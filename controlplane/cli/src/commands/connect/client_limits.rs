@@ -1,0 +1,61 @@
+//! The flags with which `weft connect proxy` limits the clients of a gateway.
+
+use std::time::Duration;
+
+use weft_model::GoDuration;
+use weft_proxy_lite::ClientLimits;
+
+use crate::failure::Failure;
+
+#[derive(Debug, Default, PartialEq, clap::Args)]
+#[command(next_help_heading = "Limits for the clients of a gateway")]
+pub(super) struct LimitFlags {
+    /// Most open connections of all clients together; 0 is no limit [default: 30000]
+    #[arg(long, value_name = "NUMBER")]
+    max_connections: Option<usize>,
+    /// Most open connections of one client address; 0 is no limit [default: 4096 at API and ingress gateways]
+    #[arg(long, value_name = "NUMBER")]
+    max_connections_per_address: Option<usize>,
+    /// Most TLS handshakes of one client address in a second; 0 is no limit [default: 500 at API and ingress gateways]
+    #[arg(long, value_name = "NUMBER")]
+    max_handshake_rate: Option<u32>,
+    /// Time for the PROXY header and the TLS handshake [default: 10s]
+    #[arg(long, value_name = "DURATION", value_parser = timeout)]
+    handshake_timeout: Option<Duration>,
+    /// Time for the headers of a request, and the longest pause in its body [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = timeout)]
+    header_timeout: Option<Duration>,
+    /// Fewest bytes per second in the body of a request; 0 is no limit [default: 100]
+    #[arg(long, value_name = "BYTES")]
+    min_body_rate: Option<u32>,
+    /// Most memory for the connections of all clients together; 0 is no limit [default: 1024]
+    #[arg(long, value_name = "MIB")]
+    max_client_memory: Option<usize>,
+}
+
+impl LimitFlags {
+    /// The limits of a gateway; `None` for a sidecar.
+    pub(super) fn limits(&self, is_gateway: bool) -> Result<Option<ClientLimits>, Failure> {
+        if !is_gateway && *self != Self::default() {
+            return Err(Failure::new(
+                "the flags that limit clients are only for gateways: set the limits of a sidecar in its service-defaults",
+            ));
+        }
+        let default = ClientLimits::default();
+        Ok(is_gateway.then(|| ClientLimits {
+            connections: self.max_connections.unwrap_or(default.connections),
+            connections_per_address: self.max_connections_per_address,
+            handshake_rate: self.max_handshake_rate,
+            handshake_timeout: self.handshake_timeout.unwrap_or(default.handshake_timeout),
+            header_timeout: self.header_timeout.unwrap_or(default.header_timeout),
+            body_rate: self.min_body_rate.unwrap_or(default.body_rate),
+            memory: self.max_client_memory.map_or(default.memory, |mib| mib.saturating_mul(1 << 20)),
+        }))
+    }
+}
+
+fn timeout(text: &str) -> Result<Duration, String> {
+    let time = GoDuration::parse(text).ok().map(|time| time.0);
+    let time = time.filter(|time| !time.is_zero() && *time <= Duration::from_hours(24));
+    time.ok_or_else(|| "expected a duration above 0s and up to 24h, such as 30s".to_owned())
+}

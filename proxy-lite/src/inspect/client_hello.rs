@@ -1,0 +1,64 @@
+//! Reads the server name (SNI) in the first message of a TLS client (RFC 8446, 4.1.2; RFC 6066, 3). Versions and ciphers
+//! are not checked, because the server behind a gateway may accept some that this proxy does not.
+
+use super::Unparsed::{self, Incomplete, Invalid};
+
+/// The maximum length of the message, as in Envoy.
+const MESSAGE_MAX: usize = 16 << 10;
+const NAME_MAX: usize = 255;
+/// The first byte of a TLS connection.
+pub(crate) const HANDSHAKE: u8 = 22;
+const CLIENT_HELLO: u8 = 1;
+
+/// The server name in lower case; `None`: the client names no server.
+pub(crate) fn server_name(mut input: &[u8]) -> Result<Option<String>, Unparsed> {
+    // The message may be spread over several records.
+    let mut message = Vec::new();
+    loop {
+        if !matches!(input, [] | [HANDSHAKE] | [HANDSHAKE, 3, ..]) {
+            return Err(Invalid);
+        }
+        input = input.get(3..).ok_or(Incomplete)?;
+        message.extend_from_slice(vector(&mut input, 2).ok_or(Incomplete)?);
+        let [CLIENT_HELLO, rest @ ..] = message.as_slice() else { return Err(Invalid) };
+        if rest.get(..3).is_some_and(|length| number(length) > MESSAGE_MAX) {
+            return Err(Invalid);
+        }
+        if let Some(body) = vector(&mut &*rest, 3) {
+            return of_body(body).ok_or(Invalid);
+        }
+    }
+}
+
+fn of_body(body: &[u8]) -> Option<Option<String>> {
+    // The version and the random number are followed by the session, the cipher suites and the compression methods.
+    let mut rest = body.get(2 + 32..)?;
+    for width in [1, 2, 1] {
+        vector(&mut rest, width)?;
+    }
+    let (mut extensions, mut found) = (if rest.is_empty() { rest } else { vector(&mut rest, 2)? }, None);
+    while !extensions.is_empty() {
+        let (kind, content) = (extensions.split_off(..2)?, vector(&mut extensions, 2)?);
+        // Of several names, the server behind a gateway could take another one than the gateway.
+        if kind == [0, 0] && found.replace(only_name(content)?).is_some() {
+            return None;
+        }
+    }
+    Some(found)
+}
+
+fn only_name(mut extension: &[u8]) -> Option<String> {
+    let mut list = vector(&mut extension, 2)?.strip_prefix(&[0])?;
+    let name = vector(&mut list, 2).filter(|name| (1..=NAME_MAX).contains(&name.len()) && !name.contains(&0))?;
+    (list.is_empty() && extension.is_empty()).then_some(str::from_utf8(name).ok()?.to_ascii_lowercase())
+}
+
+/// Takes the bytes whose number is in the first `width` bytes.
+fn vector<'a>(input: &mut &'a [u8], width: usize) -> Option<&'a [u8]> {
+    let length = number(input.split_off(..width)?);
+    input.split_off(..length)
+}
+
+fn number(bytes: &[u8]) -> usize {
+    bytes.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte))
+}

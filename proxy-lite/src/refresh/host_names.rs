@@ -1,0 +1,55 @@
+//! Resolves the host names of endpoints again and again. A slow lookup delays no other name.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{IpAddr, ToSocketAddrs as _};
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::config::Resources;
+
+/// The pause after a lookup. Its result is taken a second later, so a name is resolved every 5 seconds, as in Envoy.
+const PAUSE: Duration = Duration::from_secs(4);
+
+#[derive(Default)]
+pub(super) struct HostNames {
+    /// When each name is resolved again; `None`: its lookup runs.
+    due: BTreeMap<String, Option<Instant>>,
+    lookups: JoinSet<(String, io::Result<BTreeSet<IpAddr>>)>,
+}
+
+impl HostNames {
+    /// Takes the results of lookups, and begins those that are due. Returns whether an address has changed.
+    pub(super) fn update(&mut self, resources: &mut Resources) -> bool {
+        let (now, mut has_changed) = (Instant::now(), false);
+        while let Some(Ok((name, found))) = self.lookups.try_join_next() {
+            match found {
+                Ok(found) => has_changed |= resources.addresses.insert(name.clone(), found.clone()) != Some(found),
+                // The addresses stay while the name servers do not answer. Only the text tells EAI_AGAIN from other errors.
+                Err(error) if error.raw_os_error().is_some() || error.to_string().contains("Temporary failure") => {}
+                Err(_) => has_changed |= resources.addresses.remove(&name).is_some(),
+            }
+            self.due.insert(name, Some(now + PAUSE));
+        }
+        let clusters = resources.clusters.values().filter(|cluster| cluster.uses_all_addresses);
+        let endpoints = clusters.filter_map(|cluster| cluster.inline_endpoints()).flat_map(|all| &all.list);
+        let wanted: BTreeSet<&str> = endpoints.filter_map(|endpoint| endpoint.host.as_deref()).collect();
+        resources.addresses.retain(|name, _| wanted.contains(name.as_str()));
+        self.due.retain(|name, _| wanted.contains(name.as_str()));
+        for name in wanted.into_iter().map(str::to_owned) {
+            if self.due.entry(name.clone()).or_insert(Some(now)).take_if(|due| *due <= now).is_some() {
+                self.lookups.spawn_blocking(move || (name.clone(), lookup(&name)));
+            }
+        }
+        has_changed
+    }
+}
+
+/// The IPv4 addresses of a name, or else its IPv6 addresses.
+fn lookup(name: &str) -> io::Result<BTreeSet<IpAddr>> {
+    let found = (name, 0).to_socket_addrs()?.map(|address| address.ip());
+    let (v4, v6): (BTreeSet<_>, _) = found.partition(IpAddr::is_ipv4);
+    Ok(if v4.is_empty() { v6 } else { v4 })
+}

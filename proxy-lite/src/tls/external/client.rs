@@ -1,0 +1,120 @@
+//! Connects over TLS to a server outside the mesh, and verifies the CA and the name of its certificate.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use anyhow::Context as _;
+use rustls::client::Resumption;
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::sign::SingleCertAndKey;
+use rustls::{CertificateError, ClientConfig, Error};
+use tokio::net::TcpStream;
+use weft_tls_signatures::signature_methods;
+use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
+
+use super::{ExternalTls, SubjectName, TlsInputs, wildcard};
+use crate::tls::verifier::ChainOnly;
+use crate::tls::{HandshakeError, Roots, TlsStream, handshake, provider};
+
+pub(crate) struct ExternalClient {
+    pub(crate) inputs: TlsInputs,
+    /// Tells the connections with these settings from those with former ones.
+    pub(crate) generation: u64,
+    /// The error is that of each connection, so that it holds up no other change of the cluster's listener.
+    config: Result<Arc<ClientConfig>, String>,
+}
+
+#[derive(Debug)]
+struct Verifier {
+    settings: Arc<ExternalTls>,
+    roots: Arc<Roots>,
+    chain: ChainOnly,
+}
+
+impl ExternalClient {
+    pub(crate) fn new(inputs: TlsInputs) -> Self {
+        static GENERATIONS: AtomicU64 = AtomicU64::new(0);
+        let config = config(&inputs).map(Arc::new).map_err(|error| error.to_string());
+        Self { inputs, generation: GENERATIONS.fetch_add(1, Ordering::Relaxed), config }
+    }
+
+    /// `host` is the host name of the endpoint.
+    pub(crate) async fn connect(&self, stream: TcpStream, host: Option<&str>) -> Result<TlsStream, HandshakeError> {
+        let (config, settings) = (self.config.clone().map_err(HandshakeError::Other)?, &self.inputs.settings);
+        let name = settings.server_name.as_deref().or(host).unwrap_or_default();
+        // rustls sends no server name for an IP address.
+        let name = ServerName::try_from(name.to_owned()).unwrap_or_else(|_| Ipv4Addr::UNSPECIFIED.into());
+        Ok(handshake::connect(stream, config, name, settings.alpn.clone()).await?.0.of_external_peer())
+    }
+}
+
+fn config(TlsInputs { settings, leaves, roots }: &TlsInputs) -> anyhow::Result<ClientConfig> {
+    let roots = roots.clone().context("the CA certificates cannot be read")?;
+    anyhow::ensure!(leaves.len() == settings.certificates.len(), "the client certificate cannot be read");
+    let provider = Arc::new(provider(&settings.suites));
+    let versions: Vec<_> = provider.cipher_suites.iter().map(|suite| suite.version()).collect();
+    let chain = ChainOnly::new(Arc::clone(&roots.store), &provider);
+    let builder = ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(&versions)?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(Verifier { settings: Arc::clone(settings), roots, chain }));
+    let mut config = match leaves.first().map(|leaf| leaf.certified()).transpose().map_err(anyhow::Error::msg)? {
+        Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
+        None => builder.with_no_client_auth(),
+    };
+    (config.resumption, config.enable_secret_extraction) = (Resumption::disabled(), true);
+    Ok(config)
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let (_, parsed) = X509Certificate::from_der(end_entity).map_err(|_| CertificateError::BadEncoding)?;
+        // `openssl req -x509` makes a certificate that is its own CA, which rustls accepts in no chain.
+        if !(parsed.validity().is_valid() && self.roots.certificates.iter().any(|root| root == end_entity)) {
+            self.chain.chain(end_entity, intermediates, now)?;
+        }
+        let (wanted, found) = (&self.settings.names, parsed.subject_alternative_name().ok().flatten());
+        let mut found = found.iter().flat_map(|names| &names.value.general_names);
+        if wanted.is_empty() || found.any(|found| wanted.iter().any(|name| name.is(found))) {
+            return Ok(ServerCertVerified::assertion());
+        }
+        Err(CertificateError::NotValidForName.into())
+    }
+
+    signature_methods!(tls12: true);
+}
+
+impl SubjectName {
+    fn is(&self, found: &GeneralName<'_>) -> bool {
+        match self {
+            Self::Dns(host) => matches!(found, GeneralName::DNSName(name)
+                if wildcard(host).iter().chain([host]).any(|wanted| wanted.eq_ignore_ascii_case(name))),
+            Self::Ip(IpAddr::V4(ip)) => *found == GeneralName::IPAddress(&ip.octets()),
+            Self::Ip(IpAddr::V6(ip)) => *found == GeneralName::IPAddress(&ip.octets()),
+            Self::Uri(uri) => *found == GeneralName::URI(uri),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wildcard_covers_one_label_and_names_of_other_types_do_not_count() {
+        let is = |name| SubjectName::Dns("a.b.test".to_owned()).is(&GeneralName::DNSName(name));
+        assert_eq!(["A.b.test", "*.b.test"].map(is), [true; 2]);
+        assert_eq!(["*.test", "*.a.b.test", "b.test", "*"].map(is), [false; 4]);
+        assert!(!SubjectName::Uri("a.test".to_owned()).is(&GeneralName::DNSName("a.test")));
+        assert!(!SubjectName::Ip([10, 0, 0, 1].into()).is(&GeneralName::DNSName("10.0.0.1")));
+    }
+}

@@ -1,0 +1,100 @@
+//! Accepts TLS from clients outside the mesh, with the certificate for the server name that they ask for.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use rustls::ServerConfig;
+use rustls::crypto::aws_lc_rs::Ticketer;
+use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier};
+use rustls::sign::CertifiedKey;
+use tokio::net::TcpStream;
+use x509_parser::prelude::{FromDer as _, X509Certificate};
+
+use super::{TlsInputs, Trust, wildcard};
+use crate::tls::peer::dns;
+use crate::tls::{HTTP_1, HandshakeError, TlsStream, handshake, provider};
+
+pub(crate) struct ExternalServer {
+    pub(crate) inputs: TlsInputs,
+    config: Arc<ServerConfig>,
+}
+
+#[derive(Debug, Default)]
+struct Certificates {
+    all: Vec<Arc<CertifiedKey>>,
+    by_name: HashMap<String, Vec<Arc<CertifiedKey>>>,
+}
+
+impl ExternalServer {
+    pub(crate) fn new(inputs: TlsInputs) -> anyhow::Result<Self> {
+        let provider = Arc::new(provider(&inputs.settings.suites));
+        let versions: Vec<_> = provider.cipher_suites.iter().map(|suite| suite.version()).collect();
+        let clients = match (&inputs.settings.trust, &inputs.roots) {
+            (Trust::Anybody, _) => WebPkiClientVerifier::no_client_auth(),
+            (Trust::Inline(_) | Trust::Secret(_), None) => anyhow::bail!("the CA certificates cannot be read"),
+            (Trust::Inline(_) | Trust::Secret(_), Some(roots)) => {
+                WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots.store), Arc::clone(&provider)).build()?
+            }
+        };
+        let mut certificates = Certificates::default();
+        for leaf in &inputs.leaves {
+            certificates.add(leaf.certified().map_err(anyhow::Error::msg)?.into());
+        }
+        let mut config = ServerConfig::builder_with_provider(provider)
+            .with_protocol_versions(&versions)?
+            .with_client_cert_verifier(clients)
+            .with_cert_resolver(Arc::new(certificates));
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        // A resumed session would be accepted after the client's certificate has expired.
+        if inputs.roots.is_none() {
+            config.ticketer = Ticketer::new()?;
+        }
+        config.alpn_protocols.clone_from(&inputs.settings.alpn);
+        // rustls refuses a client that offers none of the protocols.
+        if config.alpn_protocols.iter().any(|protocol| protocol == HTTP_1) {
+            config.alpn_protocols.push(b"http/1.0".to_vec());
+        }
+        (config.enable_secret_extraction, config.ignore_client_order) = (true, true);
+        Ok(Self { inputs, config: Arc::new(config) })
+    }
+
+    pub(crate) async fn accept(&self, stream: TcpStream) -> Result<TlsStream, HandshakeError> {
+        Ok(handshake::accept(stream, Arc::clone(&self.config)).await?.0.of_external_peer())
+    }
+
+    /// Whether each client certificate that `former` has accepted is still of a trusted CA.
+    pub(crate) fn trusts_clients_of(&self, former: &Self) -> bool {
+        let Some(own) = &self.inputs.roots else { return true };
+        former
+            .inputs
+            .roots
+            .as_ref()
+            .is_some_and(|it| it.certificates.iter().all(|root| own.certificates.contains(root)))
+    }
+}
+
+impl Certificates {
+    fn add(&mut self, key: Arc<CertifiedKey>) {
+        if let Some((_, parsed)) = key.cert.first().and_then(|first| X509Certificate::from_der(first).ok()) {
+            let names: Vec<_> = match parsed.subject_alternative_name() {
+                Ok(Some(names)) => names.value.general_names.iter().filter_map(dns).collect(),
+                Ok(None) | Err(_) => {
+                    parsed.subject().iter_common_name().filter_map(|name| name.as_str().ok()).collect()
+                }
+            };
+            for name in names {
+                self.by_name.entry(name.to_ascii_lowercase()).or_default().push(Arc::clone(&key));
+            }
+        }
+        self.all.push(key);
+    }
+}
+
+impl ResolvesServerCert for Certificates {
+    /// As in Envoy, the exact name comes before a wildcard, and the first certificate is for all other names.
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let (exact, general) = (hello.server_name(), hello.server_name().and_then(wildcard));
+        let named = [exact, general.as_deref()].into_iter().filter_map(|name| self.by_name.get(name?)).flatten();
+        named.chain(&self.all).find(|one| one.key.choose_scheme(hello.signature_schemes()).is_some()).cloned()
+    }
+}

@@ -1,0 +1,242 @@
+//! Serves a connection in its filter chain: shakes hands, detects the protocol, and closes a connection that a newer
+//! configuration no longer allows.
+
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use rustls::CipherSuite;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::first_bytes::has_tls;
+use super::{Shared, age_max, suites};
+use crate::access_log::Entry;
+use crate::address::NetAddr;
+use crate::clients::{Client, ClientLimits};
+use crate::conn::{Conn, IDLE_MAX, Stream, is_preface};
+use crate::listener::{ActiveListener, ListenerHandle};
+use crate::request::{self, Caller};
+use crate::stats::DownstreamEvent;
+use crate::tls::{ExternalServer, HandshakeError, Identity, Peer, TUNNELS};
+use crate::upstream::{Pools, Target};
+use crate::{clock, tcp_proxy};
+
+/// How long a connection stays open after its filter chain has got another name, as with `weft connect envoy`.
+const CUT_GRACE: Duration = Duration::from_secs(1);
+/// The memory that a client can occupy with a TLS handshake.
+const HANDSHAKE_MEMORY: usize = 128 << 10;
+
+/// A client's TCP connection before its handshake.
+pub(super) struct NewConnection {
+    pub(super) stream: TcpStream,
+    pub(super) remote: SocketAddr,
+    /// The address that the client has called, if the kernel or a load balancer has passed the connection on.
+    pub(super) called: Option<SocketAddr>,
+    /// When the handshake has to be complete.
+    pub(super) deadline: Instant,
+    pub(super) client: Option<Rc<Client>>,
+    /// The cluster that the server name has selected.
+    pub(super) target: Option<Arc<Target>>,
+}
+
+impl NewConnection {
+    pub(super) fn new(stream: TcpStream, remote: SocketAddr, shared: &Shared) -> Self {
+        let limits = shared.clients.as_ref().map_or_else(ClientLimits::default, |clients| clients.limits);
+        Self {
+            stream,
+            remote,
+            called: None,
+            deadline: clock::now() + limits.handshake_timeout,
+            client: None,
+            target: None,
+        }
+    }
+}
+
+/// Serves a client's new TCP connection. If the listener uses TLS, the client has to shake hands first.
+pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools: Rc<Pools>) {
+    let NewConnection { stream, remote, called, deadline, client, target } = new;
+    let Some(live) = current.get() else { return };
+    let local = match live.address {
+        NetAddr::Ip(own) if called.is_none() && !own.ip().is_unspecified() && own.port() != 0 => Ok(own),
+        NetAddr::Ip(_) | NetAddr::Name(..) | NetAddr::Path(..) | NetAddr::Internal(_) => stream.local_addr(),
+    };
+    let Ok(ends) = local.map(|local| (remote, local)) else { return };
+    if let Some(plain_text) = live.plain_text.as_ref().filter(|_| live.secured.is_some())
+        && !has_tls(&stream).await
+    {
+        let accepted = ListenerHandle::new(Arc::clone(plain_text));
+        drop(live);
+        return tokio::select! {
+            () = serve(Conn::of_client(Stream::Tcp(stream), ends, None), None, None, accepted, pools) => {}
+            () = until_only_tls(&current) => {}
+        };
+    }
+    let (stream, peer) = if suites(&live).is_empty() {
+        (Stream::Tcp(stream), None)
+    } else if client.as_ref().is_some_and(|client| !client.may_shake_hands()) {
+        return live.stats.happened(DownstreamEvent::HandshakeRate);
+    } else {
+        let _memory = client.as_ref().map(|client| client.charge(HANDSHAKE_MEMORY));
+        let late = |_| Err(HandshakeError::Other("the TLS handshake has timed out".to_owned()));
+        match timeout_at(deadline, shake_hands(stream, &live)).await.unwrap_or_else(late) {
+            Ok(established) => established,
+            Err(why) => return record_failure(&live, remote, &why),
+        }
+    };
+    let conn = Conn::of_client(stream, ends, called).limited(client.as_ref());
+    let (suite, speaking) = (conn.tls().and_then(|session| session.suite), current.speaking(&live));
+    let Some(((_, identity), peer)) = live.secured.as_ref().zip(peer) else {
+        let tls = live.external_tls.clone();
+        drop(live);
+        return tokio::select! {
+            biased;
+            () = until_tls_is_stricter(&current, tls.as_deref().zip(suite)), if client.is_some() => {}
+            () = serve(conn, None, target, speaking, pools) => {}
+        };
+    };
+    let (identity, known) = (Arc::clone(identity), Rc::clone(&peer));
+    let (lasts, chain) = (identity.lasts(&peer), Arc::clone(&live.chain));
+    let lasting = speaking.lasting(age_max(&live).map_or(lasts, |most| lasts.min(most)));
+    drop(live);
+    tokio::select! {
+        () = serve(conn, Some(peer), target, lasting, pools) => {}
+        () = until_distrusted(&current, identity, &known) => {
+            tracing::debug!(caller = known.id, "closing a connection: its root certificate is no longer trusted");
+        }
+        () = until_cut(&current, &chain, suite) => tracing::debug!(caller = known.id, "closing a connection: it was cut"),
+    }
+}
+
+/// The connection after its TLS handshake, with the identity of a client in the mesh.
+async fn shake_hands(stream: TcpStream, live: &ActiveListener) -> Result<(Stream, Option<Rc<Peer>>), HandshakeError> {
+    let (stream, peer) = match (&live.secured, &live.external_tls) {
+        (Some((wanted, identity)), _) => {
+            identity.accept(stream, wanted, live.is_http()).await.map(|(stream, peer)| (stream, Some(peer)))?
+        }
+        (None, Some(server)) => (server.accept(stream).await?, None),
+        (None, None) => return Err(HandshakeError::Other("the listener has no certificate".to_owned())),
+    };
+    live.stats.happened(DownstreamEvent::TlsHandshake);
+    live.stats.happened(if stream.session.is_tls_13 { DownstreamEvent::Tls13 } else { DownstreamEvent::Tls12 });
+    Ok((Stream::Tls(Box::new(stream)), peer))
+}
+
+fn record_failure(live: &ActiveListener, remote: SocketAddr, why: &HandshakeError) {
+    tracing::debug!(listener = live.name, "the TLS handshake with a client has failed: {why}");
+    live.stats.happened(match why {
+        HandshakeError::NoCertificate => DownstreamEvent::NoCertificate,
+        HandshakeError::Certificate(_) => DownstreamEvent::WrongCertificate,
+        HandshakeError::Identity(_) | HandshakeError::Unwanted(_) => DownstreamEvent::WrongIdentity,
+        HandshakeError::Other(_) => DownstreamEvent::TlsError,
+    });
+    if live.connection_logs.has_refusals {
+        crate::access_log::agent::refused_handshake(remote, live.linked_server_name(), why);
+    }
+    if live.connection_logs.is_on() {
+        live.connection_logs.write(&Entry {
+            downstream_failure: Some(&why.to_string()),
+            remote: Some(&NetAddr::Ip(remote)),
+            local: Some(&live.address),
+            ..Entry::begun(SystemTime::now())
+        });
+    }
+}
+
+/// Waits until the listener of a gateway would refuse a client that has made this TLS handshake, or none.
+async fn until_tls_is_stricter(current: &ListenerHandle, handshake: Option<(&ExternalServer, CipherSuite)>) {
+    let stays = |live: Arc<ActiveListener>| match (&live.external_tls, handshake) {
+        (Some(newest), Some((former, suite))) => newest.trusts_clients_of(former) && suites(&live).contains(&suite),
+        (newest, _) => newest.is_none(),
+    };
+    while current.get().is_none_or(stays) {
+        current.changed().await;
+    }
+}
+
+/// Waits until the listener accepts no connections without TLS any more.
+async fn until_only_tls(current: &ListenerHandle) {
+    while current.get().is_some_and(|live| live.plain_text.is_some()) {
+        current.changed().await;
+    }
+}
+
+/// Waits until the filter chain of a connection has another name or no longer allows its cipher suite, and active
+/// requests have had time to finish.
+async fn until_cut(current: &ListenerHandle, chain: &str, suite: Option<CipherSuite>) {
+    let stays =
+        |live: Arc<ActiveListener>| *live.chain == *chain && suite.is_none_or(|own| suites(&live).contains(&own));
+    while current.get().is_none_or(stays) {
+        current.changed().await;
+    }
+    sleep(CUT_GRACE).await;
+}
+
+/// Waits until the certificate of a client chains to none of the trusted roots any more.
+async fn until_distrusted(current: &ListenerHandle, mut identity: Arc<Identity>, caller: &Peer) {
+    loop {
+        // Check before the first wait, too: the trusted roots may have changed during the TLS handshake.
+        let Some(live) = current.get() else { return std::future::pending().await };
+        if let Some((_, newest)) = &live.secured {
+            if !newest.has_roots_of(&identity) && !newest.believes(caller) {
+                return;
+            }
+            identity = Arc::clone(newest);
+        }
+        drop(live);
+        current.changed().await;
+    }
+}
+
+/// `target` is the cluster that the server name of the connection has selected.
+pub(super) async fn serve(
+    conn: Conn,
+    peer: Option<Rc<Peer>>,
+    target: Option<Arc<Target>>,
+    current: ListenerHandle,
+    pools: Rc<Pools>,
+) {
+    let Some((is_http, _open)) = current.get().map(|live| (live.is_http(), live.stats.connection())) else { return };
+    let serving = async {
+        match (is_http, conn.agreed_on(TUNNELS)) {
+            (true, _) => serve_http(conn, peer.clone(), current.clone(), pools).await,
+            (false, true) => tcp_proxy::serve_tunnels(conn, peer.clone(), current.clone(), pools).await,
+            (false, false) => tcp_proxy::serve(conn, peer.clone(), target, current.clone(), pools).await,
+        }
+    };
+    tokio::select! {
+        biased;
+        () = current.until_unfit(peer.as_deref()) => {}
+        () = serving => {}
+    }
+}
+
+async fn serve_http(mut conn: Conn, peer: Option<Rc<Peer>>, current: ListenerHandle, pools: Rc<Pools>) {
+    let Some(_admitted) = current.get().and_then(|live| live.stats.admit(live.admission.connections_max)) else {
+        return;
+    };
+    let caller = Caller::new(&conn, peer);
+    match has_preface(&mut conn, &current).await {
+        Some(true) => request::serve_streams(conn, caller, current, pools).await,
+        Some(false) => request::serve(conn, caller, current, pools).await,
+        None => conn.finish().await,
+    }
+}
+
+/// Whether a client speaks HTTP/2; `None`: it has not sent enough in time.
+async fn has_preface(conn: &mut Conn, current: &ListenerHandle) -> Option<bool> {
+    let mut deadline = clock::now() + conn.limits().map_or(IDLE_MAX, |limits| limits.header_timeout);
+    loop {
+        if let Some(has_preface) = is_preface(&conn.input) {
+            return Some(has_preface);
+        }
+        let read = tokio::select! {
+            read = timeout_at(deadline, conn.fill()) => read.ok()?,
+            () = current.until_gone() => return Some(false),
+        };
+        read.ok().filter(|read| *read > 0)?;
+        deadline = deadline.min(clock::now() + conn.header_timeout());
+    }
+}

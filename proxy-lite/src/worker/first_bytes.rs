@@ -1,0 +1,53 @@
+//! Looks at the first bytes of a connection. They stay in the kernel until they are complete, so a slow client has no buffer.
+
+use std::io;
+use std::time::Duration;
+
+use rustix::net::{RecvFlags, recv};
+use tokio::io::{AsyncReadExt as _, Interest};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::buffer;
+use crate::inspect::proxy_header::{self, ProxyHeader};
+use crate::inspect::{INSPECTED_MAX, Unparsed, client_hello};
+
+/// How long a client may send nothing before its connection counts as one without TLS.
+const INSPECTION_MAX: Duration = Duration::from_millis(200);
+
+/// The server name in a client's TLS handshake, which stays unread. `None`: the client does not speak TLS, or names no
+/// server.
+pub(super) async fn server_name(stream: &TcpStream) -> Option<String> {
+    peek(stream, client_hello::server_name).await?
+}
+
+/// Takes the header of the PROXY protocol from a connection; `None`: it has no valid one.
+pub(super) async fn proxy_header(stream: &mut TcpStream) -> Option<ProxyHeader> {
+    let header = peek(stream, proxy_header::read).await?;
+    stream.read_exact(&mut vec![0; header.length]).await.ok().map(|_| header)
+}
+
+/// Whether a client begins a TLS handshake. A client that sends nothing for a while has none: with some protocols, the
+/// server speaks first.
+pub(super) async fn has_tls(stream: &TcpStream) -> bool {
+    let mut first = [0];
+    matches!(timeout(INSPECTION_MAX, stream.peek(&mut first)).await, Ok(Ok(1..))) && first == [client_hello::HANDSHAKE]
+}
+
+async fn peek<T>(stream: &TcpStream, parse: fn(&[u8]) -> Result<T, Unparsed>) -> Option<T> {
+    loop {
+        let has_ended = stream.ready(Interest::READABLE).await.ok()?.is_read_closed();
+        let look = |scratch: &mut [u8]| {
+            let (length, _) = recv(stream, &mut scratch[..INSPECTED_MAX], RecvFlags::PEEK)?;
+            match parse(&scratch[..length]) {
+                // After this error, the socket is ready again when further bytes arrive.
+                Err(Unparsed::Incomplete) if length < INSPECTED_MAX => Err(io::ErrorKind::WouldBlock.into()),
+                parsed => Ok(parsed.ok()),
+            }
+        };
+        match stream.try_io(Interest::READABLE, || buffer::with_scratch(look)) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock && !has_ended => {}
+            parsed => return parsed.ok()?,
+        }
+    }
+}
