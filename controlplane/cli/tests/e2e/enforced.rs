@@ -30,6 +30,24 @@ fn open(report: &Value) -> (&str, &str) {
     (open["Proxy"].as_str().unwrap(), open["Standing"].as_str().unwrap())
 }
 
+/// Expects that a write names the sidecar of `api`, and waits until no other proxy counts for its change. Each proxy counts
+/// while the server has not compiled its resources for an earlier change, such as one of its endpoints.
+async fn until_only_api_is_open(mesh: &Mesh, write: &Reply, standing: &str) {
+    let report = write.json();
+    let is_api = |open: &Value| open["Proxy"] == "api-1-sidecar-proxy";
+    assert!(write.status == 202 && report["Open"].as_array().unwrap().iter().any(is_api), "{report}");
+    assert_eq!(write.header("x-weft-enforced").unwrap(), format!("0/{}", report["Concerned"]));
+    until_ok("only the sidecar of api is concerned", SOON, async || {
+        let now = mesh.agent.get(&format!("/v1/weft/changes/{}", report["Change"])).await;
+        if now["Concerned"] == 1 && open(&now) == ("api-1-sidecar-proxy", standing) {
+            Ok(())
+        } else {
+            Err(now.to_string())
+        }
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn the_first_call_after_an_enforced_write_meets_the_new_rule() {
     for (protocol, own) in
@@ -54,10 +72,9 @@ async fn a_proxy_that_is_stuck_or_away_is_named_and_delays_only_its_own_changes(
         assert_eq!(intend(&mesh, "allow", "9s").await.status, 200);
         mesh.api.envoy.process.signal("STOP");
         let first = intend(&mesh, "deny", "200ms").await;
-        assert_eq!((first.status, open(&first.json()).0), (202, "api-1-sidecar-proxy"));
+        until_only_api_is_open(&mesh, &first, "waits").await;
         let path = format!("/v1/weft/changes/{}", first.header("x-weft-change").unwrap());
-        until("the proxy waits", SOON, async || open(&mesh.agent.get(&path).await).1 == "waits").await;
-        assert_eq!((&first.json()["Result"], first.header("x-weft-enforced")), (&json!(true), Some("0/1")));
+        assert_eq!(first.json()["Result"], true);
 
         // The same write names the first one's change. The deletion changes no resource again, but is not enforced either.
         let again = intend(&mesh, "deny", "0s").await;
@@ -87,7 +104,7 @@ async fn a_proxy_that_is_stuck_or_away_is_named_and_delays_only_its_own_changes(
 
         mesh.api.envoy.kill();
         until("the proxy is away", SOON, async || mesh.agent.get(&path).await["Open"][0]["Standing"] == "away").await;
-        assert_eq!(open(&intend(&mesh, "allow", "200ms").await.json()).0, "api-1-sidecar-proxy");
+        until_only_api_is_open(&mesh, &intend(&mesh, "allow", "200ms").await, "away").await;
         let (code, text) = weft(&mesh, "intention create web nobody --wait").await;
         assert!(code == 0 && text.contains("The change concerns no proxy."), "{text}");
     }
@@ -137,7 +154,8 @@ async fn a_deregistered_proxy_is_open_while_it_runs() {
         let mut mesh = Plan::of(Protocol::Http).with_own(own).start().await;
         mesh.agent.deregister("api-1").await;
         let denied = intend(&mesh, "deny", "0s").await;
-        assert_eq!((denied.status, open(&denied.json())), (202, ("api-1-sidecar-proxy", "deregistered")));
+        assert!(denied.json()["Open"].to_string().contains(r#""Standing":"deregistered""#), "{}", denied.text());
+        until_only_api_is_open(&mesh, &denied, "deregistered").await;
         // The wait is longer than the time that a proxy gets to reconnect.
         let (code, text) = weft(&mesh, "intention create --deny --replace web api --wait --timeout 6s").await;
         assert!(code == 2 && text.contains("api-1-sidecar-proxy  deregistered"), "{own:?}: {text}");

@@ -42,11 +42,7 @@ async fn wefts_proxy_asks_for_its_destinations_and_forgets_them() {
         let config = json!({ "transparent_destinations": mode, "transparent_forget_after_ms": forget_after_ms });
         let entry = json!({ "Kind": "proxy-defaults", "Name": "global", "Config": config });
         mesh.agent.put("/v1/config?enforced", &entry).await;
-        until_ok("the proxy has only what is in use", 5 * SECOND, async || {
-            let held = mesh.held("destination/").await;
-            if held == addresses { Ok(()) } else { Err(format!("{held} addresses")) }
-        })
-        .await;
+        mesh.until_held("destination/", addresses).await;
         echoes(&mut open).await;
     }
     tokio::join!(request(0), greeted("10.88.0.1", b'o'));
@@ -85,6 +81,15 @@ impl Mesh {
         let answer = self.agent.get("/v1/weft/proxies/n1/web-sidecar-proxy/resources").await;
         let all = answer["Resources"].as_array().unwrap().iter().filter(|row| !row["Held"].is_null());
         all.filter(|row| row["Name"].as_str().unwrap().starts_with(prefix)).count()
+    }
+
+    /// A proxy uses a resource before the server has its acknowledgement.
+    async fn until_held(&self, prefix: &str, wanted: usize) {
+        until_ok(&format!("the proxy holds {wanted} times {prefix}"), 5 * SECOND, async || {
+            let held = self.held(prefix).await;
+            if held == wanted { Ok(()) } else { Err(held.to_string()) }
+        })
+        .await;
     }
 }
 
@@ -139,7 +144,7 @@ async fn first_calls(own: OwnProxy) -> (Mesh, TcpStream) {
         request(call / 4).await;
     });
     tokio::join!(join_all(staggered), greeted("10.88.0.1", b'o'));
-    assert_eq!(mesh.held("alias").await, usize::from(ALIASES - 2));
+    mesh.until_held("alias", (ALIASES - 2).into()).await;
     echoes(&mut open).await;
     (mesh, open)
 }
@@ -158,11 +163,7 @@ async fn too_many_addresses(mesh: &Mesh) {
     for high in 1..=13 {
         open.push(join_all((0..40).map(async |low| greeted(&format!("10.88.{high}.{low}"), b'o').await)).await);
     }
-    until_ok("the proxy has all destinations", 5 * SECOND, async || {
-        let held = mesh.held("alias").await;
-        if held == usize::from(ALIASES) { Ok(()) } else { Err(format!("{held} routes")) }
-    })
-    .await;
+    mesh.until_held("alias", ALIASES.into()).await;
     request(ALIASES - 1).await;
     echoes(&mut open[0][0]).await;
 }

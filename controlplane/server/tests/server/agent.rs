@@ -64,11 +64,16 @@ async fn every_endpoint_with_a_version_returns_the_compatible_consul_version() {
 async fn a_ttl_check_without_a_heartbeat_turns_critical() {
     let agent = Agent::start(dev()).await.unwrap();
     let client = Client::of(&agent);
-    client.put("/v1/agent/service/register", &json!({"Name": "api", "Check": {"TTL": "400ms"}})).await;
-    client.put("/v1/agent/check/pass/service:api?note=fine", &Value::Null).await;
-    client.until_status("api", "passing").await;
-    let checks = client.until_status("api", "critical").await;
-    assert_eq!(checks[0]["Output"], "TTL expired (last output before timeout follows): fine");
+    // On a busy machine, the short TTL can end before the test has seen the check pass.
+    for (ttl, note, status, output) in [
+        ("1h", "first", "passing", "first"),
+        ("400ms", "fine", "critical", "TTL expired (last output before timeout follows): fine"),
+    ] {
+        client.put("/v1/agent/service/register", &json!({"Name": "api", "Check": {"TTL": ttl}})).await;
+        client.put(&format!("/v1/agent/check/pass/service:api?note={note}"), &Value::Null).await;
+        let has_output = async || client.until_status("api", status).await[0]["Output"] == output;
+        weft_testkit::until(output, 5 * weft_testkit::SECOND, has_output).await;
+    }
     agent.shutdown().await;
 }
 
