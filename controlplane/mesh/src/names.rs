@@ -48,6 +48,9 @@ pub fn passthrough(to: &Passthrough, trust_domain: &str) -> String {
     }
 }
 
+/// The header of a refusal that names its rule.
+pub const RULE_HEADER: &str = "x-weft-rule";
+
 /// How the names of the filter chains begin with which a transparent proxy refuses denied calls.
 pub const DENIED_CHAIN: &str = "denied ";
 

@@ -1,7 +1,7 @@
 //! Services with equal names in two namespaces.
 
 use serde_json::{Value, json};
-use weft_testkit::{Agent, Backend, Http1, OwnProxy, SECOND, Scratch, caller, free_port, until_ok};
+use weft_testkit::{Agent, Backend, Http1, OwnProxy, SECOND, Scratch, callee, caller, free_port, run, until_ok};
 
 async fn answers(port: u16, wanted: &str) {
     until_ok(wanted, SECOND, async || {
@@ -61,6 +61,50 @@ async fn envoy_keeps_namespaces_apart() {
 #[tokio::test]
 async fn wefts_proxy_keeps_namespaces_apart() {
     namespaces_are_apart(OwnProxy::Both).await;
+}
+
+#[tokio::test]
+async fn an_isolated_proxy_knows_other_namespaces_only_while_it_may_call_them() {
+    for own in [OwnProxy::Neither, OwnProxy::Both] {
+        let (scratch, backend, public) = (Scratch::new(), Backend::http("db").await, free_port());
+        let agent = Agent::dev(&scratch).await;
+        agent.put("/v1/agent/service/register?ns=b", &callee("db", "db", backend.port, public)).await;
+        let routes = json!([{"Match": {"HTTP": {"PathExact": "/private"}}, "Respond": {"Status": 418}}]);
+        let splits = json!([{"Weight": 100, "Service": "b/db"}]);
+        let to_db = json!([{"Match": {"HTTP": {"PathExact": "/"}}, "Destination": {"Service": "b/db"}}]);
+        for entry in [
+            json!({"Kind": "proxy-defaults", "Config": {"protocol": "http"}}),
+            json!({"Kind": "service-router", "Name": "b/db", "Routes": routes}),
+            json!({"Kind": "service-splitter", "Name": "a/split", "Splits": splits}),
+            json!({"Kind": "service-router", "Name": "a/routed", "Routes": to_db}),
+            json!({"Kind": "service-resolver", "Name": "a/raw", "Redirect": {"Service": "b/db"}}),
+            json!({"Kind": "service-resolver", "Name": "a/spare", "Failover": {"*": {"Service": "b/db"}}}),
+        ] {
+            agent.write_config(&entry).await;
+        }
+        let ports = ["b/db", "split", "routed", "raw", "spare"].map(|name| (name, free_port()));
+        let mut upstreams = json!(ports.map(|(name, port)| json!({"DestinationName": name, "LocalBindPort": port})));
+        upstreams[3]["Config"] = json!({"protocol": "tcp"});
+        let mut web = caller("web", free_port(), &upstreams);
+        web["Connect"]["SidecarService"]["Meta"] = json!({"weft-isolated": "true"});
+        agent.put("/v1/agent/service/register?ns=a", &web).await;
+        let _proxies =
+            tokio::join!(own.sidecar_for(&scratch, &agent, "b/db"), own.sidecar_for(&scratch, &agent, "a/web"));
+
+        for allows in [false, true, false] {
+            let action = json!({"Action": if allows { "allow" } else { "deny" }});
+            agent.put("/v1/connect/intentions/exact?source=a/web&destination=b/db&enforced=30s", &action).await;
+            for (_, port) in &ports[..if allows { 5 } else { 3 }] {
+                answers(*port, if allows { "db GET" } else { "a/web~b/db@" }).await;
+            }
+            until_ok("the proxy has the route and the address only if it may call", SECOND, async || {
+                let shown = run(&["proxy", "config", "a/web", "--full", "--http-addr", &agent.address()]).await;
+                let found = ["/private", &format!("\"port_value\": {public}")].map(|it| shown.stdout.contains(it));
+                if shown.code == 0 && found == [allows; 2] { Ok(()) } else { Err(shown.stdout + &shown.stderr) }
+            })
+            .await;
+        }
+    }
 }
 
 #[tokio::test]

@@ -2,8 +2,9 @@
 
 use serde_json::{Value, json};
 use weft_mesh::endpoints::{OUTBOUND_ONLY, TERMINATING};
-use weft_model::catalog::{EXCLUDED_PORTS_META, REDIRECTED_PORTS_META, STABLE_PORTS_META};
-use weft_model::names::namespace::split;
+use weft_mesh::plan::ISOLATED;
+use weft_model::catalog::{EXCLUDED_PORTS_META, REDIRECTED_PORTS_META, STABLE_PORTS_META, ServiceKind};
+use weft_model::names::namespace::{DEFAULT, split};
 
 use super::containers::listed;
 use super::ports::{Port, Ports};
@@ -91,6 +92,9 @@ pub(crate) fn register(
     if workload.has_spare_ports && ports.all.len() > 1 {
         sidecar["Meta"][STABLE_PORTS_META] = json!("true");
     }
+    if mirror != DEFAULT {
+        sidecar["Meta"][ISOLATED] = json!("true");
+    }
     if pod.is_terminating {
         sidecar["Meta"][TERMINATING] = json!("true");
     }
@@ -154,6 +158,11 @@ fn proxy(workload: &Workload, (name, id): (&str, &str), ports: &Ports, services:
 fn gateway(mut service: Value, gateway: &Gateway, place: &Place, services: &[&Object]) -> Value {
     service["Kind"] = json!(gateway.kind);
     service["Port"] = json!(gateway.port);
+    // The other kinds need more than the role of a tenant.
+    let is_for_tenants = matches!(gateway.kind, ServiceKind::IngressGateway | ServiceKind::TerminatingGateway);
+    if is_for_tenants && service["Namespace"].is_string() {
+        service["Meta"][ISOLATED] = json!("true");
+    }
     let Some((source, port)) = &gateway.wan else { return service };
     let address = match source {
         WanAddress::Static(address) => Some(address.as_str()),

@@ -14,7 +14,7 @@ use super::cluster::UpstreamPolicy;
 use super::{
     ClusterId, ConnectionFilter, ConnectionPool, ExtensionFilterRef, HealthCheck, HealthRequest, Limits, ListenerForm,
     Listeners, OtlpLog, OutlierDetection, Part, Plan, ProxyId, RaisedLimits, RetryBudget, Tracing, extensions,
-    keeps_header_case, peers, remote_targets,
+    isolation, keeps_header_case, peers, remote_targets,
 };
 use crate::address::Bind;
 use crate::chain::Chain;
@@ -215,6 +215,7 @@ pub(super) fn prepare_chain(
     let (mut routing, filters) = (routing?, &listeners.extensions.outbound);
     limits::UPSTREAM.check(&upstream.config, policy.protocol)?;
     filters.check(policy.protocol)?;
+    routing = isolation::visible(plan, mesh, view, about, (routing, policy.protocol.is_http()));
     if listeners.is_sidecar {
         routing = for_sidecar(routing, view, &plan.proxy);
     }
@@ -335,6 +336,7 @@ fn own_call(
     let routing = chain.connections.clone().and_then(|routing| known(routing, mesh, view, about, &mut notices));
     plan.notices.append(&mut notices);
     let routing = peers::routed(mesh, view, (routing?, false), about, &mut Vec::new());
+    let routing = isolation::visible(plan, mesh, view, about, (routing, false));
     policy.remote = remote_targets::targets(mesh, view, &plan.registration, upstream, &routing);
     let (customization, parts) = policy.clusters(about, &routing, plan, view);
     plan.parts.extend(parts);

@@ -13,7 +13,7 @@ use weft_model::Topic;
 use weft_model::catalog::{Proxy, Service, ServiceKind};
 use weft_state::StateView;
 
-use super::{Asked, ListenerForm, Listeners, Part, Plan, ProxyId, exposed, inbound, sidecar};
+use super::{Asked, ISOLATED, ListenerForm, Listeners, Part, Plan, ProxyId, exposed, inbound, sidecar};
 use crate::address::Bind;
 use crate::{Mesh, Notice, effective, no_effect};
 
@@ -45,7 +45,8 @@ impl Template {
             ..own.clone()
         };
         proxy.config.retain(|key, _| !OWN_KEYS.contains(&key.as_str()));
-        Some(Service { kind: service.kind, id: ANY.into(), proxy: Some(proxy.into()), ..Service::default() })
+        let meta = service.meta.get(ISOLATED).map(|value| (ISOLATED.to_owned(), value.clone())).into_iter().collect();
+        Some(Service { kind: service.kind, id: ANY.into(), meta, proxy: Some(proxy.into()), ..Service::default() })
     }
 
     /// Plans the shared parts for a result of [`Self::registration`]. `None` if they depend on the instance after all, as

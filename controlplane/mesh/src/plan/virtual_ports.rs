@@ -7,7 +7,7 @@ use weft_model::catalog::{Proxy, Service, Upstream};
 use weft_model::config_entry::{Backend, Protocol, ServiceResolver, VirtualPort};
 use weft_model::discovery_chain::Target;
 use weft_names::stats;
-use weft_state::MeshDestination;
+use weft_state::{MeshDestination, StateView};
 
 use super::transparent::{Access, upstream};
 use super::{Listeners, Outbound, Plan, TransparentChain, TransparentListener, outbound};
@@ -46,12 +46,9 @@ impl TransparentListener {
             let protocol = protocol_in(&upstream.config);
             let chain = mesh.port_chain(view, &destination.name, port.port, protocol);
             // A Service without ready endpoints keeps its chain, and so its open connections.
-            let is_absent = |to: &Target| {
-                to.selection.as_ref().is_some_and(|it| !it.backend.tags.is_empty() && it.backend.port == 0)
-                    && !view.is_in_mesh(&to.service)
+            let is_open = |to: &Target| {
+                to.is_plain() || !to.peer.is_empty() || access.is_allowed(&to.service) || is_absent(view, to)
             };
-            let is_open =
-                |to: &Target| to.is_plain() || !to.peer.is_empty() || access.is_allowed(&to.service) || is_absent(to);
             if chain.value.requests.as_ref().is_ok_and(|routing| !routing.targets.keys().any(is_open)) {
                 destination.chosen_ips.iter().for_each(|ip| self.deny(access, (*ip, Some(port.port)), || protocol));
                 continue;
@@ -73,4 +70,10 @@ impl TransparentListener {
             }
         }
     }
+}
+
+/// Whether a target only stands in for the pods of a Service that has none.
+pub(super) fn is_absent(view: &StateView<'_>, to: &Target) -> bool {
+    to.selection.as_ref().is_some_and(|it| !it.backend.tags.is_empty() && it.backend.port == 0)
+        && !view.is_in_mesh(&to.service)
 }

@@ -26,7 +26,7 @@ pub const REFUSALS: &str = "refusals";
 pub const TAP: &str = "tap";
 
 /// The header of a proxy's own reply that names the rule which denies the request.
-pub const RULE_HEADER: &str = "x-weft-rule";
+pub const RULE_HEADER: &str = weft_mesh::names::RULE_HEADER;
 
 /// The prefix of the keys under which the RBAC filter records the result of a trial's shadow rules. It keeps the result
 /// apart from those of audit mode and of earlier trials.

@@ -20,6 +20,8 @@ async fn the_objects_of_a_namespace_are_in_its_mirror() {
     let mail = json!({"Node": "machine", "Address": "10.2.0.1", "Service": {"Service": "mail", "Namespace": "office"}});
     weft.weft("PUT", "/v1/catalog/register", &mail).await.unwrap();
     weft.until_instances("default?ns=mirror-apps", &["10.1.0.1:8080 passing", "10.1.0.2:8080 passing"]).await;
+    let sidecars = weft.weft("GET", "/v1/catalog/connect/default?ns=mirror-apps", &Value::Null).await.unwrap();
+    assert_eq!(sidecars[0]["ServiceMeta"]["weft-isolated"], "true");
     weft.until_instances("db-mirror-apps?ns=mirror-apps", &["192.0.2.1:80 critical"]).await;
     until_prints(&weft.command("intention check mirror-apps/web mirror-apps/db"), "Allowed").await;
     until_prints(&weft.command("intention check web mirror-apps/db"), "Denied").await;

@@ -1,0 +1,101 @@
+//! Keeps the instances and routes of other namespaces from the proxy of a tenant, unless intentions allow its calls. The
+//! tenant chooses the proxy's upstreams and their redirects, and can read all its resources.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use weft_model::ServiceName;
+use weft_model::config_entry::Backend;
+use weft_model::discovery_chain::{Selection, Target};
+use weft_names::namespace::DEFAULT;
+use weft_state::StateView;
+
+use super::virtual_ports::is_absent;
+use super::{Plan, denying_rule, may_call};
+use crate::Mesh;
+use crate::names::RULE_HEADER;
+use crate::routing::{Action, Respond, Route, Routing};
+
+/// The key in the `Meta` of a proxy that isolates the proxy, with the value `true`.
+pub const ISOLATED: &str = "weft-isolated";
+
+/// The routing as the proxy of a plan may know it.
+pub(super) fn visible(
+    plan: &mut Plan,
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    about: &str,
+    (routing, is_http): (Arc<Routing>, bool),
+) -> Arc<Routing> {
+    if plan.registration.meta.get(ISOLATED).is_none_or(|value| value != "true") {
+        return routing;
+    }
+    let caller = plan.service.clone();
+    let is_hidden = |to: &&Target| {
+        to.peer.is_empty()
+            && ![DEFAULT, caller.namespace()].contains(&to.service.namespace())
+            && !to.is_plain()
+            && !is_absent(view, to)
+            && !may_call(view, mesh.default_policy(view), &caller, &to.service)
+    };
+    let hidden: BTreeSet<_> = routing.all_targets().filter(is_hidden).cloned().collect();
+    if hidden.is_empty() {
+        return routing;
+    }
+    let mut routing = Arc::unwrap_or_clone(routing);
+    for destination in routing.targets.values_mut() {
+        destination.failover.retain(|(target, _)| !hidden.contains(target));
+    }
+    let is_closed = routing.targets.keys().all(|target| hidden.contains(target));
+    let closed = routing.targets.keys().next().filter(|_| is_closed).map(|target| target.service.clone());
+    if let Some(service) = &closed {
+        plan.notice(about, format!("no intention allows calls to {service}, so the proxy refuses them itself"));
+    }
+    // A target without endpoints would fail over although its service is healthy.
+    routing.targets.iter_mut().filter(|(to, _)| hidden.contains(*to)).for_each(|(_, to)| to.failover.clear());
+    if is_http {
+        refuse_requests(&mut routing.routes, &hidden, closed.as_ref(), |to| refusal(mesh, view, &caller, to));
+    }
+    Arc::new(
+        routing.with_targets(|to| if hidden.contains(to) { without_endpoints(mesh, view, to) } else { to.clone() }),
+    )
+}
+
+/// Lets the routes that lead only to `hidden` targets refuse their requests, and drops the routes that the proxy does not
+/// need. With `closed`, all routes count as leading to that service.
+fn refuse_requests(
+    routes: &mut Vec<Route>,
+    hidden: &BTreeSet<Target>,
+    closed: Option<&ServiceName>,
+    refusal: impl Fn(&ServiceName) -> Action,
+) {
+    let denied = |route: &Route| match &route.action {
+        Action::Forward(to) if to.legs.iter().all(|leg| hidden.contains(&leg.target)) => {
+            to.legs.first().map(|leg| leg.target.service.clone())
+        }
+        Action::Forward(_) | Action::Redirect(_) | Action::Respond(_) => closed.cloned(),
+    };
+    // The routes for one caller can end with one for all requests, before the routes of the service's owner.
+    let takes_all = |route: &Route| routes.last().is_some_and(|last| last.criteria == route.criteria);
+    let Some(last) = routes.iter().position(takes_all) else { return };
+    routes.truncate(last + 1);
+    let first_denied = routes.iter().rposition(|route| denied(route).is_none()).map_or(0, |open| open + 1);
+    routes.drain(first_denied.min(last)..last);
+    for route in routes {
+        if let Some(service) = denied(route) {
+            (route.name, route.action) = (String::new(), refusal(&service));
+        }
+    }
+}
+
+/// The reply that the sidecar of the called service would give.
+fn refusal(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, to: &ServiceName) -> Action {
+    let rule = denying_rule(mesh, view, from, to).map(|rule| (RULE_HEADER.to_owned(), rule.replace('%', "%%")));
+    Action::Respond(Respond { status: 403, body: "RBAC: access denied".to_owned(), headers: Vec::from_iter(rule) })
+}
+
+fn without_endpoints(mesh: &Mesh, view: &StateView<'_>, target: &Target) -> Target {
+    let selection = Some(Arc::new(Selection { pool: ISOLATED.to_owned(), backend: Backend::default(), client: None }));
+    let (service, datacenter) = (target.service.clone(), mesh.scope().datacenter.clone());
+    Target { service, datacenter, selection, ..Target::default() }.named_in(view)
+}
