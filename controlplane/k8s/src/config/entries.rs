@@ -225,6 +225,8 @@ pub(crate) fn mentions(document: &Value) -> BTreeSet<String> {
         None if matches!(key.as_str(), "Callers" | "Except") && value[0].is_string() => {
             crate::kubernetes::items(value).iter().map(|name| text(name).to_owned()).collect()
         }
+        // Users choose the keys of these maps.
+        None if matches!(key.as_str(), "Meta" | "RequestHeaders" | "ResponseHeaders") => BTreeSet::new(),
         Some(_) | None => mentions(value),
     };
     let of_fields = document.as_object().into_iter().flatten().flat_map(of_field);

@@ -177,6 +177,9 @@ fn a_shared_gateway_reaches_a_third_namespace_only_with_its_grant() {
         assert_eq!(faults(&[&gateway, detour].join("\n---\n"), &Stored::new()), ["RefNotPermitted"], "{detour}");
         assert_eq!(faults(&[&gateway, detour, grant].join("\n---\n"), &Stored::new()), [""; 0], "{detour}");
     }
+    let with_header = "{kind: ServiceSplitter, metadata: {namespace: shop, name: api},
+ spec: {splits: [{weight: 100, requestHeaders: {set: {From: mesh}}}]}}";
+    assert_eq!(faults(&[&gateway, with_header].join("\n---\n"), &Stored::new()), [""; 0]);
 }
 
 #[test]
