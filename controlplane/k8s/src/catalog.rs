@@ -30,7 +30,7 @@ pub(crate) struct Instance {
     pub(crate) slot: Slot,
     node_address: String,
     /// The definition in JSON, which takes a fraction of the memory of its value.
-    pub(crate) service: String,
+    pub(crate) service: Box<str>,
     state: State,
 }
 
@@ -51,7 +51,13 @@ impl Instance {
         let digest = names::digest(&format!("{node_address}{service}"), 16);
         service["Meta"][DIGEST_META] = json!(digest);
         let state = State { name: text(&service["Service"]).to_owned(), digest, is_ready: Some(is_ready) };
-        Self { slot: (node.to_owned(), id), node_address: node_address.to_owned(), service: service.to_string(), state }
+        // The copy lacks the spare capacity, which can be as large as the text.
+        let service = service.to_string().as_str().into();
+        Self { slot: (node.to_owned(), id), node_address: node_address.to_owned(), service, state }
+    }
+
+    pub(crate) const fn set_ready(&mut self, is_ready: bool) {
+        self.state.is_ready = Some(is_ready);
     }
 }
 
@@ -103,6 +109,15 @@ impl Catalog {
             self.slots.entry(owner.clone()).or_default().push(instance.slot.clone());
             self.changed.insert(instance.slot.clone());
             self.wanted.insert(instance.slot.clone(), (instance, owner.clone()));
+        }
+    }
+
+    /// Changes the readiness of the instances of an object.
+    pub(crate) fn set_ready(&mut self, owner: &Key, is_ready: bool) {
+        for slot in self.slots.get(owner).into_iter().flatten() {
+            let Some((instance, _)) = self.wanted.get_mut(slot) else { continue };
+            instance.set_ready(is_ready);
+            self.changed.insert(slot.clone());
         }
     }
 

@@ -84,7 +84,9 @@ impl Cluster {
             kinds.into_iter().map(|kind| (self.objects.get(kind.plural), earlier.objects.get(kind.plural)));
         self.has_other_owners(earlier)
             || tables.any(|(now, then)| {
-                now.zip(then).map_or(now.is_some() != then.is_some(), |(now, then)| now.diff(then).next().is_some())
+                now.zip(then).map_or(now.is_some() != then.is_some(), |(now, then)| {
+                    !now.ptr_eq(then) && now.diff(then).next().is_some()
+                })
             })
     }
 }

@@ -78,13 +78,14 @@ pub(crate) struct Pods {
 
 impl Pods {
     /// Calls `changed` for each pod whose registration may differ in this cluster from that in the former one.
+    /// Returns the other pods whose readiness has changed, with the new one.
     pub(crate) fn update(
         &mut self,
         settings: &Settings,
         cluster: Cluster,
         mut changed: impl FnMut(&Key, Registration),
-    ) {
-        let affected = self.affected(&cluster);
+    ) -> Vec<(Key, bool)> {
+        let (affected, readiness) = self.affected(&cluster);
         for key in &affected {
             let registration =
                 cluster.pods.get(key).map(|pod| register(settings, &cluster, [&self.index, &self.former], key, pod));
@@ -101,6 +102,7 @@ impl Pods {
         self.slices.update(settings, (&self.cluster, &cluster), &affected, meshed);
         self.groups.listed = self.slices.listed.clone();
         self.cluster = cluster;
+        readiness
     }
 
     /// Forgets what had departed before the last call.
@@ -109,8 +111,8 @@ impl Pods {
         self.expired.extend(std::mem::take(&mut self.departed[0]).services);
     }
 
-    fn affected(&mut self, cluster: &Cluster) -> BTreeSet<Key> {
-        let mut keys = BTreeSet::new();
+    fn affected(&mut self, cluster: &Cluster) -> (BTreeSet<Key>, Vec<(Key, bool)>) {
+        let (mut keys, mut readiness) = (BTreeSet::new(), Vec::new());
         for (key, old, new) in changes(&self.cluster.pods, &cluster.pods) {
             self.gone.extend(
                 old.filter(|old| !old.has_ended && new.is_none_or(|new| new.uid != old.uid || new.has_ended))
@@ -118,7 +120,10 @@ impl Pods {
             );
             let left = old.filter(|old| new.is_none_or(|new| new.uid != old.uid));
             self.departed[0].pods.extend(left.map(|old| old.uid.clone()));
-            keys.insert(key.clone());
+            match old.zip(new).filter(|(old, new)| old.differs_only_in_readiness(new)) {
+                Some((_, new)) => readiness.push((key.clone(), new.is_ready)),
+                None => drop(keys.insert(key.clone())),
+            }
         }
         if cluster.has_other_owners(&self.cluster) {
             keys.extend(cluster.pods.keys().cloned());
@@ -146,7 +151,7 @@ impl Pods {
             keys.extend(pods.filter(|(_, pod)| selects(&service, &pod.labels)).map(|(key, _)| key.clone()));
         }
         self.former = ServiceIndex::of(self.departed.iter().flat_map(|departed| departed.services.iter().rev()));
-        keys
+        (keys, readiness)
     }
 
     /// Moves a pod into a group, or out of its group.
@@ -193,7 +198,9 @@ pub(crate) async fn run(
     let (mut next_audit, mut next_sweep) = (Instant::now() + AUDIT_PAUSE, Instant::now());
     loop {
         let current = cluster.borrow_and_update().clone();
-        pods.update(&context.settings, current, |key, registration| catalog.set(key, registration.instances));
+        for (key, is_ready) in pods.update(&context.settings, current, |key, own| catalog.set(key, own.instances)) {
+            catalog.set_ready(&key, is_ready);
+        }
         let round = async {
             catalog.write().await?;
             if groups.borrow().as_ref().is_none_or(|published| pods.groups.differs(published, |_| true)) {

@@ -70,6 +70,12 @@ impl<'a> Entries<'a> {
         Self { stored, refused, wanted: BTreeMap::new(), frozen: BTreeSet::new() }
     }
 
+    pub(super) fn none() -> Self {
+        static STORED: Stored = Stored::new();
+        static REFUSED: BTreeMap<String, String> = BTreeMap::new();
+        Self::new(&STORED, &REFUSED)
+    }
+
     /// Checks that no other source has an entry, and that the controller may write it.
     pub(crate) fn check_free(&self, key: &EntryKey) -> Result<(), String> {
         let (kind, name) = (key.0.as_str(), &key.1);

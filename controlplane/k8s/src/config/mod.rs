@@ -133,6 +133,7 @@ pub(crate) async fn run(
     if groups.wait_for(Option::is_some).await.is_err() {
         return;
     }
+    let mut last = None::<(Cluster, Arc<Groups>, Settled)>;
     let mut next_audit = Instant::now() + AUDIT_PAUSE;
     loop {
         if next_audit <= Instant::now() {
@@ -141,9 +142,16 @@ pub(crate) async fn run(
         }
         let (seen, current) =
             (cluster.borrow_and_update().clone(), groups.borrow_and_update().clone().unwrap_or_default());
-        if let Err(error) = round(&context, (&seen, &current), &mut writer, &mut virtual_ips, &mut objects).await {
-            retries.failed(error).await;
-            continue;
+        let unchanged = last.take().filter(|(then, groups, _)| {
+            !seen.differs(then, &inputs) && seen.owners == then.owners && !current.differs(groups, |_| true)
+        });
+        let known = (&seen, &*current, unchanged.map(|(.., settled)| settled));
+        match round(&context, known, &mut writer, &mut virtual_ips, &mut objects).await {
+            Ok(settled) => last = settled.map(|settled| (seen.clone(), Arc::clone(&current), settled)),
+            Err(error) => {
+                retries.failed(error).await;
+                continue;
+            }
         }
         retries.succeeded();
         // Outside the mesh, only a route or a grant makes a Service a backend.
@@ -161,15 +169,34 @@ pub(crate) async fn run(
     }
 }
 
+/// A plan whose entries the servers have. Each Service has an entry, so an audit plans again only after a change.
+struct Settled {
+    /// The plan without its entries, and their number.
+    plan: Plan<'static>,
+    count: usize,
+    certificates: Certificates,
+    indexes: Vec<u64>,
+}
+
+/// `settled` is the result of the last round, if the cluster and the groups have not changed since then.
 async fn round(
     context: &Context,
-    (cluster, groups): (&Cluster, &Groups),
+    (cluster, groups, settled): (&Cluster, &Groups, Option<Settled>),
     writer: &mut Writer,
     virtual_ips: &mut VirtualIps,
     objects: &mut Objects,
-) -> Result<(), Error> {
+) -> Result<Option<Settled>, Error> {
     let Context { settings, kubernetes, reporter, .. } = context;
     let certificates = gateway_api::read_certificates(kubernetes, settings, cluster).await?;
+    if let Some(settled) = settled
+        && settled.certificates == certificates
+        && settled.indexes == writer.indexes().await?
+    {
+        let written = virtual_ips.write(&settled.plan.addresses).await;
+        let problems = objects.write(context, &settled.plan, &BTreeMap::new()).await;
+        reporter.set("config entries", settled.count, [settled.plan.problems.clone(), problems].concat());
+        return written.map(|()| Some(settled));
+    }
     let (stored, none) = (writer.read().await?, BTreeMap::new());
     let mut plan = Plan::new(settings, cluster, groups, &certificates, Entries::new(&stored, &none));
     let first = writer.write(&plan.entries, &stored).await?;
@@ -192,6 +219,11 @@ async fn round(
     let unreported: Vec<_> =
         unreported.filter_map(|(source, why)| Some(Problem::of(NAMESPACE, own?, format!("{source}: {why}")))).collect();
     reporter.set_moves(progress::lines(settings, cluster, &stored));
-    reporter.set("config entries", plan.entries.wanted.len(), [problems, unreported].concat());
-    written
+    let Plan { entries, addresses, resources, gateway_api, problems: of_plan } = plan;
+    let count = entries.wanted.len();
+    reporter.set("config entries", count, [problems, unreported].concat());
+    // The progress of a move also depends on single pods.
+    let indexes = writer.settled_indexes(&stored).filter(|_| first.is_empty() && cluster.owners.moving.is_empty());
+    let plan = Plan { entries: Entries::none(), addresses, resources, gateway_api, problems: of_plan };
+    written.map(|()| indexes.map(|indexes| Settled { plan, count, certificates, indexes }))
 }

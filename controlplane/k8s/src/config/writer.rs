@@ -43,14 +43,41 @@ impl Writer {
 
     pub(super) async fn read(&self) -> Result<Stored, Error> {
         let mut stored = Stored::new();
-        for row in KINDS.iter().filter(|row| row.kind != Kind::FileSystemCertificate) {
-            for document in self.servers.get::<Vec<Value>>(&format!("/v1/config/{}", row.name)).await? {
+        for kind in kinds() {
+            for document in self.servers.get::<Vec<Value>>(&format!("/v1/config/{}", kind.as_str())).await? {
                 let name =
-                    if row.kind == Kind::Mesh { weft_model::config_entry::MESH_NAME } else { text(&document["Name"]) };
-                stored.insert((row.kind, name.to_owned()), StoredEntry::read(&document, &self.owner));
+                    if kind == Kind::Mesh { weft_model::config_entry::MESH_NAME } else { text(&document["Name"]) };
+                stored.insert((kind, name.to_owned()), StoredEntry::read(&document, &self.owner));
             }
         }
         Ok(stored)
+    }
+
+    /// The sorted modify indexes of all entries. Each write and each deletion changes this list.
+    pub(super) async fn indexes(&self) -> Result<Vec<u64>, Error> {
+        #[derive(serde::Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Row {
+            #[serde(default)]
+            modify_index: u64,
+        }
+        let mut all = Vec::new();
+        for kind in kinds() {
+            let rows = self.servers.get::<Vec<Row>>(&format!("/v1/config/{}", kind.as_str())).await?;
+            all.extend(rows.into_iter().map(|row| row.modify_index));
+        }
+        all.sort_unstable();
+        Ok(all)
+    }
+
+    /// Like [`Self::indexes`] for `stored`, if that is what this writer has last written; `None` if it has written since.
+    pub(super) fn settled_indexes(&self, stored: &Stored) -> Option<Vec<u64>> {
+        let is_stored = |(key, (_, index)): (_, &(String, u64))| {
+            stored.get::<EntryKey>(key).is_some_and(|it| it.modify_index == *index)
+        };
+        let mut all: Vec<_> = stored.values().map(|entry| entry.modify_index).collect();
+        all.sort_unstable();
+        self.written.iter().all(is_stored).then_some(all)
     }
 
     /// Writes the differences. Returns the sources whose entries the servers have refused, each with the reason.
@@ -167,6 +194,10 @@ impl Writer {
         }
         Ok(None)
     }
+}
+
+fn kinds() -> impl Iterator<Item = Kind> {
+    KINDS.iter().map(|row| row.kind).filter(|kind| *kind != Kind::FileSystemCertificate)
 }
 
 /// Divides changes into the smallest sets that have no source in common, and between which no entry has a reference.

@@ -128,7 +128,7 @@ pub(crate) fn changes<'a, T: PartialEq>(
     after: &'a Table<T>,
 ) -> impl Iterator<Item = (&'a Key, Option<&'a T>, Option<&'a T>)> {
     use imbl::ordmap::DiffItem;
-    before.diff(after).map(|item| match item {
+    (!before.ptr_eq(after)).then(|| before.diff(after)).into_iter().flatten().map(|item| match item {
         DiffItem::Add(key, new) => (key, None, Some(&**new)),
         DiffItem::Update { old: (key, old), new: (_, new) } => (key, Some(&**old), Some(&**new)),
         DiffItem::Remove(key, old) => (key, Some(&**old), None),

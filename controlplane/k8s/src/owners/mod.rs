@@ -42,7 +42,7 @@ struct Claim {
 /// The claims of each name, from the oldest to the newest. Names outside `default` have one only during a move.
 type Claims = BTreeMap<String, Vec<Claim>>;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Owners {
     claims: Claims,
     /// The patterns in the annotations of namespaces, each with its namespace.

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::StatusCode;
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -20,9 +20,9 @@ use crate::cluster::Cluster;
 use crate::config::kinds::CUSTOM_KINDS;
 use crate::controller::Context;
 use crate::http::{Error, encode, unless};
+use crate::kubernetes::Object;
 use crate::kubernetes::resource::{GATEWAY, GATEWAY_CLASS, NAMESPACE, SERVICE, SERVICE_ACCOUNT};
 use crate::kubernetes::watch::changes;
-use crate::kubernetes::{Object, text};
 use crate::names::{self, CLUSTER_META};
 use crate::report::Problem;
 use crate::settings::Settings;
@@ -132,11 +132,17 @@ pub(crate) fn warning(refusal: &str) -> String {
 }
 
 async fn read_all(context: &Context) -> Result<Claims, Error> {
-    let rows = context.servers.get::<Vec<Value>>(&format!("/v1/kv/{}?recurse", prefix(&context.settings))).await;
-    let decode = |row: Value| {
-        let bytes = STANDARD.decode(text(&row["Value"])).unwrap_or_default();
+    #[derive(serde::Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Row {
+        key: String,
+        value: Option<String>,
+    }
+    let rows = context.servers.get::<Vec<Row>>(&format!("/v1/kv/{}?recurse", prefix(&context.settings))).await;
+    let decode = |Row { key, value }| {
+        let bytes = STANDARD.decode(value.unwrap_or_default()).unwrap_or_default();
         let record = serde_json::from_slice(&bytes).map(|record: Record| (record.name, record.claims));
-        record.map_err(|error| Error::Invalid(format!("the key {} is invalid ({error}): delete it", row["Key"])))
+        record.map_err(|error| Error::Invalid(format!("the key {key:?} is invalid ({error}): delete it")))
     };
     unless(StatusCode::NOT_FOUND, rows)?.into_iter().flatten().map(decode).collect()
 }

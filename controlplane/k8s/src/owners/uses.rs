@@ -1,5 +1,7 @@
 //! The names that the objects of a cluster use.
 
+use std::collections::BTreeSet;
+
 use weft_model::config_entry::{ConfigEntry, ServiceDefaults, TerminatingGateway};
 use weft_model::names::WILDCARD;
 
@@ -88,9 +90,12 @@ impl Use {
 
 /// The uses in the order in which they claim names: instances before configuration, and older objects first.
 pub(super) fn all(settings: &Settings, cluster: &Cluster, owners: &Owners) -> Vec<Use> {
-    let mut pods: Vec<_> = cluster.pods.iter().collect();
-    pods.dedup_by(|one, other| one.0.namespace == other.0.namespace && one.1.workload == other.1.workload);
-    let mut uses: Vec<_> = pods.into_iter().filter_map(|(key, pod)| Use::of_pod(settings, cluster, key, pod)).collect();
+    let mut seen = BTreeSet::new();
+    let pods = cluster
+        .pods
+        .iter()
+        .filter(|&(key, pod)| pod.workload.as_ref().is_ok_and(|it| seen.insert((it.identity(), &key.namespace))));
+    let mut uses: Vec<_> = pods.filter_map(|(key, pod)| Use::of_pod(settings, cluster, key, pod)).collect();
     for gateway in own_gateways(settings, cluster) {
         let namespace = cluster.mesh_namespace(settings, gateway.namespace());
         if namespace.is_some_and(|namespace| may_use(namespace, gateway.name()).is_ok()) {

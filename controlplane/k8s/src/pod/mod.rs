@@ -58,7 +58,14 @@ pub(crate) struct Place {
     pub(crate) address: String,
 }
 
+// With `Eq`, the comparison of two tables skips the pods that they share.
+impl Eq for Pod {}
+
 impl Pod {
+    pub(crate) fn differs_only_in_readiness(&self, other: &Self) -> bool {
+        self.is_ready != other.is_ready && Self { is_ready: other.is_ready, ..self.clone() } == *other
+    }
+
     pub(crate) fn read(pod: &Object) -> Self {
         let [node, node_address, address] =
             [&pod.spec["nodeName"], &pod.status["hostIP"], &pod.status["podIP"]].map(|value| text(value).to_owned());

@@ -153,19 +153,23 @@ fn the_result_does_not_depend_on_the_way_to_a_cluster() {
     use rand::{RngExt as _, SeedableRng as _};
     let seed = std::env::var("WEFT_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
     let (settings, mut random) = (settings(), rand::rngs::StdRng::seed_from_u64(seed));
-    let follow = |pods: &mut Pods, instances: &mut BTreeMap<_, _>, objects: &BTreeMap<_, Value>| {
-        pods.update(
-            &settings,
-            cluster_of(objects.values().cloned().collect()),
-            |key, Registration { instances: own, .. }| {
-                if own.is_empty() {
-                    instances.remove(key)
-                } else {
-                    instances.insert(key.clone(), own)
-                };
-            },
-        );
-    };
+    let follow =
+        |pods: &mut Pods, instances: &mut BTreeMap<_, Vec<crate::catalog::Instance>>, objects: &BTreeMap<_, Value>| {
+            let readiness = pods.update(
+                &settings,
+                cluster_of(objects.values().cloned().collect()),
+                |key, Registration { instances: own, .. }| {
+                    if own.is_empty() {
+                        instances.remove(key)
+                    } else {
+                        instances.insert(key.clone(), own)
+                    };
+                },
+            );
+            for (key, is_ready) in readiness {
+                instances.get_mut(&key).into_iter().flatten().for_each(|instance| instance.set_ready(is_ready));
+            }
+        };
     let (mut objects, mut pods, mut instances) = (BTreeMap::new(), Pods::default(), BTreeMap::new());
     for _ in 0..300 {
         let [space, name, app] = [["a", "b"], ["x", "y"], ["x", "y"]].map(|choices| choices[random.random_range(0..2)]);
@@ -175,7 +179,11 @@ fn the_result_does_not_depend_on_the_way_to_a_cluster() {
             2 => {
                 json!({"kind": "ServiceAccount", "metadata": {"namespace": space, "name": name, "annotations": {keys::SERVICE_NAME: app}}})
             }
-            _ => pod(space, &random.random_range(0..4).to_string(), name, &json!({"app": app})),
+            _ => {
+                let mut pod = pod(space, &random.random_range(0..4).to_string(), name, &json!({"app": app}));
+                pod["status"]["conditions"][0]["status"] = json!(["True", "False"][random.random_range(0..2)]);
+                pod
+            }
         };
 
         let key =

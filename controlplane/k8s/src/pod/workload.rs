@@ -205,6 +205,11 @@ impl Workload {
         may_use(namespace, name).map(|()| join(if self.is_mirrored { namespace.name() } else { DEFAULT }, name))
     }
 
+    /// A value that is equal for workloads with the same result of [`Self::service`].
+    pub(crate) fn identity(&self) -> impl Ord {
+        (&self.account, &self.requested_name, &self.fallback_name, self.is_mirrored, self.is_mesh_gateway())
+    }
+
     fn is_mesh_gateway(&self) -> bool {
         self.gateway.as_ref().is_some_and(|gateway| gateway.kind == ServiceKind::MeshGateway)
     }
