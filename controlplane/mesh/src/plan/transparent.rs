@@ -4,7 +4,7 @@
 //! application ─connects to 240.1.2.3:80─> nftables ─> TransparentListener ─by address─> filter chain of the service
 //! ```
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -241,37 +241,46 @@ pub(super) struct Access<'a> {
     pub(super) is_for_all: bool,
     /// The results of [`Self::reaches`]. A service is asked for again with each of its Services and instances.
     reached: RefCell<BTreeMap<ServiceName, bool>>,
+    /// Whether the topics that stand for all services are noted: those of intentions, and those of discovery chains.
+    has_all_intentions: Cell<bool>,
+    has_all_chains: Cell<bool>,
 }
 
 impl<'a> Access<'a> {
     fn resolver_with_ports(&self, destination: &MeshDestination) -> Option<&'a ServiceResolver> {
         let (kind, name) = (Kind::ServiceResolver, destination.name.as_str());
-        let resolver = StateView::new(self.view.state()).document::<ServiceResolver>(name);
-        if resolver.is_some() || !destination.chosen_ips.is_empty() {
+        let resolver = StateView::untracked(self.view.state()).document::<ServiceResolver>(name);
+        if !self.has_all_chains.get() && (resolver.is_some() || !destination.chosen_ips.is_empty()) {
             self.view.note(Topic::ConfigEntry(kind, name.to_owned()));
         }
         resolver.filter(|resolver| !resolver.ports.is_empty())
     }
 
     pub(super) fn is_allowed(&self, service: &ServiceName) -> bool {
-        let any = ServiceName::from(WILDCARD);
-        for (from, to) in [(&self.caller, service), (&self.caller, &any), (&any, service), (&any, &any)] {
-            let to = (!self.is_for_all).then(|| to.clone());
-            self.view.note(Topic::Transparent(TransparentTopic::Callable(from.clone(), to)));
+        if !self.has_all_intentions.replace(self.is_for_all) {
+            let any = ServiceName::from(WILDCARD);
+            for (from, to) in [(&self.caller, service), (&self.caller, &any), (&any, service), (&any, &any)] {
+                let to = (!self.is_for_all).then(|| to.clone());
+                self.view.note(Topic::Transparent(TransparentTopic::Callable(from.clone(), to)));
+            }
         }
-        may_call(&StateView::new(self.view.state()), self.mesh.default_policy(self.view), &self.caller, service)
+        may_call(&StateView::untracked(self.view.state()), self.mesh.default_policy(self.view), &self.caller, service)
     }
 
     /// Whether calls to a service are allowed there, or at one of its targets.
     pub(super) fn reaches(&self, service: &ServiceName) -> bool {
         // A plan depends on each chain that it reads, and most services have no such entry.
-        let has_entry = |kind| {
-            self.view.note(Topic::ConfigKind(kind));
-            StateView::new(self.view.state()).config_entry(kind, service.as_str()).is_some()
+        let has_chain = || {
+            if !self.has_all_chains.replace(true) {
+                CHAIN_KINDS.into_iter().for_each(|kind| self.view.note(Topic::ConfigKind(kind)));
+            }
+            CHAIN_KINDS
+                .into_iter()
+                .any(|kind| StateView::untracked(self.view.state()).config_entry(kind, service.as_str()).is_some())
         };
         *self.reached.borrow_mut().entry(service.clone()).or_insert_with(|| {
             self.is_allowed(service)
-                || ((!self.is_for_all || CHAIN_KINDS.into_iter().any(has_entry))
+                || ((!self.is_for_all || has_chain())
                     && leads_to(self.mesh, self.view, service, |target| self.is_allowed(target)))
         })
     }
@@ -292,6 +301,8 @@ impl TransparentListener {
             caller: plan.service.clone(),
             is_for_all: services.are_all,
             reached: RefCell::default(),
+            has_all_intentions: Cell::default(),
+            has_all_chains: Cell::default(),
         };
         let named = |name: &ServiceName| Upstream { destination_name: name.clone(), ..Upstream::default() };
         // The first upstream of a target gets the plain names of its clusters. That must not depend on which addresses
