@@ -40,7 +40,7 @@ pub(crate) fn stored_proxy_defaults(view: &StateView<'_>) -> Vec<Notice> {
 
 /// Reports unsupported settings of a gateway's registration.
 pub(crate) fn gateway(about: &str, proxy: &Proxy, notices: &mut Vec<Notice>) {
-    unlisted(about, proxy, &["Config", "EnvoyExtensions"], notices);
+    unlisted(about, proxy, &["Config", "EnvoyExtensions", "Expose.Paths"], notices);
     extensions(about, &proxy.envoy_extensions, notices);
     Opaque::new(about, [&proxy.config]).report_unknown(&fields::keys(&[GATEWAY_CONFIG, ALL_CONFIG], ""), notices);
 }

@@ -9,6 +9,7 @@ use weft_model::catalog::{ExposePath, Proxy, Service};
 use weft_model::config_entry::Protocol;
 use weft_state::StateView;
 
+use super::gateway::Gateway;
 use super::{ListenerForm, Part, Plan};
 use crate::Mesh;
 use crate::address::{Bind, Local};
@@ -50,6 +51,28 @@ pub(super) fn add(
     if proxy.expose.checks {
         paths.extend(of_checks(plan, mesh, view, sidecar));
     }
+    add_paths(plan, paths, proxy, ip, form);
+}
+
+/// Adds the listeners of the paths in a gateway's own registration, such as that of its metrics. Envoy has
+/// `envoy_prometheus_bind_addr` for that, and an upgrade must not open a port of a running gateway.
+pub(super) fn add_to_gateway(plan: &mut Plan, gateway: &Gateway<'_>) {
+    let Some(proxy) = gateway.service.proxy.as_deref().filter(|proxy| !proxy.expose.paths.is_empty()) else { return };
+    if gateway.form != ListenerForm::OwnProxy {
+        plan.notice(&gateway.about, "Expose.Paths has no effect if Envoy runs the gateway");
+    } else if let Some(address) = gateway.addresses.first() {
+        let paths = proxy.expose.paths.iter().map(|path| (path.clone(), None)).collect();
+        add_paths(plan, paths, proxy, address.ip, gateway.form);
+    }
+}
+
+fn add_paths(
+    plan: &mut Plan,
+    paths: Vec<(ExposePath, Option<BTreeSet<IpAddr>>)>,
+    proxy: &Proxy,
+    ip: IpAddr,
+    form: ListenerForm,
+) {
     for (path, sources) in paths {
         let about = format!("exposed path {}", path.path);
         match exposed(&path, proxy, ip, form).and_then(|exposed| plan.check_bind(&exposed.bind).map(|()| exposed)) {

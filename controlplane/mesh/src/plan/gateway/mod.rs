@@ -86,6 +86,7 @@ pub(super) fn add(
         ServiceKind::TerminatingGateway => terminating::add(plan, mesh, view, &gateway, withheld),
         ServiceKind::ApiGateway => api::add(plan, mesh, view, &gateway),
     }
+    super::exposed::add_to_gateway(plan, &gateway);
 }
 
 impl Gateway<'_> {
