@@ -191,6 +191,8 @@ connectInject:
     # The GatewayClass "weft", and the pods of all Gateways.
     managedGatewayClass:
       enabled: true
+      # The proxy of this class: weft or envoy.
+      program: envoy
       serviceType: LoadBalancer
       deployment:
         defaultInstances: 1
@@ -236,6 +238,8 @@ syncCatalog:
 
 meshGateway:
   enabled: false
+  # weft or envoy.
+  program: envoy
   replicas: 1
   consulServiceName: mesh-gateway
   containerPort: 8443

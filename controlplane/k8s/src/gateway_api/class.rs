@@ -1,4 +1,4 @@
-//! The GatewayClasses of weft: their status, and the finalizer that keeps them while Gateways use them.
+//! The GatewayClasses of weft: their proxy, their status, and the finalizer that keeps them while Gateways use them.
 
 use std::sync::Arc;
 
@@ -9,6 +9,8 @@ use crate::config::{Outcome, Update};
 use crate::kubernetes::Object;
 use crate::kubernetes::resource::GATEWAY_CLASS;
 use crate::names::GATEWAY_CONTROLLER;
+use crate::pod::Program;
+use crate::pod::annotations::Annotations;
 
 const FINALIZER: &str = "gateway-exists-finalizer.gateway.networking.k8s.io";
 
@@ -28,6 +30,12 @@ pub(super) fn is_own(class: &Object) -> bool {
     class.spec["controllerName"] == GATEWAY_CONTROLLER
 }
 
+/// The proxy that runs the Gateways of a class.
+pub(super) fn program(class: &Object) -> Result<Program, Fault> {
+    let fault = |why| Fault::new("InvalidParameters", format!("the GatewayClass {}: {why}", class.name()));
+    Program::of_gateway(Annotations(class.annotations())).map_err(fault)
+}
+
 /// Why a class is not accepted.
 pub(super) fn refusal(class: &Object) -> Option<Fault> {
     let why = || {
@@ -36,7 +44,9 @@ pub(super) fn refusal(class: &Object) -> Option<Fault> {
             "the GatewayClass {name} has a parametersRef: remove it, and use the values of connectInject.apiGateway"
         )
     };
-    (!class.spec["parametersRef"].is_null()).then(|| Fault::new("InvalidParameters", why()))
+    (!class.spec["parametersRef"].is_null())
+        .then(|| Fault::new("InvalidParameters", why()))
+        .or_else(|| program(class).err())
 }
 
 pub(super) fn update(object: &Arc<Object>, is_used: bool, outcome: &Outcome<'_>) -> Update {

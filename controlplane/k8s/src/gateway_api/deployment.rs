@@ -1,5 +1,5 @@
 //! The ServiceAccount, the Deployment and the Service of a Gateway. They have its name, and Kubernetes deletes them with
-//! it. The webhook makes the pods run Envoy.
+//! it. The webhook makes the pods run the proxy of the GatewayClass.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,6 +13,8 @@ use crate::http::Error;
 use crate::kubernetes::resource::{DEPLOYMENT, GATEWAY, SERVICE, SERVICE_ACCOUNT};
 use crate::kubernetes::{Key, Kubernetes, Object, Resource};
 use crate::names::{self, GATEWAY_LABEL};
+use crate::pod::Program;
+use crate::pod::annotations::GATEWAY_PROXY;
 use crate::settings::Settings;
 
 /// The annotation with a digest of what the controller has last written into an object.
@@ -33,14 +35,13 @@ impl Planned {
         settings: &Settings,
     ) -> Vec<(Key, impl Future<Output = Result<Option<Fault>, Error>> + use<>)> {
         let work = |gateway: &PlannedGateway| {
-            deploy(
-                kubernetes.clone(),
-                Arc::clone(&gateway.object),
-                objects(settings, gateway),
-                settings.gateways.replicas,
-            )
+            let objects = objects(settings, gateway, gateway.program?);
+            Some((
+                gateway.key(),
+                deploy(kubernetes.clone(), Arc::clone(&gateway.object), objects, settings.gateways.replicas),
+            ))
         };
-        self.gateways.iter().filter(|it| it.refusal.is_none()).map(|gateway| (gateway.key(), work(gateway))).collect()
+        self.gateways.iter().filter(|it| it.refusal.is_none()).filter_map(work).collect()
     }
 }
 
@@ -73,7 +74,7 @@ async fn deploy(
     Ok(None)
 }
 
-fn objects(settings: &Settings, gateway: &PlannedGateway) -> [(Resource, Value); 3] {
+fn objects(settings: &Settings, gateway: &PlannedGateway, program: Program) -> [(Resource, Value); 3] {
     let (object, name) = (&gateway.object, gateway.object.name());
     let infrastructure = |field: &str| object.spec["infrastructure"][field].as_object().cloned().unwrap_or_default();
     let selector = json!({"gateway.networking.k8s.io/gateway-name": name, GATEWAY_LABEL: "api"});
@@ -86,8 +87,18 @@ fn objects(settings: &Settings, gateway: &PlannedGateway) -> [(Resource, Value);
         .into_iter()
         .map(|port| json!({"name": format!("port-{port}"), "port": port, "protocol": "TCP"}))
         .collect();
-    let mut container =
-        json!({"name": "envoy", "image": settings.envoy_image, "resources": settings.gateways.resources});
+    let mut annotations = infrastructure("annotations");
+    let mut container = match program {
+        Program::Weft => {
+            annotations.insert(GATEWAY_PROXY.to_owned(), json!("weft"));
+            json!({"name": "weft", "image": settings.image})
+        }
+        Program::Envoy => {
+            annotations.remove(GATEWAY_PROXY);
+            json!({"name": "envoy", "image": settings.envoy_image})
+        }
+    };
+    container["resources"] = settings.gateways.resources.clone();
     // Load balancers send connections for some seconds after a pod has begun to end.
     container["lifecycle"] = json!({"preStop": {"sleep": {"seconds": 5}}});
     if let Some(policy) = &settings.image_pull_policy {
@@ -96,7 +107,7 @@ fn objects(settings: &Settings, gateway: &PlannedGateway) -> [(Resource, Value);
     let pod = json!({
         "serviceAccountName": name, "automountServiceAccountToken": false, "containers": [container],
     });
-    let template = json!({"metadata": {"labels": labels, "annotations": infrastructure("annotations")}, "spec": pod});
+    let template = json!({"metadata": {"labels": labels, "annotations": annotations}, "spec": pod});
     [
         (SERVICE_ACCOUNT, json!({"metadata": metadata})),
         (

@@ -18,6 +18,7 @@ use crate::config::{Outcome, Update};
 use crate::kubernetes::resource::{GATEWAY, GATEWAY_API, GATEWAY_CLASS, SERVICE};
 use crate::kubernetes::{Key, Object, items, text};
 use crate::names::is_label;
+use crate::pod::Program;
 use crate::pod::selection::{cluster_ip, load_balancer};
 
 /// The most bytes that one route, and all routes, may take in the entries of a Gateway, which one transaction writes.
@@ -31,6 +32,8 @@ pub(super) struct PlannedGateway {
     pub(super) object: Arc<Object>,
     /// Why the Gateway is not accepted.
     pub(super) refusal: Option<Fault>,
+    /// `None` while the class names no valid proxy: the pods of the Gateway then stay as they are.
+    pub(super) program: Option<Program>,
     pub(super) listeners: Vec<Listener>,
     /// The addresses of the Gateway's Service.
     addresses: Vec<String>,
@@ -46,10 +49,12 @@ pub(super) fn plan(
     let mut planned = Vec::new();
     for object in own_gateways(planner.settings, planner.cluster) {
         let listeners = Listener::all(planner.cluster, object, certificates);
-        let refusal = check(planner, object, &listeners).err();
+        let class = planner.cluster.get(&GATEWAY_CLASS, &Key::new("", text(&object.spec["gatewayClassName"])));
+        let refusal = check(planner, object, class, &listeners).err();
         let mut gateway = PlannedGateway {
             object: Arc::clone(object),
             refusal,
+            program: class.and_then(|class| class::program(class).ok()),
             listeners,
             addresses: addresses(planner, object),
             bytes: 0,
@@ -65,7 +70,12 @@ pub(super) fn plan(
     planned
 }
 
-fn check(planner: &Planner<'_, '_, '_>, gateway: &Object, listeners: &[Listener]) -> Result<(), Fault> {
+fn check(
+    planner: &Planner<'_, '_, '_>,
+    gateway: &Object,
+    class: Option<&Object>,
+    listeners: &[Listener],
+) -> Result<(), Fault> {
     let (name, invalid) = (gateway.name(), Fault::with("Invalid"));
     let namespace = planner.cluster.mesh_namespace(planner.settings, gateway.namespace());
     let namespace = namespace
@@ -83,7 +93,6 @@ fn check(planner: &Planner<'_, '_, '_>, gateway: &Object, listeners: &[Listener]
         .may_configure(planner.settings, namespace.name(), name)
         .and_then(|()| planner.entries.check_free(&(Kind::ApiGateway, name.to_owned())))
         .map_err(&invalid)?;
-    let class = planner.cluster.get(&GATEWAY_CLASS, &Key::new("", text(&gateway.spec["gatewayClassName"])));
     if let Some(fault) = class.and_then(class::refusal).filter(|_| !runs) {
         return Err(fault);
     }

@@ -42,6 +42,7 @@ annotations! {
     WAN_STATIC: "consul.hashicorp.com/gateway-wan-address-static",
     WAN_PORT: "consul.hashicorp.com/gateway-wan-port",
     PROXY: "weft.internal/proxy",
+    GATEWAY_PROXY: "weft.internal/gateway-proxy",
 }
 
 /// The paths that the sidecar exposes for the probes of the pod, as JSON. The webhook writes this annotation.
@@ -52,7 +53,7 @@ pub(crate) const SPARE_PORTS: &str = "weft.internal/spare-ports";
 pub(crate) const SERVICE_NAME: &str = "consul.hashicorp.com/service-name";
 
 /// The annotations that describe one service, and for which a namespace therefore has no default.
-const OF_ONE_SERVICE: [&str; 3] = [SERVICE, PORT, UPSTREAMS];
+const OF_ONE_SERVICE: [&str; 4] = [SERVICE, PORT, UPSTREAMS, GATEWAY_PROXY];
 
 /// Linkerd's annotations, each with the one that replaces it.
 pub(crate) const FROM_LINKERD: &[(&str, &str)] = &[

@@ -27,10 +27,30 @@ const VOLUME: &str = "weft";
 const ACCOUNT_VOLUME: &str = "weft-account";
 
 /// The program that runs a proxy.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Program {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Program {
     Weft,
     Envoy,
+}
+
+impl Program {
+    pub(super) fn of_sidecar(annotations: Annotations<'_>) -> Result<Self, String> {
+        Self::read(annotations, annotations::PROXY, Self::Weft)
+    }
+
+    /// The choice of a gateway's pod or of a GatewayClass. It is not that for sidecars, because it has to fit the pod's image.
+    pub(crate) fn of_gateway(annotations: Annotations<'_>) -> Result<Self, String> {
+        Self::read(annotations, annotations::GATEWAY_PROXY, Self::Envoy)
+    }
+
+    fn read(annotations: Annotations<'_>, key: &str, default: Self) -> Result<Self, String> {
+        match annotations.text(key) {
+            None => Ok(default),
+            Some("weft") => Ok(Self::Weft),
+            Some("envoy") => Ok(Self::Envoy),
+            Some(other) => Err(expected(key, "weft or envoy", other)),
+        }
+    }
 }
 
 /// Builds the containers of one pod.

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use weft_model::names::namespace::split;
 
-use super::annotations::{self, Annotations, expected, with_defaults};
+use super::annotations::{self, Annotations, with_defaults};
 use super::containers::{self, Containers, PROXY_USER, Program, variable};
 use super::workload::{Gateway, running_containers};
 use super::{CONTAINERS_MAX, LOGIN_CONTAINER, PROXY_CONTAINER, Workload, probes};
@@ -91,7 +91,9 @@ pub(crate) fn inject(mut pod: Object, around: Surroundings<'_>) -> Result<Inject
         .get_or_insert_default()
         .insert(annotations::SERVICE.to_owned(), split(&service).1.to_owned());
     let given = Annotations(&annotations);
-    let containers = Containers { settings, annotations: given, program: program(given, &workload)? };
+    let program =
+        workload.gateway.as_ref().map_or_else(|| Program::of_sidecar(given), |gateway| Ok(gateway.program))?;
+    let containers = Containers { settings, annotations: given, program };
     let mut added = vec![containers.login(around.controller_ca)];
     match workload.gateway.clone() {
         Some(gateway) => {
@@ -106,9 +108,9 @@ pub(crate) fn inject(mut pod: Object, around: Surroundings<'_>) -> Result<Inject
             workload.check_ports(probes.iter().map(|probe| probe.listener_port).collect())?;
             added.extend(containers.sidecars(&probes)?);
             name_upstreams(&mut pod.spec, &workload);
-            pod.metadata.annotations.get_or_insert_default().extend(recorded(&workload, given));
         }
     }
+    pod.metadata.annotations.get_or_insert_default().extend(recorded(&workload, given));
     // The proxy starts first, so that the pod's own init containers can call the mesh.
     pod.spec["initContainers"] = json!([&added[..], items(&pod.spec["initContainers"])].concat());
     pod.spec["volumes"] = json!([items(&pod.spec["volumes"]), &Containers::volumes()].concat());
@@ -120,16 +122,7 @@ fn labelled(mut pod: Object) -> Object {
     pod
 }
 
-fn program(annotations: Annotations<'_>, workload: &Workload) -> Result<Program, String> {
-    match annotations.text(annotations::PROXY) {
-        _ if workload.gateway.is_some() => Ok(Program::Envoy),
-        Some("envoy") => Ok(Program::Envoy),
-        Some("weft") | None => Ok(Program::Weft),
-        Some(other) => Err(expected(annotations::PROXY, "weft or envoy", other)),
-    }
-}
-
-/// Makes the first container of a gateway's pod run Envoy. Its image, ports and resources stay.
+/// Makes the first container of a gateway's pod run the proxy. Its image, ports and resources stay.
 fn run_gateway(container: &mut Value, containers: &Containers<'_>, gateway: &Gateway) -> Result<(), String> {
     // The chart adds a space to the image, so that the API server refuses a pod that has not passed the webhook.
     container["image"] = json!(text(&container["image"]).trim());
@@ -138,6 +131,9 @@ fn run_gateway(container: &mut Value, containers: &Containers<'_>, gateway: &Gat
         container[field] = proxy[field].clone();
     }
     container["volumeMounts"] = json!([items(&container["volumeMounts"]), items(&proxy["volumeMounts"])].concat());
+    if !proxy["env"].is_null() {
+        container["env"] = json!([items(&proxy["env"]), items(&container["env"])].concat());
+    }
     if container["readinessProbe"].is_null() {
         container["readinessProbe"] = json!({"tcpSocket": {"port": gateway.port}, "periodSeconds": 2});
     }

@@ -16,6 +16,7 @@ mod tests;
 pub(crate) mod upstreams;
 mod workload;
 
+pub(crate) use containers::Program;
 pub(crate) use workload::{Workload, port_number};
 
 use crate::kubernetes::{Labels, Object, items, text};

@@ -74,8 +74,11 @@ pub(crate) fn register(
     let instance = |id, service| Instance::new((&node, &place.node_address), id, service, pod.is_ready);
     let proxy_id = names::proxy(&key.namespace, &key.name);
     if let Some(gateway) = &workload.gateway {
-        let instances = vec![instance(proxy_id, self::gateway(common, gateway, place, &services))];
-        return Ok(Registration { instances, group: None });
+        let mut service = self::gateway(common, gateway, place, &services);
+        if workload.metrics_port.is_some() {
+            service["Proxy"] = json!({"Expose": {"Paths": workload.exposed_paths()}});
+        }
+        return Ok(Registration { instances: vec![instance(proxy_id, service)], group: None });
     }
     let mut with_former = [services.clone(), former.selecting(&key.namespace, &pod.labels)].concat();
     with_former.sort_by_key(|service| service.age());

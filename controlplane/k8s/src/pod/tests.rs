@@ -46,7 +46,7 @@ fn a_mesh_gateway_needs_the_namespace_of_the_installation_or_an_annotation() {
 
 #[test]
 fn pods_get_their_containers_and_instances() {
-    for name in ["transparent", "envoy", "gateway"] {
+    for name in ["transparent", "envoy", "gateway", "own-gateway"] {
         let dir = repository().join("controlplane/k8s/testdata/injection");
         let given = object(&std::fs::read_to_string(dir.join(format!("{name}.yaml"))).unwrap());
         let Injection { pod: Some(mut injected), warnings } = admit(given, &with_gateways()).unwrap() else {

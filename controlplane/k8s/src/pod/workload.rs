@@ -9,7 +9,7 @@ use weft_model::catalog::{ExposePath, ServiceKind, TransparentProxy, Upstream};
 use weft_model::names::namespace::{DEFAULT, join};
 
 use super::annotations::{self, Annotations, expected};
-use super::{ADMIN_PORT, PUBLIC_PORT, READY_PORT, upstreams};
+use super::{ADMIN_PORT, PUBLIC_PORT, Program, READY_PORT, upstreams};
 use crate::kubernetes::{Labels, Object, items, text};
 use crate::names::{GATEWAY_LABEL, MESH_GATEWAYS_ANNOTATION, NAMESPACE_KEY, is_label};
 use crate::settings::{Settings, may_use};
@@ -45,13 +45,14 @@ pub(crate) struct Workload {
     pub(crate) is_transparent: bool,
     /// The paths of probes that the sidecar forwards without mutual TLS.
     pub(crate) probes: Vec<ExposePath>,
-    /// The port at which the sidecar serves its metrics.
+    /// The port at which the proxy serves its metrics.
     pub(crate) metrics_port: Option<u16>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Gateway {
     pub(crate) kind: ServiceKind,
+    pub(crate) program: Program,
     pub(crate) port: u16,
     /// Where other datacenters reach the gateway; `None` for its own address.
     pub(crate) wan: Option<(WanAddress, u16)>,
@@ -138,11 +139,12 @@ impl Workload {
         let probes = annotations.text(annotations::EXPOSED_PATHS).map_or(Ok(Vec::new()), serde_json::from_str);
         let metrics_port = annotations.number(annotations::METRICS_PORT, "a port")?.map_or(METRICS_PORT, NonZero::get);
         let fallback_name = pod.label("app.kubernetes.io/name").or_else(|| pod.label("app"));
+        let gateway =
+            pod.label(GATEWAY_LABEL).map(|kind| Gateway::read(kind, chosen.first(), annotations)).transpose()?;
+        let has_metrics = annotations.switch(annotations::METRICS)?.unwrap_or_default()
+            && gateway.as_ref().is_none_or(|gateway| gateway.program == Program::Weft);
         Ok(Self {
-            gateway: pod
-                .label(GATEWAY_LABEL)
-                .map(|kind| Gateway::read(kind, chosen.first(), annotations))
-                .transpose()?,
+            gateway,
             account: pod.spec["serviceAccountName"].as_str().unwrap_or("default").to_owned(),
             is_mirrored: annotations.text(NAMESPACE_KEY).is_some(),
             requested_name: annotations.text(annotations::SERVICE).map(str::to_owned),
@@ -160,7 +162,7 @@ impl Workload {
             meta: annotations.meta(),
             is_transparent: annotations.switch(annotations::TRANSPARENT)?.unwrap_or_default(),
             probes: probes.map_err(|error| format!("annotation {}: {error}", annotations::EXPOSED_PATHS))?,
-            metrics_port: annotations.switch(annotations::METRICS)?.unwrap_or_default().then_some(metrics_port),
+            metrics_port: has_metrics.then_some(metrics_port),
         })
     }
 
@@ -255,7 +257,7 @@ impl Workload {
         self.gateway.is_some() || self.excluded_ports.contains(&port) || self.is_exposed(port)
     }
 
-    /// The paths that the sidecar serves without mutual TLS.
+    /// The paths that the proxy serves without mutual TLS.
     pub(crate) fn exposed_paths(&self) -> Vec<ExposePath> {
         let of_admin = |listener_port, path: &str| ExposePath {
             listener_port,
@@ -265,6 +267,9 @@ impl Workload {
             parsed_from_check: false,
         };
         let metrics = self.metrics_port.map(|port| of_admin(port, "/stats/prometheus"));
+        if self.gateway.is_some() {
+            return metrics.into_iter().collect();
+        }
         [of_admin(READY_PORT, "/ready")].into_iter().chain(metrics).chain(self.probes.iter().cloned()).collect()
     }
 
@@ -311,6 +316,11 @@ impl Gateway {
             (Some(other), _) => return Err(expected(annotations::WAN_SOURCE, "Service, NodeIP or Static", other)),
         };
         let wan_port = annotations.number(annotations::WAN_PORT, "a port")?.map_or(port, NonZero::get);
-        Ok(Self { kind, port, wan: address.map(|address| (address, wan_port)) })
+        Ok(Self {
+            kind,
+            program: Program::of_gateway(annotations)?,
+            port,
+            wan: address.map(|address| (address, wan_port)),
+        })
     }
 }

@@ -117,6 +117,7 @@ connectInject:
     enabled: switch
     managedGatewayClass:
       enabled: switch
+      program: any
       serviceType: any
       deployment:
         defaultInstances: any
@@ -143,6 +144,7 @@ syncCatalog:
   k8sWriteNamespace: any
 meshGateway:
   enabled: switch
+  program: any
   replicas: any
   consulServiceName: any
   containerPort: any

@@ -59,6 +59,10 @@ kind: GatewayClass
 metadata:
   name: weft
   {{- include "weft.labels" (list . "controller") | nindent 2 }}
+  {{- if eq (toString .Values.connectInject.apiGateway.managedGatewayClass.program) "weft" }}
+  annotations:
+    weft.internal/gateway-proxy: weft
+  {{- end }}
 spec:
   controllerName: weft.internal/gateway-controller
 {{- end }}

@@ -10,6 +10,8 @@
 {{- range $key, $value := dict "connect-service-port" $gateway.containerPort "gateway-wan-address-source" $wan.source "gateway-wan-address-static" $wan.static "gateway-wan-port" $wanPort }}
 {{- $_ := set $annotations (printf "consul.hashicorp.com/%s" $key) (toString $value) }}
 {{- end }}
+{{- $isOwn := eq (toString $gateway.program) "weft" }}
+{{- if $isOwn }}{{ $_ := set $annotations "weft.internal/gateway-proxy" "weft" }}{{ end }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -34,7 +36,7 @@ spec:
       nodePort: {{ int . }}
       {{- end }}
 ---
-# The webhook makes the container run Envoy as the gateway.
+# The webhook makes the container run the gateway.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -54,9 +56,9 @@ spec:
       automountServiceAccountToken: false
       {{- include "weft.placement" (list . $gateway) | nindent 6 }}
       containers:
-        - name: envoy
+        - name: {{ ternary "weft" "envoy" $isOwn }}
           # Helm creates the webhook last. With a space in the image, no pod is valid until the webhook has removed it.
-          image: {{ printf "%s " .Values.global.imageEnvoy | quote }}
+          image: {{ printf "%s " (ternary .Values.global.image .Values.global.imageEnvoy $isOwn) | quote }}
           {{- with .Values.global.imagePullPolicy }}
           imagePullPolicy: {{ . }}
           {{- end }}

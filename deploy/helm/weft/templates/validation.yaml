@@ -54,6 +54,8 @@ generated/values.yaml, their path.
   (list (and (or $hasServers $hasClients) (not $global.gossipEncryption.secretName) (or $isExternal (not $global.gossipEncryption.autoGenerate))) "global.gossipEncryption.secretName: expected the Secret with the join secret of the agents")
   (list (not (has .Values.connectInject.sidecarProxy.program (list "weft" "envoy"))) "connectInject.sidecarProxy.program: expected weft or envoy")
   (list (not (has .Values.syncCatalog.nodePortSyncType (list "ExternalOnly" "ExternalFirst" "InternalOnly"))) "syncCatalog.nodePortSyncType: expected ExternalOnly, ExternalFirst or InternalOnly")
+  (list (not (has (.Values.connectInject.apiGateway.managedGatewayClass.program | default "envoy") (list "weft" "envoy"))) "connectInject.apiGateway.managedGatewayClass.program: expected weft or envoy")
+  (list (not (has (.Values.meshGateway.program | default "envoy") (list "weft" "envoy"))) "meshGateway.program: expected weft or envoy")
   (list (and .Values.meshGateway.enabled (not .Values.connectInject.enabled)) "meshGateway.enabled: the gateways need connectInject.enabled")
 -}}
 {{- if first . }}{{ fail (last .) }}{{ end -}}

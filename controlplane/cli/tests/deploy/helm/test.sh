@@ -38,6 +38,7 @@ server.serverCert.secretName=own|global.tls.caCert.secretName
 global.tls.caCert.secretName=own|global.tls.caKey.secretName
 global.federation.joinToken.secretName=own|global.acls.bootstrapToken.secretName
 client.enabled=true,server.exposeGossipAndRPCPorts=true|the same ports of a node
+meshGateway.program=haproxy|meshGateway.program: expected weft or envoy
 server.storage=10|server.storage: expected a size
 server.extraConfig=oops|server.extraConfig: expected a JSON object
 server.tolerations=a: b: c|expected YAML

@@ -80,6 +80,14 @@ async fn the_status_follows_grants_secrets_and_deletions() {
     until_prints(&weft.get("deployment edge", "{.spec.template.metadata.labels.team} {.spec.replicas}"), "shop 3")
         .await;
 
+    let proxy = weft.get("deployment edge", "<{.spec.template.spec.containers[*].name}>");
+    assert_eq!(sh(&proxy).await, "<envoy>");
+    for (value, reason) in [("weft", "Accepted"), ("haproxy", "InvalidParameters"), ("weft", "Accepted")] {
+        sh(&format!("kubectl annotate --overwrite gatewayclass routes weft.internal/gateway-proxy={value}")).await;
+        until_prints(&weft.get("gatewayclass routes", "{.status.conditions[*].reason}"), reason).await;
+        until_prints(&proxy, "<weft>").await;
+    }
+
     let generation = sh(&weft.get("gateway edge", "{.metadata.generation}")).await;
     until_prints(&weft.get("gateway edge", "<{.status.conditions[0].observedGeneration}>"), &format!("<{generation}>"))
         .await;

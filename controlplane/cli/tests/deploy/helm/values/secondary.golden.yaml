@@ -451,7 +451,7 @@ spec:
       volumes:
         - {name: settings, configMap: {name: weft-controller}}
 ---
-# The webhook makes the container run Envoy as the gateway.
+# The webhook makes the container run the gateway.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -475,15 +475,15 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: mesh-gateway
         weft.internal/gateway: mesh
-      annotations: {"consul.hashicorp.com/connect-service-port":"8443","consul.hashicorp.com/gateway-wan-address-source":"Service","consul.hashicorp.com/gateway-wan-address-static":"","consul.hashicorp.com/gateway-wan-port":"443"}
+      annotations: {"consul.hashicorp.com/connect-service-port":"8443","consul.hashicorp.com/gateway-wan-address-source":"Service","consul.hashicorp.com/gateway-wan-address-static":"","consul.hashicorp.com/gateway-wan-port":"443","weft.internal/gateway-proxy":"weft"}
     spec:
       serviceAccountName: weft-mesh-gateway
       automountServiceAccountToken: false
       enableServiceLinks: false
       containers:
-        - name: envoy
+        - name: weft
           # Helm creates the webhook last. With a space in the image, no pod is valid until the webhook has removed it.
-          image: "envoyproxy/envoy:v1.40.0 "
+          image: "registry.example/weft:0.1.0 "
           resources: {"requests":{"cpu":"100m","memory":"100Mi"}}
           ports:
             - name: gateway
@@ -662,5 +662,7 @@ metadata:
     app.kubernetes.io/name: weft
     app.kubernetes.io/instance: "weft"
     app.kubernetes.io/component: controller
+  annotations:
+    weft.internal/gateway-proxy: weft
 spec:
   controllerName: weft.internal/gateway-controller

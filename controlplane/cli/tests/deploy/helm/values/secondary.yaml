@@ -4,4 +4,5 @@ global:
   acls: {bootstrapToken: {secretName: primary, secretKey: management}}
   federation: {joinToken: {secretName: primary, secretKey: join}}
 server: {exposeGossipAndRPCPorts: true}
-meshGateway: {enabled: true, replicas: 2}
+meshGateway: {enabled: true, replicas: 2, program: weft}
+connectInject: {apiGateway: {managedGatewayClass: {program: weft}}}

@@ -1,12 +1,15 @@
 #!/usr/bin/env bash
 # Runs the conformance suite of the Gateway API in a new cluster, and writes report.yaml and suite.log into
-# $WEFT_CACHE/conformance. ONLY is a regular expression for the names of tests, PROFILES a list with commas.
-# WEFT_BIN names another binary than the dev build.
+# $WEFT_CACHE/conformance/$PROXY. ONLY is a regular expression for the names of tests, PROFILES a list with commas.
+# PROXY is the proxy of the Gateways, weft or envoy. WEFT_BIN names another binary than the dev build.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "$here/../../../../../.."
 source scripts/env.sh
-results=$WEFT_CACHE/conformance
+export PROXY=${PROXY:-weft}
+[ "$PROXY" = weft ] || [ "$PROXY" = envoy ] || { echo "PROXY=$PROXY: expected weft or envoy" >&2; exit 2; }
+programs=$WEFT_CACHE/conformance
+results=$programs/$PROXY
 
 build() (
     go=$(scripts/go.sh)
@@ -16,15 +19,15 @@ build() (
     flags=(-gcflags 'all=-N -l -dwarf=false' -ldflags '-s -w')
     cd "$here"
     "$go" vet "${flags[@]}" ./...
-    "$go" test "${flags[@]}" -vet=off -c -o "$results/suite"
-    "$go" build "${flags[@]}" -o "$results/" ./echo tool
+    "$go" test "${flags[@]}" -vet=off -c -o "$programs/suite"
+    "$go" build "${flags[@]}" -o "$programs/" ./echo tool
 )
 
 install_weft() {
-    python3 -B "$here/echo_images.py" "$results" /run/cluster/images
+    python3 -B "$here/echo_images.py" "$programs" /run/cluster/images
     for image in /run/cluster/images/echo-*.tar; do ctr --namespace k8s.io images import "$image" >/dev/null; done
     local class=connectInject.apiGateway.managedGatewayClass
-    "$WEFT_BIN" k8s install --set global.image=test/weft:1,global.imageEnvoy=test/envoy:1 \
+    "$WEFT_BIN" k8s install --set global.image=test/weft:1,global.imageEnvoy=test/envoy:1 --set "$class.program=$PROXY" \
         --set server.replicas=1,connectInject.replicas=1,$class.serviceType=ClusterIP,$class.resources.requests.cpu=10m
     # ACLs are on, and the suite writes no intentions.
     kubectl --namespace weft apply -f - <<'YAML'
@@ -38,7 +41,7 @@ YAML
 }
 
 run_suite() {
-    "$results/suite" -test.v -test.parallel 4 -test.run "TestConformance/(${ONLY:-.})" --gateway-class weft \
+    "$programs/suite" -test.v -test.parallel 4 -test.run "TestConformance/(${ONLY:-.})" --gateway-class weft \
         --conformance-profiles "${PROFILES:-GATEWAY-HTTP,GATEWAY-GRPC,GATEWAY-TLS,GATEWAY-TCP,MESH-HTTP,MESH-GRPC}" \
         --namespace-labels weft.internal/inject=enabled --cleanup-base-resources=false \
         --report-output "$results/report.yaml" --organization weft --project weft --url https://weft.internal \
