@@ -173,7 +173,7 @@ async fn confirm_takeover(
     addresses: BTreeSet<String>,
 ) -> anyhow::Error {
     let Some(mut predecessor) = predecessor else { return std::future::pending().await };
-    let all_serve = view.wait_for(|view| view.is_ready() || !addresses.is_empty() && view.serves_at(&addresses));
+    let all_serve = view.wait_for(|view| view.can_replace(&addresses));
     if timeout_at(predecessor.until.into(), all_serve).await.is_err() {
         return anyhow::anyhow!(
             "hot restart failed: the listeners are not ready, so the previous process keeps serving"

@@ -114,6 +114,9 @@ pub(crate) async fn serve(
     };
     // Outlier detection counts consecutive failures to connect, and this connection may last long.
     up.report(true);
+    let Ok(_socket) = down.admit_endpoint(&up.conn) else {
+        return log.write(&down, &Entry { flags: Flags::UPSTREAM_OVERFLOW, ..log.entry() });
+    };
     let mut is_whole = true;
     tokio::select! {
         ended = tunnel(&mut down, &mut up.conn, tcp.proxy.idle, HalfClose::Allowed) => is_whole = ended.is_ok(),

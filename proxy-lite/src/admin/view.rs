@@ -33,10 +33,18 @@ impl ProxyView {
             && self.resources.listeners.keys().all(|name| self.config.listeners.contains_key(name) || is_awaited(name))
     }
 
-    /// Whether this proxy has a listener on each of these addresses.
-    pub(crate) fn serves_at(&self, addresses: &BTreeSet<String>) -> bool {
+    /// Whether this proxy can replace a process that listens on these addresses. That process may still have the former
+    /// content of files that cannot be used any more.
+    pub(crate) fn can_replace(&self, addresses: &BTreeSet<String>) -> bool {
+        let Resources { listeners, files, leaves, roots, .. } = &self.resources;
         let ours: BTreeSet<_> = self.config.listeners.values().map(|live| live.address.to_string()).collect();
-        addresses.is_subset(&ours)
+        // The filter chains of a gateway may still wait for their certificates.
+        let mut with_tls = listeners.values().filter(|it| it.transport.is_some() || it.external_tls.is_some());
+        let has_chains = with_tls
+            .all(|it| self.config.listeners.contains_key(&it.name) || !addresses.contains(&it.address.to_string()));
+        let serves_there = !addresses.is_empty() && addresses.is_subset(&ours) && has_chains;
+        (self.is_ready() || serves_there)
+            && files.keys().all(|name| leaves.contains_key(name) || roots.contains_key(name))
     }
 
     pub(super) fn faults(&self) -> String {

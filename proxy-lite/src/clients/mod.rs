@@ -22,7 +22,7 @@ pub(crate) const BASE_MEMORY: usize = 8 << 10;
 /// The table counts memory in steps of this size, so that small requests do not need its lock.
 const STEP: usize = 16 << 10;
 
-/// What the clients of a gateway may use. A number of 0 is no limit.
+/// What the clients of a gateway may use. A count or rate of 0 is no limit.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientLimits {
     pub connections: usize,
@@ -102,7 +102,11 @@ impl Clients {
     }
 
     pub(crate) fn admit(self: &Arc<Self>, address: IpAddr, kind: AddressOf) -> Result<Rc<Client>, Exceeded> {
-        let (evicted, (most, _)) = (Arc::default(), self.limits.per_address(kind));
+        self.add(address, kind, Arc::default())
+    }
+
+    fn add(self: &Arc<Self>, address: IpAddr, kind: AddressOf, evicted: Arc<Notify>) -> Result<Rc<Client>, Exceeded> {
+        let (most, _) = self.limits.per_address(kind);
         let slot = self.table.lock().admit(address, most, STEP, Arc::clone(&evicted))?.into();
         Ok(Rc::new(Client { clients: Arc::clone(self), kind, slot, charged: Cell::new(0), evicted }))
     }
@@ -117,6 +121,11 @@ impl Client {
     pub(crate) fn may_shake_hands(&self) -> bool {
         let (_, rate) = self.limits().per_address(self.kind);
         rate == 0 || self.clients.table.lock().take_handshake(self.slot.get(), rate, clock::since_start())
+    }
+
+    /// Counts the socket to an endpoint that one of the client's HTTP/2 streams occupies, as a further connection.
+    pub(crate) fn further_socket(&self) -> Result<Rc<Self>, Exceeded> {
+        self.clients.add(self.slot.get().address, self.kind, Arc::clone(&self.evicted))
     }
 
     /// Waits until the connection has to make room for others.

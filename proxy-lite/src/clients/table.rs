@@ -21,7 +21,7 @@ pub(crate) enum Exceeded {
 /// The place of a connection in the table.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slot {
-    address: IpAddr,
+    pub(super) address: IpAddr,
     id: u64,
     pub(super) memory: usize,
 }

@@ -29,7 +29,7 @@ pub(crate) use tunnel::{HalfClose, tunnel};
 
 use crate::address::NetAddr;
 use crate::buffer::{self, Reader};
-use crate::clients::{Charge, Client, ClientLimits};
+use crate::clients::{Charge, Client, ClientLimits, Exceeded};
 use crate::clock;
 use crate::config::Keepalive;
 use crate::http2;
@@ -179,6 +179,12 @@ impl Conn {
 
     pub(crate) fn limits(&self) -> Option<&ClientLimits> {
         self.client().map(|client| client.limits())
+    }
+
+    /// Counts the connection to an endpoint for the limits of a gateway's client, if it is for one stream of the client.
+    pub(crate) fn admit_endpoint(&self, endpoint: &Self) -> Result<Option<Rc<Client>>, Exceeded> {
+        let is_further = self.stream().is_some() && endpoint.stream().is_none();
+        self.client().filter(|_| is_further).map(|client| client.further_socket()).transpose()
     }
 
     /// How long the head of a request may take.

@@ -175,6 +175,12 @@ impl Forwarding<'_> {
             None => self.connect(want).await.map_err(Unanswered::Failed)?,
         };
         let Self { client, request, state, caller, outcome, .. } = self;
+        let Ok(_socket) = client.admit_endpoint(&held.conn) else {
+            if !is_sent {
+                held.give_back();
+            }
+            return Err(Unanswered::Failed(Failure::Overflow));
+        };
         if request.takes_endpoint_host
             && let Some(host) = held.host()
         {

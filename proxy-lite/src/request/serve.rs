@@ -58,7 +58,11 @@ pub(crate) async fn serve(mut client: Conn, caller: Rc<Caller>, current: Listene
             Next::Forward(request) => forward(&mut client, request, &caller, &current, &pools).await,
             Next::Reply(reply) => {
                 let Reply { mut reply, length, record, guard } = *reply;
-                client.consume(length);
+                // A stream has no further request, and may have to wait long for its client to take the reply.
+                client.consume(if client.stream().is_some() { client.input.len() } else { length });
+                client.charge(
+                    reply.location.as_ref().map_or(0, String::len) + guard.as_ref().map_or(0, |it| it.head.capacity()),
+                );
                 if let Some(guard) = guard
                     && let Err(failure) = Box::pin(guard.ask(&pools)).await
                 {

@@ -4,6 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use rustls::pki_types::CertificateDer;
 use tokio::io::AsyncWrite as _;
 use tokio::net::TcpStream;
 
@@ -17,6 +18,8 @@ const WRITE_MAX: usize = 2 * READ_MAX;
 pub(crate) struct TlsStream {
     pub(crate) tcp: TcpStream,
     pub(crate) session: TlsSession,
+    /// The certificates of a client outside the mesh.
+    pub(crate) external_chain: Vec<CertificateDer<'static>>,
     pub(super) records: Records,
     /// The received bytes that are not decrypted yet: a part of a record, or what has come with the handshake.
     encrypted: Vec<u8>,
@@ -41,6 +44,7 @@ impl TlsStream {
             written: 0,
             is_closed: false,
             needs_close_notify: true,
+            external_chain: Vec::new(),
         }
     }
 

@@ -213,7 +213,7 @@ async fn select_chain(new: &mut NewConnection, current: &ListenerHandle, shared:
     if !matches!(current.get()?.source, ConnectionSource::ServerNames(_)) {
         return Some(current.clone());
     }
-    let name = first_bytes::server_name(&new.stream).await.unwrap_or_default();
+    let name = first_bytes::server_name(&new.stream).await?;
     loop {
         let configured = shared.demand.configured.notified();
         let live = current.get()?;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use rustls::CipherSuite;
+use rustls::pki_types::CertificateDer;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -74,8 +75,11 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
             () = until_only_tls(&current) => {}
         };
     }
-    let (stream, peer) = if suites(&live).is_empty() {
+    let (mut stream, peer) = if suites(&live).is_empty() {
         (Stream::Tcp(stream), None)
+    } else if client.is_some() && timeout_at(deadline, stream.readable()).await.is_err() {
+        // A silent client has not begun a handshake, and occupies no memory for one.
+        return live.stats.happened(DownstreamEvent::InspectionTimeout);
     } else if client.as_ref().is_some_and(|client| !client.may_shake_hands()) {
         return live.stats.happened(DownstreamEvent::HandshakeRate);
     } else {
@@ -86,6 +90,8 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
             Err(why) => return record_failure(&live, remote, &why),
         }
     };
+    let certificates =
+        if let Stream::Tls(tls) = &mut stream { std::mem::take(&mut tls.external_chain) } else { Vec::new() };
     let conn = Conn::of_client(stream, ends, called).limited(client.as_ref());
     let (suite, speaking) = (conn.tls().and_then(|session| session.suite), current.speaking(&live));
     let Some(((_, identity), peer)) = live.secured.as_ref().zip(peer) else {
@@ -93,7 +99,7 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
         drop(live);
         return tokio::select! {
             biased;
-            () = until_tls_is_stricter(&current, tls.as_deref().zip(suite)), if client.is_some() => {}
+            () = until_tls_is_stricter(&current, tls.as_deref().zip(suite), &certificates), if client.is_some() => {}
             () = serve(conn, None, target, speaking, pools) => {}
         };
     };
@@ -146,9 +152,13 @@ fn record_failure(live: &ActiveListener, remote: SocketAddr, why: &HandshakeErro
 }
 
 /// Waits until the listener of a gateway would refuse a client that has made this TLS handshake, or none.
-async fn until_tls_is_stricter(current: &ListenerHandle, handshake: Option<(&ExternalServer, CipherSuite)>) {
+async fn until_tls_is_stricter(
+    current: &ListenerHandle,
+    handshake: Option<(&ExternalServer, CipherSuite)>,
+    chain: &[CertificateDer<'_>],
+) {
     let stays = |live: Arc<ActiveListener>| match (&live.external_tls, handshake) {
-        (Some(newest), Some((former, suite))) => newest.trusts_clients_of(former) && suites(&live).contains(&suite),
+        (Some(newest), Some((former, suite))) => newest.still_trusts(chain, former) && suites(&live).contains(&suite),
         (newest, _) => newest.is_none(),
     };
     while current.get().is_none_or(stays) {

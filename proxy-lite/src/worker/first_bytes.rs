@@ -15,10 +15,14 @@ use crate::inspect::{INSPECTED_MAX, Unparsed, client_hello};
 /// How long a client may send nothing before its connection counts as one without TLS.
 const INSPECTION_MAX: Duration = Duration::from_millis(200);
 
-/// The server name in a client's TLS handshake, which stays unread. `None`: the client does not speak TLS, or names no
-/// server.
+/// The server name in a client's TLS handshake, which stays unread. It is empty if the client does not speak TLS or
+/// names no server. `None`: the handshake is invalid or too large, and may hide any name.
 pub(super) async fn server_name(stream: &TcpStream) -> Option<String> {
-    peek(stream, client_hello::server_name).await?
+    let parse = |input: &[u8]| match input {
+        [] | [client_hello::HANDSHAKE, ..] => client_hello::server_name(input),
+        _ => Ok(None),
+    };
+    peek(stream, parse).await.map(Option::unwrap_or_default)
 }
 
 /// Takes the header of the PROXY protocol from a connection; `None`: it has no valid one.

@@ -95,7 +95,7 @@ impl Tokens {
                 Some(_) => std::slice::from_ref(requirement),
                 None => &[],
             };
-            let mut providers = Vec::new();
+            let (mut providers, mut own_headers) = (Vec::new(), Vec::new());
             for choice in choices {
                 let Some(RequiresType::ProviderName(name)) = &choice.requires_type else {
                     return Err("a route can only require a JWT of one of some providers".to_owned());
@@ -104,8 +104,9 @@ impl Tokens {
                 let unusable =
                     |fault: &Fault| tracing::warn!("refusing the tokens of the JWT provider {name}: {fault}");
                 providers.extend(Provider::read(name, provider).inspect_err(unusable));
+                let of_claims = provider.claim_to_headers.iter().map(|claim| &claim.header_name);
+                own_headers.extend(of_claims.chain([&provider.forward_payload_header]).cloned());
             }
-            let own_headers = providers.iter().flat_map(Provider::own_headers).cloned().collect();
             Ok(Self { own_headers, steps: Vec::new(), providers, is_required: !choices.is_empty() })
         };
         wire.requirement_map.iter().map(|(name, requirement)| Ok((name.clone(), read(requirement)?))).collect()

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::Ticketer;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use tokio::net::TcpStream;
@@ -17,6 +19,7 @@ use crate::tls::{HTTP_1, HandshakeError, TlsStream, handshake, provider};
 pub(crate) struct ExternalServer {
     pub(crate) inputs: TlsInputs,
     config: Arc<ServerConfig>,
+    clients: Arc<dyn ClientCertVerifier>,
 }
 
 #[derive(Debug, Default)]
@@ -42,7 +45,7 @@ impl ExternalServer {
         }
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)?
-            .with_client_cert_verifier(clients)
+            .with_client_cert_verifier(Arc::clone(&clients))
             .with_cert_resolver(Arc::new(certificates));
         config.session_storage = Arc::new(NoServerSessionStorage {});
         // A resumed session would be accepted after the client's certificate has expired.
@@ -55,21 +58,20 @@ impl ExternalServer {
             config.alpn_protocols.push(b"http/1.0".to_vec());
         }
         (config.enable_secret_extraction, config.ignore_client_order) = (true, true);
-        Ok(Self { inputs, config: Arc::new(config) })
+        Ok(Self { inputs, config: Arc::new(config), clients })
     }
 
     pub(crate) async fn accept(&self, stream: TcpStream) -> Result<TlsStream, HandshakeError> {
-        Ok(handshake::accept(stream, Arc::clone(&self.config)).await?.0.of_external_peer())
+        let (mut stream, chain) = handshake::accept(stream, Arc::clone(&self.config)).await?;
+        stream.external_chain = chain;
+        Ok(stream.of_external_peer())
     }
 
-    /// Whether each client certificate that `former` has accepted is still of a trusted CA.
-    pub(crate) fn trusts_clients_of(&self, former: &Self) -> bool {
+    /// Whether a client with these certificates, which `former` has accepted, may stay connected.
+    pub(crate) fn still_trusts(&self, chain: &[CertificateDer<'_>], former: &Self) -> bool {
         let Some(own) = &self.inputs.roots else { return true };
-        former
-            .inputs
-            .roots
-            .as_ref()
-            .is_some_and(|it| it.certificates.iter().all(|root| own.certificates.contains(root)))
+        former.inputs.roots.as_ref().is_some_and(|former| former.certificates == own.certificates)
+            || matches!(chain, [leaf, above @ ..] if self.clients.verify_client_cert(leaf, above, UnixTime::now()).is_ok())
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::select_all;
 use http::{Request, Response};
 use http_body_util::Full;
 use serde_json::json;
@@ -30,6 +31,10 @@ struct World {
 
 impl World {
     async fn start(flags: &str, has_proxy_protocol: bool) -> Self {
+        Self::behind(ProxyKind::Own, flags, has_proxy_protocol).await
+    }
+
+    async fn behind(sidecar: ProxyKind, flags: &str, has_proxy_protocol: bool) -> Self {
         let scratch = Scratch::new();
         let (agent, plain, tls) = (Agent::dev(&scratch).await, free_port(), free_port());
         let large = Bytes::from(vec![0; 8 << 20]);
@@ -46,7 +51,7 @@ impl World {
                 &json!({ "Kind": "ingress-gateway", "Name": "in", "Listeners": ([plain, tls].map(listener)) }),
             )
             .await;
-        let sidecar = ProxyKind::Own.sidecar_for(&scratch, &agent, "web").await;
+        let sidecar = sidecar.sidecar_for(&scratch, &agent, "web").await;
         let flags = Vec::from_iter(flags.split(' '));
         let gateway = ProxyKind::Own.gateway(&scratch, &agent, "ingress", "in", free_port(), &flags).await;
         let header: &[u8] = if has_proxy_protocol { b"PROXY UNKNOWN\r\n" } else { b"" };
@@ -159,4 +164,18 @@ async fn clients_that_do_not_read_lose_their_connections_at_the_limit_of_memory(
     world.until_counted("downstream_cx_evicted").await;
     call(&mut modest).await.unwrap();
     assert_eq!(world.fill(GREEDY, b"").await.len(), 50, "the memory is free again");
+}
+
+#[tokio::test]
+async fn streams_that_occupy_connections_to_the_service_count_for_their_address() {
+    // The gateway calls an Envoy over HTTP/1.1.
+    let world = World::behind(ProxyKind::Envoy, "--max-connections-per-address 4", false).await;
+    let (mut client, connection) = h2::client::handshake(connect(GREEDY, world.plain, b"").await).await.unwrap();
+    tokio::spawn(connection);
+    let request = || Request::post("http://a/").body(()).unwrap();
+    let (responses, _unfinished): (Vec<_>, Vec<_>) =
+        (0..4).map(|_| client.send_request(request(), false).unwrap()).unzip();
+    let (first, _, _waiting) = select_all(responses).await;
+    assert_eq!(first.unwrap().status(), 503);
+    assert_eq!(world.fill(MODEST, b"").await.len(), 4);
 }
