@@ -1,5 +1,6 @@
 //! The flags with which `weft connect proxy` limits the clients of a gateway.
 
+use std::fs;
 use std::time::Duration;
 
 use weft_model::GoDuration;
@@ -28,7 +29,8 @@ pub(super) struct LimitFlags {
     /// Fewest bytes per second in the body of a request; 0 is no limit [default: 100]
     #[arg(long, value_name = "BYTES")]
     min_body_rate: Option<u32>,
-    /// Most memory for the connections of all clients together; 0 is no limit [default: 1024]
+    /// Most memory for the connections of all clients together; 0 is no limit [default: 1024, and at most half of
+    /// the container's or unit's limit]
     #[arg(long, value_name = "MIB")]
     max_client_memory: Option<usize>,
 }
@@ -49,9 +51,19 @@ impl LimitFlags {
             handshake_timeout: self.handshake_timeout.unwrap_or(default.handshake_timeout),
             header_timeout: self.header_timeout.unwrap_or(default.header_timeout),
             body_rate: self.min_body_rate.unwrap_or(default.body_rate),
-            memory: self.max_client_memory.map_or(default.memory, |mib| mib.saturating_mul(1 << 20)),
+            memory: self
+                .max_client_memory
+                .map_or_else(|| default.memory.min(cgroup_memory() / 2), |mib| mib.saturating_mul(1 << 20)),
         }))
     }
+}
+
+/// The memory that the container or systemd unit of this process may use.
+fn cgroup_memory() -> usize {
+    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let own = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or_default();
+    let files = [&format!("/sys/fs/cgroup{own}/memory.max"), "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
+    files.iter().find_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok()).unwrap_or(usize::MAX)
 }
 
 fn timeout(text: &str) -> Result<Duration, String> {
