@@ -49,6 +49,7 @@ pub(crate) async fn connect(control_plane: &ControlPlane, address: &str) -> anyh
         let (config, name, address) = (Arc::clone(&config), name.clone(), address.clone());
         async move {
             let stream = TcpStream::connect(address).await?;
+            stream.set_nodelay(true)?;
             TlsConnector::from(config).connect(name, stream).await.map(TokioIo::new)
         }
     });
