@@ -53,6 +53,8 @@ pub(super) async fn run(bench: &Bench<'_>, table: &Table<'_>) -> anyhow::Result<
     for kind in &bench.kinds {
         let (gateway, is_haproxy) = (table.start(bench, kind).await?, matches!(kind, ProxyKind::HaProxy));
         let mut writer = Writer { bench, table, is_haproxy, api: bench.api().await?, written: 0 };
+        // The first route is not measured: the server pauses after it has planned all hosts for a new gateway.
+        writer.measure(&gateway, New::Route, PAUSE * 3).await?;
         // HAProxy gets a new backend only by a reload.
         for (case, new, load) in CASES.into_iter().filter(|(_, new, _)| !is_haproxy || *new == New::Route) {
             let callers = load::open(&bench.generator, (Protocol::Http1, load), &gateway).await?;
