@@ -42,6 +42,7 @@ const LISTEN_AGAIN: Duration = Duration::from_secs(1);
 
 pub(crate) struct Proxy {
     node: Node,
+    is_gateway: bool,
     threads: Threads,
     session: Session,
     demand: Arc<Demand>,
@@ -90,6 +91,7 @@ impl Proxy {
                 gateway.map(Clients::new).as_ref(),
             )?,
             refresh: Refresh::new(gateway.is_some()),
+            is_gateway: gateway.is_some(),
             demand,
             node,
             session: Session::default(),
@@ -226,6 +228,9 @@ impl Proxy {
                         tracing::warn!("rejected a resource of the control plane: {fault}");
                     }
                     let kind = Kind::of(&received.type_url);
+                    if kind == Some(Kind::Listener) {
+                        self.session.resources.may_lack_listeners = self.is_gateway && received.faults.is_empty();
+                    }
                     if kind == Some(Kind::Secret) {
                         unreadable.extend(self.read_files(&mut received));
                     }

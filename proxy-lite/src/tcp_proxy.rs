@@ -87,6 +87,7 @@ pub(crate) async fn serve(
         return log.write(&down, &Entry { flags: Flags::RATE_LIMITED, ..log.entry() });
     };
     if !tcp.proxy.rates.iter().all(|rate| rate.admit(clock::since_start())) {
+        live.stats.limited(true);
         return log.write(&down, &Entry { flags: Flags::RATE_LIMITED, ..log.entry() });
     }
     for authorizer in tcp.authorizers() {

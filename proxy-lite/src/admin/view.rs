@@ -29,7 +29,7 @@ impl ProxyView {
         // Connections wait for the filter chain of a new destination.
         let asking = self.resources.destinations.listener().map(|it| Listener::of_chain_named(&it.name, ""));
         let is_awaited = |name: &str| asking.as_deref().is_some_and(|chains| name.starts_with(chains));
-        !self.resources.listeners.is_empty()
+        (self.resources.may_lack_listeners || !self.resources.listeners.is_empty())
             && self.resources.listeners.keys().all(|name| self.config.listeners.contains_key(name) || is_awaited(name))
     }
 

@@ -52,6 +52,8 @@ pub(crate) struct Resources {
     pub(crate) clusters: Arc<ByName<Cluster>>,
     pub(crate) endpoints: Arc<ByName<Endpoints>>,
     pub(crate) listeners: Arc<ByName<Listener>>,
+    /// Whether an empty `listeners` is a complete configuration, as for a gateway without a config entry.
+    pub(crate) may_lack_listeners: bool,
     /// These become a part of `listeners` by [`Resources::join_destinations`].
     pub(crate) destinations: Destinations,
     pub(crate) routes: Arc<ByName<Routes>>,

@@ -140,7 +140,7 @@ impl ListenerStats {
         add(if is_allowed { &self.audit_allowed } else { &self.audit_denied }, 1);
     }
 
-    /// Counts a decision of the rate limits about a request.
+    /// Counts a decision of the rate limits about a request or a TCP connection.
     pub(crate) fn limited(&self, is_refused: bool) {
         add(if is_refused { &self.limited } else { &self.within_limits }, 1);
     }
@@ -179,7 +179,9 @@ impl ListenerStats {
             rules.add("rbac.shadow_denied", Value::Counter(denied));
         }
         let (within, limited) = (read(&self.within_limits), read(&self.limited));
-        if within + limited > 0 {
+        if !name.is_http && limited > 0 {
+            metrics.scope("local_rate_limit", "").add("connections.rate_limited", Value::Counter(limited));
+        } else if within + limited > 0 {
             let mut limits = metrics.scope("rate_limit", "");
             limits.add("http_local_rate_limit.ok", Value::Counter(within));
             limits.add("http_local_rate_limit.rate_limited", Value::Counter(limited));

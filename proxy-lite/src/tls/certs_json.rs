@@ -17,14 +17,17 @@ fn one(der: &CertificateDer<'static>) -> Option<Value> {
     let (_, certificate) = X509Certificate::from_der(der).ok()?;
     let names = certificate.subject_alternative_name().ok().flatten();
     let names = names.map_or(&[][..], |names| names.value.general_names.as_slice());
-    let uris = names
-        .iter()
-        .filter_map(|name| if let GeneralName::URI(uri) = name { Some(json!({ "uri": uri })) } else { None });
+    let names = names.iter().filter_map(|name| {
+        if let GeneralName::DNSName(host) = name {
+            return Some(json!({ "dns": host }));
+        }
+        if let GeneralName::URI(uri) = name { Some(json!({ "uri": uri })) } else { None }
+    });
     let validity = certificate.validity();
     let left = (validity.not_after.timestamp() - ASN1Time::now().timestamp()).max(0) / DAY;
     Some(json!({
         "serial_number": format!("{:x}", certificate.serial),
-        "subject_alt_names": uris.collect::<Vec<_>>(),
+        "subject_alt_names": names.collect::<Vec<_>>(),
         "days_until_expiration": left.to_string(),
         "valid_from": time(validity.not_before),
         "expiration_time": time(validity.not_after),
