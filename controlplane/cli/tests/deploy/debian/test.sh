@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Tests the package in a container with a minimal Debian and systemd: an agent, two sidecars, calls and intentions, then
-# an upgrade and a downgrade during calls, removal and purge.
+# Tests the package in a container with a minimal Debian and systemd: an agent, two sidecars, a gateway, calls and
+# intentions, then an upgrade and a downgrade during calls, removal and purge.
 # usage: test.sh BINARY [SUITE]        needs root
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -98,9 +98,15 @@ inside weft intention create --allow --replace web api >/dev/null
 until_ok call
 say "weft-proxies runs both sidecars; intentions deny and allow the call"
 
+inside weft connect expose --service api --ingress-gateway front --port 80 >/dev/null
+inside tee /etc/default/weft-gateway-ingress >/dev/null <<<'WEFT_GATEWAY_ARGS="--service front"'
+inside systemctl enable --quiet --now weft-gateway@ingress
+until_ok inside curl -sSf -m 10 127.0.0.1:80
+say "weft-gateway@ingress registers a gateway, which listens on port 80"
+
 inside tee /srv/calls >/dev/null <<'SH'
 until [ -e /srv/enough ]; do
-    curl -sS -m 10 127.0.0.1:5000 2>&1 || true
+    curl -sS -m 10 127.0.0.1:5000 127.0.0.1:80 2>&1 || true
     sleep 0.01
 done >/srv/answers
 SH
@@ -118,11 +124,13 @@ during_calls() {
 }
 pid() { inside systemctl show -P MainPID "$1"; }
 install_version() {
-    local agent sidecar
+    local agent sidecar gateway
+    gateway=$(inside pgrep -P "$(pid weft-gateway@ingress)")
     agent=$(pid weft) sidecar=$(inside pgrep -o -f 'connect proxy.*--proxy-id=web')
     inside dpkg --force-confold -i "$1" >/dev/null 2>"$work/dpkg.log"
     [ "$(pid weft)" != "$agent" ] && is weft ActiveState active
     until_ok fails inside test -e "/proc/$sidecar"
+    until_ok fails inside test -e "/proc/$gateway"
     is weft-proxies ActiveState active
     [ "$(inside weft kv get kept)" = before ]
 }
