@@ -54,7 +54,7 @@ demo: setup ## run two services with sidecars, deny and allow calls; ONCE=1 exit
 	@$(ENV); PROXY='$(PROXY)'; [ "$$PROXY" != envoy ] || WEFT_ENVOY=$$(scripts/envoy.sh); export PROXY WEFT_ENVOY; WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft deploy/demo/demo.sh $(if $(ONCE),--once)
 
 demo-federation: build ## run two datacenters, call across them, kill one and fail over; ONCE=1 exits at the end
-	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh) WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft deploy/demo/federation.sh $(if $(ONCE),--once)
+	@$(ENV); WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft deploy/demo/federation.sh $(if $(ONCE),--once)
 
 clients: build ## test unmodified Consul clients with weft agents; QUICK=1 skips Nomad and the other slow ones
 	@scripts/setup.sh $$(command -v npm >/dev/null || echo nodejs npm) $$(command -v go >/dev/null || echo golang-go) \
@@ -71,9 +71,9 @@ ui: build ## test the web UI in Chromium; PICTURES=1 writes the manual's screens
 kubernetes: build ## test the chart and the controller with Kubernetes and real pods; FULL=1: 5,000 pods, two datacenters
 	@$(ENV); $(DEPLOY_TESTS)/kubernetes/test.sh $(if $(FULL),full)
 
-conformance: build ## run the conformance suite of the Gateway API and write its report; ONLY=CORS PROFILES=GATEWAY-HTTP
+conformance: build ## run the conformance suite of the Gateway API and write its report; PROXY=envoy ONLY=CORS PROFILES=GATEWAY-HTTP
 	@scripts/setup.sh $$(command -v go >/dev/null || echo golang-go)
-	@ONLY='$(ONLY)' PROFILES='$(PROFILES)' $(DEPLOY_TESTS)/kubernetes/conformance/test.sh
+	@PROXY='$(PROXY)' ONLY='$(ONLY)' PROFILES='$(PROFILES)' $(DEPLOY_TESTS)/kubernetes/conformance/test.sh
 
 kubernetes-shell: build ## open a shell in a Kubernetes cluster with one node, and with images of weft and Envoy
 	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh) WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft PATH=$$CARGO_TARGET_DIR/debug:$$PATH \

@@ -6,12 +6,10 @@
 #   dc1: web ──> sidecar ══> mesh gateway ══════ dc2: mesh gateway ══> sidecar ──> api
 #                   ╚══ failover ══> sidecar ──> standby api
 #
-# Sidecars and gateways are Envoys. WEFT_BIN and WEFT_ENVOY are the paths of the binaries; `make demo-federation` sets
-# them.
+# Sidecars and gateways are weft's own proxy. WEFT_BIN is the path of the binary; `make demo-federation` sets it.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 weft=${WEFT_BIN:-weft}
-envoy=${WEFT_ENVOY:-envoy}
 # shellcheck source=deploy/demo/common.sh
 source "$here/common.sh"
 
@@ -38,15 +36,15 @@ server() { # DATACENTER [MORE_CONFIGURATION]
     eventually 30 "$1 has no certificate authority" knows "$1" /v1/connect/ca/roots CERTIFICATE
 }
 
-run_envoy() { # NAME FLAGS…
-    start "$1-envoy" "$weft" connect envoy "${@:2}" --admin-bind "127.0.0.1:${port[$1-admin]}" --envoy-binary "$envoy" \
-        -- --concurrency 1 --log-level warn
+run_proxy() { # NAME FLAGS…
+    start "$1-proxy" "$weft" connect proxy "${@:2}" --admin-bind "127.0.0.1:${port[$1-admin]}" --state-dir "" \
+        --concurrency 1 --log-level warn
 }
 
 # Starts the mesh gateway of a datacenter, and an instance of api with its sidecar.
 services() { # DATACENTER
     use "$1"
-    run_envoy "$1-gateway" --gateway mesh --register --address "127.0.0.1:${port[$1-gateway]}"
+    run_proxy "$1-gateway" --gateway mesh --register --address "127.0.0.1:${port[$1-gateway]}"
     cat >"$work/api.hcl" <<HCL
 service {
   name = "api"
@@ -56,7 +54,7 @@ service {
 HCL
     "$weft" services register "$work/api.hcl" >/dev/null || fail "api was refused in $1"
     start "$1-api" python3 "$here/api.py" "api in $1" "${port[$1-api]}"
-    run_envoy "$1-api" --sidecar-for api
+    run_proxy "$1-api" --sidecar-for api
 }
 
 # Starts all processes of dc2, and notes their IDs.
@@ -116,7 +114,7 @@ service {
 HCL
 "$weft" services register "$work/web.hcl" || fail "web was refused"
 start web python3 "$here/web.py" "${port[web]}" "${port[upstream]}"
-run_envoy web --sidecar-for web
+run_proxy web --sidecar-for web
 eventually 60 "web cannot call api in dc2" answers "hello from api in dc2"
 call
 show "$weft" explain web api
