@@ -55,7 +55,7 @@ pub async fn run(plan: &Plan) -> Result<u8> {
     let cluster = Arc::new(plan.cluster(&recorder)?);
     config.datacenters = cluster.datacenters();
     let mesh = if plan.scenario.has_mesh() {
-        let envoy = plan.envoy.as_deref().context("the mesh gateways need Envoy: set --envoy to its path")?;
+        let envoy = plan.envoy.as_deref().context("half of the sidecars need Envoy: set --envoy to its path")?;
         Some(Arc::new(Mesh::start(&cluster, envoy, plan.seed).await.context("start the mesh")?))
     } else {
         cluster.start_all()?;

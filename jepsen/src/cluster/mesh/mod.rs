@@ -81,7 +81,7 @@ impl Mesh {
 
         register(agent, &site.gateway_registration()).await?;
         let (id, admin) = (&site.gateway_id(), site.gateway_admin());
-        let gateway = Proxy { id, admin, agent, control_plane: &[agent], envoy: Some(envoy) };
+        let gateway = Proxy { id, admin, agent, control_plane: &[agent], envoy: None };
         self.programs.push(Program::proxy(cluster, &gateway)?);
 
         for instance in site.instances() {
