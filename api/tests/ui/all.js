@@ -7,6 +7,7 @@ import { access } from './access.js';
 import { editors } from './editors.js';
 import { federation } from './federation.js';
 import { functions } from './functions.js';
+import { gateway } from './gateway.js';
 import { history } from './history.js';
 import { large } from './large.js';
 import { live } from './live.js';
@@ -26,6 +27,7 @@ describe('the web UI', () => {
   describe('real agents', { concurrency: true }, () => {
     describe('live', { concurrency: 1 }, live);
     describe('federation', federation);
+    describe('gateway', gateway);
     describe('at rest', { concurrency: 1 }, () => {
       describe('states', () => states(plain));
       describe('editors', () => editors(plain));

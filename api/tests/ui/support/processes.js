@@ -41,7 +41,7 @@ function start(args, env = {}) {
 // Below the ephemeral ports, so that no connection takes a port between this check and its use.
 let nextPort = 10_000 + (process.pid % 100) * 100;
 
-async function freePort() {
+export async function freePort() {
   const port = nextPort++;
   const server = createServer().listen(port, '127.0.0.1');
   return once(server, 'listening').then(() => once(server.close(), 'close').then(() => port), freePort);
@@ -133,9 +133,10 @@ async function startServer(number, { http, grpc, dns, server }, token, flags) {
  */
 export async function startService(
   agent,
-  { name, upstreams = [], proxy = 'proxy', respond = (response) => response.end(), ...more },
+  { name, upstreams = [], proxy = 'proxy', respond = (response) => response.end(), upgrade, ...more },
 ) {
   const application = httpServer((_, response) => respond(response)).listen(0, '127.0.0.1');
+  if (upgrade) application.on('upgrade', upgrade);
   servers.push(application);
   await once(application, 'listening');
   const ports = new Map();
@@ -175,6 +176,12 @@ export async function startService(
     await response.arrayBuffer();
     return response.status;
   };
+}
+
+/** Registers an API gateway, and runs it with weft's own proxy. */
+export function startGateway(agent, name) {
+  const flags = ['--address', '127.0.0.1', '--admin-bind', '127.0.0.1:0', '--state-dir', '', '--concurrency', 1];
+  start(['connect', 'proxy', '--gateway', 'api', '--register', '--service', name, ...flags], agent.env);
 }
 
 /** Repeats `action` in the background until `stopAll`, for at most half an hour. Its failures are part of the load. */
