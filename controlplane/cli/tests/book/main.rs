@@ -24,8 +24,18 @@ use weft_testkit::{binary, repository, skip};
 /// The simulated machine for pages of the book that name no machines.
 const DEFAULT_MACHINE: &str = "laptop";
 
-/// The page whose commands have to work on a machine without Envoy.
-const WITHOUT_ENVOY: &str = "docs/book/getting-started.md";
+/// The pages whose commands have to work on machines without Envoy.
+const WITHOUT_ENVOY: [&str; 9] = [
+    "a-remote-call-fails",
+    "calls-between-datacenters",
+    "datacenters",
+    "gateways",
+    "getting-started",
+    "lost-datacenter",
+    "peering",
+    "proxy",
+    "secure-mesh",
+];
 
 /// Declares tests that divide the pages among them, so that pages run at the same time and a new page needs no new test.
 macro_rules! shards {
@@ -160,7 +170,9 @@ fn play(clone: &Path, page: &Path, script: &str) -> Result<(), String> {
     let (work, tools) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     std::os::unix::fs::symlink(binary(), tools.path().join("weft")).unwrap();
     for (name, variable) in [("envoy", "WEFT_ENVOY"), ("consul", "WEFT_CONSUL"), ("weft-released", "WEFT_RELEASED")] {
-        if let Some(program) = std::env::var_os(variable).filter(|_| page != Path::new(WITHOUT_ENVOY)) {
+        // A program that fails also hides an Envoy that is installed on this machine.
+        let is_hidden = name == "envoy" && WITHOUT_ENVOY.iter().any(|stem| page.file_stem().unwrap() == *stem);
+        if let Some(program) = if is_hidden { Some("/bin/false".into()) } else { std::env::var_os(variable) } {
             std::os::unix::fs::symlink(program, tools.path().join(name)).unwrap();
         }
     }
