@@ -9,15 +9,17 @@ export WEFT_NO_SKIP=1
 # The variables of the calling make would reach every stage.
 unset MAKEFLAGS
 
-stages=(clients release ui-endurance slow-tests measuring-tests kubernetes conformance without-k8s upgrades jepsen
-    wan-outage enforced recovery sim selftest fuzz fuzz-api)
+stages=(clients release ui-endurance slow-tests measuring-tests gateways kubernetes conformance conformance-envoy
+    without-k8s upgrades jepsen wan-outage enforced recovery sim selftest fuzz fuzz-api)
 
 run() {
     case $1 in
         clients | release | conformance | upgrades | jepsen | sim | selftest | fuzz | fuzz-api) make "$1" ;;
+        conformance-envoy) make conformance PROXY=envoy ;;
         ui-endurance) make ui SCRIPT=endurance.js ;;
         slow-tests) export_programs && ignored_tests 'not test(/(^|::)alone::/)' ;;
         measuring-tests) ignored_tests 'test(/(^|::)alone::/)' --no-capture ;;
+        gateways) gateway_tests weft && gateway_tests envoy && gateway_tests swapped ;;
         kubernetes) make kubernetes FULL=1 ;;
         without-k8s) cargo clippy -p weft --no-default-features --locked --target-dir "$CARGO_TARGET_DIR/check" -- -D warnings ;;
         wan-outage | enforced | recovery) make jepsen ONLY="$1" ;;
@@ -35,6 +37,12 @@ export_programs() {
 # Runs the tests marked #[ignore] that need no Kubernetes cluster: ignored_tests FILTER [FLAG...]
 ignored_tests() {
     scripts/test.sh --run-ignored only -E "($1) and not binary(kubernetes)" "${@:2}"
+}
+
+# Runs the tests that have gateways with another combination of proxies: gateway_tests weft|envoy|swapped
+gateway_tests() {
+    WEFT_PROXIES=$1 scripts/test.sh -E 'binary(federation_calls) | (binary(cluster) & test(/^peering::|::sealing::/))
+        | (binary(e2e) & test(/gateway|^timeouts::|^answers_agree::/))'
 }
 
 resume=

@@ -8,7 +8,7 @@ stage() {
     shift
     { "$@" 2>&1 </dev/null | tee "${results:?}/$name.log" | sed -u "s/^/[$name] /"; } || result=FAILED
     local took=$((SECONDS - start))
-    printf '%-16s %-7s %3d min %02d s\n' "$name" $result $((took / 60)) $((took % 60)) | tee -a "$results/table"
+    printf '%-17s %-7s %3d min %02d s\n' "$name" $result $((took / 60)) $((took % 60)) | tee -a "$results/table"
     [ $result = passed ]
 }
 
@@ -22,6 +22,6 @@ report() {
     done
     echo
     cat "$results/table"
-    printf '%-24s %3d min %02d s\n' "this run" $((SECONDS / 60)) $((SECONDS % 60))
+    printf '%-25s %3d min %02d s\n' "this run" $((SECONDS / 60)) $((SECONDS % 60))
     [ ${#failed[@]} = 0 ]
 }

@@ -99,11 +99,12 @@ impl Datacenter {
         self.start_gateway_at("gateway", 8443, more);
     }
 
-    /// Starts a mesh gateway on this port. Its WAN address has the next port.
+    /// Starts a mesh gateway on this port: weft's own proxy in `dc2`, and Envoy elsewhere. Its WAN address has the next port.
     pub fn start_gateway_at(&mut self, id: &str, port: u16, more: &str) {
         let addresses = format!("--address {}:{port} --wan-address {}:{}", self.address, self.wan_address, port + 1);
         let flags = format!("--gateway mesh --register --proxy-id {id} {addresses} {more}");
-        self.start_proxy(id, ProxyKind::Envoy, &flags);
+        let proxy = if self.name == "dc2" { ProxyKind::Own } else { ProxyKind::Envoy };
+        self.start_proxy(id, proxy.varied(), &flags);
     }
 
     /// Starts an instance of a service with Envoy as its sidecar. It answers with the name of this datacenter.

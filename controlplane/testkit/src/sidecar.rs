@@ -1,4 +1,4 @@
-//! Sidecars: Envoy, started by `weft connect envoy`, or weft's own proxy. Tests read their state from the admin port.
+//! Sidecars and gateways: Envoy or weft's own proxy. Tests read their state from the admin port.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -24,6 +24,27 @@ pub enum ProxyKind {
 pub struct Sidecar {
     pub process: Process,
     admin: Api,
+}
+
+/// Declares two tests for a function that takes the proxy of its gateways and that of its sidecars: gateways of weft's own
+/// proxy with Envoy as sidecars, and the reverse.
+#[macro_export]
+macro_rules! with_both_proxies {
+    ($test:ident) => {
+        mod $test {
+            use $crate::ProxyKind::{Envoy, Own};
+
+            #[tokio::test]
+            async fn own_gateway() {
+                super::$test(Own.varied(), Envoy.varied()).await;
+            }
+
+            #[tokio::test]
+            async fn envoy_gateway() {
+                super::$test(Envoy.varied(), Own.varied()).await;
+            }
+        }
+    };
 }
 
 impl ProxyKind {
@@ -121,18 +142,6 @@ impl Sidecar {
         Self::envoy_of(scratch, agent, id, &flags)
     }
 
-    /// Registers and starts a gateway with this kind, service name and port, and waits until it is live.
-    pub async fn gateway(scratch: &Scratch, agent: &Agent, kind: &str, name: &str, port: u16, more: &[&str]) -> Self {
-        let address = format!("127.0.0.1:{port}");
-        let flags = [&["--gateway", kind, "--register", "--service", name, "--address", &address], more].concat();
-        Self::envoy_of(scratch, agent, name, &flags).live().await
-    }
-
-    /// Starts the gateway with this kind and ID, which the agent has a registration of, and waits until it is live.
-    pub async fn registered_gateway(scratch: &Scratch, agent: &Agent, kind: &str, id: &str) -> Self {
-        Self::envoy_of(scratch, agent, id, &["--gateway", kind, "--service", id, "--proxy-id", id]).live().await
-    }
-
     fn envoy_of(scratch: &Scratch, agent: &Agent, id: &str, flags: &[&str]) -> Self {
         Self::envoy(&binary(), scratch.path(), id, &[&["--http-addr", &agent.address()], flags].concat())
     }
@@ -166,9 +175,12 @@ impl Sidecar {
         Self::envoy_at(weft, dir, ["--sidecar-for", id], servers).await
     }
 
-    /// Starts Envoy as the mesh gateway that is registered with this ID.
-    pub async fn start_gateway(dir: &Path, id: &str, server: &str) -> Self {
-        Self::envoy_at(&binary(), dir, ["--proxy-id", id], &[server.to_owned()]).await
+    /// Starts the gateway that is registered with this ID.
+    pub async fn start_gateway(proxy: ProxyKind, dir: &Path, id: &str, server: &str) -> Self {
+        match proxy {
+            ProxyKind::Envoy => Self::envoy_at(&binary(), dir, ["--proxy-id", id], &[server.to_owned()]).await,
+            ProxyKind::Own => Self::own_at(dir, ["--proxy-id", id], server).await,
+        }
     }
 
     async fn envoy_at(weft: &Path, dir: &Path, [flag, id]: [&str; 2], servers: &[String]) -> Self {
@@ -179,8 +191,12 @@ impl Sidecar {
 
     /// Starts weft's own proxy as the sidecar of a service that is registered with this agent.
     pub async fn start_own(dir: &Path, id: &str, agent: &str) -> Self {
+        Self::own_at(dir, ["--sidecar-for", id], agent).await
+    }
+
+    async fn own_at(dir: &Path, [flag, id]: [&str; 2], agent: &str) -> Self {
         let http = format!("{agent}:8500");
-        let flags = ["--sidecar-for", id, "--http-addr", &http, "--concurrency", "1", "--state-dir", ""];
+        let flags = [flag, id, "--http-addr", &http, "--concurrency", "1", "--state-dir", ""];
         Self::own(dir, id, free_port(), &flags).live().await
     }
 }

@@ -8,7 +8,8 @@ use std::process::Command;
 use serde_json::{Value, json};
 use weft_settings::MachineToken;
 use weft_testkit::{
-    Backend, Cluster, Process, SECOND, Server, Setup, binary, envoy_binary, free_port, run, tcp, until, until_ok,
+    Backend, Cluster, Process, SECOND, Server, Setup, Sidecar, binary, envoy_binary, free_port, run, tcp, until,
+    until_ok,
 };
 
 /// A server with the files of `weft init`.
@@ -132,6 +133,9 @@ async fn a_machine_acts_only_as_its_node_and_its_services_until_it_is_removed() 
     let _other = dc.join(dc.machine(3, "m2", &dc.token("m2").await, json!([]))).await;
     on(&agent, "services register --name web").await.unwrap();
     on(&agent, "connect envoy --gateway mesh --register --bootstrap").await.unwrap();
+    let flags =
+        format!("--gateway=mesh --register --state-dir= --address={0} --http-addr={0}:8500", agent.setup.address);
+    Sidecar::own(dc.cluster.path(), "gateway", free_port(), &Vec::from_iter(flags.split(' '))).wait_live().await;
     dc.until("/v1/catalog/services", |all| all["web"].is_array() && all["mesh-gateway"].is_array()).await;
     assert!(on(&agent, "services register --name pay").await.unwrap_err().contains("did not name the service"));
     let (web, db) = (service_token(&agent, "web"), service_token(&agent, "db"));

@@ -11,8 +11,8 @@ use tokio::net::TcpStream;
 use weft_model::config_entry::KINDS;
 use weft_model::decode::shape::{Asked, Tracer};
 use weft_testkit::{
-    Agent, Backend, Line, OwnProxy, Paths, Program, Protocol, SECOND, Scratch, Sidecar, call_once, callee, caller,
-    free_port, repository, until, until_ok,
+    Agent, Backend, Line, OwnProxy, Paths, Program, Protocol, ProxyKind, SECOND, Scratch, Sidecar, call_once, callee,
+    caller, free_port, repository, until, until_ok,
 };
 
 /// The ports of `web`'s upstreams, of the API gateway and of the ingress gateway.
@@ -76,7 +76,7 @@ async fn write(agent: &Agent, envoys: &[Sidecar], method: &str, path: &str, entr
     reply.headers.get_all("x-weft-notice").iter().any(|line| line.to_str().unwrap().contains("Envoy closes"))
 }
 
-async fn change_all(own: OwnProxy, words: &[&str]) {
+async fn change_all(own: OwnProxy, gateways: ProxyKind, words: &[&str]) {
     let (scratch, api, db) = (Scratch::new(), patient().await, Backend::tcp("db").await);
     let agent = Agent::dev(&scratch).await;
     let ports =
@@ -95,7 +95,7 @@ async fn change_all(own: OwnProxy, words: &[&str]) {
         proxies.push(own.sidecar_for(&scratch, &agent, service["Name"].as_str().unwrap()).await);
     }
     for (kind, name) in [("api", "edge"), ("ingress", "front"), ("terminating", "out")] {
-        proxies.push(Sidecar::gateway(&scratch, &agent, kind, name, free_port(), &[]).await);
+        proxies.push(gateways.gateway(&scratch, &agent, kind, name, free_port(), &[]).await);
     }
     let mut wrong = Vec::new();
     for (word, change) in changes.into_iter().filter(|(word, _)| words.contains(&word.as_str())) {
@@ -126,14 +126,22 @@ async fn change_all(own: OwnProxy, words: &[&str]) {
 
 #[tokio::test]
 async fn envoy_keeps_calls_unless_a_change_revokes() {
-    change_all(OwnProxy::Neither, &["keeps", "revokes"]).await;
+    change_all(OwnProxy::Neither, ProxyKind::Envoy, &["keeps", "revokes"]).await;
+}
+
+#[tokio::test]
+#[ignore = "takes a minute: make nightly"]
+async fn own_gateways_keep_calls() {
+    for sidecars in [OwnProxy::Both, OwnProxy::Neither] {
+        change_all(sidecars, ProxyKind::Own, &["keeps"]).await;
+    }
 }
 
 #[tokio::test]
 #[ignore = "takes a minute: make nightly"]
 async fn a_write_announces_the_connections_that_envoy_closes() {
-    change_all(OwnProxy::Neither, &["closes"]).await;
-    change_all(OwnProxy::Both, &["keeps"]).await;
+    change_all(OwnProxy::Neither, ProxyKind::Envoy, &["closes"]).await;
+    change_all(OwnProxy::Both, ProxyKind::Envoy, &["keeps"]).await;
 }
 
 /// The fields below a path that none of the values has.

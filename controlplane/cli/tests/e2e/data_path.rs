@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use weft_testkit::Program::{Envoy, Own};
 use weft_testkit::{
-    Agent, Backend, Failure, Http1, OwnProxy, Paths, Protocol, SECOND, Scratch, Sidecar, call_once, callee, caller,
-    free_port, raw, tcp, until, until_ok,
+    Agent, Backend, Failure, Http1, OwnProxy, Paths, Protocol, ProxyKind, SECOND, Scratch, Sidecar, call_once, callee,
+    caller, free_port, raw, tcp, until, until_ok, with_both_proxies,
 };
 
 const HTTP_10: &str = "GET / HTTP/1.0\r\nhost: api\r\n\r\n";
@@ -75,8 +75,8 @@ async fn a_long_idle_time_reaches_the_caller_of_a_tcp_service() {
     assert_eq!(dump.matches(r#""idle_timeout":"7200s""#).count(), 2, "the public listener and the upstream: {dump}");
 }
 
-#[tokio::test]
-async fn gateways_work_behind_a_load_balancer() {
+with_both_proxies!(gateways_work_behind_a_load_balancer);
+async fn gateways_work_behind_a_load_balancer(proxy: ProxyKind, sidecars: ProxyKind) {
     let (scratch, backend, [of_api, of_ingress]) =
         (Scratch::new(), Backend::of_heads().await, [free_port(), free_port()]);
     let agent = Agent::dev(&scratch).await;
@@ -95,10 +95,10 @@ async fn gateways_work_behind_a_load_balancer() {
         agent.write_config(&entry).await;
     }
     agent.register(&callee("api", "api", backend.port, free_port())).await;
-    let mut proxies = vec![Sidecar::own_sidecar_for(&scratch, &agent, "api").await];
+    let mut proxies = vec![sidecars.sidecar_for(&scratch, &agent, "api").await];
     for (kind, name) in [("api", "edge"), ("ingress", "front")] {
         agent.register(&json!({ "Kind": format!("{kind}-gateway"), "Name": name, "Address": "127.0.0.1" })).await;
-        proxies.push(Sidecar::registered_gateway(&scratch, &agent, kind, name).await);
+        proxies.push(proxy.registered_gateway(&scratch, &agent, kind, name).await);
     }
     expect(of_api, &of_size(9), " 431 ").await;
     let secure = with_headers("x-forwarded-proto: https\r\n");
@@ -118,8 +118,11 @@ async fn gateways_work_behind_a_load_balancer() {
     }
 }
 
-#[tokio::test]
-async fn a_terminating_gateway_gets_only_the_calls_for_instances_without_a_sidecar() {
+with_both_proxies!(a_terminating_gateway_gets_only_the_calls_for_instances_without_a_sidecar);
+async fn a_terminating_gateway_gets_only_the_calls_for_instances_without_a_sidecar(
+    proxy: ProxyKind,
+    sidecars: ProxyKind,
+) {
     let (scratch, port) = (Scratch::new(), free_port());
     let (agent, inside, outside) =
         (Agent::dev(&scratch).await, Backend::http("inside").await, Backend::http("outside").await);
@@ -145,9 +148,9 @@ async fn a_terminating_gateway_gets_only_the_calls_for_instances_without_a_sidec
         agent.write_config(&entry).await;
     }
     let _proxies = [
-        Sidecar::registered_gateway(&scratch, &agent, "terminating", "out").await,
-        Sidecar::own_sidecar_for(&scratch, &agent, "inside").await,
-        Sidecar::own_sidecar_for(&scratch, &agent, "web").await,
+        proxy.registered_gateway(&scratch, &agent, "terminating", "out").await,
+        sidecars.sidecar_for(&scratch, &agent, "inside").await,
+        sidecars.sidecar_for(&scratch, &agent, "web").await,
     ];
     expect(port, &HTTP_10.replacen('/', "/new", 1), "inside").await;
     for path in ["/new", "/"].repeat(20) {

@@ -120,7 +120,7 @@ async fn a_caller_that_is_refused_in_the_handshake_is_named_only_if_its_certific
 }
 
 /// Starts `weft tap`, and waits until its only proxy is tapped.
-async fn tap(scratch: &Scratch, agent: &Agent, arguments: &[&str]) -> Process {
+pub(crate) async fn tap(scratch: &Scratch, agent: &Agent, arguments: &[&str]) -> Process {
     let mut command = std::process::Command::new(binary());
     command.arg("tap").args(arguments).args(["--http-addr", &agent.address()]);
     let tap = Process::start(&format!("tap-{}", arguments[0]), &mut command, scratch.path());

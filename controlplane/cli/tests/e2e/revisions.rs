@@ -9,7 +9,7 @@ use weft_testkit::{Agent, Http1, Mesh, OwnProxy, Plan, Protocol, Scratch, run, u
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Runs a command, and checks its exit code and that it prints all these texts.
-async fn try_command(agent: &Agent, command: &str, code: i32, texts: &[&str]) -> Result<(), String> {
+pub(crate) async fn try_command(agent: &Agent, command: &str, code: i32, texts: &[&str]) -> Result<(), String> {
     let address = agent.address();
     let shown = run(&command.split(' ').chain(["--http-addr", &address]).collect::<Vec<_>>()).await;
     let printed = shown.stdout + &shown.stderr;

@@ -1,7 +1,7 @@
 //! The time limits of gRPC calls. The called application never responds, so only a proxy can end a call.
 
 use serde_json::{Value, json};
-use weft_testkit::{Failure, Mesh, OwnProxy, Plan, Protocol, SECOND, Sidecar, free_port, grpc_with, until_ok};
+use weft_testkit::{Failure, Mesh, OwnProxy, Plan, Protocol, ProxyKind, SECOND, free_port, grpc_with, until_ok};
 
 /// Headers with which a caller asks for more time.
 const MORE_TIME: [(&str, &str); 3] = [
@@ -30,7 +30,8 @@ async fn is_limited(port: u16, what: &str) {
 
 /// Starts a gateway whose listener is on `port`, and expects that it limits calls.
 async fn gateway_limits(mesh: &Mesh, kind: &str, name: &str, port: u16) {
-    let _gateway = Sidecar::gateway(&mesh.scratch, &mesh.agent, kind, name, free_port(), &[]).await;
+    let proxy = if mesh.plan.own == OwnProxy::Both { ProxyKind::Envoy } else { ProxyKind::Own };
+    let _gateway = proxy.varied().gateway(&mesh.scratch, &mesh.agent, kind, name, free_port(), &[]).await;
     until_ok(&format!("the {kind} gateway ends a call"), 5 * SECOND, async || exceeds(port, &[]).await).await;
     is_limited(port, kind).await;
 }
@@ -56,9 +57,6 @@ async fn request_timeouts_end_grpc_calls() {
         enforce(&mesh, router("0s")).await;
         enforce(&mesh, resolver("50ms")).await;
         is_limited(mesh.upstream, &format!("{own:?}: the resolver")).await;
-        if own == OwnProxy::Both {
-            continue;
-        }
 
         let [ingress, api] = std::array::from_fn(|_| free_port());
         let listener = json!({ "Port": ingress, "Protocol": "grpc", "Services": [{ "Name": "api" }] });

@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use weft_testkit::{
-    Agent, Backend, OwnProxy, Process, SECOND, Scratch, binary, free_port, in_own_network, run, test_name, until_ok,
+    Agent, Backend, OwnProxy, Process, ProxyKind, SECOND, Scratch, binary, free_port, in_own_network, run, test_name,
+    until_ok,
 };
 
 const HERE: &str = "10.77.0.1";
@@ -296,8 +297,9 @@ async fn destinations_pass_a_gateway(own: OwnProxy) {
     agent.write_config(&json!({ "Kind": "service-resolver", "Name": "other" })).await;
     agent.put("/v1/internal/service-virtual-ip", &json!({ "Service": "other", "ManualVIPs": ["10.1.0.1"] })).await;
     agent.register(&weft_testkit::caller("web", free_port(), &json!([]))).await;
-    let gateway = weft_testkit::Sidecar::gateway(&scratch, &agent, "terminating", "out", free_port(), &[]).await;
-    gateway.wait_for("LOGICAL_DNS").await;
+    let proxy = if own == OwnProxy::Both { ProxyKind::Envoy } else { ProxyKind::Own };
+    let gateway = proxy.varied().gateway(&scratch, &agent, "terminating", "out", free_port(), &[]).await;
+    gateway.wait_for(if proxy.varied() == ProxyKind::Envoy { "LOGICAL_DNS" } else { "localhost" }).await;
     let _web = own.sidecar_for(&scratch, &agent, "web").await;
     let flags =
         format!("connect redirect-traffic --proxy-id web-sidecar-proxy --proxy-uid 0 --http-addr {}", agent.address());

@@ -1,7 +1,9 @@
 //! `web` in dc1 calls services in dc2.
 
 use serde_json::{Value, json};
-use weft_testkit::{Datacenter, Federation, Protocol, ProxyKind, SECOND, Upstream, print_times, until_ok};
+use weft_testkit::{
+    BackgroundCalls, Datacenter, Federation, Protocol, ProxyKind, SECOND, Upstream, print_times, until, until_ok,
+};
 
 /// The number of connections that a mesh gateway has forwarded to the clusters whose names begin like this.
 async fn forwarded(datacenter: &Datacenter, cluster: &str) -> u64 {
@@ -133,4 +135,27 @@ async fn a_mesh_gateway_enforces_the_limits_of_its_service_defaults() {
     })
     .await;
     upstream.until_answered_by("dc2").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_call_fails_during_the_hot_restart_of_a_mesh_gateway() {
+    if ProxyKind::Own.varied() == ProxyKind::Envoy {
+        return;
+    }
+    let federation = Federation::new().await;
+    let [mut dc1, mut dc2] = federation.start().await;
+    dc1.define("db", Protocol::Tcp).await;
+    dc2.start_service_with("db", Protocol::Tcp, ProxyKind::Own, "dc2").await;
+    dc2.start_gateway("");
+    let upstream = Upstream::new("db", Protocol::Tcp, "dc2", "remote").patient();
+    // Envoy opens a connection through the gateway for each call.
+    dc1.start_caller("web", ProxyKind::Envoy, std::slice::from_ref(&upstream)).await;
+    upstream.until_steady("dc2", 10).await;
+
+    let calls = BackgroundCalls::tcp(upstream.port);
+    dc2.start_gateway("--hot-restart");
+    let is_replaced = async || dc2.proxy("gateway").log().contains("another process has taken over");
+    until("the new process has taken over", 5 * SECOND, is_replaced).await;
+    upstream.until_steady("dc2", 10).await;
+    calls.end().await.assert_none_failed();
 }

@@ -59,7 +59,8 @@ fn each_enforced_field_names_tests_with_real_proxies() {
     for (path, treatment) in TABLE.values().flatten() {
         match treatment.split_whitespace().collect::<Vec<_>>().as_slice() {
             ["enforced", tests @ ..] if !tests.is_empty() => {
-                let is_missing = |test: &&&str| !sources.contains(&format!("]\nasync fn {test}()"));
+                let forms = |test: &str| [format!("]\nasync fn {test}()"), format!("with_both_proxies!({test});")];
+                let is_missing = |test: &&&str| !forms(test).iter().any(|form| sources.contains(form));
                 wrong.extend(tests.iter().filter(is_missing).map(|test| format!("there is no test {test}")));
             }
             ["refused" | "supported" | NOTICE] => {}

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
-use weft_testkit::{Cluster, Server, Sidecar, free_port, until_ok};
+use weft_testkit::{Cluster, ProxyKind, Server, Sidecar, free_port, until_ok};
 
 use super::{SECOND, datacenter, ok, send, until};
 use crate::sealing::{files, key_file, ring, sealed_by};
@@ -79,7 +79,8 @@ async fn the_keys_of_certificates_are_sealed_in_all_datacenters_and_open_only_wi
     ok(secondary, "PUT", "/v1/config", &json!({"Kind": "api-gateway", "Name": "edge", "Listeners": [listener]})).await;
     let gateway = json!({"Kind": "api-gateway", "Name": "edge", "Address": "127.0.0.1"});
     ok(secondary, "PUT", "/v1/agent/service/register", &gateway).await;
-    let envoy = Sidecar::start_gateway(cluster.path(), "edge", &secondary.setup.address).await;
+    let gateway =
+        Sidecar::start_gateway(ProxyKind::Own.varied(), cluster.path(), "edge", &secondary.setup.address).await;
     let lacks = format!("lacks the sealing key {}", ring(1).first_id().unwrap());
     for path in ["/v1/config/api-gateway/edge", "/v1/weft/proxies"] {
         until(secondary, path, |answer| answer.to_string().contains(&lacks)).await;
@@ -92,9 +93,9 @@ async fn the_keys_of_certificates_are_sealed_in_all_datacenters_and_open_only_wi
     restart(&mut cluster.servers[1]).await;
     for name in ["old.test", "new.test"] {
         let serves = async || {
-            Some(envoy.certificates().await.to_string()).filter(|all| all.contains(name)).ok_or_else(String::new)
+            Some(gateway.certificates().await.to_string()).filter(|all| all.contains(name)).ok_or_else(String::new)
         };
-        until_ok("Envoy has accepted the certificate with its key", 20 * SECOND, serves).await;
+        until_ok("the gateway has accepted the certificate with its key", 20 * SECOND, serves).await;
     }
     for entry in [&old, &new] {
         assert_eq!(files_with_key(&cluster.servers[1], entry), Vec::<PathBuf>::new());

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType};
 use serde_json::{Value, json};
-use weft_testkit::{Backend, Server, Sidecar, call_once, free_port, until_ok};
+use weft_testkit::{Backend, ProxyKind, Server, Sidecar, call_once, free_port, until_ok};
 
 use super::{WAIT, export, get, peer, put, two_clusters, until, weft};
 
@@ -17,10 +17,10 @@ pub(super) async fn register(server: &Server, name: &str, port: u16, upstreams: 
     public
 }
 
-pub(super) async fn gateway(dir: &Path, server: &Server, id: &str) -> Sidecar {
+pub(super) async fn gateway(proxy: ProxyKind, dir: &Path, server: &Server, id: &str) -> Sidecar {
     let service = json!({"Kind": "mesh-gateway", "Name": id, "Address": "127.0.0.1", "Port": free_port()});
     put(server, "/v1/agent/service/register", service).await;
-    Sidecar::start_gateway(dir, id, &server.setup.address).await
+    Sidecar::start_gateway(proxy.varied(), dir, id, &server.setup.address).await
 }
 
 pub(super) async fn envoy(dir: &Path, server: &Server, id: &str) -> Sidecar {
@@ -96,7 +96,7 @@ async fn services_call_a_peer_through_gateways_as_its_intentions_allow() {
     configure(east, "service-defaults", "api", json!({"Protocol": "http"})).await;
     configure(east, "mesh", "mesh", json!({"Peering": {"PeerThroughMeshGateways": true}})).await;
     export(east, "customer", &["api", "db"]).await;
-    let _east_gateway = gateway(dir, east, "east-gateway").await;
+    let _east_gateway = gateway(ProxyKind::Own, dir, east, "east-gateway").await;
     peer(east, west).await;
     assert!(!get(west, "/v1/peering/supplier").await["PeerServerAddresses"].to_string().contains(":8300"));
     let (web, api, db, _cron, _west_gateway) = tokio::join!(
@@ -104,7 +104,7 @@ async fn services_call_a_peer_through_gateways_as_its_intentions_allow() {
         envoy(dir, east, "api"),
         Sidecar::start_own(dir, "db", &east.setup.address),
         Sidecar::start_own(dir, "cron", &west.setup.address),
-        gateway(dir, west, "west-gateway"),
+        gateway(ProxyKind::Envoy, dir, west, "west-gateway"),
     );
 
     // The server name and the intentions have the exporter's name for the importer. A source without a peer is another one.
@@ -224,7 +224,7 @@ async fn a_namespace_is_exported_and_admitted_by_its_wildcard() {
     }
     configure(east, "service-defaults", "shop/api", json!({"Protocol": "http"})).await;
     export(east, "customer", &["*", "shop/*"]).await;
-    let _gateway = gateway(dir, east, "east-gateway").await;
+    let _gateway = gateway(ProxyKind::Own, dir, east, "east-gateway").await;
     peer(east, west).await;
     let _sidecars =
         tokio::join!(envoy(dir, west, "bank/web"), Sidecar::start_own(dir, "shop/api", &east.setup.address));

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use serde_json::{Value, json};
-use weft_testkit::{Backend, BackgroundCalls, Http1, Server, Sidecar, free_port, tcp, until_ok};
+use weft_testkit::{Backend, BackgroundCalls, Http1, ProxyKind, Server, Sidecar, free_port, tcp, until_ok};
 
 use super::calls::{configure, envoy, gateway, register};
 use super::{WAIT, export, peer, put, two_clusters, weft};
@@ -17,7 +17,7 @@ pub(super) async fn terminating(dir: &Path, server: &Server, instances: &[(&str,
     configure(server, "terminating-gateway", "exit", json!({"Services": [{"Name": "*"}]})).await;
     let service = json!({"Kind": "terminating-gateway", "Name": "exit", "Address": "127.0.0.1", "Port": free_port()});
     put(server, "/v1/agent/service/register", service).await;
-    Sidecar::start_gateway(dir, "exit", &server.setup.address).await
+    Sidecar::start_gateway(ProxyKind::Own.varied(), dir, "exit", &server.setup.address).await
 }
 
 /// Waits until a path gets an answer that begins with `wanted` on all ports.
@@ -63,7 +63,7 @@ async fn the_routes_of_the_exporter_come_and_go_without_a_failed_call() {
     export(east, "customer", &["api", "store"]).await;
     let linked = [("legacy", "blue", &blue), ("legacy", "green", &green), ("db", "db", &db)];
     let _proxies = tokio::join!(
-        gateway(dir, east, "gateway"),
+        gateway(ProxyKind::Own, dir, east, "gateway"),
         terminating(dir, east, &linked),
         Sidecar::start_own(dir, "api", &east.setup.address),
         envoy(dir, east, "next"),

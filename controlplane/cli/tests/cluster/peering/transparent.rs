@@ -49,7 +49,7 @@ async fn virtual_addresses_lead_across_borders() {
     }
     let linked = [("billing", "billing", &linked)];
     let _proxies = tokio::join!(
-        gateway(dir, east, "gateway"),
+        gateway(ProxyKind::Envoy, dir, east, "gateway"),
         terminating(dir, here, &linked),
         Sidecar::start_own(dir, "api", &east.setup.address),
         envoy(dir, here, "web"),

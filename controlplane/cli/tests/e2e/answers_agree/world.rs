@@ -4,7 +4,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 use weft_testkit::{
-    Agent, Backend, Http1, OwnProxy, SECOND, Scratch, Sidecar, caller, closing_tcp, free_port, tcp, until,
+    Agent, Backend, Http1, OwnProxy, ProxyKind, SECOND, Scratch, Sidecar, caller, closing_tcp, free_port, tcp, until,
 };
 
 use super::policy::{CALLERS, GATEWAY, HTTP, Policy, TCP, VIRTUAL};
@@ -81,7 +81,7 @@ impl World {
         let sidecars = names.map(|(at, name)| {
             [OwnProxy::Both, OwnProxy::Neither][(first + at) % 2].sidecar_for(&scratch, &agent, name)
         });
-        let gateway = Sidecar::gateway(&scratch, &agent, "api", GATEWAY, free_port(), &[]);
+        let gateway = ProxyKind::Own.varied().gateway(&scratch, &agent, "api", GATEWAY, free_port(), &[]);
         let (mut proxies, gateway) = tokio::join!(futures::future::join_all(sidecars), gateway);
         proxies.push(gateway);
         Self { probes, _proxies: proxies, _backends: backends, agent, _scratch: scratch }

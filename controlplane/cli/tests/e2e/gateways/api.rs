@@ -6,7 +6,9 @@ use std::time::SystemTime;
 use base64::Engine as _;
 use serde_json::{Value, json};
 use weft_jwt::Signer;
-use weft_testkit::{Agent, Http1, Identity, SECOND, Scratch, Sidecar, free_port, tcp, until, until_ok};
+use weft_testkit::{
+    Agent, Http1, Identity, ProxyKind, SECOND, Scratch, free_port, tcp, until, until_ok, with_both_proxies,
+};
 
 use super::{Authority, Client, Service, containing, mesh_root, until_healthy};
 use crate::revisions::{expect, newest};
@@ -23,15 +25,17 @@ pub(super) fn inline(name: &str, identity: &Identity) -> Value {
     json!({ "Kind": "inline-certificate", "Name": name, "Certificate": identity.chain, "PrivateKey": identity.key })
 }
 
-#[tokio::test]
-async fn the_rollback_of_deleted_routes_brings_their_traffic_back() {
+with_both_proxies!(the_rollback_of_deleted_routes_brings_their_traffic_back);
+async fn the_rollback_of_deleted_routes_brings_their_traffic_back(proxy: ProxyKind, sidecars: ProxyKind) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
-    let _services =
-        (Service::start(&scratch, &agent, "web", "http").await, Service::start(&scratch, &agent, "db", "tcp").await);
+    let _services = (
+        Service::behind(sidecars, &scratch, &agent, "web", "http").await,
+        Service::behind(sidecars, &scratch, &agent, "db", "tcp").await,
+    );
     agent.write_config(&json!({ "Kind": "service-defaults", "Name": "absent", "Protocol": "http" })).await;
     let [http, stream] = std::array::from_fn(|_| free_port());
-    let _gateway = Sidecar::gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
+    let _gateway = proxy.gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
     let listeners = json!([
         { "Name": "http", "Port": http, "Protocol": "http" }, { "Name": "db", "Port": stream, "Protocol": "tcp" },
     ]);
@@ -71,16 +75,16 @@ async fn the_rollback_of_deleted_routes_brings_their_traffic_back() {
     }
 }
 
-#[tokio::test]
-async fn an_api_gateway_routes_by_host_path_weight_and_token() {
+with_both_proxies!(an_api_gateway_routes_by_host_path_weight_and_token);
+async fn an_api_gateway_routes_by_host_path_weight_and_token(proxy: ProxyKind, sidecars: ProxyKind) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
-    let _web = Service::start(&scratch, &agent, "web", "http").await;
-    let _shop = Service::start(&scratch, &agent, "shop", "http2").await;
-    let _db = Service::start(&scratch, &agent, "db", "tcp").await;
+    let _web = Service::behind(sidecars, &scratch, &agent, "web", "http").await;
+    let _shop = Service::behind(sidecars, &scratch, &agent, "shop", "http2").await;
+    let _db = Service::behind(sidecars, &scratch, &agent, "db", "tcp").await;
     let [http, stream] = std::array::from_fn(|_| free_port());
     // The registered port is first that of `/ready`, and then that of a listener.
-    let _gateway = Sidecar::gateway(&scratch, &agent, "api", "edge", http, &[]).await;
+    let _gateway = proxy.gateway(&scratch, &agent, "api", "edge", http, &[]).await;
     until_healthy(&agent, "edge").await;
     let listeners = json!([
         { "Name": "http", "Port": http, "Protocol": "http" }, { "Name": "db", "Port": stream, "Protocol": "tcp" },
@@ -145,11 +149,11 @@ async fn an_api_gateway_routes_by_host_path_weight_and_token() {
     }
 }
 
-#[tokio::test]
-async fn an_api_gateway_chooses_and_renews_certificates() {
+with_both_proxies!(an_api_gateway_chooses_and_renews_certificates);
+async fn an_api_gateway_chooses_and_renews_certificates(proxy: ProxyKind, sidecars: ProxyKind) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
-    let _web = Service::start(&scratch, &agent, "web", "http").await;
+    let _web = Service::behind(sidecars, &scratch, &agent, "web", "http").await;
     let (first, second) = (Authority::new(), Authority::new());
     let (pem, missing) = (scratch.path().join("c.pem"), scratch.path().join("missing.pem"));
     let install = |identity: Identity| {
@@ -177,7 +181,7 @@ async fn an_api_gateway_chooses_and_renews_certificates() {
     ];
     agent.write_config(&json!({ "Kind": "api-gateway", "Name": "edge", "Listeners": listeners })).await;
     agent.write_config(&route("all", &["a.test", "b.test", "c.test"], &json!([rule("prefix", "/", "web")]))).await;
-    let gateway = Sidecar::gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
+    let gateway = proxy.gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
 
     let root = mesh_root(&agent).await;
     let client = |port, host, ca| Client { port, host, ca: Some(ca) };
@@ -199,11 +203,11 @@ async fn an_api_gateway_chooses_and_renews_certificates() {
     assert!(refused.text().contains("PrivateKey: the key does not belong"), "{}", refused.text());
 }
 
-#[tokio::test]
-async fn claims_of_override_default_and_route_all_hold() {
+with_both_proxies!(claims_of_override_default_and_route_all_hold);
+async fn claims_of_override_default_and_route_all_hold(proxy: ProxyKind, sidecars: ProxyKind) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
-    let _web = Service::start(&scratch, &agent, "web", "http").await;
+    let _web = Service::behind(sidecars, &scratch, &agent, "web", "http").await;
     let (port, signer) = (free_port(), Signer::new("one"));
     let keys = base64::engine::general_purpose::STANDARD.encode(signer.key_set().to_string());
     let provider = json!({ "Kind": "jwt-provider", "Name": "users", "JSONWebKeySet": { "Local": { "JWKS": keys } } });
@@ -217,7 +221,7 @@ async fn claims_of_override_default_and_route_all_hold() {
     let mut admin = rule("prefix", "/admin", "web");
     admin["Filters"] = policy(&["perms", "role"], "admin");
     agent.write_config(&route("site", &[], &json!([rule("prefix", "/", "web"), admin]))).await;
-    let _gateway = Sidecar::gateway(&scratch, &agent, "api", "edge", port, &[]).await;
+    let _gateway = proxy.gateway(&scratch, &agent, "api", "edge", port, &[]).await;
 
     let expires = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs() + 600;
     let bearer = |audience: &str, role: Option<&str>| {

@@ -2,18 +2,20 @@
 
 use rcgen::KeyPair;
 use serde_json::json;
-use weft_testkit::{Agent, SECOND, Scratch, Sidecar, closing_tcp, free_port, tcp, until, until_ok};
+use weft_testkit::{
+    Agent, ProxyKind, SECOND, Scratch, closing_tcp, free_port, tcp, until, until_ok, with_both_proxies,
+};
 
 use super::{Client, Service, containing, mesh_root, until_healthy};
 use crate::refusals::until_counted;
 
-#[tokio::test]
-async fn an_ingress_gateway_exposes_services_by_port_and_host() {
+with_both_proxies!(an_ingress_gateway_exposes_services_by_port_and_host);
+async fn an_ingress_gateway_exposes_services_by_port_and_host(proxy: ProxyKind, sidecars: ProxyKind) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
-    let _web = Service::start(&scratch, &agent, "web", "http").await;
-    let _shop = Service::start(&scratch, &agent, "shop", "http2").await;
-    let _db = Service::start(&scratch, &agent, "db", "tcp").await;
+    let _web = Service::behind(sidecars, &scratch, &agent, "web", "http").await;
+    let _shop = Service::behind(sidecars, &scratch, &agent, "shop", "http2").await;
+    let _db = Service::behind(sidecars, &scratch, &agent, "db", "tcp").await;
     let [ready, single, several, secure, stream] = std::array::from_fn(|_| free_port());
     let entry = |host: &str| {
         let shop = json!({ "Name": "shop", "Hosts": [format!("{host}:443")], "ResponseHeaders": { "Set": { "x-via": "edge" } } });
@@ -25,7 +27,7 @@ async fn an_ingress_gateway_exposes_services_by_port_and_host() {
         ] })
     };
     agent.write_config(&entry("shop.test")).await;
-    let _gateway = Sidecar::gateway(&scratch, &agent, "ingress", "edge", ready, &[]).await;
+    let _gateway = proxy.gateway(&scratch, &agent, "ingress", "edge", ready, &[]).await;
     until_healthy(&agent, "edge").await;
     let plain = |port, host| Client { port, host, ca: None };
     plain(ready, "localhost").expect("/ready", "", "200 OK").await;

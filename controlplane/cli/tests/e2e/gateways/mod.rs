@@ -1,9 +1,10 @@
-//! Ingress, API and terminating gateways: real Envoys, which `weft connect envoy --gateway --register` starts.
+//! Ingress, API and terminating gateways: weft's own proxy and Envoy, started with `--gateway --register`.
 
 mod api;
 mod client_limits;
 mod host_names;
 mod ingress;
+mod own_proxy;
 mod terminating;
 mod tls;
 
@@ -16,9 +17,11 @@ use rustls_pki_types::{CertificateDer, ServerName};
 use serde_json::json;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use weft_testkit::{Agent, Backend, Identity, SECOND, Scratch, Sidecar, callee, exchange, free_port, until_ok};
+use weft_testkit::{
+    Agent, Backend, Identity, ProxyKind, SECOND, Scratch, Sidecar, callee, exchange, free_port, until_ok,
+};
 
-/// A service in the mesh, behind weft's own proxy.
+/// A service in the mesh, with its sidecar.
 struct Service {
     _backend: Backend,
     _sidecar: Sidecar,
@@ -26,10 +29,14 @@ struct Service {
 
 impl Service {
     async fn start(scratch: &Scratch, agent: &Agent, name: &str, protocol: &str) -> Self {
+        Self::behind(ProxyKind::Own, scratch, agent, name, protocol).await
+    }
+
+    async fn behind(sidecar: ProxyKind, scratch: &Scratch, agent: &Agent, name: &str, protocol: &str) -> Self {
         agent.write_config(&json!({ "Kind": "service-defaults", "Name": name, "Protocol": protocol })).await;
         let backend = if protocol == "tcp" { Backend::tcp(name).await } else { Backend::http(name).await };
         agent.register(&callee(name, name, backend.port, free_port())).await;
-        Self { _backend: backend, _sidecar: Sidecar::own_sidecar_for(scratch, agent, name).await }
+        Self { _backend: backend, _sidecar: sidecar.sidecar_for(scratch, agent, name).await }
     }
 }
 

@@ -13,7 +13,10 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
-use weft_testkit::{Agent, Backend, SECOND, Scratch, Sidecar, Xds, caller, closing_tcp, free_port, tcp, until_ok};
+use weft_testkit::{
+    Agent, Backend, ProxyKind, SECOND, Scratch, Sidecar, caller, closing_tcp, free_port, tcp, until_ok,
+    with_both_proxies,
+};
 
 use super::{Authority, Client, containing, until_healthy};
 
@@ -69,8 +72,11 @@ async fn tls_in_front_of(backend: u16, authority: &Authority, host: &str) -> u16
     port
 }
 
-#[tokio::test]
-async fn a_terminating_gateway_enforces_intentions_for_the_services_of_its_token() {
+with_both_proxies!(a_terminating_gateway_enforces_intentions_for_the_services_of_its_token);
+async fn a_terminating_gateway_enforces_intentions_for_the_services_of_its_token(
+    proxy: ProxyKind,
+    sidecars: ProxyKind,
+) {
     let scratch = Scratch::new();
     let acl = format!(
         "acl {{ enabled = true default_policy = \"deny\" tokens {{ initial_management = \"{MANAGEMENT}\" default = \"{MANAGEMENT}\" }} }}"
@@ -99,8 +105,8 @@ async fn a_terminating_gateway_enforces_intentions_for_the_services_of_its_token
     agent.write_config(&json!({ "Kind": "service-defaults", "Name": "billing", "Protocol": "http" })).await;
     agent.write_config(&json!({ "Kind": "terminating-gateway", "Name": "out", "Services": [{ "Name": "*" }] })).await;
     let [db, secret, http] = register_caller(&agent, "web", ["db", "vault", "billing"]).await;
-    let _web = Sidecar::own_sidecar_for(&scratch, &agent, "web").await;
-    let _gateway = Sidecar::gateway(&scratch, &agent, "terminating", "out", free_port(), &["--token", GATEWAY]).await;
+    let _web = sidecars.sidecar_for(&scratch, &agent, "web").await;
+    let _gateway = proxy.gateway(&scratch, &agent, "terminating", "out", free_port(), &["--token", GATEWAY]).await;
     until_healthy(&agent, "out").await;
     for (service, wanted) in [("db", "out"), ("web", "web-sidecar-proxy")] {
         let found = agent.get(&format!("/v1/health/connect/{service}")).await;
@@ -147,8 +153,8 @@ async fn a_terminating_gateway_enforces_intentions_for_the_services_of_its_token
     }
 }
 
-#[tokio::test]
-async fn a_terminating_gateway_originates_tls_and_demands_the_name() {
+with_both_proxies!(a_terminating_gateway_originates_tls_and_demands_the_name);
+async fn a_terminating_gateway_originates_tls_and_demands_the_name(proxy: ProxyKind, sidecars: ProxyKind) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let (authority, backend) = (Authority::new(), Backend::tcp("bank").await);
@@ -173,10 +179,10 @@ async fn a_terminating_gateway_originates_tls_and_demands_the_name() {
         linked.push(json!({ "Name": name, "SNI": sni, "CAFile": ca, "CertFile": certificate, "KeyFile": key }));
     }
     agent.write_config(&json!({ "Kind": "terminating-gateway", "Name": "out", "Services": linked })).await;
-    let gateway = Sidecar::gateway(&scratch, &agent, "terminating", "out", free_port(), &[]).await;
+    let gateway = proxy.gateway(&scratch, &agent, "terminating", "out", free_port(), &[]).await;
     until_healthy(&agent, "out").await;
     let [by_sni, by_address, refused @ ..] = register_caller(&agent, "web", services.each_ref().map(|it| it.0)).await;
-    let _web = Sidecar::sidecar_for(&scratch, &agent, "web", Xds::Delta).await;
+    let _web = sidecars.sidecar_for(&scratch, &agent, "web").await;
 
     until_answer(by_sni, "bank hello").await;
     until_answer(by_address, "bank hello").await;
@@ -190,20 +196,20 @@ async fn a_terminating_gateway_originates_tls_and_demands_the_name() {
     })
     .await;
     assert_eq!(backend.seen(), seen);
-    // The file that Envoy cannot read delays no other change.
+    // The file that the gateway cannot read delays no other change.
     agent.intend("web", "by-sni", "deny").await;
     until_ok("the intention holds", SECOND, async || closing_tcp(by_sni).await).await;
 }
 
-#[tokio::test]
-async fn the_own_proxy_calls_a_linked_service_whose_name_dns_does_not_allow() {
+with_both_proxies!(the_own_proxy_calls_a_linked_service_whose_name_dns_does_not_allow);
+async fn the_own_proxy_calls_a_linked_service_whose_name_dns_does_not_allow(proxy: ProxyKind, _: ProxyKind) {
     let (scratch, backend) = (Scratch::new(), Backend::tcp("db").await);
     let agent = Agent::dev(&scratch).await;
     external(&agent, "db-", ("127.0.0.1", backend.port), "1").await;
     agent.write_config(&json!({ "Kind": "terminating-gateway", "Name": "out", "Services": [{ "Name": "*" }] })).await;
     let [port] = register_caller(&agent, "web", ["db-"]).await;
     let _web = Sidecar::own_sidecar_for(&scratch, &agent, "web").await;
-    let _gateway = Sidecar::gateway(&scratch, &agent, "terminating", "out", free_port(), &[]).await;
+    let _gateway = proxy.gateway(&scratch, &agent, "terminating", "out", free_port(), &[]).await;
     until_healthy(&agent, "out").await;
     until_answer(port, "db").await;
 }

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use weft_testkit::{Agent, Identity, SECOND, Scratch, Sidecar, any_server, callee, exchange, free_port, tcp, until_ok};
+use weft_testkit::{
+    Agent, Identity, ProxyKind, SECOND, Scratch, Sidecar, any_server, callee, exchange, free_port, tcp, until_ok,
+    with_both_proxies,
+};
 
 use super::api::{inline, rule};
 use super::{Authority, Client, Service, containing};
@@ -21,13 +24,18 @@ async fn route(agent: &Agent, listener: &str, mut fields: Value) {
 }
 
 /// Starts `web`, and `secure`, whose application is the returned listener: it serves `web` with TLS for `app.a.test`.
-async fn services(scratch: &Scratch, agent: &Agent, authority: &Authority) -> (Value, (Service, Sidecar)) {
-    let (web, port) = (Service::start(scratch, agent, "web", "http").await, free_port());
+async fn services(
+    sidecars: ProxyKind,
+    scratch: &Scratch,
+    agent: &Agent,
+    authority: &Authority,
+) -> (Value, (Service, Sidecar)) {
+    let (web, port) = (Service::behind(sidecars, scratch, agent, "web", "http").await, free_port());
     agent.register(&callee("secure", "secure", port, free_port())).await;
     agent.write_config(&inline("app", &authority.issue("app.a.test"))).await;
     route(agent, "app", json!({ "Rules": [rule("prefix", "/", "web")] })).await;
     let tls = json!({ "ServerName": "app.a.test", "Certificates": [{ "Name": "app" }] });
-    (listener("app", port, "http", &tls), (web, Sidecar::own_sidecar_for(scratch, agent, "secure").await))
+    (listener("app", port, "http", &tls), (web, sidecars.sidecar_for(scratch, agent, "secure").await))
 }
 
 async fn get_as(port: u16, name: &'static str, identity: Option<&Identity>) -> Result<String, String> {
@@ -37,13 +45,15 @@ async fn get_as(port: u16, name: &'static str, identity: Option<&Identity>) -> R
     containing(exchange(&mut stream, b"GET / HTTP/1.1\r\nhost: a.test\r\n\r\n").await?, "web GET /")
 }
 
-#[tokio::test]
-async fn listeners_share_a_port_by_server_name() {
+with_both_proxies!(listeners_share_a_port_by_server_name);
+async fn listeners_share_a_port_by_server_name(proxy: ProxyKind, sidecars: ProxyKind) {
     let (scratch, inner, outer) = (Scratch::new(), Authority::new(), Authority::new());
     let agent = Agent::dev(&scratch).await;
-    let (app, _services) = services(&scratch, &agent, &inner).await;
-    let _tcp =
-        [Service::start(&scratch, &agent, "one", "tcp").await, Service::start(&scratch, &agent, "two", "tcp").await];
+    let (app, _services) = services(sidecars, &scratch, &agent, &inner).await;
+    let _tcp = [
+        Service::behind(sidecars, &scratch, &agent, "one", "tcp").await,
+        Service::behind(sidecars, &scratch, &agent, "two", "tcp").await,
+    ];
     let (port, split, site) = (free_port(), free_port(), json!([{ "Name": "site" }]));
     agent.write_config(&inline("site", &outer.issue("*.a.test"))).await;
     let listeners = [
@@ -65,7 +75,7 @@ async fn listeners_share_a_port_by_server_name() {
     route(&agent, "through", json!({ "Services": [{ "Name": "secure" }] })).await;
     route(&agent, "split", json!({ "Services": [{ "Name": "one", "Weight": 2 }, { "Name": "two", "Weight": 1 }] }))
         .await;
-    let _gateway = Sidecar::gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
+    let _gateway = proxy.gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
 
     let client = |host, ca| Client { port, host, ca: Some(ca) };
     client("x.a.test", &outer.pem).expect("/wide", "", "web GET /wide").await;
@@ -81,11 +91,11 @@ async fn listeners_share_a_port_by_server_name() {
     }
 }
 
-#[tokio::test]
-async fn a_gateway_verifies_backends_with_tls() {
+with_both_proxies!(a_gateway_verifies_backends_with_tls);
+async fn a_gateway_verifies_backends_with_tls(proxy: ProxyKind, sidecars: ProxyKind) {
     let (scratch, authority, other) = (Scratch::new(), Authority::new(), Authority::new());
     let agent = Agent::dev(&scratch).await;
-    let ((app, _services), port) = (services(&scratch, &agent, &authority).await, free_port());
+    let ((app, _services), port) = (services(sidecars, &scratch, &agent, &authority).await, free_port());
     let cases = [
         ("valid", "app.a.test", &authority, json!([]), "web GET"),
         ("named", "app.a.test", &authority, json!(["spiffe://a.test/x", "app.a.test"]), "web GET"),
@@ -105,7 +115,7 @@ async fn a_gateway_verifies_backends_with_tls() {
     let mut entry = json!({ "Kind": "api-gateway", "Name": "edge", "Listeners": listeners, "TLSBackends": backends });
     agent.write_config(&entry).await;
     route(&agent, "front", json!({ "Rules": rules })).await;
-    let _gateway = Sidecar::gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
+    let _gateway = proxy.gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
 
     let client = Client { port, host: "a.test", ca: None };
     for (name, .., wanted) in cases {

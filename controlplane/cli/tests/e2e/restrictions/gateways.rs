@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use rustls::version::{TLS12, TLS13};
-use weft_testkit::{Backend, Handshake, Scratch, Sidecar, caller, raw, tcp};
+use weft_testkit::{Backend, Handshake, ProxyKind, Scratch, caller, raw, tcp, with_both_proxies};
 
 use super::ext_authz::{by_grpc, decide};
 use super::*;
@@ -15,6 +15,17 @@ fn answering(status: u16, proxy_type: &str) -> Value {
     json!({ "Name": "builtin/lua", "Required": true, "Arguments": { "Script": script, "ProxyType": proxy_type } })
 }
 
+/// Waits until the script answers with 418. weft's own proxy runs no scripts, and so has to refuse the request.
+async fn expect_script(proxy: ProxyKind, port: u16, path: &str) {
+    until_ok("the required script decides", 5 * SECOND, async || {
+        match (proxy, get(port, path, &[]).await.map(|reply| reply.status)) {
+            (ProxyKind::Envoy, Ok(418)) | (ProxyKind::Own, Ok(403 | 503) | Err(_)) => Ok(()),
+            (_, other) => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+}
+
 /// Waits until a port accepts only handshakes of TLS 1.3, or only those of TLS 1.2.
 async fn expect_only(what: &str, port: u16, is_13: bool) {
     let (accepted, refused) = if is_13 { (&TLS13, &TLS12) } else { (&TLS12, &TLS13) };
@@ -22,8 +33,8 @@ async fn expect_only(what: &str, port: u16, is_13: bool) {
     assert!(Handshake::dial(port, None, &[refused]).await.is_err(), "{what}");
 }
 
-#[tokio::test]
-async fn gateways_enforce_the_settings_of_their_services() {
+with_both_proxies!(gateways_enforce_the_settings_of_their_services);
+async fn gateways_enforce_the_settings_of_their_services(proxy: ProxyKind, sidecars: ProxyKind) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let (app, database, guard) =
@@ -61,22 +72,18 @@ async fn gateways_enforce_the_settings_of_their_services() {
     let gateway = json!({ "Kind": "terminating-gateway", "Name": "out", "Address": "127.0.0.1", "Port": free_port() });
     agent.register(&gateway).await;
     let _proxies = tokio::join!(
-        Sidecar::registered_gateway(&scratch, &agent, "terminating", "out"),
-        Sidecar::own_sidecar_for(&scratch, &agent, "web")
+        proxy.registered_gateway(&scratch, &agent, "terminating", "out"),
+        sidecars.sidecar_for(&scratch, &agent, "web")
     );
 
     expect(open, "/", &[], 200).await;
     expect(open, "/", &[("x-large", &"a".repeat(16 << 10))], 431).await;
-    for (port, path, status) in [
-        (slow, "/hang", 504),
-        (limited, "/", 429),
-        (shared, "/", 429),
-        (guarded, "/", 401),
-        (extended, "/", 401),
-        (scripted, "/", 418),
-    ] {
+    for (port, path, status) in
+        [(slow, "/hang", 504), (limited, "/", 429), (shared, "/", 429), (guarded, "/", 401), (extended, "/", 401)]
+    {
         expect(port, path, &[], status).await;
     }
+    expect_script(proxy, scripted, "/").await;
     for port in [guarded, extended] {
         expect_text(port, "/", &[("x-key", "ann")], (200, "x-user: ann")).await;
     }
@@ -91,8 +98,8 @@ async fn gateways_enforce_the_settings_of_their_services() {
     expect(open, "/", &[], 429).await;
 }
 
-#[tokio::test]
-async fn gateways_enforce_their_own_settings() {
+with_both_proxies!(gateways_enforce_their_own_settings);
+async fn gateways_enforce_their_own_settings(proxy: ProxyKind, sidecars: ProxyKind) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let (app, database, guard) =
@@ -184,9 +191,9 @@ async fn gateways_enforce_their_own_settings() {
     let _proxies = tokio::join!(
         join_all(
             [("ingress", "front"), ("api", "edge")]
-                .map(|(kind, id)| Sidecar::registered_gateway(&scratch, &agent, kind, id))
+                .map(|(kind, id)| proxy.registered_gateway(&scratch, &agent, kind, id))
         ),
-        join_all(["api", "db"].map(|id| Sidecar::own_sidecar_for(&scratch, &agent, id)))
+        join_all(["api", "db"].map(|id| sidecars.sidecar_for(&scratch, &agent, id)))
     );
 
     // The limit of a later listener holds too.
@@ -249,5 +256,5 @@ async fn gateways_enforce_their_own_settings() {
     agent.write_config(&defaults("edge", json!({ "RateLimits": { "Shared": { "RequestsPerSecond": 1 } } }))).await;
     expect(http, "/open", &[], 429).await;
     write_all(&agent, [defaults("edge", json!({})), general(json!([answering(418, "api-gateway")]))]).await;
-    expect(http, "/open", &[], 418).await;
+    expect_script(proxy, http, "/open").await;
 }

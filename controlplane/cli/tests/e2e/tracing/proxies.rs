@@ -1,7 +1,7 @@
 //! The setting `tracing` of proxies.
 
 use serde_json::{Value, json};
-use weft_testkit::{Agent, OwnProxy, SECOND, Scratch, Sidecar, free_port, until, until_ok};
+use weft_testkit::{Agent, OwnProxy, ProxyKind, SECOND, Scratch, free_port, until, until_ok, with_both_proxies};
 
 use super::collector::Collector;
 use super::{CALLER, Pair, TRACE, assert_all_accepted, call, echo_headers, traceparent, when_ready, write_defaults};
@@ -68,8 +68,8 @@ async fn b3(own: OwnProxy) {
     assert!(collector.all().iter().all(|span| span.trace == TRACE), "{:#?}", collector.all());
 }
 
-#[tokio::test]
-async fn gateways_make_two_spans_and_a_terminating_gateway_writes_no_headers() {
+with_both_proxies!(gateways_make_two_spans_and_a_terminating_gateway_writes_no_headers);
+async fn gateways_make_two_spans_and_a_terminating_gateway_writes_no_headers(proxy: ProxyKind, _: ProxyKind) {
     let scratch = Scratch::new();
     let (agent, collector) = (Agent::dev(&scratch).await, Collector::start().await);
     let (backend, port) = (echo_headers().await, free_port());
@@ -81,8 +81,8 @@ async fn gateways_make_two_spans_and_a_terminating_gateway_writes_no_headers() {
     let listeners = json!([{ "Port": port, "Protocol": "http", "Services": services }]);
     agent.write_config(&json!({ "Kind": "ingress-gateway", "Name": "in", "Listeners": listeners })).await;
     let _gateways = tokio::join!(
-        Sidecar::gateway(&scratch, &agent, "terminating", "out", free_port(), &[]),
-        Sidecar::gateway(&scratch, &agent, "ingress", "in", free_port(), &[]),
+        proxy.gateway(&scratch, &agent, "terminating", "out", free_port(), &[]),
+        proxy.gateway(&scratch, &agent, "ingress", "in", free_port(), &[]),
     );
     let mut client = when_ready(port).await;
     let seen = call(&mut client, &[("traceparent", &traceparent(CALLER))]).await;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
-use weft_testkit::{Backend, Cluster, SECOND, Server, Setup, Sidecar, binary, free_port, run, until_ok};
+use weft_testkit::{Backend, Cluster, ProxyKind, SECOND, Server, Setup, Sidecar, binary, free_port, run, until_ok};
 
 const ROOT: &str = "3f1c7a52-9d64-4b0e-8a17-6c2e5d9b4f30";
 
@@ -83,27 +83,29 @@ impl Site {
         let connect = json!({"SidecarService": sidecar});
         self.register(json!({"Name": name, "Address": "127.0.0.1", "Port": backend.port, "Connect": connect})).await;
         self.backends.push(backend);
-        let own = if upstreams.is_empty() { &["--concurrency", "1", "--state-dir", ""][..] } else { &[] };
-        self.proxy(&[name], "--sidecar-for", own).await;
+        let proxy = if upstreams.is_empty() { ProxyKind::Own } else { ProxyKind::Envoy };
+        self.proxy(&[name], "--sidecar-for", proxy).await;
     }
 
     /// Starts a gateway with the first of the names, whose token may write all of them.
-    pub(super) async fn gateway(&mut self, kind: &str, names: &[&str]) {
+    pub(super) async fn gateway(&mut self, proxy: ProxyKind, kind: &str, names: &[&str]) {
         self.register(json!({"Kind": kind, "Name": names[0], "Address": "127.0.0.1", "Port": free_port()})).await;
-        self.proxy(names, "--proxy-id", &[]).await;
+        self.proxy(names, "--proxy-id", proxy.varied()).await;
     }
 
-    async fn proxy(&mut self, names: &[&str], flag: &str, own_proxy: &[&str]) {
+    async fn proxy(&mut self, names: &[&str], flag: &str, proxy: ProxyKind) {
         let identities: Vec<_> = names.iter().map(|name| json!({"ServiceName": name})).collect();
         let (token, address) = (self.token(json!({"ServiceIdentities": identities})).await, &self.agent.setup.address);
         self.until(&format!("/v1/catalog/service/{}", names[0]), |found| found[0].is_object()).await;
         let flags =
             format!("{flag} {} --token {token} --http-addr {address}:8500 --grpc-addr {address}:8502", names[0]);
-        let flags: Vec<_> = flags.split(' ').chain(own_proxy.iter().copied()).collect();
+        let flags: Vec<_> = flags.split(' ').collect();
         let log = format!("{}-{}", self.agent.setup.name, names[0]);
-        self.proxies.push(match own_proxy {
-            [] => Sidecar::envoy(&binary(), &self.dir, &log, &flags),
-            _ => Sidecar::own(&self.dir, &log, free_port(), &flags),
+        self.proxies.push(match proxy {
+            ProxyKind::Envoy => Sidecar::envoy(&binary(), &self.dir, &log, &flags),
+            ProxyKind::Own => {
+                Sidecar::own(&self.dir, &log, free_port(), &[&flags[..], &["--concurrency=1", "--state-dir="]].concat())
+            }
         });
         self.tokens.insert(names[0].to_owned(), token);
     }

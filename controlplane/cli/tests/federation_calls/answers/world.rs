@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use weft_testkit::ProxyKind::{Envoy, Own};
 use weft_testkit::{Cluster, free_port, run};
 
 use super::site::Site;
@@ -111,15 +112,15 @@ impl World {
         self.px.service("pay", &[]).await;
         self.dc1.service("web", &of_web).await;
         self.dc1.service("back", &[]).await;
-        self.dc1.gateway("api-gateway", &["edge"]).await;
-        self.dc1.gateway("ingress-gateway", &["door"]).await;
+        self.dc1.gateway(Own, "api-gateway", &["edge"]).await;
+        self.dc1.gateway(Envoy, "ingress-gateway", &["door"]).await;
         for (in_mesh, outside) in [("api", "ext"), ("db", "locked")] {
             self.dc2.service(in_mesh, &[]).await;
             self.dc2.external(outside).await;
         }
-        self.dc2.gateway("terminating-gateway", &["exit", "ext"]).await;
-        for site in [&mut self.dc1, &mut self.dc2, &mut self.px] {
-            site.gateway("mesh-gateway", &["gateway"]).await;
+        self.dc2.gateway(Own, "terminating-gateway", &["exit", "ext"]).await;
+        for (site, proxy) in [(&mut self.dc1, Own), (&mut self.dc2, Own), (&mut self.px, Envoy)] {
+            site.gateway(proxy, "mesh-gateway", &["gateway"]).await;
         }
     }
 }

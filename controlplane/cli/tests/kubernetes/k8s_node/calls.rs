@@ -12,7 +12,8 @@ use super::{
 #[ignore = "needs a cluster: make kubernetes"]
 async fn pods_and_a_machine_form_one_mesh() {
     let (scratch, _diagnosis) = (Scratch::new(), Diagnosis);
-    sh(&format!("weft k8s install {VALUES} --set syncCatalog.enabled=true,client.enabled=true")).await;
+    let class = "connectInject.apiGateway.managedGatewayClass.program=weft";
+    sh(&format!("weft k8s install {VALUES} --set syncCatalog.enabled=true,client.enabled=true,{class}")).await;
     add_to_mesh("shop").await;
     sh("kubectl annotate namespace shop 'weft.internal/services=*, billing, legacy'").await;
     let objects = [
@@ -167,6 +168,7 @@ kind: Gateway
 metadata: {name: edge}
 spec:
   gatewayClassName: weft
+  infrastructure: {annotations: {consul.hashicorp.com/enable-metrics: 'true'}}
   listeners:
     - {name: http, port: 80, protocol: HTTP}
     - {name: https, port: 443, protocol: HTTPS, hostname: '*.shop.test', tls: {certificateRefs: [{name: site}]}}
@@ -208,6 +210,8 @@ async fn a_gateway_lets_calls_in(scratch: &Scratch) {
     for (path, answer) in [("/v2", "api-v2"), ("/v2/new/", "\nnew"), ("/v2", "x-share: 100%\r"), ("/v2x", " 404")] {
         until_prints(&call(&format!("https://www.shop.test{path}")), answer).await;
     }
+    let pod = "kubectl -n shop get pod -l weft.internal/gateway=api -o 'jsonpath={.items[0].status.podIP}'";
+    until_prints(&format!("curl -sS --max-time 10 http://$({pod}):20200/stats/prometheus"), "upstream_rq_total").await;
 }
 
 /// An ingress gateway on port 80, and a terminating gateway in front of the machine's application.
@@ -234,10 +238,11 @@ async fn labelled_pods_are_gateways() {
         .await;
     apply("shop", &[LABELLED, &intentions("legacy", &[("web", "allow"), ("ingress", "allow")])].concat()).await;
     sh("kubectl -n shop wait --for condition=Synced weft --all").await;
-    for (name, kind) in [("egress", "terminating"), ("ingress", "ingress")] {
+    for (name, kind, proxy) in [("egress", "terminating", "weft"), ("ingress", "ingress", "envoy")] {
         sh(&format!(
             r#"kubectl -n shop create serviceaccount {name}
-               kubectl -n shop run {name} --image test/envoy:1 --labels weft.internal/gateway={kind} \
+               kubectl -n shop run {name} --image test/{proxy}:1 --labels weft.internal/gateway={kind} \
+                   --annotations weft.internal/gateway-proxy={proxy} \
                    --overrides '{{"spec": {{"serviceAccountName": "{name}"}}}}'"#
         ))
         .await;

@@ -16,7 +16,7 @@ async fn pods_call_another_datacenter_and_outlive_an_upgrade() {
     sh(&format!(
         "kubectl create namespace second
          kubectl -n second create secret generic primary --from-literal \"join=$({})\" --from-literal token={}
-         weft k8s install -n second --name second {common} --set 'connectInject.k8sAllowNamespaces={{far}}' \
+         weft k8s install -n second --name second {common} --set 'connectInject.k8sAllowNamespaces={{far}}' --set meshGateway.program=weft \
            --set global.datacenter=dc2,server.replicas=1,connectInject.installCRDs=false,connectInject.apiGateway.managedGatewayClass.enabled=false \
            --set global.acls.bootstrapToken.secretName=primary,global.federation.joinToken.secretName=primary,global.federation.joinToken.secretKey=join",
         weft("datacenter token --for dc2"),
