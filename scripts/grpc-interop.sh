@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Prints the path of a folder with grpc-go's interop `client` and `server`, and with `busy-stream`: $WEFT_GRPC_INTEROP,
-# else one in $WEFT_CACHE. Go builds them in the version that the go.mod below names, and reuses its earlier builds.
+# Prints the path of a folder with grpc-go's interop `client` and `server`, with `busy-stream` and `proxyless`, and with
+# the environment `python`, which has grpcio: $WEFT_GRPC_INTEROP, else one in $WEFT_CACHE.
+# Go builds the programs in the version that the go.mod below names, and reuses its earlier builds.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/env.sh
@@ -12,9 +13,11 @@ fi
 cached=$WEFT_CACHE/grpc-interop
 echo "building grpc-go's interop programs into $cached" >&2
 go=$(scripts/go.sh)
+python=$(scripts/venv.sh grpcio==1.86.1)
 export GOPATH="$WEFT_CACHE/go" GOCACHE="$WEFT_CACHE/go-build" GOFLAGS=-modcacherw GOTOOLCHAIN=local
 cd controlplane/cli/tests/deploy/clients/grpc
 "$go" vet ./... >&2
 "$go" build -buildvcs=false -o "$cached/busy-stream" . >&2
-"$go" build -buildvcs=false -o "$cached/" google.golang.org/grpc/interop/{client,server} >&2
+"$go" build -buildvcs=false -o "$cached/" google.golang.org/grpc/interop/{client,server} ./proxyless >&2
+ln -sfn "$(dirname "$python")" "$cached/python"
 echo "$cached"

@@ -131,9 +131,19 @@ pub(crate) async fn resources(call: Call) -> Outcome {
     let (resources, servers) = sent(&call.host.server()?.all, query).await;
     let (connected, resources) = (resources.is_some(), resources.unwrap_or_default());
     if connected {
+        name_grpc_listeners(&mut upstreams.upstreams, &resources);
         mark_requested(&call, &proxy, &mut upstreams.upstreams, &resources);
     }
     Ok(Answer::json(ProxyResources { servers, connected, resources, ..upstreams }))
+}
+
+/// Corrects the upstreams of a gRPC program without a sidecar, whose listeners have the names of the upstreams.
+fn name_grpc_listeners(upstreams: &mut [UpstreamRow], resources: &[Value]) {
+    let listeners = resources.iter().filter(|row| row["Type"] == "lds");
+    let names: BTreeSet<&str> = listeners.filter_map(|row| row["Name"].as_str()).collect();
+    for row in upstreams.iter_mut().filter(|row| names.contains(row.id.as_str())) {
+        row.listener.clone_from(&row.id);
+    }
 }
 
 /// Corrects the upstreams whose resources are not among those of a proxy that asks for its destinations.

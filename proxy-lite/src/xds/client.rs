@@ -30,6 +30,20 @@ const WAITING_MAX: usize = 64;
 /// The maximum size of an xDS response, enough for the configuration of a proxy with thousands of upstreams.
 const MESSAGE_MAX: usize = 256 << 20;
 
+impl ControlPlane {
+    /// Connects to `address`, and opens an ADS stream with its first requests.
+    ///
+    /// # Errors
+    /// The control plane cannot be reached, is not trusted, or rejects the stream.
+    pub async fn open_ads(
+        &self,
+        address: &str,
+        first: Vec<DeltaDiscoveryRequest>,
+    ) -> anyhow::Result<(mpsc::Sender<DeltaDiscoveryRequest>, Streaming<DeltaDiscoveryResponse>)> {
+        subscribe(connect(self, address).await?, self.token.clone(), first).await
+    }
+}
+
 /// Connects to the control plane at `address`: `HOST:PORT`.
 ///
 /// # Errors

@@ -36,6 +36,7 @@ mod own_proxy_restart;
 mod protocols;
 mod proxies;
 mod proxies_agree;
+mod proxyless;
 mod rate_limits;
 mod refusals;
 mod restart;

@@ -120,6 +120,7 @@ pub(super) fn patched(part: Part, patches: &[PropertyPatch]) -> Part {
         | Part::Aggregate(_)
         | Part::MeshGateway(_)
         | Part::Hop(_)
+        | Part::Proxyless(_)
         | Part::Endpoints(_) => return part,
     };
     // The routes of a virtual port are those of its backends.

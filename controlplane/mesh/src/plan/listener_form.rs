@@ -20,6 +20,8 @@ pub enum ListenerForm {
     Tolerant,
     /// The listeners of weft's own proxy: as needed, and reporting.
     OwnProxy,
+    /// The listeners of a gRPC program that takes the place of a sidecar.
+    Proxyless,
 }
 
 impl ListenerForm {

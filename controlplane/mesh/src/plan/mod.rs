@@ -23,6 +23,7 @@ mod listener_form;
 mod on_demand;
 mod outbound;
 mod peers;
+mod proxyless;
 mod raised_limits;
 mod rate_limits;
 mod remote_targets;
@@ -66,6 +67,7 @@ pub use on_demand::{Asked, Coverage, is_on_demand};
 pub(crate) use on_demand::{OnDemandSettings, Owners, owners};
 pub use outbound::{Outbound, RouteTable};
 pub use peers::{PeerService, TrustBundle};
+pub use proxyless::{GrpcServer, ProxylessPart};
 pub use raised_limits::RaisedLimits;
 pub use rate_limits::{CallerKey, Limited, RateLimit, RateLimits, SharedLimit};
 pub use remote_targets::Pings;
@@ -164,6 +166,8 @@ pub enum Part {
     MeshGateway(Arc<MeshGatewayListener>),
     /// A cluster of a mesh gateway, with its endpoints.
     Hop(Arc<Hop>),
+    /// A part that only gRPC programs without a sidecar have.
+    Proxyless(Arc<ProxylessPart>),
     /// A part whose resources the user changes.
     Patched(Arc<PatchedPart>),
 }
@@ -201,6 +205,9 @@ pub fn plan_without(
     if service.kind.is_gateway() {
         gateway::add(&mut plan, mesh, view, &service, form, withheld);
         return Some(plan);
+    }
+    if form == ListenerForm::Proxyless {
+        return proxyless::whole(plan, mesh, view);
     }
     sidecar::whole(plan, mesh, view, form, asked)
 }

@@ -45,7 +45,9 @@ impl RaisedLimits {
         match form {
             ListenerForm::Tolerant => self,
             ListenerForm::OwnProxy => Self { tcp_idle_ms: None, ..self },
-            ListenerForm::AsNeeded | ListenerForm::Uniform | ListenerForm::Reporting => Self::default(),
+            ListenerForm::AsNeeded | ListenerForm::Uniform | ListenerForm::Reporting | ListenerForm::Proxyless => {
+                Self::default()
+            }
         }
     }
 }

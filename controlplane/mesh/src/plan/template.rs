@@ -50,7 +50,7 @@ impl Template {
     }
 
     /// Plans the shared parts for a result of [`Self::registration`]. `None` if they depend on the instance after all, as
-    /// with routing by locality.
+    /// with routing by locality, and for gRPC programs.
     #[must_use]
     pub fn plan(
         mesh: &Mesh,
@@ -59,6 +59,9 @@ impl Template {
         form: ListenerForm,
         asked: Option<&Asked>,
     ) -> Option<(Self, BTreeSet<Part>)> {
+        if form == ListenerForm::Proxyless {
+            return None;
+        }
         let mut plan = Plan::empty(&ProxyId { node: ANY.into(), id: ANY.into() }, service)?;
         let effective = effective::proxy(view, service);
         let listeners = sidecar::listeners(&mut plan, mesh, view, &effective, form);

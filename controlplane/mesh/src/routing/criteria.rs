@@ -240,7 +240,7 @@ pub(crate) fn host(hosts: &[String]) -> Option<HeaderCriterion> {
 }
 
 impl Matcher {
-    fn fits(&self, value: &[u8]) -> bool {
+    pub(crate) fn fits(&self, value: &[u8]) -> bool {
         match self {
             Self::Present => true,
             Self::Text(text) => text.matches(value),

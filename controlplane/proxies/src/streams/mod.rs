@@ -68,6 +68,9 @@ use tap::Tap;
 /// numbers there, and send listeners that do not report.
 pub const OWN_PROXY_FORM: &str = "own-proxy";
 
+/// The same for `weft connect grpc`.
+pub const PROXYLESS_FORM: &str = "proxyless";
+
 /// How long a new xDS stream waits for a current state. After this time, a proxy without resources gets the newest
 /// state of this server, so that proxies start without a leader too. Any other proxy keeps its resources.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
@@ -302,6 +305,9 @@ fn listener_form(node: &envoy::core::Node) -> ListenerForm {
     let asked = metadata(node, LISTENER_FORM);
     if matches!(asked, Some(Value::StringValue(form)) if form == OWN_PROXY_FORM) {
         return ListenerForm::OwnProxy;
+    }
+    if matches!(asked, Some(Value::StringValue(form)) if form == PROXYLESS_FORM) {
+        return ListenerForm::Proxyless;
     }
     let number = if let Some(Value::NumberValue(number)) = asked { *number } else { 0.0 };
     ListenerForm::numbered(number as u32)

@@ -51,6 +51,8 @@ pub struct Config {
     pub age_max: Option<Duration>,
     /// The oldest Envoy version whose streams are accepted.
     pub envoy_min: EnvoyVersion,
+    /// Whether the clients are gRPC's libraries, and not proxies.
+    pub serves_grpc_libraries: bool,
 }
 
 impl Default for Config {
@@ -63,6 +65,7 @@ impl Default for Config {
             ack_timeout: Duration::from_secs(300),
             age_max: None,
             envoy_min: envoy::OLDEST,
+            serves_grpc_libraries: false,
         }
     }
 }

@@ -70,6 +70,8 @@ impl<'a> Stream<'a> {
             session: if is_own_proxy {
                 // The versions that can ask for destinations also let a connection wait for its chain.
                 session.without_former_versions().with_warmed_chains(!asked.can_ask())
+            } else if config.serves_grpc_libraries {
+                session.of_grpc_library()
             } else {
                 session.with_clusters_first(asked.can_ask())
             },

@@ -81,6 +81,14 @@ impl Proxy {
         ProxyRecord { notices, ..self.record.lock().clone() }
     }
 
+    /// `None`: the stream has ended.
+    async fn holdings(&self) -> Option<Vec<Holding>> {
+        let (inspection, holdings) = oneshot::channel();
+        self.inspections.lock().as_mut()?.push(inspection);
+        self.inspected.notify_one();
+        holdings.await.ok()
+    }
+
     fn fresh_until(&self, wanted: u64) -> u64 {
         self.freshness.as_ref().map_or(0, |freshness| (freshness.index)(wanted))
     }
@@ -216,10 +224,16 @@ impl Ledger {
             let is_wanted = record.identity.node == id && record.identity.node_name.eq_ignore_ascii_case(node_name);
             is_wanted.then(|| (record.connected_at_ms, Arc::clone(proxy)))
         })?;
-        let (inspection, holdings) = oneshot::channel();
-        proxy.inspections.lock().as_mut()?.push(inspection);
-        proxy.inspected.notify_one();
-        Some((opened_ms, holdings.await.ok()?))
+        Some((opened_ms, proxy.holdings().await?))
+    }
+
+    /// The number and the resources of each stream.
+    pub async fn all_holdings(&self) -> Vec<(u64, Vec<Holding>)> {
+        let mut all = Vec::new();
+        for (stream, proxy) in self.streams(None) {
+            all.extend(proxy.holdings().await.map(|holdings| (stream, holdings)));
+        }
+        all
     }
 
     /// The numbers of ADS streams and xDS responses since the server started.

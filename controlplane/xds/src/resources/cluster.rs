@@ -276,12 +276,10 @@ pub(super) fn plain(name: &str, discovery: DiscoveryType, own: Option<ClusterLoa
 
 /// The cluster of a target with failover targets, over their clusters.
 pub(super) fn aggregate(spec: &AggregateCluster, trust_domain: &str) -> Resource {
-    let members = ClusterConfig { clusters: spec.members.iter().map(|member| member.name(trust_domain)).collect() };
-    let kind = CustomClusterType { name: "envoy.clusters.aggregate".to_owned(), typed_config: Some(any(&members)) };
     let name = spec.id.name(trust_domain);
     Resource::of(&Cluster {
         alt_stat_name: format!("{name}."),
-        cluster_discovery_type: Some(ClusterDiscoveryType::ClusterType(kind)),
+        cluster_discovery_type: Some(members(spec, trust_domain)),
         lb_policy: LbPolicy::ClusterProvided.into(),
         // Envoy counts the retries of requests here, and all else at the members.
         circuit_breakers: Some(circuit_breakers(&Limits::default(), spec.retry_budget)),
@@ -290,6 +288,12 @@ pub(super) fn aggregate(spec: &AggregateCluster, trust_domain: &str) -> Resource
         name,
         ..Cluster::default()
     })
+}
+
+pub(super) fn members(spec: &AggregateCluster, trust_domain: &str) -> ClusterDiscoveryType {
+    let members = ClusterConfig { clusters: spec.members.iter().map(|member| member.name(trust_domain)).collect() };
+    let kind = CustomClusterType { name: "envoy.clusters.aggregate".to_owned(), typed_config: Some(any(&members)) };
+    ClusterDiscoveryType::ClusterType(kind)
 }
 
 fn verified(spec: &Spec, rules: &TlsRules, trust_domain: &str) -> Cluster {

@@ -28,6 +28,7 @@ mod on_demand;
 mod otlp_log;
 mod part;
 mod property_override;
+pub mod proxyless;
 mod replaced;
 mod route;
 pub mod runtime;

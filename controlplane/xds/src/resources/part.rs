@@ -102,6 +102,7 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
             let endpoints = hop.to.endpoints(mesh, view);
             Built { notices: endpoints.notices.clone(), ..Built::of(mesh_gateway::hop(hop, &endpoints)) }
         }
+        Part::Proxyless(part) => super::proxyless::build(mesh, view, part, domain),
         Part::Patched(patched) => property_override::apply(&build(mesh, view, &patched.part), patched),
         Part::Endpoints(cluster) => {
             let endpoints = mesh.endpoints_through(view, &cluster.target, cluster.gateway);

@@ -250,7 +250,7 @@ fn version(version: TlsVersion) -> TlsProtocol {
     }
 }
 
-fn socket(context: weft_proto::Any) -> TransportSocket {
+pub(super) fn socket(context: weft_proto::Any) -> TransportSocket {
     TransportSocket {
         name: "envoy.transport_sockets.tls".to_owned(),
         config_type: Some(transport_socket::ConfigType::TypedConfig(context)),

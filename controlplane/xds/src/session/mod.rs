@@ -60,6 +60,7 @@ pub struct Session {
     /// Whether no xDS response can be sent until the next request or resource set arrives.
     is_idle: bool,
     has_clusters_first: bool,
+    is_grpc_library: bool,
     oversized: Vec<Oversized>,
 }
 
@@ -77,6 +78,7 @@ impl Session {
             types: PerType::default(),
             is_idle: false,
             has_clusters_first: false,
+            is_grpc_library: false,
             oversized: Vec::new(),
         }
     }
@@ -103,11 +105,22 @@ impl Session {
         self
     }
 
+    /// The session of a gRPC library. It asks only for the types that it needs, and forgets a resource when it unsubscribes.
+    /// So each change of its subscriptions counts, also with a stale nonce, and its version does not tell what it has.
+    #[must_use]
+    pub fn of_grpc_library(self) -> Self {
+        Self { is_grpc_library: true, ..self }
+    }
+
     /// Processes an xDS request. Returns the ACK or NACK that it contains, if it matches the last response.
-    pub fn receive(&mut self, request: Request) -> Result<Option<Acknowledgement>, TooManyNames> {
+    pub fn receive(&mut self, mut request: Request) -> Result<Option<Acknowledgement>, TooManyNames> {
         let of = request.of;
         let state = &mut self.types[of];
-        if self.protocol == Protocol::Sotw && state.is_stale(&request.nonce) {
+        if self.is_grpc_library
+            && let Change::Sotw { version, .. } = &mut request.change
+        {
+            version.clear();
+        } else if self.protocol == Protocol::Sotw && state.is_stale(&request.nonce) {
             return Ok(None);
         }
         state.check_names(of, &request.change, self.limits.names_per_type)?;
@@ -195,7 +208,7 @@ impl Session {
         let blocker = refusal.filter(|_| is_blocked);
         for (of, state) in self.types.iter() {
             changes.add(&state.unsettled, blocker, |name| state.is_due(name));
-            let unrequested = of.kind().wildcard && !state.subscription.started();
+            let unrequested = of.kind().wildcard && !state.subscription.started() && !self.is_grpc_library;
             if unrequested && offer.set.len(of) > 0 {
                 changes.add_unrequested(offer.index);
             }

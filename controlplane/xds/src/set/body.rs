@@ -131,7 +131,9 @@ impl Body for Listener {
     fn references(&self) -> Vec<Ref> {
         let chains = self.filter_chains.iter().chain(&self.default_filter_chain);
         let filters = chains.flat_map(|chain| &chain.filters);
-        filters.flat_map(filter_references).collect()
+        let of_client = self.api_listener.iter().filter_map(|api| api.api_listener.as_ref());
+        let of_client = of_client.filter_map(|config| HttpConnectionManager::decode(config.value.as_slice()).ok());
+        filters.flat_map(filter_references).chain(of_client.flat_map(|http| http_references(&http))).collect()
     }
 }
 

@@ -6,6 +6,7 @@ mod control_plane;
 mod envoy;
 mod expose;
 mod gateway;
+mod grpc;
 mod lookup;
 mod proxy;
 pub(super) mod redirect_traffic;
@@ -27,6 +28,7 @@ pub(crate) enum Connect {
     #[command(subcommand)]
     Ca(ca::Ca),
     Expose(Box<expose::Expose>),
+    Grpc(Box<grpc::Grpc>),
     Proxy(Box<proxy::Proxy>),
     RedirectTraffic(redirect_traffic::RedirectTraffic),
 }
@@ -37,6 +39,7 @@ impl Connect {
             Self::Envoy(envoy) => envoy.run(env).await,
             Self::Ca(ca) => ca.run(env).await,
             Self::Expose(expose) => expose.run(env).await,
+            Self::Grpc(grpc) => grpc.run(env).await,
             Self::Proxy(proxy) => {
                 #[cfg(feature = "k8s")]
                 let _prober = super::k8s::prober::Prober::start(env).await?;

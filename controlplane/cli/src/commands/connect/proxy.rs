@@ -225,7 +225,7 @@ fn open_state(path: &Path) -> Option<StateDir> {
 }
 
 /// The xDS node, which identifies the proxy to the control plane.
-fn node(proxy: &envoy_bootstrap::Proxy) -> Node {
+pub(super) fn node(proxy: &envoy_bootstrap::Proxy) -> Node {
     let text = |value: &str| Value { kind: Some(Kind::StringValue(value.to_owned())) };
     let metadata = [
         ("namespace", proxy.namespace()),
@@ -246,7 +246,7 @@ fn node(proxy: &envoy_bootstrap::Proxy) -> Node {
     }
 }
 
-fn control_plane_connection(resolved: &ResolvedProxy, env: &Env) -> Result<ControlPlane, Failure> {
+pub(super) fn control_plane_connection(resolved: &ResolvedProxy, env: &Env) -> Result<ControlPlane, Failure> {
     let tls = resolved.tls(env)?.map(|tls| (tls.config(), resolved.tls_settings.server_name.clone()));
     let token = resolved.client.token().map(|token| {
         let mut value = token

@@ -13,7 +13,7 @@ pub(super) mod jwt_authn;
 pub(super) mod local_ratelimit;
 pub(super) mod ratelimit;
 pub(super) mod rbac;
-mod router;
+pub(super) mod router;
 pub(super) mod rule;
 mod tcp_proxy;
 

@@ -41,7 +41,7 @@ pub(super) fn http(listener: &Listener<'_>) -> Option<FilterSettings> {
     matches!(listener, Listener::Inbound(_)).then(|| FilterSettings::Fixed(nobody()))
 }
 
-pub(super) fn nobody() -> Any {
+pub(in crate::resources) fn nobody() -> Any {
     let nobody = Rbac { action: Action::Allow.into(), ..Rbac::default() };
     any(&http::rbac::Rbac { rules: Some(nobody), ..http::rbac::Rbac::default() })
 }
@@ -65,9 +65,18 @@ pub(in crate::resources) fn http_rules(authorization: &Authorization) -> Any {
 
 /// The rule of an API gateway's route: it allows the requests that meet the condition, from any client.
 pub(in crate::resources) fn of_route(condition: &Expr) -> Any {
-    let policy = of_any_client(condition);
+    allowing("jwt", of_any_client(condition))
+}
+
+/// The rule that allows the requests that meet the condition, from callers whose SPIFFE ID matches one of the patterns.
+pub(in crate::resources) fn of_callers(patterns: &[String], condition: &Expr) -> Any {
+    let principals = patterns.iter().map(|pattern| authenticated(pattern)).collect();
+    allowing("callers", Policy { principals, ..of_any_client(condition) })
+}
+
+fn allowing(name: &str, policy: Policy) -> Any {
     let rules =
-        Rbac { action: Action::Allow.into(), policies: HashMap::from([("jwt".to_owned(), policy)]), ..Rbac::default() };
+        Rbac { action: Action::Allow.into(), policies: HashMap::from([(name.to_owned(), policy)]), ..Rbac::default() };
     any(&http::rbac::RbacPerRoute {
         rbac: Some(http::rbac::Rbac { rules: Some(rules), ..http::rbac::Rbac::default() }),
     })

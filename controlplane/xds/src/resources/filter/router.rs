@@ -5,7 +5,7 @@ use weft_proto::envoy::filter::http::router::Router;
 
 use super::{FilterSettings, Listener};
 
-pub(super) const NAME: &str = "envoy.filters.http.router";
+pub(in crate::resources) const NAME: &str = "envoy.filters.http.router";
 
 pub(super) fn config(_: &Listener<'_>) -> Option<FilterSettings> {
     Some(FilterSettings::Fixed(any(&Router::default())))

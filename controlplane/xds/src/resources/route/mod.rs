@@ -78,7 +78,11 @@ pub(super) fn exposed(name: &str, exposed: &ExposedPath) -> Resource {
 
 /// The routes of an upstream.
 pub(super) fn outbound(table: &RouteTable, trust_domain: &str) -> Resource {
-    let name = |target: &Target| table.cluster(target).name(trust_domain);
+    to_clusters(table, |target| table.cluster(target).name(trust_domain))
+}
+
+/// The routes of an upstream. `name` returns the name of a target's cluster.
+pub(super) fn to_clusters(table: &RouteTable, name: impl Fn(&Target) -> String) -> Resource {
     let clusters = action::Clusters { protocol: table.protocol, is_for_own_proxy: table.is_for_own_proxy, name: &name };
     let routes = table.routing.routes.iter().flat_map(|route| action::routes(route, &clusters)).collect();
     Resource::of(&RouteConfiguration {
@@ -107,6 +111,6 @@ fn deadlines(protocol: Protocol, limit_ms: Option<u64>, is_for_own_proxy: bool) 
     })
 }
 
-fn host(name: &str, routes: Vec<Route>) -> VirtualHost {
+pub(super) fn host(name: &str, routes: Vec<Route>) -> VirtualHost {
     VirtualHost { name: name.to_owned(), domains: vec!["*".to_owned()], routes, ..VirtualHost::default() }
 }

@@ -14,9 +14,19 @@ use super::world::{Case, set_leaves};
 
 #[test]
 fn every_case_compiles_to_the_expected_resources() {
+    check(cases());
+}
+
+/// These cases have a folder of their own, because Envoy and weft's own proxy must accept all in `tests/golden`.
+#[test]
+fn grpc_programs_get_the_expected_resources() {
+    check(folders("tests/proxyless"));
+}
+
+fn check(folders: Vec<PathBuf>) {
     let update = std::env::var_os("UPDATE_GOLDEN").is_some();
     let mut wrong = Vec::new();
-    for folder in cases() {
+    for folder in folders {
         let case = Case::parse(&fs::read_to_string(folder.join("case.json")).unwrap());
         let state = case.state(authority::fixed());
         for compiler in compile(&case, &state) {
@@ -41,10 +51,15 @@ fn every_case_compiles_to_the_expected_resources() {
 
 /// The folders of all golden test cases.
 pub(crate) fn cases() -> Vec<PathBuf> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
+    let folders = folders("tests/golden");
+    assert!(folders.len() > 15);
+    folders
+}
+
+fn folders(parent: &str) -> Vec<PathBuf> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join(parent);
     let mut folders: Vec<_> = fs::read_dir(root).unwrap().map(|entry| entry.unwrap().path()).collect();
     folders.sort();
-    assert!(folders.len() > 15);
     folders
 }
 

@@ -36,6 +36,9 @@ pub(crate) struct Case {
     /// The number of the form of the proxies' listeners.
     #[serde(default)]
     listener_form: u32,
+    /// Whether gRPC programs take the place of the sidecars.
+    #[serde(default)]
+    proxyless: bool,
     /// Instance IDs of the sidecars on the first node whose resources the test compiles.
     pub(crate) proxies: Vec<String>,
 }
@@ -73,7 +76,8 @@ impl Case {
 
     /// A compiler for the resources of a proxy.
     pub(crate) fn compiler(&self, shared: &Arc<SharedResources>, proxy: ProxyId) -> ProxyCompiler {
-        ProxyCompiler::new(shared.clone(), proxy).with_listeners(ListenerForm::numbered(self.listener_form))
+        let form = if self.proxyless { ListenerForm::Proxyless } else { ListenerForm::numbered(self.listener_form) };
+        ProxyCompiler::new(shared.clone(), proxy).with_listeners(form)
     }
 
     pub(crate) fn proxy_ids(&self) -> Vec<ProxyId> {
@@ -150,6 +154,7 @@ impl Single {
             datacenters: BTreeMap::new(),
             config: vec![protocol],
             listener_form: 0,
+            proxyless: false,
             proxies: vec![],
         };
         let mut state = case.state(ca.clone());

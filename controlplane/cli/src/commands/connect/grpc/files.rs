@@ -1,0 +1,120 @@
+//! The directory that the command shares with gRPC programs.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io};
+
+use serde_json::json;
+use tokio::net::UnixListener;
+use tokio::time::Instant;
+use weft_proto::Message as _;
+use weft_proto::envoy::core::data_source::Specifier;
+use weft_proto::envoy::core::{DataSource, Node};
+use weft_proto::envoy::extension::tls::{Secret, secret};
+use weft_proxy_lite::StateDir;
+use weft_secret_file::Durability;
+use weft_xds::resources::proxyless::{CERTIFICATE_PROVIDER, server_name};
+use weft_xds::set::{ResourceSet, ResourceType};
+
+use crate::client::encode_segment;
+
+const BOOTSTRAP: &str = "bootstrap.json";
+/// gRPC's C core sends the percent-encoded path as `:authority`, in which the crate `h2` accepts `%` only before an `@`.
+const SOCKET: &str = "xds@localhost";
+/// The certificate and its key are in one file, so that they are replaced together.
+const LEAF: &str = "leaf.pem";
+const ROOTS: &str = "roots.pem";
+/// The number of the programs' xDS streams, for the next process.
+const STREAMS: &str = "streams";
+
+/// How often gRPC reads the certificate files.
+const REFRESH: Duration = Duration::from_secs(1);
+
+pub(super) struct Files {
+    dir: StateDir,
+    /// When running programs have read the roots. gRPC does not report that, so it gets three intervals.
+    pub(super) roots_read_at: Instant,
+}
+
+impl Files {
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        Ok(Self { dir: StateDir::open(std::path::absolute(path)?)?, roots_read_at: Instant::now() })
+    }
+
+    pub(super) fn listen(&self) -> io::Result<UnixListener> {
+        weft_secret_file::remove(&self.path(SOCKET))?;
+        UnixListener::bind(self.path(SOCKET))
+    }
+
+    /// Writes gRPC's bootstrap file, and returns its path.
+    pub(super) fn write_bootstrap(&self, node: &Node) -> io::Result<PathBuf> {
+        let [socket, leaf, roots] = [SOCKET, LEAF, ROOTS].map(|name| self.path(name).display().to_string());
+        let socket = socket.split('/').map(encode_segment).collect::<Vec<_>>().join("/");
+        let bootstrap = json!({
+            "node": { "id": node.id, "cluster": node.cluster },
+            "xds_servers": [{
+                "server_uri": format!("unix://{socket}"),
+                "channel_creds": [{ "type": "insecure" }],
+                // A program must not keep a resource that was removed (gRFC A88).
+                "server_features": ["xds_v3", "fail_on_data_errors"],
+            }],
+            "certificate_providers": { CERTIFICATE_PROVIDER: {
+                "plugin_name": "file_watcher",
+                "config": {
+                    "certificate_file": leaf,
+                    "private_key_file": leaf,
+                    "ca_certificate_file": roots,
+                    "refresh_interval": format!("{}s", REFRESH.as_secs()),
+                },
+            }},
+            "server_listener_resource_name_template": server_name("%s"),
+        });
+        self.update(BOOTSTRAP, &format!("{bootstrap:#}\n"))?;
+        Ok(self.path(BOOTSTRAP))
+    }
+
+    /// Writes the leaf and the roots among the resources.
+    pub(super) fn write_certificates(&mut self, set: &ResourceSet) -> io::Result<()> {
+        for resource in set.iter(ResourceType::Secret) {
+            let secret = Secret::decode(resource.body().clone())?.r#type;
+            if let Some(secret::Type::TlsCertificate(leaf)) = secret {
+                self.update(LEAF, &(pem(leaf.certificate_chain)? + &pem(leaf.private_key)?))?;
+            } else if let Some(secret::Type::ValidationContext(roots)) = secret
+                && self.update(ROOTS, &pem(roots.trusted_ca)?)?
+            {
+                self.roots_read_at = Instant::now() + 3 * REFRESH;
+            }
+        }
+        Ok(())
+    }
+
+    /// The number of xDS streams that programs had to the former process.
+    pub(super) fn former_streams(&self) -> usize {
+        fs::read_to_string(self.path(STREAMS)).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
+    }
+
+    pub(super) fn write_streams(&self, count: usize) -> io::Result<()> {
+        self.update(STREAMS, &count.to_string()).map(drop)
+    }
+
+    /// Gives a file this content, and returns whether it had another one.
+    fn update(&self, name: &str, text: &str) -> io::Result<bool> {
+        let former = fs::read_to_string(self.path(name)).ok();
+        if former.as_deref() == Some(text) {
+            return Ok(false);
+        }
+        weft_secret_file::replace(&self.path(name), text.as_bytes(), Durability::Replaceable)?;
+        Ok(former.is_some())
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+}
+
+fn pem(source: Option<DataSource>) -> io::Result<String> {
+    let Some(Specifier::InlineString(text)) = source.and_then(|source| source.specifier) else {
+        return Err(io::Error::other("a secret of the agent has no PEM text"));
+    };
+    Ok(format!("{}\n", text.trim_end()))
+}

@@ -1,0 +1,188 @@
+//! Serves xDS to the gRPC programs of one instance, and finds out what they enforce. A program has a stream for its servers,
+//! and one for each target that it dials.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use tokio::net::{TcpStream, UnixListener};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use weft_mesh::plan::Asked;
+use weft_model::ServiceName;
+use weft_xds::ads::{Ads, Config};
+use weft_xds::ledger::{Ledger, PolicyChange};
+use weft_xds::resources::proxyless::{Summary, server_name};
+use weft_xds::session::Offer;
+use weft_xds::set::{ResourceSet, ResourceType};
+use weft_xds::source::{Freshness, Notices, Opening, ResourceSource, StreamRefused, Subscription};
+
+/// gRPC's longest pause between two attempts to connect, with its jitter.
+const RECONNECT_MAX: Duration = Duration::from_secs(150);
+/// A program that hangs keeps its stream, because it still has its former rules.
+const ANSWER_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+const PROBE_PAUSE: Duration = Duration::from_millis(250);
+const PROBE_MAX: Duration = Duration::from_secs(1);
+
+/// The resources that a program has rejected: their type, and the program's message.
+pub(super) type Rejections = BTreeSet<(ResourceType, String)>;
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Programs {
+    /// The index counts the offers; 0: there is none yet.
+    offer: watch::Sender<Offer>,
+    ledger: Ledger,
+    /// The number of streams of the former process, until as many have connected or `expected_until` has passed.
+    expected: Arc<AtomicUsize>,
+    expected_until: Instant,
+}
+
+impl Programs {
+    pub(super) fn new(former_streams: usize) -> Self {
+        Self {
+            offer: watch::Sender::default(),
+            ledger: Ledger::default(),
+            expected: Arc::new(former_streams.into()),
+            expected_until: Instant::now() + RECONNECT_MAX,
+        }
+    }
+
+    pub(super) async fn serve(&self, socket: UnixListener) -> Result<(), tonic::transport::Error> {
+        let config = Config {
+            serves_grpc_libraries: true,
+            ack_timeout: ANSWER_MAX,
+            send_timeout: ANSWER_MAX,
+            ..Config::default()
+        };
+        let connections = futures::stream::poll_fn(move |context| {
+            socket.poll_accept(context).map(|accepted| Some(accepted.map(|(connection, _)| connection)))
+        });
+        let ads = Ads::new(self.clone(), self.ledger.clone(), config);
+        tonic::transport::Server::builder().serve_with_incoming(ads, connections).await
+    }
+
+    pub(super) fn has_offer(&self) -> bool {
+        self.offer.borrow().index > 0
+    }
+
+    /// Replaces the programs' resources. A removed cluster stays while a program subscribes to it, because calls that have
+    /// chosen the former route would fail without it.
+    pub(super) async fn offer(&self, mut set: ResourceSet) {
+        let holdings = self.ledger.all_holdings().await.into_iter().flat_map(|(_, holdings)| holdings);
+        for used in holdings.filter(|it| matches!(it.of, ResourceType::Cluster | ResourceType::ClusterLoadAssignment)) {
+            if set.get(used.of, &used.name).is_none() {
+                set.extend(used.offered);
+            }
+        }
+        self.offer.send_modify(|offer| *offer = Offer { index: offer.index + 1, set });
+    }
+
+    /// Waits until each connected program has accepted or rejected all resources so far.
+    pub(super) async fn answered(&self) {
+        let index = self.offer.borrow().index;
+        let all = PolicyChange { index, services: None, touches: &|_| true, builds_on: &|_| false };
+        self.ledger.wait_policy_decided(all).await;
+    }
+
+    pub(super) fn rejections(&self) -> Rejections {
+        self.ledger.records(|record| {
+            let message = record.refusal()?;
+            let last = |of: &ResourceType| record.types.get(of.kind().short)?.last_nack.as_ref();
+            let of = ResourceType::all().find(|of| last(of).is_some_and(|nack| nack.message == message));
+            Some((of.unwrap_or(ResourceType::Listener), format!("{}: {message}", record.identity.agent)))
+        })
+    }
+
+    /// The number of streams, including those of the former process that may still connect.
+    pub(super) fn streams(&self) -> usize {
+        if self.connected() >= self.expected.load(Ordering::Relaxed) || Instant::now() >= self.expected_until {
+            self.expected.store(0, Ordering::Relaxed);
+        }
+        self.connected().max(self.expected.load(Ordering::Relaxed))
+    }
+
+    fn connected(&self) -> usize {
+        usize::try_from(self.ledger.totals().connected).unwrap_or(usize::MAX)
+    }
+
+    /// The streams that have the rules of a server at one of these addresses.
+    pub(super) async fn servers(&self, addresses: impl IntoIterator<Item = &SocketAddr>) -> BTreeSet<u64> {
+        let names: BTreeSet<_> = addresses.into_iter().map(server_name).collect();
+        let mut streams = self.ledger.all_holdings().await;
+        streams.retain(|(_, all)| {
+            all.iter().any(|it| it.of == ResourceType::RouteConfiguration && names.contains(&*it.name))
+        });
+        streams.into_iter().map(|(stream, _)| stream).collect()
+    }
+
+    /// Waits until no program is known to run without a stream.
+    pub(super) async fn all_connected(&self, summary: &Summary) {
+        let mut logged = String::new();
+        while let Some(reason) = self.missing(summary).await {
+            if reason != logged {
+                tracing::warn!("changes do not count as enforced: {reason}");
+                logged = reason;
+            }
+            sleep(PROBE_PAUSE).await;
+        }
+    }
+
+    async fn missing(&self, summary: &Summary) -> Option<String> {
+        if self.streams() > self.connected() {
+            return Some("not all programs have connected again since the restart of this command".to_owned());
+        }
+        for address in summary.servers.keys() {
+            if self.servers([address]).await.is_empty()
+                && !matches!(timeout(PROBE_MAX, TcpStream::connect(address)).await, Ok(Err(_)))
+            {
+                return Some(format!("the program that listens on {address} has not asked for its rules over xDS"));
+            }
+        }
+        None
+    }
+}
+
+/// Only the owner of the directory can connect, who can also read the private key.
+impl ResourceSource for Programs {
+    type Subscription = Offers;
+
+    async fn open(&self, _: Opening) -> Result<Offers, StreamRefused> {
+        let mut offers = self.offer.subscribe();
+        if self.has_offer() {
+            offers.mark_changed();
+        }
+        Ok(Offers(offers))
+    }
+}
+
+pub(super) struct Offers(watch::Receiver<Offer>);
+
+impl Subscription for Offers {
+    async fn changed(&mut self) -> Result<Offer, StreamRefused> {
+        self.0.changed().await.map_err(|_| StreamRefused::Unavailable("the command is ending".to_owned()))?;
+        Ok(self.0.borrow_and_update().clone())
+    }
+
+    fn ask(&mut self, _: Asked) {
+        self.0.mark_changed();
+    }
+
+    fn node_name(&self) -> String {
+        String::new()
+    }
+
+    fn sidecar_of(&self) -> Option<&ServiceName> {
+        None
+    }
+
+    fn freshness(&self) -> Option<Freshness> {
+        None
+    }
+
+    fn notices(&self) -> Option<Notices> {
+        None
+    }
+}

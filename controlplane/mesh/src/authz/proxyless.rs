@@ -1,0 +1,58 @@
+//! The intentions that a gRPC server enforces itself. It refuses each call that depends on a condition that it cannot
+//! evaluate.
+
+use std::collections::BTreeSet;
+
+use weft_model::ServiceName;
+use weft_model::intention::Action;
+
+use super::{Authorization, Expr};
+use crate::Notice;
+
+/// Whether all gRPC libraries show this header to their matchers as the caller has sent it (gRFC A28 and A41).
+pub(crate) fn is_grpc_metadata(name: &str) -> bool {
+    let is_reserved = name.starts_with(':') || name.starts_with("grpc-") || matches!(name, "te" | "content-type");
+    !is_reserved && !name.ends_with("-bin")
+}
+
+impl Authorization {
+    /// The rules for a gRPC server of `service`. They allow no call that these rules refuse.
+    #[must_use]
+    pub fn for_grpc(&self, service: &ServiceName) -> Self {
+        // The server trusts no roots of peers, and reports no calls.
+        let mut own = Self { peer_domains: Vec::new(), audit: None, trial: None, ..self.clone() };
+        let mut unknown = BTreeSet::new();
+        for rule in own.layer7.iter_mut().flat_map(|policy| &mut policy.rules) {
+            *rule = rule.for_grpc(self.listed == Action::Deny, &mut unknown);
+        }
+        unknown.extend((!self.peer_domains.is_empty()).then(|| "the certificates of cluster peers".to_owned()));
+        own.notices.extend(unknown.iter().map(|what| {
+            let reason =
+                format!("gRPC without a sidecar cannot check {what}; the calls that need the check are refused");
+            Notice::new(format!("intentions of {service}"), reason)
+        }));
+        own
+    }
+}
+
+impl Expr {
+    /// This condition, with the value `if_unknown` where it depends on what gRPC cannot evaluate. `unknown` gets these parts.
+    pub(crate) fn for_grpc(&self, if_unknown: bool, unknown: &mut BTreeSet<String>) -> Self {
+        let mut each = |parts: &[Self]| parts.iter().map(|part| part.for_grpc(if_unknown, unknown)).collect();
+        let what = match self {
+            Self::All(parts) => return Self::all(each(parts)),
+            Self::Any(parts) => return Self::any(each(parts)),
+            Self::Not(part) => return part.for_grpc(!if_unknown, unknown).not(),
+            Self::Header { name, text } if name == ":method" => return Self::Always(text.matches(b"POST")),
+            Self::Header { name, .. } | Self::HeaderPresent(name)
+                if !is_grpc_metadata(name) && name != ":authority" =>
+            {
+                format!("the header {name}")
+            }
+            Self::Token { .. } => "JWTs".to_owned(),
+            Self::Always(_) | Self::Path(_) | Self::Header { .. } | Self::HeaderPresent(_) => return self.clone(),
+        };
+        unknown.insert(what);
+        Self::Always(if_unknown)
+    }
+}

@@ -1,0 +1,116 @@
+//! The upstreams that a gRPC client dials.
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use weft_model::catalog::Upstream;
+use weft_model::config_entry::Protocol;
+use weft_state::StateView;
+
+use super::{
+    ProxylessPart, Setting, other_protocol, refusal, required_extensions, restricts_tls, routes, without_effect,
+};
+use crate::address::Bind;
+use crate::opaque::Opaque;
+use crate::plan::inbound::CONNECT_TIMEOUT_MS;
+use crate::plan::{
+    Cluster, ConnectionPool, Limits, Listeners, Part, Plan, RetryBudget, RouteTable, about_upstream, extensions,
+    outbound,
+};
+use crate::routing::{Criteria, Routing};
+use crate::{Mesh, Notice, names};
+
+/// The time after which gRPC gives up an attempt to connect.
+const GRPC_CONNECT_TIMEOUT_MS: u64 = 20_000;
+
+/// The parts of an upstream. If it cannot be called, its only route refuses all calls: without a listener, a new client
+/// would wait for 15 seconds.
+pub(super) fn plan(
+    plan: &mut Plan,
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    upstream: &Upstream,
+    listeners: &Listeners,
+) -> Vec<Part> {
+    let (name, about) = (names::upstream(upstream), about_upstream(&plan.proxy.id, upstream));
+    let of_sidecar = of_sidecar(plan, mesh, view, (upstream, &about), listeners).unwrap_or_else(|notice| {
+        plan.notices.push(notice);
+        Vec::new()
+    });
+    let (mut parts, mut customization) = (Vec::new(), String::new());
+    let mut routing = Routing { routes: vec![routes::refusing(String::new(), Criteria::any())], ..Routing::default() };
+    for part in &of_sidecar {
+        if let Part::Routes(table) = part {
+            routing = Routing {
+                routes: routes::of(table, &about, &mut plan.notices),
+                targets: table.routing.targets.clone(),
+            };
+            customization.clone_from(&table.customization);
+        } else if let Part::Aggregate(aggregate) = part {
+            parts.push(ProxylessPart::Aggregate(Arc::clone(aggregate)).into());
+        } else if let Part::Cluster(spec) = part {
+            parts.extend(cluster(spec, &about, &mut plan.notices).map(Part::from));
+        }
+    }
+    // The names of the next upstream's clusters depend on these.
+    plan.parts.extend(of_sidecar);
+    let routing = Arc::new(routing);
+    let table = RouteTable { name, protocol: Protocol::Grpc, is_for_own_proxy: false, routing, customization };
+    parts.push(ProxylessPart::Target(Arc::new(table)).into());
+    parts
+}
+
+/// The parts that a sidecar has for the upstream, or why gRPC must not call it.
+fn of_sidecar(
+    plan: &mut Plan,
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    (upstream, about): (&Upstream, &str),
+    listeners: &Listeners,
+) -> Result<Vec<Part>, Notice> {
+    let unused = Bind::Tcp { ip: Ipv4Addr::LOCALHOST.into(), port: upstream.local_bind_port };
+    let (outbound, parts) = outbound::prepare(plan, mesh, view, about, listeners, upstream, unused)
+        .map_err(|reason| Notice::new(about, format!("{reason}; the calls are refused")))?;
+    let config = Opaque::new(about, [&upstream.config]);
+    let has_text = |key| (key, config.text(key, &mut Vec::new()).is_some());
+    let limits = Limits::read(&config, &mut Vec::new());
+    let is_patched = |part: &Part| extensions::patched(part.clone(), &listeners.extensions.patches) != *part;
+    let unsupported = [
+        other_protocol(outbound.protocol),
+        required_extensions(&listeners.extensions.outbound),
+        ("builtin/property-override", parts.iter().chain([&Part::Outbound(Arc::new(outbound))]).any(is_patched)),
+        ("MaxConnections", limits.max_connections.is_some()),
+        ("MaxPendingRequests", limits.max_pending_requests.is_some()),
+        connect_timeout(&config, &parts),
+        ("TLS.Outgoing", restricts_tls(view.mesh().and_then(|entry| entry.tls?.outgoing))),
+        has_text("envoy_listener_json"),
+        has_text("envoy_cluster_json"),
+    ];
+    refusal(about, unsupported).map_or(Ok(parts), Err)
+}
+
+/// Whether the upstream or a resolver replaces the default by a timeout that gRPC exceeds.
+fn connect_timeout(config: &Opaque<'_>, parts: &[Part]) -> Setting {
+    let own = config.number("connect_timeout_ms", &mut Vec::new()).filter(|ms| *ms > 0);
+    let tables = parts.iter().filter_map(|part| if let Part::Routes(table) = part { Some(table) } else { None });
+    let targets = tables.flat_map(|table| table.routing.targets.values());
+    let policies = targets.flat_map(|to| to.failover.iter().map(|(_, policy)| policy).chain([&to.policy]));
+    let mut timeouts = policies.map(|policy| own.unwrap_or(policy.connect_timeout_ms));
+    ("a ConnectTimeout below 20s", timeouts.any(|ms| ms != CONNECT_TIMEOUT_MS && ms < GRPC_CONNECT_TIMEOUT_MS))
+}
+
+fn cluster(spec: &Arc<Cluster>, about: &str, notices: &mut Vec<Notice>) -> [ProxylessPart; 2] {
+    // The bootstrap file would have to name the roots of each peer before the program starts.
+    let is_at_peer = !spec.id.target.peer.is_empty();
+    notices.extend(refusal(about, [("targets at cluster peers", is_at_peer)]));
+    let ignored = [
+        ("ActiveHealthCheck", spec.health_check.is_some()),
+        ("MaxFailures", spec.outliers.max_failures.is_some()),
+        ("RetryBudget", spec.retry_budget != RetryBudget::default()),
+        ("Pool", spec.pool != ConnectionPool::default()),
+    ];
+    // For targets in other datacenters, weft sets these itself.
+    notices.extend(without_effect(about, ignored).filter(|_| spec.pings.is_none()));
+    let endpoints = if is_at_peer { ProxylessPart::NoEndpoints } else { ProxylessPart::Endpoints };
+    [ProxylessPart::Cluster(Arc::clone(spec)), endpoints(spec.id.clone())]
+}

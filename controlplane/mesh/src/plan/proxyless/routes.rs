@@ -1,0 +1,120 @@
+//! The routes of an upstream, with only the conditions and actions that gRPC clients support.
+
+use std::collections::BTreeSet;
+
+use weft_model::config_entry::Protocol;
+use weft_names::patterns;
+
+use super::{refusal, without_effect};
+use crate::Notice;
+use crate::authz::is_grpc_metadata;
+use crate::plan::RouteTable;
+use crate::routing::{
+    Action, Criteria, Forward, Hashed, HeaderCriterion, HeaderEdits, Leg, Matcher, PathCriterion, Respond, Retries,
+    Route,
+};
+
+/// The method of all gRPC calls.
+const POST: &str = "POST";
+
+pub(super) fn of(table: &RouteTable, about: &str, notices: &mut Vec<Notice>) -> Vec<Route> {
+    table.routing.routes.iter().filter_map(|spec| route(spec, table, about, notices)).collect()
+}
+
+/// gRPC fails a call with `UNAVAILABLE` if its route does not forward.
+pub(super) fn refusing(name: String, criteria: Criteria) -> Route {
+    let action = Action::Respond(Respond { status: 503, body: String::new(), headers: Vec::new() });
+    Route { name, criteria, callers: Vec::new(), action }
+}
+
+/// `None` if no gRPC call matches the route.
+fn route(spec: &Route, table: &RouteTable, about: &str, notices: &mut Vec<Notice>) -> Option<Route> {
+    let about = if spec.name.is_empty() { about.to_owned() } else { format!("route {} of {about}", spec.name) };
+    let (criteria, is_wider) = criteria(&spec.criteria, &table.name)?;
+    let Action::Forward(to) = &spec.action else {
+        notices.extend(refusal(&about, [("Redirect and Respond", true)]));
+        return Some(refusing(spec.name.clone(), criteria));
+    };
+    // A call without its changes could reach another method, or pass an intention that the changed call would not.
+    let unsupported = [
+        ("matches on cookies and on gRPC's own headers", is_wider),
+        ("rewrites", to.rewrite.is_some() || !to.host.is_empty()),
+        ("RequestHeaders", !to.request_headers.is_empty() || to.legs.iter().any(|it| !it.request_headers.is_empty())),
+        ("PerTryTimeout", to.timeouts.try_ms.is_some()),
+        ("IdleTimeout", to.timeouts.idle_ms.is_some_and(|ms| ms > 0)),
+    ];
+    if let Some(notice) = refusal(&about, unsupported) {
+        notices.push(notice);
+        return Some(refusing(spec.name.clone(), criteria));
+    }
+    let forward = forward(to, table.protocol);
+    let ignored = [
+        ("ResponseHeaders", !to.response_headers.is_empty() || to.legs != forward.legs),
+        ("Mirror", !to.mirrors.is_empty()),
+        ("Sticky", to.is_sticky),
+        ("HedgeAfter", to.retries.as_ref().is_some_and(|retries| retries.hedge_ms.is_some())),
+        ("HashPolicies without a header", to.hash != forward.hash),
+    ];
+    notices.extend(without_effect(&about, ignored));
+    Some(Route { criteria, action: Action::Forward(Box::new(forward)), ..spec.clone() })
+}
+
+/// The criteria for calls to `authority`, and whether they lack a condition that gRPC cannot evaluate. `None` if no call
+/// meets them.
+fn criteria(spec: &Criteria, authority: &str) -> Option<(Criteria, bool)> {
+    if !spec.query.is_empty() || !(spec.methods.is_empty() || spec.methods.iter().any(|method| method == POST)) {
+        return None;
+    }
+    let (mut headers, mut is_wider) = (Vec::new(), !spec.cookies.is_empty());
+    if is_wider {
+        headers.push(HeaderCriterion { name: "cookie".to_owned(), matcher: Matcher::Present, invert: false });
+    }
+    let constants = [(":authority", authority), (":method", POST), ("content-type", "application/grpc")];
+    for header in &spec.headers {
+        match constants.iter().find(|(name, _)| *name == header.name) {
+            Some((_, value)) if header.matcher.fits(value.as_bytes()) == header.invert => return None,
+            Some(_) => {}
+            // A client adds its user agent after it has chosen the route.
+            None if is_grpc_metadata(&header.name) && header.name != "user-agent" => headers.push(header.clone()),
+            None => is_wider = true,
+        }
+    }
+    let path = if let PathCriterion::Segments(prefix) = &spec.path {
+        let case = if spec.ignore_case { "(?i)" } else { "" };
+        PathCriterion::Regex(format!("{case}{}(?:/.*)?", patterns::literal(prefix)))
+    } else {
+        spec.path.clone()
+    };
+    Some((Criteria { path, ignore_case: spec.ignore_case, headers, share: spec.share, ..Criteria::any() }, is_wider))
+}
+
+fn forward(spec: &Forward, protocol: Protocol) -> Forward {
+    Forward {
+        legs: spec.legs.iter().map(|leg| Leg { response_headers: HeaderEdits::default(), ..leg.clone() }).collect(),
+        response_headers: HeaderEdits::default(),
+        retries: spec.retries.as_ref().and_then(|it| retries(it, protocol)),
+        hash: spec.hash.iter().filter(|policy| matches!(policy.hashed, Hashed::Header(_))).cloned().collect(),
+        is_sticky: false,
+        mirrors: Vec::new(),
+        ..spec.clone()
+    }
+}
+
+/// gRPC retries by status code. It needs no policy for calls that have not reached a server.
+fn retries(spec: &Retries, protocol: Protocol) -> Option<Retries> {
+    let status = |condition: &String| match condition.as_str() {
+        "cancelled" | "deadline-exceeded" | "internal" | "resource-exhausted" => Some(condition.clone()),
+        "unavailable" | "5xx" | "gateway-error" | "reset" => Some("unavailable".to_owned()),
+        "retriable-status-codes" if spec.status_codes.contains(&503) => Some("unavailable".to_owned()),
+        _ => None,
+    };
+    let on: BTreeSet<_> = spec.on.iter().filter_map(status).collect();
+    let repeats = spec.methods.iter().any(|it| it == POST) || (spec.methods.is_empty() && protocol == Protocol::Grpc);
+    (repeats && !on.is_empty()).then(|| Retries {
+        on: on.into_iter().collect(),
+        status_codes: Vec::new(),
+        methods: Vec::new(),
+        hedge_ms: None,
+        ..*spec
+    })
+}
