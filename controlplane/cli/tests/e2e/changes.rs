@@ -108,6 +108,10 @@ async fn change_all(own: OwnProxy, gateways: ProxyKind, words: &[&str]) {
         let former = base.iter().map(|(_, entry)| entry).find(|entry| key(entry) == key(&change));
         let mut entry = former.unwrap_or(&change).clone();
         entry.as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
+        if own == OwnProxy::Both && entry["Kind"] == "proxy-defaults" {
+            // All sidecars would listen on the same port, which only Envoys can share.
+            entry.as_object_mut().unwrap().remove("Expose");
+        }
         let is_announced = write(&agent, &proxies, "PUT", "/v1/config", &entry).await;
         for ((http, request), (tcp, mut line)) in requests.into_iter().zip(lines) {
             ended.extend((!succeeds(request).await).then_some(http));
