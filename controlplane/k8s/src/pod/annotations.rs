@@ -43,6 +43,7 @@ annotations! {
     WAN_PORT: "consul.hashicorp.com/gateway-wan-port",
     PROXY: "weft.internal/proxy",
     GATEWAY_PROXY: "weft.internal/gateway-proxy",
+    GATEWAY_LIMITS: "weft.internal/gateway-limits",
 }
 
 /// The paths that the sidecar exposes for the probes of the pod, as JSON. The webhook writes this annotation.

@@ -8,6 +8,7 @@ use std::net::Ipv4Addr;
 use std::num::NonZero;
 
 use serde_json::{Value, json};
+use weft_model::GoDuration;
 use weft_model::names::namespace;
 
 use super::annotations::{self, Annotations, expected};
@@ -188,6 +189,31 @@ impl Containers<'_> {
         };
         container["volumeMounts"] = json!([mount(VOLUME, DIR)]);
         Ok(container)
+    }
+
+    /// The flags with the limits for the clients of a gateway.
+    pub(super) fn client_limits(&self) -> Result<Vec<Value>, String> {
+        const KEY: &str = annotations::GATEWAY_LIMITS;
+        const NUMBERS: [&str; 5] = [
+            "max-connections",
+            "max-connections-per-address",
+            "max-client-memory",
+            "max-handshake-rate",
+            "min-body-rate",
+        ];
+        let flag = |item: &str| {
+            let is_valid = match item.split_once('=') {
+                Some(("handshake-timeout" | "header-timeout", time)) => GoDuration::parse(time).is_ok(),
+                limit => limit.is_some_and(|(name, number)| NUMBERS.contains(&name) && number.parse::<u32>().is_ok()),
+            };
+            match self.program {
+                Program::Envoy => Err(format!("{KEY}: Envoy has no such limits; use weft's own proxy")),
+                Program::Weft if is_valid => Ok(json!(format!("--{item}"))),
+                Program::Weft => Err(expected(KEY, "limits such as max-connections=1000,header-timeout=10s", item)),
+            }
+        };
+        let items = self.annotations.text(KEY).unwrap_or_default().split(',').map(str::trim);
+        items.filter(|item| !item.is_empty()).map(flag).collect()
     }
 
     fn container(&self, name: &str, image: &str, program: &str, arguments: &[String]) -> Value {

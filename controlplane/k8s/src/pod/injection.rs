@@ -130,6 +130,7 @@ fn run_gateway(container: &mut Value, containers: &Containers<'_>, gateway: &Gat
     for field in ["command", "args", "securityContext"] {
         container[field] = proxy[field].clone();
     }
+    container["args"] = json!([items(&proxy["args"]), &containers.client_limits()?].concat());
     container["volumeMounts"] = json!([items(&container["volumeMounts"]), items(&proxy["volumeMounts"])].concat());
     if !proxy["env"].is_null() {
         container["env"] = json!([items(&proxy["env"]), items(&container["env"])].concat());
