@@ -198,7 +198,7 @@ fn add_router(
     Ok(attachments)
 }
 
-/// Counts a route of another namespace, if its Service has room for it.
+/// Counts a route of another namespace for one port, if its Service has room for it.
 fn admits(
     planner: &Planner<'_, '_, '_>,
     consumers: &mut Consumers,
@@ -212,8 +212,9 @@ fn admits(
     });
     let bytes: usize = compiled.iter().map(|one| one.route.to_string().len() + callers).chain(of_splitters).sum();
     let own: usize = consumers.iter().filter(|it| routes[*it.0].object.namespace() == namespace).map(|it| it.1).sum();
-    if own + bytes <= CONSUMER_BYTES_MAX && consumers.values().sum::<usize>() + bytes <= CONSUMERS_BYTES_MAX {
-        consumers.insert(index, bytes);
+    let fits = own + bytes <= CONSUMER_BYTES_MAX && consumers.values().sum::<usize>() + bytes <= CONSUMERS_BYTES_MAX;
+    if fits {
+        *consumers.entry(index).or_default() += bytes;
     }
-    consumers.contains_key(&index)
+    fits
 }
