@@ -135,13 +135,30 @@ impl Programs {
             return Some("not all programs have connected again since the restart of this command".to_owned());
         }
         for address in summary.servers.keys() {
-            if self.servers([address]).await.is_empty()
-                && !matches!(timeout(PROBE_MAX, TcpStream::connect(address)).await, Ok(Err(_)))
-            {
+            if self.servers([address]).await.is_empty() && self.may_listen(*address).await {
                 return Some(format!("the program that listens on {address} has not asked for its rules over xDS"));
             }
         }
         None
+    }
+
+    /// Whether a program may be listening in the place of the sidecar's listener at `address`.
+    async fn may_listen(&self, address: SocketAddr) -> bool {
+        let probe = |to: SocketAddr| timeout(PROBE_MAX, TcpStream::connect(to));
+        if !matches!(probe(address).await, Ok(Err(_))) {
+            return true;
+        }
+        // A connection to the unspecified address misses a server that listens only on the address of the instance. That
+        // one may be behind NAT, so a timeout says nothing.
+        let Some(own) = self.instance_address(address.port()) else { return false };
+        address.ip().is_unspecified() && matches!(probe(own).await, Ok(Ok(_)))
+    }
+
+    fn instance_address(&self, port: u16) -> Option<SocketAddr> {
+        let (offer, prefix) = (self.offer.borrow(), server_name(""));
+        let listeners = offer.set.iter(ResourceType::Listener);
+        let mut addresses = listeners.filter_map(|it| it.name().strip_prefix(&prefix)?.parse::<SocketAddr>().ok());
+        addresses.find(|address| address.port() == port && !address.ip().is_unspecified())
     }
 }
 

@@ -78,7 +78,7 @@ impl Relay {
                     let Some(of) = ResourceType::from_type_url(&response.type_url) else { continue };
                     let former = Summary::of(&self.cache.set);
                     let requests = self.apply(of, &response).await?;
-                    let is_uncut = self.note_cut(former).await;
+                    let is_uncut = of == ResourceType::Runtime && self.note_cut(former).await;
                     answers.push(self.answer(of, response.nonce, is_uncut));
                     requests
                 }
@@ -120,11 +120,15 @@ impl Relay {
         Ok(requests)
     }
 
-    /// Returns whether a cut since the `former` summary has left the calls of a server running.
+    /// Returns whether the summary has a cut that has left the calls of a server running. That also holds when a new stream
+    /// repeats the `former` summary, but not for later rules.
     async fn note_cut(&mut self, former: Option<Summary>) -> bool {
-        let is_new = |summary: &Summary| former.is_some_and(|former| former.cut < summary.cut);
-        let Some(summary) = Summary::of(&self.cache.set).filter(is_new) else { return false };
-        self.uncut = self.programs.servers(summary.servers.keys()).await;
+        let Some((former, summary)) = former.zip(Summary::of(&self.cache.set)) else { return false };
+        if former.cut < summary.cut {
+            self.uncut = self.programs.servers(summary.servers.keys()).await;
+        } else if former.servers != summary.servers {
+            self.uncut.clear();
+        }
         !self.uncut.is_empty()
     }
 
