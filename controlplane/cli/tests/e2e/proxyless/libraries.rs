@@ -165,11 +165,11 @@ async fn grpc_clients_obey_routes_timeouts_retries_and_failover() {
 
         let _standby = mesh.add(Kind::Own, ("standby", "standby"), &[]).await;
         let failover = async {
-let (standby, v2) = (json!({"Service": "standby"}), json!({"ServiceSubset": "v2"}));
-for failover in [json!({"v1": v2}), json!({}), json!({"v1": {"Targets": [v2, standby]}}), json!({"v1": standby})] {
-mesh.write(resolver(json!({"Failover": failover}))).await;
-}
-};
+            let (standby, v2) = (json!({"Service": "standby"}), json!({"ServiceSubset": "v2"}));
+            for failover in [json!({"v1": v2}), json!({}), json!({"v1": {"Targets": [v2, standby]}}), json!({"v1": standby})] {
+                mesh.write(resolver(json!({"Failover": failover}))).await;
+            }
+        };
         during(failover, async || web.expect("api", "Who", "v1").await).await;
         for (status, answer) in [("critical", "standby"), ("passing", "v1")] {
             mesh.put("/v1/agent/check/update/service:v1-sidecar-proxy", json!({"Status": status})).await;

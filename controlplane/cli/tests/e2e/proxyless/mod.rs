@@ -37,7 +37,8 @@ async fn assert_enforced(agent: &Agent, write: &str) {
 async fn until_state(agent: &Agent, state: &str) {
     until(&format!("all proxies are {state}"), 5 * SECOND, async || {
         let all = agent.get(&format!("/v1/weft/proxies?all&token={ROOT}")).await;
-        all["Proxies"].as_array().unwrap().iter().all(|proxy: &Value| proxy["State"] == state)
+        let proxies = all["Proxies"].as_array().unwrap();
+        !proxies.is_empty() && proxies.iter().all(|proxy: &Value| proxy["State"] == state)
     })
     .await;
 }
