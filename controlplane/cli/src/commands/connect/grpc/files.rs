@@ -26,6 +26,8 @@ const LEAF: &str = "leaf.pem";
 const ROOTS: &str = "roots.pem";
 /// The number of the programs' xDS streams, for the next process.
 const STREAMS: &str = "streams";
+/// The index of the last cut that no longer waits for a server to end.
+const SETTLED_CUT: &str = "cut";
 
 /// How often gRPC reads the certificate files.
 const REFRESH: Duration = Duration::from_secs(1);
@@ -38,7 +40,11 @@ pub(super) struct Files {
 
 impl Files {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
-        Ok(Self { dir: StateDir::open(std::path::absolute(path)?)?, roots_read_at: Instant::now() })
+        let dir = StateDir::open(std::path::absolute(path)?)?;
+        // The former process may just have written new roots.
+        let written = fs::metadata(dir.path().join(ROOTS)).and_then(|file| file.modified());
+        let left = written.map(|at| (3 * REFRESH).saturating_sub(at.elapsed().unwrap_or_default()));
+        Ok(Self { dir, roots_read_at: Instant::now() + left.unwrap_or_default() })
     }
 
     pub(super) fn listen(&self) -> io::Result<UnixListener> {
@@ -93,7 +99,13 @@ impl Files {
         fs::read_to_string(self.path(STREAMS)).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
     }
 
-    pub(super) fn write_streams(&self, count: usize) -> io::Result<()> {
+    pub(super) fn settled_cut(&self) -> u64 {
+        fs::read_to_string(self.path(SETTLED_CUT)).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
+    }
+
+    /// Saves what the next process has to know.
+    pub(super) fn write_progress(&self, count: usize, settled_cut: u64) -> io::Result<()> {
+        self.update(SETTLED_CUT, &settled_cut.to_string())?;
         self.update(STREAMS, &count.to_string()).map(drop)
     }
 

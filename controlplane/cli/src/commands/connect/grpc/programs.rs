@@ -88,12 +88,15 @@ impl Programs {
     }
 
     pub(super) fn rejections(&self) -> Rejections {
-        self.ledger.records(|record| {
-            let message = record.refusal()?;
-            let last = |of: &ResourceType| record.types.get(of.kind().short)?.last_nack.as_ref();
-            let of = ResourceType::all().find(|of| last(of).is_some_and(|nack| nack.message == message));
-            Some((of.unwrap_or(ResourceType::Listener), format!("{}: {message}", record.identity.agent)))
-        })
+        // The ledger does not tell which of a stream's rejections still hold, so all count while one does.
+        let by_stream: Vec<Rejections> = self.ledger.records(|record| {
+            let of_type = |of: ResourceType| {
+                let nack = record.types.get(of.kind().short)?.last_nack.as_ref()?;
+                Some((of, format!("{}: {}", record.identity.agent, nack.message)))
+            };
+            record.refusal().map(|_| ResourceType::all().filter_map(of_type).collect())
+        });
+        by_stream.into_iter().flatten().collect()
     }
 
     /// The number of streams, including those of the former process that may still connect.
@@ -130,7 +133,8 @@ impl Programs {
         }
     }
 
-    async fn missing(&self, summary: &Summary) -> Option<String> {
+    /// Why a program may run without a stream.
+    pub(super) async fn missing(&self, summary: &Summary) -> Option<String> {
         if self.streams() > self.connected() {
             return Some("not all programs have connected again since the restart of this command".to_owned());
         }

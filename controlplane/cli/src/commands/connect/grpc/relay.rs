@@ -37,12 +37,14 @@ pub(super) struct Relay {
     rejections: Rejections,
     /// The streams of the servers that were running at the last cut.
     uncut: BTreeSet<u64>,
+    /// The index of the last cut that no longer waits for a server to end.
+    settled_cut: u64,
 }
 
 impl Relay {
     pub(super) fn new(node: Node, files: Files, programs: Programs) -> Self {
         let (cache, rejections, uncut) = Default::default();
-        Self { node, files, programs, cache, backoff: RECONNECT, rejections, uncut }
+        Self { settled_cut: files.settled_cut(), node, files, programs, cache, backoff: RECONNECT, rejections, uncut }
     }
 
     /// Follows the agent forever. Without it, programs keep and get the last configuration.
@@ -50,7 +52,7 @@ impl Relay {
         for address in control_plane.addresses.iter().cycle() {
             if let Err(failure) = self.follow(control_plane, address).await {
                 tracing::warn!("no configuration from {address}: {failure}");
-                self.save_streams();
+                self.save_progress();
                 sleep(self.backoff.pause()).await;
             }
         }
@@ -84,7 +86,7 @@ impl Relay {
                 }
                 Some(answer) = answers.next() => vec![answer],
                 _ = reviews.tick() => {
-                    self.save_streams();
+                    self.save_progress();
                     if self.are_answers_outdated().await {
                         return Ok(());
                     }
@@ -123,13 +125,29 @@ impl Relay {
     /// Returns whether the summary has a cut that has left the calls of a server running. That also holds when a new stream
     /// repeats the `former` summary, but not for later rules.
     async fn note_cut(&mut self, former: Option<Summary>) -> bool {
-        let Some((former, summary)) = former.zip(Summary::of(&self.cache.set)) else { return false };
-        if former.cut < summary.cut {
-            self.uncut = self.programs.servers(summary.servers.keys()).await;
-        } else if former.servers != summary.servers {
+        let Some(summary) = Summary::of(&self.cache.set) else { return false };
+        if former.as_ref().is_some_and(|former| former.cut != summary.cut) {
             self.uncut.clear();
+        } else if former.is_some_and(|former| former.servers != summary.servers) {
+            self.settled_cut = summary.cut;
         }
-        !self.uncut.is_empty()
+        summary.cut != self.settled_cut && !self.settle_cut(&summary).await
+    }
+
+    /// Settles the cut of the summary if the servers have ended that were running at that time.
+    async fn settle_cut(&mut self, summary: &Summary) -> bool {
+        // A server that has lost its stream may have calls from before the cut, too.
+        if self.programs.missing(summary).await.is_some() {
+            return false;
+        }
+        let running = self.programs.servers(summary.servers.keys()).await;
+        if self.uncut.is_empty() {
+            self.uncut.clone_from(&running);
+        }
+        if running.is_disjoint(&self.uncut) {
+            self.settled_cut = summary.cut;
+        }
+        self.settled_cut == summary.cut
     }
 
     /// The ACK or NACK of a response, once its effect on the programs is known.
@@ -167,18 +185,16 @@ impl Relay {
 
     /// A program may reject a resource long after its ACK, when it first dials a target, and a rejection ends with its program.
     async fn are_answers_outdated(&mut self) -> bool {
-        if !self.uncut.is_empty() {
-            let summary = Summary::of(&self.cache.set).unwrap_or_default();
-            if self.programs.servers(summary.servers.keys()).await.is_disjoint(&self.uncut) {
-                self.uncut.clear();
-                return true;
-            }
+        if let Some(summary) = Summary::of(&self.cache.set).filter(|summary| summary.cut != self.settled_cut)
+            && self.settle_cut(&summary).await
+        {
+            return true;
         }
         self.programs.rejections() != self.rejections
     }
 
-    fn save_streams(&self) {
-        if let Err(error) = self.files.write_streams(self.programs.streams()) {
+    fn save_progress(&self) {
+        if let Err(error) = self.files.write_progress(self.programs.streams(), self.settled_cut) {
             tracing::warn!("cannot write to the state directory: {error}");
         }
     }
