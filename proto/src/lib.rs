@@ -29,9 +29,6 @@ pub use prost::{Message, Name};
 /// keep-alive pings, if the cluster has no HTTP/2 options.
 pub const PINGS_METADATA: &str = "weft.connection_keepalive";
 
-/// The key in the metadata of a gateway's listener with the limits for its clients, for weft's own proxy.
-pub const CLIENT_LIMITS_METADATA: &str = "weft.client_limits";
-
 /// Packs a protobuf message into an `Any`, as Envoy's extension points require.
 pub fn any<M: Message + Name>(message: &M) -> Any {
     Any { type_url: M::type_url(), value: message.encode_to_vec() }
