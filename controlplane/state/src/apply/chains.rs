@@ -68,7 +68,9 @@ impl<'a> Chains<'a> {
             let entry = self.after.config.get(&(Kind::ServiceIntentions, destination));
             let intentions = entry.and_then(|entry| entry.value.document::<ServiceIntentions>());
             intentions.into_iter().flat_map(|it| &it.sources).any(|source| {
-                source.action != Some(Action::Deny) && [from, WILDCARD].contains(&source.name.namespace())
+                source.action != Some(Action::Deny)
+                    && source.peer.is_empty()
+                    && [from, WILDCARD].contains(&source.name.namespace())
             })
         };
         from == to
