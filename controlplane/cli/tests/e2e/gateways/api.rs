@@ -136,6 +136,7 @@ async fn an_api_gateway_routes_by_host_path_weight_and_token(proxy: ProxyKind, s
     let bearer =
         |role: &str| format!("authorization: Bearer {}\r\n", signer.sign(&json!({ "exp": expires, "role": role })));
     site.expect("/admin", &bearer("admin"), "web GET /admin").await;
+    Client { host: "site.test.", ..site }.expect("/admin", "", "HTTP/1.1 401").await;
     for (path, headers, status) in [
         ("/admin", String::new(), "401"),
         ("/a/../admin", String::new(), "401"),

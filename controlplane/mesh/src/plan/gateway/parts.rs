@@ -272,6 +272,13 @@ impl PartialOrd for SharedHost {
 }
 
 impl VirtualHost {
+    /// The domains with a dot at the end, if a route requires a JWT. Applications take both forms for one host, so the
+    /// second must not lead to the routes for all other hosts.
+    pub fn absolute_domains(&self) -> impl Iterator<Item = String> {
+        let has_tokens = self.groups.iter().any(|group| !group.tokens.is_empty());
+        self.domains.iter().filter(move |name| has_tokens && !name.ends_with(['*', ']'])).map(|name| format!("{name}."))
+    }
+
     /// The condition that a request has to meet in one of the groups; `None` if all requests pass.
     ///
     /// Where the groups require different JWTs, an ambiguous path could choose one group at the gateway and mean the path of

@@ -70,7 +70,7 @@ impl Cache {
 fn virtual_host(host: &plan::VirtualHost, trust_domain: &str) -> VirtualHost {
     VirtualHost {
         name: host.name.clone(),
-        domains: host.domains.clone(),
+        domains: host.domains.iter().cloned().chain(host.absolute_domains()).collect(),
         routes: host.groups.iter().flat_map(|group| of_group(host, group, trust_domain)).collect(),
         request_headers_to_add: action::added(&host.request_headers),
         request_headers_to_remove: host.request_headers.remove.clone(),
