@@ -35,8 +35,9 @@ pub(super) fn sync_state(record: &ProxyRecord) -> (SyncState, Option<u64>, Optio
     let types = || record.types.values();
     let nacks = || types().filter_map(|of_type| Some((of_type, of_type.last_nack.as_ref()?)));
     // The proxy may have accepted other resources of the same type after its rejection.
-    let lasting =
-        nacks().find(|(of_type, nack)| nack.nonce == of_type.sent_nonce || record.refusal() == Some(&nack.message));
+    let lasting = nacks().find(|(of_type, nack)| {
+        nack.nonce == of_type.sent_nonce || of_type.has_rejections || record.refusal() == Some(&nack.message)
+    });
     if let Some((_, nack)) = lasting {
         let refusal = ProxyRefusal { resource: nack.names.join(", "), message: nack.message.clone() };
         return (SyncState::Refused, Some(nack.at_ms), Some(refusal));

@@ -322,7 +322,14 @@ impl Entry {
     /// Records the Raft index of the session's latest resource set, and the changes that the client does not have yet.
     pub fn update(&self, session: &Session) {
         let (index, unsettled) = (session.offered_index().unwrap_or_default(), session.unsettled());
-        if self.proxy.record.lock().update(index, unsettled) {
+        let mut record = self.proxy.record.lock();
+        for (short, of_type) in record.types.iter_mut().filter(|(_, of_type)| of_type.nacks > 0) {
+            of_type.has_rejections =
+                ResourceType::all().any(|of| of.kind().short == *short && session.has_rejections(of));
+        }
+        let has_moved = record.update(index, unsettled);
+        drop(record);
+        if has_moved {
             self.proxy.moved.notify_waiters();
         }
     }

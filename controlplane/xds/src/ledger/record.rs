@@ -81,6 +81,9 @@ pub struct TypeRecord {
     pub nacks: u64,
     /// The last rejection.
     pub last_nack: Option<NackRecord>,
+    /// Whether the proxy has rejected the current version of a resource.
+    #[serde(skip)]
+    pub has_rejections: bool,
 }
 
 /// A rejected response.

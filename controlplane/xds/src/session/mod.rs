@@ -217,6 +217,13 @@ impl Session {
         changes
     }
 
+    /// Whether the client has rejected the current version of a resource of this type.
+    pub(crate) fn has_rejections(&self, of: ResourceType) -> bool {
+        self.offer
+            .as_ref()
+            .is_some_and(|offer| self.types[of].rejects_any(|name| offer.set.get(of, name).map(|it| it.version())))
+    }
+
     /// Whether the client still has to answer an xDS response with an ACK or NACK.
     pub fn is_awaiting(&self) -> bool {
         self.types.iter().any(|(_, state)| state.is_pending())

@@ -42,7 +42,7 @@ impl TypeState {
         error_detail.message.truncate(kept);
         // Envoy drops the secrets after an invalid one in a response, and has listeners that wait for them.
         let retries_at_once = of == ResourceType::Secret && pending.items.len() > 1;
-        self.nack(pending, &named_resources, &error_detail.message.as_str().into());
+        self.nack(of, pending, &named_resources, &error_detail.message.as_str().into());
         let whole = of.kind().wildcard && matches!(request.change, Change::Sotw { .. });
         self.isolate = retries_at_once || (named_resources.is_empty() && !whole);
         if self.changed_since_sent || retries_at_once {
@@ -66,8 +66,11 @@ impl TypeState {
                 // Now the client gets the newest version.
                 self.dirty.insert(name.clone());
             }
+            if item.as_ref().is_some_and(|resource| self.has_rejected(resource)) {
+                self.rejected.remove(&name);
+            }
             match item.filter(|_| covers) {
-                // Keep the resource in `rejected` despite the ACK: a full response may have repeated the version before
+                // Keep another version in `rejected` despite the ACK: a full response may have repeated the version before
                 // the rejected one.
                 Some(resource) => self.copies.insert(name, Held::Acked(resource)),
                 None => self.copies.remove(&name),
@@ -77,11 +80,12 @@ impl TypeState {
 
     /// After a NACK, a client has either the valid changes of the response or none of them. The server cannot tell
     /// which, except for resources that the client had before and those that the error message names.
-    fn nack(&mut self, pending: PendingResponse, named_resources: &HashSet<Name>, error: &Arc<str>) {
+    fn nack(&mut self, of: ResourceType, pending: PendingResponse, named_resources: &HashSet<Name>, error: &Arc<str>) {
         let alone = pending.items.len() == 1;
         for (name, item) in pending.items {
             let had = item.as_ref().is_some_and(|resource| self.has(resource));
-            if had {
+            // The files that a secret names can become unusable after its ACK.
+            if had && !(of == ResourceType::Secret && named_resources.contains(&name)) {
                 self.unsettled.ack(&name);
                 continue;
             }

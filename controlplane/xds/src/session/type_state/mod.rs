@@ -180,6 +180,11 @@ impl TypeState {
         self.rejected.get(resource.name()) == Some(&resource.version())
     }
 
+    /// Whether the client has rejected the `current` version of a resource.
+    pub(super) fn rejects_any(&self, current: impl Fn(&Name) -> Option<Version>) -> bool {
+        self.rejected.iter().any(|(name, version)| current(name) == Some(*version))
+    }
+
     /// Whether the client is known to have this version of the resource.
     pub(super) fn has(&self, resource: &Resource) -> bool {
         match self.copies.get(resource.name()) {
