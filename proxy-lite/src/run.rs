@@ -176,7 +176,8 @@ async fn confirm_takeover(
     let all_serve = view.wait_for(|view| view.can_replace(&addresses));
     if timeout_at(predecessor.until.into(), all_serve).await.is_err() {
         return anyhow::anyhow!(
-            "hot restart failed: the listeners are not ready, so the previous process keeps serving"
+            "hot restart failed: the listeners are not ready or certificate files cannot be used, so the previous \
+             process keeps serving"
         );
     }
     predecessor.confirm();

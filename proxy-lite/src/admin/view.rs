@@ -36,15 +36,14 @@ impl ProxyView {
     /// Whether this proxy can replace a process that listens on these addresses. That process may still have the former
     /// content of files that cannot be used any more.
     pub(crate) fn can_replace(&self, addresses: &BTreeSet<String>) -> bool {
-        let Resources { listeners, files, leaves, roots, .. } = &self.resources;
+        let Resources { listeners, formerly_unread, .. } = &self.resources;
         let ours: BTreeSet<_> = self.config.listeners.values().map(|live| live.address.to_string()).collect();
         // The filter chains of a gateway may still wait for their certificates.
         let mut with_tls = listeners.values().filter(|it| it.transport.is_some() || it.external_tls.is_some());
         let has_chains = with_tls
             .all(|it| self.config.listeners.contains_key(&it.name) || !addresses.contains(&it.address.to_string()));
         let serves_there = !addresses.is_empty() && addresses.is_subset(&ours) && has_chains;
-        (self.is_ready() || serves_there)
-            && files.keys().all(|name| leaves.contains_key(name) || roots.contains_key(name))
+        (self.is_ready() || serves_there) && self.resources.unread_files().all(|name| formerly_unread.contains(name))
     }
 
     pub(super) fn faults(&self) -> String {

@@ -107,7 +107,19 @@ impl Clients {
 
     fn add(self: &Arc<Self>, address: IpAddr, kind: AddressOf, evicted: Arc<Notify>) -> Result<Rc<Client>, Exceeded> {
         let (most, _) = self.limits.per_address(kind);
-        let slot = self.table.lock().admit(address, most, STEP, Arc::clone(&evicted))?.into();
+        let slot = self.table.lock().admit(address, most, STEP, Arc::clone(&evicted));
+        let slot = slot
+            .inspect_err(|limit| {
+                warn(
+                    address,
+                    match limit {
+                        Exceeded::ConnectionsOfAddress => "--max-connections-per-address",
+                        Exceeded::Connections => "--max-connections",
+                        Exceeded::Memory => "--max-client-memory",
+                    },
+                )
+            })?
+            .into();
         Ok(Rc::new(Client { clients: Arc::clone(self), kind, slot, charged: Cell::new(0), evicted }))
     }
 }
@@ -120,7 +132,12 @@ impl Client {
     /// Whether the address of the client may begin another TLS handshake.
     pub(crate) fn may_shake_hands(&self) -> bool {
         let (_, rate) = self.limits().per_address(self.kind);
-        rate == 0 || self.clients.table.lock().take_handshake(self.slot.get(), rate, clock::since_start())
+        let is_allowed =
+            rate == 0 || self.clients.table.lock().take_handshake(self.slot.get(), rate, clock::since_start());
+        if !is_allowed {
+            warn(self.slot.get().address, "--max-handshake-rate");
+        }
+        is_allowed
     }
 
     /// Counts the socket to an endpoint that one of the client's HTTP/2 streams occupies, as a further connection.
@@ -131,6 +148,7 @@ impl Client {
     /// Waits until the connection has to make room for others.
     pub(crate) async fn evicted(&self) {
         self.evicted.notified().await;
+        warn(self.slot.get().address, "--max-connections or --max-client-memory");
     }
 
     pub(crate) fn charge(self: &Rc<Self>, bytes: usize) -> Charge {
@@ -160,5 +178,17 @@ impl Charge {
 impl Drop for Charge {
     fn drop(&mut self) {
         self.set(0);
+    }
+}
+
+/// Logs that a client is refused, but rarely, so that clients cannot fill the log.
+fn warn(address: IpAddr, flag: &str) {
+    const EVERY: Duration = Duration::from_secs(10);
+    thread_local! {
+        static NEXT: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    }
+    if clock::since_start() >= NEXT.get() {
+        NEXT.set(clock::since_start() + EVERY);
+        tracing::warn!("refusing connections of {address}: {flag} is reached");
     }
 }

@@ -62,6 +62,8 @@ pub(crate) struct Resources {
     pub(crate) roots: BTreeMap<String, Arc<Roots>>,
     /// The secrets whose content comes into `leaves` or `roots` from files.
     pub(crate) files: BTreeMap<String, Arc<SecretFiles>>,
+    /// Those among them that the former process had no content of either.
+    pub(crate) formerly_unread: BTreeSet<String>,
     pub(crate) rejected_secrets: BTreeSet<String>,
     /// The addresses of the host names of endpoints.
     pub(crate) addresses: BTreeMap<String, BTreeSet<IpAddr>>,
@@ -117,6 +119,8 @@ impl Resources {
                 }
             }
             Resource::Routes(routes) => drop(Arc::make_mut(&mut self.routes).insert(name, routes.into())),
+            Resource::Secret(SecretContent::Files(files))
+                if self.files.get(&name).is_some_and(|known| **known == files) => {}
             Resource::Secret(content) => {
                 self.files.remove(&name);
                 self.set_secret(name, content);
@@ -222,6 +226,11 @@ impl Resources {
             OwnLeaf::Requested(leaf) if name == OWN_LEAF => leaf.as_ref(),
             OwnLeaf::Requested(_) | OwnLeaf::Secret => self.leaves.get(name),
         }
+    }
+
+    /// The secrets whose files have not had a usable content yet.
+    pub(crate) fn unread_files(&self) -> impl Iterator<Item = &String> {
+        self.files.keys().filter(|name| !self.leaves.contains_key(*name) && !self.roots.contains_key(*name))
     }
 
     /// TLS settings with those of their secrets that can be used; `None`: a secret has not arrived.

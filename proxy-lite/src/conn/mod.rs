@@ -104,6 +104,8 @@ pub(crate) struct Conn {
     pub(crate) has_sent_all: bool,
     /// The connection is closed after the message that is being written.
     pub(crate) is_last_message: bool,
+    /// The status of a response that has ended early, and the length of its body until then.
+    pub(crate) interrupted: Option<(u16, u64)>,
     pub(crate) input: Vec<u8>,
     pub(crate) output: Vec<u8>,
     /// The trailers of the request or response that is being written, as lines of text.
@@ -139,6 +141,7 @@ impl Conn {
             called: None,
             has_sent_all: false,
             is_last_message: false,
+            interrupted: None,
             input: Vec::new(),
             output: Vec::new(),
             trailers: None,

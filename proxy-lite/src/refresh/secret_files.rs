@@ -1,7 +1,7 @@
 //! Reads the files of secrets, and again after each change. While the files cannot be used, for example between the
 //! writes of a certificate and of its key, their former content stays in use.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ struct Watched {
 }
 
 impl WatchedFiles {
-    /// Reads the files that are new or have changed. Returns whether a secret has changed.
+    /// Reads the files that are new or have changed. Returns whether a secret has changed, or has got a fault.
     pub(crate) fn load(&mut self, resources: &mut Resources) -> bool {
         self.0.retain(|name, known| resources.files.get(name).is_some_and(|files| Arc::ptr_eq(files, &known.files)));
         let mut has_changed = false;
@@ -46,10 +46,15 @@ impl WatchedFiles {
                 }
                 Some(_) => {}
             }
-            has_changed |= fault.is_none();
+            has_changed |= fault.is_none() || self.fault(&name).is_none();
             self.0.insert(name, Watched { files, versions, fault });
         }
         has_changed
+    }
+
+    /// The secrets whose files cannot be used.
+    pub(crate) fn faulty(&self) -> BTreeSet<String> {
+        self.0.iter().filter(|(_, it)| it.fault.is_some()).map(|(name, _)| name.clone()).collect()
     }
 
     /// Why the files of a secret cannot be used.

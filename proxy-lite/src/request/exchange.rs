@@ -250,6 +250,8 @@ pub(crate) async fn exchange(
         })
     });
     let ended = ended.await;
+    client.interrupted =
+        (ended.is_err() && transfer.held_back.is_none()).then_some((response.status, transfer.carried));
     client.has_sent_all &= transfer.carried < buffer::MUCH as u64;
     let is_framed = !response.ends_by_closing && client.stream().is_none();
     let truncated = |cause| Err(ExchangeError::Truncated { cause, is_framed });

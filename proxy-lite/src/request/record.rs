@@ -218,6 +218,7 @@ impl Record {
         };
         let trailer = |name: &str| value(done?.trailers.as_deref()?, name);
         let (response, trailers) = (logs.response_headers(head), logs.trailers(trailer));
+        let (status, bytes) = client.interrupted.take().unzip();
         let since = |time: Instant| time.saturating_duration_since(self.begun);
         let entry = Entry {
             duration,
@@ -225,10 +226,10 @@ impl Record {
             request_tx_duration: done.and_then(|done| done.sent).map(since),
             response_duration: done.map(|done| since(done.begun)),
             bytes_received: done.map_or(0, |done| done.request_bytes),
-            bytes_sent: done.map_or(outcome.reply_bytes, |done| done.answer_bytes),
+            bytes_sent: done.map_or(bytes.unwrap_or(outcome.reply_bytes), |done| done.answer_bytes),
             protocol: Some(protocol(client.stream().is_some())),
             upstream_protocol: upstream.map(|upstream| upstream.protocol),
-            status: outcome.status,
+            status: outcome.status.or(status),
             details: outcome.details,
             flags: outcome.flags | logged.flags,
             request: Some(&logged.request),

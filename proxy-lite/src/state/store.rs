@@ -30,6 +30,8 @@ const TRY_AGAIN: Duration = Duration::from_millis(100);
 /// The file with the certificate for this proxy's own private key, and with the key. It is empty if the control plane
 /// makes the key: then both are in the file of the SDS secrets.
 const CERTIFICATE: &str = "certificate";
+/// The file with the names of the secrets whose files a gateway could not use, as JSON.
+const UNREAD: &str = "unread-secrets";
 
 /// Saves the state of a proxy to the state directory, and restores it.
 pub(crate) struct StateStore {
@@ -100,6 +102,9 @@ impl StateStore {
             reader.leave_out(file(Kind::Secret), &why);
             session.forget(Kind::Secret, &name);
         }
+        if let Ok(Some(saved)) = dir.read(UNREAD, &self.owner) {
+            session.resources.formerly_unread = serde_json::from_slice(&saved.content).unwrap_or_default();
+        }
         drop(session.take_changed());
         if let Some(newest) = reader.newest {
             let age = SignedDuration::from_secs(Timestamp::now().duration_since(newest).as_secs().max(0));
@@ -143,6 +148,12 @@ impl StateStore {
         let kinds = Kind::ALL.into_iter().filter(is_wanted);
         let mut files: Vec<_> = kinds.map(|kind| (file(kind), session.messages(kind).encode_to_vec())).collect();
         files.push((CERTIFICATE, credentials.map(Credentials::to_pem).unwrap_or_default()));
+        if !session.resources.files.is_empty() {
+            files.push((
+                UNREAD,
+                serde_json::Value::from_iter(session.resources.unread_files().cloned()).to_string().into_bytes(),
+            ));
+        }
         let (dir, owner, has_failed) = (Arc::clone(dir), self.owner.clone(), Arc::clone(&self.has_failed));
         self.writing = Some(tokio::task::spawn_blocking(move || {
             let written = files.into_iter().map(|(name, content)| dir.write(name, &owner, content));

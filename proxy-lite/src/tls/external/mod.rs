@@ -1,6 +1,7 @@
 //! TLS between a gateway and programs outside the mesh, whose certificates have host names instead of SPIFFE ids.
 
 mod client;
+mod client_verifier;
 mod server;
 
 use std::net::IpAddr;

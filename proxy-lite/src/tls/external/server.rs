@@ -12,6 +12,7 @@ use rustls::sign::CertifiedKey;
 use tokio::net::TcpStream;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
+use super::client_verifier::ClientVerifier;
 use super::{TlsInputs, Trust, wildcard};
 use crate::tls::peer::dns;
 use crate::tls::{HTTP_1, HandshakeError, TlsStream, handshake, provider};
@@ -36,7 +37,9 @@ impl ExternalServer {
             (Trust::Anybody, _) => WebPkiClientVerifier::no_client_auth(),
             (Trust::Inline(_) | Trust::Secret(_), None) => anyhow::bail!("the CA certificates cannot be read"),
             (Trust::Inline(_) | Trust::Secret(_), Some(roots)) => {
-                WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots.store), Arc::clone(&provider)).build()?
+                let strict =
+                    WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots.store), Arc::clone(&provider));
+                Arc::new(ClientVerifier { strict: strict.build()?, roots: Arc::clone(roots) })
             }
         };
         let mut certificates = Certificates::default();

@@ -4,6 +4,7 @@ mod api;
 mod client_limits;
 mod host_names;
 mod ingress;
+mod openssl;
 mod own_proxy;
 mod terminating;
 mod tls;
