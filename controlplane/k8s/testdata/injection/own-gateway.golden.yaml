@@ -13,6 +13,7 @@ metadata:
     prometheus.io/path: /stats/prometheus
     prometheus.io/port: "20200"
     prometheus.io/scrape: "true"
+    weft.internal/gateway-limits: max-connections=100, header-timeout=5s
     weft.internal/gateway-proxy: weft
     weft.internal/proxy: weft
     weft.internal/spare-ports: "true"
@@ -64,6 +65,8 @@ spec:
     - 127.0.0.1:19000
     - --concurrency
     - "2"
+    - --max-connections=100
+    - --header-timeout=5s
     securityContext:
       runAsUser: 5995
       runAsGroup: 5995
