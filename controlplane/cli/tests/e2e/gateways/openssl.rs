@@ -58,7 +58,7 @@ async fn the_own_gateway_takes_their_client_certificates_and_reports_unusable_fi
             call(refused).await.unwrap_err();
         }
     }
-    let is_reported = async || agent.get("/v1/weft/proxies").await.to_string().contains("later.pem");
+    let is_reported = async || agent.get("/v1/weft/proxies?all").await.to_string().contains("later.pem");
     until("the missing file is reported", 5 * SECOND, is_reported).await;
     for kind in ["pem", "key"] {
         fs::copy(file("stranger", kind), file("later", kind)).unwrap();
