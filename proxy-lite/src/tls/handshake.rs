@@ -93,10 +93,6 @@ pub(super) async fn accept(mut tcp: TcpStream, config: Arc<ServerConfig>) -> io:
     let mut input = Vec::new();
     let name = loop {
         read(&mut tcp, &mut input).await?;
-        // A client of another protocol would take an alert for an answer.
-        if input.first() != Some(&client_hello::HANDSHAKE) {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the client does not speak TLS"));
-        }
         match client_hello::server_name(&input) {
             Err(Unparsed::Incomplete) if input.len() < INSPECTED_MAX => {}
             name => break name.ok().flatten(),

@@ -174,7 +174,7 @@ const IMPURE: &[&str] = &["tokio", "tokio-util", "axum", "hyper", "tonic", "rock
 const UNTYPED_JSON: &[(&str, &[&str])] = &[
     // Users' documents, which keep the fields that this version does not know.
     ("changes/fields.rs", &[]),
-    ("commands/connect/envoy/gateway.rs", &["Proxy", "Meta", "Check", "Namespace"]),
+    ("commands/connect/gateway.rs", &["Proxy", "Meta", "Check", "Namespace"]),
     ("commands/connect/expose.rs", &[]),
     ("commands/connect/lookup.rs", &["Config"]),
     ("commands/datacenter/import.rs", &["PrivateKey", "Sources"]),

@@ -14,6 +14,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::client_verifier::ClientVerifier;
 use super::{TlsInputs, Trust, wildcard};
+use crate::inspect::client_hello;
 use crate::tls::peer::dns;
 use crate::tls::{HTTP_1, HandshakeError, TlsStream, handshake, provider};
 
@@ -65,6 +66,11 @@ impl ExternalServer {
     }
 
     pub(crate) async fn accept(&self, stream: TcpStream) -> Result<TlsStream, HandshakeError> {
+        let mut first = [0];
+        // A client of another protocol would take an alert for an answer.
+        if stream.peek(&mut first).await? > 0 && first != [client_hello::HANDSHAKE] {
+            return Err(HandshakeError::Other("the client does not speak TLS".to_owned()));
+        }
         let (mut stream, chain) = handshake::accept(stream, Arc::clone(&self.config)).await?;
         stream.external_chain = chain;
         Ok(stream.of_external_peer())
