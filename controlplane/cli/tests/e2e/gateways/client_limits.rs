@@ -54,6 +54,8 @@ impl World {
         let sidecar = sidecar.sidecar_for(&scratch, &agent, "web").await;
         let flags = Vec::from_iter(flags.split(' '));
         let gateway = ProxyKind::Own.gateway(&scratch, &agent, "ingress", "in", free_port(), &flags).await;
+        // The connections of the health check would count for the limits.
+        assert_eq!(agent.send("PUT", "/v1/agent/check/deregister/service:in", String::new()).await.status, 200);
         let header: &[u8] = if has_proxy_protocol { b"PROXY UNKNOWN\r\n" } else { b"" };
         until_ok("the gateway answers", 5 * SECOND, async || call(&mut connect(1, plain, header).await).await).await;
         Self { gateway, plain, tls, _parts: (sidecar, backend, agent, scratch) }
@@ -93,9 +95,9 @@ async fn call(stream: &mut TcpStream) -> Result<String, String> {
 #[tokio::test]
 async fn a_full_gateway_takes_connections_from_the_address_with_the_most() {
     let world = World::start("--max-connections 12", false).await;
+    // The connections with which the test has begun may not be closed yet.
     let greedy = world.fill(GREEDY, b"").await;
     assert!((8..=12).contains(&greedy.len()), "{}", greedy.len());
-    // The health check of the gateway has a connection at times.
     let modest = world.fill(MODEST, b"").await;
     assert!((5..=6).contains(&modest.len()), "{}", modest.len());
     world.until_counted("downstream_global_cx_overflow").await;
