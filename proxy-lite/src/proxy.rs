@@ -219,65 +219,65 @@ impl Proxy {
             }
             let (again, idle_timeout) = (self.again, self.session.resources.destinations.idle_timeout());
             tokio::select! {
-                            response = responses.message() => {
-                                let response = response.map_err(|status| anyhow::anyhow!(describe(&status)))?;
-                                let response = response.context("the control plane has closed the stream")?;
-                                if let Some((percent, reply)) = runtime::read_tap(&response) {
-                                    agent::set_tap(percent);
-                                    requests.send(reply).await?;
-                                    continue;
-                                }
-                                let mut received = asking.receive(&mut self.session, response);
-                                for fault in &received.faults {
-                                    tracing::warn!("rejected a resource of the control plane: {fault}");
-                                }
-                                let kind = Kind::of(&received.type_url);
-                                if kind == Some(Kind::Listener) {
-                                    self.session.resources.may_lack_listeners = self.is_gateway && received.faults.is_empty();
-                                }
-                                if kind == Some(Kind::Secret) {
-                                    self.read_files(&mut received);
-            unreadable.retain(|name| !received.names.contains(name));
-            unreadable.extend(self.refresh.files.faulty().intersection(&received.names).cloned());
-                                }
-                                // Endpoints refer to no other resources, so the subscriptions stay the same.
-                                let follows = if kind == Some(Kind::Endpoints) { Vec::new() } else { self.session.update_subscriptions() };
-                                self.store.changed();
-                                if matches!(kind, Some(Kind::Listener | Kind::Routes | Kind::Filter)) {
-                                    // These resources contain the intentions, keys and limits, and a restart must not bring back older
-                                    // ones.
-                                    self.store.flush(&mut self.session, self.credentials.as_ref()).await;
-                                }
-                                self.apply_config((kind == Some(Kind::Endpoints)).then_some(&received.names)).await;
-                                let faults = self.faults.iter().map(|(name, fault)| (name.clone(), fault.clone()));
-                                let faults: BTreeMap<_, _> = faults.chain(self.bind_errors(&received.names)).collect();
-                                if kind == Some(Kind::Listener) {
-                                    refused.extend(received.names.iter().filter(|name| faults.contains_key(*name)).cloned());
-                                }
-                                let reply = Session::reply(received, &faults);
-                                if let Some(kind) = kind {
-                                    self.stats.update(kind, reply.error_detail.is_some());
-                                }
-                                requests.send(reply).await?;
-                                for request in follows {
-                                    requests.send(request).await?;
-                                }
-                            }
-                            request = asking.next(idle_timeout) => requests.send(request).await?,
-                            credentials = next(&mut issuing) => {
-                                tracing::info!("received a new certificate");
-                                self.session.resources.own_leaf = OwnLeaf::Requested(Some(Arc::clone(&credentials.leaf)));
-                                self.credentials = Some(credentials);
-                                self.apply_config(None).await;
-                                self.store.changed();
-                            }
-                            () = self.refresh.changed(&mut self.session.resources) => self.apply_config(None).await,
-                            () = self.store.due() => self.store.save(&mut self.session, self.credentials.as_ref()),
-                            () = sleep_until(again.unwrap_or_else(Instant::now)), if again.is_some() => {
-                                self.apply_config(None).await;
-                            }
-                            Ok(()) = self.lifecycle.changed() => self.apply_config(None).await,
-                        }
+                response = responses.message() => {
+                    let response = response.map_err(|status| anyhow::anyhow!(describe(&status)))?;
+                    let response = response.context("the control plane has closed the stream")?;
+                    if let Some((percent, reply)) = runtime::read_tap(&response) {
+                        agent::set_tap(percent);
+                        requests.send(reply).await?;
+                        continue;
+                    }
+                    let mut received = asking.receive(&mut self.session, response);
+                    for fault in &received.faults {
+                        tracing::warn!("rejected a resource of the control plane: {fault}");
+                    }
+                    let kind = Kind::of(&received.type_url);
+                    if kind == Some(Kind::Listener) {
+                        self.session.resources.may_lack_listeners = self.is_gateway && received.faults.is_empty();
+                    }
+                    if kind == Some(Kind::Secret) {
+                        self.read_files(&mut received);
+                        unreadable.retain(|name| !received.names.contains(name));
+                        unreadable.extend(self.refresh.files.faulty().intersection(&received.names).cloned());
+                    }
+                    // Endpoints refer to no other resources, so the subscriptions stay the same.
+                    let follows = if kind == Some(Kind::Endpoints) { Vec::new() } else { self.session.update_subscriptions() };
+                    self.store.changed();
+                    if matches!(kind, Some(Kind::Listener | Kind::Routes | Kind::Filter)) {
+                        // These resources contain the intentions, keys and limits, and a restart must not bring back older
+                        // ones.
+                        self.store.flush(&mut self.session, self.credentials.as_ref()).await;
+                    }
+                    self.apply_config((kind == Some(Kind::Endpoints)).then_some(&received.names)).await;
+                    let faults = self.faults.iter().map(|(name, fault)| (name.clone(), fault.clone()));
+                    let faults: BTreeMap<_, _> = faults.chain(self.bind_errors(&received.names)).collect();
+                    if kind == Some(Kind::Listener) {
+                        refused.extend(received.names.iter().filter(|name| faults.contains_key(*name)).cloned());
+                    }
+                    let reply = Session::reply(received, &faults);
+                    if let Some(kind) = kind {
+                        self.stats.update(kind, reply.error_detail.is_some());
+                    }
+                    requests.send(reply).await?;
+                    for request in follows {
+                        requests.send(request).await?;
+                    }
+                }
+                request = asking.next(idle_timeout) => requests.send(request).await?,
+                credentials = next(&mut issuing) => {
+                    tracing::info!("received a new certificate");
+                    self.session.resources.own_leaf = OwnLeaf::Requested(Some(Arc::clone(&credentials.leaf)));
+                    self.credentials = Some(credentials);
+                    self.apply_config(None).await;
+                    self.store.changed();
+                }
+                () = self.refresh.changed(&mut self.session.resources) => self.apply_config(None).await,
+                () = self.store.due() => self.store.save(&mut self.session, self.credentials.as_ref()),
+                () = sleep_until(again.unwrap_or_else(Instant::now)), if again.is_some() => {
+                    self.apply_config(None).await;
+                }
+                Ok(()) = self.lifecycle.changed() => self.apply_config(None).await,
+            }
         }
     }
 

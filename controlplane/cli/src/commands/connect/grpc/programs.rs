@@ -88,7 +88,7 @@ impl Programs {
     }
 
     pub(super) fn rejections(&self) -> Rejections {
-        // The ledger does not tell which of a stream's rejections still hold, so all count while one does.
+        // All rejections of a stream count while one of them holds.
         let by_stream: Vec<Rejections> = self.ledger.records(|record| {
             let of_type = |of: ResourceType| {
                 let nack = record.types.get(of.kind().short)?.last_nack.as_ref()?;
