@@ -37,7 +37,7 @@ pub(crate) async fn run(call: Call) -> Outcome {
     for (invariant, mode, calls) in questions {
         let state = state.clone();
         let row = prove_for_read(move || {
-            let assertion = Assertion { mode, calls: &calls };
+            let assertion = Assertion { mode, calls: &calls, except_grants: false };
             ProofRow::new(
                 invariant,
                 statement(assertion),
@@ -80,7 +80,7 @@ fn stored(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), 
 
 fn asked(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), ApiError> {
     let (mode, calls) = (mode(call)?, calls(call)?);
-    let (assertion, mut faults) = (Assertion { mode, calls: &calls }, Faults::default());
+    let (assertion, mut faults) = (Assertion { mode, calls: &calls, except_grants: false }, Faults::default());
     assertion.validate("Assertion", &mut faults);
     faults.into_result().map_err(|faults| ApiError::bad_request(faults.to_string()))?;
     call.require(state, &Permission::Intention(calls.to.to_string(), AccessLevel::Read))?;

@@ -84,7 +84,7 @@ impl<'a> Affected<'a> {
         for view in &self.views {
             match kind {
                 Kind::ProxyDefaults | Kind::Mesh | Kind::ExportedServices => self.is_general = true,
-                Kind::ServiceIntentions => drop(self.services.insert(name.into())),
+                Kind::ServiceIntentions | Kind::Grant => self.services.extend(kind.destination(name)),
                 Kind::JwtProvider => {
                     let users =
                         view.documents::<ServiceIntentions>().filter(|it| it.jwt_providers().any(|it| it == name));
@@ -154,7 +154,9 @@ impl<'a> Affected<'a> {
         let [before, after] = &self.views;
         let differences = after.state().differences(before.state());
         if self.is_general
-            || !differences.iter().all(|one| matches!(one.subject, Subject::Entry(Kind::ServiceIntentions, _)))
+            || !differences
+                .iter()
+                .all(|one| matches!(one.subject, Subject::Entry(Kind::ServiceIntentions | Kind::Grant, _)))
         {
             return self.proxies();
         }

@@ -5,9 +5,9 @@
 //! therefore belongs to a [`Feature`], and is not written before the cluster has reached the feature's level. The
 //! leader raises the level when every server has reported that it supports the next one.
 
-use crate::acl::AclOp;
+use crate::acl::{AclOp, Policy, Rules};
 use crate::catalog::{Proxy, Service};
-use crate::config_entry::{ConfigEntry, InlineCertificate, Kind, ServiceIntentions, ServiceResolver};
+use crate::config_entry::{ConfigEntry, InlineCertificate, Invariant, Kind, ServiceIntentions, ServiceResolver};
 use crate::datacenter::FederationOp;
 use crate::intention::Permission;
 use crate::peering::PeeringOp;
@@ -99,6 +99,12 @@ pub const LARGE_MESH_DEFAULTS: u32 = 10;
 /// The feature level from which peerings contain the routes of exported services.
 pub const PEER_ROUTES: u32 = 10;
 
+/// The feature level from which a trial may be about the default intention policy.
+pub const DEFAULT_POLICY_TRIALS: u32 = 11;
+
+/// The feature level from which the state may contain grants, ACL rules for them, and invariants that except them.
+pub const GRANTS: u32 = 11;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers
@@ -142,7 +148,7 @@ pub const FEATURES: &[Feature] = &[
         is_written_by: |command| {
             matches!(command, Command::Txn(ops) if ops.iter().any(TxnOp::is_config))
                 || matches!(command, Command::CaUpdate { ca, .. } if ca.request_key.is_some())
-                || names_invariant(command)
+                || names_kind(command, Kind::Invariant)
                 || matches!(command, Command::TrialStart(_) | Command::TrialEnd(_) | Command::ConnectionsCut(_))
         },
     },
@@ -216,7 +222,28 @@ pub const FEATURES: &[Feature] = &[
             matches!(command, Command::Federation(op) if publishes(op))
         },
     },
+    Feature {
+        level: DEFAULT_POLICY_TRIALS,
+        name: "trials of the default intention policy",
+        is_written_by: |command| matches!(command, Command::TrialStart(trial) if trial.default_policy.is_some()),
+    },
+    Feature { level: GRANTS, name: "grants", is_written_by: uses_grants },
 ];
+
+/// Whether a command names a grant, or writes an ACL rule or an invariant about grants.
+fn uses_grants(command: &Command) -> bool {
+    fn excepts(entry: &ConfigEntry) -> bool {
+        entry.document::<Invariant>().is_some_and(|invariant| invariant.except_grants)
+    }
+    fn has_rule(policy: &Policy) -> bool {
+        Rules::parse(&policy.rules).is_ok_and(|rules| rules.has_grants())
+    }
+    names_kind(command, Kind::Grant)
+        || writes_entry(command, excepts)
+        || copies(command, |row| matches!(row, Row::Entry(entry) if excepts(&entry.value)))
+        || matches!(command, Command::Acl(op) if matches!(&**op, AclOp::PolicySet { policy, .. } if has_rule(policy)))
+        || copies(command, |row| matches!(row, Row::Policy(policy) if has_rule(&policy.value)))
+}
 
 /// Whether a command stores a rebuilt datacenter, or ends a step of a recovery.
 fn recovers(command: &Command) -> bool {
@@ -274,14 +301,16 @@ fn copies(command: &Command, fits: fn(&Row) -> bool) -> bool {
     matches!(&**op, FederationOp::Replicate(replication) if replication.changes.iter().any(sets))
 }
 
-/// Whether a command writes, deletes or copies a config entry of the kind `invariant`.
-fn names_invariant(command: &Command) -> bool {
+/// Whether a command writes, deletes or copies a config entry of this kind.
+fn names_kind(command: &Command, kind: Kind) -> bool {
     let is_copy = |op: &FederationOp| {
-        let names = |change: &Change| matches!(change.key(), RowKey::Entry(Kind::Invariant, _));
+        let names = |change: &Change| matches!(change.key(), RowKey::Entry(named, _) if named == kind);
         matches!(op, FederationOp::Replicate(replication) if replication.changes.iter().any(names))
     };
-    matches!(command, Command::ConfigUpsert { entry, .. } if entry.kind() == Kind::Invariant)
-        || matches!(command, Command::ConfigDelete { kind: Kind::Invariant, .. })
+    let names = |op: &TxnOp| matches!(op, TxnOp::Config(op) if op.entry().is_some_and(|(named, _)| named == kind));
+    matches!(command, Command::ConfigUpsert { entry, .. } if entry.kind() == kind)
+        || matches!(command, Command::Txn(ops) if ops.iter().any(names))
+        || matches!(command, Command::ConfigDelete { kind: named, .. } if *named == kind)
         || matches!(command, Command::Federation(op) if is_copy(op))
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::intention::Intention;
+use crate::intention::{DefaultPolicy, Intention};
 use crate::{ServiceName, Timestamp};
 
 /// The trial of a datacenter. Its ID is the log index at which it has started.
@@ -12,6 +12,9 @@ use crate::{ServiceName, Timestamp};
 pub struct Trial {
     /// The services whose intentions would change.
     pub services: BTreeMap<ServiceName, TrialService>,
+    /// The default intention policy that is tried. The services then keep their intentions, and list none here.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_policy: Option<DefaultPolicy>,
     /// The log index of the state from which the candidate was made.
     pub based_on: u64,
     pub since: Timestamp,

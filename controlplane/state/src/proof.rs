@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use weft_model::config_entry::Kind;
-use weft_model::feature::{CONDITIONS, ROUTE_PROOFS};
+use weft_model::feature::{CONDITIONS, GRANTS, ROUTE_PROOFS};
 use weft_model::{Command, Envelope, Topic};
 
 use crate::state::State;
@@ -33,7 +33,10 @@ pub const ROUTE_TOPICS: [Topic; 7] = [
 
 impl State {
     fn watched_topics(&self) -> impl Iterator<Item = Topic> {
-        PROOF_TOPICS.into_iter().chain(ROUTE_TOPICS.into_iter().filter(|_| self.level >= ROUTE_PROOFS))
+        PROOF_TOPICS
+            .into_iter()
+            .chain(ROUTE_TOPICS.into_iter().filter(|_| self.level >= ROUTE_PROOFS))
+            .chain((self.level >= GRANTS).then_some(Topic::ConfigKind(Kind::Grant)))
     }
 
     /// The log index of the last change to anything that a proof reads.
@@ -45,11 +48,14 @@ impl State {
     /// Whether a log entry that leads from this state to `after` lacks a proof that it needs.
     pub(crate) fn lacks_proof(&self, envelope: &Envelope, after: &Self, changed: &BTreeSet<Topic>) -> bool {
         // Copies were proven in the primary datacenter, and a snapshot brings its own invariants. The first default
-        // policy is the one that proofs have assumed so far.
+        // policy is the one that proofs have assumed so far. No invariant depends on a grant.
         let command = if let Command::Once { command, .. } = &envelope.command { command } else { &envelope.command };
         let is_exempt = matches!(
             command,
-            Command::Federation(_) | Command::RestoreCommit { .. } | Command::DefaultPolicySet { cas: Some(0), .. }
+            Command::Federation(_)
+                | Command::ConfigDelete { kind: Kind::Grant, .. }
+                | Command::RestoreCommit { .. }
+                | Command::DefaultPolicySet { cas: Some(0), .. }
         );
         // A write that deletes the last invariant may break it too.
         let is_guarded = |state: &Self| state.entries_of(Kind::Invariant).next().is_some();

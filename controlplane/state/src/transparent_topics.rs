@@ -133,12 +133,16 @@ impl State {
         (*floor < index).then(|| sources.range((index, ServiceName::default())..).map(|(_, source)| source))
     }
 
-    /// The sources in the intentions of one destination, each with its action, if it has one, and whether it needs a JWT.
-    fn callers_of(&self, destination: &ServiceName) -> BTreeMap<ServiceName, (Option<Action>, bool)> {
-        let intentions = StateView::new(self).enforced_intentions_to(destination).into_iter().rev();
+    /// The sources in the grants and intentions of one destination, with the action of each, and whether it needs a JWT.
+    fn callers_of(&self, destination: &ServiceName) -> BTreeMap<ServiceName, Vec<(Option<Action>, bool)>> {
+        let intentions = StateView::new(self).enforced_intentions_to(destination).into_iter();
         let own = intentions.filter(|one| one.destination == *destination && !one.is_implied());
         let action = |rule| if let Rule::Action(action) = rule { Some(action) } else { None };
-        own.map(|one| (one.source, (action(one.rule), one.jwt.is_some()))).collect()
+        let mut callers = BTreeMap::<_, Vec<_>>::new();
+        for one in own {
+            callers.entry(one.source).or_default().push((action(one.rule), one.jwt.is_some()));
+        }
+        callers
     }
 
     fn sidecar_address(&self, key: &(NodeName, ServiceId)) -> Option<IpAddr> {

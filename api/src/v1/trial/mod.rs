@@ -63,7 +63,7 @@ pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outc
         return Err(ApiError::bad_request("the intentions of the trial's services exceed 1 MiB: try a smaller change"));
     }
     let since = weft_clock::now();
-    let trial = Trial { services, based_on, since, until: since.plus(duration + GRACE) };
+    let trial = Trial { services, default_policy: None, based_on, since, until: since.plus(duration + GRACE) };
     require(call, &trial, AccessLevel::Write)?;
     call.propose(Command::TrialStart(Box::new(trial.clone()))).await?;
     let state = call.host.store.current();

@@ -182,7 +182,7 @@ impl<'a> Prover<'a> {
     /// One caller for each decision that the assertion depends on. Nobody promises the services of peers anything, so
     /// they count only for `never`.
     fn callers(&self) -> Vec<Caller> {
-        let Assertion { mode, calls } = self.assertion;
+        let Assertion { mode, calls, .. } = self.assertion;
         if !calls.from.is_wildcard() {
             return vec![Caller::own(&calls.from)];
         }
@@ -298,7 +298,7 @@ impl<'a> Prover<'a> {
 
     /// The ways on which clients without a certificate pass a `never`, each as text.
     fn openings(&mut self) -> BTreeSet<String> {
-        let Assertion { mode, calls } = self.assertion;
+        let Assertion { mode, calls, .. } = self.assertion;
         let mut found = BTreeSet::new();
         if mode == AssertionMode::Always {
             return found;

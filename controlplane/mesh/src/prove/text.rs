@@ -12,7 +12,7 @@ use crate::request::Request;
 
 /// An assertion as text: `* never payments POST /charge* (except checkout)`.
 #[must_use]
-pub fn statement(Assertion { mode, calls }: Assertion<'_>) -> String {
+pub fn statement(Assertion { mode, calls, .. }: Assertion<'_>) -> String {
     let word = if mode == AssertionMode::Always { "always" } else { "never" };
     let requests = authz::requests_text(Some(&calls.http()), calls.jwt.as_ref());
     let text = format!("{} {word} {} {requests}", calls.from, calls.to);

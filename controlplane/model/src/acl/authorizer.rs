@@ -58,6 +58,12 @@ impl Authorizer {
                 self.fallback == Fallback::Allow || self.rules.all(*resource).any(|rule| rule.policy.allows(*wanted))
             }
             Permission::Intention(service, wanted) => self.allows_intention(service, *wanted),
+            Permission::Grant(service, wanted, duration) => match self.rules.of_grant(service) {
+                Some(rule) if rule.policy == RulePolicy::Deny => false,
+                rule => {
+                    rule.is_some_and(|rule| rule.allows(*wanted, *duration)) || self.allows_intention(service, *wanted)
+                }
+            },
             Permission::Snapshot => self.allows_global(GlobalResource::Acl, AccessLevel::Write),
         }
     }

@@ -12,6 +12,7 @@ mod access_level;
 mod auth_method;
 mod authorizer;
 mod builtin;
+mod grant;
 mod identity;
 mod link;
 mod machine;

@@ -1,9 +1,11 @@
 //! The ACL permissions that requests need.
 
 use std::fmt;
+use std::time::Duration;
 
 use super::access_level::AccessLevel;
 use super::resource::{GlobalResource, NamedResource};
+use crate::time::GoDuration;
 
 /// An ACL permission that a request needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +23,8 @@ pub enum Permission {
     Any(NamedResource, AccessLevel),
     /// Access to the intentions with this destination; `*` means all intentions.
     Intention(String, AccessLevel),
+    /// Access to the grants with this destination that last so long. Access to its intentions includes it.
+    Grant(String, AccessLevel, Duration),
     /// Saving and restoring snapshots, which contain all secrets.
     Snapshot,
 }
@@ -40,6 +44,10 @@ impl fmt::Display for Permission {
             }
             Self::Any(resource, wanted) => write!(f, "'{}:{}' on any name", resource.as_str(), wanted.as_str()),
             Self::Intention(service, wanted) => write!(f, "'intention:{}' on {service:?}", wanted.as_str()),
+            Self::Grant(service, wanted, duration) => {
+                write!(f, "'intention:{0}' or 'grant:{0}' on {service:?}", wanted.as_str())?;
+                if duration.is_zero() { Ok(()) } else { write!(f, " with a max of at least {}", GoDuration(*duration)) }
+            }
             Self::Snapshot => f.write_str("'acl:write' for snapshots"),
         }
     }

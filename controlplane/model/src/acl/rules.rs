@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::access_level::RulePolicy;
+use super::grant::{self, GrantRule};
 use super::pairs;
 use super::resource::{GlobalResource, NamedResource};
 use crate::decode::{self, spelling_hint};
@@ -35,6 +36,11 @@ pub struct Rules {
     /// Likewise for the blocks `namespace_prefix`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) namespace_prefixes: BTreeMap<String, Self>,
+    /// The rules `grant`, by label.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) grants: BTreeMap<String, GrantRule>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) grant_prefixes: BTreeMap<String, GrantRule>,
     /// Whether the rules have the templated policy `weft/proxy`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_for_proxy: bool,
@@ -90,7 +96,11 @@ impl Rules {
                 Ok(_) | Err(_) => None,
             },
         };
-        let is_small = |key: &String| !key.contains(|c: char| c.is_ascii_uppercase()) && !key.starts_with("namespace");
+        let is_small = |key: &String| {
+            !key.contains(|c: char| c.is_ascii_uppercase())
+                && !key.starts_with("namespace")
+                && !key.starts_with("grant")
+        };
         document.is_some_and(|document: Map<String, Value>| {
             let (mut faults, mut blocks) = (Faults::default(), Vec::new());
             Self::default().read(&document, &mut faults);
@@ -126,6 +136,8 @@ impl Rules {
                 }
             } else if matches!(key.as_str(), "namespace" | "namespace_prefix") {
                 self.read_namespaces(written, value, faults);
+            } else if grant::KEYWORDS.contains(&key.as_str()) {
+                self.read_grants(written, value, faults);
             } else {
                 faults.say_at(written, format!("{key}: {}", unknown(&key)));
             }
@@ -153,6 +165,9 @@ impl Rules {
             [(&mut self.namespaces, &other.namespaces), (&mut self.namespace_prefixes, &other.namespace_prefixes)];
         for (own, others) in blocks {
             others.iter().for_each(|(label, rules)| own.entry(label.clone()).or_default().merge(rules));
+        }
+        for (rules, is_prefix) in [(&other.grants, false), (&other.grant_prefixes, true)] {
+            rules.iter().for_each(|(label, rule)| self.set_grant(label, is_prefix, *rule));
         }
         for (resource, policy) in &other.plain {
             self.set_plain(*resource, *policy);
@@ -210,7 +225,7 @@ fn unknown(key: &str) -> String {
     let labelled = NamedResource::ALL.map(|resource| resource.as_str());
     let prefixes = labelled.map(|name| format!("{name}_prefix"));
     let plain = GlobalResource::ALL.map(|resource| resource.as_str());
-    let known = plain.into_iter().chain(labelled).chain(prefixes.iter().map(String::as_str));
+    let known = plain.into_iter().chain(labelled).chain(grant::KEYWORDS).chain(prefixes.iter().map(String::as_str));
     match spelling_hint(key, known) {
         Some(name) => format!("is not an ACL resource; did you mean {name:?}?"),
         None => "is not an ACL resource".to_owned(),
@@ -277,7 +292,7 @@ fn rule(resource: NamedResource, block: &Value) -> Result<Rule, String> {
     Ok(Rule { policy: policy.ok_or("policy: is missing")?, intentions })
 }
 
-fn parse_policy(value: &Value, may_list: bool) -> Result<RulePolicy, String> {
+pub(super) fn parse_policy(value: &Value, may_list: bool) -> Result<RulePolicy, String> {
     let known = if may_list { "read, list, write or deny" } else { "read, write or deny" };
     let fault = || format!("policy must be one of {known}, not {value}");
     let found = value.as_str().and_then(RulePolicy::parse).ok_or_else(fault)?;

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::Entry;
 use crate::catalog::Meta;
 use crate::faults::Faults;
-use crate::feature::REVISIONS;
+use crate::feature::{GRANTS, REVISIONS};
 use crate::intention::{HeaderPermission, HttpPermission, JwtRequirement};
 use crate::names::ServiceName;
 use crate::re2;
@@ -25,6 +25,9 @@ pub struct Invariant {
     /// Whether `never` also covers chains of calls through other services.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub through: bool,
+    /// Whether grants with a reason may allow the calls of `never`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub except_grants: bool,
     #[serde(skip_serializing_if = "Meta::is_empty")]
     pub meta: Meta,
 }
@@ -59,6 +62,8 @@ pub struct Calls {
 pub struct Assertion<'a> {
     pub mode: AssertionMode,
     pub calls: &'a Calls,
+    /// Whether the assertion is about the rules without grants. `Always` is in any case, because grants end.
+    pub except_grants: bool,
 }
 
 /// What an assertion says about its calls.
@@ -76,8 +81,12 @@ impl Invariant {
     /// The items of `Never`, then those of `Always`.
     pub fn assertions(&self) -> impl Iterator<Item = Assertion<'_>> {
         let mode = if self.through { AssertionMode::NeverThrough } else { AssertionMode::Never };
-        let never = self.never.iter().map(move |calls| Assertion { mode, calls });
-        never.chain(self.always.iter().map(|calls| Assertion { mode: AssertionMode::Always, calls }))
+        let never = self.never.iter().map(move |calls| Assertion { mode, calls, except_grants: self.except_grants });
+        never.chain(self.always.iter().map(|calls| Assertion {
+            mode: AssertionMode::Always,
+            calls,
+            except_grants: true,
+        }))
     }
 }
 
@@ -128,7 +137,7 @@ impl Entry for Invariant {
     }
 
     fn level(&self) -> u32 {
-        REVISIONS
+        if self.except_grants { GRANTS } else { REVISIONS }
     }
 
     fn validate(&self, faults: &mut Faults) {
@@ -139,6 +148,9 @@ impl Entry for Invariant {
         let count = self.never.len() + self.always.len();
         if !(1..=ASSERTIONS_MAX).contains(&count) {
             return faults.say(format!("Never and Always must have 1 to {ASSERTIONS_MAX} items together, not {count}"));
+        }
+        if self.except_grants && self.never.is_empty() {
+            faults.add("ExceptGrants", "has no effect without Never");
         }
         if self.through && self.never.is_empty() {
             faults.add("Through", "has no effect without Never");

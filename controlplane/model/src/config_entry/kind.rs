@@ -1,11 +1,13 @@
 //! The table of config entry kinds. Macros derive the code that depends on the kind from its rows.
 
+use std::time::Duration;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
 use super::{
-    ApiGateway, Entry, ExportedServices, FileSystemCertificate, HttpRoute, IngressGateway, InlineCertificate,
+    ApiGateway, Entry, ExportedServices, FileSystemCertificate, Grant, HttpRoute, IngressGateway, InlineCertificate,
     Invariant, JwtProvider, MESH_NAME, Mesh, ProxyDefaults, ServiceDefaults, ServiceIntentions, ServiceResolver,
     ServiceRouter, ServiceSplitter, TcpRoute, TerminatingGateway,
 };
@@ -45,6 +47,8 @@ enum Access {
     Gateway,
     /// `intention:read` and `intention:write` on the name of the config entry.
     Intention,
+    /// `grant:read` and `grant:write` on the destination in the name of the config entry.
+    Grant,
     /// Reading the config entry needs `mesh:read`, and writing it needs `mesh:write`.
     Mesh,
     /// Reading the config entry needs no permission, because every proxy uses it, and writing it needs `mesh:write`.
@@ -190,6 +194,7 @@ kinds! {
     ExportedServices: "exported-services", Mesh, None, &schema::ENTRY;
     JwtProvider: "jwt-provider", Mesh, None, &schema::ENTRY;
     Invariant: "invariant", Mesh, None, &schema::ENTRY;
+    Grant: "grant", Grant, None, &schema::ENTRY;
 }
 
 /// The config entry kinds that only Consul Enterprise has, with the error that Consul's Community Edition returns for
@@ -218,6 +223,7 @@ impl Kind {
         match (self.row().map_or(Access::Mesh, |row| row.access), wanted) {
             (Access::Service, _) | (Access::Gateway, AccessLevel::Read | AccessLevel::List) => Some(service()),
             (Access::Intention, _) => Some(Permission::Intention(name.to_owned(), wanted)),
+            (Access::Grant, _) => Some(Permission::Grant(Grant::split_name(name).0.to_owned(), wanted, Duration::ZERO)),
             (Access::AllProxies, AccessLevel::Read | AccessLevel::List) => None,
             (Access::Mesh, _) | (Access::Gateway | Access::AllProxies, AccessLevel::Write) => Some(mesh),
         }

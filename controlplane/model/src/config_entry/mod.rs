@@ -8,6 +8,7 @@ mod ext_authz;
 mod extension_target;
 mod external_authorization;
 mod file_system_certificate;
+mod grant;
 mod header_edits;
 mod http_route;
 mod ingress_gateway;
@@ -51,6 +52,7 @@ pub use ext_authz::{ExtAuthzArguments, ExtAuthzConfig, NameMatch, RequestBody};
 pub use extension_target::{CollectorAddress, ExtensionGrpcService, ExtensionHeader, ExtensionTarget};
 pub use external_authorization::ExternalAuthorization;
 pub use file_system_certificate::FileSystemCertificate;
+pub use grant::Grant;
 pub use header_edits::{HeaderModifiers, header_fault};
 pub use http_route::{
     HttpRoute, HttpRouteFilters, HttpRouteMatch, HttpRouteResponseFilters, HttpRouteRule, HttpRouteService, NamedMatch,

@@ -44,6 +44,7 @@ const fn references(kind: Kind) -> &'static [Reference] {
             Reference("RateLimits.Callers", "Name", Caller),
         ],
         Kind::ServiceIntentions => &[Reference("Sources", "Name", Service)],
+        Kind::Grant => &[Reference("", "From", Plain), Reference("", "To", Plain)],
         Kind::ServiceRouter => &[
             Reference("Routes.Destination", "Service", Service),
             Reference("Routes.Destination.Mirror", "Service", Plain),
@@ -93,7 +94,10 @@ impl Kind {
     #[must_use]
     pub const fn is_of_service(self) -> bool {
         self.has_namespaces()
-            && !matches!(self, Self::HttpRoute | Self::TcpRoute | Self::InlineCertificate | Self::FileSystemCertificate)
+            && !matches!(
+                self,
+                Self::Grant | Self::HttpRoute | Self::TcpRoute | Self::InlineCertificate | Self::FileSystemCertificate
+            )
     }
 }
 

@@ -99,6 +99,7 @@ impl ServiceIntentions {
             description: source.description.clone(),
             precedence: source.precedence,
             legacy: source.legacy.clone(),
+            grant: None,
             create_index,
             modify_index,
         })

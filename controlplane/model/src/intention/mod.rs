@@ -61,11 +61,34 @@ pub struct Intention {
     /// Consul's precedence: 9 if both names are exact, 5 if both are wildcards. Higher values apply first.
     pub precedence: u8,
     pub legacy: Option<Legacy>,
+    /// The `grant` entry that this intention stands for. Such an intention is never stored.
+    #[serde(skip)]
+    pub grant: Option<Box<GrantId>>,
     pub create_index: u64,
     pub modify_index: u64,
 }
 
+/// The name and the end of a grant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GrantId {
+    pub name: String,
+    pub end: Timestamp,
+}
+
+/// Writes `grant api.inc-1 until 2030-01-31T14:00:00Z`.
+impl std::fmt::Display for GrantId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "grant {} until {}", self.name, jiff::Timestamp::from_second(self.end.seconds()).unwrap_or_default())
+    }
+}
+
 impl Intention {
+    /// Whether this is a grant for some requests, which leaves the others to later intentions.
+    #[must_use]
+    pub const fn is_partial_grant(&self) -> bool {
+        self.grant.is_some() && (self.jwt.is_some() || matches!(self.rule, Rule::Permissions(_)))
+    }
+
     /// The denial that a restricting intention of `default` implies for the other namespaces: it has [`ALL`] in place of
     /// each `*`. Without it, a new namespace would be a way around the intention.
     #[must_use]
@@ -82,6 +105,7 @@ impl Intention {
             is_audit: !self.is_enforced(),
             description: format!("implied by the intention {} => {}", self.source, self.destination),
             legacy: None,
+            grant: None,
             ..*self
         })
     }

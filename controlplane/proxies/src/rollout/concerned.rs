@@ -63,7 +63,7 @@ impl Registered {
 /// transparent proxies of the sources that may now call it or not any more.
 pub(crate) fn services(state: &State, change: Change) -> Option<BTreeSet<ServiceName>> {
     let destination = |subject: &Subject| {
-        if let Subject::Entry(Kind::ServiceIntentions, name) = subject { Some(name.as_str().into()) } else { None }
+        if let Subject::Entry(kind, name) = subject { kind.destination(name) } else { None }
     };
     let mut services: BTreeSet<ServiceName> =
         change.revision(state)?.subjects().map(destination).collect::<Option<_>>()?;
@@ -100,8 +100,7 @@ fn topics(subject: &Subject) -> Vec<Topic> {
     if let Subject::Entry(kind, name) = subject {
         topics.push(Topic::ConfigKind(*kind));
         topics.extend((*kind == Kind::ProxyDefaults).then_some(Topic::ListenerDefaults));
-        if *kind == Kind::ServiceIntentions {
-            let name = ServiceName::from(name);
+        if let Some(name) = kind.destination(name) {
             topics.extend([Topic::Intentions(name.watched_as()), Topic::Intentions(name), Topic::AllIntentions]);
         }
     }

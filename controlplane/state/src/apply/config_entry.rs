@@ -2,7 +2,7 @@
 
 use weft_model::catalog::Indexed;
 use weft_model::command::ApplyError;
-use weft_model::config_entry::{ConfigEntry, JwtProvider, Kind, ServiceIntentions};
+use weft_model::config_entry::{ConfigEntry, Grant, JwtProvider, Kind, ServiceIntentions};
 use weft_model::{ConfigOp, Reply, Topic, TxnError, TxnOp, TxnResult};
 
 use super::Txn;
@@ -79,6 +79,7 @@ impl Txn {
     fn check_written(&self, chains: &mut Chains<'_>, kind: Kind, name: &str) -> Result<(), ApplyError> {
         chains.validate(kind, name)?;
         if let Some(entry) = self.state.config.get(&(kind, name.to_owned())) {
+            entry.value.document().map_or(Ok(()), |grant| self.check_grant(grant)).map_err(ApplyError::Refused)?;
             return self.check_jwt_providers(&entry.value);
         }
         if kind == Kind::JwtProvider
@@ -90,6 +91,13 @@ impl Txn {
             )));
         }
         Ok(())
+    }
+
+    fn check_grant(&self, grant: &Grant) -> Result<(), String> {
+        if self.state.entries_of(Kind::Grant).nth(Grant::COUNT_MAX).is_some() {
+            return Err(format!("a cluster can have at most {} grants", Grant::COUNT_MAX));
+        }
+        grant.check_end(self.at)
     }
 
     /// Checks that the providers whose tokens an entry's intentions need exist.
@@ -163,9 +171,9 @@ impl Txn {
     fn touch_config(&mut self, kind: Kind, name: &str) {
         self.touch(Topic::ConfigEntry(kind, name.to_owned()));
         self.touch(Topic::ConfigKind(kind));
-        if kind == Kind::ServiceIntentions {
-            self.touch(Topic::Intentions(name.into()));
-            self.touch(Topic::Intentions(weft_model::ServiceName::from(name).watched_as()));
+        if let Some(destination) = kind.destination(name) {
+            self.touch(Topic::Intentions(destination.watched_as()));
+            self.touch(Topic::Intentions(destination));
             self.touch(Topic::AllIntentions);
         }
     }

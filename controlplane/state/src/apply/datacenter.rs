@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use weft_model::acl::{AclOp, SecretHash};
+use weft_model::config_entry::{Grant, Kind};
 use weft_model::datacenter::{Federation, FederationOp, JOIN_TOKENS_MAX, JoinGrant, OTHERS_MAX, OtherDatacenter};
 use weft_model::mutant::{self, Mutant};
 use weft_model::replication::{Feed, Origin};
 use weft_model::{ApplyError, Command, Datacenter, Reply, Topic};
 
 use super::Txn;
+use crate::StateView;
 
 impl Txn {
     pub(super) fn federation(&mut self, op: &FederationOp) -> Result<Reply, ApplyError> {
@@ -38,6 +40,12 @@ impl Txn {
     /// Refuses a write to a row that another datacenter owns, or is about to own.
     pub(super) fn check_owner(&self, command: &Command) -> Result<(), ApplyError> {
         let Some(place) = self.state.place() else { return Ok(()) };
+        // Each datacenter removes its copy of an ended grant, so that the grant also ends without the primary.
+        if let Command::ConfigDelete { kind: Kind::Grant, name, .. } = command
+            && StateView::untracked(&self.state).document::<Grant>(name).is_none_or(|grant| grant.end() <= self.at)
+        {
+            return Ok(());
+        }
         let is_for_primary = self.state.is_for_primary(command);
         if is_for_primary && place.is_secondary() && !mutant::active(Mutant::CopyAcceptsWrites) {
             return Err(ApplyError::Refused(format!(

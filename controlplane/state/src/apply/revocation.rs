@@ -20,8 +20,7 @@ impl State {
         if self.level < REVOCATIONS || (self.config.ptr_eq(&before.config) && !has_other_default) {
             return;
         }
-        let destination =
-            |(kind, name): &(Kind, String)| (*kind == Kind::ServiceIntentions).then(|| ServiceName::from(name));
+        let destination = |(kind, name): &(Kind, String)| kind.destination(name);
         let mut names: BTreeSet<_> =
             differences(&before.config, &self.config).filter_map(|(key, ..)| destination(key)).collect();
         let any = StateView::untracked(before).any_caller();
@@ -61,7 +60,7 @@ struct Callers {
 impl Callers {
     fn of(state: &State, destination: &ServiceName) -> Self {
         let (view, mut callers) = (StateView::new(state), Self { named: BTreeMap::new(), others: None });
-        for intention in view.enforced_intentions_to(destination) {
+        for intention in view.enforced_intentions_to(destination).into_iter().filter(|one| !one.is_partial_grant()) {
             let allows = intention.rule == Rule::Action(Action::Allow) && intention.jwt.is_none();
             if callers.admits(&intention.source).is_none() {
                 callers.named.insert(intention.source, allows);

@@ -2,7 +2,7 @@
 //! precedence, then by name.
 
 use weft_model::catalog::Indexed;
-use weft_model::config_entry::{ConfigEntry, Kind, ServiceIntentions, Source};
+use weft_model::config_entry::{ConfigEntry, Grant, Kind, ServiceIntentions, Source};
 use weft_model::intention::{DefaultPolicy, Intention, precedence};
 use weft_model::names::WILDCARD;
 use weft_model::trial::Trial;
@@ -36,11 +36,35 @@ impl StateView<'_> {
         self.intentions_to(destination).into_iter().filter(|intention| !intention.is_implied()).collect()
     }
 
-    /// The intentions that decide about requests of this mesh's services to `destination`: those that have an effect.
+    /// The intentions that decide about requests of this mesh's services to `destination`: its grants, and then
+    /// the stored ones that have an effect.
     #[must_use]
     pub fn enforced_intentions_to(&self, destination: &ServiceName) -> Vec<Intention> {
         let is_own = |intention: &Intention| intention.source_peer.is_empty();
-        self.intentions_to(destination).into_iter().filter(is_own).filter(Intention::is_enforced).collect()
+        let mut all = self.grants_to(destination);
+        all.extend(self.intentions_to(destination).into_iter().filter(is_own).filter(Intention::is_enforced));
+        all
+    }
+
+    /// The grants to `destination` as intentions, those for all calls first, and of these the one that ends last. They need
+    /// the JWTs that all sources of the destination's `service-intentions` entry need.
+    #[must_use]
+    pub fn grants_to(&self, destination: &ServiceName) -> Vec<Intention> {
+        self.note(Topic::Intentions(destination.clone()));
+        let prefix = Grant::name_of(destination, "");
+        let rows = self.state.config.range((Kind::Grant, prefix.clone())..);
+        let rows = rows.take_while(|((kind, name), _)| *kind == Kind::Grant && name.starts_with(&prefix));
+        let mut grants: Vec<_> = rows
+            .filter_map(|(_, stored)| {
+                let grant = stored.value.document::<Grant>().filter(|grant| grant.to == *destination)?;
+                let jwt =
+                    self.entry_intentions(destination.as_str()).find(Intention::is_enforced).and_then(|one| one.jwt);
+                Some(Intention { jwt, ..grant.intention(stored.create_index, stored.modify_index) })
+            })
+            .collect();
+        grants
+            .sort_by_key(|one| (one.is_partial_grant(), std::cmp::Reverse(one.grant.as_ref().map(|grant| grant.end))));
+        grants
     }
 
     /// The intentions that apply to requests from `source`, including wildcard intentions.
