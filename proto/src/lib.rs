@@ -12,6 +12,7 @@ pub mod stable;
 
 /// Google's well-known protobuf types, which Envoy's messages embed.
 pub mod google {
+    pub use envoy_types::pb::google::api::expr::v1alpha1 as cel;
     pub use envoy_types::pb::google::protobuf;
     pub use envoy_types::pb::google::rpc;
 }
@@ -28,6 +29,9 @@ pub use prost::{Message, Name};
 /// The key in the metadata of a cluster under which weft's own proxy finds `interval_ms` and `timeout_ms` of HTTP/2
 /// keep-alive pings, if the cluster has no HTTP/2 options.
 pub const PINGS_METADATA: &str = "weft.connection_keepalive";
+
+/// The beginning of the name of an RBAC policy with an end. The seconds since 1970 and a colon follow.
+pub const POLICY_UNTIL: &str = "weft:until:";
 
 /// Packs a protobuf message into an `Any`, as Envoy's extension points require.
 pub fn any<M: Message + Name>(message: &M) -> Any {

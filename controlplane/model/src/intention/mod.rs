@@ -75,10 +75,11 @@ pub struct GrantId {
     pub end: Timestamp,
 }
 
-/// Writes `grant api.inc-1 until 2030-01-31T14:00:00Z`.
-impl std::fmt::Display for GrantId {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "grant {} until {}", self.name, jiff::Timestamp::from_second(self.end.seconds()).unwrap_or_default())
+impl GrantId {
+    /// The end in the form of RFC 3339.
+    #[must_use]
+    pub fn until(&self) -> String {
+        jiff::Timestamp::from_second(self.end.seconds()).unwrap_or_default().to_string()
     }
 }
 
