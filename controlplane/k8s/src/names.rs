@@ -23,7 +23,7 @@ pub(crate) const GATEWAY_CONTROLLER: &str = "weft.internal/gateway-controller";
 pub(crate) const MANAGER: &str = "weft-controller";
 
 /// The key of `Meta` that names the cluster which owns a node or a config entry.
-pub(crate) const CLUSTER_META: &str = "weft-k8s-cluster";
+pub(crate) const CLUSTER_META: &str = weft_model::txn::KUBERNETES_OWNER;
 /// The key of `Meta` that names the objects from which a config entry was made, or the loop that owns a node.
 pub(crate) const SOURCE_META: &str = "weft-k8s-source";
 /// The key of `Meta` with a digest of an instance's registration.

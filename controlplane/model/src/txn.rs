@@ -13,6 +13,8 @@ use crate::names::NodeName;
 
 /// The key in the `Meta` of a config entry for its mark. The entries with one mark are pruned together.
 pub const MARK: &str = "weft-apply";
+/// The key of `Meta` that names the cluster of Kubernetes whose controller owns a node or a config entry.
+pub const KUBERNETES_OWNER: &str = "weft-k8s-cluster";
 
 /// The verb of a transaction's operation on a node, a service instance or a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

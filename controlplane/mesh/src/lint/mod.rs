@@ -147,17 +147,26 @@ impl Code {
         self.finding(entry.kind().as_str(), entry.name(), entry.meta(), message)
     }
 
-    fn finding(self, kind: &'static str, name: &str, meta: &Meta, message: String) -> Option<Finding> {
+    /// A finding about an object that need not exist.
+    #[must_use]
+    pub fn about(self, kind: &'static str, name: &str, message: String) -> Finding {
         let (code, severity, fix) = self.row();
+        Finding { severity, kind, name: name.to_owned(), code, message, fix }
+    }
+
+    fn finding(self, kind: &'static str, name: &str, meta: &Meta, message: String) -> Option<Finding> {
+        let (code, severity, _) = self.row();
         let is_ignored = meta.get(IGNORE_META).is_some_and(|codes| codes.split(',').any(|other| other.trim() == code));
-        (!is_ignored || severity == Severity::Error).then(|| Finding {
-            severity,
-            kind,
-            name: name.to_owned(),
-            code,
-            message,
-            fix,
-        })
+        (!is_ignored || severity == Severity::Error).then(|| self.about(kind, name, message))
+    }
+}
+
+impl Finding {
+    /// Whether the finding says that something other than policy is missing, such as an instance or a peering.
+    #[must_use]
+    pub fn needs_cluster(&self) -> bool {
+        use Code::{EmptySubset, NotInMesh, UnknownPeer, UnknownService, Unreachable};
+        [UnknownService, NotInMesh, EmptySubset, Unreachable, UnknownPeer].iter().any(|code| code.row().0 == self.code)
     }
 }
 

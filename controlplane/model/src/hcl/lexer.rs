@@ -15,7 +15,7 @@ pub(super) enum Token {
     /// A quoted string or a heredoc.
     Text(String),
     Number(Number),
-    /// One of `{}[]=,:`.
+    /// One of `{}[]=,:`, or `-` for the separator `---`.
     Mark(char),
     End,
 }
@@ -166,6 +166,9 @@ impl Lexer<'_> {
     fn number(&mut self) -> Result<Token, HclError> {
         let place = self.place;
         let written = self.take_while(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
+        if written == "---" {
+            return Ok(Token::Mark('-'));
+        }
         let digits = written.trim_start_matches('-');
         if digits.len() > 1 && digits.starts_with('0') && digits.bytes().all(|digit| digit.is_ascii_digit()) {
             self.leading_zeros.push((place, written.clone()));

@@ -53,5 +53,14 @@ pub fn parse(text: &str) -> Result<Document, HclError> {
     parser::document(lexer::tokens(text)?.all)
 }
 
+/// Parses a text with any number of documents: JSON values one after the other, or HCL. In HCL that begins with one of the
+/// keys `openers`, each repetition of that key at the top level begins a document. So does `---`.
+///
+/// # Errors
+/// The first syntax error, with its line and column.
+pub fn parse_all(text: &str, openers: &[&str]) -> Result<Vec<Document>, HclError> {
+    parser::documents(lexer::tokens(text)?.all, openers)
+}
+
 #[cfg(test)]
 mod tests;

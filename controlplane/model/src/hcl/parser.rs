@@ -19,6 +19,19 @@ pub(super) fn document(tokens: Vec<Spot>) -> Result<Document, HclError> {
     if parser.here().token == Token::End { Ok(document) } else { parser.unexpected("the end of the file") }
 }
 
+/// Parses a file with several documents.
+pub(super) fn documents(tokens: Vec<Spot>, openers: &[&str]) -> Result<Vec<Document>, HclError> {
+    let (mut parser, mut found) = (Parser { tokens, position: 0, depth: 0 }, Vec::new());
+    while parser.here().token != Token::End {
+        if matches!(parser.here().token, Token::Mark('{' | '[')) {
+            found.push(parser.value()?);
+        } else if !parser.step_if('-') {
+            found.push(parser.section(openers)?.into());
+        }
+    }
+    Ok(found)
+}
+
 struct Parser {
     tokens: Vec<Spot>,
     position: usize,
@@ -74,6 +87,23 @@ impl Parser {
         self.position += 1;
         self.depth -= 1;
         Ok(block)
+    }
+
+    /// Parses the settings of one document of several.
+    fn section(&mut self, openers: &[&str]) -> Result<Block, HclError> {
+        let opener = openers.iter().find(|key| self.is_at(key));
+        let mut block = Block { settings: Map::new(), places: Places::new(self.here().place) };
+        loop {
+            self.setting(&mut block, &Token::End)?;
+            self.step_if(',');
+            if matches!(self.here().token, Token::End | Token::Mark('-')) || opener.is_some_and(|key| self.is_at(key)) {
+                return Ok(block);
+            }
+        }
+    }
+
+    fn is_at(&self, key: &str) -> bool {
+        matches!(&self.here().token, Token::Word(name) | Token::Text(name) if name.eq_ignore_ascii_case(key))
     }
 
     /// Parses an HCL setting: `key = value`, `key { … }` or `key "label" { … }`.

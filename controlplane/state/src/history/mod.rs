@@ -81,7 +81,8 @@ impl Revision {
 
     /// The value that the revision has replaced. The outer `None` means that the revision has not changed the subject.
     #[allow(clippy::option_option)]
-    fn before(&self, subject: &Subject) -> Option<Option<&Setting>> {
+    #[must_use]
+    pub fn before(&self, subject: &Subject) -> Option<Option<&Setting>> {
         let position = self.changed.binary_search_by(|(changed, _)| changed.cmp(subject)).ok()?;
         Some(self.changed[position].1.as_ref())
     }
