@@ -3,7 +3,9 @@
 
 use rustls::server::Acceptor;
 
-use crate::config::{ClientCert, HttpSettings, Slashes, Underscores};
+use weft_names::path::PathRules;
+
+use crate::config::{ClientCert, HttpSettings, Underscores};
 use crate::inspect::{self, Unparsed};
 use crate::{http1, http2};
 
@@ -12,9 +14,7 @@ pub fn request(bytes: &[u8]) {
     let rules = HttpSettings {
         has_rbac: true,
         has_faults: false,
-        normalizes: true,
-        merges_slashes: true,
-        escaped_slashes: Slashes::Keep,
+        path: PathRules { normalizes: true, merges_slashes: true, ..PathRules::default() },
         underscores: Underscores::Allow,
         dropped: vec!["x-envoy-internal".to_owned()],
         client_cert: ClientCert::Set,

@@ -23,7 +23,6 @@ use crate::access::{self, AclFilter};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::query::hex;
 use crate::v1::connect::{required, service};
 use crate::v1::{arrival, provenance, revisions};
 use crate::wire::arrival::ArrivalRow;
@@ -235,11 +234,6 @@ pub(super) fn request(call: &Call) -> Result<Option<Request>, ApiError> {
     if !path.starts_with('/') {
         return Err(invalid("path", path, "expected a path that begins with \"/\""));
     }
-    if !is_normalized(path) {
-        let reason = "proxies normalize paths before they match them; expected a path without \"//\", \"\\\", dot \
-                      segments and escaped letters";
-        return Err(invalid("path", path, reason));
-    }
     let (hosts, headers): (Vec<_>, Vec<_>) = headers.into_iter().partition(|(name, _)| name == "host");
     let authority = hosts.first().map(|(_, host)| String::from_utf8_lossy(host).into_owned()).unwrap_or_default();
     Ok(Some(Request { method: method.to_ascii_uppercase(), path: path.to_owned(), authority, headers, tokens }))
@@ -282,17 +276,6 @@ fn header(text: &str) -> Result<(String, Vec<u8>), ApiError> {
         Some((name.as_str().to_owned(), value.as_bytes().to_vec()))
     });
     parsed.ok_or_else(|| invalid("header", text, "expected name:value"))
-}
-
-/// Whether proxies match the path as it is written. They resolve dot segments, merge slashes and decode letters first.
-fn is_normalized(path: &str) -> bool {
-    let path = path.split('?').next().unwrap_or_default();
-    let mut escaped = path.match_indices('%').filter_map(|(at, _)| path.as_bytes().get(at + 1..at + 3).and_then(hex));
-    let is_decoded = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    !path.contains("//")
-        && !path.contains('\\')
-        && !path.split('/').any(|segment| matches!(segment, "." | ".."))
-        && !escaped.any(is_decoded)
 }
 
 /// Converts an explanation to JSON, without the names of services that the token may not read. The second filter is for
@@ -416,21 +399,6 @@ impl<'a> Reader<'a> {
             routed_to: at_peer.map(|routed| routed.service).filter(|service| *service != target.service),
             mesh_gateway_mode: reach.map(|reach| reach.mode.as_str().into()),
             no_mesh_gateway_in: reach.and_then(|reach| reach.lacks_gateway.clone()),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_normalized;
-
-    #[test]
-    fn paths_that_proxies_change_are_found() {
-        for same in ["/", "/a/b/", "/.well-known/x", "/a%20b", "/a%2Fb", "/a?x=//..", "/%"] {
-            assert!(is_normalized(same), "{same}");
-        }
-        for changed in ["//a", "/a//b", "/a/../b", "/a/.", "/%61", "/a%2eb", "/a\\b"] {
-            assert!(!is_normalized(changed), "{changed}");
         }
     }
 }

@@ -433,7 +433,10 @@ struct Explainer<'a> {
     to: &'a ServiceName,
     table: &'a Table,
     protocol: Protocol,
-    request: Option<&'a Request>,
+    /// The request as the routes see it.
+    request: Option<Request>,
+    /// What the caller's proxy does to the request before it routes.
+    before_routes: Option<Obstacle>,
     /// The number of instances of all targets.
     counts: BTreeMap<Target, InstanceCount>,
     remote: BTreeMap<Target, Reach>,
@@ -492,12 +495,15 @@ impl<'a> Explainer<'a> {
             });
         let counts =
             targets.into_iter().map(|target| (target.clone(), endpoints::count(view, local, target))).collect();
+        let mut request = request.cloned();
+        let before_routes = request.as_mut().and_then(|request| obstacles::at_caller(mesh, view, from, table, request));
         Self {
             from,
             to,
             table,
             protocol: call.protocol,
             request,
+            before_routes,
             counts,
             remote,
             guards,
@@ -511,7 +517,10 @@ impl<'a> Explainer<'a> {
 
     /// The routes, and the first obstacle that the caller's own proxy has for their requests.
     fn routes(&self) -> (Vec<Route>, Option<Obstacle>) {
-        let (mut routes, mut obstacle, from) = (Vec::new(), None, self.from);
+        let (mut routes, mut obstacle, from) = (Vec::new(), self.before_routes.clone(), self.from);
+        if obstacle.as_ref().is_some_and(|obstacle| obstacle.is_certain) {
+            return (routes, obstacle);
+        }
         for (position, route) in self.table.routing.routes.iter().enumerate() {
             let unmet = self.unmet(route);
             if !self.table.is_for(position, self.to) {
@@ -576,7 +585,7 @@ impl<'a> Explainer<'a> {
         if route.criteria.share == 0 {
             return Some("a share above 0 %".to_owned());
         }
-        route.criteria.unmet(self.request?).map(|condition| condition.to_string())
+        route.criteria.unmet(self.request.as_ref()?).map(|condition| condition.to_string())
     }
 
     fn action(&self, route: &routing::Route) -> Action {
@@ -593,7 +602,7 @@ impl<'a> Explainer<'a> {
     }
 
     fn leg(&self, route: &routing::Route, forward: &Forward, leg: &routing::Leg) -> Leg {
-        let received = self.request.map(|request| routing::received(&route.criteria, forward, leg, request));
+        let received = self.request.as_ref().map(|request| routing::received(&route.criteria, forward, leg, request));
         let destination = self.table.routing.targets.get(&leg.target);
         let failover = destination.into_iter().flat_map(|destination| &destination.failover).map(|(target, _)| target);
         let counted = |target: &Target| (target.clone(), self.counts.get(target).copied().unwrap_or_default());
@@ -634,9 +643,8 @@ impl<'a> Explainer<'a> {
         let is_judged = if is_remote { count.all > 0 } else { self.is_from_peer || terminated.is_some() };
         own.outage = own.outage.filter(|_| is_judged);
         if let Some((guard, filters)) = self.guards.get(&(service.clone(), target.port.clone())) {
-            let received = call.request.clone().map(|request| filters.normalized(request));
-            (own.decision, own.obstacle) =
-                (guard.decision(self.from, received.as_ref()), filters.obstacle(received.as_ref()));
+            let (received, obstacle) = filters.receive(call.request.as_ref());
+            (own.decision, own.obstacle) = (guard.decision(self.from, received.as_ref()), obstacle);
         }
         match self.arrivals.iter().find(|(known, _)| known == call).map(|(_, answer)| answer) {
             None => own,

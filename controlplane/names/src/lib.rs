@@ -11,6 +11,7 @@
 pub mod cluster_name;
 pub mod namespace;
 pub mod on_demand;
+pub mod path;
 pub mod patterns;
 pub mod server_name;
 pub mod spiffe;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use weft_names::path::{EscapedSlashes, PathRules};
 use weft_proto::envoy::core::http_protocol_options::HeadersWithUnderscoresAction;
 use weft_proto::envoy::extension::early_header_mutation::HeaderMutation as EarlyMutation;
 use weft_proto::envoy::filter::http::rbac::Rbac as HttpRbac;
@@ -30,9 +31,7 @@ pub(crate) struct HttpSettings {
     pub(crate) has_rbac: bool,
     /// The listener has a fault filter, so that the faults of routes are injected.
     pub(crate) has_faults: bool,
-    pub(crate) normalizes: bool,
-    pub(crate) merges_slashes: bool,
-    pub(crate) escaped_slashes: Slashes,
+    pub(crate) path: PathRules,
     pub(crate) underscores: Underscores,
     /// Headers that are removed from requests; sorted, in lower case.
     pub(crate) dropped: Vec<String>,
@@ -45,15 +44,6 @@ pub(crate) struct HttpSettings {
     /// How long a connection gets new requests; `None`: always.
     pub(crate) age_max: Option<Duration>,
     pub(crate) tracer: Option<Arc<Tracer>>,
-}
-
-/// The treatment of `%2F` and `%5C` in a path.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Slashes {
-    Keep,
-    Reject,
-    Redirect,
-    Forward,
 }
 
 /// The treatment of headers with an underscore in their name.
@@ -130,15 +120,17 @@ pub(super) fn read(wire: &HttpConnectionManager) -> Result<FilterChain, Fault> {
     let rules = HttpSettings {
         has_rbac,
         has_faults,
-        normalizes: wire.normalize_path.is_some_and(|on| on.value),
-        merges_slashes: wire.merge_slashes,
-        escaped_slashes: match PathWithEscapedSlashesAction::try_from(wire.path_with_escaped_slashes_action) {
-            Ok(PathWithEscapedSlashesAction::RejectRequest) => Slashes::Reject,
-            Ok(PathWithEscapedSlashesAction::UnescapeAndRedirect) => Slashes::Redirect,
-            Ok(PathWithEscapedSlashesAction::UnescapeAndForward) => Slashes::Forward,
-            Ok(PathWithEscapedSlashesAction::KeepUnchanged)
-            | Ok(PathWithEscapedSlashesAction::ImplementationSpecificDefault) => Slashes::Keep,
-            Err(_) => return Err("unknown path_with_escaped_slashes_action".to_owned()),
+        path: PathRules {
+            normalizes: wire.normalize_path.is_some_and(|on| on.value),
+            merges_slashes: wire.merge_slashes,
+            escaped_slashes: match PathWithEscapedSlashesAction::try_from(wire.path_with_escaped_slashes_action) {
+                Ok(PathWithEscapedSlashesAction::RejectRequest) => EscapedSlashes::Reject,
+                Ok(PathWithEscapedSlashesAction::UnescapeAndRedirect) => EscapedSlashes::Redirect,
+                Ok(PathWithEscapedSlashesAction::UnescapeAndForward) => EscapedSlashes::Forward,
+                Ok(PathWithEscapedSlashesAction::KeepUnchanged)
+                | Ok(PathWithEscapedSlashesAction::ImplementationSpecificDefault) => EscapedSlashes::Keep,
+                Err(_) => return Err("unknown path_with_escaped_slashes_action".to_owned()),
+            },
         },
         underscores: match HeadersWithUnderscoresAction::try_from(common.headers_with_underscores_action) {
             Ok(HeadersWithUnderscoresAction::Allow) => Underscores::Allow,

@@ -23,7 +23,7 @@ pub(crate) use cluster::{
     Rate,
 };
 pub(crate) use endpoints::{Endpoint, Endpoints};
-pub(crate) use http::{ClientCert, HttpSettings, Slashes, Underscores};
+pub(crate) use http::{ClientCert, HttpSettings, Underscores};
 pub(crate) use kind::Kind;
 pub(crate) use listener::{Admission, ConnectionSource, FilterChain, Listener};
 #[cfg(test)]

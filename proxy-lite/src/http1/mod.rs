@@ -6,7 +6,6 @@ mod forwarded;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) mod fuzz;
 pub(crate) mod head;
-mod path;
 pub(crate) mod request;
 pub(crate) mod response;
 

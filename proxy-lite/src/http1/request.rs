@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use httparse::{Header, Status};
 use serde_json::Value;
+use weft_names::path::{NormalizedPath, normalize};
 
 use super::ParseError;
 use super::body::{Body, Framing, Source};
 use super::fields::{Fields, has_clean_lines};
 use super::forwarded::{self, Forwarded};
-use super::path::{NormalizedPath, normalize};
 use crate::config::{HttpSettings, Underscores};
 use crate::filter::jwt::{InvalidToken, Tokens, ValidTokens};
 use crate::matcher::{RequestAttributes, is_grpc};
@@ -91,7 +91,7 @@ pub(crate) fn read<'h, 'a>(
         return Err(Refusal::ParseError("HTTP/1.0 has no chunked encoding"));
     }
     let (authority, target) = split_target(target, fields.host, is_old)?;
-    let path = match normalize(target, rules)? {
+    let path = match normalize(target, rules.path)? {
         NormalizedPath::Path(path) => path,
         NormalizedPath::Redirect(path) => return Err(Refusal::Moved(path)),
     };
@@ -414,16 +414,16 @@ fn id(random: u128) -> [u8; 36] {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use weft_names::path::PathRules;
+
     use super::*;
-    use crate::config::{ClientCert, Slashes};
+    use crate::config::ClientCert;
 
     fn rules() -> HttpSettings {
         HttpSettings {
             has_rbac: true,
             has_faults: false,
-            normalizes: true,
-            merges_slashes: true,
-            escaped_slashes: Slashes::Keep,
+            path: PathRules { normalizes: true, merges_slashes: true, ..PathRules::default() },
             underscores: Underscores::Allow,
             dropped: vec!["x-envoy-internal".to_owned()],
             client_cert: ClientCert::Set,

@@ -14,6 +14,7 @@ mod data_path;
 mod demo;
 mod edges;
 mod enforced;
+mod explained_paths;
 mod extensions;
 mod failing_instances;
 mod gateways;

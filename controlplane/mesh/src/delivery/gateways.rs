@@ -91,7 +91,13 @@ fn of_ingress(router: &Router<'_>, gateway: &IngressGateway) -> Vec<Table> {
                 let Action::Forward(forward) = &mut route.action else { continue };
                 forward.legs.iter_mut().for_each(|leg| leg.request_headers = leg.request_headers.with(&edits));
             }
-            table.listener = table.listener.map(|own| Listener { named_hosts: ingress.hosts, ..own });
+            let is_https = service.tls.as_ref().is_some_and(|tls| tls.sds.is_some())
+                || listener
+                    .tls
+                    .iter()
+                    .chain([&gateway.tls])
+                    .any(|tls| tls.enabled || tls.sds.as_ref().is_some_and(|sds| !sds.cert_resource.is_empty()));
+            table.listener = table.listener.map(|own| Listener { is_https, named_hosts: ingress.hosts, ..own });
             tables.push(table);
         }
     }
@@ -110,6 +116,7 @@ fn of_service(
     let rule = GatewayRule { services: BTreeSet::from([service.clone()]), tokens: Vec::new() };
     let listener = Listener {
         port,
+        is_https: false,
         server_name: server_name.to_owned(),
         host: hosts::ANY.to_owned(),
         named_hosts: Vec::new(),
@@ -155,6 +162,9 @@ fn of_http_listeners(router: &Router<'_>, listeners: &[BoundListener<'_>]) -> Ve
             routing: Arc::new(all),
             listener: Some(Listener {
                 port,
+                is_https: listeners
+                    .iter()
+                    .any(|it| it.listener.port == port && !it.listener.tls.certificates.is_empty()),
                 server_name: server_name.to_owned(),
                 host,
                 named_hosts: Vec::new(),

@@ -62,6 +62,7 @@ pub(crate) struct Table {
 #[derive(Debug, PartialEq)]
 pub(crate) struct Listener {
     pub(crate) port: u16,
+    pub(crate) is_https: bool,
     /// The pattern of the server names (SNI).
     pub(crate) server_name: String,
     /// The pattern of the hosts.

@@ -38,13 +38,13 @@ pub fn arrival(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, call: &Rou
     let target = &call.target;
     let guard = Guard::at_port(mesh, view, &target.service, &target.port);
     let filters = Filters::of(mesh, view, &target.service, &target.port, guard.terms);
-    let request = call.request.clone().map(|request| filters.normalized(request));
+    let (request, obstacle) = filters.receive(call.request.as_ref());
     let (count, terminated) = (endpoints::count(view, &mesh.scope().datacenter, target), terminated(view, target));
     Arrival {
         count,
         terminated,
         outage: Outage::at_end(target, count, terminated),
         decision: guard.decision(from, request.as_ref()),
-        obstacle: filters.obstacle(request.as_ref()),
+        obstacle,
     }
 }

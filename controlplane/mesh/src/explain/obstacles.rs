@@ -5,19 +5,22 @@ use std::collections::BTreeSet;
 use weft_model::ServiceName;
 use weft_model::catalog::{Service, ServiceKind};
 use weft_model::config_entry::EnvoyExtension;
+use weft_names::path::{NormalizedPath, PathRules, normalize};
 use weft_state::{Instance, StateView};
 
 use super::Obstacle;
 use crate::authz::{self, Terms};
+use crate::delivery::Table;
 use crate::plan::{self, ListenerForm, Part, ProxyId};
 use crate::request::Request;
-use crate::settings::{EscapedSlashes, HttpRules, Underscores};
+use crate::settings::Underscores;
 use crate::{Mesh, effective};
 
 /// The steps of a service's sidecars before and after its intentions.
 pub(super) struct Filters {
     service: ServiceName,
-    escaped_slashes: EscapedSlashes,
+    /// `None` on a TCP port.
+    paths: Option<PathRules>,
     underscores: Underscores,
     /// The obstacle for all calls.
     general: Option<Obstacle>,
@@ -25,48 +28,67 @@ pub(super) struct Filters {
 
 impl Filters {
     pub(super) fn of(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName, port: &str, terms: Terms) -> Self {
-        let HttpRules { escaped_slashes, underscores, .. } = mesh.settings(view).value.http;
+        let rules = mesh.settings(view).value.http;
         let refuses = || authz::authz(view, service, terms, "").refuse_underscores;
         let underscores =
-            underscores.unwrap_or_else(|| if refuses() { Underscores::Reject } else { Underscores::Allow });
-        let (escaped_slashes, underscores) = match terms.protocol.is_http() {
-            true => (escaped_slashes, underscores),
-            false => (EscapedSlashes::Keep, Underscores::Allow),
+            rules.underscores.unwrap_or_else(|| if refuses() { Underscores::Reject } else { Underscores::Allow });
+        let (paths, underscores) = match terms.protocol.is_http() {
+            true => (Some(rules.of_paths()), underscores),
+            false => (None, Underscores::Allow),
         };
-        Self { service: service.clone(), escaped_slashes, underscores, general: general(mesh, view, service, port) }
+        Self { service: service.clone(), paths, underscores, general: general(mesh, view, service, port) }
     }
 
-    /// The request as the intentions see it.
-    pub(super) fn normalized(&self, mut request: Request) -> Request {
-        request.headers.retain(|(name, _)| self.underscores != Underscores::Drop || !name.contains('_'));
-        if request.lines("x-forwarded-proto").is_empty() {
-            request.headers.push(("x-forwarded-proto".to_owned(), b"http".to_vec()));
-        }
-        request
+    /// The request as the intentions see it, and its obstacle.
+    pub(super) fn receive(&self, request: Option<&Request>) -> (Option<Request>, Option<Obstacle>) {
+        let (service, mut request) = (&self.service, request.cloned());
+        let own = request.as_mut().zip(self.paths).and_then(|(request, paths)| {
+            request.headers.retain(|(name, _)| self.underscores != Underscores::Drop || !name.contains('_'));
+            let of_path = read(request, service, paths, "http");
+            let underscored = request.headers.iter().find(|(name, _)| name.contains('_'));
+            let rejected = underscored.filter(|_| self.underscores == Underscores::Reject);
+            let text =
+                rejected.map(|(name, _)| format!("{service} answers 400 to the underscore in the header {name}"));
+            text.map(|text| Obstacle::certain(service, text)).or(of_path)
+        });
+        (request, own.or_else(|| self.general.clone()))
     }
+}
 
-    pub(super) fn obstacle(&self, request: Option<&Request>) -> Option<Obstacle> {
-        let service = &self.service;
-        let underscored = request.and_then(|request| request.headers.iter().find(|(name, _)| name.contains('_')));
-        if let Some((name, _)) = underscored.filter(|_| self.underscores == Underscores::Reject) {
-            return Some(Obstacle::certain(
-                service,
-                format!("{service} answers 400 to the underscore in the header {name}"),
-            ));
-        }
-        let path = request.map(|request| request.bare_path().to_ascii_lowercase()).unwrap_or_default();
-        match self.escaped_slashes {
-            _ if !path.contains("%2f") && !path.contains("%5c") => self.general.clone(),
-            EscapedSlashes::Keep => self.general.clone(),
-            EscapedSlashes::Reject | EscapedSlashes::Redirect => {
-                Some(Obstacle::certain(service, format!("{service} forwards no path with an escaped slash")))
-            }
-            EscapedSlashes::Forward => Some(Obstacle::possible(
-                service,
-                format!("{service} unescapes slashes first: explain the unescaped path"),
-            )),
+/// Makes a request the one that the routes of its caller see. Only gateways normalize paths before they route.
+pub(super) fn at_caller(
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    from: &ServiceName,
+    table: &Table,
+    request: &mut Request,
+) -> Option<Obstacle> {
+    match &table.listener {
+        _ if !table.is_http => None,
+        None => read(request, from, PathRules::default(), "http"),
+        Some(listener) => {
+            let scheme = if listener.is_https { "https" } else { "http" };
+            read(request, from, mesh.settings(view).value.http.of_paths(), scheme)
         }
     }
+}
+
+/// Changes a request as an HTTP listener of `service` does, which may also answer it.
+fn read(request: &mut Request, service: &ServiceName, paths: PathRules, scheme: &str) -> Option<Obstacle> {
+    if request.lines("x-forwarded-proto").is_empty() {
+        request.headers.push(("x-forwarded-proto".to_owned(), scheme.into()));
+    }
+    let has_null = paths.normalizes && request.bare_path().contains("%00");
+    let answer = match normalize(&request.path, paths) {
+        Ok(NormalizedPath::Path(path)) => {
+            request.path = path.into_owned();
+            return has_null
+                .then(|| Obstacle::possible(service, format!("an Envoy of {service} answers 400 to %00 in a path")));
+        }
+        Ok(NormalizedPath::Redirect(path)) => format!("with a redirect to {path}"),
+        Err(reason) => format!("400, because {reason}"),
+    };
+    Some(Obstacle::certain(service, format!("the proxy of {service} answers {answer}")))
 }
 
 /// The obstacle for all calls to a port. Only one of the sidecars with equal settings is planned.

@@ -2,6 +2,7 @@
 //! identity.
 
 use weft_model::config_entry::Mesh;
+use weft_names::path::{EscapedSlashes, PathRules};
 
 /// HTTP settings of public listeners.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,15 +39,6 @@ impl Default for HttpRules {
     }
 }
 
-/// The handling of requests with `%2F` and `%5C` in the path.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EscapedSlashes {
-    Keep,
-    Reject,
-    Redirect,
-    Forward,
-}
-
 /// The handling of requests with underscores in header names, which many applications treat like hyphens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Underscores {
@@ -56,6 +48,14 @@ pub enum Underscores {
 }
 
 impl HttpRules {
+    pub(crate) const fn of_paths(self) -> PathRules {
+        PathRules {
+            normalizes: self.normalize_path,
+            merges_slashes: self.merge_slashes,
+            escaped_slashes: self.escaped_slashes,
+        }
+    }
+
     /// Reads the HTTP settings of public listeners from the `mesh` entry.
     #[must_use]
     pub fn read(mesh: &Mesh) -> Self {

@@ -11,8 +11,9 @@ use crate::plan::ListenerForm;
 use crate::{Notice, no_effect};
 
 pub use access_log::{AccessLog, Format, Sink};
-pub use http::{EscapedSlashes, HttpRules, Underscores};
+pub use http::{HttpRules, Underscores};
 pub use tls::{TlsRules, TlsVersion};
+pub use weft_names::path::EscapedSlashes;
 
 /// The settings that all proxies of the mesh share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

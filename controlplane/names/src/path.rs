@@ -1,13 +1,30 @@
-//! Normalizes the paths of requests, so that RBAC rules match the path that the application interprets.
+//! Normalizes the paths of requests, so that RBAC rules match the path that the application interprets. weft's own proxy
+//! applies this, and explanations predict it.
 
 use std::borrow::Cow;
 
-use super::ParseError;
-use crate::config::{HttpSettings, Slashes};
+/// How a listener normalizes paths. By default, it changes none.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PathRules {
+    /// Dot segments are resolved, and unreserved characters are decoded.
+    pub normalizes: bool,
+    pub merges_slashes: bool,
+    pub escaped_slashes: EscapedSlashes,
+}
+
+/// The handling of requests with `%2F` and `%5C` in the path.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum EscapedSlashes {
+    #[default]
+    Keep,
+    Reject,
+    Redirect,
+    Forward,
+}
 
 /// The result of normalizing the path of a request.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum NormalizedPath<'a> {
+pub enum NormalizedPath<'a> {
     /// The normalized path with its query.
     Path(Cow<'a, str>),
     /// The client is redirected to this path.
@@ -18,7 +35,8 @@ pub(crate) enum NormalizedPath<'a> {
 ///
 /// # Errors
 /// The path is invalid or not allowed.
-pub(crate) fn normalize<'a>(target: &'a str, rules: &HttpSettings) -> Result<NormalizedPath<'a>, ParseError> {
+#[inline]
+pub fn normalize(target: &str, rules: PathRules) -> Result<NormalizedPath<'_>, &'static str> {
     // A whole URL may have a query without a path.
     if !target.starts_with(['/', '?']) {
         return Err("the path does not begin with a slash");
@@ -35,14 +53,14 @@ pub(crate) fn normalize<'a>(target: &'a str, rules: &HttpSettings) -> Result<Nor
     if is_plain {
         return Ok(NormalizedPath::Path(Cow::Borrowed(target)));
     }
-    let decodes = rules.normalizes || rules.escaped_slashes != Slashes::Keep;
+    let decodes = rules.normalizes || rules.escaped_slashes != EscapedSlashes::Keep;
     let mut path = if decodes { without_nested_escapes(path) } else { Cow::Borrowed(path) };
     let mut is_moved = false;
-    if rules.escaped_slashes != Slashes::Keep && has_escaped_slash(&path) {
+    if rules.escaped_slashes != EscapedSlashes::Keep && has_escaped_slash(&path) {
         match rules.escaped_slashes {
-            Slashes::Reject => return Err("the path has an escaped slash"),
-            Slashes::Redirect => is_moved = true,
-            Slashes::Forward | Slashes::Keep => {}
+            EscapedSlashes::Reject => return Err("the path has an escaped slash"),
+            EscapedSlashes::Redirect => is_moved = true,
+            EscapedSlashes::Forward | EscapedSlashes::Keep => {}
         }
         path = Cow::Owned(unescape(&path, |byte| matches!(byte, b'/' | b'\\')));
     }
@@ -141,24 +159,9 @@ fn without_dots(path: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{ClientCert, Underscores};
 
-    fn rules(escaped_slashes: Slashes) -> HttpSettings {
-        HttpSettings {
-            has_rbac: true,
-            has_faults: false,
-            normalizes: true,
-            merges_slashes: true,
-            escaped_slashes,
-            underscores: Underscores::Allow,
-            dropped: Vec::new(),
-            client_cert: ClientCert::Set,
-            takes_websockets: false,
-            age_max: None,
-            trusted_hops: None,
-            tracer: None,
-            head_max: 1,
-        }
+    fn rules(escaped_slashes: EscapedSlashes) -> PathRules {
+        PathRules { normalizes: true, merges_slashes: true, escaped_slashes }
     }
 
     #[test]
@@ -182,10 +185,14 @@ mod tests {
             ("/%2/%zz/%%20", "/%2/%zz/%%20"),
             ("/%%32e/%2%65/%%32%46", "/%252e/%252e/%252F"),
         ] {
-            assert_eq!(normalize(written, &rules(Slashes::Keep)), Ok(NormalizedPath::Path(normal.into())), "{written}");
+            assert_eq!(
+                normalize(written, rules(EscapedSlashes::Keep)),
+                Ok(NormalizedPath::Path(normal.into())),
+                "{written}"
+            );
         }
         for wrong in ["", "a", "*", "http://a/", "/a#b", "/é"] {
-            assert!(normalize(wrong, &rules(Slashes::Keep)).is_err(), "{wrong}");
+            assert!(normalize(wrong, rules(EscapedSlashes::Keep)).is_err(), "{wrong}");
         }
     }
 
@@ -194,16 +201,19 @@ mod tests {
         let parts = ["%", "2", "e", "f", "%32", "%65", "%66", "%25", "/", "."];
         for number in 0..100_000 {
             let path: String = (0..5).map(|place| parts[number / 10_usize.pow(place) % 10]).collect();
-            let (path, rules) = (format!("/{path}"), rules(Slashes::Forward));
-            let Ok(NormalizedPath::Path(once)) = normalize(&path, &rules) else { panic!("{path}") };
-            assert_eq!(normalize(&once, &rules), Ok(NormalizedPath::Path(once.clone())), "{path}");
+            let (path, rules) = (format!("/{path}"), rules(EscapedSlashes::Forward));
+            let Ok(NormalizedPath::Path(once)) = normalize(&path, rules) else { panic!("{path}") };
+            assert_eq!(normalize(&once, rules), Ok(NormalizedPath::Path(once.clone())), "{path}");
         }
     }
 
     #[test]
     fn escaped_slashes_are_treated_as_configured() {
-        assert!(normalize("/a%2fb", &rules(Slashes::Reject)).is_err());
-        assert_eq!(normalize("/a%5C..%2Fb", &rules(Slashes::Forward)), Ok(NormalizedPath::Path("/b".into())));
-        assert_eq!(normalize("/a%2fb?c", &rules(Slashes::Redirect)), Ok(NormalizedPath::Redirect("/a/b?c".to_owned())));
+        assert!(normalize("/a%2fb", rules(EscapedSlashes::Reject)).is_err());
+        assert_eq!(normalize("/a%5C..%2Fb", rules(EscapedSlashes::Forward)), Ok(NormalizedPath::Path("/b".into())));
+        assert_eq!(
+            normalize("/a%2fb?c", rules(EscapedSlashes::Redirect)),
+            Ok(NormalizedPath::Redirect("/a/b?c".to_owned()))
+        );
     }
 }
