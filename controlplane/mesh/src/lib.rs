@@ -25,6 +25,7 @@ pub mod explain;
 pub mod exposed_checks;
 pub mod gateway;
 pub mod lint;
+mod literal_matches;
 pub mod memo;
 mod mesh;
 pub mod mesh_gateways;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use weft_model::catalog::{DestinationType, Node, Service, ServiceKind};
 use weft_model::config_entry::{Kind, Protocol, ServiceDefaults};
 use weft_model::discovery_chain::protocol;
-use weft_model::intention::{HttpPermission, Rule};
+use weft_model::intention::Rule;
 use weft_model::registration::listeners::{self, ByPlace, Listener};
 use weft_model::{NodeName, ServiceId, ServiceName};
 use weft_state::StateView;
@@ -17,7 +17,7 @@ use crate::destination_sample::DestinationSample;
 use crate::endpoints::Place;
 use crate::plan::{self, ListenerForm, ProxyId, plan};
 use crate::replicas::Replica;
-use crate::{Mesh, Notice, effective, endpoints, gateway, no_effect, peers, restrictions, settings};
+use crate::{Mesh, Notice, effective, endpoints, gateway, literal_matches, no_effect, peers, restrictions, settings};
 
 /// The object that a write in the REST API has created or changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -196,6 +196,9 @@ fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notic
         return notices;
     }
     let mut notices = no_effect::entry(&entry.value);
+    let about = format!("{} {name}", kind.as_str());
+    notices
+        .extend(literal_matches::of_entry(&entry.value).into_iter().map(|reason| Notice::new(about.clone(), reason)));
     notices.extend(gateway::notices(mesh, view, &entry.value));
     if let Some(defaults) = entry.value.document::<ServiceDefaults>() {
         notices.extend(restrictions::on_tcp_ports(view, defaults));
@@ -218,8 +221,12 @@ fn intentions(mesh: &Mesh, view: &StateView<'_>, destination: &ServiceName) -> V
     let mut notices = authz::authz(view, destination, terms, "").notices;
     for intention in view.stored_intentions_to(destination).iter().filter(|one| one.destination == *destination) {
         let Rule::Permissions(permissions) = &intention.rule else { continue };
-        let methods = permissions.iter().flat_map(|one| &one.http).flat_map(HttpPermission::unknown_methods);
-        notices.extend(methods.map(|(_, reason)| Notice::new(authz::about(&intention.source, destination), reason)));
+        let paths = mesh.settings(view).value.http.of_paths();
+        for http in permissions.iter().flat_map(|one| &one.http) {
+            let reasons =
+                http.unknown_methods().map(|(_, reason)| reason).chain(literal_matches::of_permission(http, paths));
+            notices.extend(reasons.map(|reason| Notice::new(authz::about(&intention.source, destination), reason)));
+        }
     }
     notices
 }

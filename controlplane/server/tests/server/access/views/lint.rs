@@ -24,6 +24,7 @@ async fn each_mistake_is_found_once_and_can_be_silenced() {
         permit("allow", json!({"PathPrefix": "/a", "Methods": ["GET", "PUT"]})),
         permit("deny", json!({"PathExact": "/admin", "Methods": ["PUT"]})),
         permit("deny", json!({"PathExact": "/admin"})),
+        permit("deny", json!({"PathPrefix": "/secret/*"})),
     ];
     let route = |http: Value| json!({"Match": {"HTTP": http}, "Destination": {"ServiceSubset": "v2"}});
     let routes = [
@@ -48,6 +49,7 @@ async fn each_mistake_is_found_once_and_can_be_silenced() {
         "protocol-mismatch service cron the upstream api uses tcp, but a sidecar of api uses http",
         "unknown-service service cron the upstream dbb is not registered",
         "port-clash service web ",
+        "ignored-setting service-intentions api intention web => api: the * in PathPrefix",
         "shadowed-permission service-intentions api permission 0 of web matches the requests of permission 1 first",
         "unknown-service service-intentions api the source wbe is not registered",
         "empty-subset service-router api no instance of api is in the subset v2",
