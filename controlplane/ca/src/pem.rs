@@ -2,6 +2,7 @@
 
 use ::pem::{EncodeConfig, LineEnding, Pem, encode_config};
 use rustls_pki_types::pem::{self, SectionKind};
+use weft_model::decode::other_than_pem;
 
 pub(crate) const CERTIFICATE: &str = "CERTIFICATE";
 pub(crate) const REQUEST: &str = "CERTIFICATE REQUEST";
@@ -29,7 +30,7 @@ pub(crate) fn decode_one(text: &str, kind: SectionKind) -> Result<Vec<u8>, Strin
     let mut sections = decode_all(text)?;
     match (sections.len(), sections.pop()) {
         (1, Some((found, der))) if found == kind => Ok(der),
-        (0, _) => Err("no PEM-encoded data found".into()),
+        (0, _) => Err(other_than_pem(text.as_bytes()).unwrap_or_else(|| "no PEM-encoded data found".into())),
         (1, Some((found, _))) => Err(format!("expected a PEM block of type {kind:?}, found {found:?}")),
         (count, _) => Err(format!("expected one PEM block, found {count}")),
     }

@@ -37,9 +37,18 @@ fn read(path: &Path, bytes_max: u64) -> Result<Vec<u8>, String> {
 /// # Errors
 /// The file cannot be read or decoded. The error does not contain the file's name.
 pub(crate) fn text(path: impl AsRef<Path>) -> Result<String, String> {
+    decoded(&read(path.as_ref(), TEXT_BYTES_MAX + 1)?)
+}
+
+/// Like [`text`], for certificates in PEM. The error for another format says how to convert it.
+pub(crate) fn certificates(path: impl AsRef<Path>) -> Result<String, String> {
     let bytes = read(path.as_ref(), TEXT_BYTES_MAX + 1)?;
+    decode::other_than_pem(&bytes).map_or_else(|| decoded(&bytes), Err)
+}
+
+fn decoded(bytes: &[u8]) -> Result<String, String> {
     if bytes.len() as u64 > TEXT_BYTES_MAX {
         return Err(format!("the text is too large: at most {TEXT_BYTES_MAX} bytes are allowed"));
     }
-    decode::text(&bytes).map(Into::into).map_err(|error| error.to_string())
+    decode::text(bytes).map(Into::into).map_err(|error| error.to_string())
 }

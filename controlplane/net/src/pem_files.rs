@@ -69,7 +69,7 @@ pub fn certificates(path: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>>
     let bytes = fs::read(path)?;
     let found = CertificateDer::pem_slice_iter(&decode::pem(&bytes)).collect::<Result<Vec<_>, _>>()?;
     if found.is_empty() {
-        bail!(missing("certificate", &bytes));
+        bail!(decode::other_than_pem(&bytes).unwrap_or_else(|| missing("certificate", &bytes)));
     }
     Ok(found)
 }

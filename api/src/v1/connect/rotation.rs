@@ -3,6 +3,7 @@
 
 use weft_ca::{outside, rotation};
 use weft_model::ca::CaRoot;
+use weft_model::decode;
 use weft_model::feature::REVISIONS;
 use weft_state::StateView;
 
@@ -39,7 +40,10 @@ pub(crate) async fn request(call: Call) -> Outcome {
 
 /// Begins a rotation to the certificate that an outside CA has signed.
 pub(crate) async fn install(call: Call) -> Outcome {
-    let chain = weft_model::decode::text(&call.body).map_err(|error| ApiError::bad_request(error.to_string()))?;
+    if let Some(fault) = decode::other_than_pem(&call.body) {
+        return Err(ApiError::bad_request(fault));
+    }
+    let chain = decode::text(&call.body).map_err(|error| ApiError::bad_request(error.to_string()))?;
     change(&call, RootChange::Install(chain.into())).await
 }
 

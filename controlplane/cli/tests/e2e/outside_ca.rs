@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use weft_testkit::{BackgroundCalls, Handshake, Identity, OwnProxy, Plan, Protocol, until};
+use weft_testkit::{BackgroundCalls, Handshake, Identity, Mesh, OwnProxy, Plan, Protocol, until};
 
 use crate::enforced::weft;
 
@@ -60,6 +60,8 @@ async fn an_outside_ca_signs_for_the_mesh_and_cannot_issue_its_identities() {
         assert!(code == 1 && text.contains(reason), "{names:?}: {text}");
     }
 
+    other_formats_name_their_conversion(&mesh).await;
+
     let background = BackgroundCalls::tcp(mesh.upstream);
     let certificates = async || [mesh.web.certificates().await, mesh.api.envoy.certificates().await];
     let serials =
@@ -90,4 +92,19 @@ async fn an_outside_ca_signs_for_the_mesh_and_cannot_issue_its_identities() {
     assert!(openssl(dir, &request));
     sign("forged", "issuing", as_requested, "forged");
     assert!(!passes(&Identity { chain: read("forged.crt") + &read("issuing.crt"), key: read("forged.key") }).await);
+}
+
+async fn other_formats_name_their_conversion(mesh: &Mesh) {
+    let dir = mesh.scratch.path();
+    let read = |name: &str| std::fs::read_to_string(dir.join(name)).unwrap();
+    assert!(openssl(dir, "x509 -in weft.crt -outform DER -out weft.der"));
+    assert!(openssl(dir, "crl2pkcs7 -nocrl -certfile weft.crt -out text.p7b"));
+    assert!(openssl(dir, "crl2pkcs7 -nocrl -certfile weft.crt -outform DER -out binary.p7b"));
+    std::fs::write(dir.join("certnew.p7b"), read("text.p7b").replace(" PKCS7", " CERTIFICATE")).unwrap();
+    for file in ["weft.der", "text.p7b", "binary.p7b", "certnew.p7b"] {
+        let (_, text) = weft(mesh, &format!("connect ca install {}", dir.join(file).display())).await;
+        let command = text.split('"').find_map(|part| part.strip_prefix("openssl ")).expect(&text);
+        assert!(openssl(dir, &format!("{} -out converted.pem", command.replace("FILE", file))), "{text}");
+        assert!(read("converted.pem").contains(&read("weft.crt")), "{file}");
+    }
 }

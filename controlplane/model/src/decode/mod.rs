@@ -6,6 +6,7 @@
 //! bytes -> text -> hcl::parse or JSON -> serde_json::Value -> Lenient (a Deserializer) -> the type's Deserialize
 //! ```
 
+mod certificates;
 mod contents;
 mod lenient;
 mod mismatch;
@@ -22,6 +23,7 @@ use serde::de::{self, DeserializeOwned};
 use serde_json::Value;
 
 use crate::faults::{Fault, Faults};
+pub use certificates::other_than_pem;
 use lenient::Lenient;
 pub use mismatch::unknown as unknown_key;
 use mismatch::{Mismatch, What};

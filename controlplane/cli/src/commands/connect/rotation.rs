@@ -111,7 +111,7 @@ impl Request {
 
 impl Install {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
-        let chain = input::text(&self.file).context(format!("Error reading {} as certificates in PEM", self.file))?;
+        let chain = input::certificates(&self.file).context(format!("Error reading {}", self.file))?;
         // The agent refuses a private key too, but it must not even be sent there.
         let has_no_key = if chain.contains("PRIVATE KEY-----") { Err("it contains a private key") } else { Ok(()) };
         has_no_key.context(format!("Error reading {}", self.file))?;
