@@ -234,7 +234,11 @@ pub trait Authority: Send + Sync {
     fn configure(&self, config: CaConfig, by: Authorship) -> BoxFuture<'_, Result<(), AuthorityError>>;
 
     /// Stages or activates a root, and waits a few seconds for its activation. Returns who has trusted the root by then.
-    fn change_root(&self, change: RootChange) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>>;
+    fn change_root(
+        &self,
+        change: RootChange,
+        by: Authorship,
+    ) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>>;
 
     /// Asks who trusts the staged root; `None` if no root is staged.
     fn staged_root(&self) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>>;

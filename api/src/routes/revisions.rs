@@ -12,7 +12,11 @@ pub(super) const ROUTES: &[Route] = &[
     Route::read("/v1/weft/revisions", ConfigRead, revisions::list)
         .scans_all(Rows::Config)
         .params(&[
-            param("kind", Form::Text, "Only objects of this kind of config entry, `default-policy` or `ca-config`."),
+            param(
+                "kind",
+                Form::Text,
+                "Only objects of this kind of config entry, `default-policy`, `ca-config` or `ca-root`.",
+            ),
             param("name", Form::Text, "Only config entries with this name."),
             param("before", Form::Number, "Only revisions with a lower index, for the next page."),
             param("limit", Form::Number, "The largest number of revisions, up to 1000; by default 50."),

@@ -30,7 +30,7 @@ pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Out
     call.check_invariants(&before, &candidate).await?;
     let written = differences.iter().filter_map(|one| match &one.after {
         Some(Setting::Entry(entry)) => entry.value.document::<Invariant>(),
-        Some(Setting::DefaultPolicy(_) | Setting::CaConfig(_)) | None => None,
+        Some(Setting::DefaultPolicy(_) | Setting::CaConfig(_) | Setting::CaRoot { .. }) | None => None,
     });
     super::prove::note_unknown_names(call, &after, written.flat_map(Invariant::assertions).map(|one| one.calls))?;
     let mut access = changes_of_access(call, Arc::clone(&before), candidate).await?;

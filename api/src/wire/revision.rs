@@ -72,6 +72,9 @@ fn document(setting: &Setting) -> Value {
         Setting::Entry(entry) => entry_value(entry).unwrap_or_default(),
         Setting::DefaultPolicy(policy) => json!({ "DefaultPolicy": *policy.value }),
         Setting::CaConfig(config) => json!(config),
+        Setting::CaRoot { id, name, not_after } => {
+            json!({ "ID": id, "Name": name, "NotAfter": super::rfc3339(*not_after) })
+        }
     }
 }
 

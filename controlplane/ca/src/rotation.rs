@@ -107,7 +107,7 @@ pub fn plan(
         };
         return next.map(Plan::Rotate);
     }
-    let present = newest_root(state).ok_or(CaError::NoActiveRoot)?;
+    let present = state.newest_root().ok_or(CaError::NoActiveRoot)?;
     if keeps_root(&checked.settings, state, present)? {
         let next = CaState { config: checked.config, ..state.clone() };
         return Ok(if next == *state { Plan::Unchanged } else { Plan::Reconfigure(next) });
@@ -141,7 +141,7 @@ pub(crate) fn without_operator_root(state: &CaState) -> Result<CheckedConfig, Ca
 #[must_use]
 pub fn staged(state: &CaState) -> Option<&CaRoot> {
     // A promoted secondary has only the public part of a root that its former primary has staged.
-    state.roots.iter().find(|root| is_staged(root) && !root.signing_key.0.is_empty())
+    state.roots.iter().find(|root| root.is_staged() && !root.signing_key.0.is_empty())
 }
 
 /// Activates a root planned with [`Activation::Later`]; `None` when no root is planned.
@@ -159,7 +159,7 @@ pub fn activate(state: &CaState, now: Timestamp) -> Option<CaState> {
 #[must_use]
 pub fn retire_foreign(state: &CaState, now: Timestamp) -> Option<CaState> {
     let mut next = state.clone();
-    let foreign = next.roots.iter_mut().filter(|root| is_staged(root) && root.signing_key.0.is_empty());
+    let foreign = next.roots.iter_mut().filter(|root| root.is_staged() && root.signing_key.0.is_empty());
     foreign.for_each(|root| root.rotated_out_at = Some(now));
     (next != *state).then_some(next)
 }
@@ -215,16 +215,6 @@ pub fn replaces_itself(state: &CaState) -> bool {
     !state.config.is_vault()
         && !has_operator_root(state)
         && !state.active_root().is_some_and(crate::outside::has_signed)
-}
-
-/// The root that a new CA configuration is compared with: the staged root (not active yet) if there is one, else the
-/// active root.
-fn newest_root(state: &CaState) -> Option<&CaRoot> {
-    state.roots.iter().find(|root| is_staged(root)).or_else(|| state.active_root())
-}
-
-fn is_staged(root: &CaRoot) -> bool {
-    !root.active && root.rotated_out_at.is_none()
 }
 
 /// Whether the CA keeps its current root under these settings.
@@ -290,7 +280,7 @@ pub(crate) fn add_successor(
     };
     let active = state.active_root().ok_or(CaError::NoActiveRoot)?;
     // A staged root (not active yet) has signed nothing, so it can be removed.
-    let mut roots: Vec<_> = state.roots.iter().filter(|root| !is_staged(root)).cloned().collect();
+    let mut roots: Vec<_> = state.roots.iter().filter(|root| !root.is_staged()).cloned().collect();
     if successor.id == active.id {
         return Ok(with(config, roots));
     }

@@ -61,7 +61,7 @@ impl<'a> Affected<'a> {
         for difference in after.differences(before) {
             match difference.subject {
                 Subject::Entry(kind, name) => found.add(kind, &name),
-                Subject::DefaultPolicy | Subject::CaConfig => found.is_general = true,
+                Subject::DefaultPolicy | Subject::CaConfig | Subject::CaRoot => found.is_general = true,
             }
         }
         found.written.clone_from(&found.services);

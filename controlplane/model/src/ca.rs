@@ -120,7 +120,21 @@ pub struct CaState {
     pub request_key: Option<PrivateKeyPem>,
 }
 
+impl CaRoot {
+    /// Whether the root is trusted, and waits to become the active one.
+    #[must_use]
+    pub const fn is_staged(&self) -> bool {
+        !self.active && self.rotated_out_at.is_none()
+    }
+}
+
 impl CaState {
+    /// The staged root, or else the active one.
+    #[must_use]
+    pub fn newest_root(&self) -> Option<&CaRoot> {
+        self.roots.iter().find(|root| root.is_staged()).or_else(|| self.active_root())
+    }
+
     /// The root certificate that signs leaf certificates.
     #[must_use]
     pub fn active_root(&self) -> Option<&CaRoot> {

@@ -89,6 +89,9 @@ pub const GATEWAY_FIELDS: u32 = 10;
 /// The feature level from which client agents may join with a token.
 pub const MACHINES: u32 = 10;
 
+/// The feature level from which the history records each new root of the CA.
+pub const ROOT_REVISIONS: u32 = 11;
+
 /// The feature level from which routed, linked and imported services have virtual IPs.
 pub const MORE_VIRTUAL_IPS: u32 = 10;
 

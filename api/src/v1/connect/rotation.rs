@@ -10,7 +10,7 @@ use weft_state::StateView;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{AuthorityError, RootChange, RootDistribution};
+use crate::host::{AuthorityError, Authorship, RootChange, RootDistribution};
 use crate::wire::changes::ChangeReport;
 use crate::wire::rotation::{Distribution, RootRow, RotationAnswer, RotationPhase};
 
@@ -50,7 +50,8 @@ pub(crate) async fn install(call: Call) -> Outcome {
 async fn change(call: &Call, change: RootChange) -> Outcome {
     call.require_primary()?;
     call.caught_up().await?;
-    describe(call, call.host.server()?.authority.change_root(change).await.map_err(refused)?)
+    let by = Authorship { author: Some(call.author()), note: call.note.clone() };
+    describe(call, call.host.server()?.authority.change_root(change, by).await.map_err(refused)?)
 }
 
 fn refused(error: AuthorityError) -> ApiError {

@@ -28,7 +28,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
     let (state, reader) = (view.state(), Reader::of(call, view)?);
     let floor = as_of::floor(call, state)?;
     let (kind, name) = (call.query.text("kind"), call.query.text("name"));
-    let others = [Subject::DefaultPolicy, Subject::CaConfig].map(|subject| subject.kind_and_name().0);
+    let others = [Subject::DefaultPolicy, Subject::CaConfig, Subject::CaRoot].map(|subject| subject.kind_and_name().0);
     if !kind.is_empty() && Kind::parse(kind).is_none() && !others.contains(&kind) {
         return Err(invalid("kind", kind, &format!("a kind of config entry, {}", others.join(" or "))));
     }
@@ -100,7 +100,7 @@ pub(super) fn permission(subject: &Subject, wanted: AccessLevel) -> Permission {
             kind.permission(name, wanted).unwrap_or(Permission::Global(GlobalResource::Mesh, wanted))
         }
         Subject::DefaultPolicy => Permission::Global(GlobalResource::Operator, wanted),
-        Subject::CaConfig => Permission::Global(GlobalResource::Operator, AccessLevel::Write),
+        Subject::CaConfig | Subject::CaRoot => Permission::Global(GlobalResource::Operator, AccessLevel::Write),
     }
 }
 

@@ -419,7 +419,11 @@ impl Authority for Ca {
         .boxed()
     }
 
-    fn change_root(&self, _: RootChange) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>> {
+    fn change_root(
+        &self,
+        _: RootChange,
+        _: Authorship,
+    ) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>> {
         async { Err(AuthorityError::Unavailable("this agent cannot rotate the root".to_owned())) }.boxed()
     }
 

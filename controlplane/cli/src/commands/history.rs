@@ -27,7 +27,7 @@ pub(crate) struct History {
     /// List only the revisions of config entries with this name, such as a service's
     #[arg(value_name = "NAME")]
     name: Option<String>,
-    /// List only the revisions of this kind of config entry, of default-policy or of ca-config
+    /// List only the revisions of this kind of config entry, or of default-policy, ca-config or ca-root
     #[arg(long, value_name = "KIND")]
     kind: Option<String>,
     /// List only revisions before this one

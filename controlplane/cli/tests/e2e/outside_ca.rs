@@ -32,7 +32,7 @@ async fn an_outside_ca_signs_for_the_mesh_and_cannot_issue_its_identities() {
     };
     let install = async |names: &[&str]| {
         std::fs::write(dir.join("chain.pem"), names.iter().map(|name| read(name)).collect::<String>()).unwrap();
-        weft(&mesh, &format!("connect ca install {}", dir.join("chain.pem").display())).await
+        weft(&mesh, &format!("connect ca install --note PKI-7 {}", dir.join("chain.pem").display())).await
     };
     let as_requested = "-copy_extensions copy -days 90";
     assert!(openssl(dir, "req -x509 -newkey rsa:2048 -nodes -keyout root.key -out root.crt -subj /CN=root -days 90"));
@@ -69,6 +69,12 @@ async fn an_outside_ca_signs_for_the_mesh_and_cannot_issue_its_identities() {
     let before = serials().await;
     let (code, text) = install(&["weft.crt", "issuing.crt", "root.crt"]).await;
     assert!(code != 1 && text.contains("outside CA"), "{text}");
+    let history = mesh.agent.get("/v1/weft/revisions?kind=ca-root").await;
+    let [revision] = history["Revisions"].as_array().unwrap().as_slice() else { panic!("{history}") };
+    assert!(revision["Note"] == "PKI-7" && revision["Author"] == "127.0.0.1", "{revision}");
+    let (_, text) = weft(&mesh, &format!("history diff {} now", revision["Index"].as_u64().unwrap() - 1)).await;
+    assert!(text.contains("Intermediate of an outside CA"), "{text}");
+    assert!(weft(&mesh, &format!("rollback {}", revision["Index"])).await.1.contains("cannot bring back a root"));
     until("both sidecars have new leaves", RENEWED, async || {
         serials().await.iter().zip(&before).all(|(after, before)| after != before)
     })

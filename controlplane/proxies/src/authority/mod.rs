@@ -125,11 +125,15 @@ impl Authority for LocalAuthority {
         })
     }
 
-    fn change_root(&self, change: RootChange) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>> {
+    fn change_root(
+        &self,
+        change: RootChange,
+        by: Authorship,
+    ) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>> {
         Box::pin(async move {
             match change {
-                RootChange::Generate => self.stage_generated().await?,
-                RootChange::Install(chain) => self.stage_outside(chain).await?,
+                RootChange::Generate => self.stage_generated(by).await?,
+                RootChange::Install(chain) => self.stage_outside(chain, by).await?,
                 RootChange::Force => return self.force_activation().await,
             }
             self.activate_if_trusted().await

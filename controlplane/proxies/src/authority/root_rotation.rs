@@ -45,13 +45,13 @@ impl LocalAuthority {
     }
 
     /// Stages a generated root or a certificate from Vault, unless a root is staged already.
-    pub(super) async fn stage_generated(&self) -> Result<(), AuthorityError> {
+    pub(super) async fn stage_generated(&self, by: Authorship) -> Result<(), AuthorityError> {
         let ca = current_ca(&self.store)?.value;
         if ca.config.is_vault() {
-            return self.stage_from_vault(&ca).await;
+            return self.stage_from_vault(&ca, by).await;
         }
         let keys = self.keys.clone();
-        self.change(move |ca| {
+        self.change_as(by, move |ca| {
             if rotation::staged(ca).is_some() {
                 return Ok(None);
             }
@@ -87,9 +87,9 @@ impl LocalAuthority {
     }
 
     /// Stages the root for the certificate that an outside CA has signed.
-    pub(super) async fn stage_outside(&self, chain: String) -> Result<(), AuthorityError> {
+    pub(super) async fn stage_outside(&self, chain: String, by: Authorship) -> Result<(), AuthorityError> {
         let keys = self.keys.clone();
-        self.change(move |ca| {
+        self.change_as(by, move |ca| {
             // This error names the missing sealing key.
             seal::state::open_request(&keys, ca)?;
             let next = outside::install(&seal::state::open(&keys, ca), &chain, &PlanInputs::new(now()))?;

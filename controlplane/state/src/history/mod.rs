@@ -1,4 +1,4 @@
-//! The history of policy: config entries, the default intention policy, and the settings of the CA.
+//! The history of policy: config entries, the default intention policy, and the settings and the root of the CA.
 //!
 //! ```text
 //! state before, state after ─differences─> Revision with the former values

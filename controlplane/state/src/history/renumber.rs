@@ -54,7 +54,7 @@ impl History {
                 match before {
                     Some(Setting::Entry(entry)) => new.apply(entry),
                     Some(Setting::DefaultPolicy(policy)) => new.apply(policy),
-                    Some(Setting::CaConfig(_)) | None => {}
+                    Some(Setting::CaConfig(_) | Setting::CaRoot { .. }) | None => {}
                 }
             }
             match revision.index {

@@ -26,6 +26,8 @@ pub enum RollbackError {
     KeyIsGone(Subject),
     #[error("a rollback cannot change the settings of the CA: use `weft connect ca set-config`")]
     CaConfig,
+    #[error("a rollback cannot bring back a root of the CA: use `weft connect ca rotate` or `install`")]
+    CaRoot,
     #[error("the cluster had no default policy before: use `weft operator policy set-default`")]
     NoDefaultPolicy,
 }
@@ -76,6 +78,7 @@ impl State {
                 (_, Some(Setting::DefaultPolicy(policy))) => ConfigOp::DefaultPolicy { policy: *policy.value, cas },
                 (Subject::DefaultPolicy, None) => return Err(RollbackError::NoDefaultPolicy),
                 (_, Some(Setting::CaConfig(_))) | (Subject::CaConfig, None) => return Err(RollbackError::CaConfig),
+                (_, Some(Setting::CaRoot { .. })) | (Subject::CaRoot, None) => return Err(RollbackError::CaRoot),
             }));
         }
         if changed.is_empty() { Ok(ops) } else { Err(RollbackError::Changed(changed)) }

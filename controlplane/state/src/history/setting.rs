@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use weft_model::Topic;
 use weft_model::ca::{CaConfig, CaState};
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, Kind};
-use weft_model::feature::SEALED_ENTRIES;
+use weft_model::feature::{ROOT_REVISIONS, SEALED_ENTRIES};
 use weft_model::intention::DefaultPolicy;
+use weft_model::{Timestamp, Topic};
 
 use crate::diff::differences;
 use crate::state::State;
@@ -38,6 +38,8 @@ pub enum Subject {
     Entry(Kind, String),
     DefaultPolicy,
     CaConfig,
+    /// The root that signs, or that is staged to sign next.
+    CaRoot,
 }
 
 /// The value of a [`Subject`], without private keys.
@@ -46,6 +48,7 @@ pub enum Setting {
     Entry(Indexed<ConfigEntry>),
     DefaultPolicy(Indexed<DefaultPolicy>),
     CaConfig(CaConfig),
+    CaRoot { id: String, name: String, not_after: Timestamp },
 }
 
 /// A subject that differs between two states. `None` means that the subject does not exist.
@@ -63,7 +66,7 @@ impl Subject {
         match self {
             Self::Entry(kind, name) => Topic::ConfigEntry(*kind, name.clone()),
             Self::DefaultPolicy => Topic::DefaultPolicy,
-            Self::CaConfig => Topic::Ca,
+            Self::CaConfig | Self::CaRoot => Topic::Ca,
         }
     }
 
@@ -74,6 +77,7 @@ impl Subject {
             Self::Entry(kind, name) => (kind.as_str(), name),
             Self::DefaultPolicy => ("default-policy", ""),
             Self::CaConfig => ("ca-config", ""),
+            Self::CaRoot => ("ca-root", ""),
         }
     }
 }
@@ -94,7 +98,7 @@ impl Setting {
         match self {
             Self::Entry(entry) => entry.modify_index,
             Self::DefaultPolicy(policy) => policy.modify_index,
-            Self::CaConfig(_) => 0,
+            Self::CaConfig(_) | Self::CaRoot { .. } => 0,
         }
     }
 
@@ -137,6 +141,10 @@ impl State {
             }
             Subject::DefaultPolicy => self.default_policy.clone().map(Setting::DefaultPolicy),
             Subject::CaConfig => self.ca.as_ref().map(|ca| Setting::CaConfig(public(&ca.value.config))),
+            Subject::CaRoot => {
+                let root = self.ca.as_ref()?.value.newest_root()?;
+                Some(Setting::CaRoot { id: root.id.clone(), name: root.name.clone(), not_after: root.not_after })
+            }
         }
     }
 
@@ -174,7 +182,9 @@ impl State {
         let entries = differences(&older.config, &self.config).map(|(key, ..)| Subject::Entry(key.0, key.1.clone()));
         // The creation of the CA is no change of its settings.
         let ca = (older.ca.is_some() && self.ca.is_some()).then_some(Subject::CaConfig);
-        let subjects = entries.chain([Subject::DefaultPolicy]).chain(ca);
+        let has_root = |state: &Self| state.level >= ROOT_REVISIONS && state.setting(&Subject::CaRoot).is_some();
+        let root = (has_root(older) && has_root(self)).then_some(Subject::CaRoot);
+        let subjects = entries.chain([Subject::DefaultPolicy]).chain(ca).chain(root);
         let both = |subject| Difference { before: older.setting(&subject), after: self.setting(&subject), subject };
         subjects.map(both).filter(|difference| difference.before != difference.after)
     }
@@ -191,9 +201,17 @@ impl State {
                     ca.value = Arc::new(CaState { config: config.clone(), ..(*ca.value).clone() });
                 }
             }
+            // The history keeps no certificates, so only the description of the root changes.
+            (_, Some(Setting::CaRoot { id, name, not_after })) => {
+                let Some(ca) = self.ca.as_mut().map(|ca| Arc::make_mut(&mut ca.value)) else { return };
+                if let Some(at) = ca.roots.iter().position(|root| Some(root) == ca.newest_root()) {
+                    let root = &mut ca.roots[at];
+                    (root.id, root.name, root.not_after) = (id.clone(), name.clone(), *not_after);
+                }
+            }
             (Subject::Entry(kind, name), None) => drop(self.config.remove(&(*kind, name.clone()))),
             (Subject::DefaultPolicy, None) => self.default_policy = None,
-            (Subject::CaConfig, None) => {}
+            (Subject::CaConfig | Subject::CaRoot, None) => {}
         }
     }
 }

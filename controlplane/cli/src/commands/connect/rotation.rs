@@ -30,6 +30,9 @@ pub(crate) struct Rotate {
     /// List the calls that would stop, and change nothing; exit code 2 means that some would, or may
     #[arg(long, requires = "force")]
     dry_run: bool,
+    /// Reason for the change, which "weft history" shows
+    #[arg(long, value_name = "TEXT", conflicts_with = "force")]
+    note: Option<String>,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -71,13 +74,16 @@ pub(crate) struct Install {
     /// PEM file with the signed certificate, the intermediates and the root of the outside CA; "-" is standard input
     #[arg(value_name = "FILE")]
     file: String,
+    /// Reason for the change, which "weft history" shows
+    #[arg(long, value_name = "TEXT")]
+    note: Option<String>,
     #[command(flatten)]
     http: HttpFlags,
 }
 
 impl Rotate {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
-        let client = self.http.client(env)?;
+        let client = self.http.client(env)?.writing_with("note", self.note.as_slice());
         let of_force = client.get("/v1/weft/impact/force-rotation");
         if self.dry_run {
             return impact::dry_run(of_force).await;
@@ -115,7 +121,8 @@ impl Install {
         // The agent refuses a private key too, but it must not even be sent there.
         let has_no_key = if chain.contains("PRIVATE KEY-----") { Err("it contains a private key") } else { Ok(()) };
         has_no_key.context(format!("Error reading {}", self.file))?;
-        let rotation = self.http.client(env)?.put("/v1/weft/ca/chain").bytes(chain).read_json().await;
+        let client = self.http.client(env)?.writing_with("note", self.note.as_slice());
+        let rotation = client.put("/v1/weft/ca/chain").bytes(chain).read_json().await;
         print(rotation.context("Error installing the certificate")?)
     }
 }

@@ -46,7 +46,7 @@ impl LocalAuthority {
     }
 
     /// Stages a new certificate from Vault, unless a root is staged already.
-    pub(super) async fn stage_from_vault(&self, ca: &CaState) -> Result<(), AuthorityError> {
+    pub(super) async fn stage_from_vault(&self, ca: &CaState, by: Authorship) -> Result<(), AuthorityError> {
         if rotation::staged(ca).is_some() {
             // A staged renewal has kept the trust in Consul's root.
             let ended = |ca: &CaState| {
@@ -55,14 +55,16 @@ impl LocalAuthority {
             return self.change(ended).await.map(drop);
         }
         let signed = sign(&self.open_config(ca)?, ca, Purpose::Setup).await?;
-        self.replace(ca, move |open, inputs| vault::rotate(open, &signed, inputs)).await
+        self.replace(ca, by, move |open, inputs| vault::rotate(open, &signed, inputs)).await
     }
 
     /// Gets the certificate that is due.
     async fn renew_from_vault(&self, ca: &CaState) -> Result<(), AuthorityError> {
         if let Some(active) = ca.active_root() {
             let signed = sign(&self.open_config(ca)?, ca, Purpose::Renewal(active)).await?;
-            return self.replace(ca, move |open, inputs| vault::renew(open, &signed, inputs)).await;
+            return self
+                .replace(ca, Authorship::default(), move |open, inputs| vault::renew(open, &signed, inputs))
+                .await;
         }
         // Until the cluster has a root, a mistake in the server's files can be corrected there.
         let wanted = match self.local_config.is_vault() {
@@ -70,17 +72,21 @@ impl LocalAuthority {
             false => self.open_config(ca)?,
         };
         let signed = sign(&wanted, ca, Purpose::Setup).await?;
-        self.replace(ca, move |open, inputs| vault::configure(open, wanted.clone(), Some(&signed), inputs)).await
+        self.replace(ca, Authorship::default(), move |open, inputs| {
+            vault::configure(open, wanted.clone(), Some(&signed), inputs)
+        })
+        .await
     }
 
     /// Writes what `plan` makes of the decrypted CA, unless the CA has changed while Vault was asked.
     async fn replace(
         &self,
         asked_for: &CaState,
+        by: Authorship,
         plan: impl Fn(&CaState, &PlanInputs) -> Result<CaState, CaError> + Send + Sync + 'static,
     ) -> Result<(), AuthorityError> {
         let (asked_for, keys, store) = (asked_for.clone(), self.keys.clone(), Arc::clone(&self.store));
-        let written = self.change(move |ca| {
+        let written = self.change_as(by, move |ca| {
             if *ca != asked_for || store.current().is_secondary() {
                 return Ok(None);
             }
