@@ -4,8 +4,10 @@
 //! weft-login: waits for the registration, gets a token ─> weft-redirect: rules of nftables ─> weft-proxy ─> application
 //! ```
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::num::NonZero;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use weft_model::GoDuration;
@@ -201,19 +203,27 @@ impl Containers<'_> {
             "max-handshake-rate",
             "min-body-rate",
         ];
+        let is_timeout = |time: GoDuration| !time.0.is_zero() && time.0 <= Duration::from_hours(24);
+        let mut seen = BTreeSet::new();
         let flag = |item: &str| {
-            let is_valid = match item.split_once('=') {
-                Some(("handshake-timeout" | "header-timeout", time)) => GoDuration::parse(time).is_ok(),
-                limit => limit.is_some_and(|(name, number)| NUMBERS.contains(&name) && number.parse::<u32>().is_ok()),
+            let (name, value) = item.split_once('=').unwrap_or((item, ""));
+            let (is_valid, what) = match name {
+                _ if !seen.insert(name.to_owned()) => (false, "each limit once"),
+                "handshake-timeout" | "header-timeout" => {
+                    (GoDuration::parse(value).is_ok_and(is_timeout), "a timeout above 0s and up to 24h")
+                }
+                _ => (
+                    NUMBERS.contains(&name) && value.parse::<u32>().is_ok(),
+                    "limits such as max-connections=1000,header-timeout=10s",
+                ),
             };
             match self.program {
                 Program::Envoy => Err(format!("{KEY}: Envoy has no such limits; use weft's own proxy")),
                 Program::Weft if is_valid => Ok(json!(format!("--{item}"))),
-                Program::Weft => Err(expected(KEY, "limits such as max-connections=1000,header-timeout=10s", item)),
+                Program::Weft => Err(expected(KEY, what, item)),
             }
         };
-        let items = self.annotations.text(KEY).unwrap_or_default().split(',').map(str::trim);
-        items.filter(|item| !item.is_empty()).map(flag).collect()
+        self.annotations.list(KEY).map(flag).collect()
     }
 
     fn container(&self, name: &str, image: &str, program: &str, arguments: &[String]) -> Value {

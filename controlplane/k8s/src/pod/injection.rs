@@ -73,6 +73,11 @@ pub(crate) fn inject(mut pod: Object, around: Surroundings<'_>) -> Result<Inject
     if pod.spec["hostNetwork"] == true {
         return skipped("it uses the network of its node".to_owned());
     }
+    // The default of a namespace is for its gateways, so only the pod's own annotation counts.
+    let limits = annotations::GATEWAY_LIMITS;
+    if pod.label(GATEWAY_LABEL).is_none() && Annotations(pod.annotations()).text(limits).is_some() {
+        return Err(format!("annotation {limits}: only for gateways: set the limits of a sidecar in ServiceDefaults"));
+    }
     let warnings = Annotations(pod.annotations()).warnings();
     // The pod keeps the values that apply now, whatever happens to the defaults later.
     let mut annotations = with_defaults(pod.annotations(), namespace.annotations(), &settings.inject.defaults);

@@ -84,12 +84,30 @@ fn a_bad_annotation_is_refused_with_its_name() {
         (keys::MEMORY_LIMIT, "64MB"),
         (keys::CONCURRENCY, "0"),
         (keys::PROXY, "nginx"),
+        (keys::GATEWAY_LIMITS, "max-connections=5"),
     ] {
         let error = admit(annotated(&json!({key: value})), &namespace("shop")).unwrap_err();
         assert!(error.starts_with(&format!("annotation {key}: ")), "{error}");
     }
     let error = admit(annotated(&json!({keys::UPSTREAMS: "db:http"})), &namespace("shop")).unwrap_err();
     assert_eq!(error, "the upstream db and the application both use the port 8080: choose another one");
+}
+
+#[test]
+fn a_gateway_gets_only_limits_that_its_command_accepts() {
+    for (limits, is_valid) in [
+        ("header-timeout=24h\nmax-connections=0", true),
+        ("header-timeout=0s", false),
+        ("handshake-timeout=25h", false),
+        ("max-connections=1,max-connections=2", false),
+    ] {
+        let mut shop = namespace("shop");
+        shop["metadata"]["annotations"] = json!({keys::GATEWAY_LIMITS: limits});
+        let mut gateway = annotated(&json!({keys::GATEWAY_PROXY: "weft"}));
+        gateway.metadata.labels = Some([("weft.internal/gateway".to_owned(), "api".to_owned())].into());
+        assert_eq!(admit(gateway, &shop).is_ok(), is_valid, "{limits}");
+        assert!(admit(annotated(&json!({})), &shop).is_ok());
+    }
 }
 
 #[test]
