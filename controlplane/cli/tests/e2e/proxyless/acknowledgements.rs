@@ -57,6 +57,22 @@ async fn assert_not_enforced(agent: &Agent, source: &str) {
     assert!(output.code != 0 && text.contains("Enforced by 0 of 1"), "{source}: {text}");
 }
 
+async fn a_cut_is_refused_until_the_server_ends(agent: &Agent, mut server: Server) {
+    server.answer(None).await;
+    let running = tokio::spawn(async move {
+        loop {
+            server.answer(None).await;
+        }
+    });
+    for write in ["cut-off api --cut", "later api --wait"] {
+        let output = weft(agent, &format!("intention create --deny {write}")).await;
+        let text = output.stdout + &output.stderr;
+        assert!(output.code != 0 && text.contains("cannot end running calls"), "{write}: {text}");
+    }
+    running.abort();
+    until_state(agent, "in-step").await;
+}
+
 #[tokio::test]
 async fn a_change_is_enforced_only_when_the_grpc_server_has_it() {
     let (scratch, port) = (Scratch::new(), free_port());
@@ -73,6 +89,8 @@ async fn a_change_is_enforced_only_when_the_grpc_server_has_it() {
     assert_not_enforced(&agent, "server-without-xds").await;
     drop(listener);
     assert_enforced(&agent, "intention create --deny after-that-server api").await;
+
+    a_cut_is_refused_until_the_server_ends(&agent, Server::connect(&dir, port).await).await;
 
     let mut server = Server::connect(&dir, port).await;
     server.answer(None).await;

@@ -93,7 +93,9 @@ fn server(
     ];
     let refused = refusal(&about, unsupported);
     let refuses_all = refused.is_some();
-    let ignored = [("MutualTLSMode", inbound.is_permissive), ("MaxConnectionAge", inbound.max_age_ms.is_some())];
+    // xDS has no field for this in gRPC.
+    let age = "MaxConnectionAge (set the maximum connection age in the options of the gRPC server)";
+    let ignored = [("MutualTLSMode", inbound.is_permissive), (age, inbound.max_age_ms.is_some())];
     plan.notices.extend(refused.into_iter().chain(without_effect(&about, ignored)));
 
     let mut ips = BTreeSet::from([ip]);

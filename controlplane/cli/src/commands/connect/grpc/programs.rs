@@ -111,6 +111,12 @@ impl Programs {
         usize::try_from(self.ledger.totals().connected).unwrap_or(usize::MAX)
     }
 
+    /// Whether one of these streams is still open.
+    pub(super) fn has_any(&self, streams: &BTreeSet<u64>) -> bool {
+        let open: Vec<u64> = self.ledger.records(|record| Some(record.stream));
+        open.iter().any(|stream| streams.contains(stream))
+    }
+
     /// The streams that have the rules of a server at one of these addresses.
     pub(super) async fn servers(&self, addresses: impl IntoIterator<Item = &SocketAddr>) -> BTreeSet<u64> {
         let names: BTreeSet<_> = addresses.into_iter().map(server_name).collect();

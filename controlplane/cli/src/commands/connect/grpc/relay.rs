@@ -25,7 +25,7 @@ const REVIEW: Duration = Duration::from_millis(250);
 /// gRPC acknowledges a resource before another thread applies it. That thread gets this time.
 const APPLY: Duration = Duration::from_millis(100);
 
-const CANNOT_CUT: &str = "a gRPC server without a sidecar cannot end running calls: restart the program";
+const CANNOT_CUT: &str = "a gRPC server without a sidecar cannot end running calls for a --cut: restart the program";
 
 pub(super) struct Relay {
     node: Node,
@@ -122,14 +122,12 @@ impl Relay {
         Ok(requests)
     }
 
-    /// Returns whether the summary has a cut that has left the calls of a server running. That also holds when a new stream
-    /// repeats the `former` summary, but not for later rules.
+    /// Returns whether the summary has a cut that has left the calls of a server running. That also holds for later rules,
+    /// because their ACK would count for the cut too.
     async fn note_cut(&mut self, former: Option<Summary>) -> bool {
         let Some(summary) = Summary::of(&self.cache.set) else { return false };
-        if former.as_ref().is_some_and(|former| former.cut != summary.cut) {
+        if former.is_some_and(|former| former.cut != summary.cut) {
             self.uncut.clear();
-        } else if former.is_some_and(|former| former.servers != summary.servers) {
-            self.settled_cut = summary.cut;
         }
         summary.cut != self.settled_cut && !self.settle_cut(&summary).await
     }
@@ -140,11 +138,11 @@ impl Relay {
         if self.programs.missing(summary).await.is_some() {
             return false;
         }
-        let running = self.programs.servers(summary.servers.keys()).await;
         if self.uncut.is_empty() {
-            self.uncut.clone_from(&running);
+            self.uncut = self.programs.servers(summary.servers.keys()).await;
         }
-        if running.is_disjoint(&self.uncut) {
+        // The calls of a server go on after it has lost its listener.
+        if !self.programs.has_any(&self.uncut) {
             self.settled_cut = summary.cut;
         }
         self.settled_cut == summary.cut
