@@ -20,6 +20,7 @@ pub fn request(bytes: &[u8]) {
         client_cert: ClientCert::Set,
         takes_websockets: true,
         age_max: None,
+        header_timeout: None,
         trusted_hops: None,
         tracer: None,
         head_max: 60 << 10,

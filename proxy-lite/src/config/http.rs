@@ -41,6 +41,8 @@ pub(crate) struct HttpSettings {
     pub(crate) trusted_hops: Option<u32>,
     pub(crate) takes_websockets: bool,
     pub(crate) head_max: usize,
+    /// How long the head of a request may take. A gateway has no custom listeners, and its flag replaces this value.
+    pub(crate) header_timeout: Option<Duration>,
     /// How long a connection gets new requests; `None`: always.
     pub(crate) age_max: Option<Duration>,
     pub(crate) tracer: Option<Arc<Tracer>>,
@@ -86,9 +88,8 @@ pub(super) fn read(wire: &HttpConnectionManager) -> Result<FilterChain, Fault> {
         ]
     );
     let trusted_hops = wire.use_remote_address.is_some_and(|on| on.value).then_some(wire.xff_num_trusted_hops);
-    // The limits for the clients of a gateway have a header timeout of their own.
     if trusted_hops.is_none() {
-        refuse!(wire, xff_num_trusted_hops, request_headers_timeout);
+        refuse!(wire, xff_num_trusted_hops);
     }
     let common = wire.common_http_protocol_options.unwrap_or_default();
     only!(
@@ -148,6 +149,7 @@ pub(super) fn read(wire: &HttpConnectionManager) -> Result<FilterChain, Fault> {
         },
         takes_websockets: takes_websockets(upgrades)?.unwrap_or(false),
         age_max: common.max_connection_duration.map(duration).filter(|age| !age.is_zero()),
+        header_timeout: wire.request_headers_timeout.map(duration).filter(|time| !time.is_zero()),
         tracer: wire.tracing.as_ref().and_then(Tracer::read).map(Arc::new),
         head_max: wire.max_request_headers_kb.map_or(HEAD_KIB, |kib| kib.value) as usize * 1024,
     };

@@ -48,7 +48,7 @@ struct Task<F> {
     /// The socket has not accepted the current output at once.
     has_waited: bool,
     unsent: UnsentLimit,
-    /// Since when the client of a gateway has left a head or a control frame incomplete.
+    /// Since when the client has left a head or a control frame incomplete.
     incomplete_since: Option<Instant>,
 }
 
@@ -255,9 +255,12 @@ impl<F: FnMut(Event)> Task<F> {
         }
     }
 
-    /// Applies the limits for the client of a gateway.
+    /// Applies the limits for the client of a gateway, and the header timeout of a listener.
     fn check_limits(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        let Some(limit) = self.conn.limits().map(|limits| limits.header_timeout) else { return Ok(()) };
+        if self.conn.limits().is_none() && self.conn.listener_header_timeout.is_none() {
+            return Ok(());
+        }
+        let limit = self.conn.header_timeout();
         let session = self.connection.0.borrow();
         self.conn.charge(session.memory() + session.streams.len() * BASE_MEMORY);
         if !session.is_incomplete(&self.conn.input) {

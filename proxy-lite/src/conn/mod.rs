@@ -115,6 +115,8 @@ pub(crate) struct Conn {
     /// The numbers of bytes written to the connection and read from it, for the statistics.
     pub(crate) sent: u64,
     pub(crate) received: u64,
+    /// The header timeout of the client's listener.
+    pub(crate) listener_header_timeout: Option<Duration>,
     /// The timers for the timeouts of the next request, and of the response to the current one.
     pub(crate) request_deadline: Deadline,
     pub(crate) answer_deadline: Deadline,
@@ -148,6 +150,7 @@ impl Conn {
             written: 0,
             sent: 0,
             received: 0,
+            listener_header_timeout: None,
             request_deadline: Deadline::default(),
             answer_deadline: Deadline::default(),
             _open: None,
@@ -192,7 +195,8 @@ impl Conn {
 
     /// How long the head of a request may take.
     pub(crate) fn header_timeout(&self) -> Duration {
-        self.limits().copied().unwrap_or_default().header_timeout
+        let of_listener = self.listener_header_timeout.filter(|_| self.limits().is_none());
+        of_listener.map_or_else(|| self.limits().copied().unwrap_or_default().header_timeout, |time| time.min(IDLE_MAX))
     }
 
     /// Charges the client of a gateway with the buffers of this connection, and with `more` bytes.

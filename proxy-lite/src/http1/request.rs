@@ -429,6 +429,7 @@ mod tests {
             client_cert: ClientCert::Set,
             takes_websockets: true,
             age_max: None,
+            header_timeout: None,
             trusted_hops: None,
             tracer: None,
             head_max: 1000,

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::access_log::{Logs, Writers};
 use crate::address::NetAddr;
@@ -60,6 +61,10 @@ pub(crate) struct ActiveListener {
 impl ActiveListener {
     pub(crate) const fn is_http(&self) -> bool {
         matches!(self.service, Service::Http(_))
+    }
+
+    pub(crate) fn header_timeout(&self) -> Option<Duration> {
+        if let Service::Http(http) = &self.service { http.settings.header_timeout } else { None }
     }
 
     /// Whether the cluster of a connection is the one with the server name of its TLS handshake.

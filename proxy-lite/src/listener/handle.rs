@@ -87,6 +87,17 @@ impl ListenerHandle {
         if is_same {
             return;
         }
+        // An HTTP/2 connection keeps the header timeout with which it began.
+        if self
+            .inner
+            .live
+            .borrow()
+            .as_ref()
+            .zip(live.as_ref())
+            .is_some_and(|(was, is)| was.header_timeout() != is.header_timeout())
+        {
+            self.drain();
+        }
         let is_http = live.as_ref().map(|live| live.is_http());
         if let Some(former) = self.inner.live.replace(live).filter(|former| is_http == Some(!former.is_http())) {
             self.inner.former.replace(Some(former));

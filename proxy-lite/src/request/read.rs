@@ -38,7 +38,7 @@ pub(super) async fn read<'a>(
                     request.keeps_alive &= !current.is_over();
                     return Some(caller.admit(&live, http, &request));
                 }
-                Ok(None) => {}
+                Ok(None) => client.listener_header_timeout = http.settings.header_timeout,
                 Err(refusal) => return Some(refused(refusal, &live)),
             }
         }

@@ -227,6 +227,7 @@ async fn serve_http(mut conn: Conn, peer: Option<Rc<Peer>>, current: ListenerHan
     let Some(_admitted) = current.get().and_then(|live| live.stats.admit(live.admission.connections_max)) else {
         return;
     };
+    conn.listener_header_timeout = current.get().and_then(|live| live.header_timeout());
     let caller = Caller::new(&conn, peer);
     match has_preface(&mut conn, &current).await {
         Some(true) => request::serve_streams(conn, caller, current, pools).await,

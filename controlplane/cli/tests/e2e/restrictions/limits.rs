@@ -146,3 +146,32 @@ async fn envoy_enforces_limits() {
 async fn wefts_proxy_enforces_limits() {
     limits_hold(OwnProxy::Both).await;
 }
+
+#[tokio::test]
+async fn wefts_proxy_enforces_the_header_timeout_of_a_custom_listener() {
+    let mesh = Plan::of(Protocol::Http).with_own(OwnProxy::Both).start().await;
+    let mut custom: Value = serde_json::from_str(&crate::extensions::listener("custom", "")).unwrap();
+    let manager = &mut custom["filter_chains"][0]["filters"][0]["typed_config"];
+    manager.as_object_mut().unwrap().remove("route_config");
+    let routes = format!("api:127.0.0.1:{}", mesh.upstream);
+    manager["rds"] = json!({ "config_source": { "ads": {} }, "route_config_name": routes });
+    (manager["use_remote_address"], manager["request_headers_timeout"]) = (true.into(), "0.2s".into());
+    let config = json!({ "envoy_listener_json": custom.to_string() });
+    let upstreams = json!([{ "DestinationName": "api", "LocalBindPort": mesh.upstream, "Config": config }]);
+    mesh.agent.register(&caller("web", mesh.web_public, &upstreams)).await;
+    for (first, answer) in [
+        (&b"GET / HTTP/1.1\r\nhost"[..], "HTTP/1.1 408"),
+        // SETTINGS, and HEADERS without their end.
+        (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0\0\0\x01\x01\0\0\0\0\x01\x82", ""),
+    ] {
+        until("the incomplete head ends its connection", 5 * SECOND, async || {
+            let Ok(mut stream) = TcpStream::connect(("127.0.0.1", mesh.upstream)).await else { return false };
+            let mut received = Vec::new();
+            stream.write_all(first).await.is_ok()
+                && timeout(PATIENCE, stream.read_to_end(&mut received)).await.is_ok()
+                && received.starts_with(answer.as_bytes())
+        })
+        .await;
+    }
+    mesh.call().await.unwrap();
+}
