@@ -22,7 +22,7 @@ use super::own_request::OwnRequest;
 use super::reply::LocalReply;
 use super::wait::unless_gone;
 use crate::address::NetAddr;
-use crate::filter::{AuthorizationService, HeaderNames};
+use crate::filter::{AuthorizationService, HeaderNames, SharedLimit};
 use crate::http1::body::{Body, Framing};
 use crate::http1::head::{Head, add, remove, set, set_path, value};
 use crate::http1::request::line;
@@ -52,9 +52,10 @@ impl Forwarding<'_> {
     }
 }
 
-/// The questions about a request that its route answers itself, with a redirect or a fixed response.
+/// The questions about a request that its route answers itself, with a redirect, a fixed response or an injected fault.
 pub(super) struct Guard {
     pub(super) checks: Vec<Check>,
+    pub(super) shared_limit: Option<Arc<SharedLimit>>,
     pub(super) head: Vec<u8>,
 }
 
@@ -62,6 +63,9 @@ impl Guard {
     pub(super) async fn ask(mut self, pools: &Rc<Pools>) -> Result<(), Failure> {
         for check in &self.checks {
             check.ask(&self.head, pools).await?.apply(&mut self.head);
+        }
+        if let Some(limit) = &self.shared_limit {
+            super::limit::ask(limit).await?;
         }
         Ok(())
     }

@@ -2,7 +2,6 @@
 //! Worker threads ask, and the thread of the xDS client passes the questions on.
 
 use std::sync::OnceLock;
-use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
@@ -16,6 +15,7 @@ use weft_proto::envoy::rate_limits::rate_limit_service_client::RateLimitServiceC
 use super::failure::Failure;
 use super::forward::Forwarding;
 use super::wait::unless_gone;
+use crate::filter::SharedLimit;
 
 /// The number of questions that may wait. If there are more, requests are allowed without a question.
 const WAITING_MAX: usize = 4096;
@@ -32,17 +32,17 @@ struct Question {
 impl Forwarding<'_> {
     pub(super) async fn limit(&mut self) -> Result<(), Failure> {
         let Some(limit) = self.state.as_mut().and_then(|state| state.shared_limit.take()) else { return Ok(()) };
-        let is_admitted = unless_gone(self.client, Box::pin(admits(&limit.domain, limit.timeout))).await?;
-        if is_admitted { Ok(()) } else { Err(Failure::SharedRateLimit) }
+        unless_gone(self.client, Box::pin(ask(&limit))).await?
     }
 }
 
-/// Whether the limit with this name allows one more request. If the control plane does not answer within `time`, it does.
-async fn admits(domain: &str, time: Duration) -> bool {
+/// Asks whether the limit allows one more request. If the control plane does not answer in time, it does.
+pub(super) async fn ask(limit: &SharedLimit) -> Result<(), Failure> {
     let (answer, answered) = oneshot::channel();
-    let question = Question { domain: domain.to_owned(), answer };
+    let question = Question { domain: limit.domain.clone(), answer };
     let is_asked = QUESTIONS.get().is_some_and(|questions| questions.try_send(question).is_ok());
-    !is_asked || !matches!(timeout(time, answered).await, Ok(Ok(false)))
+    let is_over = is_asked && matches!(timeout(limit.timeout, answered).await, Ok(Ok(false)));
+    if is_over { Err(Failure::SharedRateLimit) } else { Ok(()) }
 }
 
 /// Answers the questions of this process through the current connection to the control plane.

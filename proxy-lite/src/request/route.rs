@@ -54,7 +54,7 @@ impl Incoming<'_> {
             return self.reply(Failure::UpgradeRefused.reply());
         }
         if let Some(reply) = self.inject(route) {
-            return self.reply_for(Some(route), reply);
+            return self.respond(route, reply);
         }
         match &route.action {
             Action::Forward(forward) => {
@@ -201,12 +201,14 @@ impl Incoming<'_> {
         self.http.authorizers().map(check).collect()
     }
 
-    /// Sends the redirect or the fixed response of a route, once the authorization services have allowed the request.
+    /// Sends the reply of a route, once the authorization services have allowed the request. As in Envoy, a shared limit
+    /// counts only the requests of routes that forward.
     fn respond(self, route: &Arc<Route>, reply: LocalReply) -> Next {
         let (checks, sent) = (self.checks(), self.sent);
+        let shared_limit = self.http.shared_limit().filter(|_| matches!(route.action, Action::Forward(_))).cloned();
         let mut next = self.reply_for(Some(route), reply);
-        if let (Next::Reply(reply), false) = (&mut next, checks.is_empty()) {
-            sent.write(false, &mut reply.guard.insert(Guard { checks, head: Vec::new() }).head);
+        if let (Next::Reply(reply), false) = (&mut next, checks.is_empty() && shared_limit.is_none()) {
+            sent.write(false, &mut reply.guard.insert(Guard { checks, shared_limit, head: Vec::new() }).head);
         }
         next
     }

@@ -255,6 +255,28 @@ async fn gateways_enforce_their_own_settings(proxy: ProxyKind, sidecars: ProxyKi
     until_ok("the authorization service refuses the connection", 5 * SECOND, async || closing_tcp(stream).await).await;
     agent.write_config(&defaults("edge", json!({ "RateLimits": { "Shared": { "RequestsPerSecond": 1 } } }))).await;
     expect(http, "/open", &[], 429).await;
+    replies_of_routes_pass_the_filters(&agent, asking).await;
     write_all(&agent, [defaults("edge", json!({})), general(json!([answering(418, "api-gateway")]))]).await;
     expect_script(proxy, http, "/open").await;
+}
+
+/// An injected fault comes after all filters of the ingress gateway. A shared limit does not count the other replies.
+async fn replies_of_routes_pass_the_filters(agent: &Agent, authorizer: Value) {
+    let port = free_port();
+    let route = |path: &str, key: &str, value: Value| json!({ "Match": { "HTTP": { "PathExact": path } }, key: value });
+    let routes = [
+        route("/fixed", "Respond", json!({ "Status": 200 })),
+        route("/moved", "Redirect", json!({ "Host": "a.test" })),
+        route("/fault", "Destination", json!({ "Fault": { "Abort": { "Status": 418, "Percent": 100 } } })),
+    ];
+    let listeners = json!([{ "Port": port, "Protocol": "http", "Services": [{ "Name": "own", "Hosts": ["*"] }] }]);
+    agent.write_config(&entry("service-router", "own", json!({ "Routes": routes }))).await;
+    agent.write_config(&defaults("front", json!({ "RateLimits": { "Shared": { "RequestsPerSecond": 1 } } }))).await;
+    agent.write_config(&entry("ingress-gateway", "front", json!({ "Listeners": listeners }))).await;
+    expect(port, "/fault", &[], 429).await;
+    for (path, status) in [("/fixed", 200), ("/moved", 301)].repeat(3) {
+        assert_eq!(get(port, path, &[]).await.unwrap().status, status);
+    }
+    agent.write_config(&defaults("front", json!({ "EnvoyExtensions": [authorizer] }))).await;
+    expect(port, "/fault", &[], 401).await;
 }
