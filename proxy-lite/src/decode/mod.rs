@@ -3,6 +3,8 @@
 
 pub(crate) mod refuse;
 
+use std::fs;
+
 /// Why an xDS resource cannot be used: which part of it is invalid or not supported.
 pub(crate) type Fault = String;
 
@@ -18,4 +20,13 @@ pub(crate) fn unpack<M: weft_proto::Message + weft_proto::Name + Default>(any: &
 pub(crate) fn duration(wire: weft_proto::google::protobuf::Duration) -> std::time::Duration {
     let (seconds, nanos) = (u64::try_from(wire.seconds), u32::try_from(wire.nanos));
     seconds.ok().zip(nanos.ok()).map(|(seconds, nanos)| std::time::Duration::new(seconds, nanos)).unwrap_or_default()
+}
+
+/// Reads a file with keys or certificates that a resource names.
+pub(crate) fn read_file(path: &str) -> Result<Vec<u8>, Fault> {
+    const FILE_MAX: u64 = 4 << 20;
+    if fs::metadata(path).is_ok_and(|file| !file.is_file() || file.len() > FILE_MAX) {
+        return Err(format!("{path}: expected a regular file of at most {} MiB", FILE_MAX >> 20));
+    }
+    fs::read(path).map_err(|error| format!("{path}: {error}"))
 }

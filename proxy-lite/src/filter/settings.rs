@@ -1,6 +1,6 @@
 //! The settings of an HTTP filter that are a resource of their own (ECDS), so that a change of them closes no connection.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use weft_proto::Message as _;
@@ -23,6 +23,8 @@ pub(crate) struct FilterSettings {
     /// The encoded message. If the control plane sends the same one again, the former value stays in use with its state.
     message: Vec<u8>,
     pub(crate) filter: Filter,
+    /// Why parts of the settings refuse their requests. The other parts are in use, and the control plane gets a NACK.
+    pub(crate) faults: BTreeSet<Fault>,
 }
 
 #[derive(Debug)]
@@ -41,19 +43,20 @@ pub(crate) enum Filter {
 
 impl PartialEq for FilterSettings {
     fn eq(&self, other: &Self) -> bool {
-        self.message == other.message
+        self.message == other.message && self.faults == other.faults
     }
 }
 
 impl FilterSettings {
     pub(crate) fn read(wire: &TypedExtensionConfig) -> Result<Self, Fault> {
         let config = wire.typed_config.as_ref().ok_or("there is no typed_config")?;
+        let mut faults = BTreeSet::new();
         let filter = if config.type_url == JwtAuthentication::type_url() {
             let wire: JwtAuthentication = unpack(config)?;
             if wire.rules.is_empty() {
-                Filter::TokenRequirements(Tokens::read_requirements(&wire)?)
+                Filter::TokenRequirements(Tokens::read_requirements(&wire, &mut faults)?)
             } else {
-                Filter::Tokens(Tokens::read(&wire)?)
+                Filter::Tokens(Tokens::read(&wire, &mut faults)?)
             }
         } else if config.type_url == LocalRateLimit::type_url() {
             RateLimits::read(&unpack(config)?)?.map_or(Filter::Idle, Filter::RateLimits)
@@ -66,12 +69,12 @@ impl FilterSettings {
         } else {
             return Err("RBAC rules have to be in the route configuration".to_owned());
         };
-        Ok(Self { message: wire.encode_to_vec(), filter })
+        Ok(Self { message: wire.encode_to_vec(), filter, faults })
     }
 
     /// The settings in the place of those that this proxy has rejected.
     pub(crate) const fn rejected() -> Self {
-        Self { message: Vec::new(), filter: Filter::Rejected }
+        Self { message: Vec::new(), filter: Filter::Rejected, faults: BTreeSet::new() }
     }
 
     /// Checks that this proxy supports the filter whose settings come from this source.

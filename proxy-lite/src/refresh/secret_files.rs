@@ -7,10 +7,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
 
 use crate::config::Resources;
-use crate::decode::Fault;
+use crate::decode::{Fault, read_file};
 use crate::tls::{Leaf, Roots, SecretContent, SecretFiles};
-
-const FILE_MAX: u64 = 4 << 20;
 
 /// The inode, size and time of change of a file; `None`: it does not exist.
 type Version = Option<(u64, u64, i64, i64)>;
@@ -80,10 +78,7 @@ fn content(files: &SecretFiles) -> Result<SecretContent, Fault> {
 }
 
 fn read(path: &str) -> Result<Vec<u8>, Fault> {
-    if fs::metadata(path).is_ok_and(|file| !file.is_file() || file.len() > FILE_MAX) {
-        return Err(format!("{path}: expected a regular file of at most {} MiB", FILE_MAX >> 20));
-    }
-    let bytes = fs::read(path).map_err(|error| format!("{path}: {error}"))?;
+    let bytes = read_file(path)?;
     // The PEM reader would skip a first certificate that follows a byte order mark, and all indented ones.
     let lines = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).split(|byte| *byte == b'\n');
     Ok(Vec::from_iter(lines.map(<[u8]>::trim_ascii)).join(&b'\n'))

@@ -132,7 +132,14 @@ impl Session {
                 Ok(read) => {
                     self.resources.insert(name.clone(), read);
                     let message = self.has_messages.then(|| Bytes::from(bytes));
-                    copies.insert(name, Copy { version: resource.version, message });
+                    let filter =
+                        self.resources.filters.get(&name).filter(|it| kind == Kind::Filter && !it.faults.is_empty());
+                    received
+                        .faults
+                        .extend(filter.iter().flat_map(|it| &it.faults).map(|fault| format!("{name}: {fault}")));
+                    // The next stream would take the version for an ACK.
+                    let version = if filter.is_some() { String::new() } else { resource.version };
+                    copies.insert(name, Copy { version, message });
                 }
                 Err(fault) => {
                     self.resources.refuse(kind, &name);

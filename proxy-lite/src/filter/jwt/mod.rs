@@ -8,7 +8,7 @@
 mod location;
 mod provider;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -61,7 +61,7 @@ pub(crate) struct InvalidToken {
 }
 
 impl Tokens {
-    pub(crate) fn read(wire: &JwtAuthentication) -> Result<Self, Fault> {
+    pub(crate) fn read(wire: &JwtAuthentication, faults: &mut BTreeSet<Fault>) -> Result<Self, Fault> {
         only!(wire, reads[providers, rules], ignores[stat_prefix]);
         let [rule] = wire.rules.as_slice() else { return Err("expected one rule for JWTs".to_owned()) };
         let path = rule.r#match.as_ref().and_then(|wanted| wanted.path_specifier.as_ref());
@@ -78,7 +78,7 @@ impl Tokens {
         let provider = |requirement| {
             let name = optional_provider(requirement).ok_or("a JWT has to be optional")?;
             let provider = wire.providers.get(name).ok_or_else(|| format!("the JWT provider {name} is missing"))?;
-            Provider::read(name, provider).map_err(|fault| format!("JWT provider {name}: {fault}"))
+            Provider::read(name, provider, faults).map_err(|fault| format!("JWT provider {name}: {fault}"))
         };
         let providers = all.iter().map(provider).collect::<Result<Vec<_>, Fault>>()?;
         let own_headers = providers.iter().flat_map(Provider::own_headers).cloned().collect();
@@ -86,10 +86,13 @@ impl Tokens {
     }
 
     /// Reads the requirements that the routes of a gateway name. A provider that cannot be read verifies no token, and
-    /// affects no other route.
-    pub(crate) fn read_requirements(wire: &JwtAuthentication) -> Result<BTreeMap<String, Self>, Fault> {
+    /// affects no other route. `faults` gets the reason.
+    pub(crate) fn read_requirements(
+        wire: &JwtAuthentication,
+        faults: &mut BTreeSet<Fault>,
+    ) -> Result<BTreeMap<String, Self>, Fault> {
         only!(wire, reads[providers, requirement_map], ignores[stat_prefix]);
-        let read = |requirement: &JwtRequirement| {
+        let mut read = |requirement: &JwtRequirement| {
             let choices = match &requirement.requires_type {
                 Some(RequiresType::RequiresAny(any)) => any.requirements.as_slice(),
                 Some(_) => std::slice::from_ref(requirement),
@@ -101,9 +104,10 @@ impl Tokens {
                     return Err("a route can only require a JWT of one of some providers".to_owned());
                 };
                 let provider = wire.providers.get(name).ok_or_else(|| format!("the JWT provider {name} is missing"))?;
-                let unusable =
-                    |fault: &Fault| tracing::warn!("refusing the tokens of the JWT provider {name}: {fault}");
-                providers.extend(Provider::read(name, provider).inspect_err(unusable));
+                match Provider::read(name, provider, faults) {
+                    Ok(provider) => providers.push(provider),
+                    Err(fault) => drop(faults.insert(format!("JWT provider {name}: {fault}"))),
+                }
                 let of_claims = provider.claim_to_headers.iter().map(|claim| &claim.header_name);
                 own_headers.extend(of_claims.chain([&provider.forward_payload_header]).cloned());
             }

@@ -1,8 +1,8 @@
 //! An issuer of JWTs, and the verification of one token. All worker threads share the verified tokens.
 
 use std::collections::{BTreeSet, HashMap};
+use std::fmt;
 use std::sync::Arc;
-use std::{fmt, fs};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -16,8 +16,8 @@ use weft_proto::envoy::filter::http::jwt_authn::jwt_provider::JwksSourceSpecifie
 
 use super::InvalidToken;
 use super::location::Location;
-use crate::decode::Fault;
 use crate::decode::refuse::{only, refuse};
+use crate::decode::{Fault, read_file};
 
 /// The number of verified tokens that are remembered.
 const CACHE_MAX: usize = 1000;
@@ -78,7 +78,8 @@ impl fmt::Debug for Provider {
 }
 
 impl Provider {
-    pub(super) fn read(name: &str, wire: &JwtProvider) -> Result<Self, Fault> {
+    /// `faults` gets what keeps only this provider from verifying tokens.
+    pub(super) fn read(name: &str, wire: &JwtProvider, faults: &mut BTreeSet<Fault>) -> Result<Self, Fault> {
         only!(
             wire,
             reads [
@@ -94,7 +95,7 @@ impl Provider {
         let keys = match &source.specifier {
             Some(Specifier::InlineString(text)) => text.clone().into_bytes(),
             Some(Specifier::InlineBytes(bytes)) => bytes.clone(),
-            Some(Specifier::Filename(path)) => fs::read(path).map_err(|error| format!("{path}: {error}"))?,
+            Some(Specifier::Filename(path)) => read_file(path)?,
             Some(Specifier::EnvironmentVariable(_)) | None => return Err("local_jwks has no keys".to_owned()),
         };
         // Only the tokens of this provider are refused.
@@ -102,6 +103,9 @@ impl Provider {
             tracing::warn!(provider = name, "the keys of a JWT provider are not valid: {fault}");
             Vec::new()
         });
+        if let (Some(Specifier::Filename(path)), true) = (&source.specifier, keys.is_empty()) {
+            faults.insert(format!("JWT provider {name}: {path}: expected a JWKS with a supported key"));
+        }
         let headers = wire.from_headers.iter().map(|header| Location::Header {
             name: header.name.to_ascii_lowercase(),
             prefix: header.value_prefix.clone(),

@@ -244,6 +244,13 @@ async fn gateways_enforce_their_own_settings(proxy: ProxyKind, sidecars: ProxyKi
     until_ok("the bound listener forwards", 5 * SECOND, async || tcp(stream).await).await;
     assert!(tcp(no_stream).await.is_err());
 
+    // A missing file of keys is reported, and affects no route without a JWT.
+    let missing = json!({ "Local": { "Filename": scratch.path().join("missing.json") } });
+    agent.write_config(&entry("jwt-provider", "users", json!({ "JSONWebKeySet": missing }))).await;
+    expect_notice(&agent, "missing.json").await;
+    expect(http, "/open", &[], 200).await;
+    agent.put("/v1/config?enforced", &entry("jwt-provider", "users", json!({ "JSONWebKeySet": keys }))).await;
+
     // The service-defaults with the name of a gateway are about the calls through it.
     register("api-gateway", "edge", json!({ "max_inbound_connections": 1 })).await;
     expect_one_connection("max_inbound_connections", stream).await;

@@ -4,8 +4,9 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use futures::future::join_all;
 use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
-use weft_testkit::{Backend, OwnProxy, Scratch, caller, tcp};
+use weft_testkit::{Backend, OwnProxy, Plan, Protocol, Scratch, caller, tcp, until};
 
 use super::*;
 
