@@ -42,7 +42,6 @@ const LISTEN_AGAIN: Duration = Duration::from_secs(1);
 
 pub(crate) struct Proxy {
     node: Node,
-    is_gateway: bool,
     threads: Threads,
     session: Session,
     demand: Arc<Demand>,
@@ -91,7 +90,6 @@ impl Proxy {
                 gateway.map(Clients::new).as_ref(),
             )?,
             refresh: Refresh::new(gateway.is_some()),
-            is_gateway: gateway.is_some(),
             demand,
             node,
             session: Session::default(),
@@ -233,7 +231,7 @@ impl Proxy {
                     }
                     let kind = Kind::of(&received.type_url);
                     if kind == Some(Kind::Listener) {
-                        self.session.resources.may_lack_listeners = self.is_gateway && received.faults.is_empty();
+                        self.session.resources.may_lack_listeners = self.refresh.is_for_gateway() && received.faults.is_empty();
                     }
                     if kind == Some(Kind::Secret) {
                         self.read_files(&mut received);

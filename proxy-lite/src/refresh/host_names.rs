@@ -3,18 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs as _};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::config::Resources;
+use crate::config::{ByName, Cluster, Resources};
 
 /// The pause after a lookup. Its result is taken a second later, so a name is resolved every 5 seconds, as in Envoy.
 const PAUSE: Duration = Duration::from_secs(4);
 
 #[derive(Default)]
 pub(super) struct HostNames {
+    /// The clusters from which the names are. A change of them gives them another address.
+    clusters: Weak<ByName<Cluster>>,
     /// When each name is resolved again; `None`: its lookup runs.
     due: BTreeMap<String, Option<Instant>>,
     lookups: JoinSet<(String, io::Result<BTreeSet<IpAddr>>)>,
@@ -25,25 +28,37 @@ impl HostNames {
     pub(super) fn update(&mut self, resources: &mut Resources) -> bool {
         let (now, mut has_changed) = (Instant::now(), false);
         while let Some(Ok((name, found))) = self.lookups.try_join_next() {
+            let Some(due) = self.due.get_mut(&name) else { continue };
+            *due = Some(now + PAUSE);
             match found {
                 Ok(found) => has_changed |= resources.addresses.insert(name.clone(), found.clone()) != Some(found),
                 // The addresses stay while the name servers do not answer. Only the text tells EAI_AGAIN from other errors.
                 Err(error) if error.raw_os_error().is_some() || error.to_string().contains("Temporary failure") => {}
                 Err(_) => has_changed |= resources.addresses.remove(&name).is_some(),
             }
-            self.due.insert(name, Some(now + PAUSE));
         }
+        if self.clusters.as_ptr() != Arc::as_ptr(&resources.clusters) {
+            self.find_names(resources, now);
+        }
+        for (name, due) in &mut self.due {
+            if due.take_if(|due| *due <= now).is_some() {
+                let name = name.clone();
+                self.lookups.spawn_blocking(move || (name.clone(), lookup(&name)));
+            }
+        }
+        has_changed
+    }
+
+    fn find_names(&mut self, resources: &mut Resources, now: Instant) {
+        self.clusters = Arc::downgrade(&resources.clusters);
         let clusters = resources.clusters.values().filter(|cluster| cluster.uses_all_addresses);
         let endpoints = clusters.filter_map(|cluster| cluster.inline_endpoints()).flat_map(|all| &all.list);
         let wanted: BTreeSet<&str> = endpoints.filter_map(|endpoint| endpoint.host.as_deref()).collect();
         resources.addresses.retain(|name, _| wanted.contains(name.as_str()));
         self.due.retain(|name, _| wanted.contains(name.as_str()));
-        for name in wanted.into_iter().map(str::to_owned) {
-            if self.due.entry(name.clone()).or_insert(Some(now)).take_if(|due| *due <= now).is_some() {
-                self.lookups.spawn_blocking(move || (name.clone(), lookup(&name)));
-            }
+        for name in wanted {
+            self.due.entry(name.to_owned()).or_insert(Some(now));
         }
-        has_changed
     }
 }
 

@@ -26,6 +26,10 @@ impl Refresh {
         Self { files: WatchedFiles::default(), names: HostNames::default(), due: is_gateway.then(Instant::now) }
     }
 
+    pub(crate) const fn is_for_gateway(&self) -> bool {
+        self.due.is_some()
+    }
+
     /// Waits until a file or an address has changed, and puts the change into the resources. Cancel safe.
     pub(crate) async fn changed(&mut self, resources: &mut Resources) {
         let Some(due) = &mut self.due else { return std::future::pending().await };
