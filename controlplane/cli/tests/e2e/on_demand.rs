@@ -25,6 +25,7 @@ const ALIASES: u8 = 12;
 async fn envoy_asks_for_its_destinations() {
     if in_own_network() {
         let (mut mesh, mut open) = first_calls(OwnProxy::Neither).await;
+        first_connections_count_for_limits(&mesh).await;
         mesh.agent.kill();
         without_servers(&mut mesh).await;
         too_many_addresses(&mesh).await;
@@ -147,6 +148,19 @@ async fn first_calls(own: OwnProxy) -> (Mesh, TcpStream) {
     mesh.until_held("alias", (ALIASES - 2).into()).await;
     echoes(&mut open).await;
     (mesh, open)
+}
+
+/// Envoy serves the first connection to an address in another listener than the second one.
+async fn first_connections_count_for_limits(mesh: &Mesh) {
+    const SINGLE: &str = "10.96.0.2";
+    let limits = json!({ "Overrides": [{ "Name": "single", "Limits": { "MaxConnections": 1 } }] });
+    mesh.agent.write_config(&json!({ "Kind": "service-defaults", "Name": "web", "UpstreamConfig": limits })).await;
+    mesh.agent.put("/v1/internal/service-virtual-ip", &json!({ "Service": "single", "ManualVIPs": [SINGLE] })).await;
+    let alias = json!({ "Kind": "service-resolver", "Name": "single", "Redirect": { "Service": "db" } });
+    mesh.agent.put("/v1/config?enforced", &alias).await;
+    let mut first = greeted(SINGLE, b'm').await;
+    assert!(timeout(40 * SECOND, connect(SINGLE).await.read_u8()).await.unwrap().is_err());
+    echoes(&mut first).await;
 }
 
 /// Used addresses and other networks stay reachable. A new address waits until the agent is back.
