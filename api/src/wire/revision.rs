@@ -73,7 +73,7 @@ fn document(setting: &Setting) -> Value {
         Setting::DefaultPolicy(policy) => json!({ "DefaultPolicy": *policy.value }),
         Setting::CaConfig(config) => json!(config),
         Setting::CaRoot { id, name, not_after } => {
-            json!({ "ID": id, "Name": name, "NotAfter": super::rfc3339(*not_after) })
+            json!({ "ID": id, "Description": name, "NotAfter": super::rfc3339(*not_after) })
         }
     }
 }

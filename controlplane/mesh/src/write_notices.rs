@@ -46,7 +46,7 @@ pub fn review(
         }
         Written::Intention { source, destination } => {
             let about = authz::about(source, destination);
-            let mut notices = intentions(mesh, view, destination);
+            let mut notices = [intentions(mesh, view, destination), permissions(mesh, view, destination)].concat();
             notices.retain(|notice| notice.about == about);
             notices
         }
@@ -208,6 +208,9 @@ fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notic
             notices.push(Notice::new(format!("service-defaults {name}"), reason));
         }
     }
+    if kind == Kind::ServiceIntentions {
+        notices.extend(permissions(mesh, view, &name.into()));
+    }
     // Intentions with permissions need an HTTP protocol, which `service-defaults` can change.
     if matches!(kind, Kind::ServiceIntentions | Kind::ServiceDefaults) {
         notices.extend(intentions(mesh, view, &name.into()));
@@ -218,7 +221,12 @@ fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notic
 fn intentions(mesh: &Mesh, view: &StateView<'_>, destination: &ServiceName) -> Vec<Notice> {
     let protocol = Protocol::parse(&protocol(view, destination.as_str()));
     let terms = Terms { default: mesh.default_policy(view), protocol, guard_paths: true };
-    let mut notices = authz::authz(view, destination, terms, "").notices;
+    authz::authz(view, destination, terms, "").notices
+}
+
+/// Notices about conditions that miss their requests.
+fn permissions(mesh: &Mesh, view: &StateView<'_>, destination: &ServiceName) -> Vec<Notice> {
+    let mut notices = Vec::new();
     for intention in view.stored_intentions_to(destination).iter().filter(|one| one.destination == *destination) {
         let Rule::Permissions(permissions) = &intention.rule else { continue };
         let paths = mesh.settings(view).value.http.of_paths();

@@ -155,9 +155,9 @@ async fn first_connections_count_for_limits(mesh: &Mesh) {
     const SINGLE: &str = "10.96.0.2";
     let limits = json!({ "Overrides": [{ "Name": "single", "Limits": { "MaxConnections": 1 } }] });
     mesh.agent.write_config(&json!({ "Kind": "service-defaults", "Name": "web", "UpstreamConfig": limits })).await;
-    mesh.agent.put("/v1/internal/service-virtual-ip", &json!({ "Service": "single", "ManualVIPs": [SINGLE] })).await;
     let alias = json!({ "Kind": "service-resolver", "Name": "single", "Redirect": { "Service": "db" } });
     mesh.agent.put("/v1/config?enforced", &alias).await;
+    mesh.agent.put("/v1/internal/service-virtual-ip", &json!({ "Service": "single", "ManualVIPs": [SINGLE] })).await;
     let mut first = greeted(SINGLE, b'm').await;
     assert!(timeout(40 * SECOND, connect(SINGLE).await.read_u8()).await.unwrap().is_err());
     echoes(&mut first).await;

@@ -154,8 +154,7 @@ async fn wefts_proxy_enforces_the_header_timeout_of_a_custom_listener() {
     let mut custom: Value = serde_json::from_str(&crate::extensions::listener("custom", "")).unwrap();
     let manager = &mut custom["filter_chains"][0]["filters"][0]["typed_config"];
     manager.as_object_mut().unwrap().remove("route_config");
-    let routes = format!("api:127.0.0.1:{}", mesh.upstream);
-    manager["rds"] = json!({ "config_source": { "ads": {} }, "route_config_name": routes });
+    manager["rds"] = json!({ "config_source": { "ads": {} }, "route_config_name": "api" });
     (manager["use_remote_address"], manager["request_headers_timeout"]) = (true.into(), "0.2s".into());
     let config = json!({ "envoy_listener_json": custom.to_string() });
     let upstreams = json!([{ "DestinationName": "api", "LocalBindPort": mesh.upstream, "Config": config }]);
