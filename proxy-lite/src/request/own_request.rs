@@ -12,6 +12,7 @@ use crate::http1::body::{Body, Framing};
 use crate::http1::head::Head;
 use crate::http1::response::RequestInfo;
 use crate::routes::Timeouts;
+use crate::stats::UpstreamEvent;
 use crate::upstream::{Choice, Pools, Target, Want};
 
 /// A request without a client.
@@ -32,13 +33,13 @@ impl OwnRequest {
         client.input = input;
         // The timeout also applies to a new connection.
         let deadline = self.timeouts.response.map(|limit| clock::now() + limit);
-        let any = Choice::default();
+        let (any, stats) = (Choice::default(), &self.target.stats);
         let taking = pools.take(&self.target, Want::Any, &any);
         let taken = match deadline {
-            Some(deadline) => timeout_at(deadline, taking).await.ok()?,
+            Some(deadline) => timeout_at(deadline, taking).await.inspect_err(|_| stats.answered(504)).ok()?,
             None => taking.await,
         };
-        let mut held = taken.ok()?;
+        let mut held = taken.inspect_err(|_| stats.answered(503)).ok()?;
         let left = deadline.map(|deadline| deadline.saturating_duration_since(clock::now()));
         let timeouts = Timeouts { response: left, ..self.timeouts };
         held.conn.write_head(&self.head, self.body.0.is_done());
@@ -54,7 +55,7 @@ impl OwnRequest {
             may_pause: true,
             deadline: None,
         };
-        let (begun, stats) = (clock::now(), &self.target.stats);
+        let begun = clock::now();
         let exchanged = exchange(&mut client, &mut held.conn, self.body, info, timeouts, None).await;
         stats.received(std::mem::take(&mut held.conn.received));
         stats.sent(std::mem::take(&mut held.conn.sent));
@@ -64,7 +65,13 @@ impl OwnRequest {
             Err(ExchangeError::Truncated { cause, .. }) => cause.is_ok(),
             Err(_) => false,
         });
+        if exchanged.as_ref().is_err_and(|error| !matches!(error, ExchangeError::Truncated { .. })) {
+            stats.answered(503);
+        }
         let done = exchanged.ok()?;
+        if done.grpc_status().is_some_and(|status| status != b"0") {
+            stats.happened(UpstreamEvent::GrpcFailure);
+        }
         stats.answered(done.status);
         stats.took(done.status, clock::now() - begun);
         if done.endpoint_stays {

@@ -186,10 +186,13 @@ impl ClusterStats {
             ("upstream_cx_connect_fail", read(&self.failures)),
             ("upstream_cx_rx_bytes_total", read(&self.received)),
             ("upstream_cx_tx_bytes_total", read(&self.sent)),
+            ("upstream_rq_total", read(&self.requests)),
         ];
+        let times = self.responses.times();
         Totals {
             counters: classes.into_iter().zip(self.responses.classes()).chain(events).chain(connections).collect(),
-            buckets: self.responses.times().buckets,
+            buckets: times.buckets,
+            sum_us: times.sum_us,
             open: read(&self.active_connections),
         }
     }

@@ -20,6 +20,7 @@ pub(super) struct Totals {
     pub(super) counters: BTreeMap<&'static str, u64>,
     /// The number of requests in each latency bucket.
     pub(super) buckets: [u64; BOUNDS_US.len() + 1],
+    pub(super) sum_us: u64,
     pub(super) open: u64,
 }
 
@@ -69,6 +70,7 @@ fn changes(last: &Totals, now: &Totals, interval: (u64, u64)) -> Vec<(&'static s
             start_time_unix_nano: interval.0,
             time_unix_nano: interval.1,
             count: bucket_counts.iter().sum(),
+            sum: Some(millis(now.sum_us.saturating_sub(last.sum_us))),
             bucket_counts,
             explicit_bounds: BOUNDS_US.map(millis).into(),
             ..HistogramDataPoint::default()
