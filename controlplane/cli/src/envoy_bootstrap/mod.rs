@@ -133,7 +133,7 @@ fn node(proxy: &Proxy) -> Value {
             "namespace": proxy.namespace(),
             "partition": weft_names::PARTITION,
             "node_name": proxy.node,
-            LISTENER_FORM: 3,
+            LISTENER_FORM: 4,
             weft_names::on_demand::METADATA: "",
         },
     })

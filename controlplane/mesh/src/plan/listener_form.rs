@@ -18,6 +18,8 @@ pub enum ListenerForm {
     /// Reporting listeners that also accept HTTP/1.0 and offers of TLS, and have the raised limits of their upstreams. They
     /// stay the same when the default access log or the header with the caller's identity is turned on or off.
     Tolerant,
+    /// Tolerant listeners with which ingress and API gateways also count failed gRPC calls.
+    GrpcCounting,
     /// The listeners of weft's own proxy: as needed, and reporting.
     OwnProxy,
     /// The listeners of a gRPC program that takes the place of a sidecar.
@@ -33,32 +35,39 @@ impl ListenerForm {
             0 => Self::AsNeeded,
             1 => Self::Uniform,
             2 => Self::Reporting,
-            _ => Self::Tolerant,
+            3 => Self::Tolerant,
+            _ => Self::GrpcCounting,
         }
+    }
+
+    /// Whether listeners have all properties of [`Self::Tolerant`].
+    #[must_use]
+    pub const fn is_tolerant(self) -> bool {
+        matches!(self, Self::Tolerant | Self::GrpcCounting)
     }
 
     /// Whether listeners have the same filters and options for all HTTP protocols and settings.
     #[must_use]
     pub const fn is_uniform(self) -> bool {
-        matches!(self, Self::Uniform | Self::Reporting | Self::Tolerant)
+        matches!(self, Self::Uniform | Self::Reporting) || self.is_tolerant()
     }
 
     /// Whether the proxy sends refused calls to the agent, and all requests while it is tapped.
     #[must_use]
     pub const fn reports(self) -> bool {
-        matches!(self, Self::Reporting | Self::Tolerant | Self::OwnProxy)
+        matches!(self, Self::Reporting | Self::OwnProxy) || self.is_tolerant()
     }
 
     /// Whether the TCP listeners of a gateway can choose an instance by the address of the client.
     #[must_use]
     pub const fn hashes_source(self) -> bool {
-        matches!(self, Self::Tolerant | Self::OwnProxy)
+        matches!(self, Self::OwnProxy) || self.is_tolerant()
     }
 
     /// Whether a listener with this protocol stays the same when intentions allow a new caller. HTTP listeners have their
     /// intentions in the route table anyway.
     pub(super) const fn separates_callers(self, protocol: Protocol) -> bool {
-        matches!((self, protocol), (Self::Tolerant, Protocol::Tcp))
+        self.is_tolerant() && matches!(protocol, Protocol::Tcp)
     }
 
     /// The protocol for which a listener has filters and options, if its service has the protocol `of_service`.

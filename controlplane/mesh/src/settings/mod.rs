@@ -32,7 +32,7 @@ impl Settings {
     /// do, because Envoy closes the connections of a listener that changes.
     pub(crate) fn in_form(&self, form: ListenerForm) -> Self {
         let mut settings = self.clone();
-        if form == ListenerForm::Tolerant {
+        if form.is_tolerant() {
             let switched = AccessLog::switched();
             if self.access_log.as_ref().is_none_or(|log| log.sink == switched.sink && log.format == switched.format) {
                 settings.access_log = Some(switched);

@@ -147,14 +147,11 @@ fn common(listener: Listener<'_>, routes: &str, settings: &Settings) -> HttpConn
 /// nginx calls with HTTP/1.0 unless it is told otherwise, and Apache's HttpClient offers `Upgrade: TLS/1.2`.
 fn http1_options(listener: &Listener<'_>) -> Option<Http1ProtocolOptions> {
     let options = listener.keeps_header_case().then(|| http1_protocol_options(true));
-    let (Listener::Inbound(Inbound { form: ListenerForm::Tolerant, .. })
-    | Listener::Outbound(Outbound { form: ListenerForm::Tolerant, .. })
-    | Listener::Exposed(ExposedPath { form: ListenerForm::Tolerant, .. })
-    | Listener::Edge(EdgeHttp { form: ListenerForm::Tolerant, .. })) = listener
-    else {
-        return options;
-    };
-    Some(tolerant(options.unwrap_or_default()))
+    let (Listener::Inbound(Inbound { form, .. })
+    | Listener::Outbound(Outbound { form, .. })
+    | Listener::Exposed(ExposedPath { form, .. })
+    | Listener::Edge(EdgeHttp { form, .. })) = listener;
+    if form.is_tolerant() { Some(tolerant(options.unwrap_or_default())) } else { options }
 }
 
 pub(super) fn tolerant(options: Http1ProtocolOptions) -> Http1ProtocolOptions {

@@ -48,7 +48,7 @@ impl Listener<'_> {
             Self::Inbound(spec) => spec.form.protocol(spec.protocol),
             Self::Outbound(spec) => spec.form.protocol(spec.protocol),
             Self::Exposed(spec) => spec.protocol,
-            // Without the filters for gRPC, whose metrics would grow with each method name that a client invents.
+            // Without the bridge for gRPC, whose metrics would grow with each method name that a client invents.
             Self::Edge(_) => Protocol::Http2,
         }
     }

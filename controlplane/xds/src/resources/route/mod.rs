@@ -55,7 +55,7 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
     let names = rule::of_host(authorization).filter(|_| inbound.form.reports());
     // The header of the application's responses is removed. weft's own proxy does that without a setting.
     let removed = (inbound.form.reports() && inbound.form != ListenerForm::OwnProxy).then(|| RULE_HEADER.to_owned());
-    let drops_identity = http.drop_client_cert_header && inbound.form == ListenerForm::Tolerant;
+    let drops_identity = http.drop_client_cert_header && inbound.form.is_tolerant();
     let host = VirtualHost {
         request_headers_to_remove: drops_identity.then(|| "x-forwarded-client-cert".to_owned()).into_iter().collect(),
         typed_per_filter_config: std::iter::once(decides).chain(names).collect(),
