@@ -17,6 +17,7 @@ mod author;
 mod blocking;
 mod body;
 mod call;
+pub mod canary;
 mod clean_path;
 mod consistency;
 pub mod consul_snapshot;

@@ -7,12 +7,14 @@ use axum::body::Body;
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use serde::{Deserialize, Serialize};
+use weft_mesh::canary::Observation;
 use weft_model::prepared_query::ServiceQuery;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_state::FailoverResult;
 
 use super::{Change, ClusterError, VisibleEnforcement};
+use crate::canary::StepQuestion;
 
 /// The servers of other datacenters. Errors are texts for users.
 pub trait Datacenters: Send + Sync {
@@ -36,6 +38,9 @@ pub trait Datacenters: Send + Sync {
         token: Secret,
         max_wait: Duration,
     ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<VisibleEnforcement, String>>>;
+
+    /// Observes the step of a canary in the other datacenters of the federation.
+    fn canary(&self, step: StepQuestion) -> BoxFuture<'_, BTreeMap<Datacenter, Result<Observation, String>>>;
 
     /// Repeats the cut of connections at the log index `cut` in the other datacenters of the federation, once they have
     /// the change `rules`. Returns the datacenters that have not confirmed it yet.

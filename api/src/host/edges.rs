@@ -30,6 +30,9 @@ pub struct EdgeQuery {
     pub service: Option<ServiceName>,
     pub from: Option<ServiceName>,
     pub to: Option<ServiceName>,
+    /// In a history, only the calls to this subset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subset: Option<String>,
     /// The services that the token may read; `None`: all. An edge needs one of them at either end.
     pub readable: Option<BTreeSet<ServiceName>>,
     /// Only the server that adds up the answers needs it.
@@ -74,6 +77,9 @@ pub struct Figures {
     pub bytes_received: u64,
     pub retries: u64,
     pub timeouts: u64,
+    /// The part of the calls that went to each subset of the service.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub subsets: BTreeMap<String, Figures>,
 }
 
 /// The sums of edges in a window.

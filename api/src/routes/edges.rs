@@ -5,8 +5,10 @@ use weft_state::Rows;
 use super::{FROM, LOCAL, SERVICE, TO, param, task};
 use crate::route::Access::ServiceRead;
 use crate::route::Verb::Get;
-use crate::route::{Form, Route};
+use crate::route::{Form, Param, Route};
 use crate::v1::edges;
+
+const SUBSET: Param = param("subset", Form::Text, "Only calls to this subset of the called service.");
 
 pub(super) const ROUTES: &[Route] = &[
     Route::act(Get, "/v1/weft/edges", ServiceRead, task!(edges::summary))
@@ -26,6 +28,7 @@ pub(super) const ROUTES: &[Route] = &[
             SERVICE,
             FROM,
             TO,
+            SUBSET,
             LOCAL,
         ])
         .answers("EdgeHistory")
@@ -38,6 +41,7 @@ pub(super) const ROUTES: &[Route] = &[
             SERVICE,
             FROM,
             TO,
+            SUBSET,
         ])
         .answers("Anything")
         .about("Return the raw counts of the calls to another datacenter, which adds them to its own"),

@@ -3,6 +3,7 @@
 mod access_logs;
 mod acl;
 mod agent;
+mod canary;
 mod catalog;
 mod config_entry;
 mod connect;
@@ -88,6 +89,7 @@ static AREAS: &[&[Route]] = &[
     txn::ROUTES,
     revisions::ROUTES,
     trial::ROUTES,
+    canary::ROUTES,
     acl::ROUTES,
     machine::ROUTES,
     datacenter::ROUTES,

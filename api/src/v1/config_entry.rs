@@ -70,6 +70,7 @@ pub(super) fn decode(
 /// A new `Destination` takes over the calls of all transparent proxies to its addresses, so it needs the permission for
 /// settings of the whole mesh. So do the backends of a resolver, which can lead callers to any address.
 pub(super) fn check_destination(call: &Call, entry: &ConfigEntry) -> Result<(), ApiError> {
+    entry.document().map_or(Ok(()), |canary| super::canary::check_versions(call, canary))?;
     if entry.document().is_some_and(ServiceResolver::has_backends) {
         return Kind::Mesh.permission(MESH_NAME, AccessLevel::Write).map_or(Ok(()), |need| call.require_now(&need));
     }

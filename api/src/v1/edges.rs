@@ -9,6 +9,7 @@ use weft_mesh::calls::Rulings;
 use weft_mesh::peers;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::catalog::ServiceKind;
+use weft_model::feature::CANARIES;
 use weft_model::intention::Action;
 use weft_model::replication::{Listing, Origin};
 use weft_model::{Datacenter, GoDuration, ServiceName};
@@ -84,7 +85,7 @@ fn remote(RemoteService { name, datacenter, peer, figures }: RemoteService) -> R
 
 /// Returns the sum of the selected edges for each step of a window.
 pub(crate) async fn history(call: Call) -> Outcome {
-    let query = with_incoming(&call, query(&call, WINDOW_MAX)?).await;
+    let query = with_incoming(&call, of_subset(&call, query(&call, WINDOW_MAX)?)?).await;
     let history = call.host.server()?.edges.history(query).await;
     let row = |EdgePoint { time, figures }| PointRow { time: rfc3339(time), gap: figures.is_none(), figures };
     let points: Vec<_> = history.points.into_iter().map(row).collect();
@@ -97,10 +98,19 @@ pub(crate) async fn history(call: Call) -> Outcome {
 
 /// Returns the counts of the edges to another datacenter.
 pub(crate) async fn outgoing(call: Call) -> Outcome {
-    let query = query(&call, WINDOW_USUAL)?;
+    let query = of_subset(&call, query(&call, WINDOW_USUAL)?)?;
     let to = Datacenter::parse(call.query.text("to-dc"));
     let to = to.map_err(|fault| ApiError::bad_request(format!("to-dc is invalid: {fault}")))?;
     Ok(Answer::json(call.host.server()?.edges.outgoing(query, to).await))
+}
+
+/// Adds the parameter `subset`, which older servers would ignore.
+fn of_subset(call: &Call, query: EdgeQuery) -> Result<EdgeQuery, ApiError> {
+    let subset = Some(call.query.text("subset")).filter(|name| !name.is_empty()).map(str::to_owned);
+    if subset.is_some() && call.host.store.current().level() < CANARIES {
+        return Err(call.too_early("figures by subset", CANARIES));
+    }
+    Ok(EdgeQuery { subset, ..query })
 }
 
 /// Adds the calls that the other datacenters have made to this one.
@@ -118,6 +128,7 @@ async fn with_incoming(call: &Call, mut query: EdgeQuery) -> EdgeQuery {
 pub(super) fn parameters(query: &EdgeQuery) -> Query {
     let names = [("service", &query.service), ("from", &query.from), ("to", &query.to)];
     let window = Query::default().with("window", GoDuration(query.window).to_string());
+    let window = query.subset.iter().fold(window, |all, subset| all.with("subset", subset.as_str()));
     names
         .into_iter()
         .fold(window, |all, (parameter, name)| all.with(parameter, name.as_ref().map_or("", ServiceName::as_str)))
@@ -146,6 +157,7 @@ pub(super) fn query(call: &Call, usual: Duration) -> Result<EdgeQuery, ApiError>
         service,
         from,
         to,
+        subset: None,
         readable,
         incoming: Incoming::default(),
     })

@@ -7,6 +7,7 @@ pub mod acl;
 pub mod agent;
 pub(crate) mod api_gateway;
 pub mod arrival;
+pub(crate) mod canary;
 pub mod catalog;
 pub mod changes;
 pub mod config_entry;

@@ -23,7 +23,8 @@ pub enum Health {
 
 impl Health {
     /// The state of calls with this share of errors, which is `None` without calls.
-    pub(crate) fn of_calls(error_rate: Option<f64>) -> Self {
+    #[must_use]
+    pub fn of_calls(error_rate: Option<f64>) -> Self {
         match error_rate {
             None => Self::Unknown,
             Some(FAILING..) => Self::Failing,

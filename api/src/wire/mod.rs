@@ -9,6 +9,7 @@ pub mod acl_body;
 pub mod agent;
 pub(crate) mod arrival;
 pub(crate) mod ca;
+pub mod canary;
 pub mod catalog;
 pub mod changes;
 pub mod config_entry;

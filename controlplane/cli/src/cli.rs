@@ -47,6 +47,8 @@ enum Command {
     Agent(Box<agent::Agent>),
     Apply(apply::Apply),
     #[command(subcommand)]
+    Canary(crate::commands::canary::Canary),
+    #[command(subcommand)]
     Catalog(catalog::Catalog),
     Completion(completion::Completion),
     #[command(subcommand)]
@@ -124,6 +126,7 @@ impl Cli {
             Command::Acl(acl) => run_async(acl.run(env)),
             Command::Agent(agent) => agent.run(env),
             Command::Apply(apply) => run_async(apply.run(env)),
+            Command::Canary(canary) => run_async(canary.run(env)),
             Command::Catalog(catalog) => run_async(catalog.run(env)),
             Command::Completion(completion) => completion.run(),
             Command::Config(config) => run_async(config.run(env)),

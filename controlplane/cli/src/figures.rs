@@ -28,6 +28,11 @@ impl CallFlags {
     }
 }
 
+/// The name in the row of a subset: one word, so that the columns of all rows have the same numbers.
+pub(crate) fn subset(service: &str, subset: &str) -> String {
+    format!("{service}[{subset}]")
+}
+
 /// Formats a number, or `-` if it is unknown.
 fn known<T>(value: Option<T>, format: impl Fn(T) -> String) -> String {
     value.map_or_else(|| "-".to_owned(), format)

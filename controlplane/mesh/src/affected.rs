@@ -111,6 +111,7 @@ impl<'a> Affected<'a> {
                 | Kind::TcpRoute
                 | Kind::InlineCertificate
                 | Kind::FileSystemCertificate
+                | Kind::Canary
                 | Kind::Invariant => {}
             }
         }

@@ -14,6 +14,7 @@ pub mod affected;
 pub mod authz;
 mod backends;
 pub mod calls;
+pub mod canary;
 pub mod chain;
 mod defaults;
 pub mod delivery;

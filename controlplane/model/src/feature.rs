@@ -108,6 +108,9 @@ pub const DEFAULT_POLICY_TRIALS: u32 = 11;
 /// The feature level from which the state may contain grants, ACL rules for them, and invariants that except them.
 pub const GRANTS: u32 = 11;
 
+/// The feature level from which the state may contain canaries, and servers keep figures by subset.
+pub const CANARIES: u32 = 11;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers
@@ -231,6 +234,7 @@ pub const FEATURES: &[Feature] = &[
         is_written_by: |command| matches!(command, Command::TrialStart(trial) if trial.default_policy.is_some()),
     },
     Feature { level: GRANTS, name: "grants", is_written_by: uses_grants },
+    Feature { level: CANARIES, name: "canaries", is_written_by: |command| names_kind(command, Kind::Canary) },
 ];
 
 /// Whether a command names a grant, or writes an ACL rule or an invariant about grants.

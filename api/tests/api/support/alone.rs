@@ -10,7 +10,9 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use serde_json::{Value, json};
 use uuid::Uuid;
+use weft_api::canary::StepQuestion;
 use weft_api::host::*;
+use weft_mesh::canary::Observation;
 use weft_metrics::Gauge;
 use weft_model::peering::PeeringOp;
 use weft_model::prepared_query::ServiceQuery;
@@ -43,6 +45,10 @@ impl Datacenters for Alone {
         _: Secret,
         _: Duration,
     ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<VisibleEnforcement, String>>> {
+        nothing()
+    }
+
+    fn canary(&self, _: StepQuestion) -> BoxFuture<'_, BTreeMap<Datacenter, Result<Observation, String>>> {
         nothing()
     }
 

@@ -105,7 +105,7 @@ fn listing(edges: &[&EdgeRow]) -> String {
     if edges.is_empty() {
         return "No calls in the last hour. Sidecars report their calls every five seconds.\n".to_owned();
     }
-    let rows = edges.iter().map(|edge| {
+    let rows = edges.iter().flat_map(|edge| {
         let from = labels::placed(edge.from.as_str(), edge.from_datacenter.as_ref(), None);
         let (to, calls) =
             (labels::placed(edge.to.as_str(), Some(&edge.datacenter), Some(&edge.peer)), &edge.calls.figures);
@@ -116,8 +116,12 @@ fn listing(edges: &[&EdgeRow]) -> String {
             None if !edge.peer.is_empty() => "(not known)".to_owned(),
             None => "-".to_owned(),
         };
-        let (p95, open) = (figures::latency(calls.p95), figures::connections(calls));
-        [from, to, figures::rate(calls), figures::errors(calls), p95, open, rule]
+        let whole = std::iter::once((to.clone(), calls));
+        let subsets = calls.subsets.iter().map(move |(subset, calls)| (figures::subset(&to, subset), calls));
+        whole.chain(subsets).map(move |(to, calls)| {
+            let (p95, open) = (figures::latency(calls.p95), figures::connections(calls));
+            [from.clone(), to, figures::rate(calls), figures::errors(calls), p95, open, rule.clone()]
+        })
     });
     output::table_with_heading(["From", "To", "Requests/s", "Errors", "p95", "Conns", "Allowed by"], rows)
 }
@@ -128,7 +132,7 @@ fn refused_listing(RefusalsAnswer { pairs, outgoing, omitted, .. }: &RefusalsAns
     }
     let rows = pairs.iter().chain(outgoing).map(|pair| {
         let from = labels::caller(pair.from.as_ref(), pair.peer.as_deref());
-        let last = pair.last.split_once('.').map_or(pair.last.clone(), |(seconds, _)| format!("{seconds}Z"));
+        let last = crate::changes::time(&pair.last);
         let to = labels::placed(pair.to.as_str(), pair.datacenter.as_ref(), None);
         [from, to, pair.count.to_string(), last, labels::rule(&pair.rule, pair.revision)]
     });

@@ -6,6 +6,7 @@
 pub(crate) mod acl;
 pub(crate) mod agent;
 pub(crate) mod apply;
+pub(crate) mod canary;
 pub(crate) mod catalog;
 pub(crate) mod completion;
 pub(crate) mod config;

@@ -160,11 +160,17 @@ fn listing(services: &[&Row]) -> String {
         return "No service of the mesh matches. Sidecars report their calls every five seconds.\n".to_owned();
     }
     let heading = ["Service", "State", "Instances", "Requests/s", "Errors", "p50", "p95", "p99", "Conns"];
-    let rows = services.iter().map(|Row { name, state, instances, figures: calls, .. }| {
+    let row = |name: String, state: Health, instances: &str, calls: &Figures| {
         let [p50, p95, p99] = [calls.p50, calls.p95, calls.p99].map(figures::latency);
         let (rate, errors, open) = (figures::rate(calls), figures::errors(calls), figures::connections(calls));
-        let state = or_empty(json!(state).as_str());
-        [name.clone(), state, instances.clone(), rate, errors, p50, p95, p99, open]
-    });
-    output::table_with_heading(heading, rows)
+        [name, or_empty(json!(state).as_str()), instances.to_owned(), rate, errors, p50, p95, p99, open]
+    };
+    let mut rows = Vec::new();
+    for Row { name, state, instances, figures: calls, .. } in services {
+        rows.push(row(name.clone(), *state, instances, calls));
+        for (subset, calls) in &calls.subsets {
+            rows.push(row(figures::subset(name, subset), Health::of_calls(calls.error_rate), "-", calls));
+        }
+    }
+    output::table_with_heading(heading, rows.into_iter())
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod agents;
+mod canaries;
 mod edges;
 mod federation;
 mod forming;

@@ -8,6 +8,7 @@ mod answers_agree;
 mod authorization;
 mod bad_input;
 mod bad_registration;
+mod canaries;
 mod changes;
 mod cors;
 mod data_path;

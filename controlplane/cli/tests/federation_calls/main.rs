@@ -6,6 +6,7 @@
 
 mod answers;
 mod calls;
+mod canaries;
 mod demo;
 mod enforced;
 mod failover;

@@ -18,6 +18,7 @@ use weft_model::secret::Secret;
 use weft_state::secret_hash;
 
 use super::Datacenters;
+use super::canary::CANARY;
 use super::certificates::INTERMEDIATE;
 use super::feeds::{INSTANCE_FEED, PRIMARY_FEED};
 use super::introduction::{self, INTRODUCTION, Introduction};
@@ -130,6 +131,7 @@ impl Datacenters {
             _ if path == ROLLOUT.name => {
                 ROLLOUT.answer(&body, async |change| self.answer_rollout(caller, &change, &token).await).await
             }
+            _ if path == CANARY.name => CANARY.answer(&body, |step| self.answer_canary(caller, step)).await,
             _ if path == CUT.name => CUT.answer(&body, |cut| self.answer_cut(caller, cut)).await,
             _ if path == HANDOVER.name => HANDOVER.answer(&body, |begins| self.hand_over(caller, begins)).await,
             _ if path == QUERY.name => QUERY.answer(&body, async |query| self.answer_query(&query, &token)).await,

@@ -7,6 +7,7 @@
 //! ```
 
 mod answer;
+mod canary;
 mod certificates;
 mod feeds;
 mod introduction;

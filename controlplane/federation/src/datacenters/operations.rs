@@ -7,7 +7,9 @@ use axum::body::Body;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::{Request, Response};
+use weft_api::canary::StepQuestion;
 use weft_api::host::{self, Change, ClusterError, DatacenterLink, VisibleEnforcement};
+use weft_mesh::canary::Observation;
 use weft_model::datacenter::{Federation, FederationOp, JoinGrant};
 use weft_model::prepared_query::ServiceQuery;
 use weft_model::replication::{Feed, Origin};
@@ -62,6 +64,10 @@ impl host::Datacenters for Datacenters {
     ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<VisibleEnforcement, String>>> {
         let token = if token.is_empty() { self.0.parts.acl.default_token() } else { token };
         async move { self.ask_members(change, &token, max_wait).await }.boxed()
+    }
+
+    fn canary(&self, step: StepQuestion) -> BoxFuture<'_, BTreeMap<Datacenter, Result<Observation, String>>> {
+        async move { self.observe_members(&step).await }.boxed()
     }
 
     fn cut(&self, rules: Change, cut: u64, services: Vec<ServiceName>) -> BoxFuture<'_, Vec<Datacenter>> {

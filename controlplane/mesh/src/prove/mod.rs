@@ -15,6 +15,7 @@ mod conditions;
 mod destination;
 mod detours;
 mod routed;
+mod same_callers;
 mod text;
 
 use std::collections::BTreeSet;
@@ -41,6 +42,7 @@ use routed::{Found, Inputs, Routed};
 pub use changes::{AccessChange, Way, access_changes};
 pub use commit::{Breach, breaches};
 pub(crate) use detours::{refused_routes, rerouted_to_refusals};
+pub(crate) use same_callers::same_callers;
 pub use text::statement;
 
 /// The result of an attempt to prove an assertion.

@@ -76,6 +76,7 @@ pub fn check_entry(entry: &ConfigEntry) -> Result<(), Faults> {
         }
         ConfigEntry::ServiceIntentions(_)
         | ConfigEntry::Grant(_)
+        | ConfigEntry::Canary(_)
         | ConfigEntry::ServiceRouter(_)
         | ConfigEntry::ServiceSplitter(_)
         | ConfigEntry::ServiceResolver(_)

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
 use super::{
-    ApiGateway, Entry, ExportedServices, FileSystemCertificate, Grant, HttpRoute, IngressGateway, InlineCertificate,
-    Invariant, JwtProvider, MESH_NAME, Mesh, ProxyDefaults, ServiceDefaults, ServiceIntentions, ServiceResolver,
-    ServiceRouter, ServiceSplitter, TcpRoute, TerminatingGateway,
+    ApiGateway, Canary, Entry, ExportedServices, FileSystemCertificate, Grant, HttpRoute, IngressGateway,
+    InlineCertificate, Invariant, JwtProvider, MESH_NAME, Mesh, ProxyDefaults, ServiceDefaults, ServiceIntentions,
+    ServiceResolver, ServiceRouter, ServiceSplitter, TcpRoute, TerminatingGateway,
 };
 use crate::acl::{AccessLevel, GlobalResource, NamedResource, Permission};
 use crate::catalog::Meta;
@@ -140,6 +140,9 @@ macro_rules! kinds {
             /// # Errors
             /// Errors of the serializer.
             pub fn serialize_document<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                if let Self::Canary(canary) = self {
+                    return canary.with_status().serialize(serializer);
+                }
                 match self {
                     $(Self::$document(document) => document.serialize(serializer),)+
                 }
@@ -195,6 +198,7 @@ kinds! {
     JwtProvider: "jwt-provider", Mesh, None, &schema::ENTRY;
     Invariant: "invariant", Mesh, None, &schema::ENTRY;
     Grant: "grant", Grant, None, &schema::ENTRY;
+    Canary: "canary", Service, None, &schema::ENTRY;
 }
 
 /// The config entry kinds that only Consul Enterprise has, with the error that Consul's Community Edition returns for

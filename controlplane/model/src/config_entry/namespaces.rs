@@ -75,7 +75,9 @@ const fn references(kind: Kind) -> &'static [Reference] {
             Reference("Always", "Except", Plain),
             Reference("Always", "To", Plain),
         ],
-        Kind::ProxyDefaults
+        // The versions of a canary may be subsets, so they get their namespace when the canary starts.
+        Kind::Canary
+        | Kind::ProxyDefaults
         | Kind::Mesh
         | Kind::InlineCertificate
         | Kind::FileSystemCertificate

@@ -73,6 +73,7 @@ pub(super) fn after_registration(
         always("JWT keys", duties::jwt_keys::run(store(), raft())),
         always("duties", duties::run(store(), raft(), member.cluster.formation.clone(), policy, keys())),
         always("metrics", push_metrics(host.clone())),
+        always("canaries", weft_api::canary::drive(host.clone())),
         always("reloads", reloader.run()),
     ]
 }

@@ -16,7 +16,8 @@ impl Txn {
             return Ok(Reply::Swapped(false));
         }
         let before = self.state.clone();
-        self.put_config(entry.clone());
+        self.put_config(self.with_progress(entry));
+        self.take_back_dropped_canary(&before, entry.kind(), entry.name());
         self.check_written(&mut Chains::new(&before, &self.state), entry.kind(), entry.name())?;
         Ok(Reply::Swapped(true))
     }
@@ -27,11 +28,12 @@ impl Txn {
         }
         let before = self.state.clone();
         self.remove_config(kind, name);
+        self.take_back_dropped_canary(&before, kind, name);
         self.check_written(&mut Chains::new(&before, &self.state), kind, name)?;
         Ok(Reply::Swapped(true))
     }
 
-    /// Runs an operation of a transaction. [`Txn::check_config_ops`] checks the result of all operations.
+    /// Runs an operation of a transaction. [`Txn::finish_config_ops`] checks the result of all operations.
     pub(super) fn config_op(&mut self, op: &ConfigOp) -> OpOutcome {
         let stale = |verb: &str, kind: Kind, name: &str| {
             Err(format!("failed to {verb} config entry {}/{name}, index is stale", kind.as_str()))
@@ -42,7 +44,7 @@ impl Txn {
                 if !self.cas_holds(kind, name, *cas) {
                     return stale("set", kind, name);
                 }
-                self.put_config((**entry).clone());
+                self.put_config(self.with_progress(entry));
                 if let ConfigOp::Restore { create_index, .. } = op {
                     self.set_create_index(kind, name, *create_index);
                 }
@@ -63,8 +65,11 @@ impl Txn {
         }
     }
 
-    /// Checks the config entries that a transaction has written, in the state after its last operation.
-    pub(super) fn check_config_ops(&self, before: &State, ops: &[TxnOp]) -> Result<(), Vec<TxnError>> {
+    /// Completes and checks the config entries that a transaction has written, in the state after its last operation.
+    pub(super) fn finish_config_ops(&mut self, before: &State, ops: &[TxnOp]) -> Result<(), Vec<TxnError>> {
+        for (kind, name) in ops.iter().filter_map(|op| if let TxnOp::Config(op) = op { op.entry() } else { None }) {
+            self.take_back_dropped_canary(before, kind, name);
+        }
         let mut chains = Chains::new(before, &self.state);
         let check = |(op, written): (usize, &TxnOp)| {
             let TxnOp::Config(written) = written else { return None };

@@ -3,6 +3,7 @@
 mod acl;
 mod autopilot;
 mod ca;
+mod canary;
 mod catalog;
 mod chains;
 mod check;

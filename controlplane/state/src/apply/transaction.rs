@@ -32,7 +32,7 @@ impl Txn {
         }
         let before = ops.iter().any(TxnOp::is_config).then(|| self.state.clone());
         let results = gather(ops.iter().map(|op| self.try_op(op)))?;
-        before.map_or(Ok(()), |before| self.check_config_ops(&before, ops))?;
+        before.map_or(Ok(()), |before| self.finish_config_ops(&before, ops))?;
         Ok(results)
     }
 

@@ -1,7 +1,7 @@
 //! The rollback of a revision: the operations of a new transaction that put the former values back.
 
 use thiserror::Error;
-use weft_model::config_entry::{ConfigEntry, InlineCertificate};
+use weft_model::config_entry::{Canary, ConfigEntry, InlineCertificate};
 use weft_model::feature::CONDITIONS;
 use weft_model::{ConfigOp, TxnOp};
 
@@ -94,6 +94,10 @@ impl State {
     /// A former entry as it can be written. An inline certificate gets its private key from the current entry; `None`
     /// if that has another key.
     fn with_key(&self, former: &ConfigEntry) -> Option<ConfigEntry> {
+        // The former progress of a canary would let the leader repeat the step that is rolled back.
+        if let Some(canary) = former.document::<Canary>() {
+            return Some(canary.settings().into());
+        }
         let Some(certificate) = former.document::<InlineCertificate>() else { return Some(former.clone()) };
         let current: &InlineCertificate =
             self.config.get(&(former.kind(), former.name().to_owned()))?.value.document()?;

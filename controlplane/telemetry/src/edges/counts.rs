@@ -1,13 +1,12 @@
 //! What is counted about the calls of an edge. Counts of any intervals, proxies and servers can be added up.
 
+use std::collections::BTreeMap;
 use std::ops::{AddAssign, Index, SubAssign};
 
 use prost::encoding::{decode_varint, encode_varint};
 use serde::{Deserialize, Serialize};
 use weft_api::host::Figures;
-
-/// The upper bounds of the latency buckets in milliseconds. One more bucket holds longer times.
-const BOUNDS_MS: [f64; 12] = [1.0, 2.0, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 500.0, 1000.0, 5000.0, 30_000.0];
+use weft_model::config_entry::canary::BOUNDS_MS;
 
 /// The position of the first latency bucket in [`Counts`].
 const BUCKETS: usize = Count::Timeouts as usize + 1;
@@ -89,7 +88,13 @@ impl Counts {
             bytes_received: self[Count::BytesReceived],
             retries: self[Count::Retries],
             timeouts: self[Count::Timeouts],
+            subsets: BTreeMap::new(),
         }
+    }
+
+    /// The number of requests in each latency bucket.
+    pub(super) fn buckets(&self) -> [u64; BOUNDS_MS.len() + 1] {
+        std::array::from_fn(|position| self.0[BUCKETS + position])
     }
 
     /// A quantile of the latency in milliseconds, interpolated within its bucket as Prometheus does.

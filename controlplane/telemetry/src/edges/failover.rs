@@ -67,7 +67,9 @@ pub(super) fn assign(
         return;
     }
     for (name, members) in aggregates(&aggregates_with_requests) {
-        let Some(mut rest) = clusters.get(&name).filter(|one| is_aggregate(one)).map(|one| one.counts) else {
+        let Some((mut rest, mean_ms)) =
+            clusters.get(&name).filter(|one| is_aggregate(one)).map(|one| (one.counts, one.mean_ms))
+        else {
             continue;
         };
         let attempts = members.iter().filter_map(|member| clusters.get(member)).map(|member| member.attempts);
@@ -78,6 +80,7 @@ pub(super) fn assign(
                 member.forget_calls();
             }
             member.counts += &rest.take(member.attempts, left);
+            member.mean_ms = member.mean_ms.or(mean_ms);
             left = left.saturating_sub(member.attempts);
         }
         clusters.entry(name).or_default().counts = rest;

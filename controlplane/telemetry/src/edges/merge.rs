@@ -28,6 +28,8 @@ pub(super) struct Sum {
     coverage: Coverage,
     open: u64,
     last_call: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    subsets: BTreeMap<String, Counts>,
 }
 
 /// The proxies of one service.
@@ -44,10 +46,13 @@ impl Sum {
         self.coverage.include(&other.coverage);
         self.open = self.open.saturating_add(other.open);
         self.last_call = self.last_call.max(other.last_call);
+        other.subsets.iter().for_each(|(name, more)| *self.subsets.entry(name.clone()).or_default() += more);
     }
 
     fn figures(&self, question: &Question, open: Option<u64>) -> Figures {
-        self.counts.figures(self.coverage.within(question.start..question.now.seconds() + 1), open)
+        let seconds = self.coverage.within(question.start..question.now.seconds() + 1);
+        let subsets = self.subsets.iter().map(|(name, counts)| (name.clone(), counts.figures(seconds, None)));
+        Figures { subsets: subsets.collect(), ..self.counts.figures(seconds, open) }
     }
 }
 
@@ -61,6 +66,7 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
     let trends: Vec<_> = trends.collect();
     let mut total = Sum::default();
     called.values().for_each(|sum| total.add(sum));
+    total.subsets.clear();
     let service = |(name, sum): (&ServiceName, Sum)| {
         let Heard { first, reporting, .. } = heard.get(name).copied().unwrap_or_default();
         ObservedService {
@@ -143,7 +149,8 @@ pub(super) fn edges<'a>(
     let mut reports = Vec::new();
     for answer in answers {
         for edge in &answer.edges {
-            let sum = Sum { counts: edge.counts, last_call: edge.last_call, ..Sum::default() };
+            let sum =
+                Sum { counts: edge.counts, last_call: edge.last_call, subsets: edge.subsets.clone(), ..Sum::default() };
             edges.entry((&edge.from, &edge.to)).or_default().add(&sum);
         }
         for (service, proxies) in &answer.proxies {

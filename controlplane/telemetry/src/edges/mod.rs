@@ -9,6 +9,7 @@
 //! The tables are in memory and not in Raft. An Envoy that knows several servers sends each report to another one, so
 //! counts are added up across servers, and proxies are told apart by an ID that is the same on all servers.
 
+mod canaries;
 mod counts;
 mod failover;
 mod merge;
@@ -28,9 +29,11 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use weft_api::canary::STEP_COUNTS;
 use weft_api::host::{EdgeHistory, EdgeQuery, EdgeSummary, Edges};
 use weft_calls::{AllServers, Call, Handlers};
 use weft_model::Datacenter;
+use weft_model::config_entry::canary::Version;
 
 pub(crate) use report::Callee;
 pub use service::{ProxyMetrics, service};
@@ -45,19 +48,26 @@ const ANSWER_MAX: Duration = Duration::from_millis(500);
 
 /// The edges that proxies have reported to this server. Cheap to clone.
 #[derive(Clone)]
-pub struct LocalEdges(Arc<Mutex<Table>>);
+pub struct LocalEdges {
+    table: Arc<Mutex<Table>>,
+    canaries: Arc<Mutex<canaries::Steps>>,
+}
 
 impl Default for LocalEdges {
     fn default() -> Self {
-        Self(Arc::new(Mutex::new(Table::new(weft_clock::now()))))
+        Self { table: Arc::new(Mutex::new(Table::new(weft_clock::now()))), canaries: Arc::default() }
     }
 }
 
 impl LocalEdges {
     /// Tells other servers about the edges of this one.
     pub fn serve(&self, member: &mut Handlers) {
-        member.add(EDGES, self, async |edges, question| Ok(edges.0.lock().summary(&question)));
-        member.add(EDGE_HISTORY, self, async |edges, question| Ok(edges.0.lock().history(&question)));
+        member.add(EDGES, self, async |edges, question| Ok(edges.table.lock().summary(&question)));
+        member.add(EDGE_HISTORY, self, async |edges, question| Ok(edges.table.lock().history(&question)));
+        member.add(STEP_COUNTS, self, async |edges, question| {
+            let last_call = |new: &Version| edges.table.lock().last_call(&new.service, new.subset.as_deref());
+            edges.canaries.lock().answer(&question, last_call, weft_clock::now())
+        });
     }
 }
 

@@ -53,6 +53,11 @@ impl<'a> ResourceMetrics<'a> {
 }
 
 impl Histogram<'_> {
+    /// The sum of all values, if the proxy reports it.
+    pub(super) fn sum(self) -> Option<f64> {
+        field(self.0, 5).find_map(fixed).map(f64::from_bits).filter(|sum| sum.is_finite() && *sum >= 0.0)
+    }
+
     /// The upper bound and the count of each bucket.
     pub(super) fn buckets(self) -> impl Iterator<Item = (f64, u64)> {
         let numbers = move |tag| field(self.0, tag).flat_map(|packed| packed.chunks(8)).filter_map(fixed);

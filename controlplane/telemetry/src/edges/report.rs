@@ -16,7 +16,7 @@ use weft_names::{ClusterName, Place, ServerName};
 use weft_state::StateView;
 
 use super::counts::{Count, Counts};
-use super::otlp::{Number, Point};
+use super::otlp::{Histogram, Number, Point};
 
 /// The interval of a report that does not tell a plausible one, such as Envoy's first: Envoy's default.
 const USUAL_INTERVAL: Duration = Duration::from_secs(5);
@@ -43,6 +43,8 @@ pub(super) struct ClusterReport {
     pub(super) open: u64,
     /// The number of requests that were sent to the cluster's own endpoints, with retries.
     pub(super) attempts: u64,
+    /// The mean latency in milliseconds, if the proxy reports it.
+    pub(super) mean_ms: Option<f64>,
     server_errors: u64,
     grpc_failures: u64,
     failed_connections: u64,
@@ -84,10 +86,9 @@ impl Report {
                 let more = self.number(point)?;
                 self.update(name, |cluster, stat| cluster.count(stat, more))
             }
-            Point::Histogram(times) => self.update(name, |cluster, stat| {
-                let count = |(bound, requests)| cluster.counts.time(bound, requests);
-                (stat == "upstream_rq_time").then(|| times.buckets().filter(|bucket| bucket.1 > 0).for_each(count))
-            }),
+            Point::Histogram(times) => {
+                self.update(name, |cluster, stat| (stat == "upstream_rq_time").then(|| cluster.time(times)))
+            }
         }
     }
 
@@ -136,6 +137,15 @@ impl ClusterReport {
             _ => return None,
         }
         Some(())
+    }
+
+    fn time(&mut self, times: Histogram<'_>) {
+        let mut all = 0.0;
+        for (bound, requests) in times.buckets().filter(|bucket| bucket.1 > 0) {
+            self.counts.time(bound, requests);
+            all += requests as f64;
+        }
+        self.mean_ms = times.sum().filter(|_| all > 0.0).map(|sum| sum / all);
     }
 
     /// Counts each failed call once. A proxy answers a reset, a timeout or a failed connection with a status of 5xx,
@@ -193,6 +203,18 @@ impl Callee {
             Place::Peer(name) => (Default::default(), name),
         };
         Some(Self { service, datacenter, peer })
+    }
+
+    /// The subset in the name of one of this service's clusters.
+    pub(super) fn subset_in(&self, cluster: &str) -> Option<String> {
+        // Most clusters have no subset, and need not be parsed again.
+        if self.service.is_in_default()
+            && cluster.strip_prefix(self.service.as_str()).is_some_and(|rest| rest.starts_with(".default."))
+        {
+            return None;
+        }
+        let ClusterName { labels, .. } = cluster.parse().ok()?;
+        (self.service == *labels.service && !labels.subset.is_empty()).then_some(labels.subset)
     }
 
     pub(super) fn local(service: &ServiceName) -> Self {

@@ -14,9 +14,12 @@ use tonic::server::{Grpc, NamedService, UnaryService};
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
+use weft_mesh::calls::Rulings;
 use weft_mesh::{Mesh, ProxyId, report_interval};
 use weft_model::ServiceName;
 use weft_model::catalog::ServiceKind;
+use weft_model::config_entry::canary::Version;
+use weft_model::intention::Action;
 use weft_names::stats::REPORT_INTERVAL_HEADER;
 use weft_proto::otlp::collector::metrics::v1::metrics_service_server::SERVICE_NAME;
 use weft_proto::otlp::collector::metrics::v1::{ExportMetricsPartialSuccess, ExportMetricsServiceResponse};
@@ -115,7 +118,7 @@ impl Receiver {
             interval_ms = own.as_ref().and_then(|own| report_interval::of_proxy(&view, &own.value));
             let calls = self.calls(&view, (&proxy, own.map(|own| own.value.kind)), caller, report);
             self.edges
-                .0
+                .table
                 .lock()
                 .record(Calls { next: interval_ms.map(Duration::from_millis), ..calls }, weft_clock::now());
         }
@@ -130,7 +133,7 @@ impl Receiver {
         Ok(response)
     }
 
-    /// Adds up the clusters of a report by the called service.
+    /// Adds up the clusters of a report by the called service, and counts them for the running canaries.
     fn calls(
         &self,
         view: &StateView<'_>,
@@ -144,15 +147,28 @@ impl Receiver {
         }
         failover::assign(&mut report.clusters, |used| failover::aggregates(&self.mesh, view, proxy, used));
         let mut callees = BTreeMap::<Callee, (Counts, u64)>::new();
+        let (mut subsets, mut targets) = (BTreeMap::<_, Counts>::new(), Vec::new());
         let callee_of = if kind == Some(ServiceKind::MeshGateway) { Callee::of_mesh_gateway } else { Callee::in_state };
         for (name, cluster) in &report.clusters {
             let Some(callee) = callee_of(name, &self.mesh, view) else { continue };
+            let subset = callee.subset_in(name);
+            if let Some(subset) = &subset {
+                *subsets.entry((callee.clone(), subset.clone())).or_default() += &cluster.counts;
+            }
+            targets
+                .extend(callee.peer.is_empty().then(|| (Version { service: callee.service.clone(), subset }, cluster)));
             let (counts, open) = callees.entry(callee).or_default();
             *counts += &cluster.counts;
             *open = open.saturating_add(cluster.open);
         }
+        if kind != Some(ServiceKind::MeshGateway) {
+            // The refusals of a denied caller say nothing about a version, and its reports must not decide about one.
+            let is_allowed =
+                |to: &ServiceName| Rulings::new(&self.mesh, view).of(&caller, to).action != Some(Action::Deny);
+            self.edges.canaries.lock().record((proxy, report.interval()), &targets, is_allowed, weft_clock::now());
+        }
         let digest = Sha256::digest(proxy.to_string());
         let proxy = digest.iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte));
-        Calls { proxy, caller, interval: report.interval(), next: None, callees }
+        Calls { proxy, caller, interval: report.interval(), next: None, callees, subsets }
     }
 }

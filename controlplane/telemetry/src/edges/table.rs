@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,10 @@ use super::series::{COARSE, Coverage, FINE, Series, floor};
 /// The number of edges that a server keeps, and of those of one caller, so that one token cannot fill the table.
 pub(super) const EDGES_MAX: usize = 5000;
 pub(super) const CALLEES_MAX: usize = 1000;
+
+/// The number of subsets that a server keeps for all edges, and for one edge, where the least recently called one makes room.
+pub(super) const SUBSETS_MAX: usize = 5000;
+pub(super) const EDGE_SUBSETS_MAX: usize = 8;
 
 /// The number of further edges that are counted as omitted.
 const OMITTED_MAX: usize = 50_000;
@@ -30,8 +35,9 @@ const TREND_POINTS: i64 = 30;
 pub(super) struct Table {
     started: Timestamp,
     callers: BTreeMap<ServiceName, Caller>,
-    /// The number of edges of all callers.
+    /// The number of edges of all callers, and of their subsets.
     edges: usize,
+    subsets: usize,
     /// When each edge without room in the table was last reported, by its hash.
     omitted: HashMap<u64, i64>,
     /// The minute in which old entries were last removed.
@@ -53,6 +59,8 @@ struct Edge {
     last_call: Option<Timestamp>,
     /// When the edge last had traffic or open connections.
     last_used: i64,
+    /// The part of the calls that went to each subset.
+    subsets: BTreeMap<String, Edge>,
 }
 
 /// The last report of a proxy. `E` identifies an edge.
@@ -77,6 +85,8 @@ pub(super) struct Calls {
     pub(super) next: Option<Duration>,
     /// The counts of the interval, and the number of open connections at its end.
     pub(super) callees: BTreeMap<Callee, (Counts, u64)>,
+    /// The part of these counts that belongs to each subset.
+    pub(super) subsets: BTreeMap<(Callee, String), Counts>,
 }
 
 /// A question to each server. Times are those of the server that asks, in seconds since the Unix epoch.
@@ -117,6 +127,8 @@ pub(super) struct EdgeSum {
     pub(super) to: Callee,
     pub(super) counts: Counts,
     pub(super) last_call: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) subsets: BTreeMap<String, Counts>,
 }
 
 /// The sum of a server's edges for each step of a window.
@@ -160,6 +172,46 @@ impl Question {
     fn points<'a>(&self, edge: &'a Edge) -> impl Iterator<Item = (i64, Counts)> + use<'a> {
         (if is_fine(&self.query) { &edge.fine } else { &edge.coarse }).since(self.start)
     }
+
+    /// The sum of each subset of an edge that has had traffic in the window.
+    fn subsets(&self, edge: &Edge) -> BTreeMap<String, Counts> {
+        let mut sums = BTreeMap::<_, Counts>::new();
+        for (name, subset) in &edge.subsets {
+            self.points(subset).for_each(|(_, point)| *sums.entry(name.clone()).or_default() += &point);
+        }
+        sums
+    }
+}
+
+impl Edge {
+    fn add(&mut self, seconds: Range<i64>, counts: Counts, now: Timestamp) {
+        self.fine.add(FINE, seconds.clone(), counts);
+        self.coarse.add(COARSE, seconds, counts);
+        self.last_used = now.seconds();
+        self.last_call = (counts[Count::Calls] > 0).then_some(now).or(self.last_call);
+    }
+
+    /// The whole edge, or one of its subsets.
+    fn part(&self, subset: Option<&str>) -> Option<&Self> {
+        subset.map_or(Some(self), |subset| self.subsets.get(subset))
+    }
+
+    /// Finds or adds a subset. `all` is the number of subsets of the table.
+    fn subset(&mut self, name: String, all: &mut usize) -> Option<&mut Self> {
+        if !self.subsets.contains_key(&name) {
+            if self.subsets.len() >= EDGE_SUBSETS_MAX {
+                let oldest = self.subsets.iter().min_by_key(|(_, subset)| subset.last_used)?;
+                // Subsets that are all in use must not replace each other with each report.
+                let oldest = (oldest.1.last_used < self.last_used - COARSE.step).then(|| oldest.0.clone())?;
+                self.subsets.remove(&oldest);
+            } else if *all < SUBSETS_MAX {
+                *all += 1;
+            } else {
+                return None;
+            }
+        }
+        Some(self.subsets.entry(name).or_default())
+    }
 }
 
 fn is_fine(query: &EdgeQuery) -> bool {
@@ -168,7 +220,7 @@ fn is_fine(query: &EdgeQuery) -> bool {
 
 impl Table {
     pub(super) fn new(now: Timestamp) -> Self {
-        Self { started: now, callers: BTreeMap::new(), edges: 0, omitted: HashMap::new(), swept: 0 }
+        Self { started: now, callers: BTreeMap::new(), edges: 0, subsets: 0, omitted: HashMap::new(), swept: 0 }
     }
 
     /// Adds a report that has arrived now.
@@ -192,11 +244,12 @@ impl Table {
                 self.omitted.remove(&hash((&calls.caller, &callee)));
             }
             all_open.extend((open > 0).then(|| (callee.clone(), open)));
-            let edge = caller.edges.entry(callee).or_default();
-            edge.fine.add(FINE, seconds.clone(), counts);
-            edge.coarse.add(COARSE, seconds.clone(), counts);
-            edge.last_used = now.seconds();
-            edge.last_call = (counts[Count::Calls] > 0).then_some(now).or(edge.last_call);
+            caller.edges.entry(callee).or_default().add(seconds.clone(), counts, now);
+        }
+        for ((callee, name), counts) in calls.subsets.into_iter().filter(|(_, counts)| !counts.is_empty()) {
+            if let Some(subset) = caller.edges.get_mut(&callee).and_then(|edge| edge.subset(name, &mut self.subsets)) {
+                subset.add(seconds.clone(), counts, now);
+            }
         }
         let valid_until = now.plus(calls.interval.max(calls.next.unwrap_or(Duration::from_secs(1))) * MISSED_MAX);
         let first_heard = caller.proxies.get(&calls.proxy).map_or(now, |known| known.first_heard);
@@ -212,10 +265,20 @@ impl Table {
         self.omitted.retain(|_, last| *last >= oldest);
         self.callers.retain(|_, caller| {
             caller.edges.retain(|_, edge| edge.last_used >= oldest);
+            caller.edges.values_mut().for_each(|edge| edge.subsets.retain(|_, subset| subset.last_used >= oldest));
             caller.proxies.retain(|_, proxy| proxy.heard.seconds() >= oldest);
             !caller.proxies.is_empty()
         });
         self.edges = self.callers.values().map(|caller| caller.edges.len()).sum();
+        self.subsets =
+            self.callers.values().flat_map(|caller| caller.edges.values()).map(|edge| edge.subsets.len()).sum();
+    }
+
+    /// The time of the last report with a call to a service of this mesh, or to one of its subsets.
+    pub(super) fn last_call(&self, service: &ServiceName, subset: Option<&str>) -> Option<Timestamp> {
+        let edges = self.callers.values().flat_map(|caller| &caller.edges);
+        let edges = edges.filter(|(to, _)| to.service == *service && to.peer.is_empty());
+        edges.filter_map(|(_, edge)| edge.part(subset)?.last_call).max()
     }
 
     pub(super) fn summary(&mut self, question: &Question) -> Summary {
@@ -236,7 +299,8 @@ impl Table {
                     }
                 }
                 positions.insert(to, summary.edges.len());
-                summary.edges.push(EdgeSum { from: from.clone(), to: to.clone(), counts, last_call: edge.last_call });
+                let (last_call, subsets) = (edge.last_call, question.subsets(edge));
+                summary.edges.push(EdgeSum { from: from.clone(), to: to.clone(), counts, last_call, subsets });
             }
             let proxies = caller.proxies.iter().map(|(id, proxy)| {
                 let open = proxy.open.iter().filter_map(|(to, open)| Some((*positions.get(to)?, *open))).collect();
@@ -262,7 +326,8 @@ impl Table {
                 history.coverage.include(&caller.coverage);
             }
             let edges = caller.edges.iter().filter(|(to, _)| question.selects(from, to));
-            for (time, point) in edges.flat_map(|(_, edge)| question.points(edge)) {
+            let edges = edges.filter_map(|(_, edge)| edge.part(question.query.subset.as_deref()));
+            for (time, point) in edges.flat_map(|edge| question.points(edge)) {
                 *history.points.entry(time).or_default() += &point;
             }
         }

@@ -14,7 +14,7 @@ use weft_state::{State, StateView};
 use super::counts::{Count, Counts};
 use super::merge;
 use super::report::Callee;
-use super::table::{CALLEES_MAX, Calls, EDGES_MAX, Question, Table};
+use super::table::{CALLEES_MAX, Calls, EDGE_SUBSETS_MAX, EDGES_MAX, Question, SUBSETS_MAX, Table};
 
 fn at(second: u64) -> Timestamp {
     Timestamp::default().plus(Duration::from_secs(1_800_000_000 + second))
@@ -31,7 +31,14 @@ fn calls(from: &str, to: impl IntoIterator<Item = String>, requests: u64, millis
     counts.count(Count::Calls, requests);
     counts.time(millis, requests);
     let callees = to.into_iter().map(|to| (callee(&format!("{to}.default.dc1.internal")), (counts, 2))).collect();
-    Calls { proxy: 1, caller: from.into(), interval: Duration::from_secs(5), next: None, callees }
+    Calls {
+        proxy: 1,
+        caller: from.into(),
+        interval: Duration::from_secs(5),
+        next: None,
+        callees,
+        subsets: BTreeMap::new(),
+    }
 }
 
 fn to_api(requests: u64, millis: f64) -> Calls {
@@ -73,6 +80,59 @@ fn the_name_of_a_cluster_tells_the_called_service() {
         let Callee { service, datacenter, peer } = callee(cluster);
         assert_eq!((service.as_str(), datacenter.as_str(), peer.as_str()), wanted, "{cluster}");
     }
+}
+
+#[test]
+fn the_name_of_a_cluster_tells_the_subset() {
+    for (labels, wanted) in [
+        ("api", None),
+        ("failover-target~_admin~v1.api", Some("v1")),
+        ("api.api", Some("api")),
+        ("a.b", None),
+        ("v1.a.b", Some("v1")),
+        ("_.v1.api", None),
+    ] {
+        let cluster = format!("{labels}.default.dc1.internal");
+        assert_eq!(callee(&cluster).subset_in(&format!("{cluster}.1-2.consul")).as_deref(), wanted, "{labels}");
+    }
+}
+
+fn in_subset(mut calls: Calls, subset: &str) -> Calls {
+    calls.subsets = calls.callees.iter().map(|(to, (counts, _))| ((to.clone(), subset.to_owned()), *counts)).collect();
+    calls
+}
+
+#[test]
+fn subsets_have_their_own_figures_and_history() {
+    let mut tables = [Table::new(at(0)), Table::new(at(0))];
+    tables[0].record(in_subset(to_api(80, 1.0), "v1"), at(5));
+    tables[0].record(in_subset(to_api(15, 100.0), "v2"), at(5));
+    tables[1].record(in_subset(to_api(5, 100.0), "v2"), at(5));
+    let found = summary(&mut tables, last(60), 10);
+    for figures in [&found.edges[0].figures, &found.services[0].figures] {
+        let subsets: Vec<_> =
+            figures.subsets.iter().map(|(name, one)| (name.as_str(), one.requests, one.p50)).collect();
+        assert_eq!((figures.requests, subsets), (100, vec![("v1", 80, Some(0.5)), ("v2", 20, Some(75.0))]));
+    }
+    let question = Question::new(EdgeQuery { subset: Some("v2".into()), ..last(15) }, at(15));
+    assert_eq!(rates(&tables[0], &question), [Some(3.0)]);
+}
+
+#[test]
+fn the_number_of_subsets_is_limited_and_idle_ones_make_room() {
+    let tables = &mut [Table::new(at(0))];
+    for subset in 0..20 {
+        tables[0].record(in_subset(to_api(1, 1.0), &format!("v{subset}")), at(5));
+    }
+    tables[0].record(in_subset(to_api(1, 1.0), "next"), at(100));
+    let subsets = summary(tables, last(300), 100).edges.remove(0).figures.subsets;
+    assert!(subsets.len() == EDGE_SUBSETS_MAX && subsets.contains_key("next"), "{subsets:?}");
+    for subset in 0..6 {
+        let all = calls("other", (0..CALLEES_MAX).map(|number| format!("s{number}")), 1, 1.0);
+        tables[0].record(in_subset(all, &format!("v{subset}")), at(100));
+    }
+    let edges = summary(tables, last(300), 100).edges;
+    assert_eq!(edges.iter().map(|edge| edge.figures.subsets.len()).sum::<usize>(), SUBSETS_MAX);
 }
 
 #[test]
@@ -180,6 +240,7 @@ fn a_thousand_busy_edges_take_less_than_15_mib() {
 
 #[test]
 fn calls_keep_their_wire_format() {
+    super::STEP_COUNTS.assert_wire_format();
     super::EDGES.assert_wire_format();
     super::EDGE_HISTORY.assert_wire_format();
 }

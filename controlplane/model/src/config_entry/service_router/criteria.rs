@@ -192,7 +192,7 @@ impl RouteHttpMatch {
 }
 
 impl RouteHeader {
-    fn validate(&self, place: &str, faults: &mut Faults) {
+    pub(in crate::config_entry) fn validate(&self, place: &str, faults: &mut Faults) {
         if self.name.is_empty() {
             faults.add(place, "missing required Name field");
         }

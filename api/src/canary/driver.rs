@@ -1,0 +1,112 @@
+//! The loop in which the leader of the primary datacenter moves the canaries on. It keeps nothing between its rounds.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{sleep, timeout};
+use weft_mesh::canary::{Decision, Observation, Transition};
+use weft_model::config_entry::canary::Phase;
+use weft_model::config_entry::{Canary, Kind};
+use weft_model::{ApplyError, Author, Command, Reply, Topic};
+use weft_state::{ProposeError, State, StateView};
+
+use super::{observe, situation, unconfirmed};
+use crate::author::cut;
+use crate::host::ServerParts;
+use crate::pool::Queue;
+use crate::{Host, ProvenWrite};
+
+/// The longest pause between two decisions about a running canary, and about one that is pending or paused.
+const ROUND: Duration = Duration::from_millis(500);
+const SLOW_ROUND: Duration = Duration::from_secs(2);
+
+/// Runs for as long as the server does.
+pub async fn drive(host: Host) {
+    tokio::join!(rounds(&host, Phase::Running), rounds(&host, Phase::Paused), rounds(&host, Phase::Pending));
+}
+
+/// Each phase has its own rounds, so that many waiting canaries do not delay a rollback.
+async fn rounds(host: &Host, phase: Phase) {
+    let Some(server) = &host.server else { return };
+    let mut changes = host.store.subscribe(BTreeSet::from([Topic::ConfigKind(Kind::Canary)]));
+    loop {
+        let names = names_in(&host.store.current(), phase);
+        if names.is_empty() {
+            changes.changed().await;
+            continue;
+        }
+        if server.cluster.raft_stats().is_leader && !host.store.current().is_secondary() {
+            // Canaries start one after the other, so that each counts those that run already.
+            for names in names.chunks(if phase == Phase::Pending { 1 } else { names.len() }) {
+                join_all(names.iter().map(|name| advance(host, server, name))).await;
+            }
+        }
+        if phase == Phase::Running {
+            drop(timeout(ROUND, changes.changed()).await);
+        } else {
+            sleep(SLOW_ROUND).await;
+        }
+    }
+}
+
+fn names_in(state: &State, phase: Phase) -> Vec<String> {
+    let all = StateView::untracked(state).documents::<Canary>();
+    all.filter(|canary| canary.phase() == phase).map(|canary| canary.name.clone()).collect()
+}
+
+async fn advance(host: &Host, server: &ServerParts, name: &str) -> Option<()> {
+    let state = &*host.store.current();
+    let canary = StateView::untracked(state).document::<Canary>(name)?;
+    let mut observed = observe(server, state, &host.agent.node.datacenter, canary).await;
+    let mut change = decide(host, state, canary, &observed).await?;
+    if canary.phase() == Phase::Running && matches!(change.phase, Phase::Running | Phase::Promoted) {
+        // A proxy that has lost its server since the step began has reported nothing of it.
+        observed.gap = unconfirmed(server, state, name).await;
+        change = decide(host, state, canary, &observed).await?;
+    }
+    // A refused step leads to a rollback, and a refused rollback to a pause.
+    for _ in 0..3 {
+        let why = commit(host, state, canary, &observed, &change).await.err()?;
+        change = situation(host, &StateView::untracked(state), canary, &observed).after_refusal(&change, &why)?;
+    }
+    None
+}
+
+async fn decide(host: &Host, state: &State, canary: &Canary, observed: &Observation) -> Option<Transition> {
+    let decide = || situation(host, &StateView::untracked(state), canary, observed).decide();
+    // Only the checks before the first step can take long.
+    match if canary.phase().is_active() { decide() } else { Queue::Duties.run(decide).await } {
+        Decision::Change(change) => Some(change),
+        Decision::Wait(_) => None,
+    }
+}
+
+/// The error is the reason why the cluster refuses the change. After other failures, the next round decides again.
+async fn commit(
+    host: &Host,
+    state: &State,
+    canary: &Canary,
+    observed: &Observation,
+    change: &Transition,
+) -> Result<(), String> {
+    let ops = situation(host, &StateView::untracked(state), canary, observed).operations(change)?;
+    if let Some(error) = state.with(&ops, weft_clock::now()).err().and_then(|errors| errors.into_iter().next()) {
+        return Err(error.what);
+    }
+    let (name, note) = (&canary.name, change.note(canary));
+    let author = Some(Author { accessor: String::new(), name: cut(&format!("canary {name}")) });
+    // Each reader of the service sees the reason, so it must not have the details of an invariant.
+    let write =
+        ProvenWrite { command: Command::Txn(ops), author, note: cut(&note), overrides: Vec::new(), allows: &|_| false };
+    match host.provers.propose(&host.store, host.mesh.scope().default_policy, write).await {
+        Ok((_, Reply::Txn(Err(_)))) => {}
+        Ok((index, _)) if matches!(change.phase, Phase::Running | Phase::Promoted) => {
+            tracing::info!(canary = name, index, "{note}")
+        }
+        Ok((index, _)) => tracing::warn!(canary = name, index, "{note}"),
+        Err(ProposeError::Refused(ApplyError::Refused(why))) => return Err(why),
+        Err(error) => tracing::warn!(canary = name, %error, "cannot write the progress of a canary"),
+    }
+    Ok(())
+}

@@ -1,0 +1,31 @@
+//! The IO of canaries; [`weft_mesh::canary`] decides.
+//!
+//! ```text
+//! reports ─> counts of each server ─> Observation of each datacenter ─┬─> leader: Decision ─> transaction
+//!                                       ledgers: is the step enforced ─┴─> any server: status
+//! ```
+
+mod driver;
+mod observe;
+
+pub use driver::drive;
+pub use observe::{Reporter, STEP_COUNTS, StepCounts, StepQuestion, observe_here};
+pub(crate) use observe::{observe, unconfirmed};
+
+use weft_mesh::canary::{Observation, Situation};
+use weft_model::config_entry::Canary;
+use weft_state::StateView;
+
+use crate::Host;
+
+/// The number of canaries that can run at a time.
+pub const RUNNING_MAX: usize = 100;
+
+pub(crate) fn situation<'a>(
+    host: &Host,
+    view: &'a StateView<'a>,
+    canary: &'a Canary,
+    observed: &'a Observation,
+) -> Situation<'a> {
+    Situation { view, default: host.mesh.scope().default_policy, canary, observed, now: weft_clock::now() }
+}

@@ -1,0 +1,195 @@
+//! `/v1/weft/canaries`: start canaries, show their progress, and pause, resume, promote or abort them.
+
+use std::time::Duration;
+
+use http::StatusCode;
+use serde_json::Value;
+use weft_mesh::canary::{Action, Decision, Situation, Transition, versions};
+use weft_model::acl::{AccessLevel, Permission};
+use weft_model::config_entry::canary::{Phase, Progress};
+use weft_model::config_entry::{Canary, Kind};
+use weft_model::{Command, Reply};
+use weft_state::{State, StateView};
+
+use super::changes::Wait;
+use crate::answer::{Answer, Outcome};
+use crate::author::cut;
+use crate::call::Call;
+use crate::canary::{observe, situation, unconfirmed};
+use crate::error::ApiError;
+use crate::invariants::prove_for_read;
+use crate::wire::canary::{CanaryRow, EventRow};
+use crate::wire::rfc3339;
+use crate::{access, body};
+
+/// How often a write is decided again because another one came first.
+const ATTEMPTS_MAX: usize = 5;
+
+/// For how long after its end the status of a canary says whether its last weights are enforced.
+const SETTLING: Duration = Duration::from_secs(60);
+
+/// Lists the canaries of the services that the token may read.
+pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
+    let filter = call.acl_filter(view.state())?;
+    let listed = view.documents::<Canary>().filter(|canary| call.scope.lists(view.state(), &canary.name));
+    let readable = listed.filter(|canary| filter.shows(&access::service(&canary.name, AccessLevel::Read)));
+    Ok(Answer::json(readable.map(|canary| row(view, canary)).collect::<Vec<_>>()))
+}
+
+/// Returns one canary with the figures of its step.
+pub(crate) async fn get(call: Call) -> Outcome {
+    authorize(&call, AccessLevel::Read)?;
+    let (state, server) = (call.caught_up().await?, call.host.server()?);
+    let (canary, _permit) = (find(&call, &state)?, Wait::of(&call, "wait")?);
+    let mut row = row(&StateView::untracked(&state), canary);
+    if canary.phase().has_ended() {
+        let last = canary.progress.iter().filter(|it| it.routing.is_some()).find_map(|progress| progress.events.last());
+        if last.is_some_and(|last| weft_clock::now().since(last.at) < SETTLING) {
+            row.waiting = unconfirmed(server, &state, &canary.name).await;
+        }
+        return Ok(Answer::json(row));
+    }
+    let (figures, decision) =
+        assess(&call, &state, canary, |situation| (situation.figures(), situation.decide())).await?;
+    let waiting = match decision {
+        Decision::Wait(why) => Some(why),
+        Decision::Change(_) if canary.phase() == Phase::Running => unconfirmed(server, &state, &canary.name).await,
+        Decision::Change(_) => None,
+    };
+    Ok(Answer::json(CanaryRow { figures, waiting, ..row }))
+}
+
+/// Checks a canary and begins its first step, also if an equal one has ended. A failed check writes nothing.
+pub(crate) async fn start(call: Call) -> Outcome {
+    authorize(&call, AccessLevel::Write)?;
+    let mut document = call.json("Request decode failed")?;
+    if let Value::Object(fields) = &mut document {
+        fields.retain(|key, _| !["kind", "name", "namespace"].contains(&key.to_ascii_lowercase().as_str()));
+        fields.extend(
+            [("Kind", Kind::Canary.as_str()), ("Name", &call.rest)].map(|(key, text)| (key.into(), text.into())),
+        );
+    }
+    let entry = super::config_entry::decode(&call, document, |error| body::place(error, &call.body));
+    let entry = entry
+        .map_err(|error| if error.status.is_server_error() { ApiError::bad_request(error.text) } else { error })?;
+    let wanted = entry.document::<Canary>().cloned().unwrap_or_default();
+    call.require_now(&access::service(&wanted.name, AccessLevel::Write))?;
+    let choose = |state: &State| match StateView::untracked(state).document::<Canary>(&wanted.name) {
+        Some(stored) if stored.phase().is_active() && stored.has_settings_of(&wanted) => Ok(stored.clone()),
+        Some(stored) if stored.phase().is_active() => Err(conflict(format!(
+            "{} has a canary to {}, which is {}: promote or abort it first",
+            stored.name,
+            stored.to,
+            stored.phase()
+        ))),
+        // The mark or the resource that the entry comes from stays.
+        Some(stored) if wanted.meta.is_empty() => Ok(Canary { meta: stored.meta.clone(), ..wanted.clone() }),
+        Some(_) | None => Ok(wanted.clone()),
+    };
+    write(&call, choose, |situation| situation.canary.progress.is_none().then(|| situation.start()).transpose()).await
+}
+
+/// Pauses, resumes, promotes or aborts a canary.
+pub(crate) async fn act(call: Call) -> Outcome {
+    authorize(&call, AccessLevel::Write)?;
+    let action = match call.query.text("action") {
+        "pause" => Action::Pause,
+        "resume" => Action::Resume,
+        "promote" => Action::Promote,
+        "abort" => Action::Abort,
+        other => {
+            return Err(ApiError::bad_request(format!(
+                "Invalid ?action: expected pause, resume, promote or abort, found {other:?}"
+            )));
+        }
+    };
+    write(&call, |state| find(&call, state).cloned(), |situation| situation.act(action)).await
+}
+
+/// The status of a canary has figures and callers of its versions, so its author must be able to read them.
+pub(super) fn check_versions(call: &Call, canary: &Canary) -> Result<(), ApiError> {
+    let state = call.host.store.current();
+    let view = StateView::untracked(&state);
+    for service in versions(&view, &canary.settings()).map(|version| version.service) {
+        // An unknown name may be a subset that the same transaction defines.
+        let is_known =
+            view.is_in_mesh(&service) || view.config_entry(Kind::ServiceIntentions, service.as_str()).is_some();
+        if service != *canary.name && (is_known || canary.from.contains('/') || canary.to.contains('/')) {
+            call.require(&state, &access::service(&service, AccessLevel::Read))?;
+            call.require(&state, &Permission::Intention(service.to_string(), AccessLevel::Read))?;
+        }
+    }
+    Ok(())
+}
+
+/// Makes the change that `decide` wants for the canary that `choose` returns, and answers with the result.
+async fn write(
+    call: &Call,
+    choose: impl Fn(&State) -> Result<Canary, ApiError>,
+    decide: impl Fn(&Situation<'_>) -> Result<Option<Transition>, String>,
+) -> Outcome {
+    let mut refusal = String::new();
+    for _ in 0..ATTEMPTS_MAX {
+        let state = call.caught_up().await?;
+        let canary = choose(&state)?;
+        let plan = |situation: &Situation<'_>| {
+            let Some(mut change) = decide(situation)? else { return Ok(None) };
+            if !call.note.is_empty() {
+                change.reason = format!("{}: {}", change.reason, call.note);
+            }
+            Ok::<_, String>(Some((situation.operations(&change)?, cut(&change.note(&canary)))))
+        };
+        if let Some((ops, note)) = assess(call, &state, &canary, plan).await?.map_err(conflict)?
+            && let Reply::Txn(Err(errors)) = (Call { note, ..call.clone() }).propose(Command::Txn(ops)).await?
+        {
+            refusal = errors.into_iter().next().map(|error| error.what).unwrap_or_default();
+            continue;
+        }
+        let state = call.host.store.current();
+        return Ok(Answer::json(row(&StateView::untracked(&state), find(call, &state)?)));
+    }
+    Err(conflict(refusal))
+}
+
+async fn assess<T>(
+    call: &Call,
+    state: &State,
+    canary: &Canary,
+    read: impl FnOnce(&Situation<'_>) -> T,
+) -> Result<T, ApiError> {
+    let observed = observe(call.host.server()?, state, &call.host.agent.node.datacenter, canary).await;
+    let read = || read(&situation(&call.host, &StateView::untracked(state), canary, &observed));
+    // Only the checks before the first step can take long.
+    if canary.phase().is_active() { Ok(read()) } else { prove_for_read(read).await }
+}
+
+fn authorize(call: &Call, wanted: AccessLevel) -> Result<(), ApiError> {
+    call.require_now(&access::service(call.path_name("Missing service name")?, wanted))?;
+    call.require_primary()
+}
+
+fn find<'a>(call: &Call, state: &'a State) -> Result<&'a Canary, ApiError> {
+    let found = StateView::untracked(state).document(&call.rest);
+    found.ok_or_else(|| ApiError::not_found(format!("The service {:?} has no canary", call.rest)))
+}
+
+fn row(view: &StateView<'_>, canary: &Canary) -> CanaryRow {
+    let progress = canary.progress.as_deref();
+    let timed = progress.filter(|progress| matches!(progress.phase, Phase::Pending | Phase::Running));
+    CanaryRow {
+        name: canary.name.clone(),
+        settings: canary.settings(),
+        status: progress.map(Progress::status).unwrap_or_default(),
+        versions: versions(view, canary),
+        steps: canary.all_steps().iter().map(ToString::to_string).collect(),
+        started: progress.map(|progress| rfc3339(progress.started)),
+        deadline: timed.map(|progress| rfc3339(progress.since.plus(canary.deadline()))),
+        events: progress.iter().flat_map(|progress| &progress.events).map(EventRow::from).collect(),
+        figures: None,
+        waiting: None,
+    }
+}
+
+fn conflict(text: String) -> ApiError {
+    ApiError::new(StatusCode::CONFLICT, text)
+}

@@ -1,0 +1,45 @@
+//! The JSON of `/v1/weft/canaries`.
+
+use serde::{Deserialize, Serialize};
+use weft_model::config_entry::Canary;
+use weft_model::config_entry::canary::{Event, Status, Summary, Version};
+
+use super::rfc3339;
+
+/// A canary with its progress.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct CanaryRow {
+    pub name: String,
+    pub settings: Canary,
+    #[serde(flatten)]
+    pub status: Status,
+    /// The old and the new version.
+    pub versions: [Version; 2],
+    pub steps: Vec<String>,
+    /// Tells the runs of one service apart; `None` until the leader has seen the canary.
+    pub started: Option<String>,
+    /// When the step or the wait for the first one is given up.
+    pub deadline: Option<String>,
+    pub events: Vec<EventRow>,
+    /// The figures of the step so far, and what the canary waits for. Only the read of one canary has them.
+    pub figures: Option<[Summary; 2]>,
+    pub waiting: Option<String>,
+}
+
+/// A change of a canary, which is a revision in the primary datacenter.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct EventRow {
+    pub time: String,
+    pub revision: u64,
+    #[serde(flatten)]
+    pub status: Status,
+    pub figures: Option<[Summary; 2]>,
+}
+
+impl From<&Event> for EventRow {
+    fn from(event: &Event) -> Self {
+        Self { time: rfc3339(event.at), revision: event.revision, status: event.status.clone(), figures: event.figures }
+    }
+}

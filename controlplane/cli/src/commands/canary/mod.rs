@@ -1,0 +1,131 @@
+//! `weft canary`.
+
+mod progress;
+mod start;
+
+use weft_api::wire::canary::CanaryRow;
+use weft_model::config_entry::canary::Phase;
+
+use crate::changes::NoteFlag;
+use crate::client::{Client, HttpFlags, Json};
+use crate::env::Env;
+use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::output;
+use crate::view::{View, ViewFlags};
+
+const PATH: &str = "/v1/weft/canaries";
+
+/// Release a new version in steps, with an automatic rollback
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Canary {
+    Start(Box<start::Start>),
+    Status(Status),
+    /// Keep the weights of the current step; a bad version is still rolled back
+    #[command(after_help = "Examples:\n  weft canary pause api --note 'waiting for the review'")]
+    Pause(Action),
+    /// Begin the step of a paused canary again, and write its weights
+    #[command(after_help = "Examples:\n  weft canary resume api --wait")]
+    Resume(Action),
+    /// Send all calls to the new version now, without further steps
+    #[command(after_help = "Examples:\n  weft canary promote api --wait")]
+    Promote(Action),
+    /// Send all calls back to the old version now
+    #[command(after_help = "Examples:\n  weft canary abort api --wait --note 'wrong prices'")]
+    Abort(Action),
+}
+
+/// Show the steps and figures of a canary, or list all canaries
+///
+/// With --wait, exit code 0 means that the new version is promoted, 2 that it is not, 1 an error.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft canary status
+  weft canary status api --wait")]
+pub(crate) struct Status {
+    /// Name of the service [default: list all canaries]
+    service: Option<String>,
+    /// Show the progress until the canary has ended
+    #[arg(long, requires = "service", conflicts_with_all = ["watch", "format"])]
+    wait: bool,
+    #[command(flatten)]
+    view: ViewFlags,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Action {
+    /// Name of the service
+    service: String,
+    /// Wait until the canary has ended, and all proxies enforce its last weights
+    #[arg(long)]
+    wait: bool,
+    #[command(flatten)]
+    note: NoteFlag,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+impl Canary {
+    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+        match self {
+            Self::Start(start) => start.run(env).await,
+            Self::Status(status) => status.run(env).await,
+            Self::Pause(action) => action.run(env, "pause").await,
+            Self::Resume(action) => action.run(env, "resume").await,
+            Self::Promote(action) => action.run(env, "promote").await,
+            Self::Abort(action) => action.run(env, "abort").await,
+        }
+    }
+}
+
+impl Status {
+    async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.http.client(env)?;
+        let Some(service) = &self.service else { return self.view.show(async || list(&client).await).await };
+        let read =
+            async || client.get(path(service)).read_json::<CanaryRow>().await.context("Error reading the canary");
+        if self.wait {
+            return progress::follow(&client, read().await?.typed, 0, Phase::Promoted).await;
+        }
+        let view = |Json { typed, raw }| View { json: raw, text: progress::details(&typed), has_fault: false };
+        self.view.show(async || read().await.map(view)).await
+    }
+}
+
+impl Action {
+    async fn run(&self, env: &Env, action: &str) -> CommandResult {
+        let client = self.note.add_to(self.http.client(env)?);
+        let answer = client.post(path(&self.service)).param("action", action).read().await;
+        let row: CanaryRow = answer.context(format!("Cannot {action} the canary of {}", self.service))?;
+        let wanted = if action == "abort" { row.status.phase } else { Phase::Promoted };
+        finish(&client, row, self.wait.then_some(wanted)).await
+    }
+}
+
+/// Prints the change that a command has made. With `wanted`, follows the canary, which should end in that phase.
+async fn finish(client: &Client, row: CanaryRow, wanted: Option<Phase>) -> CommandResult {
+    let shown = row.events.iter().nth_back(1).map_or(0, |event| event.revision);
+    match wanted {
+        Some(wanted) => progress::follow(client, row, shown, wanted).await,
+        None => output::print(&progress::events(&row, shown)).map(|()| DONE),
+    }
+}
+
+async fn list(client: &Client) -> Result<View, Failure> {
+    let Json::<Vec<CanaryRow>> { typed, raw } = client.get(PATH).read_json().await.context("Error listing canaries")?;
+    let rows = typed.iter().map(|CanaryRow { name, settings, status, .. }| {
+        [name, &settings.from, &settings.to, &status.phase.to_string(), &format!("{}%", status.weight), &status.reason]
+            .map(String::clone)
+    });
+    let text = match typed.is_empty() {
+        true => "No service has a canary.\n".to_owned(),
+        false => output::table_with_heading(["Service", "From", "To", "Phase", "Weight", "Reason"], rows),
+    };
+    Ok(View { json: raw, text, has_fault: false })
+}
+
+fn path(service: &str) -> String {
+    format!("{PATH}/{service}")
+}

@@ -1,0 +1,206 @@
+//! Judges the calls of a step. Each bound is a share of bad requests: those that fail, or those above a latency. A clear
+//! excess fails the step at once; one that may be chance keeps the step waiting for more calls.
+
+use weft_model::GoDuration;
+use weft_model::config_entry::ServiceRouter;
+use weft_model::config_entry::canary::{Sample, Step, Summary};
+
+use super::statistics::Proportion;
+use super::{Samples, Situation};
+
+/// The requests that a version needs for a rollback or a comparison, unless `MinRequests` is lower.
+const SAMPLE_MIN: u64 = 20;
+
+/// The evidence that fails a step. It is higher for comparisons, where equal versions are near the bound, and highest
+/// for latency and for recent calls, because slow requests come in bursts and each new window is another chance.
+const CLEAR_FIXED: f64 = 2.7;
+const CLEAR_COMPARED: f64 = 6.0;
+const CLEAR_BURST: f64 = 9.0;
+
+/// Fewer bad requests fail a step only with the evidence [`CLEAR_BURST`].
+const BAD_MIN: f64 = 4.0;
+
+/// Up to this evidence, a difference between the versions does not delay a step.
+const CHANCE: f64 = 1.5;
+
+/// The default bounds of comparisons, in percentage points.
+const ERROR_INCREASE: f64 = 1.0;
+const CLIENT_ERROR_INCREASE: f64 = 10.0;
+
+/// The default ratio of the latencies, and the milliseconds by which the new version may always be slower. With all calls,
+/// it is compared with an earlier window, in which the old version had less load.
+const LATENCY: (f64, f64) = (2.0, 25.0);
+const LATENCY_WITH_ALL_CALLS: (f64, f64) = (4.0, 100.0);
+
+/// These milliseconds for a chosen ratio: Envoy reports whole ones.
+const SLACK: f64 = 2.0;
+
+pub(super) struct Judge<'a> {
+    situation: &'a Situation<'a>,
+    /// Whether a retry means that an attempt has failed. Proxies also count hedged requests as retries.
+    counts_retries: bool,
+}
+
+/// A bound that the new version exceeds.
+struct Excess {
+    text: String,
+    evidence: f64,
+    /// The evidence from which the step fails.
+    clear: f64,
+}
+
+impl<'a> Judge<'a> {
+    pub(super) fn new(situation: &'a Situation<'a>) -> Self {
+        let routes =
+            situation.view.document::<ServiceRouter>(&situation.canary.name).into_iter().flat_map(|it| &it.routes);
+        Self {
+            situation,
+            counts_retries: routes.flat_map(|route| &route.destination).all(|to| to.hedge_after.is_zero()),
+        }
+    }
+
+    /// Why the new version is bad, if the figures show it.
+    pub(super) fn failure(&self) -> Option<String> {
+        let windows = &self.situation.observed.windows;
+        let clear = |samples: &Samples, least: f64| {
+            let mut all = self.excesses(samples).into_iter().filter(|_| self.is_large(&samples.new));
+            all.find(|excess| excess.evidence >= excess.clear.max(least)).map(|excess| excess.text)
+        };
+        clear(&windows.all, 0.0)
+            .or_else(|| Some(format!("in the last seconds, {}", clear(&windows.recent, CLEAR_BURST)?)))
+    }
+
+    /// Why the step cannot pass yet.
+    pub(super) fn doubt(&self) -> Option<String> {
+        let Situation { canary, observed, .. } = self.situation;
+        let (samples, (old, new)) = (&observed.windows.enforced, (&canary.from, &canary.to));
+        if observed.gap.is_some() {
+            return observed.gap.clone();
+        }
+        if samples.new.responses < canary.min_requests() {
+            return Some(format!(
+                "too few requests: {new} has had {} of {}",
+                samples.new.responses,
+                canary.min_requests()
+            ));
+        }
+        // The interval of a report can be a little shorter than its setting.
+        if observed.covered.mul_f64(1.01) < canary.interval() {
+            let covered = GoDuration::from_secs(observed.covered.as_secs());
+            return Some(format!("the reports cover {covered} of {}", GoDuration(canary.interval())));
+        }
+        if canary.needs_comparison() && self.reference(samples).is_none() {
+            return Some(format!(
+                "too few requests: {old} has had {}, which allow no comparison",
+                samples.old.responses
+            ));
+        }
+        if samples.new.finished() == 0.0 && (canary.max_latency.is_some() || canary.max_latency_ratio.is_some()) {
+            return Some(format!("no proxy has reported the latency of {new}"));
+        }
+        self.excesses(samples).into_iter().next().map(|excess| excess.text).or_else(|| self.unanswered(samples))
+    }
+
+    pub(super) fn summaries(&self, samples: &Samples) -> [Summary; 2] {
+        [&samples.old, &samples.new].map(|sample| self.summary(sample))
+    }
+
+    /// The calls to the old version with which the new one is compared: of the same window if it has enough.
+    pub(super) fn reference(&self, samples: &Samples) -> Option<Sample> {
+        let stored = self.situation.canary.progress.iter().map(|progress| progress.reference);
+        std::iter::once(samples.old).chain(stored).find(|sample| self.is_large(sample))
+    }
+
+    fn is_large(&self, sample: &Sample) -> bool {
+        sample.responses >= SAMPLE_MIN.min(self.situation.canary.min_requests())
+    }
+
+    fn summary(&self, sample: &Sample) -> Summary {
+        let retries = if self.counts_retries { sample.retries } else { 0 };
+        let latency = sample.quantile(self.situation.canary.percentile() / 100.0);
+        Summary {
+            // A gRPC stream counts as a response when it begins, and as an error when it ends.
+            requests: sample.responses.max(sample.errors).saturating_add(retries),
+            errors: sample.errors.saturating_add(retries),
+            client_errors: sample.client_errors,
+            latency: latency.map(|millis| (millis * 100.0).round() / 100.0),
+        }
+    }
+
+    fn excesses(&self, samples: &Samples) -> Vec<Excess> {
+        let (mut found, old) = (self.above_fixed_bounds(&samples.new), self.reference(samples));
+        found.extend(old.iter().flat_map(|old| self.above_old_version(old, &samples.new)));
+        found
+    }
+
+    fn above_fixed_bounds(&self, sample: &Sample) -> Vec<Excess> {
+        let (canary, summary) = (self.situation.canary, self.summary(sample));
+        let (name, percentile) = (&canary.to, canary.percentile());
+        let errors = canary.max_error_rate.map(|bound| {
+            let errors = proportion(summary.errors, summary.requests);
+            let text = format!("{name} has {} errors, and the bound is {bound}%", percent(errors));
+            let clear = if errors.bad < BAD_MIN { CLEAR_BURST } else { CLEAR_FIXED };
+            Excess { text, evidence: errors.above(bound / 100.0), clear }
+        });
+        let latency = canary.max_latency.zip(summary.latency).map(|(bound, found)| Excess {
+            text: format!("{name} has a latency of {found:.1}ms at p{percentile}, and the bound is {bound}"),
+            evidence: slower(sample, bound.0.as_secs_f64() * 1000.0).above(1.0 - percentile / 100.0),
+            clear: CLEAR_BURST,
+        });
+        errors.into_iter().chain(latency).filter(|excess| excess.evidence > 0.0).collect()
+    }
+
+    fn above_old_version(&self, old: &Sample, new: &Sample) -> Vec<Excess> {
+        let (canary, summaries) = (self.situation.canary, [old, new].map(|sample| self.summary(sample)));
+        let (from, to) = (&canary.from, &canary.to);
+        let compare = |what: &str, points: f64, bad: fn(Summary) -> u64| {
+            let [old, new] = summaries.map(|summary| proportion(bad(summary), summary.requests));
+            let text = format!("{to} has {} {what}, and {from} has {}", percent(new), percent(old));
+            Excess { text, evidence: new.above_other(old, points / 100.0), clear: CLEAR_COMPARED }
+        };
+        let points = canary.max_error_increase.or(canary.max_error_rate.is_none().then_some(ERROR_INCREASE));
+        let mut found = Vec::from_iter(points.map(|points| compare("errors", points, |it| it.errors)));
+        let points = canary.max_client_error_increase.unwrap_or(CLIENT_ERROR_INCREASE);
+        found.push(compare("responses with 4xx", points, |it| it.client_errors));
+        let has_all = canary.progress.as_ref().is_some_and(|progress| progress.step == Some(Step::ALL));
+        let default = canary.max_latency.is_none().then_some(if has_all { LATENCY_WITH_ALL_CALLS } else { LATENCY });
+        let latency = |percentile: f64| {
+            let (ratio, slack) = canary.max_latency_ratio.map(|ratio| (ratio, SLACK)).or(default)?;
+            let (was, is) = (old.quantile(percentile / 100.0)?, new.quantile(percentile / 100.0)?);
+            let [old, new] = [old, new].map(|sample| slower(sample, (was * ratio).max(was + slack)));
+            Some(Excess {
+                text: format!("{to} has a latency of {is:.1}ms at p{percentile}, and {from} has {was:.1}ms"),
+                evidence: new.above_other(old, 1.0 - percentile / 100.0 - old.share()),
+                clear: CLEAR_BURST,
+            })
+        };
+        found.extend([canary.percentile(), 50.0].into_iter().filter_map(latency));
+        found.retain(|excess| excess.evidence > CHANCE);
+        found
+    }
+
+    /// Requests that hang, or that their callers give up, have neither an error nor a latency.
+    fn unanswered(&self, samples: &Samples) -> Option<String> {
+        let missing =
+            |it: &Sample| proportion(it.attempts.saturating_sub(it.responses).saturating_sub(it.retries), it.attempts);
+        let (old, new) = (missing(&self.reference(samples).unwrap_or_default()), missing(&samples.new));
+        let margin = self.situation.canary.max_error_rate.unwrap_or(ERROR_INCREASE).max(ERROR_INCREASE) / 100.0;
+        // The requests that were on their way at the end of the window are missing, too.
+        let in_flight =
+            samples.new.quantile(0.95).unwrap_or_default() / 1000.0 / self.situation.observed.covered.as_secs_f64();
+        let text = || format!("{} has not answered {} of its requests", self.situation.canary.to, percent(new));
+        (new.bad >= BAD_MIN && new.above(old.share() + margin + in_flight) > CHANCE).then(text)
+    }
+}
+
+fn proportion(bad: u64, all: u64) -> Proportion {
+    Proportion { bad: bad as f64, all: all as f64 }
+}
+
+fn slower(sample: &Sample, millis: f64) -> Proportion {
+    Proportion { bad: sample.slower_than(millis), all: sample.finished() }
+}
+
+fn percent(proportion: Proportion) -> String {
+    format!("{:.1}%", proportion.share() * 100.0)
+}

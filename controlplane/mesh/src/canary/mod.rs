@@ -1,0 +1,253 @@
+//! Decides what a canary does next. Time and figures are inputs, so each server comes to the same decision.
+//!
+//! ```text
+//! entry, Observation, now ─preflight, judge─> Decision ─Transition─> one transaction: entry, splitter, router
+//! ```
+
+mod judge;
+mod preflight;
+#[cfg(test)]
+mod simulation;
+mod statistics;
+#[cfg(test)]
+mod tests;
+mod transition;
+
+use std::collections::BTreeMap;
+use std::ops::AddAssign;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use weft_model::config_entry::canary::{Phase, Progress, Routing, Sample, Step, Summary};
+use weft_model::config_entry::{Canary, Kind};
+use weft_model::intention::DefaultPolicy;
+use weft_model::{Datacenter, GoDuration, Timestamp};
+use weft_state::StateView;
+use weft_state::history::Subject;
+
+use judge::Judge;
+pub use preflight::versions;
+pub use transition::Transition;
+
+/// The calls to both versions in one window.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Samples {
+    pub old: Sample,
+    pub new: Sample,
+}
+
+/// The calls of a step. Those of any window can fail the step; only `enforced` can pass it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Windows {
+    /// Since the weights were written.
+    pub all: Samples,
+    /// Of the last 10 to 20 seconds, so that a long good time does not hide a bad one.
+    pub recent: Samples,
+    /// Of the reports that began after all proxies enforced the weights.
+    pub enforced: Samples,
+}
+
+/// What all datacenters know about a step.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Observation {
+    pub windows: Windows,
+    /// Whether each server that has answered knows that the step is enforced.
+    pub is_counting: bool,
+    /// The longest time that the reports of one proxy in [`Windows::enforced`] cover.
+    pub covered: Duration,
+    /// The healthy instances of the old and the new version in each datacenter.
+    pub healthy: BTreeMap<Datacenter, [usize; 2]>,
+    /// Why the figures prove nothing: the step is not enforced, or reports are missing.
+    pub gap: Option<String>,
+}
+
+/// What the leader does with a canary now.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Decision {
+    /// With what the canary waits for.
+    Wait(String),
+    Change(Transition),
+}
+
+/// What a person can tell a canary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    Pause,
+    Resume,
+    Promote,
+    Abort,
+}
+
+/// A canary with all that a decision about it reads.
+#[derive(Clone, Copy)]
+pub struct Situation<'a> {
+    pub view: &'a StateView<'a>,
+    /// The default intention policy of the server's configuration.
+    pub default: DefaultPolicy,
+    pub canary: &'a Canary,
+    pub observed: &'a Observation,
+    pub now: Timestamp,
+}
+
+impl Situation<'_> {
+    #[must_use]
+    pub fn decide(&self) -> Decision {
+        match self.started() {
+            _ if self.canary.phase().has_ended() => Decision::Wait(String::new()),
+            Some((progress, routing)) => self.decide_step(progress, routing),
+            None => match self.start() {
+                Ok(first) => Decision::Change(first),
+                Err(why) if self.canary.progress.is_none() => Decision::Change(self.to(Phase::Pending, why)),
+                Err(why) if self.is_overdue() => Decision::Change(self.to(Phase::NotStarted, why)),
+                Err(why) => Decision::Wait(why),
+            },
+        }
+    }
+
+    /// The change to the first step.
+    ///
+    /// # Errors
+    /// A check before the first step fails.
+    pub fn start(&self) -> Result<Transition, String> {
+        let reason = preflight::check(self)?;
+        Ok(Transition { step: self.canary.all_steps().first().copied(), ..self.to(Phase::Running, reason) })
+    }
+
+    /// The change that a person asks for; `None` if the canary is in that phase already.
+    ///
+    /// # Errors
+    /// The action does not fit the phase, or would send calls to a version that cannot serve them.
+    pub fn act(&self, action: Action) -> Result<Option<Transition>, String> {
+        let (wanted, verb) = match action {
+            Action::Pause => (Phase::Paused, "paused"),
+            Action::Resume => (Phase::Running, "resumed"),
+            Action::Promote => (Phase::Promoted, "promoted"),
+            Action::Abort if self.started().is_none() => (Phase::NotStarted, "aborted"),
+            Action::Abort => (Phase::RolledBack, "aborted"),
+        };
+        let phase = self.canary.phase();
+        if phase == wanted {
+            return Ok(None);
+        }
+        if !phase.is_active() && wanted != Phase::NotStarted {
+            return Err(format!("it is {phase}, and cannot be {verb}"));
+        }
+        if let Some((_, routing)) = self.started().filter(|_| matches!(action, Action::Promote | Action::Resume)) {
+            preflight::check_instances(self.observed, &routing.new)?;
+        }
+        Ok(Some(self.to(wanted, format!("{verb} on request"))))
+    }
+
+    /// The change in place of one that the cluster has refused, for example because of an invariant.
+    #[must_use]
+    pub fn after_refusal(&self, refused: &Transition, why: &str) -> Option<Transition> {
+        match (self.started(), refused.phase) {
+            (None, _) => Some(self.to(Phase::NotStarted, format!("the first step is refused: {why}"))),
+            (_, Phase::RolledBack) => self.pause(format!("the rollback is refused: {why}")),
+            _ => Some(self.to(Phase::RolledBack, format!("the next step is refused: {why}"))),
+        }
+    }
+
+    /// The figures of the old and the new version in the step so far.
+    #[must_use]
+    pub fn figures(&self) -> Option<[Summary; 2]> {
+        self.canary.phase().is_active().then(|| Judge::new(self).summaries(&self.observed.windows.all))
+    }
+
+    fn decide_step(&self, progress: &Progress, routing: &Routing) -> Decision {
+        let hold = |why: String| self.pause(why.clone()).map_or(Decision::Wait(why), Decision::Change);
+        if let Some(why) = self.foreign_change(progress, routing) {
+            return hold(why);
+        }
+        let roll_back = |why| match self.observed.healthy.values().all(|[old, _]| *old == 0)
+            && self.observed.healthy.values().any(|[_, new]| *new > 0)
+        {
+            true => hold(format!("{} must be rolled back, but {} has no healthy instance", routing.new, routing.old)),
+            false => Decision::Change(self.to(Phase::RolledBack, why)),
+        };
+        let judge = Judge::new(self);
+        if let Some(why) = preflight::check_instances(self.observed, &routing.new).err().or_else(|| judge.failure()) {
+            return roll_back(why);
+        }
+        if progress.phase == Phase::Paused {
+            return Decision::Wait("the weights stay until the canary is resumed, promoted or aborted".to_owned());
+        }
+        match judge.doubt() {
+            Some(why) if self.is_overdue() => {
+                roll_back(format!("the deadline of {} has passed: {why}", GoDuration(self.canary.deadline())))
+            }
+            Some(why) => Decision::Wait(why),
+            None => {
+                let next = self.canary.all_steps().into_iter().find(|step| Some(*step) > progress.step);
+                Decision::Change(Transition {
+                    phase: if next.is_some() { Phase::Running } else { Phase::Promoted },
+                    step: next.or(progress.step),
+                    reason: format!("step {} has passed", progress.step.unwrap_or(Step::ALL)),
+                    figures: Some(judge.summaries(&self.observed.windows.enforced)),
+                })
+            }
+        }
+    }
+
+    /// Says who has changed the routes of the step.
+    fn foreign_change(&self, progress: &Progress, routing: &Routing) -> Option<String> {
+        let (name, router) = (&self.canary.name, self.view.document(&self.canary.name));
+        let kind = if self.view.document(name).is_none_or(|splitter| !routing.has_written(splitter)) {
+            Kind::ServiceSplitter
+        } else if routing.route(self.canary, router, progress.step).as_ref() != router {
+            Kind::ServiceRouter
+        } else {
+            return None;
+        };
+        let subject = Subject::Entry(kind, name.clone());
+        let revision = self.view.state().revisions().find(|revision| revision.subjects().any(|one| *one == subject));
+        let revision = revision.map(|revision| format!(" in revision {}", revision.index)).unwrap_or_default();
+        Some(format!("somebody has changed the {}{revision}, and the canary does not overwrite that", kind.as_str()))
+    }
+
+    /// `None` if the canary is paused for this reason already.
+    fn pause(&self, reason: String) -> Option<Transition> {
+        let is_new = self.canary.progress.as_ref().is_none_or(|progress| progress.status().reason != reason);
+        is_new.then(|| self.to(Phase::Paused, reason))
+    }
+
+    /// A change of the phase within the current step.
+    fn to(&self, phase: Phase, reason: String) -> Transition {
+        let step = self.canary.progress.as_ref().and_then(|progress| progress.step);
+        Transition { phase, step, reason, figures: self.figures() }
+    }
+
+    fn started(&self) -> Option<(&Progress, &Routing)> {
+        let progress = self.canary.progress.as_deref()?;
+        Some((progress, progress.routing.as_ref()?))
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.canary.progress.as_ref().is_some_and(|progress| self.now.since(progress.since) >= self.canary.deadline())
+    }
+}
+
+impl AddAssign<&Self> for Samples {
+    fn add_assign(&mut self, other: &Self) {
+        self.old += &other.old;
+        self.new += &other.new;
+    }
+}
+
+impl AddAssign<&Self> for Windows {
+    fn add_assign(&mut self, other: &Self) {
+        self.all += &other.all;
+        self.recent += &other.recent;
+        self.enforced += &other.enforced;
+    }
+}
+
+impl AddAssign for Observation {
+    fn add_assign(&mut self, other: Self) {
+        self.windows += &other.windows;
+        self.is_counting &= other.is_counting;
+        self.covered = self.covered.max(other.covered);
+        self.healthy.extend(other.healthy);
+        self.gap = self.gap.take().or(other.gap);
+    }
+}

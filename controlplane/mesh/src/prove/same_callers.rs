@@ -1,0 +1,54 @@
+//! Whether one service can take over the calls of another one, for canaries.
+
+use std::collections::BTreeSet;
+
+use weft_model::ServiceName;
+use weft_model::config_entry::Protocol;
+use weft_model::intention::DefaultPolicy;
+use weft_state::StateView;
+
+use super::destination::Destination;
+use super::text;
+use crate::authz::space::{self, Budget};
+use crate::delivery::Router;
+use crate::ports::Basis;
+
+/// Checks that the service `new` decides about the calls for `called` as `old` does. It may admit further callers that have
+/// nothing to do with `called`. The views are those of the states in which each service gets the calls.
+pub(crate) fn same_callers(
+    [before, after]: [&StateView<'_>; 2],
+    default: DefaultPolicy,
+    called: &str,
+    [old, new]: [&ServiceName; 2],
+) -> Result<(), String> {
+    let was = Destination::of(before, default, old, Basis::Registrations);
+    let is = Destination::of(after, default, new, Basis::Registrations);
+    if let Some(port) = was.ports.names().find(|port| is.ports.names().all(|other| other != *port)) {
+        return Err(format!("{new} lacks the port {port} of {old}"));
+    }
+    let declared = Router::new(before).declared().into_iter().filter(|call| call.to == called);
+    let declared: BTreeSet<_> = declared.map(|call| call.from).collect();
+    let (known, mut budget) = (BTreeSet::from_iter(was.callers()), Budget::default());
+    for caller in &known | &is.callers().collect() {
+        let [of_old, of_new] = [&was, &is].map(|destination| destination.policy(&caller, Protocol::Http));
+        let mut difference = |allowing, denying| {
+            let found = space::difference(allowing, denying, &mut budget);
+            let found =
+                found.map_err(|why| format!("it is not known whether {new} admits {caller} as {old} does: {why}"))?;
+            Ok::<_, String>(found.map(|request| text::call(Some(&request))))
+        };
+        if let Some(call) = difference(of_old, of_new)? {
+            return Err(format!(
+                "{new} refuses {caller}, which {old} admits (for example {call}): give {new} the intentions of {old}"
+            ));
+        }
+        if (known.contains(&caller) || declared.contains(&caller.service))
+            && let Some(call) = difference(of_new, of_old)?
+        {
+            return Err(format!(
+                "{new} admits {caller}, which {old} refuses (for example {call}): give {new} the intentions of {old}"
+            ));
+        }
+    }
+    Ok(())
+}

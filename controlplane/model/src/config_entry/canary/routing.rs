@@ -1,0 +1,152 @@
+//! The splitter and the router of a service in each step of its canary. Apply uses these functions when a running canary
+//! is deleted, so another result needs a feature level.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::progress::WHOLE;
+use super::{Canary, Phase, Step};
+use crate::ServiceName;
+use crate::config_entry::{Route, RouteMirror, ServiceRouter, ServiceSplitter, Split, Sticky};
+
+/// The name of the routes that a canary adds.
+const ROUTE: &str = "weft-canary";
+
+/// A service, or one of its subsets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Version {
+    pub service: ServiceName,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subset: Option<String>,
+}
+
+/// The versions of a canary that has started, and the splitter that it has written last.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Routing {
+    pub old: Version,
+    pub new: Version,
+    /// Whether the splitter had a split for the new version before the canary.
+    had_new: bool,
+    written: (Vec<Split>, Option<Sticky>),
+}
+
+impl Version {
+    /// Whether the calls to `target` are calls to this version.
+    #[must_use]
+    pub fn includes(&self, target: &Self) -> bool {
+        self.service == target.service && (self.subset.is_none() || self.subset == target.subset)
+    }
+
+    /// The splits of a splitter that lead to this version, with their positions.
+    pub fn splits<'a>(&'a self, splitter: &'a ServiceSplitter) -> impl Iterator<Item = (usize, &'a Split)> {
+        splitter.splits.iter().enumerate().filter(|(_, split)| {
+            let service = if split.service.is_empty() { &splitter.name } else { &split.service };
+            self.service == **service && self.subset.as_deref().unwrap_or_default() == split.service_subset
+        })
+    }
+
+    /// The fields `Service` and `ServiceSubset` in an entry of the service `own`.
+    fn fields(&self, own: &str) -> (String, String) {
+        let service = if self.service == *own { String::new() } else { self.service.to_string() };
+        (service, self.subset.clone().unwrap_or_default())
+    }
+}
+
+impl fmt::Display for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.subset.as_deref().unwrap_or(self.service.as_str()))
+    }
+}
+
+impl Routing {
+    #[must_use]
+    pub fn new([old, new]: [Version; 2], splitter: Option<&ServiceSplitter>) -> Self {
+        let had_new = splitter.is_some_and(|splitter| new.splits(splitter).next().is_some());
+        Self { old, new, had_new, written: Default::default() }
+    }
+
+    /// Whether a splitter is the one that the canary has written last, apart from `Meta`.
+    #[must_use]
+    pub fn has_written(&self, splitter: &ServiceSplitter) -> bool {
+        splitter.splits == self.written.0 && splitter.sticky == self.written.1
+    }
+
+    /// Divides the weight that both versions have in the splitter `current` for a step, and remembers the result. All other
+    /// splits and fields stay. `None` if the splitter gives neither version any calls.
+    pub fn split(
+        &mut self,
+        name: &str,
+        current: Option<&ServiceSplitter>,
+        phase: Phase,
+        step: Option<Step>,
+    ) -> Option<ServiceSplitter> {
+        let like = |model: &Split, version: &Version, weight| {
+            let (service, service_subset) = version.fields(name);
+            Split { weight, service, service_subset, ..model.clone() }
+        };
+        let mut splitter = current.cloned().unwrap_or_else(|| {
+            let splits = vec![like(&Split::default(), &self.old, 100.0)];
+            ServiceSplitter { name: name.to_owned(), splits, ..ServiceSplitter::default() }
+        });
+        for (missing, other) in [(&self.new, &self.old), (&self.old, &self.new)] {
+            if missing.splits(&splitter).next().is_none() {
+                let (position, added) =
+                    other.splits(&splitter).next().map(|(at, model)| (at + 1, like(model, missing, 0.0)))?;
+                splitter.splits.insert(position, added);
+            }
+        }
+        let [old, new] =
+            [&self.old, &self.new].map(|version| Vec::from_iter(version.splits(&splitter).map(|(at, _)| at)));
+        let both: u32 = old.iter().chain(&new).map(|at| splitter.splits[*at].hundredths()).sum();
+        if both == 0 {
+            return None;
+        }
+        let moved = (both * phase.weight(step)).div_ceil(WHOLE);
+        old.iter().chain(&new).for_each(|at| splitter.splits[*at].weight = 0.0);
+        splitter.splits[old[0]].weight = f64::from(both - moved) / 100.0;
+        splitter.splits[new[0]].weight = f64::from(moved) / 100.0;
+        // A split without a weight would keep its subset from being deleted.
+        if phase == Phase::Promoted {
+            splitter.splits.remove(old[0]);
+        } else if phase == Phase::RolledBack && !self.had_new {
+            splitter.splits.remove(new[0]);
+        }
+        self.written = (splitter.splits.clone(), splitter.sticky.clone());
+        Some(splitter)
+    }
+
+    /// The router `current` with the canary's routes for a step: before each route that leads to the splitter, a copy that
+    /// mirrors its requests, or takes those with the header. `None`: the service needs no router.
+    #[must_use]
+    pub fn route(&self, canary: &Canary, current: Option<&ServiceRouter>, step: Option<Step>) -> Option<ServiceRouter> {
+        let copy = |route: &Route| {
+            let mut route = Route { name: ROUTE.to_owned(), ..route.clone() };
+            let to = route.destination.get_or_insert_default();
+            let is_split = (to.service.is_empty() || to.service == canary.name) && to.service_subset.is_empty();
+            let (service, service_subset) = self.new.fields("");
+            match step.filter(|_| is_split && route.redirect.is_none() && route.respond.is_none())? {
+                Step::Mirror => to.mirror.push(RouteMirror { service, service_subset, percent: canary.mirror }),
+                Step::Header => {
+                    (to.service, to.service_subset) = (service, service_subset);
+                    route
+                        .criteria
+                        .get_or_insert_default()
+                        .http
+                        .get_or_insert_default()
+                        .header
+                        .extend(canary.header.clone());
+                }
+                Step::Weight(_) => return None,
+            }
+            Some(route)
+        };
+        let own = current.iter().flat_map(|router| &router.routes).filter(|route| route.name != ROUTE);
+        let routes =
+            own.flat_map(|route| copy(route).into_iter().chain([route.clone()])).chain(copy(&Route::default()));
+        let meta = current.map(|router| router.meta.clone()).unwrap_or_default();
+        let router = ServiceRouter { name: canary.name.clone(), routes: routes.collect(), meta };
+        (!router.routes.is_empty() || !router.meta.is_empty() || current == Some(&router)).then_some(router)
+    }
+}

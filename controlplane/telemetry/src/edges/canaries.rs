@@ -1,0 +1,196 @@
+//! Counts the calls to both versions in the running steps of canaries. A server learns of a step from the first question
+//! about it, and forgets the step when the questions end. Only this server's clock is used. Without IO.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use weft_api::canary::{RUNNING_MAX, Reporter, StepCounts, StepQuestion};
+use weft_mesh::ProxyId;
+use weft_mesh::canary::{Samples, Windows};
+use weft_model::config_entry::canary::{Sample, Version};
+use weft_model::{ServiceName, Timestamp};
+
+use super::counts::Count;
+use super::report::ClusterReport;
+
+/// How long a step is kept without a question. An election must fit in.
+const KEPT: Duration = Duration::from_secs(60);
+
+/// The recent calls are those of the current period and of the one before it.
+const PERIOD: Duration = Duration::from_secs(10);
+
+/// The number of proxies for which a step notices missing reports.
+const REPORTERS_MAX: usize = 20_000;
+
+/// The steps by the name of their canary and their beginning.
+#[derive(Default)]
+pub(super) struct Steps(BTreeMap<(ServiceName, Timestamp), Step>);
+
+struct Step {
+    versions: [Version; 2],
+    asked: Timestamp,
+    /// Reports that begin earlier may have calls from before the canary.
+    judged_from: Timestamp,
+    enforced_at: Option<Timestamp>,
+    /// `recent` has only the current period.
+    windows: Windows,
+    period_start: Timestamp,
+    former_period: Samples,
+    /// The proxies that have called a version, each with the time of its last report.
+    reporters: BTreeMap<ProxyId, (Reporter, Timestamp)>,
+}
+
+impl Steps {
+    /// `last_call` tells when a version was called last.
+    pub(super) fn answer(
+        &mut self,
+        question: &StepQuestion,
+        last_call: impl FnOnce(&Version) -> Option<Timestamp>,
+        now: Timestamp,
+    ) -> Result<StepCounts, String> {
+        let key = (question.canary.clone(), question.since);
+        if !self.0.contains_key(&key) {
+            self.0.retain(|(name, since), step| step.is_kept(now) && (*name != key.0 || *since > key.1));
+            if self.0.len() >= 4 * RUNNING_MAX {
+                return Err("too many canaries are running".to_owned());
+            }
+        }
+        let step = self.0.entry(key).or_insert_with(|| {
+            let was_called = !question.follows_step && last_call(&question.versions[1]) > Some(now.minus(KEPT));
+            Step {
+                versions: question.versions.clone(),
+                asked: now,
+                judged_from: if was_called { now } else { Timestamp::default() },
+                enforced_at: None,
+                windows: Windows::default(),
+                period_start: now,
+                former_period: Samples::default(),
+                reporters: BTreeMap::new(),
+            }
+        });
+        step.asked = now;
+        step.enforced_at = step.enforced_at.or(question.is_enforced.then_some(now));
+        let mut windows = step.windows;
+        windows.recent += &step.former_period;
+        let reporter =
+            |(reporter, heard): &(Reporter, Timestamp)| Reporter { silence: now.since(*heard), ..reporter.clone() };
+        let reporters = step.reporters.values().map(reporter).collect();
+        Ok(StepCounts { windows, is_counting: step.enforced_at.is_some(), reporters })
+    }
+
+    /// Adds a report that has arrived now. `is_allowed` tells whether its proxy may call a service.
+    pub(super) fn record(
+        &mut self,
+        (proxy, interval): (&ProxyId, Duration),
+        clusters: &[(Version, &ClusterReport)],
+        is_allowed: impl Fn(&ServiceName) -> bool,
+        now: Timestamp,
+    ) {
+        self.0.retain(|_, step| step.is_kept(now));
+        for step in self.0.values_mut() {
+            let [old, new] = step.versions.each_ref().map(|version| {
+                let mut sum = Sample::default();
+                clusters.iter().filter(|(target, _)| version.includes(target)).for_each(|(_, one)| sum += &sample(one));
+                sum
+            });
+            let samples = Samples { old, new };
+            if step.reporters.contains_key(proxy)
+                || (samples != Samples::default() && is_allowed(&step.versions[0].service))
+            {
+                step.add((proxy, interval), &samples, now);
+            }
+        }
+    }
+}
+
+impl Step {
+    fn is_kept(&self, now: Timestamp) -> bool {
+        now.since(self.asked) < KEPT
+    }
+
+    fn add(&mut self, (proxy, interval): (&ProxyId, Duration), samples: &Samples, now: Timestamp) {
+        let start = now.minus(interval);
+        if now.since(self.period_start) >= PERIOD {
+            (self.former_period, self.period_start) = (std::mem::take(&mut self.windows.recent), now);
+        }
+        if start >= self.judged_from {
+            self.windows.all += samples;
+            self.windows.recent += samples;
+        }
+        let former = self.reporters.get(proxy).map(|(reporter, _)| reporter.covered);
+        let mut covered = former.unwrap_or_default();
+        if self.enforced_at.is_some_and(|at| start >= at) {
+            self.windows.enforced += samples;
+            covered += interval;
+        }
+        if former.is_some() || self.reporters.len() < REPORTERS_MAX {
+            let ProxyId { node, id } = proxy.clone();
+            let reporter = Reporter { node, id, interval, covered, silence: Duration::ZERO };
+            self.reporters.insert(proxy.clone(), (reporter, now));
+        }
+    }
+}
+
+fn sample(cluster: &ClusterReport) -> Sample {
+    let counts = &cluster.counts;
+    Sample {
+        responses: counts[Count::Requests],
+        attempts: cluster.attempts,
+        retries: counts[Count::Retries],
+        errors: counts[Count::Errors],
+        client_errors: counts[Count::ClientErrors],
+        ..Sample::timed(counts.buckets(), cluster.mean_ms)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn at(second: u64) -> Timestamp {
+        Timestamp::default().plus(Duration::from_secs(1000 + second))
+    }
+
+    fn question(is_enforced: bool) -> StepQuestion {
+        let versions = ["v1", "v2"].map(|subset| Version { service: "api".into(), subset: Some(subset.to_owned()) });
+        StepQuestion { canary: "api".into(), since: at(0), versions, follows_step: false, is_enforced }
+    }
+
+    /// Reports requests to the new version in the five seconds before `second`.
+    fn report(steps: &mut Steps, proxy: &str, requests: u64, second: u64) {
+        let mut cluster = ClusterReport::default();
+        cluster.counts.count(Count::Requests, requests);
+        let ([_, new], id) = (question(false).versions, ProxyId { node: "n".into(), id: proxy.into() });
+        steps.record((&id, Duration::from_secs(5)), &[(new, &cluster)], |_| proxy != "denied", at(second));
+    }
+
+    #[test]
+    fn a_step_counts_only_reports_that_begin_after_its_enforcement() {
+        for (last_call, all) in [(None, 111), (Some(at(0)), 110)] {
+            let mut steps = Steps::default();
+            steps.answer(&question(false), |_| last_call, at(0)).unwrap();
+            report(&mut steps, "web", 1, 3);
+            steps.answer(&question(true), |_| None, at(6)).unwrap();
+            report(&mut steps, "web", 10, 8);
+            report(&mut steps, "web", 100, 13);
+            report(&mut steps, "denied", 1000, 13);
+            report(&mut steps, "idle", 0, 13);
+            let StepCounts { windows, reporters, .. } = steps.answer(&question(false), |_| None, at(15)).unwrap();
+            assert_eq!((windows.all.new.responses, windows.enforced.new.responses), (all, 100));
+            let times: Vec<_> = reporters.iter().map(|one| (one.covered.as_secs(), one.silence.as_secs())).collect();
+            assert_eq!(times, [(5, 2)]);
+        }
+    }
+
+    #[test]
+    fn old_calls_leave_the_recent_window_and_a_step_without_questions_is_dropped() {
+        let mut steps = Steps::default();
+        steps.answer(&question(true), |_| None, at(0)).unwrap();
+        (1..=10).for_each(|number| report(&mut steps, "web", 1, 5 * number));
+        let windows = steps.answer(&question(true), |_| None, at(50)).unwrap().windows;
+        assert_eq!((windows.all.new.responses, windows.recent.new.responses), (10, 3));
+        report(&mut steps, "web", 1, 110);
+        assert!(steps.0.is_empty());
+    }
+}
