@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use weft_model::config_entry::{ConfigEntry, Kind, MESH_NAME, PROXY_DEFAULTS_NAME};
+use weft_model::config_entry::canary::Status;
+use weft_model::config_entry::{Canary, ConfigEntry, Kind, MESH_NAME, PROXY_DEFAULTS_NAME};
 
 use crate::kubernetes::text;
 use crate::names::{CLUSTER_META, SOURCE_META};
@@ -103,6 +104,16 @@ impl<'a> Entries<'a> {
     /// The stored entry, if the controller must leave it as it is.
     fn fixed(&self, key: &EntryKey) -> Option<&StoredEntry> {
         self.stored.get(key).filter(|stored| stored.source.is_none() || self.frozen.contains(key))
+    }
+
+    /// The status of a canary. It is pending until the servers have these settings, so that a former result does not count.
+    pub(super) fn canary_status(&self, wanted: &Canary) -> Status {
+        let stored = self.stored.get(&(Kind::Canary, wanted.name.clone())).and_then(|stored| stored.document.as_ref());
+        let is_wanted = |document: &&Value| {
+            ConfigEntry::decode((*document).clone())
+                .is_ok_and(|it| it.document().is_some_and(|it| wanted.has_settings_of(it)))
+        };
+        stored.filter(is_wanted).and_then(|it| serde_json::from_value(it["Status"].clone()).ok()).unwrap_or_default()
     }
 
     /// Keeps those stored entries of a resource for which `stays` holds.

@@ -39,6 +39,7 @@ pub(crate) const CUSTOM_KINDS: &[CustomKind] = &[
     custom(Kind::ExportedServices, "ExportedServices", "exportedservices"),
     custom(Kind::JwtProvider, "JWTProvider", "jwtproviders"),
     custom(Kind::Invariant, "Invariant", "invariants"),
+    custom(Kind::Canary, "Canary", "canaries"),
 ];
 
 impl CustomKind {

@@ -34,7 +34,7 @@ fn pairs(owners: &Owners) -> impl Iterator<Item = (&str, String)> {
 /// Gives each name of a service the entries that only its other name has.
 pub(super) fn copy_entries(owners: &Owners, entries: &mut Entries<'_>) {
     for (former, new) in pairs(owners) {
-        for kind in KINDS.iter().map(|row| row.kind).filter(|kind| kind.is_of_service()) {
+        for kind in KINDS.iter().map(|row| row.kind).filter(|kind| kind.is_of_service() && *kind != Kind::Canary) {
             copy(entries, kind, former, &new);
             copy(entries, kind, &new, former);
         }

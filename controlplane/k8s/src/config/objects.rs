@@ -1,12 +1,14 @@
 //! Writes what a plan means for Kubernetes: the pods of Gateways, and the status and the finalizers of each object.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::conditions::Fault;
+use super::resources::Planned;
 use super::{Outcome, Plan, Update};
 use crate::controller::Context;
 use crate::gateway_api::Deployed;
@@ -16,10 +18,14 @@ use crate::kubernetes::writes::Writes;
 use crate::kubernetes::{Key, Kubernetes, Resource};
 use crate::report::Problem;
 
+/// How often the status of a canary is read until the canary has ended.
+const CANARY_PAUSE: Duration = Duration::from_secs(3);
+
 #[derive(Default)]
 pub(super) struct Objects {
     deployments: Writes<Key, Option<Fault>>,
     updates: Writes<(Resource, Key), ()>,
+    next_status: Option<Instant>,
 }
 
 impl Objects {
@@ -31,6 +37,7 @@ impl Objects {
         refused: &BTreeMap<String, String>,
     ) -> Vec<Problem> {
         self.deployments.run(plan.gateway_api.deployments(&context.kubernetes, &context.settings)).await;
+        self.next_status = plan.resources.iter().any(Planned::is_progressing).then(|| Instant::now() + CANARY_PAUSE);
         let (deployed, unknown) = self.deployed();
         let now = format!("{:.0}", jiff::Timestamp::now());
         let (mut problems, mut changed, mut writes) = (Vec::new(), Vec::new(), Vec::new());
@@ -68,9 +75,14 @@ impl Objects {
         (faults, unknown)
     }
 
-    /// When writes that have failed or still run need another round, but at the `latest`.
+    /// When canaries, or writes that have failed or still run, need another round, but at the `latest`.
     pub(super) fn next_round(&self, latest: Instant) -> Instant {
-        self.deployments.next_round().into_iter().chain(self.updates.next_round()).fold(latest, Instant::min)
+        self.deployments
+            .next_round()
+            .into_iter()
+            .chain(self.updates.next_round())
+            .chain(self.next_status)
+            .fold(latest, Instant::min)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use weft_model::config_entry::canary::{Phase, Status};
 use weft_model::config_entry::{
     ConfigEntry, Kind, MESH_NAME, ProxyDefaults, ServiceDefaults, ServiceIntentions, TerminatingGateway,
 };
@@ -34,6 +35,7 @@ pub(crate) struct Planned {
     /// The settings of the entry that have no effect.
     notices: Vec<String>,
     is_permissive: bool,
+    canary: Option<Status>,
 }
 
 /// Adds the entries of all resources.
@@ -62,6 +64,8 @@ pub(super) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
             }
             let valid = entry.as_ref().and_then(|entry| entry.as_ref().ok());
             let (notices, is_permissive) = (valid.map(notices).unwrap_or_default(), valid.is_some_and(is_permissive));
+            let canary = (kind.entry == Kind::Canary)
+                .then(|| valid.and_then(ConfigEntry::document).map(|it| entries.canary_status(it)).unwrap_or_default());
             if let Some((entry, former)) = valid.and_then(|it| Some((it, former_name(settings, cluster, object, it)?)))
             {
                 // As before the move, an older resource or somebody else may have this entry.
@@ -78,6 +82,7 @@ pub(super) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
                 fault,
                 notices,
                 is_permissive,
+                canary,
             });
         }
     }
@@ -132,7 +137,8 @@ fn owned_entry(
 
 fn check_owner(settings: &Settings, cluster: &Cluster, object: &Object, entry: &ConfigEntry) -> Result<(), String> {
     // A discovery chain that leads to an entry of the controller would keep it from being deleted.
-    let is_in_chain = matches!(entry.kind(), Kind::ServiceRouter | Kind::ServiceSplitter | Kind::ServiceResolver);
+    let is_in_chain =
+        matches!(entry.kind(), Kind::ServiceRouter | Kind::ServiceSplitter | Kind::ServiceResolver | Kind::Canary);
     let fields = is_in_chain.then(|| entry.serialize_document(serde_json::value::Serializer).ok()).flatten();
     let reserved = fields.iter().flat_map(mentions).filter(|name| settings.is_reserved(name)).map(Subject::Service);
     reserved.chain(Subject::of_entry(entry)).try_for_each(|it| cluster.owners.check(settings, object.namespace(), &it))
@@ -190,6 +196,11 @@ fn add(
 }
 
 impl Planned {
+    /// Whether the servers will change the status of the resource by themselves.
+    pub(super) fn is_progressing(&self) -> bool {
+        self.fault.is_none() && self.canary.as_ref().is_some_and(|status| !status.phase.has_ended())
+    }
+
     /// The settings of the resource that have no effect, although its entry is written.
     pub(super) fn problems(&self, entries: &Entries<'_>) -> Vec<Problem> {
         let unallowed = (self.is_permissive && !entries.allows_permissive()).then_some(
@@ -216,16 +227,33 @@ impl Planned {
         let fault = self.fault.clone().or(refusal);
         let conditions = Conditions { object, former: &object.status["conditions"], now: outcome.now };
         let is_gone = object.is_being_deleted() && fault.is_none();
+        let synced = conditions.unless("Synced", fault.as_ref());
+        let status = match &self.canary {
+            _ if is_gone => Value::Null,
+            Some(canary) => {
+                let promoted = conditions.unless("Promoted", not_promoted(canary).as_ref());
+                json!({"conditions": [synced, promoted], "phase": canary.phase, "step": canary.step})
+            }
+            None => json!({"conditions": [synced]}),
+        };
         Update {
             resource: self.resource,
             object: Arc::clone(&self.object),
-            status: if is_gone {
-                Value::Null
-            } else {
-                json!({"conditions": [conditions.unless("Synced", fault.as_ref())]})
-            },
+            status,
             finalizers: Some(finalizers),
             faults: fault.into_iter().collect(),
         }
     }
+}
+
+fn not_promoted(canary: &Status) -> Option<Fault> {
+    let reason = match canary.phase {
+        Phase::Promoted => return None,
+        Phase::Pending => "Pending",
+        Phase::Running => "Running",
+        Phase::Paused => "Paused",
+        Phase::RolledBack => "RolledBack",
+        Phase::NotStarted => "NotStarted",
+    };
+    Some(Fault::new(reason, &canary.reason))
 }

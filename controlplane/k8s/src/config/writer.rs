@@ -44,13 +44,21 @@ impl Writer {
     pub(super) async fn read(&self) -> Result<Stored, Error> {
         let mut stored = Stored::new();
         for kind in kinds() {
-            for document in self.servers.get::<Vec<Value>>(&format!("/v1/config/{}", kind.as_str())).await? {
+            for document in self.list::<Value>(kind).await? {
                 let name =
                     if kind == Kind::Mesh { weft_model::config_entry::MESH_NAME } else { text(&document["Name"]) };
                 stored.insert((kind, name.to_owned()), StoredEntry::read(&document, &self.owner));
             }
         }
         Ok(stored)
+    }
+
+    /// Servers that are older than the controller have no entries of the kinds that they do not know.
+    async fn list<T: serde::de::DeserializeOwned>(&self, kind: Kind) -> Result<Vec<T>, Error> {
+        match self.servers.get(&format!("/v1/config/{}", kind.as_str())).await {
+            Err(Error::Status { text, .. }) if text.starts_with("invalid config entry kind") => Ok(Vec::new()),
+            listed => listed,
+        }
     }
 
     /// The sorted modify indexes of all entries. Each write and each deletion changes this list.
@@ -63,7 +71,7 @@ impl Writer {
         }
         let mut all = Vec::new();
         for kind in kinds() {
-            let rows = self.servers.get::<Vec<Row>>(&format!("/v1/config/{}", kind.as_str())).await?;
+            let rows = self.list::<Row>(kind).await?;
             all.extend(rows.into_iter().map(|row| row.modify_index));
         }
         all.sort_unstable();

@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
+use weft_model::config_entry::Kind;
 
 use crate::config::kinds::{CUSTOM_KINDS, CustomKind, GROUP};
 use crate::kubernetes::rights::rights;
@@ -29,9 +30,17 @@ fn definition(kind: &CustomKind) -> Value {
         "type": string, "status": string, "reason": string, "message": string, "lastTransitionTime": string,
         "observedGeneration": {"type": "integer"},
     }});
-    let status = json!({"type": "object", "properties": {"conditions": {"type": "array", "items": condition}}});
+    let mut status = json!({"type": "object", "properties": {"conditions": {"type": "array", "items": condition}}});
     let column = |name: &str, field: &str| json!({"name": name, "type": "string", "jsonPath": format!(".status.conditions[0].{field}")});
     let age = json!({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"});
+    let mut columns = vec![column("Synced", "status"), column("Reason", "reason")];
+    if kind.entry == Kind::Canary {
+        for (name, field) in [("Phase", "phase"), ("Step", "step")] {
+            status["properties"][field] = string.clone();
+            columns.push(json!({"name": name, "type": "string", "jsonPath": format!(".status.{field}")}));
+        }
+    }
+    columns.push(age);
     json!({
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
@@ -43,7 +52,7 @@ fn definition(kind: &CustomKind) -> Value {
             "names": {"kind": resource.kind, "plural": resource.plural, "singular": resource.kind.to_lowercase(), "categories": ["weft"]},
             "versions": [{
                 "name": resource.version, "served": true, "storage": true, "subresources": {"status": {}},
-                "additionalPrinterColumns": [column("Synced", "status"), column("Reason", "reason"), age],
+                "additionalPrinterColumns": columns,
                 "schema": {"openAPIV3Schema": {"type": "object", "properties": {"spec": spec, "status": status}}},
             }],
         },

@@ -29,6 +29,9 @@ async fn every_kind_is_validated_written_and_deleted() {
     assert_eq!(intentions["Sources"][0]["Permissions"][0]["HTTP"]["PathPrefix"], "/v1");
     assert_eq!(read("service-resolver/api").await.unwrap()["Subsets"]["v1"]["Filter"], "Service.Meta.version == v1");
     assert_eq!(read("proxy-defaults/global").await.unwrap()["Config"]["local_connect_timeout_ms"], 2000);
+    let status =
+        weft.get("canary/cart", "{.status.phase} {.status.conditions[1].status} {.status.conditions[1].message}");
+    until_prints(&status, "not-started False cart is neither a subset").await;
 
     for (spec, error) in [
         ("{splits: [{weight: 60}]}", "the sum of all split weights must be 100"),

@@ -86,3 +86,8 @@ kind: Invariant
 metadata: {name: private}
 spec:
   never: [{from: public, to: api}]
+---
+apiVersion: weft.internal/v1alpha1
+kind: Canary
+metadata: {name: cart}
+spec: {from: cart, to: cart-next, steps: [20, 50.5], interval: 1s, deadline: 2s, maxErrorRate: 5}
