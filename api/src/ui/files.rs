@@ -35,6 +35,7 @@ pub(super) const FILES: &[(&str, &[u8])] = files! {
     "pages/services.js",
     "pages/topology.js",
     "parts/change.js",
+    "parts/canary.js",
     "parts/charts.js",
     "parts/checks.js",
     "parts/controls.js",

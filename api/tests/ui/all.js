@@ -4,6 +4,7 @@ import { browser } from './support/browser.js';
 import { startAgent, stopAll } from './support/processes.js';
 import { startShop } from './support/shop.js';
 import { access } from './access.js';
+import { canary } from './canary.js';
 import { editors } from './editors.js';
 import { federation } from './federation.js';
 import { functions } from './functions.js';
@@ -25,6 +26,7 @@ describe('the web UI', () => {
   describe('large meshes', () => large(plain));
   // The live tests mostly wait, so the others run meanwhile.
   describe('real agents', { concurrency: true }, () => {
+    describe('canary', canary);
     describe('live', { concurrency: 1 }, live);
     describe('federation', federation);
     describe('gateway', gateway);

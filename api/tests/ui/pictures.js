@@ -5,11 +5,17 @@ import { fileURLToPath } from 'node:url';
 import { startMesh } from './federation.js';
 import { WIDE, browser, press, shows, visit, withTab } from './support/browser.js';
 import { stopAll } from './support/processes.js';
+import { startRelease } from './support/release.js';
 import { PAGES, startShop } from './support/shop.js';
 
 const { agent } = await startShop({ pace: 1 });
 const { dc1 } = await startMesh(agent.token);
-await sleep(320_000);
+const release = await startRelease();
+await sleep(150_000);
+await release.start({ Steps: [5, 20, 50, 100], Interval: '40s' });
+await sleep(110_000);
+release.breakNewVersion();
+await sleep(60_000);
 
 async function shootAll(tab) {
   const shoot = async (name) => {
@@ -40,7 +46,10 @@ async function shootAll(tab) {
   await tab.goto(`${dc1.origin}/ui/dc1/datacenters`);
   await shows(tab, 'mutual');
   await shoot('federation');
+  await tab.goto(`${release.agent.origin}/ui/dc1/services/api/canary`);
+  await shows(tab, 'rolled back');
+  await shoot('canary');
 }
-await withTab(agent, shootAll, { agents: [agent, dc1] });
+await withTab(agent, shootAll, { agents: [agent, dc1, release.agent] });
 stopAll();
 await browser.close();

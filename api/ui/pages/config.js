@@ -23,6 +23,7 @@ export const KINDS = new Map([
   ['service-router', 'service'],
   ['service-splitter', 'service'],
   ['service-resolver', 'service'],
+  ['canary', 'service'],
   ['ingress-gateway', 'mesh'],
   ['terminating-gateway', 'mesh'],
   ['api-gateway', 'mesh'],

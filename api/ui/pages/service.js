@@ -4,6 +4,7 @@ import * as endpoints from '../endpoints.js';
 import { clock, json, ruleName, spiffeId, withWildcards } from '../format.js';
 import { html, nothing } from '../lit.js';
 import { around } from '../mesh.js';
+import { canaryNote, canaryTab } from '../parts/canary.js';
 import { signals } from '../parts/charts.js';
 import { checkTable, checksMark } from '../parts/checks.js';
 import { facts, section, tabs } from '../parts/controls.js';
@@ -22,6 +23,7 @@ import {
   currentWindow,
   missingFigures,
   readMesh,
+  subsetTable,
   windowChoice,
   windowText,
 } from '../parts/traffic.js';
@@ -36,6 +38,7 @@ const TABS = [
   ['instances', 'Instances', instances],
   ['intentions', 'Intentions', intentions],
   ['routing', 'Configuration', configuration],
+  ['canary', 'Canary', canaryTab],
   ['tap', 'Live requests', (name) => ({ body: tapView(name), commands: [weft('tap', name)] })],
 ];
 /** Consul's tabs whose content is on another tab here. */
@@ -89,7 +92,7 @@ function traffic(name) {
     };
     const recent = endpoints.refusals({ window: currentWindow(), service: name }).value?.Recent ?? [];
     return html`
-      ${missingFigures(edges)} ${edges.value ? silence(own) : nothing}
+      ${canaryNote(name)} ${missingFigures(edges)} ${edges.value ? silence(own) : nothing}
       ${own.row?.Mesh && own.row.Protocol === 'tcp' ? note('', html`<p>${TCP_NOTE}</p>`) : nothing}
       ${
         edges.value
@@ -100,6 +103,7 @@ function traffic(name) {
             )
           : nothing
       }
+      ${own.figures?.Subsets ? section('Subsets', subsetTable(own.figures.Subsets), windowText()) : nothing}
       ${
         near.calls.length
           ? section(

@@ -70,6 +70,12 @@ export function figureColumns(figuresOf) {
   ];
 }
 
+/** @param {Record<string, any>} subsets the figures of each subset of a service */
+export function subsetTable(subsets) {
+  const columns = [textColumn('Subset', ([name]) => name), ...figureColumns(([, figures]) => figures)];
+  return table('Subsets', columns, Object.entries(subsets));
+}
+
 /**
  * @param {string} label
  * @param {import('../mesh.js').Call[]} calls
