@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # The demo: two services communicate through their sidecars with mutual TLS, intentions deny and allow the calls, a second
-# instance joins, and a wrong rule is rolled back. The script checks every step and then runs until Ctrl-C. With --once it
-# exits instead, with code 0 if all steps succeeded. It removes its processes and files at the end.
+# instance joins, a wrong rule is rolled back, and a canary takes a bad release back. The script checks every step and
+# then runs until Ctrl-C. With --once it exits instead, with code 0 if all steps succeeded.
+# It removes its processes and files at the end.
 #
 #   web ──> sidecar of web ══ mutual TLS ══> sidecar of api ──> api    both sidecars <── xDS ── weft agent
 #
@@ -21,7 +22,7 @@ answers() { [[ $(ask) == *"$1"* ]]; }
 call() { color 2 "\$ curl http://127.0.0.1:$web_port/" && ask; }
 
 read -r http grpc dns server web_port web_public web_admin api_local \
-    api1_port api1_public api1_admin api2_port api2_public api2_admin < <(free_ports 14)
+    api1_port api1_public api1_admin api2_port api2_public api2_admin api3_port api3_public api3_admin < <(free_ports 17)
 export WEFT_HTTP_ADDR=127.0.0.1:$http WEFT_GRPC_ADDR=127.0.0.1:$grpc
 
 sidecar() { # SERVICE_ID ADMIN_PORT
@@ -34,12 +35,13 @@ sidecar() { # SERVICE_ID ADMIN_PORT
     start "$proxy-$1" "$weft" connect "$proxy" --sidecar-for "$1" --admin-bind "127.0.0.1:$2" "${own[@]}"
 }
 
-api_file() { # ID PORT PUBLIC_PORT
+api_file() { # ID PORT PUBLIC_PORT VERSION
     cat >"$work/$1.hcl" <<HCL
 service {
   name = "api"
   id   = "$1"
   port = $2
+  meta = { version = "$4" }
   check {
     ttl    = "24h"
     status = "passing"
@@ -75,8 +77,18 @@ kind     = "service-defaults"
 name     = "api"
 protocol = "http"
 HCL
-api_file api-1 "$api1_port" "$api1_public"
-api_file api-2 "$api2_port" "$api2_public"
+cat >"$work/versions.hcl" <<HCL
+kind           = "service-resolver"
+name           = "api"
+default_subset = "v1"
+subsets = {
+  v1 = { filter = "Service.Meta.version == v1" }
+  v2 = { filter = "Service.Meta.version == v2" }
+}
+HCL
+api_file api-1 "$api1_port" "$api1_public" v1
+api_file api-2 "$api2_port" "$api2_public" v1
+api_file api-3 "$api3_port" "$api3_public" v2
 
 step "one agent: registry, certificate authority, intentions, xDS"
 color 2 "\$ weft agent --dev"
@@ -142,6 +154,24 @@ show "$weft" rollback "${BASH_REMATCH[1]}" --wait || fail "the rollback is not i
 answers "hello from api-" || fail "the first call after the rollback is denied"
 show "$weft" history api || fail "the history cannot be read"
 held "the first call after the rollback is allowed"
+
+step "a bad release: v2 fails every fifth request, and its canary takes it back"
+show "$weft" config write --wait "$work/versions.hcl" || fail "the subsets were refused"
+start api-3 python3 "$here/api.py" api-3 "$api3_port" 5
+show "$weft" services register "$work/api-3.hcl" || fail "the service was refused"
+sidecar api-3 "$api3_admin"
+v2_is_healthy() { [[ $(curl -sS "http://$WEFT_HTTP_ADDR/v1/health/connect/api?passing") == *api-3-sidecar-proxy* ]]; }
+eventually 30 "v2 does not become healthy" v2_is_healthy
+start calls curl -sS --parallel --parallel-max 4 "http://127.0.0.1:$api_local/[1-100000]"
+code=0
+show "$weft" canary start api --from v1 --to v2 --steps 20,50,100 --interval 10s --max-error-rate 5 --min-requests 20 \
+    --deadline 60s --wait || code=$?
+kill "${pids[-1]}" 2>/dev/null || true
+unset 'pids[-1]'
+[[ $code = 2 && $("$weft" canary status) == *"rolled back"*"errors"* ]] || fail "v2 was not rolled back for its errors"
+show "$weft" stat api || true
+for _ in {1..20}; do [[ $(ask) == *"200 hello from api-"[12] ]] || fail "v2 still gets calls"; done
+held "v1 gets all calls again; the curves are at http://$WEFT_HTTP_ADDR/ui/dc1/services/api/canary"
 
 passed=true
 step "all steps succeeded"
