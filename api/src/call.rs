@@ -197,7 +197,8 @@ impl Call {
             .map_err(|error| ApiError::failed(error.to_string()))?;
         let (area, begun) = (metrics::area(&command), Instant::now());
         let subjects = notice::subjects(&command);
-        let before = (!crate::enforced::topics(&command).is_empty()).then(|| self.host.store.current());
+        let topics = crate::enforced::topics(&command);
+        let before = (!topics.is_empty()).then(|| self.host.store.current());
         let span = self.span.and_then(|parent| self.host.metrics.spans.of_command(parent, command.kind()));
         let outcome = self.propose_proven(command, self.overrides()?).await;
         self.host.metrics.write(area, begun.elapsed());
@@ -221,6 +222,7 @@ impl Call {
             pool::run(notice::queue(self, &subjects), || self.notices.review(self, &subjects)).await;
         }
         if let Some(before) = before.filter(|_| notice::took_effect(&reply)) {
+            Box::pin(crate::grants::review(self, &before, &topics)).await;
             self.notices.add_closed_connections(self, before).await;
         }
         Ok(reply)

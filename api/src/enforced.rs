@@ -19,7 +19,6 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::command::IntentionKey;
-use weft_model::config_entry::Kind;
 use weft_model::feature::NAMESPACES;
 use weft_model::feature::REVISIONS;
 use weft_model::names::{ALL, WILDCARD};
@@ -137,15 +136,19 @@ impl Written {
     }
 
     /// The services whose intentions the write names. The default policy stands for all services.
-    #[allow(clippy::wildcard_enum_match_arm, reason = "the other topics do not decide who may call")]
     fn guarded_services(&self) -> Vec<ServiceName> {
-        let service = |topic: &Topic| match topic {
-            Topic::Intentions(service) => Some(service.clone()),
-            Topic::ConfigEntry(Kind::ServiceIntentions, service) => Some(service.as_str().into()),
-            Topic::DefaultPolicy => Some(WILDCARD.into()),
-            _ => None,
-        };
-        self.topics.iter().filter_map(service).collect()
+        self.topics.iter().filter_map(guarded_service).collect()
+    }
+}
+
+/// The service whose callers a topic decides about.
+#[allow(clippy::wildcard_enum_match_arm, reason = "the other topics do not decide who may call")]
+pub(crate) fn guarded_service(topic: &Topic) -> Option<ServiceName> {
+    match topic {
+        Topic::Intentions(service) => Some(service.clone()),
+        Topic::ConfigEntry(kind, name) => kind.destination(name),
+        Topic::DefaultPolicy => Some(WILDCARD.into()),
+        _ => None,
     }
 }
 

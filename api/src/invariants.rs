@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use weft_mesh::prove::{self, Breach, Proof};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
-use weft_model::config_entry::{Assertion, AssertionMode, Invariant, Kind};
+use weft_model::config_entry::{Assertion, AssertionMode, Grant, Invariant, Kind};
 use weft_model::feature::CONDITIONS;
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::WILDCARD;
@@ -162,7 +162,12 @@ fn refusal(
     let assertion = entry.as_ref().and_then(|entry| entry.value.document::<Invariant>()?.assertions().nth(*position));
     let reads_entry = Kind::Invariant.permission(name, AccessLevel::Read).is_none_or(|need| allows(&need));
     let Some(assertion) = assertion.filter(|assertion| reads_entry && may_prove(view, *assertion, allows)) else {
-        return format!("{summary}; the details need mesh:read, and intentions:read for the services concerned");
+        let hint = if assertion.is_some_and(|one| one.except_grants && one.mode != AssertionMode::Always) {
+            ", which excepts only grants with a reason"
+        } else {
+            ""
+        };
+        return format!("{summary}{hint}; the details need mesh:read, and intentions:read for the services concerned");
     };
     let reason = match proof {
         Proof::Broken(example) => format!("For example {example}, {}", example.rule.verdict),
@@ -191,7 +196,12 @@ pub(crate) fn may_prove(view: &StateView<'_>, assertion: Assertion<'_>, allows: 
     let reads = |service: &str| allows(&Permission::Intention(service.to_owned(), AccessLevel::Read));
     let reads_all = || {
         let entries = view.config_entries(Kind::ServiceIntentions);
-        entries.iter().map(|entry| entry.value.name()).chain([WILDCARD]).all(reads)
+        entries
+            .iter()
+            .map(|entry| entry.value.name())
+            .chain(view.documents::<Grant>().map(|grant| grant.to.as_str()))
+            .chain([WILDCARD])
+            .all(reads)
     };
     prove::services_of(view, assertion.calls).iter().all(|service| reads(service.as_str()))
         && (assertion.mode != AssertionMode::NeverThrough || reads_all())
@@ -237,9 +247,10 @@ impl Call {
         overrides: Vec<&str>,
     ) -> Result<(u64, Reply), ProposeError> {
         let Host { store, mesh, provers, .. } = &*self.host;
+        let note = crate::grants::reason(&command).filter(|_| self.note.is_empty()).unwrap_or(&self.note);
         let note = match overrides.as_slice() {
-            [] => self.note.clone(),
-            names => cut(format!("[overrides {}] {}", names.join(", "), self.note).trim_end()),
+            [] => note.to_owned(),
+            names => cut(format!("[overrides {}] {note}", names.join(", ")).trim_end()),
         };
         let allows = |need: &Permission| self.acl_filter(&store.current()).is_ok_and(|filter| filter.allows(need));
         let write = ProvenWrite { command, author: Some(self.author()), note, overrides, allows: &allows };

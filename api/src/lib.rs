@@ -28,6 +28,7 @@ mod filter;
 mod forward;
 mod forwarded;
 mod gauges;
+mod grants;
 pub mod host;
 mod http_config;
 mod invariants;

@@ -218,11 +218,12 @@ async fn until_denied(current: &ListenerHandle, first: &Tcp, caller: Option<&Pee
     let was_asked = |cluster: &str| first.proxy.authorizers.iter().any(|asked| asked.cluster == cluster);
     loop {
         let Some(live) = current.get().filter(|live| !live.closes_connections()) else { return };
-        match &live.service {
-            Service::Tcp(tcp)
-                if may(tcp, caller) && tcp.proxy.authorizers.iter().all(|one| was_asked(&one.cluster)) => {}
-            Service::Tcp(_) | Service::Http(_) => return,
+        let Service::Tcp(tcp) = &live.service else { return };
+        // The end is read first, so that none can pass unnoticed.
+        let end = tcp.rules.as_ref().zip(caller).and_then(|(rules, caller)| rules.next_end(&caller.id));
+        if !may(tcp, caller) || !tcp.proxy.authorizers.iter().all(|one| was_asked(&one.cluster)) {
+            return;
         }
-        current.changed().await;
+        current.changed_within(end).await;
     }
 }

@@ -16,7 +16,7 @@ const COMPILE_DC: Param = param("compile-dc", Form::Text, "The datacenter of the
 pub(super) const ROUTES: &[Route] = &[
     Route::act(Put, "/v1/config", ConfigWrite, task!(config_entry::put))
         .policy()
-        .params(&[CAS])
+        .params(&[CAS, param("for", Form::Duration, "For a `grant` without `Until`: how long it lasts from now on.")])
         .body("ConfigEntry")
         .body_max(BodyLimit::Bytes(ENTRY_MAX_BYTES))
         .answers("Bool")

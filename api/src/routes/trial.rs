@@ -3,12 +3,21 @@
 use weft_state::Rows;
 
 use super::{param, task};
-use crate::route::Access::{IntentionRead, IntentionWrite};
-use crate::route::Verb::{Delete, Get};
+use crate::route::Access::{IntentionRead, IntentionWrite, OperatorWrite};
+use crate::route::Verb::{Delete, Get, Post};
 use crate::route::{Form, Route};
 use crate::v1::trial;
 
 pub(super) const ROUTES: &[Route] = &[
+    Route::act(Post, "/v1/weft/operator/default-policy/trial", OperatorWrite, task!(trial::of_default_policy))
+        .scans_all(Rows::Mesh)
+        .params(&[
+            param("trial", Form::Duration, "How long the policy is tried on live traffic."),
+            param("primary-only", Form::Bool, "Start the trial although it judges no call in secondary datacenters."),
+        ])
+        .body("DefaultPolicy")
+        .answers("Trial")
+        .about("Start a trial of a default intention policy; also needs intentions:write for all services"),
     Route::act(Get, "/v1/weft/trial/{id}", IntentionRead, task!(trial::get))
         .scans_all(Rows::Mesh)
         .params(&[

@@ -44,6 +44,7 @@ pub(super) const FILES: &[(&str, &[u8])] = files! {
     "parts/explain.js",
     "parts/findings.js",
     "parts/frame.js",
+    "parts/grants.js",
     "parts/graph.js",
     "parts/intention-table.js",
     "parts/marks.js",

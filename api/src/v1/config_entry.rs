@@ -31,7 +31,9 @@ const DECODE_FAILED: &str = "Bad request: Request decoding failed";
 /// Creates or replaces a config entry. The error lists all faults of the document.
 pub(crate) async fn put(call: Call) -> Outcome {
     let cas = cas(&call)?;
-    let entry = decode(&call, call.json(DECODE_FAILED)?, |error| body::place(error, &call.body))?;
+    let entry = decode(&call, crate::grants::with_end(&call, call.json(DECODE_FAILED)?)?, |error| {
+        body::place(error, &call.body)
+    })?;
     if let Some(need) = entry.kind().permission(entry.name(), AccessLevel::Write) {
         call.require_now(&need)?;
     }
@@ -68,9 +70,13 @@ pub(super) fn decode(
 }
 
 /// A new `Destination` takes over the calls of all transparent proxies to its addresses, so it needs the permission for
-/// settings of the whole mesh. So do the backends of a resolver, which can lead callers to any address.
+/// settings of the whole mesh. So do the backends of a resolver, which can lead callers to any address. A grant needs
+/// the permission for its duration.
 pub(super) fn check_destination(call: &Call, entry: &ConfigEntry) -> Result<(), ApiError> {
     entry.document().map_or(Ok(()), |canary| super::canary::check_versions(call, canary))?;
+    if let Some(grant) = entry.document() {
+        return crate::grants::check_duration(call, grant);
+    }
     if entry.document().is_some_and(ServiceResolver::has_backends) {
         return Kind::Mesh.permission(MESH_NAME, AccessLevel::Write).map_or(Ok(()), |need| call.require_now(&need));
     }

@@ -23,7 +23,7 @@ const PARAMETERS: [&str; 10] =
     ["from", "to", "assert", "except", "through", "method", "path-exact", "path-prefix", "path-regex", "header"];
 
 /// An assertion with the name of its invariant, which is empty for that of a query.
-type Question = (String, AssertionMode, Calls);
+type Question = (String, AssertionMode, Calls, bool);
 
 /// Proves the assertion in the query, or without one those of all invariants.
 pub(crate) async fn run(call: Call) -> Outcome {
@@ -31,13 +31,13 @@ pub(crate) async fn run(call: Call) -> Outcome {
     let (state, default) = (call.host.store.current(), call.host.mesh.scope().default_policy);
     let is_asked = PARAMETERS.iter().any(|name| call.query.has(name));
     let (questions, hidden) = if is_asked { asked(&call, &state)? } else { stored(&call, &state)? };
-    note_unknown_names(&call, &state, questions.iter().map(|(_, _, calls)| calls))?;
+    note_unknown_names(&call, &state, questions.iter().map(|(_, _, calls, _)| calls))?;
     let (index, mut rows) = (state.index(), Vec::new());
     // Each proof waits for its turn, and none follows after the client has disconnected.
-    for (invariant, mode, calls) in questions {
+    for (invariant, mode, calls, except_grants) in questions {
         let state = state.clone();
         let row = prove_for_read(move || {
-            let assertion = Assertion { mode, calls: &calls, except_grants: false };
+            let assertion = Assertion { mode, calls: &calls, except_grants };
             ProofRow::new(
                 invariant,
                 statement(assertion),
@@ -72,7 +72,9 @@ fn stored(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), 
     for invariant in view.config_entries(Kind::Invariant).iter().filter_map(|one| one.value.document::<Invariant>()) {
         let (shown, others): (Vec<_>, Vec<_>) =
             invariant.assertions().partition(|one| may_prove(&view, *one, &|need| acl_filter.shows(need)));
-        questions.extend(shown.into_iter().map(|one| (invariant.name.clone(), one.mode, one.calls.clone())));
+        questions.extend(
+            shown.into_iter().map(|one| (invariant.name.clone(), one.mode, one.calls.clone(), one.except_grants)),
+        );
         hidden.extend((!others.is_empty()).then(|| ProofRow::hidden(invariant.name.clone())));
     }
     Ok((questions, hidden))
@@ -86,7 +88,7 @@ fn asked(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), A
     call.require(state, &Permission::Intention(calls.to.to_string(), AccessLevel::Read))?;
     let acl_filter = call.acl_filter(state)?;
     if may_prove(&StateView::new(state), assertion, &|need| acl_filter.allows(need)) {
-        return Ok((vec![(String::new(), mode, calls)], Vec::new()));
+        return Ok((vec![(String::new(), mode, calls, false)], Vec::new()));
     }
     if mode == AssertionMode::NeverThrough {
         return Err(ApiError::forbidden("Permission denied: ?through needs 'intention:read' on all services"));

@@ -29,11 +29,17 @@ impl ArrivalRow {
     }
 
     pub(crate) fn at(self, service: &ServiceName) -> Arrival {
-        let decision = self.decision.and_then(|RuleRow { action, source, destination, permission, text, .. }| {
-            let OpenEnum::Known(action) = action else { return None };
-            let by = source.zip(destination).map(|(source, destination)| RuleId { source, destination, permission });
-            Some(Decision { service: service.clone(), rule: ListedRule { verdict: Verdict { action, by }, text } })
-        });
+        let decision =
+            self.decision.and_then(|RuleRow { action, source, destination, permission, grant, text, .. }| {
+                let OpenEnum::Known(action) = action else { return None };
+                let by = source.zip(destination).map(|(source, destination)| RuleId {
+                    source,
+                    destination,
+                    permission,
+                    grant,
+                });
+                Some(Decision { service: service.clone(), rule: ListedRule { verdict: Verdict { action, by }, text } })
+            });
         let is_certain = self.fails.is_some();
         let obstacle =
             self.fails.or(self.unknown).map(|text| Obstacle { service: Some(service.clone()), text, is_certain });

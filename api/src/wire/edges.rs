@@ -56,6 +56,12 @@ pub struct FiguresRow {
 }
 
 impl FiguresRow {
+    /// Whether the figures show any traffic.
+    #[must_use]
+    pub fn is_used(&self) -> bool {
+        unused::is_used(&self.figures)
+    }
+
     /// The server's verdict. A server of 0.1.0 sends none, so its figures are judged here by the same rule.
     #[must_use]
     pub fn state(&self) -> Health {

@@ -78,6 +78,9 @@ pub struct RuleRow {
     pub destination: Option<ServiceName>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub permission: Option<usize>,
+    /// The name of the grant, if the intention is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub grant: Option<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub text: String,
 }
@@ -105,13 +108,14 @@ impl From<ListedRule> for RuleRow {
     fn from(rule: ListedRule) -> Self {
         let (action, text) = (rule.verdict.action, rule.text);
         match rule.verdict.by {
-            Some(RuleId { source, destination, permission }) => Self {
+            Some(RuleId { source, destination, permission, grant }) => Self {
                 action: action.into(),
                 by: By::Intention,
                 source: Some(source),
                 source_peer: None,
                 destination: Some(destination),
                 permission,
+                grant,
                 text,
             },
             None => Self { by: By::DefaultPolicy, text, ..Self::hidden(action) },

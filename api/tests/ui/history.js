@@ -12,6 +12,18 @@ export function history(agent) {
     return (await agent.get('/v1/weft/revisions?name=ledger')).Revisions[0].Index;
   };
 
+  it('a grant stands on the page until it is revoked', () =>
+    withTab(agent, async (tab) => {
+      await agent.put('/v1/config?for=1h', { Kind: 'grant', Name: 'inc', From: 'till', To: 'safe', Reason: HOSTILE });
+      await tab.goto('intentions?view=explain&from=till&to=safe');
+      await shows(tab, 'Temporary access', HOSTILE, 'the grant safe.inc');
+      await assertAccessible(tab);
+      await press(tab, 'Revoke safe.inc');
+      await press(tab, 'Delete');
+      await shows(tab, 'Deleted the grant safe.inc');
+      assert.deepEqual(await agent.get('/v1/config/grant'), []);
+    }));
+
   it('a revision shows its author and diff, the policy as of it, and is rolled back', () =>
     withTab(
       agent,

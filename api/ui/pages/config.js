@@ -20,6 +20,7 @@ export const KINDS = new Map([
   ['proxy-defaults', 'mesh'],
   ['mesh', 'mesh'],
   ['service-intentions', 'intention'],
+  ['grant', 'intention'],
   ['service-router', 'service'],
   ['service-splitter', 'service'],
   ['service-resolver', 'service'],

@@ -8,6 +8,7 @@ import { isUsed } from '../mesh.js';
 import { propose } from '../parts/change.js';
 import { field, form, select, suggestions } from '../parts/controls.js';
 import { weft } from '../parts/equivalents.js';
+import { grants } from '../parts/grants.js';
 import { mark, serviceHref, serviceLink } from '../parts/marks.js';
 import { lacking, note, shown } from '../parts/states.js';
 import { numberColumn, table } from '../parts/table.js';
@@ -69,7 +70,7 @@ function editor(from, to, stored, all) {
   const set = (fields) => setForm({ draft: { ...state.form.draft, ...fields } });
   const topology = endpoints.topology().value;
   const obstacle = to && lacking({ Resource: 'intention', Segment: to, Access: 'write' });
-  const now = topology && from && to && ![from, to].some(isWildcard) ? evaluator(all, topology)(from, to) : undefined;
+  const now = topology && from && to && ![from, to].some(isWildcard) ? evaluator(all, topology, grants())(from, to) : undefined;
   return form(
     () => review(from, to, stored, bodyOf(draft), all),
     html`

@@ -5,6 +5,7 @@ import { html, nothing } from '../lit.js';
 import { filterField, fits, suggestions, tabs } from '../parts/controls.js';
 import { weft } from '../parts/equivalents.js';
 import { explainBox, explainCommand } from '../parts/explain.js';
+import { grantSection, grants } from '../parts/grants.js';
 import { intentionTable } from '../parts/intention-table.js';
 import { matrix } from '../parts/matrix.js';
 import { empty, noneFits, note, shown } from '../parts/states.js';
@@ -29,6 +30,7 @@ export function intentions() {
     actions: html`<a class="button primary" href=${href(['intentions', 'create'])}>New intention</a>`,
     commands: [current[0] === 'explain' ? explainCommand() : weft('intention list')],
     body: html`
+      ${grantSection()}
       ${tabs(
         'Views of the intentions',
         VIEWS.map((view) => [view[1], href(['intentions'], { view: view[0] }), view === current]),
@@ -62,7 +64,7 @@ function matrixView() {
         : nothing
     }
     ${missingFigures(edges)}
-    ${matrix(mesh, evaluator(all, topology.value))}`;
+    ${matrix(mesh, evaluator(all, topology.value, grants()))}`;
   const hasMesh = mesh.services.some((service) => service.row?.Mesh);
   return shown(topology, () =>
     hasMesh

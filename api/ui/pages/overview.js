@@ -8,6 +8,7 @@ import { signals } from '../parts/charts.js';
 import { section } from '../parts/controls.js';
 import { weft } from '../parts/equivalents.js';
 import { findingTable } from '../parts/findings.js';
+import { grantSection } from '../parts/grants.js';
 import { graph } from '../parts/graph.js';
 import { mark, nodeLink, serviceLink, some } from '../parts/marks.js';
 import { ofServices } from '../parts/picture.js';
@@ -57,6 +58,7 @@ export function overview() {
       </div>
       ${missingFigures(edges)}
       ${troubled(mesh)}
+      ${grantSection()}
       ${
         edges.value
           ? section('Traffic', signals(edges.value.Total), `as the callers see it, ${coveredText(edges.value)}`)

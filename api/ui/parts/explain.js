@@ -7,6 +7,7 @@ import { param, setParams } from '../router.js';
 import { setForm, state } from '../store.js';
 import { field, form, section } from './controls.js';
 import { weft } from './equivalents.js';
+import { grantLink } from './grants.js';
 import { intentionHref, mark, serviceLink } from './marks.js';
 import { asOfNotice, authorOf, revisionLink } from './revision.js';
 import { inForce, shownProxies } from './rollout.js';
@@ -117,7 +118,8 @@ function written(revision) {
   return html`<p>Written in revision ${revisionLink(Index)} by ${authorOf(revision)} at ${clock(Time)}${Note ? `: ${Note}` : '.'}</p>`;
 }
 
-function ruleLink({ By, Source, SourcePeer, Destination, Permission }) {
+function ruleLink({ By, Source, SourcePeer, Destination, Permission, Grant }) {
+  if (Grant) return html`the grant ${grantLink(Grant)}`;
   if (By !== 'intention')
     return By === 'default-policy' ? 'the default policy' : 'an intention that the token may not read';
   const name = SourcePeer

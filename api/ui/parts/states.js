@@ -65,7 +65,7 @@ function aclRule({ Resource, Segment, Access }) {
     Resource === 'intention'
       ? ['service', `policy = "read" intentions = "${Access}"`]
       : [Resource, `policy = "${Access}"`];
-  const [namespace, local] = resource === 'service' ? splitName(Segment ?? '') : ['default', Segment ?? ''];
+  const [namespace, local] = ['service', 'grant'].includes(resource) ? splitName(Segment ?? '') : ['default', Segment ?? ''];
   const name = local === '*' ? '' : local;
   const text = `${resource}${!name || name.endsWith('/') ? '_prefix' : ''} ${JSON.stringify(name)} { ${policy} }`;
   if (namespace === 'default') return text;

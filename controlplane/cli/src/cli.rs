@@ -70,6 +70,7 @@ enum Command {
     Init(init::Init),
     #[command(subcommand)]
     Intention(intention::Intention),
+    Grant(crate::commands::grant::Grants),
     Join(join::Join),
     #[cfg(feature = "k8s")]
     #[command(subcommand)]
@@ -142,6 +143,7 @@ impl Cli {
             Command::History(history) => run_async(history.run(env)),
             Command::Info(info) => run_async(info.run(env)),
             Command::Init(init) => init.run(),
+            Command::Grant(grant) => run_async(grant.run(env)),
             Command::Intention(intention) => run_async(intention.run(env)),
             Command::Join(join) => run_async(join.run(env)),
             #[cfg(feature = "k8s")]

@@ -55,6 +55,10 @@ impl WriteFlags {
 }
 
 impl CutFlags {
+    pub(crate) fn note(&self) -> Option<&str> {
+        self.write.note.note()
+    }
+
     pub(crate) fn client(&self, env: &Env) -> Result<Client, Failure> {
         Ok(self.write.client(env)?.writing_with("cut", self.cut.then(String::new).as_slice()))
     }

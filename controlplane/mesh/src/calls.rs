@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::catalog::DestinationType;
-use weft_model::config_entry::{ApiGateway, IngressGateway, Kind, ServiceIntentions, ServiceResolver};
+use weft_model::config_entry::{ApiGateway, Grant, IngressGateway, Kind, ServiceIntentions, ServiceResolver};
 use weft_model::discovery_chain::Target;
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::WILDCARD;
@@ -70,6 +70,9 @@ pub fn declared(mesh: &Mesh, view: &StateView<'_>) -> Vec<DeclaredCall> {
         for source in entry.sources.iter().filter(|source| !source.name.is_wildcard() && source.peer.is_empty()) {
             is_upstream.insert((source.name.clone(), entry.name.clone(), here.clone(), String::new()), false);
         }
+    }
+    for grant in view.documents::<Grant>().filter(|grant| !grant.from.is_wildcard()) {
+        is_upstream.insert((grant.from.clone(), grant.to.clone(), here.clone(), String::new()), false);
     }
     let chains = CHAIN_KINDS.map(|kind| view.config_entries(kind));
     let routed: BTreeSet<_> = chains.iter().flatten().map(|entry| entry.value.name()).collect();

@@ -69,9 +69,17 @@ impl DestinationSample {
 pub(crate) fn named_callers(view: &StateView<'_>, router: &Router<'_>, name: &ServiceName) -> BTreeSet<ServiceName> {
     let table = router.has_chain(name).then(|| router.of_upstream(name, true).ok()).flatten();
     let targets = table.iter().flat_map(|table| table.routing.all_targets()).map(|target| &target.service);
-    let entries = targets.chain([name]).filter_map(|target| view.document::<ServiceIntentions>(target.as_str()));
+    let targets = Vec::from_iter(targets.chain([name]));
+    let granted = targets.iter().flat_map(|target| view.grants_to(target)).map(|grant| grant.source);
+    let entries = targets.iter().filter_map(|target| view.document::<ServiceIntentions>(target.as_str()));
     let of_routes = table.iter().flat_map(|table| &table.routing.routes).flat_map(|route| &route.callers);
-    entries.flat_map(|entry| &entry.sources).map(|source| &source.name).chain(of_routes).cloned().collect()
+    entries
+        .flat_map(|entry| &entry.sources)
+        .map(|source| &source.name)
+        .chain(of_routes)
+        .cloned()
+        .chain(granted)
+        .collect()
 }
 
 /// The properties of a destination that decide whether unnamed callers reach it, and which settings of the whole mesh apply

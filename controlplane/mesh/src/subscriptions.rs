@@ -78,8 +78,12 @@ fn of_transparent_proxies(mesh: &Mesh, view: &StateView<'_>) -> Vec<ServiceName>
             .chain(other)
             .any(|from| plan::may_call(&untracked, default, from, to))
     };
-    let entries = view.config_entries(Kind::ServiceIntentions);
-    let names = entries.iter().map(|entry| entry.value.name().into()).chain([WILDCARD.into(), view.any_caller()]);
+    let entries = [Kind::ServiceIntentions, Kind::Grant].map(|kind| view.config_entries(kind));
+    let names = entries
+        .iter()
+        .flatten()
+        .filter_map(|entry| entry.value.kind().destination(entry.value.name()))
+        .chain([WILDCARD.into(), view.any_caller()]);
     // The other datacenter takes `*` for its services in all namespaces.
     names.filter(is_called).map(|name| name.watched_as()).collect()
 }

@@ -4,9 +4,9 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::catalog::{Meta, Service, ServiceKind};
-use weft_model::config_entry::{JwtProvider, Kind, Protocol, ServiceResolver};
+use weft_model::config_entry::{Grant, JwtProvider, Kind, Protocol, ServiceDefaults, ServiceResolver};
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
-use weft_model::names::WILDCARD;
+use weft_model::names::{ALL, WILDCARD};
 use weft_model::trial::{Trial, TrialService};
 use weft_model::{ServiceName, Topic};
 use weft_state::{ROUTE_TOPICS, State, StateView};
@@ -16,7 +16,8 @@ use crate::delivery::{self, Router};
 use crate::ports::{Basis, Ports};
 use crate::{effective, openings, prove};
 
-/// The services with instances in the mesh that enforce other intentions in `after` than in `before`.
+/// The services with instances in the mesh that enforce other intentions in `after` than in `before`. If the
+/// default policy differs, nothing else may, and these are the services that depend on it.
 ///
 /// # Errors
 /// The candidate changes something else that decides about calls, and that sidecars cannot try beside their rules.
@@ -24,10 +25,12 @@ pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, T
     let (before, after) = (StateView::new(before), StateView::new(after));
     let registered = before.registered_services();
     let names: BTreeSet<_> = registered.flat_map(|one| one.proxy_identity().into_iter().chain([&one.name])).collect();
+    let has_other_default = before.default_policy() != after.default_policy();
     let mut services = BTreeMap::new();
     for name in names {
         let (was, intentions) = (enforced(&before, name), enforced(&after, name));
-        if (was.is_empty() && intentions.is_empty()) || before.connect_instances(name).is_empty() {
+        if (was.is_empty() && intentions.is_empty() && !has_other_default) || before.connect_instances(name).is_empty()
+        {
             continue;
         }
         let [ports, later] = [&before, &after].map(|view| Ports::of(view, name, Basis::Registrations));
@@ -41,11 +44,23 @@ pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, T
                 "a trial cannot judge JWTs of a provider that the sidecars of {name} do not verify yet"
             ));
         }
-        if was != intentions {
+        if has_other_default && depends_on_default(&before, name) {
+            services.insert(name.clone(), TrialService { intentions: Vec::new(), is_http });
+        } else if was != intentions {
             services.insert(name.clone(), TrialService { intentions, is_http });
         }
     }
     Ok(services)
+}
+
+/// Whether the default policy can decide about a call to a service.
+#[must_use]
+pub fn depends_on_default(view: &StateView<'_>, service: &ServiceName) -> bool {
+    let (all, others) = (enforced(view, service), if view.state().uses_namespaces() { ALL } else { WILDCARD }.into());
+    let of_peers =
+        crate::peers::consumers(view, service).into_iter().map(|peer| authz::intentions_of_peer(&all, &peer));
+    all.iter().any(|one| matches!(one.rule, Rule::Permissions(_)))
+        || of_peers.chain([of_this_mesh(&all)]).any(|list| authz::deciding(&list, &others).is_none())
 }
 
 /// Why the candidate can make calls fail in a way that no sidecar can try; empty if it cannot. `shows` tells the services
@@ -60,7 +75,19 @@ pub fn unjudged(
     let views = [before, after].map(StateView::new);
     let [was, is] = views.each_ref().map(|view| view.default_policy().unwrap_or(default));
     if was != is && is == DefaultPolicy::Deny {
-        reasons.push("a trial cannot judge the change of the default policy".to_owned());
+        let outside = views[0]
+            .documents::<ServiceDefaults>()
+            .filter(|own| own.destination.is_some())
+            .map(|own| ServiceName::from(&own.name));
+        for name in outside.filter(|name| views[0].connect_instances(name).is_empty()) {
+            if depends_on_default(&views[0], &name) {
+                let shown = if shows(&name) { name.as_str() } else { "a service that the token may not read" };
+                reasons.push(format!("a trial cannot judge the direct calls to the Destination of {shown}: first give it an intention with the source *"));
+            }
+        }
+    }
+    if views[0].documents::<Grant>().any(|grant| views[1].document(&grant.name) != Some(grant)) {
+        reasons.push("a trial cannot judge the change or removal of a grant".to_owned());
     }
     let [was, is] = views.each_ref().map(redirects_to_nowhere);
     if !is.is_subset(&was) {
@@ -116,6 +143,9 @@ pub struct Coverage {
     pub narrows_connections: bool,
     /// Whether the rules for callers at a peer change. Their proxies report no connections to this cluster.
     pub changes_peers: bool,
+    /// Whether the result needs calls to the service. The default policy also applies to services that nobody calls, so
+    /// its trial needs them only if a caller with an upstream or route to the service would lose access.
+    pub needs_calls: bool,
     pub has_tcp: bool,
     /// The callers whose upstreams or routes end at a TCP port, and those whose upstreams end at an HTTP port.
     pub tcp_callers: BTreeSet<ServiceName>,
@@ -125,49 +155,71 @@ pub struct Coverage {
 /// The coverage of each service of a trial.
 #[must_use]
 pub fn coverage(view: &StateView<'_>, trial: &Trial, default: DefaultPolicy) -> BTreeMap<ServiceName, Coverage> {
-    let ends = OnceCell::new();
-    let of_service = |(name, tried): (&ServiceName, &TrialService)| {
+    let (ends, defaults) = (OnceCell::new(), [default, trial.default_policy.unwrap_or(default)]);
+    let ends_at = |name: &ServiceName| {
+        let by_service = ends.get_or_init(|| {
+            let mut all = BTreeMap::<_, Vec<_>>::new();
+            Router::new(view)
+                .declared_ends()
+                .into_iter()
+                .for_each(|end| all.entry(end.to.clone()).or_default().push(end));
+            all
+        });
+        by_service.get(name).into_iter().flatten()
+    };
+    let of_service = |name: &ServiceName| {
+        let tried = candidate(view, trial, name);
         let (ports, was) = (Ports::of(view, name, Basis::Registrations), enforced(view, name));
-        let (has_tcp, all) = (ports.has_tcp(), || was.iter().chain(&tried.intentions));
+        let (has_tcp, all) = (ports.has_tcp(), || was.iter().chain(&tried));
         let sources: BTreeSet<ServiceName> = all()
             .filter(|one| !one.is_implied() || view.state().uses_namespaces())
             .map(|one| one.source.clone())
             .chain([WILDCARD.into()])
             .collect();
         let peers = crate::peers::consumers(view, name);
-        let of_peers =
-            peers.iter().map(|peer| [&was, &tried.intentions].map(|all| authz::intentions_of_peer(all, peer)));
+        let of_peers = peers.iter().map(|peer| [&was, &tried].map(|all| authz::intentions_of_peer(all, peer)));
         let of_peers: Vec<_> = of_peers.collect();
-        let lists = of_peers.iter().cloned().chain([[&was, &tried.intentions].map(|all| of_this_mesh(all))]);
+        let own = [&was, &tried].map(|all| of_this_mesh(all));
+        let narrows = |lists| sources.iter().any(|from| may_narrow(lists, from, defaults));
         let callers = |is_http: bool| {
-            let ends = has_tcp.then(|| ends.get_or_init(|| Router::new(view).declared_ends())).into_iter().flatten();
+            let ends = has_tcp.then(|| ends_at(name)).into_iter().flatten();
             let speaks = |port: &str| ports.protocols(port).iter().any(|protocol| protocol.is_http() == is_http);
-            ends.filter(|end| end.to == *name && speaks(&end.port)).map(|end| end.from.clone()).collect()
+            ends.filter(|end| speaks(&end.port)).map(|end| end.from.clone()).collect()
         };
-        let loses =
-            |from: &ServiceName| authz::check(view, from, name, default) && !would_connect(from, tried, default);
+        let loses = |from: &ServiceName| {
+            authz::check(view, from, name, default) && !would_connect(view, trial, (from, name), default)
+        };
         let coverage = Coverage {
-            narrows_requests: Vec::from_iter(lists)
-                .iter()
-                .any(|[was, is]| sources.iter().any(|from| may_narrow([was, is], from, default))),
+            narrows_requests: of_peers.iter().chain([&own]).any(narrows),
+            needs_calls: trial.default_policy.is_none()
+                || of_peers.iter().any(narrows)
+                || ends_at(name).any(|end| may_narrow(&own, &end.from, defaults)),
             narrows_connections: has_tcp && sources.iter().any(loses),
-            changes_peers: of_peers.iter().any(|[was, is]| was != is),
+            changes_peers: of_peers.iter().any(|lists| lists[0] != lists[1] || narrows(lists)),
             has_tcp,
             tcp_callers: callers(false),
             http_callers: callers(true),
         };
         (name.clone(), coverage)
     };
-    trial.services.iter().map(of_service).collect()
+    trial.services.keys().map(of_service).collect()
 }
 
 /// Whether the second list of intentions may refuse a request of a caller that the first one allows.
-fn may_narrow(lists: [&Vec<Intention>; 2], from: &ServiceName, default: DefaultPolicy) -> bool {
-    let usual = if default == DefaultPolicy::Allow { Action::Allow } else { Action::Deny };
-    let [was, is] = lists.map(|intentions| {
-        authz::deciding(intentions, from).map_or((Rule::Action(usual), None), |one| (one.rule.clone(), one.jwt.clone()))
+fn may_narrow(lists: &[Vec<Intention>; 2], from: &ServiceName, defaults: [DefaultPolicy; 2]) -> bool {
+    let [was, is] = [0, 1].map(|at| {
+        let usual = if defaults[at] == DefaultPolicy::Allow { Action::Allow } else { Action::Deny };
+        authz::deciding(&lists[at], from).map_or((Rule::Action(usual), None), |one| (one.rule.clone(), one.jwt.clone()))
     });
-    was != is && was.0 != Rule::Action(Action::Deny) && is != (Rule::Action(Action::Allow), None)
+    let loses_unmatched =
+        matches!(is.0, Rule::Permissions(_)) && defaults == [DefaultPolicy::Allow, DefaultPolicy::Deny];
+    (was != is || loses_unmatched) && was.0 != Rule::Action(Action::Deny) && is != (Rule::Action(Action::Allow), None)
+}
+
+/// The intentions that a service would enforce.
+fn candidate(view: &StateView<'_>, trial: &Trial, service: &ServiceName) -> Vec<Intention> {
+    let listed = trial.services.get(service).filter(|_| trial.default_policy.is_none());
+    listed.map_or_else(|| enforced(view, service), |tried| tried.intentions.clone())
 }
 
 /// Whether a caller can reach any port of any service without an upstream.
@@ -205,7 +257,13 @@ pub fn is_outdated(state: &State, trial: &Trial) -> bool {
 
 /// Whether the candidate allows the connections of a service of this mesh to a TCP port.
 #[must_use]
-pub fn would_connect(from: &ServiceName, to: &TrialService, default: DefaultPolicy) -> bool {
-    let own = of_this_mesh(&to.intentions);
+pub fn would_connect(
+    view: &StateView<'_>,
+    trial: &Trial,
+    (from, to): (&ServiceName, &ServiceName),
+    default: DefaultPolicy,
+) -> bool {
+    let own = [view.grants_to(to), of_this_mesh(&candidate(view, trial, to))].concat();
+    let default = trial.default_policy.unwrap_or(default);
     authz::decide(&own, Terms { default, protocol: Protocol::Tcp, guard_paths: true }, from, None) == Action::Allow
 }

@@ -211,6 +211,11 @@ fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notic
     if kind == Kind::ServiceIntentions {
         notices.extend(permissions(mesh, view, &name.into()));
     }
+    if let Some(destination) = kind.destination(name).filter(|_| kind == Kind::Grant) {
+        notices.extend(
+            intentions(mesh, view, &destination).into_iter().filter(|notice| notice.about == format!("grant {name}")),
+        );
+    }
     // Intentions with permissions need an HTTP protocol, which `service-defaults` can change.
     if matches!(kind, Kind::ServiceIntentions | Kind::ServiceDefaults) {
         notices.extend(intentions(mesh, view, &name.into()));

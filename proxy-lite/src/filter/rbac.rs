@@ -3,7 +3,10 @@
 //! The client of a connection stays the same, so its policies are selected once ([`Rules::of`]), and each request is
 //! matched against these policies only.
 
+use std::time::Duration;
+
 use serde_json::Value;
+use weft_proto::POLICY_UNTIL;
 use weft_proto::envoy::matcher::metadata_matcher::path_segment::Segment;
 use weft_proto::envoy::matcher::value_matcher::MatchPattern;
 use weft_proto::envoy::matcher::{MetadataMatcher, ValueMatcher, list_matcher, path_matcher};
@@ -13,6 +16,7 @@ use weft_proto::envoy::rbac::{self, Rbac, permission, principal};
 use weft_proto::envoy::route::HeaderMatcher;
 use weft_proto::envoy::route::header_matcher::HeaderMatchSpecifier;
 
+use crate::clock;
 use crate::decode::Fault;
 use crate::matcher::{RequestAttributes, TextMatcher, header_name};
 
@@ -30,6 +34,8 @@ pub(crate) struct Rules {
 #[derive(Clone, Debug)]
 struct Policy {
     name: String,
+    /// The time since 1970 from which the policy matches nothing.
+    end: Option<Duration>,
     callers: Vec<Caller>,
     requests: Vec<Condition>,
 }
@@ -93,10 +99,10 @@ impl Rules {
     pub(crate) fn of(&self, caller: &str) -> Verdict {
         let mut by_request = Vec::new();
         for (index, policy) in self.policies.iter().enumerate() {
-            if !policy.callers.iter().any(|one| one.is(caller)) {
+            if !policy.applies_to(caller) {
                 continue;
             }
-            if policy.requests.iter().any(|one| matches!(one, Condition::Always(true))) {
+            if policy.end.is_none() && policy.has_all_requests() {
                 return if self.allows { Verdict::Allowed } else { Verdict::Denied };
             }
             by_request.push(index);
@@ -114,7 +120,8 @@ impl Rules {
             Verdict::Allowed => true,
             Verdict::Denied => false,
             Verdict::ByRequest(policies) => {
-                let policies = policies.iter().filter_map(|index| self.policies.get(*index));
+                let policies =
+                    policies.iter().filter_map(|index| self.policies.get(*index)).filter(|policy| !policy.has_ended());
                 let fits = policies.flat_map(|policy| &policy.requests).any(|condition| condition.holds(request));
                 fits == self.allows
             }
@@ -123,26 +130,51 @@ impl Rules {
 
     /// The name of the first policy that matches a request, in lexicographic order.
     pub(crate) fn first_match(&self, caller: &str, request: &dyn RequestAttributes) -> Option<&str> {
-        let matches = |policy: &&Policy| {
-            policy.callers.iter().any(|one| one.is(caller)) && policy.requests.iter().any(|one| one.holds(request))
-        };
+        let matches =
+            |policy: &&Policy| policy.applies_to(caller) && policy.requests.iter().any(|one| one.holds(request));
         self.policies.iter().find(matches).map(|policy| policy.name.as_str())
     }
 
     /// Whether the RBAC rules allow a TCP connection. It has no requests to match, so policies with conditions on
     /// requests deny it.
     pub(crate) fn allows_connection(&self, caller: &str) -> bool {
+        if self.allows {
+            return self.policies.iter().any(|policy| policy.has_all_requests() && policy.applies_to(caller));
+        }
         self.of(caller) == Verdict::Allowed
+    }
+
+    /// The time until the first policy for this client ends.
+    pub(crate) fn next_end(&self, caller: &str) -> Option<Duration> {
+        let ends = self.policies.iter().filter_map(|policy| policy.end.filter(|_| policy.applies_to(caller)));
+        ends.min().map(|end| end.saturating_sub(clock::since_1970()))
     }
 }
 
 impl Policy {
+    fn has_ended(&self) -> bool {
+        self.end.is_some_and(|end| end <= clock::since_1970())
+    }
+
+    fn applies_to(&self, caller: &str) -> bool {
+        self.callers.iter().any(|one| one.is(caller)) && !self.has_ended()
+    }
+
+    fn has_all_requests(&self) -> bool {
+        self.requests.iter().any(|one| matches!(one, Condition::Always(true)))
+    }
+
     fn read((name, wire): (&String, &rbac::Policy)) -> Result<Self, Fault> {
         if wire.condition.is_some() || wire.checked_condition.is_some() {
             return Err("RBAC policies with CEL conditions are not supported".to_owned());
         }
+        let end = name.strip_prefix(POLICY_UNTIL).map(|rest| rest.split(':').next().unwrap_or_default().parse());
         Ok(Self {
             name: name.clone(),
+            end: end
+                .transpose()
+                .map_err(|_| format!("the RBAC policy {name:?} has no valid end"))?
+                .map(Duration::from_secs),
             callers: wire.principals.iter().map(caller).collect::<Result<_, _>>()?,
             requests: wire.permissions.iter().map(condition).collect::<Result<_, _>>()?,
         })

@@ -173,4 +173,13 @@ impl ListenerHandle {
     pub(crate) async fn changed(&self) {
         self.inner.changed.notified().await;
     }
+
+    /// Like [`Self::changed`], but returns after `time` at the latest.
+    pub(crate) async fn changed_within(&self, time: Option<std::time::Duration>) {
+        match time {
+            // Few connections need the timer, so it takes no room in the others.
+            Some(time) => drop(Box::pin(tokio::time::timeout(time, self.changed())).await),
+            None => self.changed().await,
+        }
+    }
 }

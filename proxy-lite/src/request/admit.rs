@@ -180,11 +180,14 @@ impl Caller {
     pub(super) async fn until_denied(&self, current: &ListenerHandle) {
         loop {
             let Some(live) = current.get() else { return };
-            match &live.service {
-                Service::Http(http) if self.verdict(http) != Verdict::Denied => {}
-                Service::Http(_) | Service::Tcp(_) => return,
+            let Service::Http(http) = &live.service else { return };
+            // The end is read first, so that none can pass unnoticed.
+            let end =
+                http.routes.rules.as_ref().zip(self.peer.as_ref()).and_then(|(rules, peer)| rules.next_end(&peer.id));
+            if self.verdict(http) == Verdict::Denied {
+                return;
             }
-            current.changed().await;
+            current.changed_within(end).await;
         }
     }
 

@@ -15,7 +15,7 @@ use crate::answer::{Answer, INDEX, Outcome};
 use crate::blocking;
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::v1::connect::{ca, decide};
+use crate::v1::connect::{ca, decide, in_force};
 use crate::wire::ca::LeafRow;
 
 /// Lists the CA root certificates that the agent trusts.
@@ -97,8 +97,11 @@ pub(crate) async fn authorize(call: Call) -> Outcome {
 
 fn decision(call: &Call, view: &StateView<'_>, source: &ServiceName, target: &ServiceName) -> Authorization {
     let authorized = decide(call, view, source, target);
-    let intentions = view.enforced_intentions_to(target);
+    let intentions = in_force(view, target);
     let reason = match (deciding(&intentions, source), call.host.mesh.default_policy(view)) {
+        (Some(Intention { grant: Some(grant), .. }), _) => {
+            format!("Matched grant: {} (Until: {})", grant.name, grant.until())
+        }
         (Some(intention), _) => format!("Matched intention: {}", shown(intention)),
         (None, DefaultPolicy::Allow) if !call.host.agent.is_consul => {
             "ACLs disabled, access is allowed by default".to_owned()

@@ -1,9 +1,11 @@
 //! `/v1/weft/rollback`: undoes a revision with a new transaction.
 
 use http::StatusCode;
+use weft_mesh::Notice;
 use weft_model::acl::AccessLevel;
+use weft_model::config_entry::Grant;
 use weft_model::{Command, Reply, TxnError};
-use weft_state::history::{LaterChanges, Revision, RollbackError, Setting, Subject};
+use weft_state::history::{Difference, LaterChanges, Revision, RollbackError, Setting, Subject};
 
 use super::{Reader, find, permission};
 use crate::answer::{Answer, Outcome};
@@ -29,7 +31,7 @@ pub(crate) async fn rollback(mut call: Call) -> Outcome {
         )));
     }
     let reader = Reader(call.acl_filter(&state)?);
-    let (revision, changes) = find(&call, &state, &reader)?;
+    let (revision, mut changes) = find(&call, &state, &reader)?;
     // The error for a missing permission names the object.
     if !revision.subjects().all(|subject| reader.shows(subject)) {
         return Err(ApiError::forbidden("Permission denied: the revision has objects that the token may not read"));
@@ -38,6 +40,13 @@ pub(crate) async fn rollback(mut call: Call) -> Outcome {
         call.require(&state, &permission(&change.subject, AccessLevel::Write))?;
         if let Some(Setting::Entry(former)) = &change.before {
             crate::v1::config_entry::check_destination(&call, &former.value)?;
+        }
+    }
+    // Alone, a grant that has ended since is refused below. It does not keep the rest of a revision from a rollback.
+    if !changes.iter().all(has_ended) {
+        for change in changes.iter_mut().filter(|change| has_ended(change)) {
+            call.notices.note(Notice::new(change.subject.to_string(), "has ended, and is not restored"));
+            change.before = None;
         }
     }
     let ops = state.rollback(&changes, later).map_err(|error| refused(&error))?;
@@ -68,6 +77,12 @@ pub(crate) async fn rollback(mut call: Call) -> Outcome {
         }
     }
     Ok(with_notice(Answer::json(RollbackAnswer { changes: undone })))
+}
+
+/// Whether the value before a change is a grant whose end has passed.
+fn has_ended(change: &Difference) -> bool {
+    let Some(Setting::Entry(former)) = &change.before else { return false };
+    former.value.document::<Grant>().is_some_and(|grant| grant.end() <= weft_clock::now())
 }
 
 fn refused(error: &RollbackError) -> ApiError {

@@ -23,6 +23,7 @@ use crate::error::ApiError;
 use crate::host::TrialCounts;
 use crate::invariants::prove_for_read;
 use crate::query::go_uint;
+use crate::wire::intention::DefaultPolicyDocument;
 use budget::Budget;
 
 /// Asks a server for its counts of the trial with this ID.
@@ -44,6 +45,9 @@ pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outc
         return Err(ApiError::bad_request(reason));
     }
     let after = Arc::new(after);
+    let default_policy = StateView::new(&after)
+        .default_policy()
+        .filter(|tried| Some(*tried) != StateView::new(&before).default_policy());
     call.check_invariants(&before, &after).await?;
     let (reader, default) = (call.clone(), call.host.mesh.scope().default_policy);
     let compare = move || -> Result<_, ApiError> {
@@ -63,13 +67,22 @@ pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outc
         return Err(ApiError::bad_request("the intentions of the trial's services exceed 1 MiB: try a smaller change"));
     }
     let since = weft_clock::now();
-    let trial = Trial { services, default_policy: None, based_on, since, until: since.plus(duration + GRACE) };
+    let trial = Trial { services, default_policy, based_on, since, until: since.plus(duration + GRACE) };
     require(call, &trial, AccessLevel::Write)?;
     call.propose(Command::TrialStart(Box::new(trial.clone()))).await?;
     let state = call.host.store.current();
     let started = StateView::new(&state).trial().filter(|started| *started.value == trial);
     let id = started.ok_or_else(|| ApiError::failed("another client has ended the trial"))?.create_index;
     Ok(Answer::json(report::report(call, &state, id, &trial, &budget).await?))
+}
+
+/// Starts a trial of another default intention policy.
+pub(crate) async fn of_default_policy(call: Call) -> Outcome {
+    let DefaultPolicyDocument { default_policy: policy }: DefaultPolicyDocument = call.decode()?;
+    call.require_primary()?;
+    let before = call.caught_up().await?;
+    let after = before.after(Command::DefaultPolicySet { policy, cas: None }, weft_clock::now()).state;
+    start(&call, before, after).await
 }
 
 /// Returns the counts of the running trial, and whether they keep the budget in the query.

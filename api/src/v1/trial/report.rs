@@ -71,6 +71,9 @@ pub(super) async fn report(
         }
         let view = StateView::new(state);
         let ports = TcpPorts { view: &view, default: call.host.mesh.default_policy(&view), trial, summary: &summary };
+        if trial.default_policy.is_some() && coverage.values().any(|service| service.narrows_connections) {
+            observed.gaps.extend(ports.silent_callers());
+        }
         for (name, service) in coverage.iter().filter(|(_, service)| service.has_tcp) {
             observed.add_connections(&ports, name, service, budget);
         }
@@ -88,10 +91,17 @@ pub(super) async fn report(
         gaps.push(format!("only {} of {proxies} proxies report their requests", reporting.len()));
     }
     let is_unseen = |name: &&ServiceName| {
-        let narrows = coverage.get(*name).is_some_and(|service| service.narrows_requests);
+        let narrows = coverage.get(*name).is_some_and(|service| service.narrows_requests && service.needs_calls);
         narrows && budget.requests_min > 0 && !requests.keys().any(|pair| pair.to == **name)
     };
     gaps.extend(trial.http_services().filter(is_unseen).map(|name| format!("no request to {name} was judged")));
+    if trial.default_policy.is_some()
+        && in_mesh(&view)
+            .into_iter()
+            .any(|name| !trial.services.contains_key(name) && trial::depends_on_default(&view, name))
+    {
+        gaps.push("a service that is not in the trial depends on the default policy now".to_owned());
+    }
     if trial::is_outdated(state, trial) {
         gaps.push("the policy of its services has changed during the trial".to_owned());
     }
@@ -121,6 +131,10 @@ pub(super) async fn report(
     })
 }
 
+fn in_mesh<'a>(view: &'a StateView<'a>) -> BTreeSet<&'a ServiceName> {
+    view.registered_services().filter_map(|one| one.mesh_destination()).collect()
+}
+
 /// As for refusals, the paths of requests need `service:write`.
 fn row(pair: &TrialPair, judged: &JudgedRequests, protocol: &str, acl_filter: &AclFilter<'_>) -> TrialPairRow {
     let examples = judged.examples.iter().filter(|_| acl_filter.shows(&access::service(&pair.to, AccessLevel::Write)));
@@ -148,7 +162,8 @@ impl Observed {
     fn add_connections(&mut self, ports: &TcpPorts<'_>, name: &ServiceName, coverage: &Coverage, budget: &Budget) {
         let TcpPorts { view, default, trial, summary } = *ports;
         let Some(service) = trial.services.get(name) else { return };
-        let decisions = |from| (authz::check(view, from, name, default), trial::would_connect(from, service, default));
+        let decisions =
+            |from| (authz::check(view, from, name, default), trial::would_connect(view, trial, (from, name), default));
         let mut seen = BTreeSet::new();
         let gateways = view.instances_of(weft_model::catalog::ServiceKind::MeshGateway);
         let (forwarded, direct): (Vec<_>, Vec<_>) = (summary.edges.iter())
@@ -177,9 +192,10 @@ impl Observed {
             let judged = JudgedRequests { requests, refused, allowed, examples: Vec::new() };
             self.connections.entry(pair).or_default().add(judged);
         }
-        if seen.is_empty() && !service.is_http {
+        let is_unseen = seen.is_empty() && coverage.needs_calls;
+        if is_unseen && !service.is_http && trial.default_policy.is_none() {
             self.gaps.push(format!("no proxy has reported a connection to the TCP service {name}"));
-        } else if seen.is_empty() && coverage.narrows_connections && budget.requests_min > 0 {
+        } else if is_unseen && coverage.narrows_connections && budget.requests_min > 0 {
             self.gaps.push(format!("no proxy has reported a connection to a TCP port of {name}"));
         }
         if coverage.changes_peers {
@@ -204,6 +220,17 @@ struct TcpPorts<'a> {
 }
 
 impl TcpPorts<'_> {
+    /// A gap for each service that can connect to any other one without an upstream, and has not reported its connections.
+    fn silent_callers(&self) -> impl Iterator<Item = String> {
+        let is_native = |name| self.view.connect_instances(name).iter().any(|one| one.service.value.native);
+        let callers = in_mesh(self.view)
+            .into_iter()
+            .filter(move |name| trial::is_transparent(self.view, name) || is_native(name));
+        callers
+            .filter(|name| !self.has_reported(name))
+            .map(|name| format!("not all instances of {name} have reported their connections"))
+    }
+
     /// Whether the reports of all proxies of a caller cover the beginning of the trial.
     fn has_reported(&self, caller: &ServiceName) -> bool {
         let own = self.summary.services.iter().find(|service| service.name == *caller);

@@ -258,6 +258,9 @@ pub(super) fn decided(decision: &RuleRow) -> Line {
 
 /// `intention web => payments, permission 1`.
 pub(crate) fn name(rule: &RuleRow) -> String {
+    if let Some(name) = &rule.grant {
+        return format!("grant {name}");
+    }
     match rule.by {
         By::Intention => {
             let permission = rule.permission.map(|position| format!(", permission {position}"));

@@ -19,6 +19,7 @@ pub(crate) mod event;
 pub(crate) mod exec;
 pub(crate) mod explain;
 pub(crate) mod force_leave;
+pub(crate) mod grant;
 pub(crate) mod history;
 pub(crate) mod info;
 pub(crate) mod init;

@@ -19,6 +19,7 @@ mod explained_paths;
 mod extensions;
 mod failing_instances;
 mod gateways;
+mod grants;
 mod grpc_interop;
 mod h2spec;
 mod health;

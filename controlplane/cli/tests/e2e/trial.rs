@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 use weft_testkit::{
-    Agent, Backend, Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, Sidecar, caller, free_port, run, tcp, until,
-    until_ok,
+    Agent, Backend, BackgroundCalls, Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, Sidecar, caller, free_port, run,
+    tcp, until, until_ok,
 };
 
 /// The method, the path, the tenant and the number of the requests.
@@ -191,4 +191,47 @@ async fn tcp_ports_silent_services_and_routes_are_not_passed() {
     expect("explain web api", 2, "routed    to store in revision").await;
     expect("explain web api", 2, "before    allowed by intention web => api").await;
     expect("troubleshoot proxy --proxy-id web --upstream api", 2, "create --replace web store").await;
+}
+
+async fn the_switch_passes_only_with_the_suggested_intentions(protocol: Protocol, own: OwnProxy) {
+    let mesh = Plan::of(protocol).with_own(own).start().await;
+    let address = mesh.agent.address();
+    let weft = async |command: &str| run(&Vec::from_iter(command.split(' ').chain(["--http-addr", &address]))).await;
+    let switch = "operator policy set-default deny --trial 1s --min-requests 1 --wait";
+    mesh.agent.intend("guest", "api", "deny").await;
+    let calls = if matches!(protocol, Protocol::Tcp) {
+        BackgroundCalls::tcp(mesh.upstream)
+    } else {
+        BackgroundCalls::http(mesh.upstream)
+    };
+    until("the calls are reported", 30 * SECOND, async || {
+        weft("intention suggest").await.stderr.contains("New intentions")
+    })
+    .await;
+    let early = weft(switch).await;
+    assert!(early.code == 2 && early.stdout.contains("web -> api"), "{}{}", early.stdout, early.stderr);
+
+    let folder = mesh.scratch.path().join("suggested").display().to_string();
+    for command in [
+        &format!("intention suggest --out {folder}"),
+        &format!("apply -f {folder} --wait"),
+        &format!("{switch} --dry-run"),
+    ] {
+        let output = weft(command).await;
+        assert_eq!(output.code, 0, "{command}: {}{}", output.stdout, output.stderr);
+    }
+    assert!(mesh.agent.check("cron", "api").await && !mesh.agent.check("guest", "api").await);
+    assert_eq!(weft(switch).await.code, 0);
+    assert!(!mesh.agent.check("cron", "api").await);
+    calls.end_after(10).await.assert_none_failed();
+}
+
+#[tokio::test]
+async fn suggestions_and_a_trial_lead_to_the_default_policy_deny() {
+    let cases =
+        [(Protocol::Http, OwnProxy::Neither), (Protocol::Http, OwnProxy::Both), (Protocol::Tcp, OwnProxy::Both)];
+    futures::future::join_all(
+        cases.map(|(protocol, own)| the_switch_passes_only_with_the_suggested_intentions(protocol, own)),
+    )
+    .await;
 }

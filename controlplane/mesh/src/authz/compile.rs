@@ -43,6 +43,7 @@ pub(super) fn compile_for(
         listed,
         layer4: Vec::new(),
         layer7: Vec::new(),
+        grants: Vec::new(),
         denials: Vec::new(),
         trust_domain: trust_domain.to_owned(),
         peer_domains: Vec::new(),
@@ -54,7 +55,9 @@ pub(super) fn compile_for(
         notices: Vec::new(),
     };
     let (mut decided, mut refused, mut wildcards) = (BTreeSet::new(), BTreeSet::new(), Vec::<&ServiceName>::new());
-    for intention in intentions.iter().filter(|one| !one.is_implied() || any.covers(&one.source)) {
+    for intention in
+        intentions.iter().filter(|one| one.grant.is_none() && (!one.is_implied() || any.covers(&one.source)))
+    {
         let source = &intention.source;
         if decided.contains(source) || wildcards.iter().any(|wildcard| wildcard.covers(source)) {
             continue;
@@ -75,6 +78,7 @@ pub(super) fn compile_for(
     if terms.default == DefaultPolicy::Allow && !wildcards.iter().any(|wildcard| wildcard.covers(any)) {
         compiled.admit(any, &refused);
     }
+    compiled.add_grants(intentions, terms);
     compiled
 }
 
@@ -96,12 +100,13 @@ pub(super) fn refuse_underscores(intentions: &[Intention]) -> bool {
     names.peek().is_some() && !names.any(|name| name.contains('_'))
 }
 
-/// The names of the headers that permissions match.
+/// The names of the headers that permissions match. Those of grants do not count: a grant must not change a listener.
 pub(super) fn header_names(intentions: &[Intention]) -> impl Iterator<Item = &String> {
-    let permissions = intentions.iter().filter_map(|intention| match &intention.rule {
-        Rule::Permissions(permissions) => Some(permissions),
-        Rule::Action(_) => None,
-    });
+    let permissions =
+        intentions.iter().filter(|one| one.grant.is_none()).filter_map(|intention| match &intention.rule {
+            Rule::Permissions(permissions) => Some(permissions),
+            Rule::Action(_) => None,
+        });
     let headers = permissions.flatten().filter_map(|permission| permission.http.as_ref()).flat_map(|http| &http.header);
     headers.map(|header| &header.name)
 }

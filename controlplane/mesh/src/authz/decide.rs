@@ -9,7 +9,7 @@ use weft_model::ServiceName;
 use weft_model::intention::{Action, HeaderPermission, HttpPermission, Intention, JwtRequirement, Permission, Rule};
 use weft_model::re2;
 
-use super::{RuleId, Terms, Verdict, by_default, condition, deciding, path};
+use super::{RuleId, Terms, Verdict, by_default, condition, deciding, partial_grants, path};
 use crate::request::{Request, header_name};
 use crate::text::Form;
 
@@ -25,15 +25,28 @@ pub fn decide(intentions: &[Intention], terms: Terms, source: &ServiceName, requ
 /// Like [`decide`], but also names the rule that decides.
 #[must_use]
 pub fn verdict(intentions: &[Intention], terms: Terms, source: &ServiceName, request: Option<&Request>) -> Verdict {
+    let http = request.filter(|_| terms.protocol.is_http());
+    if let Some(grant) =
+        partial_grants(intentions, source).find(|one| http.is_some_and(|request| is_granted(one, terms, request)))
+    {
+        return Verdict { action: Action::Allow, by: Some(RuleId::of(grant, None)) };
+    }
     let verdict = without_tokens(intentions, terms, source, request);
     let intention = deciding(intentions, source).filter(|_| verdict.action == Action::Allow);
-    let request = request.filter(|_| terms.protocol.is_http());
     match intention.and_then(|intention| Some((intention, intention.jwt.as_ref()?))) {
-        Some((intention, jwt)) if !request.is_some_and(|request| has_token(jwt, request)) => {
+        Some((intention, jwt)) if !http.is_some_and(|request| has_token(jwt, request)) => {
             Verdict { action: Action::Deny, by: Some(RuleId::of(intention, None)) }
         }
         _ => verdict,
     }
+}
+
+fn is_granted(grant: &Intention, terms: Terms, request: &Request) -> bool {
+    let is_listed = match &grant.rule {
+        Rule::Action(_) => true,
+        Rule::Permissions(all) => all.iter().any(|one| matches(one, terms, request)),
+    };
+    is_listed && grant.jwt.as_ref().is_none_or(|jwt| has_token(jwt, request))
 }
 
 /// The decision if the tokens that all requests of the intention need are not considered.

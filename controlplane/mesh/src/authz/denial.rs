@@ -116,6 +116,9 @@ impl Authorization {
     #[must_use]
     pub fn rule_that_denies(&self, trust_domain: &str, caller: &ServiceName) -> Option<&str> {
         let includes = |principal: &Principal| principal.includes(&self.trust_domain, trust_domain, caller);
+        if self.grants.iter().any(|grant| includes(&grant.principal)) {
+            return None;
+        }
         let mut denials = self.denials.iter().filter(|denial| denial.condition == Expr::Always(true));
         match denials.find(|denial| includes(&denial.principal)) {
             Some(denial) => Some(&denial.name),

@@ -12,6 +12,10 @@ use crate::text::matches_whole;
 #[must_use]
 pub fn evaluate(authorization: &Authorization, source: &str, request: Option<&Request>) -> Action {
     let is = |principal: &Principal| principal_matches(principal, &authorization.trust_domain, source);
+    let meets = |expr: &Expr| request.map_or(*expr == Expr::Always(true), |request| holds(expr, request));
+    if authorization.grants.iter().any(|grant| is(&grant.principal) && meets(&grant.condition)) {
+        return Action::Allow;
+    }
     let listed = authorization.layer4.iter().any(is)
         || authorization.layer7.iter().any(|policy| {
             is(&policy.principal)

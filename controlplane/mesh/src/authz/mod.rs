@@ -18,6 +18,7 @@ mod decide;
 mod denial;
 mod evaluate;
 mod expr;
+mod grant;
 mod path;
 mod peers;
 mod proxyless;
@@ -42,6 +43,8 @@ pub use decide::{decide, verdict};
 pub use denial::{DEFAULT_RULE, Denial, split_revision};
 pub use evaluate::{evaluate, evaluate_denials};
 pub use expr::Expr;
+pub use grant::GrantRule;
+pub(crate) use grant::partial_grants;
 pub(crate) use peers::intentions_of_peer;
 pub(crate) use proxyless::is_grpc_metadata;
 pub(crate) use rules::requests_text;
@@ -63,6 +66,8 @@ pub struct RuleId {
     pub destination: ServiceName,
     /// The position of the permission in the intention, from 0; `None`: the intention as a whole.
     pub permission: Option<usize>,
+    /// The name of the grant, if the rule is one.
+    pub grant: Option<String>,
 }
 
 /// The settings of a destination service that affect authorization besides its intentions.
@@ -87,6 +92,7 @@ pub struct Authorization {
     pub layer4: Vec<Principal>,
     /// Callers for which the action `listed` applies to some requests.
     pub layer7: Vec<Layer7>,
+    pub grants: Vec<GrantRule>,
     /// The rules that deny, with their names.
     pub denials: Vec<Denial>,
     /// The trust domain of this mesh.
@@ -129,7 +135,8 @@ pub struct Layer7 {
 /// Compiles the intentions that apply to requests to the service `destination`.
 #[must_use]
 pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trust_domain: &str) -> Authorization {
-    let intentions = view.intentions_to(destination);
+    let grants = view.grants_to(destination);
+    let intentions: Vec<_> = grants.iter().cloned().chain(view.intentions_to(destination)).collect();
     let enforced: Vec<_> = intentions.iter().filter(|intention| intention.is_enforced()).cloned().collect();
     let any = &view.any_caller();
     let importers = trust::importers(view, destination, trust_domain);
@@ -147,7 +154,11 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
     if let Some(trial) = view.trial().filter(|_| terms.protocol.is_http())
         && let Some(tried) = trial.value.services.get(destination)
     {
-        compiled.audit = Some(Box::new(peers::compile_all(&tried.intentions, terms, (any, trust_domain), &importers)));
+        let (tried, terms) = match trial.value.default_policy {
+            Some(default) => (enforced, Terms { default, ..terms }),
+            None => ([grants, tried.intentions.clone()].concat(), terms),
+        };
+        compiled.audit = Some(Box::new(peers::compile_all(&tried, terms, (any, trust_domain), &importers)));
         compiled.trial = Some(trial.create_index);
     }
     compiled
@@ -204,21 +215,34 @@ pub fn check(view: &StateView<'_>, source: &ServiceName, destination: &ServiceNa
 }
 
 /// The intention that decides whether requests from `source` are allowed. `intentions` are those of one destination,
-/// sorted by precedence.
+/// sorted by precedence. It can be a grant for all calls; grants for some requests apply before it.
 #[must_use]
 pub fn deciding<'a>(intentions: &'a [Intention], source: &ServiceName) -> Option<&'a Intention> {
-    intentions.iter().find(|intention| intention.source.covers(source))
+    intentions.iter().find(|intention| intention.source.covers(source) && !intention.is_partial_grant())
+}
+
+/// All grants and intentions that can decide about a request from `source`.
+pub(crate) fn applying<'a>(intentions: &'a [Intention], source: &ServiceName) -> Vec<&'a Intention> {
+    partial_grants(intentions, source).chain(deciding(intentions, source)).collect()
 }
 
 impl RuleId {
-    fn of(intention: &Intention, permission: Option<usize>) -> Self {
-        Self { source: intention.source.clone(), destination: intention.destination.clone(), permission }
+    pub(crate) fn of(intention: &Intention, permission: Option<usize>) -> Self {
+        Self {
+            source: intention.source.clone(),
+            destination: intention.destination.clone(),
+            permission,
+            grant: intention.grant.as_ref().map(|grant| grant.name.clone()),
+        }
     }
 }
 
 /// Writes `intention web => api, permission 1`.
 impl fmt::Display for RuleId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(name) = &self.grant {
+            return write!(f, "grant {name}");
+        }
         f.write_str(&about(&self.source, &self.destination))?;
         self.permission.map_or(Ok(()), |position| write!(f, ", permission {position}"))
     }

@@ -15,7 +15,9 @@ use crate::trust::Trust;
 /// peers, which would otherwise get more from the default policy `allow`.
 pub(crate) fn intentions_of_peer(intentions: &[Intention], peer: &str) -> Vec<Intention> {
     let for_all = intentions.iter().filter(|found| found.source_peer.is_empty() && found.source.is_wildcard());
-    let restricting = for_all.filter(|found| found.rule != Rule::Action(Action::Allow) || found.jwt.is_some());
+    let restricting = for_all
+        .filter(|found| found.grant.is_none())
+        .filter(|found| found.rule != Rule::Action(Action::Allow) || found.jwt.is_some());
     let denial = restricting.map(|found| Intention {
         source_peer: peer.to_owned(),
         rule: Rule::Action(Action::Deny),

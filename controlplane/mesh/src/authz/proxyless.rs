@@ -25,6 +25,9 @@ impl Authorization {
         for rule in own.layer7.iter_mut().flat_map(|policy| &mut policy.rules) {
             *rule = rule.for_grpc(self.listed == Action::Deny, &mut unknown);
         }
+        for grant in &mut own.grants {
+            grant.condition = grant.condition.for_grpc(false, &mut unknown);
+        }
         unknown.extend((!self.peer_domains.is_empty()).then(|| "the certificates of cluster peers".to_owned()));
         own.notices.extend(unknown.iter().map(|what| {
             let reason =

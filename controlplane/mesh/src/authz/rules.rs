@@ -3,7 +3,7 @@
 use weft_model::ServiceName;
 use weft_model::intention::{Action, HttpPermission, Intention, JwtRequirement, RequiredProvider, Rule};
 
-use super::{RuleId, Terms, Verdict, by_default, condition, deciding};
+use super::{RuleId, Terms, Verdict, by_default, condition, deciding, partial_grants};
 use crate::text::{Text, described};
 
 /// A rule with its action.
@@ -15,14 +15,31 @@ pub struct ListedRule {
 }
 
 /// The rules that can decide about calls from `source`, in the order in which they apply. `intentions` are those of one
-/// destination, sorted by precedence. Only the first one that matches `source` has an effect.
+/// destination, sorted by precedence. After the grants, only the first one that matches `source` has an effect.
 #[must_use]
 pub fn rules(intentions: &[Intention], terms: Terms, source: &ServiceName) -> Vec<ListedRule> {
+    let grants = partial_grants(intentions, source).filter(|_| terms.protocol.is_http()).map(of_grant);
+    grants.chain(of_intention(deciding(intentions, source), terms)).collect()
+}
+
+/// `allow GET /* until 2030-01-31T14:00:00Z: INC-4711`.
+fn of_grant(grant: &Intention) -> ListedRule {
+    let permissions = if let Rule::Permissions(all) = &grant.rule { all.as_slice() } else { &[] };
+    let allowed = Vec::from_iter(permissions.iter().flat_map(|one| &one.http).map(requests)).join(" or ");
+    let token = grant.jwt.as_ref().map(|jwt| format!("with {}", tokens(jwt)));
+    let until = grant.grant.as_ref().map(|id| format!("until {}", id.until()));
+    let words = ["allow".to_owned(), allowed].into_iter().chain(token).chain(until).filter(|word| !word.is_empty());
+    let colon = if grant.description.is_empty() { "" } else { ": " };
+    let text = format!("{}{colon}{}", Vec::from_iter(words).join(" "), grant.description);
+    ListedRule { verdict: Verdict { action: Action::Allow, by: Some(RuleId::of(grant, None)) }, text }
+}
+
+fn of_intention(intention: Option<&Intention>, terms: Terms) -> Vec<ListedRule> {
     let default = |others: &str| {
         let action = by_default(terms.default);
         ListedRule { verdict: Verdict { action, by: None }, text: format!("{} {others}", action.as_str()) }
     };
-    let Some(intention) = deciding(intentions, source) else {
+    let Some(intention) = intention else {
         return vec![default("calls that no intention matches")];
     };
     let rule = |action: Action, permission: Option<usize>, more: &str| ListedRule {
@@ -32,6 +49,7 @@ pub fn rules(intentions: &[Intention], terms: Terms, source: &ServiceName) -> Ve
     let without_token =
         intention.jwt.as_ref().map(|jwt| rule(Action::Deny, None, &format!(" requests without {}", tokens(jwt))));
     let rules = match &intention.rule {
+        Rule::Action(_) if intention.grant.is_some() => vec![of_grant(intention)],
         Rule::Action(action) if intention.description.is_empty() => vec![rule(*action, None, "")],
         Rule::Action(action) => vec![rule(*action, None, &format!(": {}", intention.description))],
         Rule::Permissions(_) if !terms.protocol.is_http() => {

@@ -2,7 +2,7 @@
 
 use weft_model::ServiceName;
 use weft_model::config_entry::{
-    ConfigEntry, ExportedServices, IngressGateway, Invariant, Kind, ServiceIntentions, ServiceResolver,
+    ConfigEntry, ExportedServices, Grant, IngressGateway, Invariant, Kind, ServiceIntentions, ServiceResolver,
     TerminatingGateway,
 };
 use weft_model::discovery_chain::Target;
@@ -32,6 +32,9 @@ fn named(entry: &ConfigEntry) -> Vec<(&'static str, ServiceName)> {
     if let Some(intentions) = entry.document::<ServiceIntentions>() {
         let own = intentions.intentions(0, 0).filter(|intention| intention.source_peer.is_empty());
         names.extend(own.map(|intention| ("source", intention.source)));
+    }
+    if let Some(grant) = entry.document::<Grant>() {
+        names.extend([("source", grant.from.clone()), ("destination", grant.to.clone())]);
     }
     for assertion in entry.document::<Invariant>().into_iter().flat_map(Invariant::assertions) {
         names.extend([("source", assertion.calls.from.clone()), ("destination", assertion.calls.to.clone())]);

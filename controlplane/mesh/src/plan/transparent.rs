@@ -169,7 +169,7 @@ pub(super) fn add(
 
 /// Whether the intentions allow at least some calls.
 pub(crate) fn may_call(view: &StateView<'_>, default: DefaultPolicy, from: &ServiceName, to: &ServiceName) -> bool {
-    match authz::deciding(&view.enforced_intentions_to(to), from).map(|intention| &intention.rule) {
+    match authz::applying(&view.enforced_intentions_to(to), from).first().map(|intention| &intention.rule) {
         Some(rule) => *rule != Rule::Action(Action::Deny),
         None => default == DefaultPolicy::Allow,
     }

@@ -23,8 +23,8 @@ const LISTED_MAX: usize = 4;
 pub(super) enum Access {
     Everything,
     Nothing,
-    /// The rules as text, and the intention that they come from.
-    Some(String, Option<(Rule, Option<JwtRequirement>)>),
+    /// The rules as text, and their [contents](Policy::contents).
+    Some(String, Vec<(Rule, Option<JwtRequirement>, bool)>),
     /// The caller's proxy answers with this status.
     Answer(u32),
     /// The intentions of this peer decide.
@@ -54,8 +54,7 @@ impl Access {
             }
         }
         let rules = authz::rules(policy.intentions, policy.terms, policy.source).into_iter().map(|rule| rule.text);
-        let intention = authz::deciding(policy.intentions, policy.source);
-        Self::Some(listed(rules.collect(), "rules", "; "), intention.map(|one| (one.rule.clone(), one.jwt.clone())))
+        Self::Some(listed(rules.collect(), "rules", "; "), policy.contents())
     }
 }
 
@@ -120,7 +119,7 @@ impl Routed<'_> {
         let of_protocol = |protocol| match Access::of(destination.policy(&caller, protocol), budget) {
             Access::Some(text, rule) => {
                 let edits = (&forward.rewrite, &forward.host, &forward.request_headers, &leg.request_headers);
-                let matters = Edited::by(delivery).matters_to(destination.intention(&caller));
+                let matters = Edited::by(delivery).matters_to(&destination.applying(&caller));
                 let text = if is_shown { text } else { "some requests".to_owned() };
                 part(way.clone(), if matters { format!("{edits:?}") } else { String::new() }, Access::Some(text, rule))
             }

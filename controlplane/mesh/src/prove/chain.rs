@@ -54,7 +54,7 @@ impl<'a> Prover<'a> {
             search.entries.values().flat_map(|entry| entry.names()).chain([&caller.service, &self.assertion.calls.to]);
         let has_namespaces = !names.all(ServiceName::is_in_default);
         search.closed.reserve(search.entries.len());
-        if has_namespaces {
+        if has_namespaces || self.state.grants().next().is_some() {
             return self.across_namespaces(caller, search);
         }
         self.add_last_links(&mut search)?;
@@ -84,7 +84,7 @@ impl<'a> Prover<'a> {
     }
 
     /// The same search where wildcards stand for several sets of services. Each wildcard is a link for those of its services
-    /// that no intention names.
+    /// that no intention names. Only this search considers grants.
     fn across_namespaces(
         &mut self,
         caller: &Caller,
@@ -135,7 +135,7 @@ impl<'a> Prover<'a> {
     /// Whether a service may make any call to another one, or as the last link one of the assertion's calls.
     fn is_link(&mut self, from: &ServiceName, to: &ServiceName, is_last: bool) -> Result<bool, Unknown> {
         let (caller, destination) = (Caller::own(from), self.state.destination(to));
-        let is_allowed = match destination.intention(&caller).map(|one| (&one.rule, &one.jwt)) {
+        let is_allowed = match destination.applying(&caller).first().map(|one| (&one.rule, &one.jwt)) {
             _ if is_last => self.at_sidecars(&caller)?.is_some(),
             None => destination.default == DefaultPolicy::Allow,
             Some((Rule::Action(action), None)) => *action == Action::Allow,
@@ -208,6 +208,7 @@ impl<'a> Prover<'a> {
             .filter(|name| seen.insert((*name).clone(), ()).is_none())
             .cloned()
             .chain(open)
+            .chain(self.state.grants().flat_map(|grant| [grant.from.clone(), grant.to.clone()]))
             .chain([WILDCARD.into()])
             .collect()
     }

@@ -14,7 +14,6 @@ use super::conditions::Edited;
 use super::routed::{Found, Routed};
 use super::{Caller, text};
 use crate::affected::Affected;
-use crate::authz;
 use crate::authz::space::{self, Budget, Policy, Unknown};
 use crate::delivery::{Declared, Table};
 use crate::openings::Opening;
@@ -73,6 +72,7 @@ pub fn access_changes(
     let kinds = [Kind::ServiceIntentions, Kind::ServiceDefaults];
     let is_guarded = |name: &ServiceName| {
         name.is_wildcard()
+            || views.iter().any(|view| !view.grants_to(name).is_empty())
             || views.iter().any(|view| kinds.iter().any(|kind| view.config_entry(*kind, name.as_str()).is_some()))
     };
     let (routed, affected) = (comparison.routed_names(), Affected::by(before, after));
@@ -115,7 +115,8 @@ impl<'a> Comparison<'a> {
         default: DefaultPolicy,
         shows: &'a dyn Fn(&ServiceName) -> bool,
     ) -> Self {
-        let states = views.each_ref().map(|view| Routed::new(view, default, Basis::Registrations));
+        let ignored = super::grants::unchanged(&views[0], &views[1]);
+        let states = views.each_ref().map(|view| Routed::new(view, default, Basis::Registrations, ignored.clone()));
         Self { states, shows, budget: Budget::default() }
     }
 
@@ -260,11 +261,7 @@ impl<'a> Comparison<'a> {
 }
 
 fn change(was: Policy<'_>, is: Policy<'_>, budget: &mut Budget) -> Option<(String, String, Examples)> {
-    let rule = |policy: Policy<'_>| {
-        let intention = authz::deciding(policy.intentions, policy.source);
-        (policy.terms, intention.map(|intention| (intention.rule.clone(), intention.jwt.clone())))
-    };
-    if rule(was) == rule(is) {
+    if was.terms == is.terms && was.contents() == is.contents() {
         return None;
     }
     let has_requests = was.terms.protocol.is_http() || is.terms.protocol.is_http();

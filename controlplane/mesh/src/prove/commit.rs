@@ -7,6 +7,7 @@ use weft_model::intention::DefaultPolicy;
 use weft_state::history::Subject;
 use weft_state::{State, StateView};
 
+use super::grants::{self, Ignored};
 use super::{Proof, Prover};
 
 /// An assertion of an invariant that a write breaks, or that cannot be proven after it.
@@ -49,14 +50,35 @@ pub fn breaches(before: &State, after: &State, default: DefaultPolicy) -> Vec<Br
     current.chain(former).filter_map(|(entry, is_removed)| first_breach(entry.value.document()?, is_removed)).collect()
 }
 
+/// The names of the invariants that the grants of a write pass only because of `ExceptGrants`.
+#[must_use]
+pub fn exceptions(before: &State, after: &State, default: DefaultPolicy) -> Vec<String> {
+    let (before, after) = (StateView::untracked(before), StateView::untracked(after));
+    let is_passed = |one: Assertion<'_>| {
+        breach(Some(&before), &after, default, Assertion { except_grants: false, ..one }).is_some()
+    };
+    let passed = after.documents::<Invariant>().filter(|one| one.except_grants && one.assertions().any(is_passed));
+    passed.map(|invariant| invariant.name.clone()).collect()
+}
+
 fn breach(
     before: Option<&StateView<'_>>,
     after: &StateView<'_>,
     default: DefaultPolicy,
     assertion: Assertion<'_>,
 ) -> Option<Proof> {
-    let mut before = before.map(|before| Prover::new(before, default, assertion));
-    let mut after = Prover::new(after, default, assertion);
+    let prover = |view, ignored: &Ignored| Prover::new(view, default, assertion, ignored);
+    let none = Ignored::new();
+    first_new(before.map(|before| prover(before, &none)), prover(after, &none)).or_else(|| {
+        // A grant that breaks the assertion excuses neither an intention nor a further grant, which can outlast it.
+        let before = before?;
+        let former = Some(grants::names(before, |_| true)).filter(|names| !names.is_empty())?;
+        first_new(Some(prover(before, &former)), prover(after, &grants::unchanged(before, after)))
+    })
+}
+
+/// The first refutation in `after` that `before` does not excuse.
+fn first_new(mut before: Option<Prover<'_>>, mut after: Prover<'_>) -> Option<Proof> {
     if !after.follows_chains() && before.as_ref().is_some_and(|before| before.inputs == after.inputs) {
         return None;
     }

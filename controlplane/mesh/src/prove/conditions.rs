@@ -102,9 +102,10 @@ impl Edited {
     }
 
     /// Whether an intention has conditions for one of these parts.
-    pub(super) fn matters_to(&self, intention: Option<&Intention>) -> bool {
-        let Some(Rule::Permissions(permissions)) = intention.map(|intention| &intention.rule) else { return false };
-        permissions.iter().filter_map(|permission| permission.http.as_ref()).any(|http| {
+    pub(super) fn matters_to(&self, intentions: &[&Intention]) -> bool {
+        let permissions =
+            intentions.iter().flat_map(|one| if let Rule::Permissions(all) = &one.rule { all.as_slice() } else { &[] });
+        permissions.filter_map(|permission| permission.http.as_ref()).any(|http| {
             let has_path = [&http.path_exact, &http.path_prefix, &http.path_regex].iter().any(|path| !path.is_empty());
             (self.path && has_path)
                 || http.header.iter().any(|header| self.headers.contains(&header_name(&header.name)))

@@ -8,6 +8,7 @@ use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::{ALL, WILDCARD};
 use weft_state::StateView;
 
+use super::grants::Ignored;
 use super::{Caller, Counterexample};
 use crate::authz::space::{self, Budget, Example, Policy, Unknown};
 use crate::authz::{self, Expr, Terms};
@@ -31,12 +32,22 @@ pub(super) struct Destination {
 
 impl Destination {
     /// The rules of a service; with `*`, those of any service without config entries of its own.
-    pub(super) fn of(view: &StateView<'_>, default: DefaultPolicy, name: &ServiceName, basis: Basis) -> Self {
+    pub(super) fn of(
+        view: &StateView<'_>,
+        default: DefaultPolicy,
+        name: &ServiceName,
+        basis: Basis,
+        ignored: &Ignored,
+    ) -> Self {
         let all: Vec<_> = view.intentions_to(name).into_iter().filter(Intention::is_enforced).collect();
         let of_peers =
             crate::peers::consumers(view, name).into_iter().map(|peer| (authz::intentions_of_peer(&all, &peer), peer));
         let mut intentions: BTreeMap<_, _> = of_peers.map(|(intentions, peer)| (peer, intentions)).collect();
-        intentions.insert(String::new(), all.into_iter().filter(|one| one.source_peer.is_empty()).collect());
+        let grants = view
+            .grants_to(name)
+            .into_iter()
+            .filter(|one| one.grant.as_ref().is_some_and(|id| !ignored.contains(&id.name)));
+        intentions.insert(String::new(), grants.chain(all).filter(|one| one.source_peer.is_empty()).collect());
         Self {
             name: name.clone(),
             default: view.default_policy().unwrap_or(default),
@@ -78,6 +89,11 @@ impl Destination {
     /// The intention that decides about a caller.
     pub(super) fn intention(&self, caller: &Caller) -> Option<&Intention> {
         authz::deciding(self.intentions.get(&caller.peer)?, &caller.service)
+    }
+
+    /// The grants and the intention that can decide about a caller.
+    pub(super) fn applying(&self, caller: &Caller) -> Vec<&Intention> {
+        self.intentions.get(&caller.peer).map(|all| authz::applying(all, &caller.service)).unwrap_or_default()
     }
 
     /// Whether all sidecars allow a call on a port.
@@ -139,6 +155,6 @@ impl Destination {
         let intention = self.intention(caller);
         let has_default = intention.is_none_or(|intention| matches!(intention.rule, Rule::Permissions(_)));
         let default = has_default.then(|| self.default_rule());
-        intention.map(|intention| authz::about(&intention.source, &intention.destination)).into_iter().chain(default)
+        intention.map(|intention| authz::RuleId::of(intention, None).to_string()).into_iter().chain(default)
     }
 }

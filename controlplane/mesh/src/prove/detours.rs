@@ -33,7 +33,7 @@ pub(crate) fn refused_routes(
     default: DefaultPolicy,
     shows: &dyn Fn(&ServiceName) -> bool,
 ) -> BTreeSet<RefusedRoute> {
-    let (state, mut found) = (Routed::new(view, default, Basis::Registrations), BTreeSet::new());
+    let (state, mut found) = (Routed::new(view, default, Basis::Registrations, BTreeSet::new()), BTreeSet::new());
     let mut declared = BTreeMap::<_, BTreeSet<_>>::new();
     for call in state.router.declared() {
         declared.entry(call.to.clone()).or_default().insert(call);

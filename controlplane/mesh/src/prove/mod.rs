@@ -14,6 +14,7 @@ mod commit;
 mod conditions;
 mod destination;
 mod detours;
+mod grants;
 mod routed;
 mod same_callers;
 mod text;
@@ -40,7 +41,7 @@ use destination::Destination;
 use routed::{Found, Inputs, Routed};
 
 pub use changes::{AccessChange, Way, access_changes};
-pub use commit::{Breach, breaches};
+pub use commit::{Breach, breaches, exceptions};
 pub(crate) use detours::{refused_routes, rerouted_to_refusals};
 pub(crate) use same_callers::same_callers;
 pub use text::statement;
@@ -89,14 +90,17 @@ pub struct Caller {
 /// policy.
 #[must_use]
 pub fn prove(view: &StateView<'_>, default: DefaultPolicy, assertion: Assertion<'_>) -> Proof {
-    Prover::new(view, default, assertion).prove()
+    Prover::new(view, default, assertion, &grants::Ignored::new()).prove()
 }
 
 /// Like [`prove`], but the assertion also has to hold with the protocols and exposed paths of the registered sidecars.
 #[must_use]
 pub fn prove_with_sidecars(view: &StateView<'_>, default: DefaultPolicy, assertion: Assertion<'_>) -> Proof {
     match prove(view, default, assertion) {
-        Proof::Holds { .. } => Prover::on(Routed::new(view, default, Basis::Registrations), assertion).prove(),
+        Proof::Holds { .. } => {
+            Prover::on(Routed::new(view, default, Basis::Registrations, grants::excepted(view, assertion)), assertion)
+                .prove()
+        }
         other @ (Proof::Broken(_) | Proof::Unknown(_)) => other,
     }
 }
@@ -104,7 +108,8 @@ pub fn prove_with_sidecars(view: &StateView<'_>, default: DefaultPolicy, asserti
 /// The services at which the calls of an assertion can end. Its proof tells about their intentions.
 #[must_use]
 pub fn services_of(view: &StateView<'_>, calls: &Calls) -> BTreeSet<ServiceName> {
-    let inputs = Routed::new(view, DefaultPolicy::Deny, Basis::Entries).inputs(&calls.from, &calls.to);
+    let inputs =
+        Routed::new(view, DefaultPolicy::Deny, Basis::Entries, grants::Ignored::new()).inputs(&calls.from, &calls.to);
     inputs.destinations.into_keys().collect()
 }
 
@@ -150,8 +155,13 @@ impl Caller {
 }
 
 impl<'a> Prover<'a> {
-    fn new(view: &'a StateView<'a>, default: DefaultPolicy, assertion: Assertion<'a>) -> Self {
-        Self::on(Routed::new(view, default, Basis::Entries), assertion)
+    fn new(
+        view: &'a StateView<'a>,
+        default: DefaultPolicy,
+        assertion: Assertion<'a>,
+        ignored: &grants::Ignored,
+    ) -> Self {
+        Self::on(Routed::new(view, default, Basis::Entries, ignored | &grants::excepted(view, assertion)), assertion)
     }
 
     fn on(state: Routed<'a>, assertion: Assertion<'a>) -> Self {
@@ -200,6 +210,7 @@ impl<'a> Prover<'a> {
         if self.follows_chains() {
             // Any intention may give one service of the namespace a first link.
             let named = self.state.view.intentions_where(|source| calls.from.covers(&source.name));
+            others.extend(self.state.grants().map(|grant| Caller::own(&grant.from)));
             others.extend(named.iter().map(|intention| Caller::own(&intention.source)));
         }
         let of_routes = &others - &of_sidecars.iter().cloned().collect();

@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use weft_model::ServiceName;
-use weft_model::config_entry::{Calls, Protocol};
+use weft_model::config_entry::{Calls, Grant, Protocol};
 use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::names::WILDCARD;
 use weft_state::StateView;
 
 use super::conditions::{self, Edited};
 use super::destination::Destination;
+use super::grants::Ignored;
 use super::{Caller, Counterexample, text};
 use crate::authz::space::{self, Budget, Policy, Unknown};
 use crate::authz::{self, Expr, ListedRule};
@@ -25,6 +26,7 @@ pub(super) struct Routed<'a> {
     pub(super) router: Router<'a>,
     pub(super) basis: Basis,
     default: DefaultPolicy,
+    ignored: Ignored,
     destinations: RefCell<BTreeMap<ServiceName, Rc<Destination>>>,
 }
 
@@ -54,12 +56,17 @@ pub(super) enum Found {
 }
 
 impl<'a> Routed<'a> {
-    pub(super) fn new(view: &'a StateView<'a>, default: DefaultPolicy, basis: Basis) -> Self {
-        Self { view, router: Router::new(view), basis, default, destinations: RefCell::default() }
+    pub(super) fn new(view: &'a StateView<'a>, default: DefaultPolicy, basis: Basis, ignored: Ignored) -> Self {
+        Self { view, router: Router::new(view), basis, default, ignored, destinations: RefCell::default() }
+    }
+
+    /// The grants that count.
+    pub(super) fn grants(&self) -> impl Iterator<Item = &'a Grant> {
+        self.view.documents::<Grant>().filter(|grant| !self.ignored.contains(&grant.name))
     }
 
     pub(super) fn destination(&self, name: &ServiceName) -> Rc<Destination> {
-        let read = || Rc::new(Destination::of(self.view, self.default, name, self.basis));
+        let read = || Rc::new(Destination::of(self.view, self.default, name, self.basis, &self.ignored));
         Rc::clone(self.destinations.borrow_mut().entry(name.clone()).or_insert_with(read))
     }
 
@@ -136,7 +143,7 @@ impl<'a> Routed<'a> {
         };
         let destination = self.destination(&target.service);
         let edited = Edited::by(delivery);
-        let matters = edited.matters_to(destination.intention(caller));
+        let matters = edited.matters_to(&destination.applying(caller));
         let within = if matters { edited.received(delivery, &within, calls) } else { within };
         for protocol in destination.ports.protocols(delivery.port(&call.port)) {
             let Some(mut example) = destination.find_within(caller, protocol, action, &within, budget)? else {

@@ -12,14 +12,15 @@ use crate::request::Request;
 
 /// An assertion as text: `* never payments POST /charge* (except checkout)`.
 #[must_use]
-pub fn statement(Assertion { mode, calls, .. }: Assertion<'_>) -> String {
+pub fn statement(Assertion { mode, calls, except_grants }: Assertion<'_>) -> String {
     let word = if mode == AssertionMode::Always { "always" } else { "never" };
     let requests = authz::requests_text(Some(&calls.http()), calls.jwt.as_ref());
     let text = format!("{} {word} {} {requests}", calls.from, calls.to);
     let except: Vec<_> = calls.except.iter().map(ServiceName::as_str).collect();
     let through = (mode == AssertionMode::NeverThrough).then(|| "also through other services".to_owned());
     let except = (!except.is_empty()).then(|| format!("except {}", except.join(", ")));
-    let limits: Vec<_> = through.into_iter().chain(except).collect();
+    let grants = (except_grants && mode != AssertionMode::Always).then(|| "except by a grant with a reason".to_owned());
+    let limits: Vec<_> = through.into_iter().chain(except).chain(grants).collect();
     let limits = if limits.is_empty() { String::new() } else { format!(" ({})", limits.join(", ")) };
     format!("{}{limits}", text.trim_end())
 }

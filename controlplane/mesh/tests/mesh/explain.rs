@@ -87,7 +87,7 @@ fn a_verdict_names_the_first_permission_that_matches() {
     let state = shop();
     let intentions = StateView::new(&state).intentions_to(&"payments".into());
     let by = |source: &str, permission: Option<usize>| {
-        Some(RuleId { source: source.into(), destination: "payments".into(), permission })
+        Some(RuleId { source: source.into(), destination: "payments".into(), permission, grant: None })
     };
     let (allow, deny) = (intention::Action::Allow, intention::Action::Deny);
     for (protocol, source, request, wanted) in [

@@ -45,7 +45,7 @@ impl fmt::Display for Permission {
             Self::Any(resource, wanted) => write!(f, "'{}:{}' on any name", resource.as_str(), wanted.as_str()),
             Self::Intention(service, wanted) => write!(f, "'intention:{}' on {service:?}", wanted.as_str()),
             Self::Grant(service, wanted, duration) => {
-                write!(f, "'intention:{0}' or 'grant:{0}' on {service:?}", wanted.as_str())?;
+                write!(f, "'grant:{}' on {service:?}", wanted.as_str())?;
                 if duration.is_zero() { Ok(()) } else { write!(f, " with a max of at least {}", GoDuration(*duration)) }
             }
             Self::Snapshot => f.write_str("'acl:write' for snapshots"),

@@ -56,6 +56,7 @@ pub(super) fn after_registration(
     let sealed_dir = config.data_dir.clone().filter(|_| !config.ca_seal_keys.is_empty());
     vec![
         always("self registration", registration),
+        always("grants", duties::grants::run(store(), raft())),
         always("autopilot", autopilot.run()),
         when(config.has_server_port(), "heartbeats", heartbeats::run(store(), raft(), member.last_seen.clone())),
         when(config.acl.enabled, "ACL tokens", duties::acl_tokens::run(store(), raft(), management)),

@@ -6,6 +6,7 @@ mod auth_method_secrets;
 mod ca;
 pub(crate) mod default_policy;
 mod feature_level;
+pub(crate) mod grants;
 pub(crate) mod jwt_keys;
 mod peering_secrets;
 pub(crate) mod timers;

@@ -7,7 +7,7 @@
 mod files;
 mod saved;
 pub(crate) mod transaction;
-mod trial;
+pub(crate) mod trial;
 
 use serde_json::{Value, json};
 use weft_api::wire::config_entry::EntryRow;

@@ -25,7 +25,7 @@ type Report = Json<Option<TrialReport>>;
 
 /// The flags for a trial and its budget.
 #[derive(Debug, clap::Args)]
-pub(super) struct TrialFlags {
+pub(crate) struct TrialFlags {
     /// First evaluate the new intentions on live requests for this long; write only if --max-refused is not exceeded
     #[arg(long, value_name = "DURATION", value_parser = GoDuration::parse)]
     trial: Option<GoDuration>,
@@ -46,7 +46,7 @@ pub(super) struct TrialFlags {
 impl TrialFlags {
     /// Runs the trial that the flags ask for, and returns its last report; `None` without the flag. `transaction` is the
     /// request that would write the entries.
-    pub(super) async fn run(&self, client: &Client, transaction: Request<'_>) -> Result<Option<Report>, Failure> {
+    pub(crate) async fn run(&self, client: &Client, transaction: Request<'_>) -> Result<Option<Report>, Failure> {
         let Some(duration) = self.trial else { return Ok(None) };
         let stop = stop_signal()?;
         // A server that knows no trials would write the entries without `dry-run`.
@@ -103,12 +103,12 @@ impl TrialFlags {
 }
 
 /// Whether the entries may be written. There is no report if no trial was needed.
-pub(super) fn has_passed(report: Option<&TrialReport>) -> bool {
+pub(crate) fn has_passed(report: Option<&TrialReport>) -> bool {
     report.is_none_or(|report| report.result.is(TrialResult::Passed))
 }
 
 /// The report of a trial as text.
-pub(super) fn listing(report: Option<&TrialReport>) -> String {
+pub(crate) fn listing(report: Option<&TrialReport>) -> String {
     let Some(TrialReport { id, reporting, proxies, requests, refused, allowed, pairs, result, reasons, .. }) = report
     else {
         return "No trial is needed: no service in the mesh gets other intentions, and no route leads to a new refusal.".to_owned();

@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 use super::selector::{IntentionSelector, service, with_services};
 use super::show;
 use crate::client::{Client, ClientError, parse_value};
+use crate::commands::grant::GrantFlags;
 use crate::commands::key_value;
 use crate::document;
 use crate::env::Env;
@@ -23,6 +24,7 @@ Examples:
   weft intention create web api
   weft intention create --deny --replace '*' api
   weft intention create --deny --wait web api
+  weft intention create --for 2h --reason INC-4711 web payments
   weft intention create --file one.json two.hcl
   echo '{\"SourceName\":\"web\",\"DestinationName\":\"api\",\"Action\":\"allow\"}' | weft intention create --file -
 
@@ -36,10 +38,10 @@ pub(crate) struct Create {
     #[arg(long)]
     allow: bool,
     /// Deny connections
-    #[arg(long)]
+    #[arg(long, conflicts_with = "duration")]
     deny: bool,
     /// Read intentions from files, in JSON or HCL
-    #[arg(long)]
+    #[arg(long, conflicts_with = "duration")]
     file: bool,
     /// Metadata of the intention; may be given several times
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_value::parse)]
@@ -48,8 +50,10 @@ pub(crate) struct Create {
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
     /// Replace an existing intention
-    #[arg(long)]
+    #[arg(long, conflicts_with = "duration")]
     replace: bool,
+    #[command(flatten)]
+    grant: GrantFlags,
     #[command(flatten)]
     write: CutFlags,
 }
@@ -60,6 +64,11 @@ impl Create {
             return Err(Failure::new("Only one of -allow or -deny may be specified."));
         }
         let client = self.write.client(env)?;
+        if self.grant.duration.is_some() {
+            let note = self.description.as_deref().or(self.write.note());
+            self.grant.create(&client, &self.words, note, &self.meta.iter().cloned().collect()).await?;
+            return self.write.finish(&client).await;
+        }
         let intentions = if self.file {
             from_files(&self.words)?
         } else {

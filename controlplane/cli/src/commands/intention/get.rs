@@ -3,6 +3,7 @@
 use super::selector::IntentionSelector;
 use super::show;
 use crate::client::HttpFlags;
+use crate::commands::grant;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context};
 use crate::output::{self, FormatFlag, or_empty};
@@ -23,7 +24,15 @@ pub(crate) struct Get {
 impl Get {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let selector = IntentionSelector::read(&self.target)?;
-        let found = selector.fetch(&self.http.client(env)?).await.context("Error reading the intention")?;
+        let client = self.http.client(env)?;
+        let found = selector.fetch(&client).await.context("Error reading the intention")?;
+        if self.target.len() == 2 && self.format.format == output::Format::Pretty {
+            match grant::select(&client, &self.target).await?.as_slice() {
+                [] => {}
+                grants if found.is_none() => return output::finish(&grant::table(grants)),
+                grants => output::print(&format!("{}\n", grant::table(grants)))?,
+            }
+        }
         let intention = found.ok_or_else(|| selector.not_found())?;
         self.format.print(&intention, details)
     }

@@ -3,9 +3,10 @@
 use super::show;
 use crate::changes::AsOfFlag;
 use crate::client::HttpFlags;
+use crate::commands::grant;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context};
-use crate::output::{self, FormatFlag};
+use crate::output::{self, Format, FormatFlag};
 
 /// List all intentions, in order of precedence
 #[derive(Debug, clap::Args)]
@@ -28,7 +29,14 @@ impl List {
         let request = client.get("/v1/connect/intentions").param_if("filter", self.filter.as_deref());
         let intentions =
             self.as_of.add_to(request).read_json::<Vec<_>>().await.context("Failed to retrieve the intentions list")?;
-        self.format.print(&intentions, |all| table(all))
+        let shows_grants = self.filter.is_none() && self.format.format == Format::Pretty;
+        let grants =
+            if shows_grants { grant::read(self.as_of.add_to(client.get(grant::PATH))).await? } else { Vec::new() };
+        self.format.print(&intentions, |all| match (grants.is_empty(), all.is_empty()) {
+            (true, _) => table(all),
+            (false, true) => grant::table(&grants),
+            (false, false) => format!("{}\n{}", grant::table(&grants), table(all)),
+        })
     }
 }
 

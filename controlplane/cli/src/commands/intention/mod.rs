@@ -8,11 +8,13 @@ mod list;
 mod matching;
 mod selector;
 mod show;
+mod suggest;
 
 use clap::Subcommand;
 
 use crate::env::Env;
 use crate::failure::CommandResult;
+pub(crate) use selector::service;
 
 /// Manage intentions, which allow or deny connections between services
 #[derive(Debug, Subcommand)]
@@ -23,6 +25,7 @@ pub(crate) enum Intention {
     Match(matching::Match),
     Get(get::Get),
     Delete(delete::Delete),
+    Suggest(suggest::Suggest),
 }
 
 impl Intention {
@@ -32,6 +35,7 @@ impl Intention {
             Self::Check(check) => check.run(env).await,
             Self::List(list) => list.run(env).await,
             Self::Match(matching) => matching.run(env).await,
+            Self::Suggest(suggest) => suggest.run(env).await,
             Self::Get(get) => get.run(env).await,
             Self::Delete(delete) => delete.run(env).await,
         }

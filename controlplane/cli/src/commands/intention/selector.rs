@@ -20,7 +20,7 @@ pub(super) fn with_services<'a>(request: Request<'a>, source: &str, destination:
 
 /// Parses a service name as the API does: `name`, `namespace/name` or `partition/namespace/name`. `chosen` is the
 /// namespace of the command.
-pub(super) fn service(chosen: &str, word: &str) -> Result<String, Failure> {
+pub(crate) fn service(chosen: &str, word: &str) -> Result<String, Failure> {
     let (own, name) = match Vec::from_iter(word.trim().split('/'))[..] {
         [name] => (chosen, name),
         [own, name] | [PARTITION, own, name] if namespace::is_valid(own) || (own, name) == ("*", "*") => (own, name),

@@ -17,10 +17,10 @@ use std::fmt;
 
 use weft_model::ServiceName;
 use weft_model::config_entry::Calls;
-use weft_model::intention::{Action, Intention, Permission, Rule};
+use weft_model::intention::{Action, Intention, JwtRequirement, Permission, Rule};
 
 use super::expr::Expr;
-use super::{ListedRule, RuleId, Terms, Verdict, by_default, condition, deciding, rules, verdict};
+use super::{ListedRule, RuleId, Terms, Verdict, by_default, condition, deciding, grant, rules, verdict};
 use crate::request::Request;
 use crate::text::Text;
 use atoms::{Atoms, Formula};
@@ -156,6 +156,14 @@ pub fn difference(allowing: Policy<'_>, denying: Policy<'_>, budget: &mut Budget
 }
 
 impl Policy<'_> {
+    /// What the grants and the intention for the caller say. With equal terms, equal contents give equal decisions.
+    pub(crate) fn contents(self) -> Vec<(Rule, Option<JwtRequirement>, bool)> {
+        super::applying(self.intentions, self.source)
+            .iter()
+            .map(|one| (one.rule.clone(), one.jwt.clone(), one.is_partial_grant()))
+            .collect()
+    }
+
     /// The example for a call that the search has found, if the reference implementation confirms the decision.
     fn example(self, request: Option<Request>, found: &Verdict) -> Result<Example, Unknown> {
         let Self { intentions, terms, source } = self;
@@ -192,6 +200,22 @@ fn first(
 
 /// The rules that decide on `action`, in the order in which they apply.
 fn cases(atoms: &mut Atoms<'_>, policy: Policy<'_>, action: Action) -> Result<Vec<Case>, Unknown> {
+    let grants: Vec<Case> = grant::partial_grants(policy.intentions, policy.source)
+        .map(|one| {
+            (Some(RuleId::of(one, None)), atoms.formula(&grant::allowed(one, policy.terms), action == Action::Allow))
+        })
+        .collect();
+    let others = cases_of_intention(atoms, policy, action)?;
+    if action == Action::Allow || grants.is_empty() {
+        return Ok(grants.into_iter().chain(others).collect());
+    }
+    atoms.budget.spend(grants.len() * others.len())?;
+    let not_granted = Formula::all(grants.into_iter().map(|(_, formula)| formula));
+    Ok(others.into_iter().map(|(rule, case)| (rule, Formula::all([case, not_granted.clone()]))).collect())
+}
+
+/// The cases of the deciding intention and of the default policy.
+fn cases_of_intention(atoms: &mut Atoms<'_>, policy: Policy<'_>, action: Action) -> Result<Vec<Case>, Unknown> {
     let Terms { default, protocol, guard_paths } = policy.terms;
     let for_all = |rule, own: Action| Vec::from_iter((own == action).then(|| (rule, Formula::all([]))));
     let Some(intention) = deciding(policy.intentions, policy.source) else {

@@ -1,5 +1,6 @@
 //! Compiled intentions allow and deny the same requests as the intentions themselves.
 
+mod grants;
 mod namespaces;
 mod prove;
 mod routes;

@@ -212,7 +212,11 @@ pub(super) fn proven(state: &State, default: DefaultPolicy, document: Value) -> 
         let watched = if is_intentions { Topic::ConfigKind(Kind::ServiceIntentions) } else { watched };
         // A discovery chain has the trust domain of the CA only in its server names.
         assert!(
-            PROOF_TOPICS.iter().chain(&ROUTE_TOPICS).chain([&Topic::TrustDomain]).any(|one| *one == watched),
+            PROOF_TOPICS
+                .iter()
+                .chain(&ROUTE_TOPICS)
+                .chain([&Topic::TrustDomain, &Topic::ConfigKind(Kind::Grant)])
+                .any(|one| *one == watched),
             "{watched:?}"
         );
     }
@@ -223,11 +227,11 @@ pub(super) fn proven(state: &State, default: DefaultPolicy, document: Value) -> 
     }
 }
 
-fn breaks(state: &State, command: Command) -> bool {
+pub(super) fn breaks(state: &State, command: Command) -> bool {
     !breaches(state, &after(state, command), Deny).is_empty()
 }
 
-fn shop() -> State {
+pub(super) fn shop() -> State {
     let allow =
         |method: &str, path: &str| json!([{"Action": "allow", "HTTP": {"Methods": [method], "PathPrefix": path}}]);
     let payments = json!([
@@ -249,7 +253,7 @@ pub(super) fn intentions(destination: &str, sources: &Value) -> Command {
     entry(json!({"Kind": "service-intentions", "Name": destination, "Sources": sources}))
 }
 
-fn invariant(document: Value) -> Command {
+pub(super) fn invariant(document: Value) -> Command {
     entry(named(document))
 }
 
@@ -258,7 +262,7 @@ fn named(mut invariant: Value) -> Value {
     invariant
 }
 
-fn entry(document: Value) -> Command {
+pub(super) fn entry(document: Value) -> Command {
     Command::ConfigUpsert { entry: Box::new(decoded(document)), cas: None }
 }
 

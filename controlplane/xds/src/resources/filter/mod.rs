@@ -6,6 +6,7 @@ pub(super) mod denied;
 pub(super) mod ext_authz;
 pub(super) mod extension;
 pub(super) mod fault;
+mod grant;
 mod grpc_http1_bridge;
 mod grpc_stats;
 mod hcm;
@@ -121,7 +122,7 @@ pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization,
         )
     } else {
         let proxy = network(tcp_proxy::NAME, tcp_proxy::inbound(spec, &spec.connection_filters, settings));
-        let intentions = network(rbac::NETWORK, rbac::network(authorization));
+        let intentions = network(rbac::NETWORK, rbac::network(authorization, spec.form));
         [vec![intentions], connection::before(&spec.connection_filters, proxy)].concat()
     }
 }

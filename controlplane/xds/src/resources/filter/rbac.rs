@@ -3,9 +3,10 @@
 //! The rules of an HTTP service are part of its routes, so that a change of intentions applies to the next request of
 //! every open connection. The HTTP filter itself denies all requests, in case a route has no rules.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use weft_mesh::authz::{Authorization, Expr, Principal as Caller};
+use weft_mesh::plan::ListenerForm;
 use weft_model::intention::{self, RequiredClaim};
 use weft_names::spiffe;
 use weft_proto::envoy::filter::{http, network};
@@ -53,10 +54,10 @@ pub(super) fn trial(listener: &Listener<'_>) -> Option<FilterSettings> {
 }
 
 /// The authorization rules of an HTTP service, as configuration of a virtual host.
-pub(in crate::resources) fn http_rules(authorization: &Authorization) -> Any {
+pub(in crate::resources) fn http_rules(authorization: &Authorization, form: ListenerForm) -> Any {
     let rbac = http::rbac::Rbac {
-        rules: Some(rules(authorization)),
-        shadow_rules: authorization.audit.as_deref().map(rules),
+        rules: Some(rules(authorization, form)),
+        shadow_rules: authorization.audit.as_deref().map(|audit| rules(audit, form)),
         shadow_rules_stat_prefix: authorization.trial.map(agent_log::trial_prefix).unwrap_or_default(),
         ..http::rbac::Rbac::default()
     };
@@ -88,19 +89,15 @@ pub(super) fn of_any_client(condition: &Expr) -> Policy {
 }
 
 /// The RBAC filter for connections to a service whose protocol is TCP.
-pub(in crate::resources) fn network(authorization: &Authorization) -> Any {
+pub(in crate::resources) fn network(authorization: &Authorization, form: ListenerForm) -> Any {
     any(&network::rbac::Rbac {
         stat_prefix: "connect_authz".to_owned(),
-        rules: Some(rules(authorization)),
+        rules: Some(rules(authorization, form)),
         ..network::rbac::Rbac::default()
     })
 }
 
-fn rules(authorization: &Authorization) -> Rbac {
-    let action = match authorization.listed {
-        intention::Action::Allow => Action::Allow,
-        intention::Action::Deny => Action::Deny,
-    };
+fn rules(authorization: &Authorization, form: ListenerForm) -> Rbac {
     let caller = |caller: &Caller| principal(caller, &authorization.trust_domain);
     let mut policies = HashMap::new();
     if !authorization.layer4.is_empty() {
@@ -113,10 +110,37 @@ fn rules(authorization: &Authorization) -> Rbac {
         let permissions = policy.rules.iter().map(permission).collect();
         policies.insert(format!("{LAYER7}-{position}"), Policy { principals, permissions, ..Policy::default() });
     }
-    if let Some(forged) = of_several_domains(&authorization.trust_domains().collect::<Vec<_>>()) {
-        deny(&mut policies, authorization.listed, forged);
+    let mut listed = authorization.listed;
+    if listed == intention::Action::Deny && !authorization.grants.is_empty() {
+        (listed, policies) = (intention::Action::Allow, complement(policies));
     }
+    policies
+        .extend(authorization.grants.iter().map(|one| super::grant::policy(one, &authorization.trust_domain, form)));
+    if let Some(forged) = of_several_domains(&authorization.trust_domains().collect::<Vec<_>>()) {
+        deny(&mut policies, listed, forged);
+    }
+    let action = match listed {
+        intention::Action::Allow => Action::Allow,
+        intention::Action::Deny => Action::Deny,
+    };
     Rbac { action: action.into(), policies, ..Rbac::default() }
+}
+
+/// The policies that match exactly the requests that the given ones do not, of which no two have a common caller. Grants
+/// can be added only to policies that allow.
+fn complement(policies: HashMap<String, Policy>) -> HashMap<String, Policy> {
+    let mut policies = BTreeMap::from_iter(policies);
+    let named: Vec<_> = policies.values().flat_map(|policy| policy.principals.clone()).collect();
+    for policy in policies.values_mut() {
+        let any = rule(permission::Rule::OrRules(permission::Set { rules: std::mem::take(&mut policy.permissions) }));
+        policy.permissions = vec![rule(permission::Rule::NotRule(Box::new(any)))];
+    }
+    let mut others = of_any_client(&Expr::Always(true));
+    if !named.is_empty() {
+        others.principals = vec![identified(principal::Identifier::NotId(Box::new(any_of(named))))];
+    }
+    policies.insert(LAYER4.to_owned(), others);
+    policies.into_iter().collect()
 }
 
 /// The callers whose certificate has names in more than one of these trust domains; `None` for a single domain.

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use weft_mesh::Mesh;
 use weft_mesh::authz::Authorization;
-use weft_mesh::plan::GrpcServer;
+use weft_mesh::plan::{GrpcServer, ListenerForm};
 use weft_model::config_entry::Protocol;
 use weft_proto::any;
 use weft_proto::envoy::extension::tls::DownstreamTlsContext;
@@ -71,7 +71,10 @@ fn routes(server: &GrpcServer, authorization: &Authorization) -> Resource {
     };
     // A sidecar checks in the handshake that the caller is a service of the mesh.
     let precondition = rbac::of_callers(&authorization.callers(Protocol::Grpc), &server.precondition());
-    let rules = [(PRECONDITION.to_owned(), precondition), (rbac::HTTP.to_owned(), rbac::http_rules(authorization))];
+    let rules = [
+        (PRECONDITION.to_owned(), precondition),
+        (rbac::HTTP.to_owned(), rbac::http_rules(authorization, ListenerForm::Proxyless)),
+    ];
     let host = VirtualHost { typed_per_filter_config: rules.into(), ..route::host("public_listener", vec![all]) };
     let name = server_name(server.address);
     Resource::of(&RouteConfiguration { name, virtual_hosts: vec![host], ..RouteConfiguration::default() })

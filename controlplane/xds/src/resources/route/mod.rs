@@ -51,7 +51,7 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
         action: Some(Action::Route(action)),
         ..Route::default()
     };
-    let decides = (rbac::HTTP.to_owned(), rbac::http_rules(authorization));
+    let decides = (rbac::HTTP.to_owned(), rbac::http_rules(authorization, inbound.form));
     let names = rule::of_host(authorization).filter(|_| inbound.form.reports());
     // The header of the application's responses is removed. weft's own proxy does that without a setting.
     let removed = (inbound.form.reports() && inbound.form != ListenerForm::OwnProxy).then(|| RULE_HEADER.to_owned());

@@ -1,0 +1,118 @@
+//! What the write of a grant has beyond that of any config entry: an end by the server's clock, a permission that depends
+//! on it, and an announcement.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use uuid::Uuid;
+use weft_mesh::{Notice, prove};
+use weft_model::acl::{AccessLevel, Permission};
+use weft_model::config_entry::{Calls, Grant, Kind};
+use weft_model::event::UserEvent;
+use weft_model::txn::{ConfigOp, TxnOp};
+use weft_model::{Command, GoDuration, ServiceName, Topic};
+use weft_state::{State, StateView};
+
+use crate::access;
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::pool::Queue;
+use crate::wire::rfc3339;
+
+/// The name of the user event for a new or changed grant. Its payload is the name of the grant.
+const EVENT: &str = "weft:grant";
+
+/// Gives the document of a grant the end that the parameter `for` asks for, rounded up to a whole second.
+pub(crate) fn with_end(call: &Call, mut document: Value) -> Result<Value, ApiError> {
+    let (Some(text), Some(fields)) = (call.query.get("for"), document.as_object_mut()) else { return Ok(document) };
+    let invalid = |expected| ApiError::bad_request(format!("for {text:?} is invalid: expected {expected}"));
+    let field = |name| fields.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value);
+    if field("kind").is_none_or(|kind| kind != Kind::Grant.as_str()) || field("until").is_some() {
+        return Err(invalid("an entry of the kind grant without Until"));
+    }
+    let duration = GoDuration::parse(text).ok().filter(|duration| duration.0.as_secs() > 0);
+    let end = weft_clock::now().plus(duration.ok_or_else(|| invalid("a duration of at least 1s, such as 2h"))?.0);
+    fields.insert("Until".to_owned(), rfc3339(end.plus(Duration::from_nanos(999_999_999))).into());
+    Ok(document)
+}
+
+/// Checks the `max` of the ACL rule for a grant.
+pub(crate) fn check_duration(call: &Call, grant: &Grant) -> Result<(), ApiError> {
+    call.require_now(&Permission::Grant(grant.to.to_string(), AccessLevel::Write, grant.remaining(weft_clock::now())))
+}
+
+/// The reason of the grant that a command writes, if it writes nothing else.
+pub(crate) fn reason(command: &Command) -> Option<&str> {
+    let command = if let Command::Once { command, .. } = command { command } else { command };
+    let entry = if let Command::ConfigUpsert { entry, .. } = command {
+        entry
+    } else if let Command::Txn(ops) = command
+        && let [TxnOp::Config(ConfigOp::Set { entry, .. }), ..] = ops.as_slice()
+        && crate::enforced::topics(command).len() == 1
+    {
+        entry
+    } else {
+        return None;
+    };
+    entry.document::<Grant>().map(|grant| grant.reason.as_str())
+}
+
+/// After a write of policy to these topics: announces its grants, and names those that come before its intentions.
+pub(crate) async fn review(call: &Call, before: &State, topics: &[Topic]) {
+    let after = call.host.store.current();
+    let written = note(call, (before, &after), topics);
+    if written.is_empty() {
+        return;
+    }
+    let default = call.host.mesh.scope().default_policy;
+    let invariants = Queue::Invariants.run(|| prove::exceptions(before, &after, default)).await;
+    for name in &invariants {
+        call.notices.note(Notice::new(format!("invariant {name}"), "the grant is an exception to it until its end"));
+    }
+    for Grant { name, from, to, until, reason, .. } in written {
+        tracing::warn!(
+            grant = name,
+            from = from.as_str(),
+            to = to.as_str(),
+            until,
+            reason,
+            author = call.author().name,
+            ?invariants,
+            "access granted"
+        );
+        let (node_filter, service_filter, tag_filter) = Default::default();
+        let payload = name.bytes().take(UserEvent::SIZE_MAX - EVENT.len()).collect();
+        let event = UserEvent {
+            id: Uuid::new_v4(),
+            name: EVENT.to_owned(),
+            payload,
+            node_filter,
+            service_filter,
+            tag_filter,
+            time: 0,
+        };
+        if let Err(error) = call.host.store.propose(Command::EventFire(Box::new(event))).await {
+            tracing::warn!(grant = name, %error, "cannot fire the event of a grant");
+        }
+    }
+}
+
+/// Adds the notices about grants, and returns those that the write has created or changed.
+fn note<'a>(call: &Call, (before, after): (&State, &'a State), topics: &[Topic]) -> Vec<&'a Grant> {
+    let (before, view, mut written) = (StateView::untracked(before), StateView::untracked(after), Vec::new());
+    let allows = |need: Permission| call.acl_filter(after).is_ok_and(|filter| filter.allows(&need));
+    let destinations: Vec<_> = topics.iter().filter_map(crate::enforced::guarded_service).collect();
+    for grant in view.documents::<Grant>().filter(|grant| destinations.iter().any(|name| name.covers(&grant.to))) {
+        let Grant { name, from, to, until, .. } = grant;
+        if topics.contains(&Topic::ConfigEntry(Kind::Grant, name.clone())) {
+            let calls = Calls { from: from.clone(), to: to.clone(), ..Calls::default() };
+            let may_see = |name: &ServiceName| allows(access::service(name, AccessLevel::Read));
+            prove::unknown_names(&view, &calls, &may_see).into_iter().for_each(|notice| call.notices.note(notice));
+            written.extend((before.document(name) != Some(grant)).then_some(grant));
+        } else if Kind::Grant.permission(name, AccessLevel::Read).is_none_or(allows) {
+            call.notices
+                .note(Notice::new(format!("grant {name}"), format!("still allows {from} => {to}, until {until}")));
+        }
+    }
+    written
+}

@@ -1,0 +1,209 @@
+//! `weft grant`: intentions with an end.
+
+use clap::Subcommand;
+use serde_json::json;
+use weft_model::GoDuration;
+use weft_model::catalog::Meta;
+use weft_model::config_entry::Grant;
+use weft_names::namespace;
+
+use crate::client::{Client, ClientError, Request, encode_segment};
+use crate::commands::intention::service;
+use crate::env::Env;
+use crate::failure::{CommandResult, Context, Failure};
+use crate::output::{self, QueryFlags, printable};
+use crate::wait::CutFlags;
+
+pub(crate) const PATH: &str = "/v1/config/grant";
+
+/// Allow calls for a limited time, and list or revoke such grants
+///
+/// A grant is an intention with an end. It comes before all other intentions, and removes itself. Without a subcommand,
+/// this is "weft grant create".
+#[derive(Debug, clap::Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    arg_required_else_help = true,
+    after_help = "\
+Examples:
+  weft grant web payments --for 2h --reason INC-4711 --wait
+  weft grant list
+  weft grant revoke web payments"
+)]
+pub(crate) struct Grants {
+    #[command(subcommand)]
+    command: Option<Verb>,
+    #[command(flatten)]
+    create: Create,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Allow the calls of a service to another one for a limited time
+    #[command(after_help = "\
+Examples:
+  weft grant create web payments --for 2h --reason INC-4711
+  weft grant create web payments --for 30m --method GET --path-prefix /refunds/")]
+    Create(Create),
+    /// List the grants, with their ends and reasons
+    #[command(after_help = "Examples:\n  weft grant list")]
+    List(QueryFlags),
+    /// Delete grants before their end
+    #[command(
+        alias = "delete",
+        after_help = "Examples:\n  weft grant revoke web payments --wait\n  weft grant revoke payments.inc-4711"
+    )]
+    Revoke {
+        /// Source and destination service, or the name of one grant
+        #[arg(value_name = "SRC DST | NAME", num_args = 1..=2, required = true)]
+        target: Vec<String>,
+        #[command(flatten)]
+        write: CutFlags,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct Create {
+    /// Source and destination service
+    #[arg(value_names = ["SRC", "DST"], num_args = 0..)]
+    services: Vec<String>,
+    #[command(flatten)]
+    grant: GrantFlags,
+    #[command(flatten)]
+    write: CutFlags,
+}
+
+/// The flags that describe a grant.
+#[derive(Debug, clap::Args)]
+pub(crate) struct GrantFlags {
+    /// Allow the calls only for this time, at most 720h, with a grant that comes before all intentions
+    #[arg(long = "for", value_name = "DURATION", value_parser = GoDuration::parse)]
+    pub(crate) duration: Option<GoDuration>,
+    /// Reason for the grant, which lists and "weft history" show [default: the note]
+    #[arg(long, value_name = "TEXT", requires = "duration")]
+    reason: Option<String>,
+    /// Name of the grant; replaces the grant to this destination that has the name [default: a new name]
+    #[arg(long, value_name = "NAME", requires = "duration")]
+    name: Option<String>,
+    /// Limit the grant to requests with this HTTP method; may be given several times
+    #[arg(long, value_name = "METHOD", requires = "duration")]
+    method: Vec<String>,
+    /// Limit the grant to requests whose path begins with this text
+    #[arg(long, value_name = "PATH", requires = "duration", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    path_prefix: Option<String>,
+}
+
+impl Grants {
+    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+        let Create { services, grant, write } = match &self.command {
+            None => &self.create,
+            Some(Verb::Create(create)) => create,
+            Some(Verb::List(query)) => {
+                let text =
+                    |all: &Vec<Grant>| if all.is_empty() { "There are no grants.".to_owned() } else { table(all) };
+                return query.print(env, PATH, "Error listing the grants", text).await;
+            }
+            Some(Verb::Revoke { target, write }) => {
+                let client = write.client(env)?;
+                if !revoke(&client, target).await? {
+                    return Err(Failure::new(format!(
+                        "Error: there is no grant {:?}: see \"weft grant list\"",
+                        target.join(" => ")
+                    )));
+                }
+                return write.finish(&client).await;
+            }
+        };
+        let client = write.client(env)?;
+        grant.create(&client, services, write.note(), &Meta::new()).await?;
+        write.finish(&client).await
+    }
+}
+
+impl GrantFlags {
+    /// Writes the grant, and prints it. `note` is its reason unless the flags have one.
+    pub(crate) async fn create(
+        &self,
+        client: &Client,
+        services: &[String],
+        note: Option<&str>,
+        meta: &Meta,
+    ) -> Result<(), Failure> {
+        let ([from, to], Some(duration)) = (services, self.duration) else {
+            return Err(Failure::new(
+                "Error: expected a source, a destination and --for, as in: web payments --for 2h",
+            ));
+        };
+        if from.starts_with("peer:") {
+            return Err(Failure::new("Error: the source of a grant cannot be the service of a peer"));
+        }
+        let (from, to) = (full_name(client, from)?, full_name(client, to)?);
+        let id = self.name.clone().unwrap_or_else(|| format!("{:08x}", rand::random::<u32>()));
+        let prefix = Grant::name_of(&to.as_str().into(), "");
+        let name = if id.starts_with(&prefix) { id } else { prefix + &id };
+        let http = json!({ "Methods": self.method, "PathPrefix": self.path_prefix });
+        let is_limited = !self.method.is_empty() || self.path_prefix.is_some();
+        let permissions = Vec::from_iter(is_limited.then(|| json!({ "Action": "allow", "HTTP": http })));
+        let reason = self.reason.as_deref().or(note).map(str::trim);
+        let document = json!({
+            "Kind": "grant", "Name": name, "From": from, "To": to, "Permissions": permissions, "Reason": reason, "Meta": meta,
+        });
+        let client = client.clone().without_namespace();
+        let request = client.put("/v1/config").param("for", &duration.to_string()).json(document);
+        request.send().await.context("Error creating the grant")?;
+        // A secondary datacenter may not have its copy yet.
+        let stored = client.get(format!("{PATH}/{}", encode_segment(&name))).read::<Grant>().await;
+        let end = stored.map_or_else(|_| format!("for {duration}"), |grant| format!("until {}", grant.until));
+        output::print(&printable(&format!("Created: {from} => {to} (allow {end}, grant {name})")))
+    }
+}
+
+fn full_name(client: &Client, word: &str) -> Result<String, Failure> {
+    Ok(namespace::qualify("", &service(client.namespace(), word)?))
+}
+
+/// The answer to a request for [`PATH`]. Older servers and Consul do not know the kind, and have no grants.
+pub(crate) async fn read(request: Request<'_>) -> Result<Vec<Grant>, Failure> {
+    match request.read().await {
+        Err(ClientError::Status { text, .. }) if text.contains("invalid config entry kind") => Ok(Vec::new()),
+        other => other.context("Error listing the grants"),
+    }
+}
+
+/// The grants that `SRC DST` or a name selects. A name needs no destination if only one grant has it.
+pub(crate) async fn select(client: &Client, target: &[String]) -> Result<Vec<Grant>, Failure> {
+    let mut all = read(client.clone().without_namespace().get(PATH)).await?;
+    if let [from, to] = target {
+        let [from, to] = [from, to].map(|word| full_name(client, word).unwrap_or_default());
+        all.retain(|grant| grant.from.as_str() == from && grant.to.as_str() == to);
+        return Ok(all);
+    }
+    let name = target.concat();
+    all.retain(|grant| {
+        grant.name == namespace::qualify(client.namespace(), &name)
+            || (Grant::split_name(&grant.name).1 == name && client.includes(&grant.name))
+    });
+    if all.len() > 1 {
+        let names = output::joined(all.iter().map(|grant| printable(&grant.name)), ", ");
+        return Err(Failure::new(format!("Error: several grants have the name {name:?}: choose one of {names}")));
+    }
+    Ok(all)
+}
+
+/// Deletes the [selected](select) grants. Returns whether there was one.
+pub(crate) async fn revoke(client: &Client, target: &[String]) -> Result<bool, Failure> {
+    let (grants, client) = (select(client, target).await?, client.clone().without_namespace());
+    for Grant { name, from, to, .. } in &grants {
+        client.delete(format!("{PATH}/{}", encode_segment(name))).send().await.context("Error revoking the grant")?;
+        output::print(&printable(&format!("Revoked: {from} => {to} (grant {name})")))?;
+    }
+    Ok(!grants.is_empty())
+}
+
+pub(crate) fn table(grants: &[Grant]) -> String {
+    let rows = grants.iter().map(|Grant { name, from, to, permissions, until, reason, .. }| {
+        let allows = if permissions.is_empty() { "all calls" } else { "some requests" };
+        [name, from.as_str(), allows, to.as_str(), until, reason].map(str::to_owned)
+    });
+    output::table_with_heading(["Grant", "Source", "Allows", "Destination", "Until", "Reason"], rows)
+}

@@ -1,0 +1,199 @@
+//! `weft intention suggest`: the intentions that the observed calls need.
+
+mod coverage;
+mod needs;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+use weft_api::wire::edges::EdgesAnswer;
+use weft_api::wire::topology::ServiceRow;
+use weft_model::ServiceName;
+use weft_model::config_entry::{ConfigEntry, ServiceIntentions};
+
+use crate::client::{Client, HttpFlags, encode_segment};
+use crate::commands::grant;
+use crate::env::Env;
+use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::{figures, output};
+use needs::{Need, Rules};
+
+/// Write the intentions that the observed calls need, as files for "weft apply"
+///
+/// Each entry is the stored one with the new callers added. A report says how much time and which proxies were observed,
+/// and which calls were left out. Nothing is written to the cluster.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft intention suggest --to payments
+  weft intention suggest --out suggested/ && weft apply -f suggested/")]
+pub(crate) struct Suggest {
+    /// Folder for the files; without it, the entries go to standard output and the report to standard error
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+    /// Overwrite files in the folder
+    #[arg(long, requires = "out")]
+    force: bool,
+    /// Time window that ends now, from 10s to 1h
+    #[arg(long, value_name = "DURATION", default_value = "1h")]
+    window: String,
+    /// Only calls from this service
+    #[arg(long, value_name = "SERVICE")]
+    from: Option<String>,
+    /// Only calls to this service
+    #[arg(long, value_name = "SERVICE")]
+    to: Option<String>,
+    /// Also allow the calls that the default policy refuses now
+    #[arg(long)]
+    refused: bool,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+/// The part of `/v1/weft/topology` that the command reads.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Topology {
+    services: Vec<ServiceRow>,
+    calls: Vec<DeclaredCall>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct DeclaredCall {
+    from: ServiceName,
+    to: ServiceName,
+    peer: String,
+    upstream: bool,
+}
+
+/// A text for each caller and destination.
+type Pairs<'a> = BTreeMap<(&'a ServiceName, &'a ServiceName), String>;
+
+impl Suggest {
+    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.http.client(env)?;
+        // Callers and wildcards of all namespaces count.
+        let all = client.clone().without_namespace();
+        let edges: EdgesAnswer =
+            all.get("/v1/weft/edges").param("window", &self.window).read().await.context("Error reading the calls")?;
+        let proxies = all.get("/v1/weft/proxies").param("all", "").read().await.context("Error reading the proxies")?;
+        let topology: Topology = all.get("/v1/weft/topology").read().await.context("Error reading the services")?;
+        let stored: Vec<Value> =
+            all.get("/v1/config/service-intentions").read().await.context("Error reading the intentions")?;
+        let mut rules = Rules { entries: BTreeMap::new(), grants: grant::read(all.get(grant::PATH)).await? };
+        for document in &stored {
+            let entry = ConfigEntry::decode(document.clone()).context("Error reading the intentions")?;
+            rules
+                .entries
+                .extend(entry.document::<ServiceIntentions>().map(|entry| (entry.name.clone(), entry.clone())));
+        }
+
+        let (added, left_out) = self.sort(&client, &edges, &topology.calls, &rules);
+        let coverage = coverage::of(&edges, &proxies, &topology.services, age);
+        let rows = |pairs: &Pairs<'_>| {
+            Vec::from_iter(pairs.iter().map(|((from, to), text)| [format!("{from} => {to}"), text.clone()]))
+        };
+        let report = [
+            section(&coverage.summary, coverage.seen).or(Some(format!("{}.\n", coverage.summary))),
+            section("New intentions", rows(&added)).or(Some("There is no intention to suggest.\n".to_owned())),
+            section("Left out", rows(&left_out)),
+            section("Not observed", coverage.gaps),
+        ];
+        let report = report.into_iter().flatten().collect::<String>() + &figures::incomplete(&edges);
+        let entries = extended(&stored, &added);
+        if let Some(folder) = &self.out {
+            output::print(&report)?;
+            return self.write(folder, &entries);
+        }
+        eprint!("{report}");
+        output::print_json(&entries.into())?;
+        Ok(DONE)
+    }
+
+    /// The pairs that get an intention, with their traffic, and those that may need one and get none, with the reason.
+    fn sort<'a>(
+        &self,
+        client: &Client,
+        edges: &'a EdgesAnswer,
+        declared: &'a [DeclaredCall],
+        rules: &Rules,
+    ) -> (Pairs<'a>, Pairs<'a>) {
+        let is = |wanted: &Option<String>, name: &ServiceName| {
+            wanted.as_ref().is_none_or(|wanted| client.qualify(wanted) == name.as_str())
+        };
+        let is_selected =
+            |from, to: &ServiceName| is(&self.from, from) && is(&self.to, to) && client.includes(to.as_str());
+        let (mut traffic, mut left_out) = (BTreeMap::<_, [u64; 2]>::new(), Pairs::new());
+        let used = edges
+            .edges
+            .iter()
+            .chain(&edges.incoming)
+            .filter(|edge| edge.calls.is_used() && edge.peer.is_empty() && !edge.forwarded);
+        for edge in used.filter(|edge| is_selected(&edge.from, &edge.to)) {
+            let (pair, figures) = ((&edge.from, &edge.to), &edge.calls.figures);
+            let reason = match (rules.need(&edge.from, &edge.to), edge.allowed) {
+                (_, None) => "no intention applies, or the token may not read the intentions".to_owned(),
+                (Need::Nothing, _) => continue,
+                (Need::Review(reason), _) => reason,
+                (Need::Intention, Some(false)) if !self.refused => {
+                    "the default policy refuses the calls; --refused allows them".to_owned()
+                }
+                (Need::Intention, _) => {
+                    let [requests, connections] = traffic.entry(pair).or_default();
+                    *requests += figures.requests;
+                    *connections += figures.connections_opened.max(figures.connections.unwrap_or(0));
+                    continue;
+                }
+            };
+            left_out.insert(pair, reason);
+        }
+        for DeclaredCall { from, to, .. } in declared.iter().filter(|call| call.upstream && call.peer.is_empty()) {
+            if is_selected(from, to) && !traffic.contains_key(&(from, to)) && rules.need(from, to) == Need::Intention {
+                left_out.entry((from, to)).or_insert_with(|| "has an upstream, but no call was observed".to_owned());
+            }
+        }
+        let text = |[requests, connections]: [u64; 2]| {
+            if requests > 0 { format!("requests: {requests}") } else { format!("connections: {connections}") }
+        };
+        (traffic.into_iter().map(|(pair, counts)| (pair, text(counts))).collect(), left_out)
+    }
+
+    fn write(&self, folder: &Path, entries: &[Value]) -> CommandResult {
+        let file =
+            |entry: &Value| folder.join(format!("{}.json", encode_segment(entry["Name"].as_str().unwrap_or_default())));
+        std::fs::create_dir_all(folder).context("x")?;
+        for entry in entries {
+            std::fs::write(file(entry), entry.to_string()).context("x")?;
+        }
+        Ok::<_, Failure>(DONE)
+    }
+}
+
+/// The entries of the destinations of `added`: the stored documents with the new sources.
+fn extended(stored: &[Value], added: &Pairs<'_>) -> Vec<Value> {
+    let stored: BTreeMap<_, _> = stored.iter().filter_map(|entry| Some((entry["Name"].as_str()?, entry))).collect();
+    let mut entries = BTreeMap::new();
+    for (from, to) in added.keys() {
+        let empty = json!({ "Kind": "service-intentions", "Name": to, "Sources": [] });
+        let entry = entries.entry(to).or_insert_with(|| stored.get(to.as_str()).copied().cloned().unwrap_or(empty));
+        if let Some(sources) = entry["Sources"].as_array_mut() {
+            sources.push(json!({ "Name": from, "Action": "allow" }));
+        }
+    }
+    entries.into_values().collect()
+}
+
+fn section(heading: &str, rows: Vec<[String; 2]>) -> Option<String> {
+    let rows: Vec<_> = rows.into_iter().map(|[subject, text]| [format!("  {subject}"), text]).collect();
+    (!rows.is_empty()).then(|| format!("{heading}:\n{}", output::table(&rows)))
+}
+
+/// How long ago a time of RFC 3339 was.
+fn age(time: &str) -> Duration {
+    let then = time.parse::<jiff::Timestamp>().ok();
+    then.and_then(|then| jiff::Timestamp::now().duration_since(then).try_into().ok()).unwrap_or_default()
+}
