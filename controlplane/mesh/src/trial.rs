@@ -16,8 +16,8 @@ use crate::delivery::{self, Router};
 use crate::ports::{Basis, Ports};
 use crate::{effective, openings, prove};
 
-/// The services with instances in the mesh that enforce other intentions in `after` than in `before`. If the
-/// default policy differs, nothing else may, and these are the services that depend on it.
+/// The services with instances in the mesh that enforce other intentions in `after` than in `before`, or depend on a
+/// default policy that differs.
 ///
 /// # Errors
 /// The candidate changes something else that decides about calls, and that sidecars cannot try beside their rules.
@@ -44,10 +44,10 @@ pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, T
                 "a trial cannot judge JWTs of a provider that the sidecars of {name} do not verify yet"
             ));
         }
-        if has_other_default && depends_on_default(&before, name) {
-            services.insert(name.clone(), TrialService { intentions: Vec::new(), is_http });
-        } else if was != intentions {
-            services.insert(name.clone(), TrialService { intentions, is_http });
+        if was != intentions {
+            services.insert(name.clone(), TrialService { intentions, keeps_intentions: false, is_http });
+        } else if has_other_default && depends_on_default(&before, name) {
+            services.insert(name.clone(), TrialService { intentions: Vec::new(), keeps_intentions: true, is_http });
         }
     }
     Ok(services)
@@ -191,7 +191,7 @@ pub fn coverage(view: &StateView<'_>, trial: &Trial, default: DefaultPolicy) -> 
         };
         let coverage = Coverage {
             narrows_requests: of_peers.iter().chain([&own]).any(narrows),
-            needs_calls: trial.default_policy.is_none()
+            needs_calls: !trial.services[name].keeps_intentions
                 || of_peers.iter().any(narrows)
                 || ends_at(name).any(|end| may_narrow(&own, &end.from, defaults)),
             narrows_connections: has_tcp && sources.iter().any(loses),
@@ -218,7 +218,7 @@ fn may_narrow(lists: &[Vec<Intention>; 2], from: &ServiceName, defaults: [Defaul
 
 /// The intentions that a service would enforce.
 fn candidate(view: &StateView<'_>, trial: &Trial, service: &ServiceName) -> Vec<Intention> {
-    let listed = trial.services.get(service).filter(|_| trial.default_policy.is_none());
+    let listed = trial.services.get(service).filter(|tried| !tried.keeps_intentions);
     listed.map_or_else(|| enforced(view, service), |tried| tried.intentions.clone())
 }
 

@@ -12,7 +12,7 @@ use crate::{ServiceName, Timestamp};
 pub struct Trial {
     /// The services whose intentions would change.
     pub services: BTreeMap<ServiceName, TrialService>,
-    /// The default intention policy that is tried. The services then keep their intentions, and list none here.
+    /// The default intention policy that is tried, if it is another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_policy: Option<DefaultPolicy>,
     /// The log index of the state from which the candidate was made.
@@ -27,6 +27,9 @@ pub struct Trial {
 pub struct TrialService {
     /// The intentions that the service would enforce, sorted by precedence.
     pub intentions: Vec<Intention>,
+    /// Whether only the default policy would change for the service. `intentions` is empty then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_intentions: bool,
     /// Whether the service has an HTTP port. Sidecars judge only there: a change of the rules for TCP would close all
     /// connections.
     pub is_http: bool,

@@ -193,7 +193,7 @@ impl Observed {
             self.connections.entry(pair).or_default().add(judged);
         }
         let is_unseen = seen.is_empty() && coverage.needs_calls;
-        if is_unseen && !service.is_http && trial.default_policy.is_none() {
+        if is_unseen && !service.is_http && !service.keeps_intentions {
             self.gaps.push(format!("no proxy has reported a connection to the TCP service {name}"));
         } else if is_unseen && coverage.narrows_connections && budget.requests_min > 0 {
             self.gaps.push(format!("no proxy has reported a connection to a TCP port of {name}"));

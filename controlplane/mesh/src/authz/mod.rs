@@ -154,10 +154,8 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
     if let Some(trial) = view.trial().filter(|_| terms.protocol.is_http())
         && let Some(tried) = trial.value.services.get(destination)
     {
-        let (tried, terms) = match trial.value.default_policy {
-            Some(default) => (enforced, Terms { default, ..terms }),
-            None => ([grants, tried.intentions.clone()].concat(), terms),
-        };
+        let terms = Terms { default: trial.value.default_policy.unwrap_or(terms.default), ..terms };
+        let tried = if tried.keeps_intentions { enforced } else { [grants, tried.intentions.clone()].concat() };
         compiled.audit = Some(Box::new(peers::compile_all(&tried, terms, (any, trust_domain), &importers)));
         compiled.trial = Some(trial.create_index);
     }
