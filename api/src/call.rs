@@ -12,7 +12,7 @@ use weft_mesh::restrictions::check_filter_size;
 use weft_metrics::TraceParent;
 use weft_model::mutant::{self, Mutant};
 use weft_model::secret::Secret;
-use weft_model::{Command, Datacenter, NodeName, Reply, go_text};
+use weft_model::{Command, Datacenter, NodeName, Reply};
 use weft_state::{ProposeError, State};
 
 use crate::accept::Accept;
@@ -122,13 +122,7 @@ impl Call {
 
     /// The boolean query parameter `name`: false if absent, true without a value, otherwise one of Go's spellings.
     pub(crate) fn flag(&self, name: &str) -> Result<bool, ApiError> {
-        match self.query.get(name) {
-            None => Ok(false),
-            Some("") => Ok(true),
-            Some(text) => {
-                go_text::boolean(text).ok_or_else(|| ApiError::bad_request(format!("Invalid value for ?{name}")))
-            }
-        }
+        self.query.flag(name)
     }
 
     /// Refuses a request for another datacenter. An empty name means this datacenter.

@@ -126,12 +126,18 @@ async fn check(
     default: DefaultPolicy,
     write: &ProvenWrite<'_>,
 ) -> Result<(), ProposeError> {
-    let count = |state: &State| StateView::new(state).config_entries(Kind::Invariant).len();
-    if count(&after) > count(&before).max(INVARIANTS_MAX) {
-        return Err(ApplyError::Refused(format!("a cluster can have at most {INVARIANTS_MAX} invariants")).into());
-    }
+    check_count(&before, &after).map_err(ApplyError::Refused)?;
     let breaches = Queue::Invariants.run(|| prove::breaches(&before, &after, default)).await;
     Ok(refuse((&before, &after), &breaches, &write.overrides, write.allows)?)
+}
+
+/// Refuses a write that adds invariants beyond their limit.
+pub(crate) fn check_count(before: &State, after: &State) -> Result<(), String> {
+    let count = |state: &State| StateView::new(state).config_entries(Kind::Invariant).len();
+    if count(after) > count(before).max(INVARIANTS_MAX) {
+        return Err(format!("a cluster can have at most {INVARIANTS_MAX} invariants"));
+    }
+    Ok(())
 }
 
 /// The error for the first breach of an invariant that is not overridden.
@@ -207,6 +213,23 @@ pub(crate) fn may_prove(view: &StateView<'_>, assertion: Assertion<'_>, allows: 
         && (assertion.mode != AssertionMode::NeverThrough || reads_all())
 }
 
+/// Checks the names of the invariants that a write may break.
+pub(crate) fn check_overrides(state: &State, names: &[&str]) -> Result<(), ApiError> {
+    // A write that has deleted its invariant may be sent again.
+    let is_known = |name: &str| {
+        let subject = Subject::Entry(Kind::Invariant, name.to_owned());
+        state.setting(&subject).is_some() || state.revisions().any(|one| one.subjects().any(|known| *known == subject))
+    };
+    if let Some(name) = names.iter().find(|name| !is_known(name)) {
+        return Err(ApiError::bad_request(format!("Invalid ?override: no invariant has the name {name:?}")));
+    }
+    if names.join(", ").len() > OVERRIDES_BYTES_MAX {
+        let text = format!("Invalid ?override: expected names of at most {OVERRIDES_BYTES_MAX} bytes together");
+        return Err(ApiError::bad_request(text));
+    }
+    Ok(())
+}
+
 impl Call {
     /// The invariants that the request may break, by its parameter `override`. It needs `operator:write`.
     pub(crate) fn overrides(&self) -> Result<Vec<&str>, ApiError> {
@@ -214,20 +237,7 @@ impl Call {
         if !names.is_empty() {
             self.require_now(&Permission::Global(GlobalResource::Operator, AccessLevel::Write))?;
         }
-        let state = self.host.store.current();
-        // A write that has deleted its invariant may be sent again.
-        let is_known = |name: &str| {
-            let subject = Subject::Entry(Kind::Invariant, name.to_owned());
-            state.setting(&subject).is_some()
-                || state.revisions().any(|one| one.subjects().any(|known| *known == subject))
-        };
-        if let Some(name) = names.iter().find(|name| !is_known(name)) {
-            return Err(ApiError::bad_request(format!("Invalid ?override: no invariant has the name {name:?}")));
-        }
-        if names.join(", ").len() > OVERRIDES_BYTES_MAX {
-            let text = format!("Invalid ?override: expected names of at most {OVERRIDES_BYTES_MAX} bytes together");
-            return Err(ApiError::bad_request(text));
-        }
+        check_overrides(&self.host.store.current(), &names)?;
         Ok(names)
     }
 

@@ -1,6 +1,7 @@
 //! The query string: name-value pairs in the order sent. A flag such as `?stale` has an empty value.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use weft_model::go_text;
 
 use crate::error::ApiError;
 
@@ -26,6 +27,17 @@ impl Query {
     /// The first value of a query parameter, or an empty string.
     pub(crate) fn text(&self, name: &str) -> &str {
         self.get(name).unwrap_or_default()
+    }
+
+    /// A boolean parameter, which is true without a value.
+    pub(crate) fn flag(&self, name: &str) -> Result<bool, ApiError> {
+        match self.get(name) {
+            None => Ok(false),
+            Some("") => Ok(true),
+            Some(text) => {
+                go_text::boolean(text).ok_or_else(|| ApiError::bad_request(format!("Invalid value for ?{name}")))
+            }
+        }
     }
 
     /// All values of a query parameter.

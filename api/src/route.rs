@@ -377,7 +377,7 @@ impl Route {
         let is_costly = filter.len() > SMALL_FILTER_BYTES || filter.contains("matches");
         let is_large = call.body.len() > SMALL_DOCUMENT_BYTES && !matches!(self.body, Payload::Bytes(_));
         let of_list = rows.and_then(|rows| Queue::of_list(&call.host.store.current(), rows));
-        let is_dry_run = query.has("dry-run") || self.path == "/v1/weft/lint";
+        let is_dry_run = query.has("dry-run") || matches!(self.path, "/v1/weft/lint" | "/v1/weft/prove");
         (query.has("as-of").then_some(Queue::Overviews))
             .or(of_list)
             .or((is_costly && self.verb == Verb::Get).then_some(Queue::Filters))

@@ -66,8 +66,10 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("Anything")
         .about("List the names of the services, for the lint of another datacenter"),
     Route::act(Post, "/v1/weft/lint", ConfigRead, task!(lint::lint_entries))
+        .params(&[param("override", Form::Texts, "An invariant that the entries may break.")])
         .body("Anything")
-        .body_max(BodyLimit::Bytes(1 << 20))
+        .body_max(BodyLimit::Transaction)
         .answers("Anything")
+        .statuses(&[409])
         .about("List the likely mistakes in a list of config entries, without writing them"),
 ];

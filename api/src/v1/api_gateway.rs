@@ -52,8 +52,7 @@ pub(super) fn bound(mesh: &Mesh, view: &StateView<'_>, entry: &Indexed<ConfigEnt
 
 /// Checks that a gateway can serve TLS with an inline certificate.
 pub(crate) fn check_certificate(entry: &InlineCertificate) -> Result<(), String> {
-    let leaf = entry.certificate.split_inclusive("-----END CERTIFICATE-----").next().unwrap_or_default();
-    let certificate = CertificateInfo::from_pem(leaf).map_err(|why| format!("Certificate: {why}"))?;
+    let certificate = leaf(entry)?;
     let key = CaKey::from_pem(&PrivateKeyPem(entry.private_key.reveal().to_owned())).map_err(|_| {
         "PrivateKey: expected one unencrypted key, RSA with 2048, 3072 or 4096 bits or ECDSA with P-256, P-384 or P-521"
     })?;
@@ -62,6 +61,12 @@ pub(crate) fn check_certificate(entry: &InlineCertificate) -> Result<(), String>
     } else {
         Err("PrivateKey: the key does not belong to the first certificate in Certificate".to_owned())
     }
+}
+
+/// The first certificate of an entry.
+pub(crate) fn leaf(entry: &InlineCertificate) -> Result<CertificateInfo, String> {
+    let leaf = entry.certificate.split_inclusive("-----END CERTIFICATE-----").next().unwrap_or_default();
+    CertificateInfo::from_pem(leaf).map_err(|why| format!("Certificate: {why}"))
 }
 
 /// Checks that Envoy can read the CA certificates of a gateway. It would reject their listener or cluster.

@@ -19,6 +19,7 @@ use super::api_gateway::{self, BOUND};
 use crate::answer::{Answer, Outcome};
 use crate::body;
 use crate::call::Call;
+use crate::candidate::Target;
 use crate::error::ApiError;
 use crate::filter::{self, retain};
 use crate::notice::took_effect;
@@ -27,6 +28,9 @@ use crate::wire::Nothing;
 use crate::wire::config_entry::{Entry, HIDDEN_KEY, entry_value};
 
 const DECODE_FAILED: &str = "Bad request: Request decoding failed";
+
+pub(crate) const NO_STORED_KEY: &str =
+    "failed to parse private key PEM: \"hidden\" stands for the stored key, and this certificate has none";
 
 /// Creates or replaces a config entry. The error lists all faults of the document.
 pub(crate) async fn put(call: Call) -> Outcome {
@@ -47,6 +51,16 @@ pub(crate) async fn put(call: Call) -> Outcome {
 /// Decodes and validates the document of a config entry. `place` describes where an error is in the request's body.
 pub(super) fn decode(
     call: &Call,
+    document: Value,
+    place: impl Fn(&DecodeError) -> String,
+) -> Result<ConfigEntry, ApiError> {
+    let entry = decode_for(&Target::of(call), document, place)?;
+    check_destination(call, &entry).map(|()| entry)
+}
+
+/// Like [`decode`], without the checks of permissions.
+pub(super) fn decode_for(
+    target: &Target<'_>,
     mut document: Value,
     place: impl Fn(&DecodeError) -> String,
 ) -> Result<ConfigEntry, ApiError> {
@@ -57,15 +71,17 @@ pub(super) fn decode(
     refuse_unwritable(fields)?;
     let sources = document["Sources"].as_array().into_iter().flatten();
     let legacy_ids = sources.filter_map(|source| source["LegacyID"].as_str().map(str::to_owned)).collect();
-    namespaces::set_default(&mut document, call.scope.name());
+    namespaces::set_default(&mut document, target.namespace);
     let entry = ConfigEntry::decode(document).map_err(|error| refuse(format!("{error}{}", place(&error))))?;
     refuse_legacy(&entry).map_err(refuse)?;
-    let entry = completed(call, entry, &legacy_ids);
+    let entry = completed(target, entry, &legacy_ids);
+    if entry.document::<InlineCertificate>().is_some_and(|sent| sent.private_key.reveal() == HIDDEN_KEY) {
+        return Err(ApiError::failed(NO_STORED_KEY));
+    }
     restrictions::check_size(&entry).map_err(ApiError::oversized)?;
     let checked = entry.validate().and_then(|()| restrictions::check_entry(&entry));
     checked.map_err(|faults| ApiError::failed(faults.to_string()))?;
     entry.document().map_or(Ok(()), api_gateway::check_authorities).map_err(ApiError::bad_request)?;
-    check_destination(call, &entry)?;
     Ok(entry)
 }
 
@@ -89,12 +105,12 @@ pub(super) fn check_destination(call: &Call, entry: &ConfigEntry) -> Result<(), 
 
 /// Completes an entry that a client has read and sends back: its hidden private key, and what belongs to the IDs of its
 /// intentions.
-fn completed(call: &Call, entry: ConfigEntry, legacy_ids: &BTreeSet<String>) -> ConfigEntry {
-    let state = call.host.store.current();
-    let stored = StateView::new(&state).config_entry(entry.kind(), entry.name());
+fn completed(target: &Target<'_>, entry: ConfigEntry, legacy_ids: &BTreeSet<String>) -> ConfigEntry {
+    let Target { state, mesh, .. } = target;
+    let stored = StateView::new(state).config_entry(entry.kind(), entry.name());
     let stored = stored.as_ref().map(|stored| &*stored.value);
     if let Some(sent) = entry.document::<InlineCertificate>().filter(|sent| sent.private_key.reveal() == HIDDEN_KEY)
-        && let Some(Ok(private_key)) = stored.and_then(ConfigEntry::document).map(|old| call.host.mesh.private_key(old))
+        && let Some(Ok(private_key)) = stored.and_then(ConfigEntry::document).map(|old| mesh.private_key(old))
     {
         return InlineCertificate { private_key, ..sent.clone() }.into();
     }

@@ -1,21 +1,24 @@
 //! `/v1/weft/prove`: whether intentions never allow, or always allow, a set of calls.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use weft_mesh::authz::space::Unknown;
 use weft_mesh::prove::{Proof, prove_with_sidecars, statement, unknown_names};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::{Assertion, AssertionMode, Calls, Invariant, Kind};
-use weft_model::intention::HeaderPermission;
+use weft_model::intention::{DefaultPolicy, HeaderPermission};
 use weft_model::{Faults, ServiceName};
 use weft_state::{State, StateView};
 
 use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
+use crate::candidate;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
 use crate::invariants::{may_prove, prove_for_read};
+use crate::query::Query;
 use crate::wire::prove::{ProofRow, ProofsRow};
 
 /// The parameters that describe an assertion.
@@ -28,7 +31,42 @@ type Question = (String, AssertionMode, Calls, bool);
 /// Proves the assertion in the query, or without one those of all invariants.
 pub(crate) async fn run(call: Call) -> Outcome {
     Freshness::reach(&*call.host.cluster, &call.options).await?;
-    let (state, default) = (call.host.store.current(), call.host.mesh.scope().default_policy);
+    let state = call.host.store.current();
+    answer(call, state, None).await
+}
+
+/// Like [`run`], in the state after the config entries of the body.
+pub(crate) async fn with_entries(call: Call) -> Outcome {
+    call.require_primary()?;
+    call.require_now(&super::lint::ANY_SERVICE)?;
+    let before = call.caught_up().await?;
+    let after = prove_for_read(|| {
+        let (ops, acl_filter) = (candidate::of_body(&call)?, call.acl_filter(&before)?);
+        Ok::<_, ApiError>(ops.and_then(|ops| candidate::for_reader(&before, &ops, &|need| acl_filter.allows(need))))
+    });
+    match after.await?? {
+        Ok(after) => answer(call, Arc::new(after), Some(before.index())).await,
+        Err(errors) => Ok(super::txn::answer(Err(errors), None)),
+    }
+}
+
+/// Like [`run`], for a state whose reader has all permissions.
+pub(crate) fn offline(state: &State, default: DefaultPolicy, query: &Query) -> Result<ProofsRow, ApiError> {
+    let view = StateView::untracked(state);
+    let row = |invariant: &str, assertion: Assertion<'_>| {
+        ProofRow::new(invariant.to_owned(), statement(assertion), prove_with_sidecars(&view, default, assertion))
+    };
+    if PARAMETERS.iter().any(|name| query.has(name)) {
+        let (mode, calls) = assertion(query)?;
+        return Ok(ProofsRow::new(0, vec![row("", Assertion { mode, calls: &calls, except_grants: false })]));
+    }
+    let rows = view.documents::<Invariant>().flat_map(|all| all.assertions().map(|one| row(&all.name, one)));
+    Ok(ProofsRow::new(0, rows.collect()))
+}
+
+/// `base` is the index of the stored state, if `state` is a candidate.
+async fn answer(call: Call, state: Arc<State>, base: Option<u64>) -> Outcome {
+    let default = call.host.mesh.scope().default_policy;
     let is_asked = PARAMETERS.iter().any(|name| call.query.has(name));
     let (questions, hidden) = if is_asked { asked(&call, &state)? } else { stored(&call, &state)? };
     note_unknown_names(&call, &state, questions.iter().map(|(_, _, calls, _)| calls))?;
@@ -48,7 +86,7 @@ pub(crate) async fn run(call: Call) -> Outcome {
         tokio::task::yield_now().await;
     }
     rows.extend(hidden);
-    Ok(Answer::json(ProofsRow::new(index, rows)))
+    Ok(Answer::json(ProofsRow::new(base.unwrap_or(index), rows)))
 }
 
 /// Adds a notice for each service of these assertions that is not registered.
@@ -81,10 +119,8 @@ fn stored(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), 
 }
 
 fn asked(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), ApiError> {
-    let (mode, calls) = (mode(call)?, calls(call)?);
-    let (assertion, mut faults) = (Assertion { mode, calls: &calls, except_grants: false }, Faults::default());
-    assertion.validate("Assertion", &mut faults);
-    faults.into_result().map_err(|faults| ApiError::bad_request(faults.to_string()))?;
+    let (mode, calls) = assertion(&call.query)?;
+    let assertion = Assertion { mode, calls: &calls, except_grants: false };
     call.require(state, &Permission::Intention(calls.to.to_string(), AccessLevel::Read))?;
     let acl_filter = call.acl_filter(state)?;
     if may_prove(&StateView::new(state), assertion, &|need| acl_filter.allows(need)) {
@@ -97,8 +133,16 @@ fn asked(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), A
     Ok((Vec::new(), vec![ProofRow::new(String::new(), statement(assertion), Proof::Unknown(Unknown::new(reason)))]))
 }
 
-fn mode(call: &Call) -> Result<AssertionMode, ApiError> {
-    match (call.query.text("assert"), call.flag("through")?) {
+fn assertion(query: &Query) -> Result<(AssertionMode, Calls), ApiError> {
+    let (mode, calls) = (mode(query)?, calls(query)?);
+    let (assertion, mut faults) = (Assertion { mode, calls: &calls, except_grants: false }, Faults::default());
+    assertion.validate("Assertion", &mut faults);
+    faults.into_result().map_err(|faults| ApiError::bad_request(faults.to_string()))?;
+    Ok((mode, calls))
+}
+
+fn mode(query: &Query) -> Result<AssertionMode, ApiError> {
+    match (query.text("assert"), query.flag("through")?) {
         ("" | "never", false) => Ok(AssertionMode::Never),
         ("" | "never", true) => Ok(AssertionMode::NeverThrough),
         ("always", false) => Ok(AssertionMode::Always),
@@ -107,17 +151,17 @@ fn mode(call: &Call) -> Result<AssertionMode, ApiError> {
     }
 }
 
-fn calls(call: &Call) -> Result<Calls, ApiError> {
-    let text = |name| call.query.text(name).to_owned();
+fn calls(query: &Query) -> Result<Calls, ApiError> {
+    let text = |name| query.text(name).to_owned();
     Ok(Calls {
         from: text("from").into(),
-        except: call.query.all("except").map(Into::into).collect(),
+        except: query.all("except").map(Into::into).collect(),
         to: text("to").into(),
         path_exact: text("path-exact"),
         path_prefix: text("path-prefix"),
         path_regex: text("path-regex"),
-        header: call.query.all("header").map(header).collect::<Result<_, _>>()?,
-        methods: call.query.all("method").map(str::to_ascii_uppercase).collect(),
+        header: query.all("header").map(header).collect::<Result<_, _>>()?,
+        methods: query.all("method").map(str::to_ascii_uppercase).collect(),
         jwt: None,
     })
 }

@@ -11,7 +11,7 @@ use weft_model::intention::{Action, JwtRequirement, Permission};
 use super::{OpenEnum, go_types, or_default, rfc3339};
 
 /// The text that replaces the private key of an `inline-certificate`.
-pub(crate) const HIDDEN_KEY: &str = "hidden";
+pub const HIDDEN_KEY: &str = "hidden";
 
 /// A config entry. `D` is its document, or the part of it that a client reads.
 #[derive(Default, Serialize, Deserialize)]

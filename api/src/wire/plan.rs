@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use weft_model::Datacenter;
 
 use super::prove::AccessRow;
-use super::revision::{ChangeRow, SubjectRow};
+use super::revision::{ChangeRow, RevisionRow, SubjectRow};
 use crate::host::ServiceImpact;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -29,6 +29,9 @@ pub struct PlannedChange {
     pub change: ChangeRow,
     /// The index with which a compare-and-set write fails if the object changes after the plan.
     pub modify_index: u64,
+    /// The revisions that have last written the fields that change, newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub overwrites: Vec<RevisionRow>,
 }
 
 #[derive(Default, Serialize, Deserialize)]

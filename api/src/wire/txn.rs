@@ -80,7 +80,10 @@ impl From<TxnError> for ErrorRow {
     }
 }
 
-/// An operation on a config entry.
+/// The largest number of operations in a transaction of config entries only.
+pub const CONFIG_OPS_MAX: usize = 1024;
+
+/// An operation on a config entry, or on the default intention policy.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct ConfigRequest {

@@ -101,11 +101,7 @@ pub(crate) fn plan(plan: &Plan) -> String {
         0 => format!("{changed} changed"),
         count => format!("{changed} changed, {count} with a new listener that closes open connections"),
     };
-    let mut lines: Vec<_> = plan.changes.iter().flat_map(|row| change(&row.change, row.modify_index)).collect();
-    lines.extend(plan.access.iter().flat_map(access));
-    if plan.has_more_access {
-        lines.push("Access: more pairs of services change, and are not shown".to_owned());
-    }
+    let mut lines = Vec::new();
     let proxies = &plan.proxies;
     let scope = labels::other_datacenters(&proxies.other_datacenters);
     let scope = scope.map(|names| format!(" in the primary datacenter; not known for {names}"));
@@ -114,6 +110,23 @@ pub(crate) fn plan(plan: &Plan) -> String {
         lines.push(format!("    {}: {}", service.service, effect(service.changed, service.reconnecting)));
         lines.extend(service.listeners.iter().map(|name| format!("        Envoy closes the connections of {name}")));
         lines.extend(service.notices.iter().map(|notice| format!("        warning: {notice}")));
+    }
+    plan_of_policy(plan) + &text(&lines)
+}
+
+/// The changes of a dry run, with the revisions that they overwrite and their effect on access.
+pub(crate) fn plan_of_policy(plan: &Plan) -> String {
+    if plan.changes.is_empty() {
+        return listing(&[]);
+    }
+    let mut lines = Vec::new();
+    for row in &plan.changes {
+        lines.extend(change(&row.change, row.modify_index));
+        lines.extend(row.overwrites.iter().map(|one| format!("    overwrites {}", revision(one))));
+    }
+    lines.extend(plan.access.iter().flat_map(access));
+    if plan.has_more_access {
+        lines.push("Access: more pairs of services change, and are not shown".to_owned());
     }
     text(&lines)
 }

@@ -32,6 +32,11 @@ impl Env {
         self.named(name).map(|(_, value)| value)
     }
 
+    /// Whether the variable exists, even if it is empty, as a secret is that CI withholds.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        Self::PREFIXES.iter().any(|prefix| self.variables.contains_key(&format!("{prefix}_{name}")))
+    }
+
     /// Like [`Self::get`], but also returns the full name of the variable.
     pub(crate) fn named(&self, name: &str) -> Option<(String, &str)> {
         let names = Self::PREFIXES.into_iter().map(|prefix| format!("{prefix}_{name}"));

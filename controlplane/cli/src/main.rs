@@ -14,6 +14,7 @@ mod env;
 mod envoy_bootstrap;
 mod failure;
 mod figures;
+mod folder;
 mod impact;
 mod input;
 mod kv;

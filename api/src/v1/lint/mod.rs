@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use weft_mesh::Mesh;
 use weft_mesh::lint::{self, Catalog, Code, Finding, OtherCatalogs};
-use weft_mesh::restrictions;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
-use weft_model::config_entry::namespaces;
-use weft_model::config_entry::{ConfigEntry, Kind};
-use weft_model::{ApplyError, Command, ConfigOp, Envelope, RequestId, TxnOp};
-use weft_state::{State, StateView, apply};
+use weft_model::config_entry::Kind;
+use weft_model::{TxnError, TxnOp};
+use weft_state::history::Subject;
+use weft_state::{State, StateView};
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
@@ -17,15 +16,24 @@ use crate::error::ApiError;
 use crate::host::EdgeQuery;
 use crate::pool::Queue;
 use crate::v1::edges::WINDOW_MAX;
+use crate::v1::txn;
 use crate::verdicts::unused;
-use crate::{invariants, members};
+use crate::{candidate, invariants, members};
 
 /// Without this permission nothing would be checked, which must not look like a result without findings.
-const ANY_SERVICE: Permission = Permission::Any(NamedResource::Service, AccessLevel::Read);
+pub(super) const ANY_SERVICE: Permission = Permission::Any(NamedResource::Service, AccessLevel::Read);
 const SERVICES: &str = "/v1/weft/lint/services";
-const ENTRIES_MAX: usize = 1000;
-/// How often a refused entry is tried again, because it may depend on a later one in the list.
-const ROUNDS_MAX: usize = 8;
+
+/// What the lint of a transaction reads besides the state.
+pub(crate) struct Linter<'a> {
+    pub(crate) mesh: &'a Mesh,
+    pub(crate) others: &'a OtherCatalogs,
+    /// The invariants that the transaction may break.
+    pub(crate) overrides: &'a [&'a str],
+    pub(crate) allows: &'a dyn Fn(&Permission) -> bool,
+    /// Like `allows`, for objects that are left out of the answer without the permission.
+    pub(crate) shows: &'a dyn Fn(&Permission) -> bool,
+}
 
 /// Lists the findings in the current state.
 pub(crate) async fn lint(call: Call) -> Outcome {
@@ -54,40 +62,28 @@ pub(crate) async fn lint_entries(call: Call) -> Outcome {
     call.require_primary()?;
     call.require_now(&ANY_SERVICE)?;
     let others = members::ask_all(&call, SERVICES).await;
-    in_pool(move || {
-        let (entries, before) = (decode(&call)?, call.host.store.current());
-        for need in entries.iter().filter_map(|entry| entry.kind().permission(entry.name(), AccessLevel::Read)) {
+    let before = call.host.store.current();
+    let find = || {
+        let ops = match candidate::of_body(&call)? {
+            Ok(ops) => ops,
+            Err(errors) => return Ok(txn::answer(Err(errors), None)),
+        };
+        let overrides: Vec<_> = call.query.all("override").collect();
+        for need in overrides.iter().filter_map(|name| Kind::Invariant.permission(name, AccessLevel::Read)) {
             call.require(&before, &need)?;
         }
-        let (after, refused) = with_entries(&before, &entries);
-        let (known, mut found) = (findings(&call, &before, &others)?, findings(&call, &after, &others)?);
-        let given: BTreeSet<_> = entries.iter().map(|entry| (entry.kind().as_str(), entry.name())).collect();
-        found.retain(|finding| given.contains(&(finding.kind, finding.name.as_str())) || !known.contains(finding));
-        // The reason can name any service. A writer of the entry would get it too.
+        invariants::check_overrides(&before, &overrides)?;
         let acl_filter = call.acl_filter(&before)?;
-        let reads_all = acl_filter.allows(&before.to_read_all_services());
-        found.extend(refused.into_iter().filter_map(|(entry, error)| {
-            let writes =
-                entry.kind().permission(entry.name(), AccessLevel::Write).is_none_or(|need| acl_filter.allows(&need));
-            let reason =
-                if reads_all || writes { error.to_string() } else { "it contradicts other entries".to_owned() };
-            Code::Refused.in_entry(entry, format!("a write would be refused: {reason}"))
-        }));
-        let default = call.host.mesh.scope().default_policy;
-        for (name, reason) in invariants::refusals((&before, &after), default, &|need| acl_filter.allows(need)) {
-            if Kind::Invariant.permission(&name, AccessLevel::Read).is_some_and(|need| !acl_filter.allows(&need)) {
-                let reason = "a write would break an invariant that the token may not read".to_owned();
-                found.extend(entries.first().and_then(|entry| Code::BrokenInvariant.in_entry(entry, reason)));
-                continue;
-            }
-            let entry = [&after, &*before]
-                .into_iter()
-                .find_map(|state| StateView::new(state).config_entry(Kind::Invariant, &name));
-            found.extend(entry.and_then(|entry| Code::BrokenInvariant.in_entry(&entry.value, reason)));
-        }
-        Ok(found)
-    })
-    .await
+        let linter = Linter {
+            mesh: &call.host.mesh,
+            others: &others,
+            overrides: &overrides,
+            allows: &|need| acl_filter.allows(need),
+            shows: &|need| acl_filter.shows(need),
+        };
+        Ok(Answer::json(linter.transaction(&before, &ops)))
+    };
+    Queue::Lint.run(find).await
 }
 
 /// Lists the services, so that another datacenter can check the names in the shared config entries.
@@ -105,48 +101,43 @@ fn findings(call: &Call, state: &State, others: &OtherCatalogs) -> Result<BTreeS
     Ok(lint::lint(&call.host.mesh, &StateView::untracked(state), others, &|need| acl_filter.shows(need)))
 }
 
-fn decode(call: &Call) -> Result<Vec<ConfigEntry>, ApiError> {
-    let Value::Array(documents) = call.json("Request decode failed")? else {
-        return Err(ApiError::bad_request("Request decode failed: expected a list of config entries"));
-    };
-    if documents.len() > ENTRIES_MAX {
-        return Err(ApiError::bad_request(format!("Too many config entries: expected at most {ENTRIES_MAX}")));
+impl Linter<'_> {
+    /// The findings about the objects of a transaction, and the new findings about others. There is an error among them if
+    /// and only if the transaction would be refused.
+    pub(crate) fn transaction(&self, before: &State, ops: &[TxnOp]) -> BTreeSet<Finding> {
+        let subjects: Vec<_> = ops.iter().map(candidate::subject).collect();
+        let about = |code: Code, op: usize, message: String| {
+            let (kind, name) = subjects.get(op).map(Subject::kind_and_name).unwrap_or_default();
+            code.about(kind, name, message)
+        };
+        let (after, mut found) = match candidate::for_reader(before, ops, self.allows) {
+            Ok(after) => {
+                let broken = invariants::refusals((before, &after), self.mesh.scope().default_policy, self.allows);
+                let broken = broken.into_iter().filter(|(name, _)| !self.overrides.contains(&name.as_str()));
+                let finding = |(name, reason): (String, String)| {
+                    if Kind::Invariant.permission(&name, AccessLevel::Read).is_none_or(|need| (self.allows)(&need)) {
+                        return Code::BrokenInvariant.about(Kind::Invariant.as_str(), &name, reason);
+                    }
+                    about(
+                        Code::BrokenInvariant,
+                        0,
+                        "a write would break an invariant that the token may not read".into(),
+                    )
+                };
+                (Some(after), broken.map(finding).collect::<BTreeSet<_>>())
+            }
+            Err(errors) => {
+                let rest = ops.iter().enumerate().filter(|(op, _)| errors.iter().all(|error| error.op != *op));
+                let rest: Vec<_> = rest.map(|(_, op)| op.clone()).collect();
+                let finding =
+                    |TxnError { op, what }| about(Code::Refused, op, format!("a write would be refused: {what}"));
+                (candidate::after(before, &rest).ok(), errors.into_iter().map(finding).collect())
+            }
+        };
+        let findings = |state: &State| lint::lint(self.mesh, &StateView::untracked(state), self.others, self.shows);
+        let (known, given) = (findings(before), subjects.iter().map(Subject::kind_and_name).collect::<BTreeSet<_>>());
+        let is_shown = |one: &Finding| given.contains(&(one.kind, one.name.as_str())) || !known.contains(one);
+        found.extend(after.iter().flat_map(findings).filter(is_shown));
+        found
     }
-    let decoded = documents.into_iter().enumerate().map(|(position, mut document)| {
-        namespaces::set_default(&mut document, call.scope.name());
-        let invalid = |reason: String| ApiError::bad_request(format!("Config entry {position} is invalid: {reason}"));
-        let entry = ConfigEntry::decode(document).map_err(|error| invalid(error.to_string()))?;
-        restrictions::check_size(&entry)
-            .and_then(|()| entry.validate())
-            .and_then(|()| restrictions::check_entry(&entry))
-            .map_err(|faults| invalid(faults.to_string()))?;
-        Ok(entry)
-    });
-    decoded.collect()
-}
-
-/// The state after writing the entries in one transaction, or else in an order that works, and the entries that are refused in any case.
-fn with_entries<'e>(state: &State, entries: &'e [ConfigEntry]) -> (State, Vec<(&'e ConfigEntry, ApplyError)>) {
-    let set = |entry: &ConfigEntry| TxnOp::Config(ConfigOp::Set { entry: Box::new(entry.clone()), cas: None });
-    if let Ok(after) = state.with(&entries.iter().map(set).collect::<Vec<_>>(), weft_clock::now()) {
-        return (after, Vec::new());
-    }
-    let (mut state, origin, mut refused) = (state.clone(), rand::random(), Vec::new());
-    let mut open: Vec<_> = entries.iter().collect();
-    for _ in 0..ROUNDS_MAX {
-        refused.clear();
-        for entry in &open {
-            let index = state.index() + 1;
-            let command = Command::ConfigUpsert { entry: Box::new((*entry).clone()), cas: None };
-            let envelope = Envelope::new(RequestId { origin, sequence: index }, index, weft_clock::now(), command);
-            let applied = apply(&state, index, &Envelope { proven_on: Some(index), ..envelope });
-            state = applied.state;
-            refused.extend(applied.reply.err().map(|error| (*entry, error)));
-        }
-        if refused.len() == open.len() {
-            break;
-        }
-        open = refused.iter().map(|(entry, _)| *entry).collect();
-    }
-    (state, refused)
 }

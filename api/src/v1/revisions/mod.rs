@@ -93,7 +93,7 @@ fn invalid(parameter: &str, text: &str, expected: &str) -> ApiError {
 }
 
 /// The permission to read the revisions of a subject, or to roll them back.
-pub(super) fn permission(subject: &Subject, wanted: AccessLevel) -> Permission {
+pub(crate) fn permission(subject: &Subject, wanted: AccessLevel) -> Permission {
     match subject {
         // Everybody may read the entries that all proxies use, but not their authors and notes.
         Subject::Entry(kind, name) => {

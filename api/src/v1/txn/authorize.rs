@@ -42,6 +42,14 @@ pub(super) fn reserved(state: &State, ops: &[TxnOp]) -> Vec<TxnError> {
 
 fn needs(call: &Call, view: &StateView<'_>, op: &TxnOp) -> CatalogPermissions {
     match op {
+        // A folder names the default policy also if its owner may not change it.
+        TxnOp::Config(weft_model::ConfigOp::DefaultPolicy { policy, .. })
+            if call.flag("dry-run") == Ok(true)
+                && !call.query.has("trial")
+                && view.default_policy() == Some(*policy) =>
+        {
+            CatalogPermissions::all(Some(Permission::Global(GlobalResource::Operator, AccessLevel::Read)))
+        }
         TxnOp::Kv(op) => CatalogPermissions::all(kv_need(call, op)),
         TxnOp::Config(op) => CatalogPermissions::all(match op.entry() {
             Some((kind, name)) => kind.permission(name, AccessLevel::Write),

@@ -7,39 +7,51 @@ use weft_model::{ConfigOp, TxnOp};
 
 use super::request::Op;
 use crate::call::Call;
+use crate::candidate::Target;
+use crate::policy_document;
 use crate::v1::{api_gateway, config_entry};
 use crate::wire::txn::ConfigRequest;
 
 impl ConfigRequest {
     pub(super) fn into_op(self, call: &Call) -> Op {
-        self.parse(call).map_or_else(|what| Op::unfit(what, true), |op| Op::good(TxnOp::Config(op)))
+        let op = self.parse(&Target::of(call)).and_then(|op| {
+            if let ConfigOp::Set { entry, .. } = &op {
+                config_entry::check_destination(call, entry).map_err(|error| error.text)?;
+            }
+            Ok(op)
+        });
+        op.map_or_else(|what| Op::unfit(what, true), |op| Op::good(TxnOp::Config(op)))
     }
 
-    fn parse(self, call: &Call) -> Result<ConfigOp, String> {
+    /// Decodes and validates the operation. Permissions are not checked.
+    pub(crate) fn parse(self, target: &Target<'_>) -> Result<ConfigOp, String> {
         match self.verb.as_str() {
-            "set" => set(call, self.entry, None),
-            "cas" => set(call, self.entry, Some(self.index)),
-            "delete" => delete(call, &self.entry, None),
-            "delete-cas" => delete(call, &self.entry, Some(self.index)),
+            "set" => set(target, self.entry, None),
+            "cas" => set(target, self.entry, Some(self.index)),
+            "delete" => delete(target, &self.entry, None),
+            "delete-cas" => delete(target, &self.entry, Some(self.index)),
             verb => Err(format!("unknown Config verb {verb:?}: expected set, cas, delete or delete-cas")),
         }
     }
 }
 
-fn set(call: &Call, document: Value, cas: Option<u64>) -> Result<ConfigOp, String> {
-    let entry = config_entry::decode(call, document, |_| String::new()).map_err(|error| error.text)?;
+fn set(target: &Target<'_>, document: Value, cas: Option<u64>) -> Result<ConfigOp, String> {
+    if let Some(policy) = policy_document::default_policy(&document) {
+        return Ok(ConfigOp::DefaultPolicy { policy: policy.map_err(|faults| faults.to_string())?, cas });
+    }
+    let entry = config_entry::decode_for(target, document, |_| String::new()).map_err(|error| error.text)?;
     entry.document::<InlineCertificate>().map(api_gateway::check_certificate).transpose()?;
     Ok(ConfigOp::Set { entry: Box::new(entry), cas })
 }
 
-fn delete(call: &Call, document: &Value, cas: Option<u64>) -> Result<ConfigOp, String> {
+fn delete(target: &Target<'_>, document: &Value, cas: Option<u64>) -> Result<ConfigOp, String> {
     let text = |wanted: &str| {
         let mut fields = document.as_object().into_iter().flatten();
         let value = fields.find(|(key, _)| key.eq_ignore_ascii_case(wanted)).and_then(|(_, value)| value.as_str());
         value.filter(|text| !text.is_empty()).ok_or_else(|| format!("Entry.{wanted} is required to delete an entry"))
     };
     let (kind, name) = (config_entry::kind(text("Kind")?)?, text("Name")?);
-    let own = text("Namespace").unwrap_or(call.scope.name());
+    let own = text("Namespace").unwrap_or(target.namespace);
     let is_relative = kind.has_namespaces() && !namespace::is_default(own);
     Ok(ConfigOp::Delete { kind, name: if is_relative { namespace::qualify(own, name) } else { name.to_owned() }, cas })
 }

@@ -16,6 +16,7 @@ use weft_state::{Rows, StateView};
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
+use crate::candidate;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
 use crate::options;
@@ -116,7 +117,7 @@ async fn dry_run(call: &Call, ops: &[TxnOp]) -> Outcome {
     call.policy.iter().for_each(|policy| policy.planning(ops));
     call.require_primary()?;
     let before = call.caught_up().await?;
-    match before.with(ops, weft_clock::now()) {
+    match candidate::after(&before, ops) {
         Ok(after) if call.query.has("trial") => trial::start(call, before, after).await,
         Ok(after) => {
             if after.differences(&before).is_empty() {
@@ -129,7 +130,7 @@ async fn dry_run(call: &Call, ops: &[TxnOp]) -> Outcome {
     }
 }
 
-fn answer(outcome: TxnOutcome, read: Option<QueryMeta>) -> Answer {
+pub(super) fn answer(outcome: TxnOutcome, read: Option<QueryMeta>) -> Answer {
     match outcome {
         Ok(results) => Answer::json(TxnAnswer { results: Some(Results(results)), errors: None, read }),
         Err(errors) => {

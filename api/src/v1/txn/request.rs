@@ -10,14 +10,12 @@ use super::{catalog, kv};
 use crate::body;
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::wire::txn::ConfigRequest;
+use crate::wire::txn::{CONFIG_OPS_MAX, ConfigRequest};
 
 pub(super) const PARSE_FAILED: &str = "Failed to parse body";
 
 /// The largest number of operations in a transaction, as in later Consul versions.
 const OPS_MAX: usize = 128;
-/// The largest number of operations in a transaction of config entries only.
-const CONFIG_OPS_MAX: usize = 1024;
 
 /// One operation of a transaction, with at most one field set. As in Consul, empty operations are skipped.
 #[derive(Debug, Default, Deserialize)]

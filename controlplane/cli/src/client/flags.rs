@@ -74,6 +74,16 @@ impl HttpFlags {
         })
     }
 
+    /// Whether a flag or a variable shows that the user means a cluster: its address, a datacenter, or credentials.
+    pub(crate) fn names_cluster(&self, env: &Env) -> bool {
+        const VARIABLES: [&str; 8] =
+            ["HTTP_ADDR", "HTTP_TOKEN", "HTTP_TOKEN_FILE", "HTTP_AUTH", "HTTP_SSL", "CACERT", "CAPATH", "CLIENT_CERT"];
+        self.token.is_some()
+            || [&self.http_addr, &self.token_file, &self.datacenter].iter().any(|flag| flag.is_some())
+            || [&self.tls.ca_file, &self.tls.ca_path, &self.tls.client_cert].iter().any(|flag| flag.is_some())
+            || VARIABLES.iter().any(|name| env.has(name))
+    }
+
     /// The namespace that the user has chosen, or an empty text.
     pub(crate) fn namespace<'a>(&'a self, env: &'a Env) -> &'a str {
         let given = non_empty(&self.namespace).or_else(|| env.get("NAMESPACE"));
@@ -142,6 +152,12 @@ mod tests {
             let refused = HttpFlags::default().client(&Env::from([(name, "team")])).unwrap_err();
             assert!(refused.message.contains(name), "{refused}");
         }
+    }
+
+    #[test]
+    fn an_address_or_a_token_names_a_cluster_even_if_it_is_empty() {
+        let names = |variable| HttpFlags::default().names_cluster(&Env::from([(variable, "")]));
+        assert_eq!(["WEFT_HTTP_ADDR", "CONSUL_HTTP_TOKEN", "WEFT_NAMESPACE"].map(names), [true, true, false]);
     }
 
     #[test]

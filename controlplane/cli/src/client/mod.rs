@@ -103,6 +103,7 @@ pub(crate) struct Request<'a> {
 pub(crate) struct Answer {
     /// The value of the response header `X-Consul-Index`; 0 without this header.
     index: u64,
+    is_filtered: bool,
     body: Bytes,
 }
 
@@ -127,6 +128,21 @@ impl Client {
     pub(crate) fn with_token(self, flag: &str, token: Option<&str>) -> Self {
         let Some(token) = token else { return self };
         Self { token_source: TokenSource { token: Some(token.into()), source: flag.to_owned() }, ..self }
+    }
+
+    /// The values that the client sends for a query parameter with each write.
+    pub(crate) fn write_params(&self, name: &'static str) -> impl Iterator<Item = &str> {
+        self.write_params.iter().filter(move |(known, _)| *known == name).map(|(_, value)| value.as_str())
+    }
+
+    /// The datacenter that the user has chosen.
+    pub(crate) fn datacenter(&self) -> Option<&str> {
+        self.datacenter.as_deref()
+    }
+
+    /// Whether nothing listens at the agent's address. A slow agent is not absent.
+    pub(crate) async fn is_absent(&self) -> bool {
+        send::is_absent(&self.address).await
     }
 
     /// The agent's address.
@@ -337,6 +353,11 @@ impl Answer {
     /// The response's `X-Consul-Index`, for the next blocking query.
     pub(crate) fn index(&self) -> u64 {
         self.index
+    }
+
+    /// Whether ACLs have removed results from the response.
+    pub(crate) fn is_filtered(&self) -> bool {
+        self.is_filtered
     }
 
     /// Whether a check-and-set or lock request took effect: then the response's body is `true`.

@@ -28,10 +28,14 @@ impl Notices {
     }
 }
 
+pub(super) fn is_filtered(headers: &HeaderMap) -> bool {
+    headers.get(FILTERED).is_some_and(|filtered| filtered == "true")
+}
+
 fn read(headers: &HeaderMap, token_source: &TokenSource) -> Vec<String> {
     let said = headers.get_all(NOTICE).into_iter();
     let mut notices: Vec<_> = said.map(|notice| String::from_utf8_lossy(notice.as_bytes()).trim().to_owned()).collect();
-    if headers.get(FILTERED).is_some_and(|filtered| filtered == "true") {
+    if is_filtered(headers) {
         notices.push(match &token_source.token {
             None => "ACLs filtered the results, because no token was sent: give one with --token or WEFT_HTTP_TOKEN"
                 .to_owned(),

@@ -27,8 +27,10 @@ const SINCE: &str = "x-weft-change-since";
 /// Sends the request to the agent and reads the whole response.
 pub(super) async fn exchange(request: &Request<'_>) -> Result<Answer, ClientError> {
     let exchange = async {
-        let (answer, index) = check_status(request, connect_and_send(request).await?).await?;
-        Ok(Answer { index, body: read_body(request, answer).await? })
+        let response = connect_and_send(request).await?;
+        let is_filtered = super::notice::is_filtered(response.headers());
+        let (answer, index) = check_status(request, response).await?;
+        Ok(Answer { index, is_filtered, body: read_body(request, answer).await? })
     };
     timeout(request.timeout, exchange).await.unwrap_or_else(|_| Err(timed_out(request, request.timeout)))
 }
@@ -101,6 +103,11 @@ async fn connect_and_send(request: &Request<'_>) -> Result<http::Response<Respon
             send_over(with_connect_timeout(address, UnixStream::connect(path)).await?, request).await
         }
     }
+}
+
+pub(super) async fn is_absent(address: &Address) -> bool {
+    let Address::Tcp { host, port, .. } = address else { return false };
+    matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect((host.as_str(), *port))).await, Ok(Err(_)))
 }
 
 async fn with_connect_timeout<S>(

@@ -4,16 +4,19 @@ use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
-use serde_json::json;
-use weft_mesh::lint::Severity;
+use serde_json::{Value, json};
+use weft_mesh::lint::{Code, Severity};
 use weft_server::snapshot_lint;
 use weft_state::wire::OpenEnum;
 
-use super::config::validate;
 use crate::client::{Client, HttpFlags, Json};
-use crate::document::{self, Document};
+use crate::commands::apply::transaction::{Step, one_line};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure, plain_io};
+use crate::folder::files::{self, Invalid};
+use crate::folder::marks::{self, MarkFlags};
+use crate::folder::target::{OfflineFlags, Target, Unanswered};
+use crate::folder::{Write, kind_and_name};
 use crate::input;
 use crate::output::printable;
 use crate::view::{View, ViewFlags};
@@ -21,7 +24,8 @@ use crate::view::{View, ViewFlags};
 /// Find likely mistakes in config entries and registrations
 ///
 /// Without files, the command checks what the cluster has stored. With files, it checks the state after these config
-/// entries are written, but writes nothing. Codes in the Meta key "weft-lint-ignore" of an entry or a service are not
+/// entries are written, but writes nothing: an error means that "weft apply" with the same flags would refuse them.
+/// Files need no cluster. Codes in the Meta key "weft-lint-ignore" of an entry or a service are not
 /// reported for it. Exit code 0 means that there is no error and no warning, 2 that there is one, 1 that the check
 /// was not possible.
 #[derive(Debug, clap::Args)]
@@ -29,14 +33,29 @@ use crate::view::{View, ViewFlags};
 Examples:
   weft lint
   weft lint api-defaults.hcl api-router.hcl
+  weft lint policies/ --mark shop --prune
+  weft lint policies/ --base main/policies/ --prune
   weft lint --snapshot before-upgrade.snap --encrypt-file join.secret
   weft lint --format json")]
 pub(crate) struct Lint {
-    /// Files with one config entry each, in JSON or HCL; "-" is standard input
-    #[arg(value_name = "FILE")]
+    /// Files with config entries, or folders of such .hcl, .json, .yaml and .toml files; "-" is standard input
+    #[arg(value_name = "PATH")]
     files: Vec<String>,
+    /// Another PATH, as for "weft apply"
+    #[arg(long, short = 'f', value_name = "PATH")]
+    file: Vec<String>,
+    #[command(flatten)]
+    marks: MarkFlags,
+    /// Invariant that the entries may break; may be given several times
+    #[arg(long = "override", value_name = "INVARIANT")]
+    overrides: Vec<String>,
+    #[command(flatten)]
+    offline: OfflineFlags,
+    /// Exit with code 2 only for errors, and not for warnings
+    #[arg(long)]
+    allow_warnings: bool,
     /// Check the state in this snapshot file instead of a cluster, for example before an upgrade
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["files", "watch"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["files", "file", "watch"])]
     snapshot: Option<PathBuf>,
     /// File with the join secret that has encrypted the snapshot
     #[arg(long, value_name = "FILE", requires = "snapshot")]
@@ -48,29 +67,67 @@ pub(crate) struct Lint {
 }
 
 const PATH: &str = "/v1/weft/lint";
+const DOING: &str = "Error checking the configuration";
 
 /// A finding of this or another version.
 type Finding = weft_mesh::lint::Finding<String, OpenEnum<Severity>>;
 
 impl Lint {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        if let Some(snapshot) = &self.snapshot {
-            return self.view.show(async || self.read_snapshot(snapshot).map(view)).await;
+        let paths = [self.files.as_slice(), &self.file].concat();
+        if paths.is_empty() && (self.marks.is_given() || self.offline.is_given() || !self.overrides.is_empty()) {
+            return Err(Failure::new("These flags are for the check of files: name a file or a folder"));
         }
-        let client = self.http.client(env)?;
-        self.view.show(async || self.read(&client).await).await
+        if let Some(snapshot) = &self.snapshot {
+            return self.view.show(async || self.read_snapshot(snapshot).map(|found| self.view_of(found))).await;
+        }
+        let client = self.http.client(env)?.writing_with("override", &self.overrides);
+        let read = async || {
+            let findings = match paths.as_slice() {
+                [] => client.get(PATH).fetch().await.context(DOING)?,
+                paths => self.check_files(paths, client.clone(), env).await?.into(),
+            };
+            Json::of(findings).context(DOING).map(|found| self.view_of(found))
+        };
+        self.view.show(read).await
     }
 
-    async fn read(&self, client: &Client) -> Result<View, Failure> {
-        let documents = self.files.iter().map(|file| document::load(file)).collect::<Result<Vec<_>, _>>()?;
-        let invalid: Vec<_> =
-            self.files.iter().zip(&documents).filter_map(|(file, entry)| invalid(file, entry)).collect();
-        let json = match documents.as_slice() {
-            _ if !invalid.is_empty() => Ok(json!(invalid)),
-            [] => client.get(PATH).fetch().await,
-            entries => client.post(PATH).json(entries.iter().map(|entry| entry.value.clone()).collect()).fetch().await,
+    async fn check_files(&self, paths: &[String], client: Client, env: &Env) -> Result<Vec<Value>, Failure> {
+        let entries = match files::load(&files::list(paths, self.marks.purpose())?, client.namespace()) {
+            Ok(entries) => entries,
+            Err(Invalid(faults)) => return Ok(faults.iter().map(|(file, fault)| invalid(file, fault)).collect()),
         };
-        json.and_then(Json::of).context("Error checking the configuration").map(view)
+        let target = self.offline.target(client, Some((&self.http, env)), (&entries, &self.marks)).await?;
+        let Write { steps, omitted } = Write::new(&target, entries, &self.marks).await?;
+        if !omitted.is_empty() {
+            eprintln!("Notice: of {} unchanged entries, only new findings are shown", omitted.len());
+        }
+        let mut findings = self.taken_over(&target, &steps).await?;
+        match target.lint(&steps).await {
+            Ok(found) => findings.extend(found),
+            Err(Unanswered::Refused(all)) => findings.extend(all.iter().map(|(object, why)| refused(object, why))),
+            Err(failed @ Unanswered::Failed(_)) => return Err(failed.failure(DOING)),
+        }
+        Ok(findings)
+    }
+
+    /// The findings for the entries that have another mark.
+    async fn taken_over(&self, target: &Target, steps: &[Step]) -> Result<Vec<Value>, Failure> {
+        let marked: Vec<_> = steps.iter().filter(|step| marks::of(&step.config.entry).is_some()).collect();
+        let stored =
+            target.stored(steps, |kind| marked.iter().any(|step| kind_and_name(&step.object).0 == kind)).await?;
+        let finding = |Step { object, config }: &Step| {
+            Some(refused(object, &self.marks.refusal(stored.entries.get(object)?, &config.entry)?))
+        };
+        Ok(marked.into_iter().filter_map(finding).collect())
+    }
+
+    fn view_of(&self, Json { typed: findings, raw: json }: Json<Vec<Finding>>) -> View {
+        let text = if findings.is_empty() { "No findings.\n".to_owned() } else { findings.iter().map(lines).collect() };
+        let passes = |one: &Finding| {
+            one.severity.is(Severity::Info) || (self.allow_warnings && one.severity.is(Severity::Warning))
+        };
+        View { text, has_fault: !findings.iter().all(passes), json }
     }
 
     fn read_snapshot(&self, path: &Path) -> Result<Json<Vec<Finding>>, Failure> {
@@ -81,16 +138,19 @@ impl Lint {
     }
 }
 
-fn view(Json { typed: findings, raw: json }: Json<Vec<Finding>>) -> View {
-    let text = if findings.is_empty() { "No findings.\n".to_owned() } else { findings.iter().map(lines).collect() };
-    View { text, has_fault: findings.iter().any(|finding| !finding.severity.is(Severity::Info)), json }
+/// The finding for a file that has no valid config entries.
+fn invalid(file: &str, fault: &str) -> Value {
+    let message = one_line(fault.trim_start_matches("failed to parse "));
+    let [kind, name, code, fix] = ["file", file, "invalid", "Correct the file"].map(str::to_owned);
+    json!(Finding { severity: Severity::Error.into(), kind, name, code, message, fix })
 }
 
-/// The finding for a file that is no valid config entry, with the position of each fault.
-fn invalid(file: &str, entry: &Document) -> Option<Finding> {
-    let message = entry.faults(&validate(&entry.value).err()?).split_whitespace().collect::<Vec<_>>().join(" ");
-    let [kind, name, code, fix] = ["file", file, "invalid", "Correct the file"].map(str::to_owned);
-    Some(Finding { severity: Severity::Error.into(), kind, name, code, message, fix })
+/// The finding for an entry that `apply` would refuse; without `object`, for all entries together.
+fn refused(object: &str, why: &str) -> Value {
+    let (kind, name) = if object.is_empty() { ("file", "*") } else { kind_and_name(object) };
+    let mut finding = json!(Code::Refused.about("", name, format!("a write would be refused: {why}")));
+    finding["Kind"] = kind.into();
+    finding
 }
 
 fn lines(Finding { severity, kind, name, code, message, fix }: &Finding) -> String {

@@ -6,12 +6,16 @@ use super::explain::decided;
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::folder::marks::MarkFlags;
+use crate::folder::target::OfflineFlags;
+use crate::folder::{Write, files};
 use crate::output::{FormatFlag, or_empty, printable};
 
 /// The exit code if an assertion is broken, or its result is not known.
 const NOT_PROVEN: u8 = 2;
 /// The number of rules that the output names as the basis of a proof.
 const RULES_MAX: usize = 6;
+const DOING: &str = "Error proving the assertion";
 
 /// Prove that calls are never allowed, or always, or show a counterexample
 ///
@@ -21,6 +25,7 @@ const RULES_MAX: usize = 6;
 #[command(after_help = "\
 Examples:
   weft prove                                       # all invariants
+  weft prove -f policies/                          # the same after these files, also without a cluster
   weft prove web never payments --through
   weft prove '*' never payments --path-prefix /charge --except checkout
   weft prove checkout always payments --method POST --path-exact /charge")]
@@ -49,6 +54,13 @@ pub(crate) struct Prove {
     /// Only requests with this header, as NAME or NAME:VALUE; with ! in front, only the others; may be given several times
     #[arg(long, value_name = "HEADER", requires = "words")]
     header: Vec<String>,
+    /// Prove in the state after the entries of this file or folder, which are not written; may be given several times
+    #[arg(long, short = 'f', value_name = "PATH")]
+    file: Vec<String>,
+    #[command(flatten)]
+    marks: MarkFlags,
+    #[command(flatten)]
+    offline: OfflineFlags,
     #[command(flatten)]
     format: FormatFlag,
     #[command(flatten)]
@@ -58,10 +70,27 @@ pub(crate) struct Prove {
 impl Prove {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let (parameters, client) = (self.parameters()?, self.http.client(env)?);
-        let request = client.get("/v1/weft/prove");
-        let request = parameters.into_iter().fold(request, |request, (name, value)| request.param(name, value));
-        let answer = request.read_json().await.context("Error proving the assertion")?;
-        self.format.print(&answer, listing)?;
+        let (answer, basis) = if self.file.is_empty() {
+            if self.marks.is_given() || self.offline.is_given() {
+                return Err(Failure::new("These flags are for the check of files: name a file or a folder with -f"));
+            }
+            let request = client.get("/v1/weft/prove");
+            let request = parameters.into_iter().fold(request, |request, (name, value)| request.param(name, value));
+            let answer = request.read_json::<ProofsRow>().await.context(DOING)?;
+            let basis = format!("at index {}", answer.typed.index);
+            (answer, basis)
+        } else {
+            let entries = files::read(&self.file, self.marks.purpose(), client.namespace())?;
+            let target = self.offline.target(client, Some((&self.http, env)), (&entries, &self.marks)).await?;
+            let steps = Write::new(&target, entries, &self.marks).await?.steps;
+            let answer = target.prove(&steps, &parameters).await.map_err(|error| error.failure(DOING))?;
+            let basis = match target.is_offline() {
+                true => "for the files alone, without a cluster".to_owned(),
+                false => format!("for the files and the cluster at index {}", answer.typed.index),
+            };
+            (answer, basis)
+        };
+        self.format.print(&answer, |answer| listing(answer, &basis))?;
         Ok(if answer.typed.proofs.iter().all(holds) { DONE } else { NOT_PROVEN })
     }
 
@@ -72,7 +101,12 @@ impl Prove {
             words => words.iter().map(String::as_str).collect(),
         };
         let [from, assert @ ("never" | "always"), to] = words[..] else {
-            return Err(Failure::new(format!("Expected FROM never TO or FROM always TO, found {:?}", words.join(" "))));
+            let hint =
+                if words.iter().all(|word| std::path::Path::new(word).exists()) { "; files need -f" } else { "" };
+            return Err(Failure::new(format!(
+                "Expected FROM never TO or FROM always TO, found {:?}{hint}",
+                words.join(" ")
+            )));
         };
         let mut parameters = vec![("from", from), ("assert", assert), ("to", to)];
         parameters.extend(self.through.then_some(("through", "true")));
@@ -94,16 +128,14 @@ fn holds(proof: &ProofRow) -> bool {
     proof.result.is(ProofResult::Holds)
 }
 
-fn listing(answer: &ProofsRow) -> String {
+/// `basis` says which state the proofs have read.
+fn listing(answer: &ProofsRow, basis: &str) -> String {
     let mut lines: Vec<_> = answer.proofs.iter().flat_map(lines).collect();
     if lines.is_empty() {
         return "No invariants found.".to_owned();
     }
     if answer.proofs.iter().any(holds) {
-        lines.push((
-            "note",
-            format!("proven at index {}; not covered: {}", answer.index, answer.not_covered.join("; ")),
-        ));
+        lines.push(("note", format!("proven {basis}; not covered: {}", answer.not_covered.join("; "))));
     }
     lines.into_iter().map(|(word, text)| format!("{word:<10}{}\n", printable(&text))).collect()
 }

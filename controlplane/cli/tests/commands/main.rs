@@ -10,6 +10,7 @@ mod certificates;
 mod debug;
 mod encodings;
 mod envoy_version;
+mod folder;
 mod https;
 mod locks;
 mod mock_agent;

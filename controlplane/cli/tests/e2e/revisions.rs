@@ -230,7 +230,8 @@ async fn a_mark_has_the_entries_of_one_folder() {
 
     expect(agent, &apply("one", "billing"), 1, &["service-defaults/one: the entry has the mark \"shop\""]).await;
     expect(agent, &format!("{} --take-over", apply("one", "billing")), 0, &["loses the mark \"shop\""]).await;
-    expect(agent, &format!("apply -f {}", file("one")), 0, &["service-defaults/one loses the mark \"billing\""]).await;
+    expect(agent, &format!("apply -f {}", file("one")), 0, &["No changes."]).await;
+    expect(agent, &format!("apply -f {} --take-over", file("one")), 0, &["one loses the mark \"billing\""]).await;
 
     for round in 0..6 {
         let mark = format!("round{round}");

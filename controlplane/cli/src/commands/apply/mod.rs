@@ -4,29 +4,26 @@
 //! files, marked entries ─> operations ─dry run─> plan ─> compare-and-set operations for its changes ─> commit
 //! ```
 
-mod files;
 mod saved;
 pub(crate) mod transaction;
 pub(crate) mod trial;
 
-use serde_json::{Value, json};
-use weft_api::wire::config_entry::EntryRow;
 use weft_api::wire::plan::{Plan, PlannedChange};
-use weft_api::wire::txn::ConfigRequest;
-use weft_model::config_entry::KINDS;
-use weft_model::txn::MARK;
+use weft_model::txn::KUBERNETES_OWNER;
 
 use crate::changes::{self, NoteFlag};
-use crate::client::{Client, HttpFlags, Json, Request, parse_value};
+use crate::client::{Client, HttpFlags, Json, Request};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::folder::marks::{self, MarkFlags};
+use crate::folder::target::{OfflineFlags, Target};
+use crate::folder::{Write, files, is_chosen};
 use crate::labels;
 use crate::output::{self, Format, FormatFlag, printable};
 use crate::view::FOUND_FAULT;
 use crate::wait::WaitFlags;
-use files::Entries;
 use saved::SavedPlan;
-use transaction::{Step, nothing_written, refused};
+use transaction::{Step, dry_run, nothing_written, refused};
 use trial::TrialFlags;
 
 /// How often a reviewed plan is checked again because other policy has changed between the check and the commit.
@@ -34,6 +31,9 @@ const ATTEMPTS_MAX: usize = 8;
 
 /// The exit code if a trial exceeds its budget, or its result is not known.
 const TRIAL_FAILED: u8 = 2;
+
+/// The exit code of `--detailed-exitcode` for a plan with changes.
+const HAS_CHANGES: u8 = 2;
 
 /// Write the config entries of files and folders in one transaction
 ///
@@ -45,31 +45,31 @@ const TRIAL_FAILED: u8 = 2;
 Examples:
   weft apply -f policies/ --dry-run
   weft apply -f policies/ --mark shop --prune --note 'release 81'
+  weft apply -f policies/ --mark shop --prune --detailed-exitcode    # find drift
+  weft apply -f policies/ --base main/policies/ --prune              # the plan, without a cluster
   weft apply -f policies/ --trial 10m --max-refused 0
   weft apply -f policies/ --out plan.json        # review the plan, then:
   weft apply plan.json")]
 pub(crate) struct Apply {
     /// Plan that --out has saved; refused if one of its entries has changed since, or if it would do more than it has shown
-    #[arg(value_name = "PLAN", conflicts_with_all = ["file", "mark", "out"])]
+    #[arg(value_name = "PLAN", conflicts_with_all = ["file", "MarkFlags", "OfflineFlags", "out"])]
     plan: Option<String>,
-    /// File with one config entry, or folder of such .hcl, .json and .toml files; may be given several times
+    /// File with config entries, or folder of such .hcl, .json, .yaml and .toml files; may be given several times
     #[arg(long, short = 'f', value_name = "PATH", required_unless_present = "plan")]
     file: Vec<String>,
     /// Print the plan, and write nothing
     #[arg(long)]
     dry_run: bool,
+    /// Like --dry-run, with exit code 2 if the plan has changes
+    #[arg(long, alias = "exit-code")]
+    detailed_exitcode: bool,
     /// Save the plan in this file, and write nothing to the cluster
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with = "OfflineFlags")]
     out: Option<String>,
-    /// Mark the entries with this name, in their Meta key "weft-apply"
-    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    mark: Option<String>,
-    /// Delete the entries that have the mark and are in no file
-    #[arg(long, requires = "mark")]
-    prune: bool,
-    /// Also overwrite entries that have another mark
-    #[arg(long, requires = "mark")]
-    take_over: bool,
+    #[command(flatten)]
+    marks: MarkFlags,
+    #[command(flatten)]
+    offline: OfflineFlags,
     #[command(flatten)]
     trial: TrialFlags,
     #[command(flatten)]
@@ -87,9 +87,15 @@ impl Apply {
         let saved = self.plan.as_deref().map(SavedPlan::read).transpose()?;
         let note = self.note.or_note(saved.as_ref().and_then(|saved| saved.note.as_deref()));
         let client = note.add_to(self.http.client(env)?);
-        let (reviewed, plan) = match saved {
-            Some(saved) => self.plan_again(&client, saved).await?,
-            None => self.plan_files(&client).await?,
+        let (reviewed, plan) = if let Some(saved) = saved {
+            self.plan_again(&client, saved).await?
+        } else {
+            let (target, write) = self.read_files(client.clone(), env).await?;
+            let (reviewed, plan) = self.plan_files(&target, write).await?;
+            if target.is_offline() {
+                return self.end_dry_run("Dry run without a cluster: nothing was written.", &plan);
+            }
+            (reviewed, plan)
         };
         let report = self.trial.run(&client, transaction::request(&client, &reviewed.steps)).await?;
         if let Some(report) = &report {
@@ -103,11 +109,11 @@ impl Apply {
         }
         if let Some(file) = &self.out {
             reviewed.save(file).context(format!("cannot write {file}"))?;
-            return self
-                .say(&format!("The plan is saved. To write it: weft apply {file}{}", self.note.override_flags()));
+            let line = format!("The plan is saved. To write it: weft apply {file}{}", self.note.override_flags());
+            return self.end_dry_run(&line, &plan);
         }
-        if self.dry_run {
-            return self.say("Dry run: nothing was written.");
+        if self.dry_run || self.detailed_exitcode {
+            return self.end_dry_run("Dry run: nothing was written.", &plan);
         }
         if !reviewed.steps.is_empty() {
             commit(&client, &reviewed, plan.index, self.plan.is_some() || report.is_some()).await?;
@@ -116,12 +122,28 @@ impl Apply {
         self.finish(&client, &reviewed, &plan).await
     }
 
+    async fn read_files(&self, client: Client, env: &Env) -> Result<(Target, Write), Failure> {
+        let needs_cluster = self.trial.is_given() || self.wait.wait;
+        if needs_cluster && self.offline.is_chosen() {
+            return Err(Failure::new("--trial and --wait need a cluster: remove --offline and --base"));
+        }
+        let entries = files::read(&self.file, self.marks.purpose(), client.namespace())?;
+        let only_prints = self.dry_run && !self.detailed_exitcode && !needs_cluster && self.out.is_none();
+        let target =
+            self.offline.target(client, only_prints.then_some((&self.http, env)), (&entries, &self.marks)).await?;
+        let write = Write::new(&target, entries, &self.marks).await?;
+        Ok((target, write))
+    }
+
     /// Makes and prints the plan for the files.
-    async fn plan_files(&self, client: &Client) -> Result<(SavedPlan, Plan), Failure> {
-        let (steps, pruned_mark) = (self.steps(client).await?, self.mark.clone().filter(|_| self.prune));
-        let request = transaction::request(client, &steps).param_if("mark", pruned_mark.as_deref());
-        let plan = dry_run(request, &steps).await?;
-        let is_listed = |object: &String| steps.iter().any(|step| step.object == *object);
+    async fn plan_files(&self, target: &Target, write: Write) -> Result<(SavedPlan, Plan), Failure> {
+        let (Write { mut steps, omitted }, client) = (write, &target.client);
+        let mut plan = target.plan(&steps, self.marks.pruned()).await?;
+        let kept = self.keep_marks(&mut steps, &plan.typed);
+        if !kept.is_empty() {
+            plan = target.plan(&steps, self.marks.pruned()).await?;
+        }
+        let is_listed = |object: &String| steps.iter().chain(&omitted).any(|step| step.object == *object);
         let added: Vec<_> = plan
             .typed
             .marked
@@ -135,9 +157,10 @@ impl Apply {
                 added.iter().map(|object| format!("{object}: another write has just marked it")),
             ));
         }
-        self.format.print(&plan, changes::plan)?;
-        self.check_marks(&plan.typed)?;
+        self.format.print(&plan, if target.is_offline() { changes::plan_of_policy } else { changes::plan })?;
+        self.check_owners(&plan.typed, &kept)?;
         let (steps, unchanged) = transaction::planned(&steps, &plan.typed);
+        let (unchanged, pruned_mark) = ([unchanged, omitted].concat(), self.marks.pruned().map(str::to_owned));
         let (note, effects) = (self.note.note().map(str::to_owned), Some(saved::effects(&plan)));
         Ok((SavedPlan { steps, unchanged, pruned_mark, note, index: plan.typed.index, effects }, plan.typed))
     }
@@ -150,20 +173,33 @@ impl Apply {
         Ok((saved, plan.typed))
     }
 
-    /// Refuses to overwrite an entry that has another mark, and warns if an entry loses its mark.
-    fn check_marks(&self, plan: &Plan) -> Result<(), Failure> {
+    /// Lets the entries keep the marks that the plan would remove. Returns the `kind/name` of each.
+    fn keep_marks(&self, steps: &mut [Step], plan: &Plan) -> Vec<String> {
+        let keep = |PlannedChange { change, .. }: &PlannedChange| {
+            let (object, before) = (changes::object(&change.subject), change.before.as_ref()?);
+            let step = steps.iter_mut().find(|step| step.object == object && change.after.is_some())?;
+            self.marks.keep(before, &mut step.config.entry).map(|_| object)
+        };
+        plan.changes.iter().filter_map(keep).collect()
+    }
+
+    /// Refuses to take over an entry that has another mark, and warns of other writes to entries that have an owner.
+    fn check_owners(&self, plan: &Plan, kept: &[String]) -> Result<(), Failure> {
         let mut taken = Vec::new();
-        for PlannedChange { change, .. } in plan.changes.iter().filter(|planned| planned.change.after.is_some()) {
-            let mark = |document: &Option<Value>| mark_of(&parse_value(document.as_ref()?).ok()?).cloned();
-            let Some(was) = mark(&change.before).filter(|was| Some(was) != mark(&change.after).as_ref()) else {
-                continue;
-            };
+        for PlannedChange { change, .. } in &plan.changes {
+            let (Some(before), Some(after)) = (&change.before, &change.after) else { continue };
             let object = changes::object(&change.subject);
-            if self.mark.is_some() && !self.take_over {
-                taken.push(format!("{object}: the entry has the mark {was:?}; overwrite it with --take-over"));
-            } else {
-                let warning = format!("{object} loses the mark {was:?}, so --prune with that mark will not delete it");
-                eprintln!("Warning: {}", printable(&warning));
+            let warn = |text: String| eprintln!("Warning: {}", printable(&format!("{object} {text}")));
+            if let Some(cluster) = before["Meta"].get(KUBERNETES_OWNER) {
+                warn(format!("comes from a resource in the Kubernetes cluster {cluster}: change it there"));
+            }
+            let Some(was) = marks::of_stored(before) else { continue };
+            if let Some(why) = self.marks.refusal(before, after) {
+                taken.push(format!("{object}: {why}"));
+            } else if marks::of_stored(after) != Some(was) {
+                warn(format!("loses the mark {was:?}, so --prune with that mark will not delete it"));
+            } else if kept.contains(&object) {
+                warn(format!("keeps the mark {was:?}, so the next apply with that mark overwrites it"));
             }
         }
         if taken.is_empty() { Ok(()) } else { Err(nothing_written(taken)) }
@@ -180,7 +216,7 @@ impl Apply {
             let why = "Cannot wait: the server is too old to name the entries that an earlier run has pruned";
             return Err(Failure::new(why).with_code(FOUND_FAULT));
         }
-        if !unchanged.is_empty() {
+        for unchanged in transaction::parts(unchanged) {
             let named = transaction::request(client, unchanged)
                 .param_if("mark", mark)
                 .param("dry-run", "")
@@ -199,16 +235,9 @@ impl Apply {
         self.wait.finish_in(self.format.format, client).await
     }
 
-    /// Writes all entries of the files, and deletes those that `--prune` finds.
-    async fn steps(&self, client: &Client) -> Result<Vec<Step>, Failure> {
-        let entries = files::load(&self.file, client.namespace(), self.mark.as_deref(), self.prune)?;
-        let pruned = match self.mark.as_deref().filter(|_| self.prune) {
-            Some(mark) => pruned(client, mark, &entries).await?,
-            None => Vec::new(),
-        };
-        let set =
-            |(object, (_, entry))| Step { object, config: ConfigRequest { verb: "set".to_owned(), index: 0, entry } };
-        Ok(entries.into_iter().map(set).chain(pruned).collect())
+    fn end_dry_run(&self, line: &str, plan: &Plan) -> CommandResult {
+        self.say(line)?;
+        Ok(if self.detailed_exitcode && !plan.changes.is_empty() { HAS_CHANGES } else { DONE })
     }
 
     /// Prints the last line, unless the output is JSON.
@@ -218,37 +247,6 @@ impl Apply {
         }
         Ok(DONE)
     }
-}
-
-/// Deletes the stored entries that have the mark and are not among `kept`.
-async fn pruned(client: &Client, mark: &str, kept: &Entries) -> Result<Vec<Step>, Failure> {
-    let mut steps = Vec::new();
-    for kind in KINDS.iter().map(|row| row.name) {
-        let stored = client.get(format!("/v1/config/{kind}")).read::<Vec<EntryRow<'_>>>().await;
-        let stored = stored.context(format!("Error listing the entries of kind {kind}"))?;
-        for entry in stored.iter().filter(|entry| mark_of(entry).is_some_and(|found| found == mark)) {
-            // The `mesh` entry has no field `Name`.
-            let name = entry.document.name.as_deref().unwrap_or(kind);
-            let (verb, index) = ("delete-cas".to_owned(), entry.modify_index);
-            let config = ConfigRequest { verb, index, entry: json!({ "Kind": kind, "Name": name }) };
-            steps.push(Step { object: format!("{kind}/{name}"), config });
-        }
-    }
-    steps.retain(|step| !kept.contains_key(&step.object) && is_chosen(client, &step.object));
-    Ok(steps)
-}
-
-/// Whether `KIND/NAME` is in the namespace of the command. `--prune` leaves the other namespaces alone.
-fn is_chosen(client: &Client, object: &str) -> bool {
-    object.split_once('/').is_some_and(|(_, name)| client.includes(name))
-}
-
-fn mark_of<'a>(entry: &'a EntryRow<'_>) -> Option<&'a String> {
-    entry.document.meta.as_ref()?.get(MARK)
-}
-
-async fn dry_run(request: Request<'_>, steps: &[Step]) -> Result<Json<Plan>, Failure> {
-    request.param("dry-run", "").read_json().await.map_err(|error| refused(&error, steps))
 }
 
 /// The transaction of a plan. With `--prune`, it fails if an entry with the mark has changed since the plan.

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
+use weft_api::RequestLimits;
 use weft_api::wire::plan::Plan;
-use weft_api::wire::txn::{ConfigRequest, ErrorRow, ResultRow, TxnAnswer};
+use weft_api::wire::txn::{CONFIG_OPS_MAX, ConfigRequest, ErrorRow, ResultRow, TxnAnswer};
 
 use crate::changes;
-use crate::client::{Client, ClientError, Request, parse};
+use crate::client::{Client, ClientError, Json, Request, parse};
 use crate::failure::Failure;
 use crate::output::printable;
 
@@ -21,16 +22,45 @@ pub(crate) struct Step {
     pub(crate) config: ConfigRequest,
 }
 
+impl Step {
+    /// The step that writes a document.
+    pub(crate) fn set((object, entry): (String, Value)) -> Self {
+        Self { object, config: ConfigRequest { verb: "set".to_owned(), index: 0, entry } }
+    }
+}
+
 /// The answer to a transaction.
 pub(crate) type Outcome = TxnAnswer<Vec<ResultRow<'static>>>;
 
 /// The request for a transaction of these steps.
 pub(crate) fn request<'a>(client: &'a Client, steps: &[Step]) -> Request<'a> {
-    client.put("/v1/txn").json(steps.iter().map(|step| json!({ "Config": step.config })).collect())
+    client.put("/v1/txn").json(body(steps))
+}
+
+pub(crate) async fn dry_run(request: Request<'_>, steps: &[Step]) -> Result<Json<Plan>, Failure> {
+    request.param("dry-run", "").read_json().await.map_err(|error| refused(&error, steps))
+}
+
+pub(crate) fn body(steps: &[Step]) -> Value {
+    steps.iter().map(|step| json!({ "Config": step.config })).collect()
+}
+
+/// Whether an agent with the default limits takes these steps in one transaction.
+pub(crate) fn fits(steps: &[Step]) -> bool {
+    steps.len() <= CONFIG_OPS_MAX && body(steps).to_string().len() <= RequestLimits::default().transaction_max_bytes
+}
+
+/// The steps in parts that fit into a transaction.
+pub(crate) fn parts(steps: &[Step]) -> Vec<&[Step]> {
+    match steps.split_at(steps.len() / 2) {
+        ([], []) => Vec::new(),
+        (first, second) if !first.is_empty() && !fits(steps) => [parts(first), parts(second)].concat(),
+        _ => vec![steps],
+    }
 }
 
 /// The steps that change something, each on the condition that its entry is still as in the plan; and the other steps.
-pub(super) fn planned(steps: &[Step], plan: &Plan) -> (Vec<Step>, Vec<Step>) {
+pub(crate) fn planned(steps: &[Step], plan: &Plan) -> (Vec<Step>, Vec<Step>) {
     let changes: BTreeMap<_, _> =
         plan.changes.iter().map(|planned| (changes::object(&planned.change.subject), planned)).collect();
     let (mut changing, unchanged): (Vec<_>, _) =
@@ -49,7 +79,7 @@ pub(crate) fn errors(error: &ClientError) -> Vec<(usize, String)> {
     let outcome: Outcome = parse(text.as_bytes()).unwrap_or_default();
     let reason = |error: &ErrorRow| {
         let position = error.op_index.unwrap_or(usize::MAX);
-        let what = error.what.split_whitespace().collect::<Vec<_>>().join(" ");
+        let what = one_line(&error.what);
         let is_stale = what.ends_with("index is stale");
         (position, if is_stale { "the entry has changed since the plan was made".to_owned() } else { what })
     };
@@ -69,7 +99,12 @@ pub(crate) fn refused(error: &ClientError, steps: &[Step]) -> Failure {
 }
 
 /// The error that lists why nothing was written.
-pub(super) fn nothing_written(reasons: impl IntoIterator<Item = String>) -> Failure {
+pub(crate) fn nothing_written(reasons: impl IntoIterator<Item = String>) -> Failure {
     let lines: String = reasons.into_iter().map(|reason| format!("\n  {}", printable(&reason))).collect();
     Failure::new(format!("Nothing was written:{lines}"))
+}
+
+/// A list of faults on one line.
+pub(crate) fn one_line(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
 }

@@ -44,6 +44,10 @@ pub(crate) struct TrialFlags {
 }
 
 impl TrialFlags {
+    pub(super) const fn is_given(&self) -> bool {
+        self.trial.is_some()
+    }
+
     /// Runs the trial that the flags ask for, and returns its last report; `None` without the flag. `transaction` is the
     /// request that would write the entries.
     pub(crate) async fn run(&self, client: &Client, transaction: Request<'_>) -> Result<Option<Report>, Failure> {

@@ -1,6 +1,7 @@
 //! `weft config`: config entries.
 
 mod delete;
+mod export;
 mod list;
 mod read;
 mod write;
@@ -10,15 +11,15 @@ use clap::Subcommand;
 use crate::client::encode_segment;
 use crate::env::Env;
 use crate::failure::CommandResult;
-pub(crate) use write::{decode, validate};
 
-/// Write, read, list and delete config entries
+/// Write, read, list, delete and export config entries
 #[derive(Debug, Subcommand)]
 pub(crate) enum Config {
     Write(write::Write),
     Read(read::Read),
     List(list::List),
     Delete(delete::Delete),
+    Export(export::Export),
 }
 
 impl Config {
@@ -28,6 +29,7 @@ impl Config {
             Self::Read(read) => read.run(env).await,
             Self::List(list) => list.run(env).await,
             Self::Delete(delete) => delete.run(env).await,
+            Self::Export(export) => export.run(env).await,
         }
     }
 }

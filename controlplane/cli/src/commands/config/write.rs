@@ -1,17 +1,19 @@
 //! `weft config write`.
 
-use serde_json::Value;
-use weft_model::Faults;
+use weft_api::policy_document;
 use weft_model::config_entry::{ConfigEntry, namespaces};
 
 use super::CasFlags;
-use crate::document;
+use crate::client::Client;
+use crate::commands::apply::transaction::{self, Step};
+use crate::document::{self, Document, entries};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
+use crate::folder::files;
 use crate::output;
 use crate::wait::CutFlags;
 
-/// Create or replace a config entry
+/// Create or replace the config entries of a file
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -27,7 +29,7 @@ A file:
     { Name = \"*\", Action = \"deny\" },
   ]")]
 pub(crate) struct Write {
-    /// File with the config entry, in JSON or HCL; "-" is standard input
+    /// File in HCL, JSON or YAML, whose entries are written in one transaction; "-" is standard input
     #[arg(value_name = "FILE")]
     file: String,
     #[command(flatten)]
@@ -36,37 +38,43 @@ pub(crate) struct Write {
     write: CutFlags,
 }
 
-/// Validates a config entry as the agent does.
-pub(crate) fn validate(entry: &Value) -> Result<(), Faults> {
-    decode(entry).map(drop)
-}
-
-/// Decodes and validates a config entry as the agent does.
-pub(crate) fn decode(entry: &Value) -> Result<ConfigEntry, Faults> {
-    let entry = ConfigEntry::decode(entry.clone()).map_err(|error| error.faults())?;
-    entry.validate().map(|()| entry)
-}
-
 impl Write {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let (mut entry, client) = (document::load(&self.file)?, self.write.client(env)?);
+        let (mut documents, client) = (entries::load(&self.file)?, self.write.client(env)?);
+        match documents.as_mut_slice() {
+            [one] if policy_document::default_policy(&one.value).is_none() => self.write_one(&client, one).await?,
+            _ => self.write_all(&client, documents).await?,
+        }
+        self.write.finish(&client).await
+    }
+
+    async fn write_all(&self, client: &Client, documents: Vec<Document>) -> Result<(), Failure> {
+        if self.cas.cas {
+            return Err(Failure::new("--cas needs a file with exactly one config entry"));
+        }
+        let entries = files::validate([(self.file.as_str(), Ok(documents))], client.namespace())
+            .map_err(files::Invalid::failure)?;
+        let steps: Vec<_> = entries.into_iter().map(Step::set).collect();
+        transaction::request(client, &steps).send().await.map_err(|error| transaction::refused(&error, &steps))?;
+        steps
+            .iter()
+            .try_for_each(|step| output::print(&format!("Config entry written: {}", output::printable(&step.object))))
+    }
+
+    async fn write_one(&self, client: &Client, entry: &mut Document) -> Result<(), Failure> {
         namespaces::set_default(&mut entry.value, client.namespace());
-        let kind = document::text(&entry.value, "Kind").ok_or_else(|| {
-            Failure::new(
-                "Failed to decode config entry input: Payload does not contain a kind/Kind key at the top level",
-            )
-        })?;
+        let kind = document::text(&entry.value, "Kind").unwrap_or_default();
         // Kinds with only one entry need no name.
         let decoded = ConfigEntry::decode(entry.value.clone()).ok();
         let name = document::text(&entry.value, "Name").filter(|name| !name.is_empty());
         let title = format!("{kind}/{}", decoded.as_ref().map(ConfigEntry::name).or(name).unwrap_or_default());
         let request = client.put("/v1/config").param_if("cas", self.cas.index().as_deref()).json(entry.value.clone());
-        let answer = request.send().await.map_err(|error| entry.explain(&error, validate));
+        let answer =
+            request.send().await.map_err(|error| entry.explain(&error, |value| files::object(value).map(drop)));
         let answer = answer.context(format!("Error writing config entry {title}"))?;
         if !answer.is_true() {
             return Err(Failure::new(format!("Config entry not updated: {title}")));
         }
-        output::print(&format!("Config entry written: {title}"))?;
-        self.write.finish(&client).await
+        output::print(&format!("Config entry written: {title}"))
     }
 }

@@ -1,5 +1,9 @@
 //! Documents that commands read, in JSON, HCL or TOML, from a file or from standard input (`-`).
 
+pub(crate) mod entries;
+pub(crate) mod render;
+mod yaml;
+
 use http::StatusCode;
 use serde_json::Value;
 use weft_model::Faults;
@@ -19,9 +23,13 @@ pub(crate) struct Document {
 
 /// Reads and parses a document from a file, or standard input for `-`.
 pub(crate) fn load(path: &str) -> Result<Document, Failure> {
-    let title = if path == input::STDIN { "standard input" } else { path };
+    let title = title(path);
     let text = input::text(path).context(format!("cannot read {title}"))?;
     Document::parse(title, &text)
+}
+
+fn title(path: &str) -> &str {
+    if path == input::STDIN { "standard input" } else { path }
 }
 
 impl Document {
@@ -32,6 +40,14 @@ impl Document {
         hcl::warnings(text, &document).iter().for_each(|warning| eprintln!("Warning: {title}: {warning}"));
         let hcl::Document { value, places } = document;
         Ok(Self { title: title.to_owned(), value, places })
+    }
+
+    /// The file, and the line on which the document begins unless that is the first.
+    pub(crate) fn place(&self) -> String {
+        match self.places.at.line {
+            0 | 1 => self.title.clone(),
+            line => format!("{}:{line}", self.title),
+        }
     }
 
     /// The error for an invalid document: all faults, each with its line and column.

@@ -1,0 +1,141 @@
+//! Plans, lint and proofs without a cluster: the functions of the handlers, on a state that has only policy.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use weft_mesh::lint::{Finding, OtherCatalogs};
+use weft_mesh::{Mesh, Scope, restrictions};
+use weft_model::config_entry::{ConfigEntry, InlineCertificate, KINDS};
+use weft_model::intention::DefaultPolicy;
+use weft_model::{Command, ConfigOp, Datacenter, TxnError, TxnOp, feature};
+use weft_state::{State, StateView};
+
+use crate::candidate::{self, Target};
+use crate::error::ApiError;
+use crate::query::Query;
+use crate::v1::lint::Linter;
+use crate::v1::{api_gateway, config_entry, plan, prove};
+use crate::wire::plan::Plan;
+use crate::wire::prove::ProofsRow;
+use crate::wire::txn::ConfigRequest;
+use crate::{invariants, policy_document};
+
+/// Stands for a new cluster of this version without services.
+pub struct Offline {
+    state: Arc<State>,
+    mesh: Mesh,
+    /// Whether the stored entries are known. If not, each hidden private key is taken to be stored.
+    has_base: bool,
+}
+
+/// Why a request is refused.
+#[derive(Debug)]
+pub enum Refusal {
+    Operations(Vec<TxnError>),
+    Request(String),
+}
+
+impl From<Vec<TxnError>> for Refusal {
+    fn from(errors: Vec<TxnError>) -> Self {
+        Self::Operations(errors)
+    }
+}
+
+impl From<ApiError> for Refusal {
+    fn from(error: ApiError) -> Self {
+        Self::Request(error.text)
+    }
+}
+
+impl Offline {
+    #[must_use]
+    pub fn new(datacenter: Datacenter, default_policy: DefaultPolicy) -> Self {
+        let commands =
+            [Command::Level(feature::LEVEL), Command::DefaultPolicySet { policy: default_policy, cas: None }];
+        let state = commands.into_iter().fold(State::default(), |state, one| state.after(one, weft_clock::now()).state);
+        let mesh = Mesh::new(Scope { datacenter, default_policy, unsealer: None, dns_domains: Vec::new() });
+        Self { state: Arc::new(state), mesh, has_base: false }
+    }
+
+    /// The same with these entries stored. They may break invariants, as those of a cluster may.
+    ///
+    /// # Errors
+    /// No cluster could have these entries.
+    pub fn with_base(self, requests: Vec<ConfigRequest>) -> Result<Self, Refusal> {
+        Ok(Self { state: Arc::new(self.after(requests)?), has_base: true, ..self })
+    }
+
+    /// The stored config entries, each with its modify index.
+    #[must_use]
+    pub fn entries(&self) -> Vec<(Arc<ConfigEntry>, u64)> {
+        let view = StateView::untracked(&self.state);
+        KINDS.iter().flat_map(|row| view.config_entries(row.kind)).map(|one| (one.value, one.modify_index)).collect()
+    }
+
+    /// The answer to a dry run, without proxies and authors.
+    ///
+    /// # Errors
+    /// The transaction would be refused.
+    pub fn plan(&self, requests: Vec<ConfigRequest>, overrides: &[&str]) -> Result<Plan, Refusal> {
+        let (after, default) = (self.after(requests)?, self.mesh.scope().default_policy);
+        invariants::check_overrides(&self.state, overrides)?;
+        let broken = invariants::refusals((&self.state, &after), default, &|_| true);
+        if let Some((_, reason)) = broken.into_iter().find(|(name, _)| !overrides.contains(&name.as_str())) {
+            return Err(Refusal::Request(reason));
+        }
+        let mut plan = plan::of_policy((&self.state, &after), default, &|_| true, &|_| true);
+        plan.changes.iter_mut().for_each(|change| change.overwrites.clear());
+        Ok(plan)
+    }
+
+    /// The findings about a transaction, without those that depend on instances or peerings.
+    ///
+    /// # Errors
+    /// An operation or an override is invalid.
+    pub fn lint(&self, requests: Vec<ConfigRequest>, overrides: &[&str]) -> Result<BTreeSet<Finding>, Refusal> {
+        let (ops, others) = (self.operations(requests)?, OtherCatalogs::new());
+        invariants::check_overrides(&self.state, overrides)?;
+        let linter = Linter { mesh: &self.mesh, others: &others, overrides, allows: &|_| true, shows: &|_| true };
+        let mut findings = linter.transaction(&self.state, &ops);
+        findings.retain(|finding| !finding.needs_cluster());
+        Ok(findings)
+    }
+
+    /// The proofs in the state after a transaction. `parameters` are those of `/v1/weft/prove`, with full names.
+    ///
+    /// # Errors
+    /// The assertion is invalid, or no cluster could have these entries.
+    pub fn prove(&self, requests: Vec<ConfigRequest>, parameters: &[(&str, String)]) -> Result<ProofsRow, Refusal> {
+        let query = parameters.iter().fold(Query::default(), |query, (name, value)| query.with(name, value));
+        Ok(prove::offline(&self.after(requests)?, self.mesh.scope().default_policy, &query)?)
+    }
+
+    fn after(&self, requests: Vec<ConfigRequest>) -> Result<State, Vec<TxnError>> {
+        candidate::after(&self.state, &self.operations(requests)?)
+    }
+
+    fn operations(&self, requests: Vec<ConfigRequest>) -> Result<Vec<TxnOp>, Vec<TxnError>> {
+        let target = Target { state: Arc::clone(&self.state), mesh: &self.mesh, namespace: "" };
+        candidate::parse_all(requests, |request| {
+            let entry = policy_document::entry(&request.entry).ok();
+            if let Some(certificate) = entry.as_ref().and_then(policy_document::with_hidden_key) {
+                return self.keep_key(certificate);
+            }
+            let op = request.parse(&target)?;
+            // A key that the base hides is no change if the files have it.
+            let certificate = entry.as_ref().and_then(ConfigEntry::document);
+            Ok(certificate.and_then(|certificate| self.keep_key(certificate).ok()).unwrap_or(op))
+        })
+    }
+
+    /// The write of a certificate with a hidden key. The stored key may be hidden too, so the public keys are compared.
+    fn keep_key(&self, sent: &InlineCertificate) -> Result<ConfigOp, String> {
+        let (public_key, view) = (api_gateway::leaf(sent)?.public_key, StateView::untracked(&self.state));
+        let stored = view.document::<InlineCertificate>(&sent.name);
+        let stored = stored.filter(|stored| api_gateway::leaf(stored).is_ok_and(|leaf| leaf.public_key == public_key));
+        let holder = stored.or((!self.has_base).then_some(sent)).ok_or(config_entry::NO_STORED_KEY)?;
+        let entry = ConfigEntry::from(InlineCertificate { private_key: holder.private_key.clone(), ..sent.clone() });
+        restrictions::check_size(&entry).map_err(|faults| faults.to_string())?;
+        Ok(ConfigOp::Set { entry: Box::new(entry), cas: None })
+    }
+}

@@ -1,0 +1,213 @@
+//! The one reader of files with config entries: any number of them, in HCL, JSON or YAML, or one in TOML.
+
+use std::path::Path;
+
+use serde_json::Value;
+use weft_api::policy_document::DEFAULT_POLICY;
+use weft_model::config_entry::KINDS;
+use weft_model::decode::spelling_hint;
+use weft_model::hcl;
+
+use super::{Document, field, title, yaml};
+use crate::failure::{Context, Failure};
+use crate::input;
+
+/// Keys by which a document with a `Name` is an entry whose `Kind` is missing or wrong.
+const ENTRY_KEYS: [&str; 8] = ["Sources", "Protocol", "Routes", "Splits", "Subsets", "Parents", "Never", "Always"];
+
+/// Reads the entries of a file, or of standard input for `-`. There is at least one, and each has a `Kind`.
+pub(crate) fn load(path: &str) -> Result<Vec<Document>, Failure> {
+    parse(title(path), &input::text(path).context(format!("cannot read {}", title(path)))?)
+}
+
+pub(crate) fn parse(title: &str, text: &str) -> Result<Vec<Document>, Failure> {
+    let documents = split(title, text)?;
+    if documents.is_empty() {
+        return Err(Failure::new(format!("{title} has no config entry: it is empty, or has only comments")));
+    }
+    match documents.iter().find_map(|one| Some((one.place(), what_else(&one.value)?))) {
+        Some((place, what)) => Err(Failure::new(format!("{place} is no config entry: {what}"))),
+        None => Ok(documents),
+    }
+}
+
+/// Why a YAML file in a folder is taken for that of another program. `None` if any part of it may be meant as a config entry:
+/// a damaged entry must be an error, because `--prune` would delete a skipped one.
+pub(crate) fn foreign(path: &str, text: &str) -> Option<&'static str> {
+    let kinds = || KINDS.iter().map(|row| row.name).chain([DEFAULT_POLICY]);
+    let Ok(documents) = split(path, text) else {
+        let is_kind = |word: &str| kinds().any(|kind| kind == word);
+        let words: Vec<_> =
+            text.split(|c: char| !c.is_alphanumeric() && c != '-').filter(|it| !it.is_empty()).collect();
+        let names_kind = words.windows(2).any(|pair| pair[0].eq_ignore_ascii_case("kind") && is_kind(pair[1]));
+        return (!names_kind || words.contains(&"apiVersion")).then_some("it has no config entry");
+    };
+    let may_be_entry = |value: &Value| {
+        let is_like_kind = |(key, value): (&String, &Value)| {
+            spelling_hint(key, ["kind"].into_iter()).is_some()
+                && value.as_str().is_some_and(|kind| spelling_hint(kind, kinds()).is_some())
+        };
+        value.as_object().into_iter().flatten().any(is_like_kind)
+            || (field(value, "Name").is_some() && ENTRY_KEYS.iter().any(|key| field(value, key).is_some()))
+    };
+    let (resources, others): (Vec<_>, Vec<_>) =
+        documents.iter().map(|one| &one.value).partition(|one| is_resource(one));
+    let why = if resources.is_empty() { "it has no config entry" } else { "it has resources of Kubernetes" };
+    (!others.into_iter().any(may_be_entry)).then_some(why)
+}
+
+pub(crate) fn is_yaml(path: impl AsRef<Path>) -> bool {
+    has_extension(path, &["yaml", "yml"])
+}
+
+pub(crate) fn has_extension(path: impl AsRef<Path>, known: &[&str]) -> bool {
+    path.as_ref().extension().is_some_and(|end| known.iter().any(|known| end.eq_ignore_ascii_case(known)))
+}
+
+/// The documents of a text; a list stands for its items. The name of the file decides which syntax is tried first, and whose
+/// error is shown.
+fn split(title: &str, text: &str) -> Result<Vec<Document>, Failure> {
+    if has_extension(title, &["toml"]) {
+        return Document::parse(title, text).map(|one| vec![one]);
+    }
+    let as_yaml = || yaml::parse(text).map(items);
+    let as_hcl = || {
+        hcl::parse_all(text, &["Kind", "Name"]).map(items).inspect(|all| {
+            // The warnings about the text are those of the first document.
+            let warnings =
+                all.iter().enumerate().flat_map(|(at, one)| hcl::warnings(if at == 0 { text } else { "" }, one));
+            warnings.for_each(|warning| eprintln!("Warning: {title}: {warning}"));
+        })
+    };
+    let has_kind = |all: &Vec<hcl::Document>| all.iter().any(|one| field(&one.value, "Kind").is_some());
+    let is_yaml_line = |line: &str| line.trim_start_matches(['-', ' ']).to_ascii_lowercase().starts_with("kind: ");
+    let parsed = if is_yaml(title) {
+        match as_yaml() {
+            Ok(all) if has_kind(&all) => Ok(all),
+            other if text.lines().any(is_yaml_line) => other,
+            other => as_hcl().ok().filter(has_kind).map_or(other, Ok),
+        }
+    } else {
+        as_hcl().or_else(|error| if text.lines().any(is_yaml_line) { as_yaml() } else { Err(error) })
+    };
+    let all = parsed.map_err(with_hint).context(format!("failed to parse {title}"))?;
+    Ok(all.into_iter().map(|one| Document { title: title.to_owned(), value: one.value, places: one.places }).collect())
+}
+
+fn with_hint(mut error: hcl::HclError) -> hcl::HclError {
+    let is_opener = ["\"kind\" is set twice", "\"name\" is set twice"].contains(&error.message.to_lowercase().as_str());
+    if is_opener && error.place.column == 1 {
+        error.message.push_str("; of several entries in a file, each must begin with its Kind");
+    }
+    error
+}
+
+fn items(documents: Vec<hcl::Document>) -> Vec<hcl::Document> {
+    let mut all = Vec::new();
+    for hcl::Document { value, places } in documents {
+        if let Value::Array(items) = value {
+            all.extend(items.into_iter().zip(places.items).map(|(value, places)| hcl::Document { value, places }));
+        } else {
+            all.push(hcl::Document { value, places });
+        }
+    }
+    all
+}
+
+/// What a document is, if it is no config entry.
+fn what_else(value: &Value) -> Option<String> {
+    let has = |key| field(value, key).is_some();
+    let Some(fields) = value.as_object() else { return Some("expected an object with the key Kind".to_owned()) };
+    if is_resource(value) {
+        Some("it is a resource of Kubernetes, for \"kubectl apply\"".to_owned())
+    } else if has("Kind") {
+        None
+    } else if has("service") || has("services") || (has("Name") && has("Port")) {
+        Some("it is a service registration, for \"weft services register\"".to_owned())
+    } else if has("Steps") && has("Unchanged") {
+        Some("it is a saved plan, for \"weft apply\" without -f".to_owned())
+    } else {
+        Some(format!("expected the key Kind, found the keys {:?}", fields.keys().take(5).collect::<Vec<_>>()))
+    }
+}
+
+fn is_resource(value: &Value) -> bool {
+    value.get("apiVersion").is_some()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn values(title: &str, text: &str) -> Result<Value, String> {
+        parse(title, text).map(|all| all.into_iter().map(|one| one.value).collect()).map_err(|fault| fault.message)
+    }
+
+    #[test]
+    fn each_syntax_holds_several_entries_whatever_the_name_of_the_file() {
+        let both = json!([{"Kind": "a", "Name": "no"}, {"Kind": "a", "Name": "007"}]);
+        for text in [
+            "Kind = \"a\"\nName = \"no\"\n\nKind = \"a\"\nName = \"007\"",
+            "Name = \"no\"\nKind = \"a\"\nName = \"007\"\nKind = \"a\"",
+            "Kind = \"a\"\nName = \"no\"\n---\nName = \"007\"\nKind = \"a\"",
+            "[{ Kind = \"a\", Name = \"no\" }, { Kind = \"a\", Name = \"007\" }]",
+            &both.to_string(),
+            &format!("{}\n{}", both[0], both[1]),
+            "---\nKind: a # one\nName: no\n---\nKind: a\nName: 007\n---\n",
+            "- &first\n  Kind: a\n  Name: no\n- <<: *first\n  Name: '007'",
+        ] {
+            for title in ["x.hcl", "x.json", "x.YML", "standard input"] {
+                assert_eq!(values(title, text).as_ref(), Ok(&both), "{title}: {text}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_error_says_what_the_file_has() {
+        let doubled = (1..40).map(|at| format!("a{at}: &a{at} [*a{0}, *a{0}]", at - 1)).collect::<Vec<_>>().join("\n");
+        for (title, text, wanted) in [
+            ("x.hcl", "# Kind = \"mesh\"", "x.hcl has no config entry: it is empty"),
+            ("x.json", "[]", "it is empty"),
+            ("x.json", "[\n1]", "x.json:2 is no config entry: expected an object"),
+            ("x.hcl", "service { name = \"web\" }", "weft services register"),
+            ("renovate.json", "{\"extends\": []}", "expected the key Kind, found the keys [\"extends\"]"),
+            ("x.yaml", "apiVersion: v1\nkind: Service", "kubectl apply"),
+            ("x.hcl", "Kind = \"a\"\nName = \"a\"\nName = \"b\"\nKind = \"a\"", "each must begin with its Kind"),
+            ("x.yaml", "Kind: a\nKind: b", "line 2, column 1: \"Kind\" is set twice; a line ---"),
+            ("x.yaml", "Kind: a\nName: !env x", "the tag !env"),
+            ("x.yaml", &format!("Kind: &a0 a\n{doubled}"), "aliases expand to more than"),
+            ("x.yaml", &format!("Kind: {}{}", "[".repeat(99), "]".repeat(99)), "nested too deeply"),
+        ] {
+            let fault = values(title, text).unwrap_err();
+            assert!(fault.contains(wanted), "{fault}");
+        }
+    }
+
+    #[test]
+    fn only_the_yaml_of_other_programs_is_skipped() {
+        for text in [
+            "",
+            "resources: [a.yaml]",
+            "apiVersion: v1\nkind: Mesh",
+            "kind: pipeline\nname: mesh",
+            "name: mesh\non: [push]",
+            "script: !reference [a, b]",
+            "{{ if .Values.x }}\nkind: {{ x }}",
+        ] {
+            assert!(foreign("x.yaml", text).is_some(), "{text}");
+        }
+        for text in [
+            "kind: mesh",
+            "Knd: mesh",
+            "Kind: service-intention",
+            "Name: api\nSources: []",
+            "Kind: service-intentions\nName: *",
+            "apiVersion: v1\n---\nKind: mesh",
+        ] {
+            assert_eq!(foreign("x.yaml", text), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! What files are checked against: a cluster, or without one a state in this process.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use weft_api::RequestLimits;
+use weft_api::offline::{Offline, Refusal};
+use weft_api::policy_document::DEFAULT_POLICY;
+use weft_api::wire::plan::Plan;
+use weft_api::wire::prove::ProofsRow;
+use weft_api::wire::txn::{CONFIG_OPS_MAX, ConfigRequest};
+use weft_model::config_entry::ConfigEntry;
+use weft_model::intention::DefaultPolicy;
+
+use super::files::{self, Entries, Purpose};
+use super::marks::{self, MarkFlags};
+use super::stored::{self, Stored};
+use crate::client::{Client, ClientError, HttpFlags, Json};
+use crate::commands::apply::transaction::{self, Step};
+use crate::env::Env;
+use crate::failure::Failure;
+use crate::output::printable;
+
+/// The flags for checks without a cluster.
+#[derive(Debug, clap::Args)]
+pub(crate) struct OfflineFlags {
+    /// Use no cluster: check the files as if they were written to a new one
+    #[arg(long)]
+    offline: bool,
+    /// File or folder with the entries before the change; implies --offline; may be given several times
+    #[arg(long, value_name = "PATH")]
+    base: Vec<String>,
+    /// Default intention policy without a cluster, unless a file sets it [default: allow]
+    #[arg(long, value_name = "POLICY", value_parser = ["allow", "deny"])]
+    default_intention_policy: Option<String>,
+}
+
+pub(crate) struct Target {
+    pub(crate) client: Client,
+    offline: Option<Offline>,
+}
+
+/// Why a target has no answer about a transaction.
+pub(crate) enum Unanswered {
+    /// The write would be refused. Each reason follows the `kind/name` of its entry, which is empty for the whole write.
+    Refused(Vec<(String, String)>),
+    Failed(String),
+}
+
+impl OfflineFlags {
+    pub(crate) const fn is_chosen(&self) -> bool {
+        self.offline || !self.base.is_empty()
+    }
+
+    pub(crate) const fn is_given(&self) -> bool {
+        self.is_chosen() || self.default_intention_policy.is_some()
+    }
+
+    /// The target for a check of `entries`. With `fallback`, it needs no cluster if these flags and variables name none, and
+    /// no agent runs at the default address.
+    pub(crate) async fn target(
+        &self,
+        client: Client,
+        fallback: Option<(&HttpFlags, &Env)>,
+        (entries, flags): (&Entries, &MarkFlags),
+    ) -> Result<Target, Failure> {
+        let why = if self.is_chosen() {
+            String::new()
+        } else if fallback.is_some_and(|(http, env)| !http.names_cluster(env)) && client.is_absent().await {
+            format!("no agent runs at {}, so ", client.address())
+        } else if self.default_intention_policy.is_some() {
+            return Err(Failure::new("--default-intention-policy needs --offline or --base: a cluster has its own"));
+        } else {
+            return Ok(Target { client, offline: None });
+        };
+        eprintln!("Notice: {why}the files are checked without a cluster: its services and other entries are not known");
+        let mut base = files::read(&self.base, Purpose::Base, client.namespace())?;
+        if self.default_intention_policy.is_none()
+            && [entries, &base].iter().all(|all| !all.contains_key(DEFAULT_POLICY))
+        {
+            eprintln!("Notice: the default intention policy is taken to be allow; --default-intention-policy sets it");
+        }
+        let denies = self.default_intention_policy.as_deref() == Some("deny");
+        let policy = if denies { DefaultPolicy::Deny } else { DefaultPolicy::Allow };
+        let mut offline = Offline::new(client.datacenter().unwrap_or("dc1").into(), policy);
+        if !self.base.is_empty() {
+            // An earlier version of the files was applied with the same mark.
+            if let Some(mark) = flags.mark.as_deref() {
+                base.values_mut().filter(|one| marks::of(one).is_none()).for_each(|one| marks::set(one, mark));
+            }
+            let steps: Vec<_> = base.into_iter().map(Step::set).collect();
+            let refused = |refusal| Unanswered::of(refusal, &steps).failure("Error reading --base");
+            offline = offline.with_base(requests(&steps)).map_err(refused)?;
+        }
+        Ok(Target { client, offline: Some(offline) })
+    }
+}
+
+impl Target {
+    pub(crate) const fn is_offline(&self) -> bool {
+        self.offline.is_some()
+    }
+
+    /// The stored entries, at least those of the wanted kinds in the namespaces of the command and of the steps.
+    pub(crate) async fn stored(&self, steps: &[Step], is_wanted: impl Fn(&str) -> bool) -> Result<Stored, Failure> {
+        let Some(offline) = &self.offline else {
+            let (client, is_within) = (self.client.clone(), |step: &Step| super::is_chosen(&self.client, &step.object));
+            let client = if steps.iter().all(is_within) { client } else { client.without_namespace() };
+            return Stored::read(&client, is_wanted).await;
+        };
+        let row = |(entry, index): (Arc<ConfigEntry>, u64)| {
+            let mut document = stored::document(&entry);
+            document["ModifyIndex"] = index.into();
+            (format!("{}/{}", entry.kind().as_str(), entry.name()), document)
+        };
+        Ok(Stored { entries: offline.entries().into_iter().map(row).collect(), is_partial: false })
+    }
+
+    /// The plan of the steps. `pruned` is the mark of `--prune`.
+    pub(crate) async fn plan(&self, steps: &[Step], pruned: Option<&str>) -> Result<Json<Plan>, Failure> {
+        let plan = self.check_size(steps).and_then(|()| {
+            let plan = |offline: &Offline| answer(offline.plan(requests(steps), &self.overrides()), steps);
+            self.offline.as_ref().map(plan).transpose()
+        });
+        if let Some(plan) = plan.map_err(|error| error.failure("The write would be refused"))? {
+            return Ok(plan);
+        }
+        transaction::dry_run(transaction::request(&self.client, steps).param_if("mark", pruned), steps).await
+    }
+
+    /// The findings about the steps.
+    pub(crate) async fn lint(&self, steps: &[Step]) -> Result<Vec<Value>, Unanswered> {
+        self.check_size(steps)?;
+        if let Some(offline) = &self.offline {
+            return answer(offline.lint(requests(steps), &self.overrides()), steps).map(|json| json.typed);
+        }
+        let send = |body| self.client.post("/v1/weft/lint").json(body).read();
+        let findings = match send(transaction::body(steps)).await {
+            // An older server takes only entries.
+            Err(ClientError::Status { text, .. })
+                if text.starts_with("Config entry 0 is invalid")
+                    && steps.iter().all(|step| step.config.verb == "set") =>
+            {
+                send(steps.iter().map(|step| step.config.entry.clone()).collect()).await
+            }
+            findings => findings,
+        };
+        findings.map_err(|error| Unanswered::of_cluster(&error, steps))
+    }
+
+    /// The proofs in the state after the steps.
+    pub(crate) async fn prove(
+        &self,
+        steps: &[Step],
+        parameters: &[(&str, &str)],
+    ) -> Result<Json<ProofsRow>, Unanswered> {
+        if let Some(offline) = &self.offline {
+            let in_full = |name: &str, value: &str| match ["from", "to", "except"].contains(&name) && value != "*" {
+                true => self.client.qualify(value),
+                false => value.to_owned(),
+            };
+            let parameters: Vec<_> = parameters.iter().map(|(name, value)| (*name, in_full(name, value))).collect();
+            return answer(offline.prove(requests(steps), &parameters), steps);
+        }
+        let request = self.client.post("/v1/weft/prove").json(transaction::body(steps));
+        let request = parameters.iter().fold(request, |request, (name, value)| request.param(name, value));
+        request.read_json().await.map_err(|error| Unanswered::of_cluster(&error, steps))
+    }
+
+    fn overrides(&self) -> Vec<&str> {
+        self.client.write_params("override").collect()
+    }
+
+    /// An agent checks the bytes itself, because its limit is a setting.
+    fn check_size(&self, steps: &[Step]) -> Result<(), Unanswered> {
+        if steps.len() <= CONFIG_OPS_MAX && (!self.is_offline() || transaction::fits(steps)) {
+            return Ok(());
+        }
+        let (count, bytes) = (steps.len(), RequestLimits::default().transaction_max_bytes);
+        let hint = if self.is_offline() { ", or name the stored entries with --base" } else { "" };
+        let why = format!(
+            "{count} entries change, and a transaction holds at most {CONFIG_OPS_MAX} entries and {bytes} bytes: apply them \
+             in parts{hint}"
+        );
+        Err(Unanswered::Refused(vec![(String::new(), why)]))
+    }
+}
+
+impl Unanswered {
+    fn of(refusal: Refusal, steps: &[Step]) -> Self {
+        match refusal {
+            Refusal::Operations(errors) => Self::of_steps(errors.into_iter().map(|one| (one.op, one.what)), steps),
+            Refusal::Request(why) => Self::Failed(why),
+        }
+    }
+
+    fn of_cluster(error: &ClientError, steps: &[Step]) -> Self {
+        if let ClientError::Status { status: StatusCode::PAYLOAD_TOO_LARGE, text, .. } = error {
+            return Self::Refused(vec![(String::new(), text.clone())]);
+        }
+        match transaction::errors(error) {
+            errors if errors.is_empty() => Self::Failed(error.to_string()),
+            errors => Self::of_steps(errors.into_iter(), steps),
+        }
+    }
+
+    fn of_steps(errors: impl Iterator<Item = (usize, String)>, steps: &[Step]) -> Self {
+        let object = |at: usize| steps.get(at).map(|step| step.object.clone()).unwrap_or_default();
+        Self::Refused(errors.map(|(at, why)| (object(at), transaction::one_line(&why))).collect())
+    }
+
+    pub(crate) fn failure(self, doing: &str) -> Failure {
+        let line = |(object, why): (String, String)| printable(format!("{object}: {why}").trim_start_matches(": "));
+        Failure::new(match self {
+            Self::Refused(all) => format!("{doing}:\n  {}", all.into_iter().map(line).collect::<Vec<_>>().join("\n  ")),
+            Self::Failed(why) => format!("{doing}: {why}"),
+        })
+    }
+}
+
+fn requests(steps: &[Step]) -> Vec<ConfigRequest> {
+    steps.iter().map(|step| step.config.clone()).collect()
+}
+
+/// A result of this process as an agent would answer with it.
+fn answer<T: DeserializeOwned + Default>(
+    result: Result<impl Serialize, Refusal>,
+    steps: &[Step],
+) -> Result<Json<T>, Unanswered> {
+    let value = result.map_err(|refusal| Unanswered::of(refusal, steps))?;
+    Json::of(json!(value)).map_err(|error| Unanswered::Failed(error.to_string()))
+}
