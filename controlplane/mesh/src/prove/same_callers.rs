@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use weft_model::ServiceName;
-use weft_model::config_entry::Protocol;
+use weft_model::config_entry::{Kind, Protocol};
 use weft_model::intention::DefaultPolicy;
 use weft_state::StateView;
 
@@ -21,16 +21,28 @@ pub(crate) fn same_callers(
     called: &str,
     [old, new]: [&ServiceName; 2],
 ) -> Result<(), String> {
-    let was = Destination::of(before, default, old, Basis::Registrations);
-    let is = Destination::of(after, default, new, Basis::Registrations);
+    let declared = Router::new(before).declared().into_iter().filter(|call| call.to == called);
+    let declared = declared.map(|call| call.from).collect();
+    let grants = before.config_entries(Kind::Grant).iter().map(|entry| entry.value.name().to_owned()).collect();
+    // The services must agree now, and after the end of all grants.
+    BTreeSet::from([BTreeSet::new(), grants]).iter().try_for_each(|ignored| {
+        let was = Destination::of(before, default, old, Basis::Registrations, ignored);
+        let is = Destination::of(after, default, new, Basis::Registrations, ignored);
+        compare((old, &was), (new, &is), &declared)
+    })
+}
+
+fn compare(
+    (old, was): (&ServiceName, &Destination),
+    (new, is): (&ServiceName, &Destination),
+    declared: &BTreeSet<ServiceName>,
+) -> Result<(), String> {
     if let Some(port) = was.ports.names().find(|port| is.ports.names().all(|other| other != *port)) {
         return Err(format!("{new} lacks the port {port} of {old}"));
     }
-    let declared = Router::new(before).declared().into_iter().filter(|call| call.to == called);
-    let declared: BTreeSet<_> = declared.map(|call| call.from).collect();
     let (known, mut budget) = (BTreeSet::from_iter(was.callers()), Budget::default());
     for caller in &known | &is.callers().collect() {
-        let [of_old, of_new] = [&was, &is].map(|destination| destination.policy(&caller, Protocol::Http));
+        let [of_old, of_new] = [was, is].map(|destination| destination.policy(&caller, Protocol::Http));
         let mut difference = |allowing, denying| {
             let found = space::difference(allowing, denying, &mut budget);
             let found =
