@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::command::IntentionKey;
+use weft_model::config_entry::Kind;
 use weft_model::feature::NAMESPACES;
 use weft_model::feature::REVISIONS;
 use weft_model::names::{ALL, WILDCARD};
@@ -146,7 +147,8 @@ impl Written {
 pub(crate) fn guarded_service(topic: &Topic) -> Option<ServiceName> {
     match topic {
         Topic::Intentions(service) => Some(service.clone()),
-        Topic::ConfigEntry(kind, name) => kind.destination(name),
+        // No grant has a wildcard as its destination, so the permission for grants must not cut the connections of one.
+        Topic::ConfigEntry(kind, name) => kind.destination(name).filter(|to| *kind != Kind::Grant || !to.is_wildcard()),
         Topic::DefaultPolicy => Some(WILDCARD.into()),
         _ => None,
     }

@@ -119,7 +119,7 @@ function written(revision) {
 }
 
 function ruleLink({ By, Source, SourcePeer, Destination, Permission, Grant }) {
-  if (Grant) return html`the grant ${grantLink(Grant)}`;
+  if (Grant) return grantLink(Grant, `the grant ${Grant}`);
   if (By !== 'intention')
     return By === 'default-policy' ? 'the default policy' : 'an intention that the token may not read';
   const name = SourcePeer

@@ -16,7 +16,7 @@ import { table, textColumn } from './table.js';
 export const grants = () => endpoints.entries('grant').value ?? [];
 
 /** @param {string} name */
-export const grantLink = (name) => html`<a href=${href(['config', 'grant', name])}>${name}</a>`;
+export const grantLink = (name, text = name) => html`<a href=${href(['config', 'grant', name])}>${text}</a>`;
 
 /** A section with all grants, if there are any. */
 export function grantSection() {

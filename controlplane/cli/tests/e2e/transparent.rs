@@ -308,6 +308,10 @@ async fn destinations_pass_a_gateway(own: OwnProxy) {
         until_answered(url, allowed).await;
         agent.intend("web", name, "deny").await;
         until_answered(url, denied).await;
+        agent.put("/v1/config?for=1h", &json!({"Kind": "grant", "Name": "a", "From": "web", "To": name})).await;
+        until_answered(url, allowed).await;
+        agent.delete(&format!("/v1/config/grant/{name}.a")).await;
+        until_answered(url, denied).await;
     }
     until_answered(&format!("http://{HERE}:{}/", outside().await), "outside").await;
 }

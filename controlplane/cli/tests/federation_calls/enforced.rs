@@ -64,3 +64,24 @@ async fn a_wait_and_a_cut_include_the_proxies_of_other_datacenters() {
     assert!(confirmed.contains(r#""Complete":true,"Enforced":1"#), "{confirmed}");
     until_closed(line).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_grant_ends_in_a_secondary_without_its_primary() {
+    let federation = Federation::new().await;
+    let [mut dc1, mut dc2] = federation.start().await;
+    dc1.define("db", Protocol::Tcp).await;
+    let upstream = Upstream::new("db", Protocol::Tcp, "", "none").patient();
+    dc2.start_service_with("db", Protocol::Tcp, ProxyKind::Envoy, "dc2").await;
+    dc2.start_caller("web", ProxyKind::Own, std::slice::from_ref(&upstream)).await;
+    upstream.until_answered_by("dc2").await;
+    expect(&dc1, "intention create --replace --deny web db --wait", 0, "Enforced by 1 of 1").await;
+    expect(&dc2, "grant web db --for 5s --wait", 0, "Enforced by 1 of 1").await;
+    let line = open_line(&upstream).await;
+    dc1.kill_server();
+    until_closed(line).await;
+    expect(&dc2, "grant list", 0, "no grants").await;
+
+    dc1.restart_server().await;
+    expect(&dc1, "grant web db --for 1h", 0, "Created").await;
+    open_line(&upstream).await;
+}

@@ -1,7 +1,7 @@
 //! `weft config`: config entries.
 
 mod delete;
-mod export;
+pub(crate) mod export;
 mod list;
 mod read;
 mod write;

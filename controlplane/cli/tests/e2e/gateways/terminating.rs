@@ -151,6 +151,15 @@ async fn a_terminating_gateway_enforces_intentions_for_the_services_of_its_token
         })
         .await;
     }
+
+    for to in ["db", "billing"] {
+        agent.put("/v1/config?for=3s", &json!({"Kind": "grant", "Name": "a", "From": "web", "To": to})).await;
+    }
+    until_answer(db, "db-").await;
+    http.expect("/admin", "", "200 OK").await;
+    drop(agent);
+    until_ok("the gateway ends the grant", 10 * SECOND, async || closing_tcp(db).await).await;
+    http.expect("/admin", "", "403").await;
 }
 
 with_both_proxies!(a_terminating_gateway_originates_tls_and_demands_the_name);

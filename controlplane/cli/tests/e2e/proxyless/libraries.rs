@@ -206,6 +206,12 @@ async fn grpc_servers_enforce_a_restriction_or_refuse_the_call() {
         for headers in ["x-role=a-GUEST", "x-team=blue x-team=red", "x-debug=", "x-forwarded-client-cert=x"] {
             web.expect("api", &format!("Who {headers}"), PERMISSION_DENIED).await;
         }
+assert_enforced(&mesh.agent, "grant web api --for 10s --path-prefix /test.Test/Who").await;
+web.expect("api", "Who x-team=red", "v1").await;
+web.expect("api", "AdminWho", PERMISSION_DENIED).await;
+until("the grant ends", 30 * SECOND, async || weft(&mesh.agent, "grant list").await.stdout.contains("no grants")).await;
+assert_enforced(&mesh.agent, "intention create --deny cron api").await;
+web.expect("api", "Who x-team=red", PERMISSION_DENIED).await;
         for (kind, fields) in [
             ("service-defaults", json!({"RateLimits": {"InstanceLevel": {"RequestsPerSecond": 1000}}})),
             ("service-defaults", json!({"ExtAuthz": {"Service": "web"}})),

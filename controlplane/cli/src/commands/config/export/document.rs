@@ -12,7 +12,7 @@ use weft_model::decode::DecodeError;
 use crate::folder::stored;
 
 /// The document whose write leaves a stored entry as it is.
-pub(super) fn shortest(row: &Value) -> Result<Value, DecodeError> {
+pub(crate) fn shortest(row: &Value) -> Result<Value, DecodeError> {
     let entry = ConfigEntry::decode(row.clone())?;
     let (mut document, mut tried) = (stored::document(&entry), BTreeSet::new());
     // Only the decoder knows which empty values have a meaning. A field is tried in all items of a list at once.

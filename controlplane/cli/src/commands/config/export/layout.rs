@@ -10,7 +10,7 @@ const NAME_BYTES_MAX: usize = 120;
 const DEVICES: [&str; 6] = ["con", "prn", "aux", "nul", "com", "lpt"];
 
 /// The file of the entry `KIND/NAME`, with a folder for its kind, and one for its namespace.
-pub(super) fn path(object: &str, extension: &str) -> PathBuf {
+pub(crate) fn path(object: &str, extension: &str) -> PathBuf {
     let (kind, name) = kind_and_name(object);
     let stem = match name
         .split_once('/')

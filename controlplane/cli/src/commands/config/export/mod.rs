@@ -1,7 +1,7 @@
 //! `weft config export`: writes the policy of a cluster as a folder whose `weft apply` changes nothing.
 
-mod document;
-mod layout;
+pub(crate) mod document;
+pub(crate) mod layout;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -247,7 +247,7 @@ async fn default_policy(client: &Client) -> Result<Option<Value>, Failure> {
 }
 
 /// Replaces a file at once. A link in its place is replaced, and not followed.
-fn write(path: &Path, (text, mode): &Content) -> std::io::Result<()> {
+pub(crate) fn write(path: &Path, (text, mode): &Content) -> std::io::Result<()> {
     let folder = path.parent().unwrap_or(path);
     fs::create_dir_all(folder)?;
     let mut draft = tempfile::Builder::new().permissions(fs::Permissions::from_mode(*mode)).tempfile_in(folder)?;

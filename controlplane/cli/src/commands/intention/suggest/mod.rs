@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clap::ValueEnum;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use weft_api::wire::edges::EdgesAnswer;
@@ -14,10 +15,12 @@ use weft_api::wire::topology::ServiceRow;
 use weft_model::ServiceName;
 use weft_model::config_entry::{ConfigEntry, ServiceIntentions};
 
-use crate::client::{Client, HttpFlags, encode_segment};
+use crate::client::{Client, HttpFlags};
+use crate::commands::config::export;
 use crate::commands::grant;
+use crate::document::render::Syntax;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, DONE, Failure, plain_io};
 use crate::{figures, output};
 use needs::{Need, Rules};
 
@@ -37,6 +40,9 @@ pub(crate) struct Suggest {
     /// Overwrite files in the folder
     #[arg(long, requires = "out")]
     force: bool,
+    /// Syntax of the entries
+    #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
+    format: Syntax,
     /// Time window that ends now, from 10s to 1h
     #[arg(long, value_name = "DURATION", default_value = "1h")]
     window: String,
@@ -104,13 +110,20 @@ impl Suggest {
             section("Not observed", coverage.gaps),
         ];
         let report = report.into_iter().flatten().collect::<String>() + &figures::incomplete(&edges);
-        let entries = extended(&stored, &added);
+        let entries: Result<Vec<_>, _> = extended(&stored, &added).iter().map(export::document::shortest).collect();
+        let entries = entries.context("Error reading the intentions")?;
         if let Some(folder) = &self.out {
             output::print(&report)?;
             return self.write(folder, &entries);
         }
         eprint!("{report}");
-        output::print_json(&entries.into())?;
+        let texts = entries.iter().map(|entry| self.format.render(entry));
+        let text = match self.format {
+            Syntax::Hcl => output::joined(texts, "\n"),
+            Syntax::Yaml => output::joined(texts, "---\n"),
+            Syntax::Json => self.format.render(&json!(entries)),
+        };
+        output::print_bytes(text.as_bytes())?;
         Ok(DONE)
     }
 
@@ -145,7 +158,8 @@ impl Suggest {
                 (Need::Intention, _) => {
                     let [requests, connections] = traffic.entry(pair).or_default();
                     *requests += figures.requests;
-                    *connections += figures.connections_opened.max(figures.connections.unwrap_or(0));
+                    *connections +=
+                        figures.connections_opened.max(figures.connections.unwrap_or(0)).max(figures.errors);
                     continue;
                 }
             };
@@ -163,13 +177,30 @@ impl Suggest {
     }
 
     fn write(&self, folder: &Path, entries: &[Value]) -> CommandResult {
-        let file =
-            |entry: &Value| folder.join(format!("{}.json", encode_segment(entry["Name"].as_str().unwrap_or_default())));
-        std::fs::create_dir_all(folder).context("x")?;
-        for entry in entries {
-            std::fs::write(file(entry), entry.to_string()).context("x")?;
+        let file = |entry: &Value, syntax: Syntax| {
+            folder.join(export::layout::path(
+                &format!("service-intentions/{}", entry["Name"].as_str().unwrap_or_default()),
+                syntax.extension(),
+            ))
+        };
+        // An entry keeps the syntax of its file, so that the folder does not define it twice.
+        let former =
+            |entry: &Value| Syntax::value_variants().iter().copied().find(|syntax| file(entry, *syntax).exists());
+        if let Some(path) = entries.iter().find_map(|entry| Some(file(entry, former(entry)?))).filter(|_| !self.force) {
+            return Err(Failure::new(format!(
+                "No file was written: {} exists. Overwrite it with --force",
+                path.display()
+            )));
         }
-        Ok::<_, Failure>(DONE)
+        for entry in entries {
+            let syntax = former(entry).unwrap_or(self.format);
+            let path = file(entry, syntax);
+            export::write(&path, &(syntax.render(entry), 0o666))
+                .map_err(|error| plain_io(&error))
+                .context(format!("cannot write {}", path.display()))?;
+        }
+        let noun = if entries.len() == 1 { "file" } else { "files" };
+        output::finish(&format!("Wrote {} {noun} to {}.", entries.len(), folder.display()))
     }
 }
 
