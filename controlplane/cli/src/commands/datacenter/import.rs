@@ -29,10 +29,10 @@ pub(super) struct Import {
     pub(super) left: Vec<String>,
 }
 
-/// The config entries of all kinds.
+/// The config entries of all lasting kinds. An imported grant would overrule the denials of the whole federation.
 pub(super) async fn config_entries(client: &Client) -> Result<Vec<Entry>, Failure> {
     let mut all = Vec::new();
-    for kind in KINDS {
+    for kind in KINDS.iter().filter(|row| !matches!(row.kind, Kind::Grant | Kind::Canary)) {
         let listed = client.get(format!("/v1/config/{}", kind.name)).read::<Vec<Value>>().await;
         let listed = listed.and_then(|listed| listed.into_iter().map(Entry::of).collect::<Result<Vec<_>, _>>());
         all.extend(listed.context(format!("Error listing config entries for kind {:?}", kind.name))?);

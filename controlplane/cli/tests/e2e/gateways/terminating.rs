@@ -152,6 +152,8 @@ async fn a_terminating_gateway_enforces_intentions_for_the_services_of_its_token
         .await;
     }
 
+    identities(&["out", "db", "billing"]).await;
+    http.expect("/", "", "200 OK").await;
     for to in ["db", "billing"] {
         agent.put("/v1/config?for=3s", &json!({"Kind": "grant", "Name": "a", "From": "web", "To": to})).await;
     }
