@@ -170,12 +170,12 @@ impl Entry for Grant {
 }
 
 fn validate_permission(permission: &Permission, place: &str, faults: &mut Faults) {
-    if permission.action != Some(Action::Allow) {
-        return faults.add(format!("{place}.Action"), "must be 'allow': a grant denies nothing");
-    }
     if permission.has_additions() {
         let field = if permission.audit { "Audit" } else { "JWT" };
         return faults.add(format!("{place}.{field}"), "is not supported in a grant");
+    }
+    if permission.action != Some(Action::Allow) {
+        return faults.add(format!("{place}.Action"), "must be 'allow': a grant denies nothing");
     }
     permission.validate(place, faults);
     let Some(http) = permission.http.as_ref().filter(|_| faults.0.is_empty()) else { return };
