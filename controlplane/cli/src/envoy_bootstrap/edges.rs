@@ -11,7 +11,7 @@ const SINK: &str = "type.googleapis.com/envoy.extensions.stat_sinks.open_telemet
 const REPORTED: &str = concat!(
     r"upstream_rq_(?:[1-5]xx|total|time|retry|timeout|per_try_timeout)|",
     r"upstream_cx_(?:total|active|connect_fail|none_healthy|[rt]x_bytes_total)|",
-    r"grpc\..+\.failure",
+    r"grpc\.(?:.+\.)?failure",
 );
 
 /// An OpenTelemetry sink that sends the changes of these statistics under their full names, so that it does not depend

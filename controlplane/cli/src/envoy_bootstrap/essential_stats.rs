@@ -41,6 +41,7 @@ const SUFFIXES: &[&str] = &[
     ".membership_healthy",
     ".membership_total",
     ".outlier_detection.ejections_active",
+    ".grpc.failure",
     ".ssl.handshake",
     ".ssl.fail_verify_san",
     ".ssl.fail_verify_error",
