@@ -11,7 +11,8 @@ use weft_model::config_entry::{Canary, Kind};
 use weft_model::{ApplyError, Author, Command, Reply, Topic};
 use weft_state::{ProposeError, State, StateView};
 
-use super::{observe, situation, unconfirmed};
+use super::observe::confirm;
+use super::{observe, situation};
 use crate::author::cut;
 use crate::host::ServerParts;
 use crate::pool::Queue;
@@ -61,8 +62,7 @@ async fn advance(host: &Host, server: &ServerParts, name: &str) -> Option<()> {
     let mut observed = observe(server, state, &host.agent.node.datacenter, canary).await;
     let mut change = decide(host, state, canary, &observed).await?;
     if canary.phase() == Phase::Running && matches!(change.phase, Phase::Running | Phase::Promoted) {
-        // A proxy that has lost its server since the step began has reported nothing of it.
-        observed.gap = unconfirmed(server, state, name).await;
+        observed = confirm(server, state, &host.agent.node.datacenter, canary).await;
         change = decide(host, state, canary, &observed).await?;
     }
     // A refused step leads to a rollback, and a refused rollback to a pause.

@@ -110,11 +110,11 @@ pub(crate) async fn act(call: Call) -> Outcome {
 pub(super) fn check_versions(call: &Call, canary: &Canary) -> Result<(), ApiError> {
     let state = call.host.store.current();
     let view = StateView::untracked(&state);
-    for service in versions(&view, &canary.settings()).map(|version| version.service) {
-        // An unknown name may be a subset that the same transaction defines.
+    for service in canary.possible_services() {
+        // A subset can be defined or deleted later, so only the name counts.
         let is_known =
             view.is_in_mesh(&service) || view.config_entry(Kind::ServiceIntentions, service.as_str()).is_some();
-        if service != *canary.name && (is_known || canary.from.contains('/') || canary.to.contains('/')) {
+        if service != *canary.name && is_known {
             call.require(&state, &access::service(&service, AccessLevel::Read))?;
             call.require(&state, &Permission::Intention(service.to_string(), AccessLevel::Read))?;
         }

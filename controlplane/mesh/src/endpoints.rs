@@ -153,6 +153,12 @@ pub fn outside_mesh(view: &StateView<'_>, target: &Target) -> Endpoints {
     Endpoints::of(if without.is_empty() { with_sidecar } else { without }, &target.port, Network::Lan)
 }
 
+/// The instances behind the terminating gateways of a target in this datacenter; `None` unless all its calls pass one.
+pub(crate) fn terminated(view: &StateView<'_>, target: &Target) -> Option<InstanceCount> {
+    (view.is_linked(&target.service) && view.connect_instances(&target.service).iter().all(is_terminating_gateway))
+        .then(|| count_outside_mesh(view, target))
+}
+
 /// Counts the instances that a terminating gateway has for `target`.
 pub(crate) fn count_outside_mesh(view: &StateView<'_>, target: &Target) -> InstanceCount {
     let destination = view.service_defaults(target.service.as_str()).and_then(|defaults| defaults.destination);

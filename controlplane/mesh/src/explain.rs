@@ -480,7 +480,8 @@ impl<'a> Explainer<'a> {
         };
         let remote = targets.iter().copied().filter(|target| origin(target, local).is_some()).map(reach).collect();
         let here = targets.iter().copied().filter(|target| origin(target, local).is_none());
-        let terminated = here.filter_map(|target| Some((target.clone(), outage::terminated(view, target)?))).collect();
+        let terminated =
+            here.filter_map(|target| Some((target.clone(), endpoints::terminated(view, target)?))).collect();
         let sidecars = view.connect_instances(from).into_iter().map(|instance| Service::clone(&instance.service.value));
         let callers = sidecars.chain([Service { name: from.clone(), ..Service::default() }]);
         let has_outbound_filter = table.listener.is_none()

@@ -13,7 +13,8 @@ use super::Datacenters;
 
 pub(super) const CANARY: Call<StepQuestion, Observation> = Call::new("/weft/datacenter/canary");
 
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// The time for a question and its answer, besides the wait for the servers there.
+const TRANSIT: Duration = Duration::from_secs(2);
 
 impl Datacenters {
     pub(super) async fn observe_members(
@@ -27,7 +28,7 @@ impl Datacenters {
 
     async fn observe_member(&self, name: &Datacenter, step: &StepQuestion) -> Result<Observation, String> {
         let link = self.link(name).ok_or("it is not known: see `weft datacenter list`")?;
-        link.ask(CANARY, step, &Default::default(), ANSWER_MAX).await
+        link.ask(CANARY, step, &Default::default(), step.max_wait + TRANSIT).await
     }
 
     /// Answers [`CANARY`].

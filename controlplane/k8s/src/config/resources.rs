@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use weft_model::config_entry::canary::{Phase, Status};
 use weft_model::config_entry::{
-    ConfigEntry, Kind, MESH_NAME, ProxyDefaults, ServiceDefaults, ServiceIntentions, TerminatingGateway,
+    Canary, ConfigEntry, Kind, MESH_NAME, ProxyDefaults, ServiceDefaults, ServiceIntentions, TerminatingGateway,
 };
 use weft_model::names::WILDCARD;
 use weft_model::names::namespace::split;
@@ -107,6 +107,7 @@ pub(crate) fn source(resource: &Resource, object: &Object) -> String {
 /// The name that the entry of a resource had before its namespace began to move.
 fn former_name<'a>(settings: &Settings, cluster: &Cluster, object: &Object, entry: &'a ConfigEntry) -> Option<&'a str> {
     match split(entry.name()) {
+        _ if entry.kind() == Kind::Canary => None,
         (namespace, _) if namespace != object.namespace() || !cluster.owners.moving.contains(namespace) => None,
         (_, WILDCARD) => {
             (!settings.enforces_owners() && object.spec["destination"]["namespace"].is_null()).then_some(WILDCARD)
@@ -141,7 +142,13 @@ fn check_owner(settings: &Settings, cluster: &Cluster, object: &Object, entry: &
         matches!(entry.kind(), Kind::ServiceRouter | Kind::ServiceSplitter | Kind::ServiceResolver | Kind::Canary);
     let fields = is_in_chain.then(|| entry.serialize_document(serde_json::value::Serializer).ok()).flatten();
     let reserved = fields.iter().flat_map(mentions).filter(|name| settings.is_reserved(name)).map(Subject::Service);
-    reserved.chain(Subject::of_entry(entry)).try_for_each(|it| cluster.owners.check(settings, object.namespace(), &it))
+    // The status of a canary has the callers and figures of its versions. A name without an owner may be a subset.
+    let versions = entry.document().into_iter().flat_map(Canary::possible_services).map(|name| name.to_string());
+    let versions = versions.filter(|name| !cluster.owners.of(&name.to_lowercase()).is_empty()).map(Subject::Service);
+    reserved
+        .chain(versions)
+        .chain(Subject::of_entry(entry))
+        .try_for_each(|it| cluster.owners.check(settings, object.namespace(), &it))
 }
 
 /// The entry of a resource, without a look at the owners of its names.

@@ -78,7 +78,7 @@ impl Owners {
     }
 
     /// The owners of a claimed name: the namespaces with the most specific pattern for it, or else that of its first claim.
-    fn of<'a>(&'a self, name: &'a str) -> Vec<&'a str> {
+    pub(crate) fn of<'a>(&'a self, name: &'a str) -> Vec<&'a str> {
         if !is_in_default(name) {
             return vec![split(name).0];
         }

@@ -68,6 +68,7 @@ impl<'a> Judge<'a> {
         };
         clear(&windows.all, 0.0)
             .or_else(|| Some(format!("in the last seconds, {}", clear(&windows.recent, CLEAR_BURST)?)))
+            .or_else(|| self.hanging(&windows.enforced))
     }
 
     /// Why the step cannot pass yet.
@@ -98,7 +99,11 @@ impl<'a> Judge<'a> {
         if samples.new.finished() == 0.0 && (canary.max_latency.is_some() || canary.max_latency_ratio.is_some()) {
             return Some(format!("no proxy has reported the latency of {new}"));
         }
-        self.excesses(samples).into_iter().next().map(|excess| excess.text).or_else(|| self.unanswered(samples))
+        self.excesses(samples)
+            .into_iter()
+            .next()
+            .map(|excess| excess.text)
+            .or_else(|| self.unanswered(samples, samples.new.quantile(0.95).unwrap_or_default(), CHANCE))
     }
 
     pub(super) fn summaries(&self, samples: &Samples) -> [Summary; 2] {
@@ -160,10 +165,16 @@ impl<'a> Judge<'a> {
         };
         let points = canary.max_error_increase.or(canary.max_error_rate.is_none().then_some(ERROR_INCREASE));
         let mut found = Vec::from_iter(points.map(|points| compare("errors", points, |it| it.errors)));
-        let points = canary.max_client_error_increase.unwrap_or(CLIENT_ERROR_INCREASE);
-        found.push(compare("responses with 4xx", points, |it| it.client_errors));
-        let has_all = canary.progress.as_ref().is_some_and(|progress| progress.step == Some(Step::ALL));
-        let default = canary.max_latency.is_none().then_some(if has_all { LATENCY_WITH_ALL_CALLS } else { LATENCY });
+        let step = canary.progress.as_ref().and_then(|progress| progress.step);
+        // The requests with the header are no random share, and so may be for slower paths or missing pages.
+        let is_random = step != Some(Step::Header);
+        let points = canary.max_client_error_increase.or(is_random.then_some(CLIENT_ERROR_INCREASE));
+        found.extend(points.map(|points| compare("responses with 4xx", points, |it| it.client_errors)));
+        let default = (is_random && canary.max_latency.is_none()).then_some(if step == Some(Step::ALL) {
+            LATENCY_WITH_ALL_CALLS
+        } else {
+            LATENCY
+        });
         let latency = |percentile: f64| {
             let (ratio, slack) = canary.max_latency_ratio.map(|ratio| (ratio, SLACK)).or(default)?;
             let (was, is) = (old.quantile(percentile / 100.0)?, new.quantile(percentile / 100.0)?);
@@ -179,17 +190,26 @@ impl<'a> Judge<'a> {
         found
     }
 
-    /// Requests that hang, or that their callers give up, have neither an error nor a latency.
-    fn unanswered(&self, samples: &Samples) -> Option<String> {
+    /// Why the new version is bad, if many of its requests have had no response for longer than any bound allows.
+    fn hanging(&self, samples: &Samples) -> Option<String> {
+        let canary = self.situation.canary;
+        let fixed = canary.max_latency.map(|bound| bound.0.as_secs_f64() * 1000.0);
+        let ratio = canary.max_latency_ratio.unwrap_or(LATENCY_WITH_ALL_CALLS.0);
+        let allowed = fixed.or_else(|| Some(self.reference(samples)?.quantile(0.99)? * ratio))?;
+        self.unanswered(samples, allowed.max(1000.0), CLEAR_BURST).filter(|_| samples.new.attempts >= SAMPLE_MIN)
+    }
+
+    /// Requests that hang, or that their callers give up, have neither an error nor a latency. `millis` is the time for which
+    /// a request may be on its way.
+    fn unanswered(&self, samples: &Samples, millis: f64, evidence: f64) -> Option<String> {
         let missing =
             |it: &Sample| proportion(it.attempts.saturating_sub(it.responses).saturating_sub(it.retries), it.attempts);
         let (old, new) = (missing(&self.reference(samples).unwrap_or_default()), missing(&samples.new));
         let margin = self.situation.canary.max_error_rate.unwrap_or(ERROR_INCREASE).max(ERROR_INCREASE) / 100.0;
         // The requests that were on their way at the end of the window are missing, too.
-        let in_flight =
-            samples.new.quantile(0.95).unwrap_or_default() / 1000.0 / self.situation.observed.covered.as_secs_f64();
+        let in_flight = millis / 1000.0 / self.situation.observed.covered.as_secs_f64();
         let text = || format!("{} has not answered {} of its requests", self.situation.canary.to, percent(new));
-        (new.bad >= BAD_MIN && new.above(old.share() + margin + in_flight) > CHANCE).then(text)
+        (new.bad >= BAD_MIN && new.above(old.share() + margin + in_flight) > evidence).then(text)
     }
 }
 

@@ -18,7 +18,7 @@ use std::ops::AddAssign;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weft_model::config_entry::canary::{Phase, Progress, Routing, Sample, Step, Summary};
+use weft_model::config_entry::canary::{Phase, Progress, Routing, Sample, Step, Summary, Version};
 use weft_model::config_entry::{Canary, Kind};
 use weft_model::intention::DefaultPolicy;
 use weft_model::{Datacenter, GoDuration, Timestamp};
@@ -26,8 +26,12 @@ use weft_state::StateView;
 use weft_state::history::Subject;
 
 use judge::Judge;
-pub use preflight::versions;
+pub use preflight::{healthy_instances, versions};
 pub use transition::Transition;
+
+/// The positions of the versions in a pair.
+const OLD: usize = 0;
+const NEW: usize = 1;
 
 /// The calls to both versions in one window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -132,8 +136,12 @@ impl Situation<'_> {
         if !phase.is_active() && wanted != Phase::NotStarted {
             return Err(format!("it is {phase}, and cannot be {verb}"));
         }
-        if let Some((_, routing)) = self.started().filter(|_| matches!(action, Action::Promote | Action::Resume)) {
-            preflight::check_instances(self.observed, &routing.new)?;
+        match (self.started(), action) {
+            (Some((_, routing)), Action::Promote | Action::Resume) => {
+                self.observed.check_instances(NEW, &routing.new)?
+            }
+            (Some((_, routing)), Action::Abort) => self.observed.check_instances(OLD, &routing.old)?,
+            (None, _) | (_, Action::Pause) => {}
         }
         Ok(Some(self.to(wanted, format!("{verb} on request"))))
     }
@@ -159,14 +167,12 @@ impl Situation<'_> {
         if let Some(why) = self.foreign_change(progress, routing) {
             return hold(why);
         }
-        let roll_back = |why| match self.observed.healthy.values().all(|[old, _]| *old == 0)
-            && self.observed.healthy.values().any(|[_, new]| *new > 0)
-        {
-            true => hold(format!("{} must be rolled back, but {} has no healthy instance", routing.new, routing.old)),
-            false => Decision::Change(self.to(Phase::RolledBack, why)),
+        let roll_back = |why| match self.observed.check_instances(OLD, &routing.old) {
+            Ok(()) => Decision::Change(self.to(Phase::RolledBack, why)),
+            Err(why) => hold(format!("{} must be rolled back, but {why}", routing.new)),
         };
         let judge = Judge::new(self);
-        if let Some(why) = preflight::check_instances(self.observed, &routing.new).err().or_else(|| judge.failure()) {
+        if let Some(why) = self.observed.check_instances(NEW, &routing.new).err().or_else(|| judge.failure()) {
             return roll_back(why);
         }
         if progress.phase == Phase::Paused {
@@ -224,6 +230,16 @@ impl Situation<'_> {
 
     fn is_overdue(&self) -> bool {
         self.canary.progress.as_ref().is_some_and(|progress| self.now.since(progress.since) >= self.canary.deadline())
+    }
+}
+
+impl Observation {
+    /// The splitter applies in each datacenter, so a version that gets calls must run wherever the other one does.
+    fn check_instances(&self, position: usize, version: &Version) -> Result<(), String> {
+        match self.healthy.iter().find(|(_, counts)| counts[position] == 0 && **counts != [0, 0]) {
+            Some((datacenter, _)) => Err(format!("{version} has no healthy instance in {datacenter}")),
+            None => Ok(()),
+        }
     }
 }
 

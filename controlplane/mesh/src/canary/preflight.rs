@@ -1,14 +1,17 @@
 //! The checks before the first step of a canary.
 
-use weft_model::ServiceName;
+use std::time::Duration;
+
 use weft_model::config_entry::canary::{Phase, Step, Version};
-use weft_model::config_entry::{Canary, Kind, Protocol, ServiceResolver, ServiceSplitter};
-use weft_model::discovery_chain::protocol;
-use weft_names::namespace;
+use weft_model::config_entry::{
+    Canary, Kind, PROXY_DEFAULTS_NAME, Protocol, ProxyDefaults, ServiceResolver, ServiceSplitter,
+};
+use weft_model::discovery_chain::{Target, protocol};
+use weft_model::{Datacenter, GoDuration, ServiceName};
 use weft_state::StateView;
 
-use super::{Observation, Situation, Transition};
-use crate::prove;
+use super::{NEW, OLD, Situation, Transition};
+use crate::{endpoints, prove, report_interval};
 
 /// The old and the new version of a canary.
 #[must_use]
@@ -19,7 +22,7 @@ pub fn versions(view: &StateView<'_>, canary: &Canary) -> [Version; 2] {
     let (own, resolver) = (ServiceName::from(canary.name.as_str()), view.document::<ServiceResolver>(&canary.name));
     [&canary.from, &canary.to].map(|name| match resolver.is_some_and(|resolver| resolver.subsets.contains_key(name)) {
         true => Version { service: own.clone(), subset: Some(name.clone()) },
-        false => Version { service: namespace::qualify(own.namespace(), name).into(), subset: None },
+        false => Version { service: ServiceName::new(own.namespace(), name), subset: None },
     })
 }
 
@@ -38,7 +41,9 @@ pub(super) fn check(situation: &Situation<'_>) -> Result<String, String> {
             });
         }
     }
-    check_instances(observed, &new)?;
+    observed.check_instances(OLD, &old)?;
+    observed.check_instances(NEW, &new)?;
+    check_deadline(view, canary)?;
     let protocol = protocol(view, name);
     if !Protocol::parse(&protocol).is_http() {
         return Err(format!("{name} has the protocol {protocol}: set http, http2 or grpc in its service-defaults"));
@@ -55,10 +60,24 @@ pub(super) fn check(situation: &Situation<'_>) -> Result<String, String> {
     Ok(format!("{new} has healthy instances, and admits the same callers as {old}"))
 }
 
-/// The splitter applies in each datacenter, so the new version must run wherever the old one does.
-pub(super) fn check_instances(observed: &Observation, new: &Version) -> Result<(), String> {
-    match observed.healthy.iter().find(|(_, [old, new])| *old > 0 && *new == 0) {
-        Some((datacenter, _)) => Err(format!("{new} has no healthy instance in {datacenter}")),
+/// The number of instances of a version that can serve calls in this datacenter.
+#[must_use]
+pub fn healthy_instances(view: &StateView<'_>, local: &Datacenter, Version { service, subset }: Version) -> usize {
+    let target = Target { service, subset: subset.unwrap_or_default(), datacenter: local.clone(), ..Target::default() };
+    let proxies = endpoints::count(view, local, &target);
+    endpoints::terminated(view, &target).filter(|_| proxies.healthy > 0).unwrap_or(proxies).healthy
+}
+
+/// With the rare reports of a large mesh, a short deadline would roll back each version.
+fn check_deadline(view: &StateView<'_>, canary: &Canary) -> Result<(), String> {
+    let every =
+        view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME).and_then(|all| report_interval::in_config(&all.config));
+    let needed = every.filter(|ms| *ms > 5000).map(|ms| canary.interval() + Duration::from_millis(2 * ms));
+    match needed.filter(|needed| canary.deadline() < *needed) {
+        Some(needed) => Err(format!(
+            "Deadline must be at least {}, because of report_interval_ms in the proxy-defaults",
+            GoDuration(needed)
+        )),
         None => Ok(()),
     }
 }

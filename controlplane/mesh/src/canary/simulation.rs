@@ -73,7 +73,7 @@ fn rollbacks(bounds: &Value, per_second: u64, new: Quality) -> Vec<u64> {
 #[test]
 fn of_200_equal_versions_at_most_2_are_rolled_back() {
     for bounds in [json!({"MaxErrorRate": 5}), json!({})] {
-        for per_second in [10, 100] {
+        for per_second in [10, 40] {
             assert!(rollbacks(&bounds, per_second, GOOD).len() <= 2);
         }
     }

@@ -166,6 +166,8 @@ fn each_step_is_a_revision_and_the_same_file_changes_nothing() {
 #[test]
 fn figures_pass_fail_or_delay_a_step() {
     let (fixed, good) = (json!({"MaxErrorRate": 5}), calls(400, 4, 3.0));
+    let mut with_outliers = calls(980, 0, 240.0);
+    with_outliers += &calls(20, 0, 5100.0);
     for (bounds, old, new, wanted) in [
         (&fixed, good, calls(100, 5, 3.0), "step 50%"),
         (&fixed, good, calls(100, 6, 3.0), "wait: v2 has 6.0% errors, and the bound is 5%"),
@@ -174,6 +176,10 @@ fn figures_pass_fail_or_delay_a_step() {
         (&fixed, good, Sample { retries: 100, ..good }, "rolled back: v2 has 20.8% errors"),
         (&fixed, good, Sample { client_errors: 300, ..good }, "rolled back: v2 has 75.0% responses with 4xx"),
         (&fixed, good, Sample { attempts: 500, ..good }, "wait: v2 has not answered 20.0%"),
+        (&fixed, good, Sample { attempts: 20, ..Sample::default() }, "rolled back: v2 has not answered 100.0%"),
+        (&fixed, calls(400, 0, 20_000.0), Sample { attempts: 20, ..Sample::default() }, "wait: too few requests"),
+        (&json!({"Header": [{"Name": "x", "Present": true}]}), good, calls(20, 0, 60.0), "step 20%"),
+        (&json!({"MaxLatency": "200ms"}), good, with_outliers, "rolled back"),
         (&fixed, good, calls(20, 0, 60.0), "rolled back: v2 has a latency of"),
         (&fixed, good, calls(400, 0, 20.0), "step 50%"),
         (&fixed, calls(400, 0, 999.0), calls(400, 0, 1001.0), "step 50%"),
@@ -244,8 +250,13 @@ fn the_rollback_of_a_step_pauses_the_canary() {
     world.pass();
     let changes = world.state.changes_of(world.state.index()).unwrap();
     world.run(Command::Txn(world.state.rollback(&changes, LaterChanges::Refuse).unwrap()));
-    begins(&world.pass(), "paused");
+    begins(&world.pass(), "wait: the weights stay");
     assert_eq!(world.splits(), "v1=80 v2=20");
+    begins(&world.judge(calls(100, 0, 3.0), calls(100, 50, 3.0)), "rolled back");
+    world.write("canary", settings(json!({"Release": "next"})));
+    let changes = world.state.changes_of(world.state.index()).unwrap();
+    world.run(Command::Txn(world.state.rollback(&changes, LaterChanges::Refuse).unwrap()));
+    assert_eq!(world.canary().phase(), Phase::RolledBack);
 }
 
 #[test]
@@ -253,9 +264,13 @@ fn a_paused_canary_keeps_its_step_and_is_still_rolled_back() {
     let mut world = started(json!({}));
     world.act(Action::Pause);
     begins(&world.pass(), "wait: the weights stay");
-    world.observed.healthy.insert("dc1".into(), [0, 1]);
+    world.observed.healthy.insert("dc2".into(), [0, 1]);
     begins(&world.judge(calls(100, 0, 3.0), calls(100, 50, 3.0)), "paused: v2 must be rolled back, but v1 has no");
-    world.observed.healthy.insert("dc1".into(), [1, 0]);
+    assert_eq!(world.act(Action::Abort), "wait: v1 has no healthy instance in dc2");
+    let mut replaced = world.clone();
+    replaced.start(json!({"Release": "next"}));
+    assert_eq!(replaced.splits(), "v1=80 v2=20");
+    world.observed.healthy = [("dc1".into(), [1, 0])].into();
     assert_eq!(world.act(Action::Promote), "wait: v2 has no healthy instance in dc1");
     begins(&world.round(), "rolled back: v2 has no healthy instance");
     assert_eq!(world.act(Action::Promote), "wait: it is rolled back, and cannot be promoted");
@@ -308,6 +323,12 @@ fn a_failed_check_changes_no_route() {
     let allow = |to: &str| json!({"Name": to, "Sources": [{"Name": "web", "Action": "allow"}]});
     for (kind, fields, canary, wanted) in [
         ("proxy-defaults", json!({"Name": "global"}), json!({}), "api has the protocol tcp"),
+        (
+            "proxy-defaults",
+            json!({"Name": "global", "Config": {"report_interval_ms": 30_000}}),
+            json!({}),
+            "Deadline must be at least 1m10s",
+        ),
         ("service-splitter", splitter(&[("v3", 100)]), json!({}), "the service-splitter of api sends no calls to v1"),
         ("service-defaults", json!({}), json!({"From": "api"}), "api and v2 overlap"),
         ("service-defaults", json!({"Name": "next", "Protocol": "grpc"}), services.clone(), "discovery chain"),
@@ -346,6 +367,7 @@ fn invalid_settings_name_their_field() {
         ("Steps", json!([100])),
         ("To", json!("v1")),
         ("From", json!("")),
+        ("From", json!("bank/payments")),
         ("Interval", json!("0s")),
         ("Deadline", json!("10s")),
         ("MinRequests", json!(0)),

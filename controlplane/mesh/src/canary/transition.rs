@@ -5,7 +5,7 @@ use weft_model::config_entry::{Canary, ConfigEntry, Kind};
 use weft_model::{ConfigOp, TxnOp};
 
 use super::judge::Judge;
-use super::{Situation, versions};
+use super::{OLD, Situation, versions};
 
 /// The number of events that a canary keeps. The history has older ones.
 const EVENTS_MAX: usize = 64;
@@ -55,6 +55,8 @@ impl Situation<'_> {
             let first = || Routing::new(versions(self.view, self.canary), self.view.document(&self.canary.name));
             ops = self.routes(progress.routing.get_or_insert_with(first), change)?;
         }
+        progress.old_is_down =
+            progress.routing.as_ref().is_some_and(|it| self.observed.check_instances(OLD, &it.old).is_err());
         (progress.phase, progress.step) = (change.phase, change.step);
         progress.events.push(Event { at: self.now, revision: 0, status: change.status(), figures: change.figures });
         progress.events.drain(..progress.events.len().saturating_sub(EVENTS_MAX));

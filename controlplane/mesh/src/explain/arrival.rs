@@ -6,7 +6,7 @@ use weft_model::discovery_chain::Target;
 use weft_state::StateView;
 
 use super::obstacles::Filters;
-use super::outage::{Outage, terminated};
+use super::outage::Outage;
 use super::{Decision, Guard, Obstacle};
 use crate::Mesh;
 use crate::endpoints::{self, InstanceCount};
@@ -39,7 +39,8 @@ pub fn arrival(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, call: &Rou
     let guard = Guard::at_port(mesh, view, &target.service, &target.port);
     let filters = Filters::of(mesh, view, &target.service, &target.port, guard.terms);
     let (request, obstacle) = filters.receive(call.request.as_ref());
-    let (count, terminated) = (endpoints::count(view, &mesh.scope().datacenter, target), terminated(view, target));
+    let (count, terminated) =
+        (endpoints::count(view, &mesh.scope().datacenter, target), endpoints::terminated(view, target));
     Arrival {
         count,
         terminated,

@@ -2,10 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 use weft_model::Datacenter;
-use weft_model::catalog::ServiceKind;
 use weft_model::discovery_chain::Target;
 use weft_model::replication::Origin;
-use weft_state::{Instance, StateView};
+use weft_state::StateView;
 
 use crate::endpoints::{self, InstanceCount};
 use crate::mesh_gateways::{GatewayMode, origin};
@@ -101,11 +100,4 @@ impl Outage {
         let advice = "Start one there with \"weft connect proxy --gateway mesh --register\".";
         Self::new(format!("{datacenter} has no healthy mesh gateway"), advice)
     }
-}
-
-/// The instances behind the terminating gateways of a target in this datacenter; `None` unless all its calls pass one.
-pub(super) fn terminated(view: &StateView<'_>, target: &Target) -> Option<InstanceCount> {
-    let is_gateway = |instance: &Instance| instance.service.value.kind == ServiceKind::TerminatingGateway;
-    (view.is_linked(&target.service) && view.connect_instances(&target.service).iter().all(is_gateway))
-        .then(|| endpoints::count_outside_mesh(view, target))
 }

@@ -2,7 +2,7 @@
 
 use weft_model::ServiceName;
 use weft_model::config_entry::{
-    ConfigEntry, ExportedServices, Grant, IngressGateway, Invariant, Kind, ServiceIntentions, ServiceResolver,
+    Canary, ConfigEntry, ExportedServices, Grant, IngressGateway, Invariant, Kind, ServiceIntentions, ServiceResolver,
     TerminatingGateway,
 };
 use weft_model::discovery_chain::Target;
@@ -19,7 +19,12 @@ pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code,
         let first = CHAIN_KINDS.into_iter().find(|kind| context.view.config_entry(*kind, name.as_str()).is_some());
         return if first == Some(entry.kind()) { of_chain(context, &name) } else { Vec::new() };
     }
-    let unknown = named(entry).into_iter().filter(|(_, service)| is_unknown(context, service));
+    let canary = entry.document::<Canary>().filter(|canary| !canary.phase().has_ended());
+    let versions = canary.into_iter().flat_map(|canary| crate::canary::versions(context.view, canary));
+    let unknown = named(entry)
+        .into_iter()
+        .chain(versions.map(|version| ("version", version.service)))
+        .filter(|(_, service)| is_unknown(context, service));
     unknown.map(|(role, service)| (Code::UnknownService, format!("the {role} {service} is not registered"))).collect()
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use weft_model::ServiceName;
-use weft_model::config_entry::{Kind, Protocol};
+use weft_model::config_entry::Protocol;
 use weft_model::intention::DefaultPolicy;
 use weft_state::StateView;
 
@@ -23,7 +23,7 @@ pub(crate) fn same_callers(
 ) -> Result<(), String> {
     let declared = Router::new(before).declared().into_iter().filter(|call| call.to == called);
     let declared = declared.map(|call| call.from).collect();
-    let grants = before.config_entries(Kind::Grant).iter().map(|entry| entry.value.name().to_owned()).collect();
+    let grants = super::grants::names(before, |_| true);
     // The services must agree now, and after the end of all grants.
     BTreeSet::from([BTreeSet::new(), grants]).iter().try_for_each(|ignored| {
         let was = Destination::of(before, default, old, Basis::Registrations, ignored);

@@ -16,7 +16,7 @@ impl Txn {
                 .events
                 .iter_mut()
                 .filter(|event| event.revision == 0)
-                .for_each(|event| event.revision = self.index);
+                .for_each(|event| (event.at, event.revision) = (self.at, self.index));
         } else if let Some(stored) = StateView::untracked(&self.state).document(&canary.name)
             && canary.continues(stored)
         {
@@ -31,11 +31,11 @@ impl Txn {
             return;
         }
         let view = StateView::untracked(&self.state);
-        let is_dropped = view.document::<Canary>(name).is_none_or(|canary| canary.progress.is_none());
-        let former = StateView::untracked(before).document::<Canary>(name);
-        let Some(former) = former.filter(|former| is_dropped && former.phase().is_active()) else { return };
-        let Some(mut routing) = former.progress.as_ref().and_then(|progress| progress.routing.clone()) else { return };
-        let own = view.document(name).filter(|splitter| routing.has_written(splitter));
+        let Some(former) = StateView::untracked(before).document::<Canary>(name) else { return };
+        let started = view.document::<Canary>(name).and_then(|canary| Some(canary.progress.as_ref()?.started));
+        let dropped = former.progress.as_ref().filter(|it| it.phase.is_active() && Some(it.started) != started);
+        let Some((progress, mut routing)) = dropped.and_then(|it| Some((it, it.routing.clone()?))) else { return };
+        let own = view.document(name).filter(|splitter| routing.has_written(splitter) && !progress.old_is_down);
         let splitter = own.and_then(|own| routing.split(name, Some(own), Phase::RolledBack, None));
         match routing.route(former, view.document(name), None) {
             Some(router) => self.put_config(router.into()),

@@ -94,9 +94,9 @@ impl State {
     /// A former entry as it can be written. An inline certificate gets its private key from the current entry; `None`
     /// if that has another key.
     fn with_key(&self, former: &ConfigEntry) -> Option<ConfigEntry> {
-        // The former progress of a canary would let the leader repeat the step that is rolled back.
-        if let Some(canary) = former.document::<Canary>() {
-            return Some(canary.settings().into());
+        if let Some(mut canary) = former.document::<Canary>().cloned() {
+            canary.progress.iter_mut().for_each(|progress| progress.pause_for_rollback());
+            return Some(canary.into());
         }
         let Some(certificate) = former.document::<InlineCertificate>() else { return Some(former.clone()) };
         let current: &InlineCertificate =

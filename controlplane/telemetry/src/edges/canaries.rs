@@ -154,7 +154,14 @@ mod tests {
 
     fn question(is_enforced: bool) -> StepQuestion {
         let versions = ["v1", "v2"].map(|subset| Version { service: "api".into(), subset: Some(subset.to_owned()) });
-        StepQuestion { canary: "api".into(), since: at(0), versions, follows_step: false, is_enforced }
+        StepQuestion {
+            canary: "api".into(),
+            since: at(0),
+            versions,
+            follows_step: false,
+            is_enforced,
+            max_wait: Duration::ZERO,
+        }
     }
 
     /// Reports requests to the new version in the five seconds before `second`.

@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use super::shared::{validate_name, validate_no_controls, validate_percent};
 use super::{Entry, RouteHeader, Split};
-use crate::GoDuration;
 use crate::catalog::Meta;
 use crate::faults::Faults;
 use crate::feature::CANARIES;
+use crate::{GoDuration, ServiceName};
 
 pub use progress::{Event, Phase, Progress, Status, Step, Summary};
 pub use routing::{Routing, Version};
@@ -139,6 +139,13 @@ impl Canary {
         format!("{}: {}; {}: {}", self.to, new.text(self.percentile()), self.from, old.text(self.percentile()))
     }
 
+    /// The services that `From` and `To` name unless they are subsets.
+    #[must_use]
+    pub fn possible_services(&self) -> [ServiceName; 2] {
+        let own = ServiceName::from(self.name.as_str());
+        [&self.from, &self.to].map(|name| ServiceName::new(own.namespace(), name))
+    }
+
     /// The canary as its author has written it.
     #[must_use]
     pub fn settings(&self) -> Self {
@@ -225,8 +232,8 @@ impl Entry for Canary {
             if text.len() > TEXT_BYTES_MAX {
                 faults.add(field, format!("is too long (limit: {TEXT_BYTES_MAX} bytes, has {})", text.len()));
             }
-            if field != "Release" && (text.is_empty() || text.contains('*')) {
-                faults.add(field, "must be the name of a subset or of a service");
+            if field != "Release" && (text.is_empty() || text.contains(['*', '/'])) {
+                faults.add(field, "must be the name of a subset, or of a service in the same namespace");
             }
         }
         if self.from == self.to && !self.to.is_empty() {

@@ -22,6 +22,8 @@ pub struct Progress {
     pub follows_step: bool,
     /// `None` before the first step.
     pub routing: Option<Routing>,
+    /// Whether the old version lacked healthy instances at the last change, so that a rollback would fail calls.
+    pub old_is_down: bool,
     /// The calls to the old version in the last step in which it had enough for a comparison.
     pub reference: Sample,
     /// The last changes, oldest first.
@@ -55,8 +57,8 @@ pub enum Step {
 /// A change of a canary's progress.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Event {
+    /// The time and the log index of the change. Apply fills both in if the index is 0.
     pub at: Timestamp,
-    /// The log index of the change. Apply fills it in.
     pub revision: u64,
     pub status: Status,
     /// The calls to the old and the new version that have led to the change.
@@ -88,6 +90,16 @@ pub struct Summary {
 }
 
 impl Progress {
+    /// Prepares a former progress for the rollback of a revision. The leader must judge its weights, but not repeat the
+    /// step that a person has undone.
+    pub fn pause_for_rollback(&mut self) {
+        if self.phase.is_active() {
+            self.phase = Phase::Paused;
+            let status = Status { phase: self.phase, reason: "a revision was rolled back".to_owned(), ..self.status() };
+            self.events.push(Event { at: self.since, revision: 0, status, figures: None });
+        }
+    }
+
     #[must_use]
     pub fn status(&self) -> Status {
         self.events.last().map(|event| event.status.clone()).unwrap_or_default()

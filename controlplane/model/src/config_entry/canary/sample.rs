@@ -44,7 +44,7 @@ impl Sample {
         let mut wanted = share * self.finished();
         self.ranges().find_map(|(count, low, high)| {
             wanted -= count;
-            (count > 0.0 && wanted <= 0.0).then(|| high + (high - low) * wanted / count)
+            (wanted <= 0.0).then(|| high + (high - low) * wanted / count)
         })
     }
 
@@ -54,14 +54,19 @@ impl Sample {
         self.ranges().map(|(count, low, high)| count * ((high - millis) / (high - low)).clamp(0.0, 1.0)).sum()
     }
 
-    /// The count of each bucket, and the part of the bucket over which its times are taken to be spread. The parts are
-    /// narrowed until they give the reported sum: requests of 101 ms would otherwise seem to take up to 250 ms.
+    /// The count of each bucket, and the part of the bucket over which its times are taken to be spread. The reported sum
+    /// limits the mean of a bucket, whatever the times in the other ones are: requests of 101 ms would otherwise seem to take
+    /// up to 250 ms.
     fn ranges(&self) -> impl Iterator<Item = (f64, f64, f64)> {
         let sums = |(least, most), (count, low, high)| (least + count * low, most + count * high);
         let (least, most): (f64, f64) = self.whole_ranges().fold((0.0, 0.0), sums);
-        let middle = ((self.sum_us as f64 / 1000.0 - least) / (most - least).max(1.0)).clamp(0.01, 0.99);
-        let (start, end) = ((2.0 * middle - 1.0).max(0.0), (2.0 * middle).min(1.0));
-        self.whole_ranges().map(move |(count, low, high)| (count, low + start * (high - low), low + end * (high - low)))
+        let sum = self.sum_us as f64 / 1000.0;
+        self.whole_ranges().filter(|(count, ..)| *count > 0.0).map(move |(count, low, high)| {
+            let [above, below] = [sum - least, most - sum].map(|room| (room / count / (high - low)).clamp(0.01, 1.0));
+            let mean = above.midpoint(1.0 - below);
+            let [start, end] = [2.0 * mean - 1.0, 2.0 * mean].map(|part| low + part.clamp(0.0, 1.0) * (high - low));
+            (count, start, end)
+        })
     }
 
     fn whole_ranges(&self) -> impl Iterator<Item = (f64, f64, f64)> {
