@@ -31,6 +31,8 @@ struct Step {
     asked: Timestamp,
     /// Reports that begin earlier may have calls from before the canary.
     judged_from: Timestamp,
+    /// Whether the new version has had no calls before the step, so that those of any report belong to the step.
+    was_idle: bool,
     enforced_at: Option<Timestamp>,
     /// `recent` has only the current period.
     windows: Windows,
@@ -61,6 +63,7 @@ impl Steps {
                 versions: question.versions.clone(),
                 asked: now,
                 judged_from: if was_called { now } else { Timestamp::default() },
+                was_idle: !question.follows_step && !was_called,
                 enforced_at: None,
                 windows: Windows::default(),
                 period_start: now,
@@ -122,6 +125,8 @@ impl Step {
         if self.enforced_at.is_some_and(|at| start >= at) {
             self.windows.enforced += samples;
             covered += interval;
+        } else if self.enforced_at.is_some() && self.was_idle {
+            self.windows.enforced += samples;
         }
         if former.is_some() || self.reporters.len() < REPORTERS_MAX {
             let ProxyId { node, id } = proxy.clone();
@@ -173,8 +178,8 @@ mod tests {
     }
 
     #[test]
-    fn a_step_counts_only_reports_that_begin_after_its_enforcement() {
-        for (last_call, all) in [(None, 111), (Some(at(0)), 110)] {
+    fn a_step_counts_from_its_enforcement_and_no_calls_from_before_its_beginning() {
+        for (last_call, wanted) in [(None, (111, 110)), (Some(at(0)), (110, 100))] {
             let mut steps = Steps::default();
             steps.answer(&question(false), |_| last_call, at(0)).unwrap();
             report(&mut steps, "web", 1, 3);
@@ -184,7 +189,7 @@ mod tests {
             report(&mut steps, "denied", 1000, 13);
             report(&mut steps, "idle", 0, 13);
             let StepCounts { windows, reporters, .. } = steps.answer(&question(false), |_| None, at(15)).unwrap();
-            assert_eq!((windows.all.new.responses, windows.enforced.new.responses), (all, 100));
+            assert_eq!((windows.all.new.responses, windows.enforced.new.responses), wanted);
             let times: Vec<_> = reporters.iter().map(|one| (one.covered.as_secs(), one.silence.as_secs())).collect();
             assert_eq!(times, [(5, 2)]);
         }
