@@ -76,7 +76,7 @@ fn split(title: &str, text: &str) -> Result<Vec<Document>, Failure> {
             // The warnings about the text are those of the first document.
             let warnings =
                 all.iter().enumerate().flat_map(|(at, one)| hcl::warnings(if at == 0 { text } else { "" }, one));
-            warnings.for_each(|warning| eprintln!("Warning: {title}: {warning}"));
+            warnings.chain(unclear_beginnings(text, all)).for_each(|warning| eprintln!("Warning: {title}: {warning}"));
         })
     };
     let has_kind = |all: &Vec<hcl::Document>| all.iter().any(|one| field(&one.value, "Kind").is_some());
@@ -90,14 +90,34 @@ fn split(title: &str, text: &str) -> Result<Vec<Document>, Failure> {
     } else {
         as_hcl().or_else(|error| if text.lines().any(is_yaml_line) { as_yaml() } else { Err(error) })
     };
-    let all = parsed.map_err(with_hint).context(format!("failed to parse {title}"))?;
+    let all = parsed.map_err(|error| with_hint(error, text)).context(format!("failed to parse {title}"))?;
     Ok(all.into_iter().map(|one| Document { title: title.to_owned(), value: one.value, places: one.places }).collect())
 }
 
-fn with_hint(mut error: hcl::HclError) -> hcl::HclError {
+/// Warnings about entries that begin inside a paragraph, whose first keys then belong to the entry before.
+fn unclear_beginnings(text: &str, documents: &[hcl::Document]) -> Vec<String> {
+    let lines: Vec<_> = text.lines().map(str::trim).collect();
+    let is_break = |line: &&str| line.is_empty() || line.starts_with(['#', '/', '-']);
+    let follows_break = |line: usize| line.checked_sub(2).and_then(|before| lines.get(before)).is_some_and(is_break);
+    let warning = |(one, next): (&hcl::Document, &hcl::Document)| {
+        let at = next.places.at;
+        let begins_inside = !follows_break(at.line) && next.places.fields.values().any(|key| key.at == at);
+        let has_paragraphs =
+            one.places.fields.values().any(|key| key.at.line > one.places.at.line && follows_break(key.at.line));
+        (begins_inside && has_paragraphs)
+            .then(|| format!("{at}: a new entry begins here, without the keys above it: put an empty line before it"))
+    };
+    documents.iter().zip(documents.iter().skip(1)).filter_map(warning).collect()
+}
+
+fn with_hint(mut error: hcl::HclError, text: &str) -> hcl::HclError {
     let is_opener = ["\"kind\" is set twice", "\"name\" is set twice"].contains(&error.message.to_lowercase().as_str());
     if is_opener && error.place.column == 1 {
         error.message.push_str("; of several entries in a file, each must begin with its Kind");
+    } else if text.trim_start().starts_with("```") {
+        "remove the Markdown code fence (```) around the text".clone_into(&mut error.message);
+    } else if let Some(at) = text.lines().take(error.place.line).position(|line| line.contains('\u{a0}')) {
+        error.message = format!("{}; line {} has a no-break space", error.message, at + 1);
     }
     error
 }
@@ -177,6 +197,7 @@ mod tests {
             ("x.yaml", "apiVersion: v1\nkind: Service", "kubectl apply"),
             ("x.hcl", "Kind = \"a\"\nName = \"a\"\nName = \"b\"\nKind = \"a\"", "each must begin with its Kind"),
             ("x.yaml", "Kind: a\nKind: b", "line 2, column 1: \"Kind\" is set twice; a line ---"),
+            ("x.yaml", "Kind:\u{a0}a\nName: b", "line 1 has a no-break space"),
             ("x.yaml", "Kind: a\nName: !env x", "the tag !env"),
             ("x.yaml", &format!("Kind: &a0 a\n{doubled}"), "aliases expand to more than"),
             ("x.yaml", &format!("Kind: {}{}", "[".repeat(99), "]".repeat(99)), "nested too deeply"),
@@ -184,6 +205,13 @@ mod tests {
             let fault = values(title, text).unwrap_err();
             assert!(fault.contains(wanted), "{fault}");
         }
+    }
+
+    #[test]
+    fn a_key_above_the_kind_of_its_entry_gets_a_warning() {
+        let count = |text: &str| unclear_beginnings(text, &hcl::parse_all(text, &["Kind"]).unwrap()).len();
+        let texts = ["Kind = 1\n\nA = 2\nKind = 2", "Kind = 1\n\nA = 1\n\nKind = 2", "Kind = 1\nA = 1\nKind = 2"];
+        assert_eq!(texts.map(count), [1, 0, 0]);
     }
 
     #[test]

@@ -42,12 +42,14 @@ impl Document {
         Ok(Self { title: title.to_owned(), value, places })
     }
 
-    /// The file, and the line on which the document begins unless that is the first.
+    /// The line on which the document begins.
+    pub(crate) fn line(&self) -> usize {
+        self.places.at.line
+    }
+
+    /// The file, and the document's line unless that is the first.
     pub(crate) fn place(&self) -> String {
-        match self.places.at.line {
-            0 | 1 => self.title.clone(),
-            line => format!("{}:{line}", self.title),
-        }
+        if self.line() > 1 { format!("{}:{}", self.title, self.line()) } else { self.title.clone() }
     }
 
     /// The error for an invalid document: all faults, each with its line and column.

@@ -111,7 +111,9 @@ pub(crate) fn validate<'a>(
                     }
                     entries.insert(object, document.value);
                 }
-                Err(found) if has_several => fault(format!("{} (in the entry at {place})", document.refuse(&found))),
+                Err(found) if has_several => {
+                    fault(format!("{} (in the entry from line {})", document.refuse(&found), document.line()))
+                }
                 Err(found) => fault(document.refuse(&found).message),
             }
         }

@@ -35,3 +35,4 @@
 - { Kind: exported-services, Name: default, Services: [{ Name: api, Namespace: shop, Consumers: [{ Peer: east }] }] }
 - { Kind: jwt-provider, Name: users, Issuer: users, JSONWebKeySet: { Local: { Filename: /etc/keys.json } } }
 - { Kind: invariant, Name: vault, Never: [{ From: web, To: vault }] }
+- { Kind: canary, Name: cart, From: cart-v1, To: cart-v2, Steps: [20, 100], MaxErrorRate: 0 }

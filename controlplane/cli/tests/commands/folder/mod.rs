@@ -13,6 +13,8 @@ use weft_testkit::{Agent, binary, seeded};
 const ACL: &str =
     r#"acl { enabled = true default_policy = "deny" tokens { initial_management = "root" default = "root" } }"#;
 
+const REVEAL: &str = "http_config { reveal_certificate_keys = true }";
+
 /// An agent, and a working directory for commands.
 struct Site {
     agent: Agent,
@@ -190,7 +192,7 @@ fn certificate() -> Value {
 
 impl Site {
     async fn start() -> Self {
-        Self { agent: Agent::standalone(&["--hcl", ACL]).await, home: tempfile::tempdir().unwrap() }
+        Self { agent: Agent::standalone(&["--hcl", ACL, "--hcl", REVEAL]).await, home: tempfile::tempdir().unwrap() }
     }
 
     fn save(&self, name: &str, content: &impl ToString) {

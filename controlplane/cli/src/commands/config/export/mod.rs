@@ -210,7 +210,7 @@ impl Export {
                 *key = HIDDEN_KEY.into();
                 notice("private keys are written as \"hidden\", with which apply keeps the stored key");
             } else if *key == HIDDEN_KEY {
-                return Err("the agent does not reveal its private key to this token".to_owned());
+                return Err("the servers hide its private key: see http_config.reveal_certificate_keys".to_owned());
             }
         }
         if files::object(&document).is_err() {
