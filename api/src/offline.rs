@@ -1,8 +1,9 @@
 //! Plans, lint and proofs without a cluster: the functions of the handlers, on a state that has only policy.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use serde_json::Value;
 use weft_mesh::lint::{Finding, OtherCatalogs};
 use weft_mesh::{Mesh, Scope, restrictions};
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, KINDS};
@@ -15,6 +16,7 @@ use crate::error::ApiError;
 use crate::query::Query;
 use crate::v1::lint::Linter;
 use crate::v1::{api_gateway, config_entry, plan, prove};
+use crate::wire::config_entry::entry_value;
 use crate::wire::plan::Plan;
 use crate::wire::prove::ProofsRow;
 use crate::wire::txn::ConfigRequest;
@@ -65,11 +67,15 @@ impl Offline {
         Ok(Self { state: Arc::new(self.after(requests)?), has_base: true, ..self })
     }
 
-    /// The stored config entries, each with its modify index.
+    /// The stored config entries as the API returns them, by `kind/name`.
     #[must_use]
-    pub fn entries(&self) -> Vec<(Arc<ConfigEntry>, u64)> {
+    pub fn entries(&self) -> BTreeMap<String, Value> {
         let view = StateView::untracked(&self.state);
-        KINDS.iter().flat_map(|row| view.config_entries(row.kind)).map(|one| (one.value, one.modify_index)).collect()
+        let all = KINDS.iter().flat_map(|row| view.config_entries(row.kind));
+        all.map(|one| {
+            (format!("{}/{}", one.value.kind().as_str(), one.value.name()), entry_value(&one).unwrap_or_default())
+        })
+        .collect()
     }
 
     /// The answer to a dry run, without proxies and authors.

@@ -120,8 +120,8 @@ pub struct SourceRow<'a> {
     audit: bool,
     #[serde(skip_deserializing)]
     precedence: u8,
-    #[serde(rename = "LegacyID", skip_serializing_if = "Option::is_none", skip_deserializing)]
-    legacy_id: Option<&'a str>,
+    #[serde(rename = "LegacyID", skip_serializing_if = "Option::is_none")]
+    pub legacy_id: Option<Cow<'a, str>>,
     #[serde(rename = "Type", skip_deserializing)]
     source_type: &'a str,
     #[serde(skip_serializing_if = "str::is_empty", skip_deserializing)]
@@ -144,7 +144,7 @@ impl<'a> From<&'a Source> for SourceRow<'a> {
             permissions: &source.permissions,
             audit: source.audit,
             precedence: source.precedence,
-            legacy_id: legacy.map(|legacy| legacy.id.as_str()),
+            legacy_id: legacy.map(|legacy| legacy.id.as_str().into()),
             source_type: &source.source_type,
             description: &source.description,
             legacy_meta: legacy.map(|legacy| &legacy.meta).filter(|meta| !meta.is_empty()),

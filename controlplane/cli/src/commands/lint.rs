@@ -148,9 +148,8 @@ fn invalid(file: &str, fault: &str) -> Value {
 /// The finding for an entry that `apply` would refuse; without `object`, for all entries together.
 fn refused(object: &str, why: &str) -> Value {
     let (kind, name) = if object.is_empty() { ("file", "*") } else { kind_and_name(object) };
-    let mut finding = json!(Code::Refused.about("", name, format!("a write would be refused: {why}")));
-    finding["Kind"] = kind.into();
-    finding
+    let found = Code::Refused.about("", name, format!("a write would be refused: {why}"));
+    json!(weft_mesh::lint::Finding::<&str> { kind, ..found })
 }
 
 fn lines(Finding { severity, kind, name, code, message, fix }: &Finding) -> String {

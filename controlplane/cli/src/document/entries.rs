@@ -44,8 +44,8 @@ pub(crate) fn foreign(path: &str, text: &str) -> Option<&'static str> {
     };
     let may_be_entry = |value: &Value| {
         let is_like_kind = |(key, value): (&String, &Value)| {
-            spelling_hint(key, ["kind"].into_iter()).is_some()
-                && value.as_str().is_some_and(|kind| spelling_hint(kind, kinds()).is_some())
+            spelling_hint(&key.to_lowercase(), ["kind"].into_iter()).is_some()
+                && value.as_str().is_some_and(|kind| spelling_hint(&kind.to_lowercase(), kinds()).is_some())
         };
         value.as_object().into_iter().flatten().any(is_like_kind)
             || (field(value, "Name").is_some() && ENTRY_KEYS.iter().any(|key| field(value, key).is_some()))

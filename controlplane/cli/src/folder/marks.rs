@@ -34,11 +34,11 @@ impl MarkFlags {
         self.mark.as_deref().filter(|_| self.prune)
     }
 
-    /// Gives a document without a mark that of the `stored` entry. Returns the mark if it has done so.
-    pub(crate) fn keep<'a>(&self, stored: &'a Value, document: &mut Value) -> Option<&'a str> {
-        let mark = of_stored(stored).filter(|_| !self.take_over && of(document).is_none())?;
-        set(document, mark);
-        Some(mark)
+    /// Gives a document without a mark that of the `stored` entry. Returns whether it has done so.
+    pub(crate) fn keep(&self, stored: &Value, document: &mut Value) -> bool {
+        let Some(mark) = of_stored(stored).filter(|_| !self.take_over && of(document).is_none()) else { return false };
+        set(document, &mark);
+        true
     }
 
     /// Why a document may not replace the `stored` entry.
@@ -49,8 +49,8 @@ impl MarkFlags {
 }
 
 /// The mark of an entry as the API returns it.
-pub(crate) fn of_stored(entry: &Value) -> Option<&str> {
-    entry["Meta"][MARK].as_str()
+pub(crate) fn of_stored(entry: &Value) -> Option<String> {
+    super::stored::meta(entry, MARK)
 }
 
 /// The mark in a document as its author has spelt it.

@@ -43,7 +43,7 @@ impl Write {
         }
         let stored = target.stored(&steps, |_| true).await?;
         let missing = stored.entries.iter().filter(|(object, entry)| {
-            let is_owned = mark.is_none() || marks::of_stored(entry) == mark;
+            let is_owned = mark.is_none() || marks::of_stored(entry).as_deref() == mark;
             is_owned && !entries.contains_key(*object) && is_chosen(&target.client, object)
         });
         let deletions: Vec<_> = missing.map(|(object, entry)| deletion(object, entry)).collect();
@@ -65,8 +65,8 @@ impl Write {
     }
 }
 
-fn deletion(object: &str, stored: &Value) -> Step {
-    let ((kind, name), index) = (kind_and_name(object), stored["ModifyIndex"].as_u64().unwrap_or_default());
+fn deletion(object: &str, entry: &Value) -> Step {
+    let ((kind, name), index) = (kind_and_name(object), stored::row(entry).modify_index);
     let config = ConfigRequest { verb: "delete-cas".to_owned(), index, entry: json!({ "Kind": kind, "Name": name }) };
     Step { object: object.to_owned(), config }
 }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Map, Value};
+use serde_json::Value;
+use weft_api::wire::config_entry::{EntryRow, Intentions};
 use weft_model::config_entry::{ConfigEntry, KINDS};
 
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, parse_value};
 use crate::failure::{Context, Failure};
 
 /// The stored entries as the API returns them, by `kind/name`.
@@ -30,7 +31,8 @@ impl Stored {
             stored.is_partial |= answer.is_filtered();
             for entry in answer.read::<Vec<Value>>().context(&doing)? {
                 // The `mesh` entry has no field `Name`.
-                stored.entries.insert(format!("{kind}/{}", entry["Name"].as_str().unwrap_or(kind)), entry);
+                let name = row(&entry).document.name;
+                stored.entries.insert(format!("{kind}/{}", name.as_deref().unwrap_or(kind)), entry);
             }
         }
         Ok(stored)
@@ -38,20 +40,25 @@ impl Stored {
 
     /// Whether a write of this document would certainly change nothing.
     pub(super) fn has(&self, object: &str, document: &Value) -> bool {
-        let content = |document: &Value| {
-            let sources = document["Sources"].as_array().into_iter().flatten();
-            let ids: Vec<_> = sources.filter_map(|source| source.get("LegacyID").cloned()).collect();
-            Some((ConfigEntry::decode(document.clone()).ok()?, ids))
-        };
+        let content = |document: &Value| Some((ConfigEntry::decode(document.clone()).ok()?, intention_ids(document)));
         self.entries.get(object).and_then(content).is_some_and(|stored| Some(stored) == content(document))
     }
 }
 
-/// The document of an entry, with `Kind` as its first key.
-pub(crate) fn document(entry: &ConfigEntry) -> Value {
-    let mut document = Map::from_iter([("Kind".to_owned(), entry.kind().as_str().into())]);
-    if let Ok(Value::Object(fields)) = entry.serialize_document(serde_json::value::Serializer) {
-        document.extend(fields);
-    }
-    document.into()
+/// The fields that all entries of the API have.
+pub(super) fn row(entry: &Value) -> EntryRow<'static> {
+    parse_value(entry).unwrap_or_default()
+}
+
+/// A value in the `Meta` of an entry of the API.
+pub(crate) fn meta(entry: &Value, key: &str) -> Option<String> {
+    row(entry).document.meta?.get(key).cloned()
+}
+
+/// The IDs of the intentions in an entry of the API, by the peer and the name of their source.
+pub(crate) fn intention_ids(entry: &Value) -> BTreeMap<(String, String), String> {
+    let sources = parse_value::<Intentions<'_>>(entry).unwrap_or_default().sources.into_iter();
+    sources
+        .filter_map(|one| Some(((one.peer.to_string(), one.name.to_string()), one.legacy_id?.into_owned())))
+        .collect()
 }

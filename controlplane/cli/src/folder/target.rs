@@ -1,7 +1,5 @@
 //! What files are checked against: a cluster, or without one a state in this process.
 
-use std::sync::Arc;
-
 use http::StatusCode;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -12,12 +10,11 @@ use weft_api::policy_document::DEFAULT_POLICY;
 use weft_api::wire::plan::Plan;
 use weft_api::wire::prove::ProofsRow;
 use weft_api::wire::txn::{CONFIG_OPS_MAX, ConfigRequest};
-use weft_model::config_entry::ConfigEntry;
 use weft_model::intention::DefaultPolicy;
 
 use super::files::{self, Entries, Purpose};
 use super::marks::{self, MarkFlags};
-use super::stored::{self, Stored};
+use super::stored::Stored;
 use crate::client::{Client, ClientError, HttpFlags, Json};
 use crate::commands::apply::transaction::{self, Step};
 use crate::env::Env;
@@ -111,12 +108,7 @@ impl Target {
             let client = if steps.iter().all(is_within) { client } else { client.without_namespace() };
             return Stored::read(&client, is_wanted).await;
         };
-        let row = |(entry, index): (Arc<ConfigEntry>, u64)| {
-            let mut document = stored::document(&entry);
-            document["ModifyIndex"] = index.into();
-            (format!("{}/{}", entry.kind().as_str(), entry.name()), document)
-        };
-        Ok(Stored { entries: offline.entries().into_iter().map(row).collect(), is_partial: false })
+        Ok(Stored { entries: offline.entries(), is_partial: false })
     }
 
     /// The plan of the steps. `pruned` is the mark of `--prune`.

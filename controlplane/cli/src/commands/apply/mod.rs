@@ -17,7 +17,7 @@ use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::folder::marks::{self, MarkFlags};
 use crate::folder::target::{OfflineFlags, Target};
-use crate::folder::{Write, files, is_chosen};
+use crate::folder::{Write, files, is_chosen, stored};
 use crate::labels;
 use crate::output::{self, Format, FormatFlag, printable};
 use crate::view::FOUND_FAULT;
@@ -178,7 +178,7 @@ impl Apply {
         let keep = |PlannedChange { change, .. }: &PlannedChange| {
             let (object, before) = (changes::object(&change.subject), change.before.as_ref()?);
             let step = steps.iter_mut().find(|step| step.object == object && change.after.is_some())?;
-            self.marks.keep(before, &mut step.config.entry).map(|_| object)
+            self.marks.keep(before, &mut step.config.entry).then_some(object)
         };
         plan.changes.iter().filter_map(keep).collect()
     }
@@ -190,13 +190,13 @@ impl Apply {
             let (Some(before), Some(after)) = (&change.before, &change.after) else { continue };
             let object = changes::object(&change.subject);
             let warn = |text: String| eprintln!("Warning: {}", printable(&format!("{object} {text}")));
-            if let Some(cluster) = before["Meta"].get(KUBERNETES_OWNER) {
-                warn(format!("comes from a resource in the Kubernetes cluster {cluster}: change it there"));
+            if let Some(cluster) = stored::meta(before, KUBERNETES_OWNER) {
+                warn(format!("comes from a resource in the Kubernetes cluster {cluster:?}: change it there"));
             }
             let Some(was) = marks::of_stored(before) else { continue };
             if let Some(why) = self.marks.refusal(before, after) {
                 taken.push(format!("{object}: {why}"));
-            } else if marks::of_stored(after) != Some(was) {
+            } else if marks::of_stored(after).as_ref() != Some(&was) {
                 warn(format!("loses the mark {was:?}, so --prune with that mark will not delete it"));
             } else if kept.contains(&object) {
                 warn(format!("keeps the mark {was:?}, so the next apply with that mark overwrites it"));

@@ -4,43 +4,64 @@ use std::collections::BTreeSet;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use weft_api::wire::config_entry::HIDDEN_KEY;
-use weft_model::config_entry::{ConfigEntry, Kind};
+use weft_model::config_entry::{ConfigEntry, InlineCertificate, JwtProvider};
 use weft_model::decode::DecodeError;
 
+use crate::document::{field, text};
 use crate::folder::stored;
 
-/// The document whose write leaves a stored entry as it is.
+/// The document whose write leaves an entry of the API as it is.
 pub(crate) fn shortest(row: &Value) -> Result<Value, DecodeError> {
-    let entry = ConfigEntry::decode(row.clone())?;
-    let (mut document, mut tried) = (stored::document(&entry), BTreeSet::new());
+    ConfigEntry::decode(row.clone()).map(|entry| of_entry(&entry, row))
+}
+
+/// Like [`shortest`], for the `entry` that was decoded from `row`.
+pub(super) fn of_entry(entry: &ConfigEntry, row: &Value) -> Value {
+    let (mut document, mut tried) = (complete(entry), BTreeSet::new());
     // Only the decoder knows which empty values have a meaning. A field is tried in all items of a list at once.
     while let Some(path) = next_default(&document, &[], &tried) {
         let mut shorter = document.clone();
         remove(&mut shorter, &path);
-        if ConfigEntry::decode(shorter.clone()).is_ok_and(|decoded| decoded == entry) {
+        if ConfigEntry::decode(shorter.clone()).is_ok_and(|decoded| decoded == *entry) {
             document = shorter;
         } else {
             tried.insert(path);
         }
     }
     // With its ID, an intention keeps its times and its metadata.
-    for source in document.get_mut("Sources").and_then(Value::as_array_mut).into_iter().flatten() {
-        let is_same = |old: &&Value| old["Name"] == source["Name"] && old["Peer"] == source["Peer"];
-        if let Some(id) = row["Sources"].as_array().and_then(|all| all.iter().find(is_same)?.get("LegacyID")) {
-            source["LegacyID"] = id.clone();
-        }
+    let ids = stored::intention_ids(row);
+    let with_id = |source: &Value| {
+        let [peer, name] = ["Peer", "Name"].map(|key| text(source, key).unwrap_or_default().to_owned());
+        let mut fields = source.as_object().cloned().unwrap_or_default();
+        fields.extend(ids.get(&(peer, name)).map(|id| ("LegacyID".to_owned(), json!(id))));
+        Value::Object(fields)
+    };
+    let sources: Option<Value> =
+        field(&document, "Sources").and_then(Value::as_array).map(|all| all.iter().map(with_id).collect());
+    if let (Some(sources), Some(fields)) = (sources, document.as_object_mut()) {
+        fields.insert("Sources".to_owned(), sources);
     }
-    Ok(document)
+    document
 }
 
-/// Whether a document has a private key, or a key set with a shared or private key.
-pub(super) fn has_secret(document: &Value) -> bool {
-    let keys = document["JSONWebKeySet"]["Local"]["JWKS"].as_str().and_then(|text| STANDARD.decode(text).ok());
+/// Whether an entry has a private key, or a key set with a shared or private key.
+pub(super) fn has_secret(entry: &ConfigEntry) -> bool {
+    let local = entry.document::<JwtProvider>().and_then(|provider| provider.key_set.as_ref()?.local.as_ref());
+    let keys = local.and_then(|local| STANDARD.decode(&local.jwks).ok());
     let keys: Value = keys.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
-    (document["Kind"] == Kind::InlineCertificate.as_str() && document["PrivateKey"] != HIDDEN_KEY)
+    entry.document::<InlineCertificate>().is_some_and(|certificate| certificate.private_key.reveal() != HIDDEN_KEY)
         || keys["keys"].as_array().into_iter().flatten().any(|key| key.get("k").or(key.get("d")).is_some())
+}
+
+/// The document of an entry, with `Kind` as its first key.
+fn complete(entry: &ConfigEntry) -> Value {
+    let mut document = Map::from_iter([("Kind".to_owned(), entry.kind().as_str().into())]);
+    if let Ok(Value::Object(fields)) = entry.serialize_document(serde_json::value::Serializer) {
+        document.extend(fields);
+    }
+    document.into()
 }
 
 fn may_be_default(name: &str, value: &Value) -> bool {

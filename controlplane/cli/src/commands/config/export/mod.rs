@@ -14,7 +14,8 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use weft_api::policy_document::DEFAULT_POLICY;
 use weft_api::wire::config_entry::HIDDEN_KEY;
-use weft_model::config_entry::{KINDS, Kind};
+use weft_api::wire::intention::DefaultPolicyDocument;
+use weft_model::config_entry::{ConfigEntry, InlineCertificate, KINDS, Kind};
 use weft_model::txn::KUBERNETES_OWNER;
 
 use crate::client::{Client, ClientError, HttpFlags};
@@ -23,7 +24,7 @@ use crate::document::render::Syntax;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure, plain_io};
 use crate::folder::files::{self, Purpose};
-use crate::folder::stored::Stored;
+use crate::folder::stored::{self, Stored};
 use crate::folder::{is_chosen, kind_and_name, marks};
 use crate::output::{self, joined, printable};
 
@@ -189,34 +190,32 @@ impl Export {
         row: &Value,
         notice: &mut dyn FnMut(&'static str),
     ) -> Result<Option<Content>, String> {
-        if self.mark.is_some() && marks::of_stored(row) != self.mark.as_deref() {
+        if self.mark.is_some() && marks::of_stored(row) != self.mark {
             return Ok(None);
         }
-        if row["Kind"] == Kind::Grant.as_str() {
+        if kind_and_name(object).0 == Kind::Grant.as_str() {
             notice("temporary access is left out");
             return Ok(None);
         }
-        if row["Meta"].get(KUBERNETES_OWNER).is_some() && !self.include.contains(&Extra::Kubernetes) {
+        if stored::meta(row, KUBERNETES_OWNER).is_some() && !self.include.contains(&Extra::Kubernetes) {
             notice("the entries of the Kubernetes controller are left out without --include kubernetes");
             return Ok(None);
         }
-        let mut document = match object {
-            DEFAULT_POLICY => row.clone(),
-            _ => document::shortest(row)
-                .map_err(|error| format!("the server may be newer than this command: {error}"))?,
-        };
-        if let Some(key) = document.get_mut("PrivateKey").filter(|_| row["Kind"] == Kind::InlineCertificate.as_str()) {
+        let entry = (object != DEFAULT_POLICY).then(|| ConfigEntry::decode(row.clone())).transpose();
+        let mut entry = entry.map_err(|error| format!("the server may be newer than this command: {error}"))?;
+        if let Some(certificate) = entry.as_ref().and_then(ConfigEntry::document::<InlineCertificate>).cloned() {
             if !self.include.contains(&Extra::PrivateKeys) {
-                *key = HIDDEN_KEY.into();
+                entry = Some(InlineCertificate { private_key: HIDDEN_KEY.into(), ..certificate }.into());
                 notice("private keys are written as \"hidden\", with which apply keeps the stored key");
-            } else if *key == HIDDEN_KEY {
+            } else if certificate.private_key.reveal() == HIDDEN_KEY {
                 return Err("the servers hide its private key: see http_config.reveal_certificate_keys".to_owned());
             }
         }
+        let document = entry.as_ref().map_or_else(|| row.clone(), |entry| document::of_entry(entry, row));
         if files::object(&document).is_err() {
             notice("these entries are not valid in this version, and apply refuses them until they are corrected");
         }
-        let (text, has_secret) = (self.format.render(&document), document::has_secret(&document));
+        let (text, has_secret) = (self.format.render(&document), entry.as_ref().is_some_and(document::has_secret));
         if has_secret {
             notice("the files of these entries contain secret keys, and do not belong in git");
         }
@@ -237,11 +236,11 @@ impl Export {
 
 /// The document of the default intention policy; `None` if the token may not read it.
 async fn default_policy(client: &Client) -> Result<Option<Value>, Failure> {
-    match client.get("/v1/weft/operator/default-policy").fetch().await {
+    match client.get("/v1/weft/operator/default-policy").read::<DefaultPolicyDocument<String>>().await {
         Err(ClientError::Status { status: StatusCode::FORBIDDEN, .. }) => Ok(None),
         answer => {
             let answer = answer.context("Error reading the default intention policy")?;
-            Ok(Some(json!({ "Kind": DEFAULT_POLICY, "DefaultPolicy": answer["DefaultPolicy"] })))
+            Ok(Some(json!({ "Kind": DEFAULT_POLICY, "DefaultPolicy": answer.default_policy })))
         }
     }
 }
