@@ -90,7 +90,8 @@ fn a_write_with_a_refused_field_gets_an_error_that_names_it() {
     for (section, tracer) in types() {
         let is_refused = |steps: &Vec<&str>| TABLE[section].contains(&(written(steps), "refused"));
         for steps in leaves(tracer, &[]).into_iter().filter(is_refused) {
-            let mut document = json!("7");
+            let is_flag = matches!(tracer(&steps).unwrap(), Asked::Plain(schema) if schema["type"] == "boolean");
+            let mut document = if is_flag { json!(true) } else { json!("7") };
             for (position, step) in steps.iter().enumerate().rev() {
                 document = match tracer(&steps[..position]).unwrap() {
                     Asked::List => json!([document]),
@@ -103,7 +104,10 @@ fn a_write_with_a_refused_field_gets_an_error_that_names_it() {
             }
             document["Kind"] = if section == EXT_AUTHZ { "proxy-defaults" } else { section }.into();
             let found = refusal(document);
-            let mut names = steps.iter().rev().filter(|step| !step.is_empty()).take(2);
+            // A block whose fields are all refused may be named instead.
+            let is_whole = |end: &usize| leaves(tracer, &steps[..=*end]).iter().all(is_refused);
+            let block = (0..steps.len()).find(is_whole).map(|end| &steps[end]);
+            let mut names = steps.iter().rev().filter(|step| !step.is_empty()).take(2).chain(block);
             let is_named = |name: &&str| {
                 ["is not supported", "\"7\" is not supported", "must be \"default\""]
                     .iter()
