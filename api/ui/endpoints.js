@@ -31,6 +31,8 @@ export const refusals = (/** @type {Query} */ query) => get(['edges'], '/v1/weft
 
 export const intentions = () => get(['intentions'], '/v1/connect/intentions');
 export const explain = (/** @type {Query} */ query) => get([...MESH, 'edges'], '/v1/weft/explain', query);
+export const troubleshoot = (/** @type {Query} */ query) =>
+  get([...MESH, 'edges'], '/v1/weft/troubleshoot', { ...query, wait: '11s' });
 export const entries = (kind, /** @type {Query} */ query = {}) => get(POLICY, path`/v1/config/${kind}`, query);
 export const canaries = () => get(['config'], '/v1/weft/canaries');
 export const canary = (/** @type {string} */ service) => get(['config', 'edges'], path`/v1/weft/canaries/${service}`);

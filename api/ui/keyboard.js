@@ -46,7 +46,7 @@ function shortcut(key) {
  * @param {number[]} direction
  */
 function move(from, [dx, dy]) {
-  const links = from.matches('a') && from.closest('[data-arrows]')?.querySelectorAll('a');
+  const links = from.matches('a') && from.closest('[data-arrows]')?.querySelectorAll('a:not(.call)');
   if (!links) return undefined;
   const centre = (element) => {
     const { x, y, width, height } = element.getBoundingClientRect();

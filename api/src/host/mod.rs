@@ -4,6 +4,7 @@
 mod access_logs;
 mod datacenters;
 mod edges;
+mod outcomes;
 mod peerings;
 mod proxies;
 mod trial;
@@ -50,6 +51,7 @@ pub use edges::{
     EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Edges, Figures, Incoming, ObservedEdge, ObservedService,
     RemoteService,
 };
+pub use outcomes::{CallCounts, ClusterOutcomes, OUTCOMES, OutcomesQuery, ProxyOutcomes, Sample};
 pub use peerings::{PeeringRequest, Peerings, StreamStatus};
 pub use proxies::{
     Change, Enforcement, PlanRefused, ProxyLedger, ProxyRefusal, ProxyStream, ServiceImpact, StreamsQuery, SyncState,

@@ -84,6 +84,12 @@ pub(super) const ROUTES: &[Route] = &[
         .body("ServiceDefinition")
         .body_max(BodyLimit::Bytes(REGISTRATION_MAX_BYTES))
         .about("Register or replace a service instance with its checks and its sidecar"),
+    Route::local_act(Put, "/v1/agent/service/patch/{service_id}", ServiceWrite, task!(agent::patch_service))
+        .params(&[param("node", Form::Text, "Refuse the request unless the agent has this node name.")])
+        .body("Patch")
+        .body_max(BodyLimit::Bytes(REGISTRATION_MAX_BYTES))
+        .statuses(&[404])
+        .about("Change single fields of a service instance"),
     Route::local_act(Put, "/v1/agent/service/deregister/{service_id}", ServiceWrite, task!(agent::deregister_service))
         .statuses(&[404])
         .about("Deregister a service instance with its checks and its sidecar"),

@@ -5,8 +5,13 @@ use crate::route::Access::{IntentionRead, Open, OperatorRead, OperatorWrite};
 use crate::route::Verb::{Get, Post, Put};
 use crate::route::{Form, Param, Route};
 use crate::v1::connect::rotation;
-use crate::v1::{arrival, explain, weft};
+use crate::v1::{arrival, explain, troubleshoot, weft};
 
+const FROM: Param =
+    param("from", Form::Required, "The calling service or gateway; `peer/service` for a service of a peer.");
+const TO: Param = param("to", Form::Required, "The called service; `peer/service` for a service of a peer.");
+const TO_DC: Param = param("to-dc", Form::Text, "The called datacenter; by default that of the caller's upstream.");
+const PORT: Param = param("port", Form::Text, "The name of the called port; by default that of the caller's upstream.");
 const METHOD: Param = param("method", Form::Text, "The method of an HTTP request; by default GET.");
 const PATH: Param = param("path", Form::Text, "The path of an HTTP request, which can have a query; by default `/`.");
 const HEADER: Param =
@@ -15,12 +20,28 @@ const CLAIM: Param =
     param("claim", Form::Texts, "A valid JWT of the request, as `provider` or `provider:claim=value`.");
 
 pub(super) const ROUTES: &[Route] = &[
+    Route::act(Get, "/v1/weft/troubleshoot", IntentionRead, task!(troubleshoot::troubleshoot))
+        .params(&[
+            FROM,
+            TO,
+            TO_DC,
+            PORT,
+            METHOD,
+            PATH,
+            HEADER,
+            CLAIM,
+            param("proxy", Form::Text, "Follow only the calls of this proxy of the caller, as `node/id`."),
+            param("wait", Form::Duration, "How long to wait for the proxies' next reports; 12s, at most 2m."),
+            param("subset", Form::Text, "Check only the instances of this subset, or of all if it is empty."),
+        ])
+        .answers("Diagnosis")
+        .about("Find the cause of a failing call, and its cure"),
     Route::look("/v1/weft/explain", IntentionRead, explain::explain)
         .params(&[
-            param("from", Form::Required, "The calling service or gateway; `peer/service` for a service of a peer."),
-            param("to", Form::Required, "The called service; `peer/service` for a service of a peer."),
-            param("to-dc", Form::Text, "The called datacenter; by default that of the caller's upstream."),
-            param("port", Form::Text, "The name of the called port; by default that of the caller's upstream."),
+            FROM,
+            TO,
+            TO_DC,
+            PORT,
             METHOD,
             PATH,
             HEADER,

@@ -39,6 +39,7 @@ pub(super) const FILES: &[(&str, &[u8])] = files! {
     "parts/charts.js",
     "parts/checks.js",
     "parts/controls.js",
+    "parts/diagnosis.js",
     "parts/diff.js",
     "parts/equivalents.js",
     "parts/explain.js",

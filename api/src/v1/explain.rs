@@ -38,11 +38,11 @@ const ARRIVALS_MAX: usize = 32;
 type Told = [(RoutedCall, Result<ArrivalRow, String>)];
 
 /// The parameters of a request.
-struct Asked {
-    from: ServiceName,
-    peer: String,
-    to: ServiceName,
-    place: Option<Origin>,
+pub(super) struct Asked {
+    pub(super) from: ServiceName,
+    pub(super) peer: String,
+    pub(super) to: ServiceName,
+    pub(super) place: Option<Origin>,
     request: Option<Request>,
 }
 
@@ -67,11 +67,7 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
     Ok(Answer::later(async move {
         let (told, in_force) = futures::join!(ask_targets(&call, &asked.from, open), in_force);
         if let (false, Ok(reader)) = (told.is_empty(), Reader::new(&call, &state)) {
-            let arrivals = told.iter().cloned().map(|(routed, row)| {
-                let arrival = row.map(|row| row.at(&routed.target.service));
-                (routed, arrival)
-            });
-            let (arrivals, view) = (Vec::from_iter(arrivals), StateView::new(&state));
+            let (arrivals, view) = (arrivals(&told), StateView::new(&state));
             // The state may be a former one by now, which the shared cache must not get.
             let (mesh, question) = (Mesh::new(call.host.mesh.scope().clone()), asked.question(&call));
             let whole = answer(&mesh, &view, Question { arrivals: &arrivals, ..question });
@@ -84,6 +80,29 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
         }
         Answer::json(ExplanationRow { in_force, ..row })
     }))
+}
+
+/// The explanation with what other datacenters have told, and whether the token may not read its routes.
+pub(super) async fn followed(
+    call: &Call,
+    mesh: &Mesh,
+    state: &State,
+    asked: &Asked,
+) -> Result<(Explanation, bool), ApiError> {
+    let question = asked.question(call);
+    let mut explanation = answer(mesh, &StateView::new(state), question);
+    let told = ask_targets(call, &asked.from, open_calls(&explanation)).await;
+    let (view, reader) = (StateView::new(state), Reader::new(call, state)?);
+    if !told.is_empty() {
+        explanation = answer(mesh, &view, Question { arrivals: &arrivals(&told), ..question });
+    }
+    let is_hidden =
+        explanation.routes.is_ok() && reader.explanation(explanation.clone(), question, &[]).routes.is_none();
+    Ok((explanation, is_hidden || (asked.peer.is_empty() && hides_routes(&reader, &view, &asked.from))))
+}
+
+fn arrivals(told: &Told) -> Vec<(RoutedCall, Result<weft_mesh::explain::Arrival, String>)> {
+    told.iter().map(|(routed, row)| (routed.clone(), row.clone().map(|row| row.at(&routed.target.service)))).collect()
 }
 
 /// The calls whose end the state does not show: those to other datacenters, and through terminating gateways.
@@ -172,7 +191,7 @@ fn invalid(parameter: &str, text: &str, reason: &str) -> ApiError {
 }
 
 impl Asked {
-    fn read(call: &Call, view: &StateView<'_>) -> Result<Self, ApiError> {
+    pub(super) fn read(call: &Call, view: &StateView<'_>) -> Result<Self, ApiError> {
         let ((peer, from), (to_peer, to)) = (with_peer(call, view, "from")?, with_peer(call, view, "to")?);
         let place = match (to_peer, call.query.text("to-dc")) {
             ("", "") => None,
@@ -190,7 +209,7 @@ impl Asked {
         Ok(Self { from, peer: peer.to_owned(), to, place, request: request(call)? })
     }
 
-    fn question<'a>(&'a self, call: &'a Call) -> Question<'a> {
+    pub(super) fn question<'a>(&'a self, call: &'a Call) -> Question<'a> {
         let (port, request, place) = (call.query.get("port"), self.request.as_ref(), self.place.as_ref());
         Question { peer: &self.peer, port, request, place, ..Question::new(&self.from, &self.to) }
     }

@@ -22,7 +22,7 @@ const ROUTE_CHANGES_MAX: usize = 8;
 
 /// The object with the rule of a decision, and the revision that last changed this rule. The revisions of other sources
 /// in the same config entry do not count. `None` if the rule is older than the history.
-pub(super) fn last_change<'a>(state: &'a State, decision: &Decision) -> Option<(Subject, &'a Revision)> {
+pub(crate) fn last_change<'a>(state: &'a State, decision: &Decision) -> Option<(Subject, &'a Revision)> {
     let Some(RuleId { source, destination, grant, .. }) = &decision.rule.verdict.by else {
         let policy =
             |setting: &Setting| if let Setting::DefaultPolicy(one) = setting { Some(*one.value) } else { None };

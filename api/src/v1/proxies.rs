@@ -6,6 +6,7 @@
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use weft_mesh::plan::{self, ListenerForm, PlannedUpstream};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::catalog::Service;
 use weft_model::{NodeName, ServiceName};
-use weft_state::StateView;
+use weft_state::{State, StateView};
 
 use super::health::worst;
 use super::stream;
@@ -42,11 +43,17 @@ pub(crate) async fn proxies(call: Call) -> Outcome {
     if records {
         call.require(&state, &OPERATOR)?;
     }
-    let revision = match options::index(&call.query)? {
+    let index = options::index(&call.query)?;
+    all(&call, state, index, records).await.map(Answer::json)
+}
+
+/// The registered proxies, and whether they enforce the change with an index; 0 is the newest one.
+pub(super) async fn all(call: &Call, state: Arc<State>, index: u64, records: bool) -> Result<AllProxies, ApiError> {
+    let revision = match index {
         0 => stream::configuration().map(|topic| state.touched_at(&topic)).max().unwrap_or_default(),
         index => index,
     };
-    let mut proxies = registered(&call, &StateView::new(&state))?;
+    let mut proxies = registered(call, &StateView::new(&state))?;
     let other_datacenters = state.other_members();
     drop(state);
     let (servers, streams) = call.host.server()?.proxies.streams(StreamsQuery { index: revision, records }).await;
@@ -58,7 +65,7 @@ pub(crate) async fn proxies(call: Call) -> Outcome {
         row.add(by_proxy.remove(&(row.node.clone(), row.id.clone())).unwrap_or_default());
     }
     let in_force = proxies.iter().filter(|row| row.in_force).count();
-    Ok(Answer::json(AllProxies { servers, revision, in_force, total: proxies.len(), proxies, other_datacenters }))
+    Ok(AllProxies { servers, revision, in_force, total: proxies.len(), proxies, other_datacenters })
 }
 
 /// The sidecars and gateways in the catalog, as if none had a stream.
@@ -126,15 +133,19 @@ pub struct ResourcesQuery {
 pub(crate) async fn resources(call: Call) -> Outcome {
     let (node, id) = call.path_pair();
     let (proxy, full) = (ProxyId { node: node.into(), id: id.into() }, call.query.has("full"));
-    let mut upstreams = upstreams(&call, &proxy, full)?;
-    let query = ResourcesQuery { node: node.to_owned(), id: id.to_owned(), bodies: full };
+    resources_of(&call, &proxy, full).await.map(Answer::json)
+}
+
+pub(super) async fn resources_of(call: &Call, proxy: &ProxyId, full: bool) -> Result<ProxyResources<Value>, ApiError> {
+    let mut upstreams = upstreams(call, proxy, full)?;
+    let query = ResourcesQuery { node: proxy.node.to_string(), id: proxy.id.to_string(), bodies: full };
     let (resources, servers) = sent(&call.host.server()?.all, query).await;
     let (connected, resources) = (resources.is_some(), resources.unwrap_or_default());
     if connected {
         name_grpc_listeners(&mut upstreams.upstreams, &resources);
-        mark_requested(&call, &proxy, &mut upstreams.upstreams, &resources);
+        mark_requested(call, proxy, &mut upstreams.upstreams, &resources);
     }
-    Ok(Answer::json(ProxyResources { servers, connected, resources, ..upstreams }))
+    Ok(ProxyResources { servers, connected, resources, ..upstreams })
 }
 
 /// Corrects the upstreams of a gRPC program without a sidecar, whose listeners have the names of the upstreams.

@@ -37,6 +37,7 @@ pub mod session;
 pub mod snapshot;
 pub mod topology;
 pub mod trial;
+pub mod troubleshoot;
 pub mod txn;
 pub(crate) mod ui;
 

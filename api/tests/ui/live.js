@@ -38,6 +38,9 @@ export function live() {
       assert.equal(await call('api'), 403);
       await visit(tab, 'topology');
       await arrow('.refused', 'by web → api');
+      await tab.locator('.graph .label.refused a').click();
+      await shows(tab, 'web may not call api, by intention web => api');
+      await shows(tab, '--set /Sources/0/Action=allow');
       await visit(tab, 'overview');
       await tab.getByRole('table', { name: 'Refused calls' }).getByRole('link', { name: 'web → api' }).click();
       await shows(tab, /Refused\s+by\s+web → api/);

@@ -4,6 +4,7 @@ import { count } from '../format.js';
 import { html, nothing } from '../lit.js';
 import { around, onlyWrong } from '../mesh.js';
 import { choice, filterField, fits } from '../parts/controls.js';
+import { diagnosis, diagnosisCommands } from '../parts/diagnosis.js';
 import { weft } from '../parts/equivalents.js';
 import { graph } from '../parts/graph.js';
 import { legend, ofGroups, ofServices } from '../parts/picture.js';
@@ -44,6 +45,7 @@ export function topology() {
         <span class="muted">${count(part.services.length, 'service')}, ${windowText()}</span>
       </div>
       ${missingFigures(edges)}
+      ${diagnosis()}
       ${
         part.services.length
           ? drawn(part, centre)
@@ -55,7 +57,7 @@ export function topology() {
   return {
     title: 'Topology',
     actions: windowChoice(),
-    commands: [weft('edges', `--window=${currentWindow()}`)],
+    commands: [weft('edges', `--window=${currentWindow()}`), ...diagnosisCommands()],
     body: shown(topology, () => (mesh.services.length ? view() : noServices(topology))),
   };
 }

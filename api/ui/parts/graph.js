@@ -22,6 +22,7 @@ import { SHAPES } from './marks.js';
  * @property {number} rate requests per second
  * @property {string[]} label its lines
  * @property {string} description
+ * @property {string} [address] of its diagnosis
  */
 
 const [BOX_WIDTH, BOX_HEIGHT, CHIP_HEIGHT, MARGIN] = [164, 46, 16, 16];
@@ -144,15 +145,28 @@ function line({ arrow, lit, d }) {
   const width = Math.min(4, 1.25 + Math.log10(1 + arrow.rate) * 0.8).toFixed(1);
   return svg`
     <path class="arrow ${arrow.look} ${lit ? 'lit' : ''}" d=${d} stroke-width=${width}
-      marker-end="url(#head-${arrow.look})"><title>${arrow.description}</title></path>`;
+      marker-end="url(#head-${arrow.look})"><title>${arrow.description}</title></path>
+    ${linked(arrow, svg`<path class="target" d=${d}><title>${arrow.description}</title></path>`)}`;
+}
+
+/**
+ * Only arrows with trouble are stops for the keyboard, at their label.
+ * @type {(arrow: Arrow, shape: unknown, isStop?: boolean) => unknown}
+ */
+function linked({ address, description }, shape, isStop) {
+  if (!address) return shape;
+  return svg`
+    <a class="call" href=${address} tabindex=${isStop ? 0 : -1} aria-label="Troubleshoot ${description}">${shape}</a>`;
 }
 
 function label({ arrow, lit, texts, x, y, width, height }) {
   const top = y + 4 - (texts.length - 1) * 7;
   const lines = texts.map((text, at) => svg`<tspan x=${x} y=${top + at * 14}>${text}</tspan>`);
+  const shape = svg`
+    <rect x=${x - width / 2} y=${y - height / 2} width=${width} height=${height} rx="4"/><text>${lines}</text>`;
   return svg`
     <g class="arrow label ${arrow.look} ${lit ? 'lit' : ''}">
-      <rect x=${x - width / 2} y=${y - height / 2} width=${width} height=${height} rx="4"/><text>${lines}</text>
+      ${linked(arrow, shape, arrow.look !== 'healthy')}
     </g>`;
 }
 

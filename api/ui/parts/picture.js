@@ -4,6 +4,7 @@ import { count, duration, number, percent } from '../format.js';
 import { html } from '../lit.js';
 import { OUTSIDE, callState, groupBy, isTroubled, isUsed } from '../mesh.js';
 import { hrefWith } from '../router.js';
+import { diagnosisHref } from './diagnosis.js';
 import { mark, serviceHref } from './marks.js';
 import { remark } from './traffic.js';
 
@@ -50,7 +51,8 @@ function arrow(call) {
   }[look] ?? [rate, `${percent(edge.ErrorRate)} errors`];
   const lines = label.filter(Boolean);
   const description = `${from.name} → ${to.name}: ${[lines.join(' '), remark(call)].filter(Boolean).join('. ')}`;
-  return { from: from.id, to: to.id, look, rate: edge?.RequestsPerSecond ?? 0, label: lines, description };
+  const address = diagnosisHref(call);
+  return { from: from.id, to: to.id, look, rate: edge?.RequestsPerSecond ?? 0, label: lines, description, address };
 }
 
 /**

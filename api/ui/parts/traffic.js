@@ -3,10 +3,11 @@
 import * as endpoints from '../endpoints.js';
 import { UNKNOWN, clock, count, duration, number, percent, ruleName } from '../format.js';
 import { html, nothing } from '../lit.js';
-import { callState, healthOfErrors, isUsed, join } from '../mesh.js';
+import { callState, healthOfErrors, isUsed, isWrong, join } from '../mesh.js';
 import { href, param } from '../router.js';
 import { state } from '../store.js';
 import { choice } from './controls.js';
+import { diagnosisHref } from './diagnosis.js';
 import { callerLink, intentionHref, mark, serviceHref, serviceLink } from './marks.js';
 import { note, partlyAnswered, problem } from './states.js';
 import { numberColumn, table, textColumn } from './table.js';
@@ -94,7 +95,7 @@ export function callTable(label, calls, ends = ['from', 'to'], options = {}) {
     numberColumn('Status 4xx', (call) => call.edge?.ClientErrors, number),
     numberColumn('Connections', (call) => call.edge?.Connections, number),
     textColumn('Rule', (call) => call.decision, callRule),
-    textColumn('Remark', remark, (call) => html`<span class="muted">${remark(call)}</span>`),
+    textColumn('Remark', remark, (call) => html`<span class="muted">${remark(call)}</span> ${whyLink(call)}`),
   ];
   return table(
     label,
@@ -102,6 +103,12 @@ export function callTable(label, calls, ends = ['from', 'to'], options = {}) {
     calls.toSorted((a, b) => (b.edge?.Requests ?? 0) - (a.edge?.Requests ?? 0)),
     options,
   );
+}
+
+/** @param {import('../mesh.js').Call} call */
+function whyLink(call) {
+  const address = isWrong(call) && diagnosisHref(call);
+  return address ? html`<div><a href=${address}>Troubleshoot</a></div>` : nothing;
 }
 
 /** @param {import('../mesh.js').Call} call */

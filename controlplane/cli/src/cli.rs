@@ -113,8 +113,7 @@ enum Command {
     #[command(subcommand)]
     Tls(tls::Tls),
     Top(tap::Top),
-    #[command(subcommand)]
-    Troubleshoot(troubleshoot::Troubleshoot),
+    Troubleshoot(Box<troubleshoot::Troubleshoot>),
     Validate(validate::Validate),
     Version(version::Version),
     Watch(watch::Watch),

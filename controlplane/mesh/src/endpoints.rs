@@ -287,7 +287,8 @@ pub(crate) fn locality(service: &Service, node: &Node) -> Option<Locality> {
 
 /// The mesh instances of a discovery chain target, each with its load balancing weight; `None` if proxies must not call
 /// it. A subset that the service's resolver does not define, or whose filter is invalid, has no instances.
-fn instances(view: &StateView<'_>, origin: Option<&Origin>, target: &Target) -> Vec<(Instance, Option<u32>)> {
+#[must_use]
+pub fn instances(view: &StateView<'_>, origin: Option<&Origin>, target: &Target) -> Vec<(Instance, Option<u32>)> {
     let (mut target, mut all) = (target.clone(), connect_instances(view, origin, target));
     if let Some(selection) = target.selection.take() {
         all.retain_mut(|instance| admit(view, &selection, (origin, &target.port), instance));

@@ -23,6 +23,18 @@ impl State {
         }
     }
 
+    /// Like [`State::with`], as if the primary datacenter had made the transaction and this one had copied it.
+    ///
+    /// # Errors
+    /// The operations that would fail.
+    pub fn with_copied(&self, ops: &[TxnOp], at: Timestamp) -> Result<Self, Vec<TxnError>> {
+        let mut alone = self.clone();
+        let place = alone.federation.place.take();
+        let mut after = alone.with(ops, at)?;
+        after.federation.place = place;
+        Ok(after)
+    }
+
     /// Like [`State::with`], for any command. The candidate may break invariants: it is what their proofs read.
     #[must_use]
     pub fn after(&self, command: Command, at: Timestamp) -> Applied {

@@ -158,6 +158,7 @@ impl Failure {
             Self::Reset => reset(RetryReason::Reset),
             Self::Refused => reset(RetryReason::Refused),
             Self::InvalidResponse => Effects {
+                event: Some(UpstreamEvent::ProtocolError),
                 retry: Some(RetryReason::Reset),
                 ..new(Endpoint, 502, "upstream connect error: invalid response")
                     .logged(Flags::UPSTREAM_PROTOCOL_ERROR, "upstream_reset_before_response_started{protocol_error}")

@@ -24,6 +24,7 @@ pub(crate) struct ClusterStats {
     active_retries: AtomicU64,
     waiting: AtomicU64,
     responses: Responses,
+    refusals: [AtomicU64; REFUSALS.len()],
     events: [AtomicU64; EVENTS.len()],
     /// The number of endpoints in the cluster, and of those that the control plane regards as healthy.
     members: AtomicU64,
@@ -51,6 +52,8 @@ pub(crate) enum UpstreamEvent {
     RetryOverflow,
     /// The endpoint closed the connection or reset the stream.
     Reset,
+    /// The endpoint has sent an invalid response.
+    ProtocolError,
     /// A gRPC call has ended with another status than OK.
     GrpcFailure,
     TlsHandshake,
@@ -60,8 +63,11 @@ pub(crate) enum UpstreamEvent {
     WrongIdentity,
 }
 
+/// The statuses with which the filters of a called sidecar refuse requests, with the names of their counters.
+const REFUSALS: [(u16, &str); 3] = [(401, "upstream_rq_401"), (403, "upstream_rq_403"), (429, "upstream_rq_429")];
+
 /// All events of a cluster, with the names of their counters.
-const EVENTS: [(UpstreamEvent, &str); 12] = [
+const EVENTS: [(UpstreamEvent, &str); 13] = [
     (UpstreamEvent::ConnectTimeout, "upstream_cx_connect_timeout"),
     (UpstreamEvent::NoneHealthy, "upstream_cx_none_healthy"),
     (UpstreamEvent::Overflow, "upstream_rq_pending_overflow"),
@@ -70,6 +76,7 @@ const EVENTS: [(UpstreamEvent, &str); 12] = [
     (UpstreamEvent::RetrySuccess, "upstream_rq_retry_success"),
     (UpstreamEvent::RetryOverflow, "upstream_rq_retry_overflow"),
     (UpstreamEvent::Reset, "upstream_rq_rx_reset"),
+    (UpstreamEvent::ProtocolError, "upstream_cx_protocol_error"),
     (UpstreamEvent::GrpcFailure, "grpc.failure"),
     (UpstreamEvent::TlsHandshake, "ssl.handshake"),
     (UpstreamEvent::TlsError, "ssl.connection_error"),
@@ -86,6 +93,9 @@ impl ClusterStats {
     pub(crate) fn answered(&self, status: u16) {
         add(&self.requests, 1);
         self.responses.count(status);
+        if let Some(position) = REFUSALS.iter().position(|(known, _)| *known == status) {
+            add(&self.refusals[position], 1);
+        }
     }
 
     /// Counts a response that the client does not get, because the request is retried. As in Envoy, its status is not
@@ -176,10 +186,12 @@ impl ClusterStats {
 
     /// What the control plane needs to know about the calls to the cluster.
     pub(super) fn totals(&self) -> Totals {
-        use UpstreamEvent::{GrpcFailure, NoneHealthy, Retry, Timeout};
+        use UpstreamEvent::{GrpcFailure, NoneHealthy, Overflow, ProtocolError, Reset, Retry, Timeout};
         let classes = ["upstream_rq_1xx", "upstream_rq_2xx", "upstream_rq_3xx", "upstream_rq_4xx", "upstream_rq_5xx"];
-        let events = [GrpcFailure, NoneHealthy, Retry, Timeout].map(|event| event as usize);
+        let events =
+            [GrpcFailure, NoneHealthy, Overflow, ProtocolError, Reset, Retry, Timeout].map(|event| event as usize);
         let events = events.map(|event| (EVENTS[event].1, read(&self.events[event])));
+        let refusals = REFUSALS.iter().zip(&self.refusals).map(|((_, name), counter)| (*name, read(counter)));
         let connections = [
             // Envoy counts failed connections here, too.
             ("upstream_cx_total", read(&self.connections) + read(&self.failures)),
@@ -190,7 +202,13 @@ impl ClusterStats {
         ];
         let times = self.responses.times();
         Totals {
-            counters: classes.into_iter().zip(self.responses.classes()).chain(events).chain(connections).collect(),
+            counters: classes
+                .into_iter()
+                .zip(self.responses.classes())
+                .chain(refusals)
+                .chain(events)
+                .chain(connections)
+                .collect(),
             buckets: times.buckets,
             sum_us: times.sum_us,
             open: read(&self.active_connections),

@@ -1,4 +1,4 @@
-//! The changes of the statistics of upstreams as OTLP metrics, in the form of Envoy's OpenTelemetry sink. Without IO.
+//! The changes of the statistics of clusters as OTLP metrics, in the form of Envoy's OpenTelemetry sink. Without IO.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,7 +41,8 @@ impl Deltas {
         let mut metrics = vec![metric("server.live".to_owned(), gauge(1, interval))];
         let mut before = std::mem::take(&mut self.clusters);
         let clusters = stats.clusters.lock().clone();
-        for (name, cluster) in clusters.into_iter().filter(|(name, _)| cluster_name::is_of_service(name)) {
+        let is_reported = |name: &str| cluster_name::is_of_service(name) || name.starts_with("local_app");
+        for (name, cluster) in clusters.into_iter().filter(|(name, _)| is_reported(name)) {
             // The counters of a cluster that was removed and added again begin at 0.
             let last = before.remove(&name).filter(|(known, _)| Arc::ptr_eq(known, &cluster));
             let totals = cluster.totals();

@@ -4,9 +4,10 @@ use http::header::HeaderName;
 use serde_json::Value;
 use weft_mesh::restrictions;
 use weft_model::acl::AccessLevel;
+use weft_model::catalog::Service;
 use weft_model::command::Target;
 use weft_model::registration::{CheckBody, ServiceDefinition};
-use weft_model::{Command, Faults, ServiceId};
+use weft_model::{Command, Faults, NodeName, ServiceId};
 use weft_state::StateView;
 
 use super::local;
@@ -17,6 +18,7 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::filter::{SERVICE, retain};
 use crate::options;
+use crate::patch::Patch;
 use crate::v1::catalog::authorize;
 use crate::wire::service::{AgentServices, HashedService, agent_service_value};
 
@@ -77,8 +79,36 @@ fn unknown(id: &ServiceId) -> ApiError {
 pub(crate) async fn register_service(call: Call) -> Outcome {
     let mut definition: ServiceDefinition = call.decode()?;
     definition.namespace = call.scope.or_field(&definition.namespace)?;
-    let replace_checks = call.flag("replace-existing-checks")?;
-    refuse_scripts(&call, &definition)?;
+    register(&call, definition, call.flag("replace-existing-checks")?, None).await
+}
+
+/// Changes single fields of a service instance. Its checks stay, and a sidecar still belongs to its service.
+pub(crate) async fn patch_service(call: Call) -> Outcome {
+    let id = ServiceId::from(call.path_name("Missing service ID")?);
+    let service = local::existing_service(&call, &id).await?.value;
+    call.require_now(&service.permission(AccessLevel::Write))?;
+    let refuse = |why: String| ApiError::bad_request(format!("The service is not changed: {why}"));
+    if let Some(node) = call.query.get("node").filter(|node| NodeName::from(*node) != *call.own_node()) {
+        return Err(refuse(format!("expected the agent of the node {node:?}, but this is {}", call.own_node())));
+    }
+    let patch: Patch =
+        serde_json::from_value(call.json("Request decode failed")?).map_err(|why| refuse(why.to_string()))?;
+    let document = agent_service_value(&service).unwrap_or_default();
+    let mut document = patch.apply(&document, &["ID", "Service", "Name", "Namespace"]).map_err(refuse)?;
+    document["Name"] = document.as_object_mut().and_then(|fields| fields.shift_remove("Service")).into();
+    let mut definition: ServiceDefinition = Call { body: document.to_string().into(), ..call.clone() }.decode()?;
+    definition.namespace.clone_from(&service.namespace);
+    register(&call, definition, false, Some(&service)).await
+}
+
+/// Registers a definition, which may be the new form of a `patched` instance.
+async fn register(
+    call: &Call,
+    definition: ServiceDefinition,
+    replace_checks: bool,
+    patched: Option<&Service>,
+) -> Outcome {
+    refuse_scripts(call, &definition)?;
     if definition.name == local::SERVERS || definition.id == local::SERVERS {
         return Err(ApiError::bad_request(format!(
             "The service name and ID {:?} are reserved for the servers",
@@ -93,9 +123,15 @@ pub(crate) async fn register_service(call: Call) -> Outcome {
     restrictions::check_registration_size(&StateView::new(&call.host.store.current()), &registration)
         .map_err(refuse)?;
     registration.services.iter().try_for_each(|one| restrictions::check_proxy(&one.service)).map_err(refuse)?;
-    authorize::own_service(&call, &registration).await?;
+    if let Some((new, former)) = registration.services.first_mut().zip(patched) {
+        new.service.sidecar_of.clone_from(&former.sidecar_of);
+    }
+    authorize::own_service(call, &registration).await?;
     StateView::new(&call.host.store.current()).settle_ports(&mut registration);
-    call.host.checks.registering(&registration, &token);
+    // A patched instance keeps the token with which it was registered, which may outlive that of the request.
+    if patched.is_none() || registration.services.len() > 1 {
+        call.host.checks.registering(&registration, &token);
+    }
     call.propose(Command::Register(Box::new(registration))).await?;
     Ok(Answer::empty())
 }

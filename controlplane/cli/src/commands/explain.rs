@@ -7,7 +7,7 @@ use weft_model::GoDuration;
 use weft_model::intention::Action;
 
 use crate::changes::{self, AsOfFlag};
-use crate::client::HttpFlags;
+use crate::client::{HttpFlags, Request};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
 use crate::labels;
@@ -38,6 +38,19 @@ pub(crate) struct Explain {
     /// Name of the called service; PEER/SERVICE for a service of a peer
     #[arg(value_name = "TO")]
     to: String,
+    #[command(flatten)]
+    call: CallFlags,
+    #[command(flatten)]
+    as_of: AsOfFlag,
+    #[command(flatten)]
+    format: FormatFlag,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+/// The flags that describe a call.
+#[derive(Debug, clap::Args)]
+pub(super) struct CallFlags {
     /// Datacenter of the called service; by default that of the caller's upstream
     #[arg(long, value_name = "NAME")]
     to_datacenter: Option<String>,
@@ -56,21 +69,10 @@ pub(crate) struct Explain {
     /// Valid JWT of the request: PROVIDER, or PROVIDER:CLAIM=VALUE; may be given several times
     #[arg(long, value_name = "CLAIM")]
     claim: Vec<String>,
-    #[command(flatten)]
-    as_of: AsOfFlag,
-    #[command(flatten)]
-    format: FormatFlag,
-    #[command(flatten)]
-    http: HttpFlags,
 }
 
-/// A line of the output: its first word, and the text behind it.
-type Line = (&'static str, String);
-
-impl Explain {
-    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let client = self.http.client(env)?;
-        let mut request = client.get("/v1/weft/explain").param("from", &self.from).param("to", &self.to);
+impl CallFlags {
+    pub(super) fn add_to<'a>(&self, mut request: Request<'a>) -> Request<'a> {
         request = request.param_if("method", self.method.as_deref()).param_if("path", self.path.as_deref());
         request = request.param_if("port", self.port.as_deref()).param_if("to-dc", self.to_datacenter.as_deref());
         for header in &self.header {
@@ -79,6 +81,17 @@ impl Explain {
         for claim in &self.claim {
             request = request.param("claim", claim);
         }
+        request
+    }
+}
+
+/// A line of the output: its first word, and the text behind it.
+type Line = (&'static str, String);
+
+impl Explain {
+    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.http.client(env)?;
+        let request = self.call.add_to(client.get("/v1/weft/explain").param("from", &self.from).param("to", &self.to));
         let request = self.as_of.add_to(request).param("in-force", "");
         let explanation = request.read_json().await.context("Error explaining the call")?;
         let (result, code) = self.result(&explanation.typed);
@@ -156,7 +169,7 @@ impl Explain {
         let mut text = format!("{failover}{}, {} %", self.target(target), leg.percent);
         text += &instances(leg, target);
         text += &gateways(target);
-        let sent = self.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
+        let sent = self.call.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
         if let Some(path) = leg.path.as_deref().filter(|path| *path != sent) {
             text += &format!(", path {path}");
         }
@@ -180,7 +193,7 @@ impl Explain {
     }
 
     fn has_request(&self) -> bool {
-        self.method.is_some() || self.path.is_some() || !self.header.is_empty()
+        self.call.method.is_some() || self.call.path.is_some() || !self.call.header.is_empty()
     }
 }
 
@@ -223,7 +236,7 @@ fn in_force(explanation: &ExplanationRow) -> BTreeSet<String> {
 }
 
 /// `api in dc2`.
-pub(super) fn placed(target: &TargetRow) -> String {
+fn placed(target: &TargetRow) -> String {
     labels::placed(&or_empty(target.service.as_ref()), target.datacenter.as_ref(), target.peer.as_deref())
 }
 
@@ -257,7 +270,7 @@ pub(super) fn decided(decision: &RuleRow) -> Line {
 }
 
 /// `intention web => payments, permission 1`.
-pub(crate) fn name(rule: &RuleRow) -> String {
+fn name(rule: &RuleRow) -> String {
     if let Some(name) = &rule.grant {
         return format!("grant {name}");
     }
@@ -296,6 +309,6 @@ fn is_answered(explanation: &ExplanationRow) -> bool {
 }
 
 /// The shares of the requests of all routes.
-pub(crate) fn legs(explanation: &ExplanationRow) -> impl Iterator<Item = &LegRow> {
+fn legs(explanation: &ExplanationRow) -> impl Iterator<Item = &LegRow> {
     explanation.routes.iter().flatten().flat_map(|route| &route.legs)
 }

@@ -42,6 +42,7 @@ pub(crate) mod man;
 pub(crate) mod members;
 pub(crate) mod monitor;
 pub(crate) mod operator;
+mod patch_flags;
 pub(crate) mod peering;
 pub(crate) mod prove;
 pub(crate) mod proxies;

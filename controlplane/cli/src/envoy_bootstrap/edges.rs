@@ -10,6 +10,8 @@ const SINK: &str = "type.googleapis.com/envoy.extensions.stat_sinks.open_telemet
 /// counts the same requests again below `.external.`, `.retry.` and others.
 const REPORTED: &str = concat!(
     r"upstream_rq_(?:[1-5]xx|total|time|retry|timeout|per_try_timeout)|",
+    r"upstream_rq_(?:40[13]|429|rx_reset|(?:pending|active)_overflow)|",
+    r"upstream_cx_(?:overflow|protocol_error|destroy_remote_with_active_rq)|",
     r"upstream_cx_(?:total|active|connect_fail|none_healthy|[rt]x_bytes_total)|",
     r"grpc\.(?:.+\.)?failure",
 );
@@ -18,7 +20,8 @@ const REPORTED: &str = concat!(
 /// on the tags of statistics, which users can replace.
 pub(super) fn sink(proxy: &Proxy, token: &str) -> Value {
     // `server.live` is sent even without traffic.
-    let regex = format!(r"server\.live|{}(?:{REPORTED})", weft_names::stats::service_cluster());
+    let regex =
+        format!(r"server\.live|(?:cluster\.local_app[^.]*\.|{})(?:{REPORTED})", weft_names::stats::service_cluster());
     let is_reported = json!({
         "input": {
             "name": "name",

@@ -9,6 +9,7 @@ const PREFIXES: &[&str] = &[
     "access_logs.",
     "cluster.local_agent.",
     "cluster.local_app.",
+    "cluster.local_app_",
     "cluster_manager.",
     "control_plane.",
     "http.public_listener.",
@@ -31,6 +32,8 @@ const SUFFIXES: &[&str] = &[
     ".upstream_rq_retry",
     ".upstream_rq_retry_success",
     ".upstream_rq_pending_overflow",
+    ".upstream_rq_active_overflow",
+    ".upstream_cx_overflow",
     ".upstream_cx_total",
     ".upstream_cx_active",
     ".upstream_cx_connect_fail",
@@ -51,7 +54,7 @@ const SUFFIXES: &[&str] = &[
 ];
 
 /// The statistics of the mesh's clusters, without the copies below `.external.`, `.internal.` and `.canary.`.
-const OF_MESH: &str = r"(?:upstream_rq_(?:[1-5]xx|time)|grpc\..*\.(?:success|failure|total))";
+const OF_MESH: &str = r"(?:upstream_rq_(?:[1-5]xx|40[13]|429|time)|grpc\..*\.(?:success|failure|total))";
 
 /// Other statistics with a variable part.
 const EXPRESSIONS: &[&str] = &[

@@ -11,6 +11,7 @@ mod bad_registration;
 mod canaries;
 mod changes;
 mod cors;
+mod cures;
 mod data_path;
 mod demo;
 mod edges;

@@ -180,6 +180,14 @@ fn add_listener(
     }
 }
 
+/// The name of the cluster through which a sidecar reaches a port of its application; the empty name is the default port.
+#[must_use]
+pub fn application_cluster(sidecar: &Service, port: &str) -> String {
+    let default = sidecar.ports.iter().find(|port| port.default).map_or("", |port| &port.name);
+    let named = sidecar.ports.iter().find(|own| !own.default && own.name.eq_ignore_ascii_case(port));
+    names::local_app(cluster_port(sidecar, named.map_or("", |port| &port.name), default))
+}
+
 /// The name of a port in the name of its cluster. With stable ports, the first port has none instead of the default one:
 /// otherwise a new default would send calls to the wrong port until the listeners have followed the clusters.
 fn cluster_port<'a>(service: &Service, port: &'a str, default: &'a str) -> &'a str {

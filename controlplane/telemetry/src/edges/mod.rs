@@ -14,6 +14,7 @@ mod counts;
 mod failover;
 mod merge;
 mod otlp;
+mod outcomes;
 mod outgoing;
 mod report;
 mod series;
@@ -30,7 +31,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use weft_api::canary::STEP_COUNTS;
-use weft_api::host::{EdgeHistory, EdgeQuery, EdgeSummary, Edges};
+use weft_api::host::{EdgeHistory, EdgeQuery, EdgeSummary, Edges, OUTCOMES};
 use weft_calls::{AllServers, Call, Handlers};
 use weft_model::Datacenter;
 use weft_model::config_entry::canary::Version;
@@ -51,11 +52,16 @@ const ANSWER_MAX: Duration = Duration::from_millis(500);
 pub struct LocalEdges {
     table: Arc<Mutex<Table>>,
     canaries: Arc<Mutex<canaries::Steps>>,
+    outcomes: Arc<Mutex<outcomes::OutcomeTable>>,
 }
 
 impl Default for LocalEdges {
     fn default() -> Self {
-        Self { table: Arc::new(Mutex::new(Table::new(weft_clock::now()))), canaries: Arc::default() }
+        Self {
+            table: Arc::new(Mutex::new(Table::new(weft_clock::now()))),
+            canaries: Arc::default(),
+            outcomes: Arc::default(),
+        }
     }
 }
 
@@ -64,6 +70,7 @@ impl LocalEdges {
     pub fn serve(&self, member: &mut Handlers) {
         member.add(EDGES, self, async |edges, question| Ok(edges.table.lock().summary(&question)));
         member.add(EDGE_HISTORY, self, async |edges, question| Ok(edges.table.lock().history(&question)));
+        member.add(OUTCOMES, self, async |edges, query| Ok(edges.outcomes.lock().select(&query, weft_clock::now())));
         member.add(STEP_COUNTS, self, async |edges, question| {
             let last_call = |new: &Version| edges.table.lock().last_call(&new.service, new.subset.as_deref());
             edges.canaries.lock().answer(&question, last_call, weft_clock::now())

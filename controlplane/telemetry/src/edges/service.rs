@@ -30,7 +30,7 @@ use super::counts::Counts;
 use super::otlp::ResourceMetrics;
 use super::report::{Callee, Report};
 use super::table::Calls;
-use super::{LocalEdges, failover};
+use super::{LocalEdges, failover, outcomes};
 
 /// The size limit of a report in bytes. A busy upstream takes about 1.5 KB.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
@@ -113,7 +113,11 @@ impl Receiver {
                 continue;
             };
             let (proxy, caller) = self.proxies.authenticate(request, id, node)?;
-            let (report, own) = (Report::read(resource.metrics()), view.own_service(&proxy.node, &proxy.id));
+            let mut outcomes = outcomes::Reported::default();
+            let metrics =
+                resource.metrics().filter(|it| it.as_ref().is_none_or(|(name, point)| !outcomes.takes(name, point)));
+            let (report, own) = (Report::read(metrics), view.own_service(&proxy.node, &proxy.id));
+            self.edges.outcomes.lock().record(&view, &proxy, (outcomes, report.interval()), weft_clock::now());
             rejected += report.rejected;
             interval_ms = own.as_ref().and_then(|own| report_interval::of_proxy(&view, &own.value));
             let calls = self.calls(&view, (&proxy, own.map(|own| own.value.kind)), caller, report);

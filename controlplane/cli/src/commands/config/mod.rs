@@ -3,6 +3,7 @@
 mod delete;
 pub(crate) mod export;
 mod list;
+mod patch;
 mod read;
 mod write;
 
@@ -16,6 +17,7 @@ use crate::failure::CommandResult;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Config {
     Write(write::Write),
+    Patch(patch::Patch),
     Read(read::Read),
     List(list::List),
     Delete(delete::Delete),
@@ -26,6 +28,7 @@ impl Config {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
             Self::Write(write) => write.run(env).await,
+            Self::Patch(patch) => patch.run(env).await,
             Self::Read(read) => read.run(env).await,
             Self::List(list) => list.run(env).await,
             Self::Delete(delete) => delete.run(env).await,

@@ -2,6 +2,7 @@
 
 mod definitions;
 mod deregister;
+mod patch;
 mod register;
 
 use clap::Subcommand;
@@ -13,6 +14,7 @@ use crate::failure::CommandResult;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Services {
     Register(Box<register::Register>),
+    Patch(Box<patch::Patch>),
     Deregister(deregister::Deregister),
 }
 
@@ -20,6 +22,7 @@ impl Services {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
             Self::Register(register) => register.run(env).await,
+            Self::Patch(patch) => patch.run(env).await,
             Self::Deregister(deregister) => deregister.run(env).await,
         }
     }

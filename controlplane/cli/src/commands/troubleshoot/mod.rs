@@ -1,34 +1,82 @@
-//! `weft troubleshoot`: checks each step of a call through one sidecar, with Consul's commands and flags.
-//!
-//! ```text
-//! admin API or --proxy-id ─> the proxy ─> its state, its resources, the explanation of the call ─> checks
-//! ```
+//! `weft troubleshoot`: prints the diagnosis of a call. Consul's subcommands begin at one sidecar instead.
 
-mod checks;
+mod listing;
 mod proxy;
 mod upstreams;
 
 use clap::Subcommand;
 use weft_api::wire::proxies::ProxyRow;
+use weft_api::wire::troubleshoot::{Diagnosis, Verdict};
+use weft_model::GoDuration;
 
-use crate::client::{Client, ClientError, HttpFlags, non_empty};
+use crate::client::{Client, ClientError, HttpFlags, Json, non_empty};
+use crate::commands::explain::CallFlags;
 use crate::commands::proxies;
 use crate::env::Env;
-use crate::failure::{CommandResult, Failure};
+use crate::failure::{CommandResult, Context, Failure};
+use crate::view::{View, ViewFlags};
+
+const PATH: &str = "/v1/weft/troubleshoot";
 
 /// Find out why calls through a sidecar fail
+///
+/// Follows the calls from one service through both sidecars to the application of another, and prints the first cause of a
+/// failure with its cure. The command sends no call and changes nothing: make the call first. Exit code 0 means that the last
+/// calls have worked, 2 that they fail or that this is not known, 1 an error.
+#[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, arg_required_else_help = true)]
+#[command(after_help = "\
+Examples:
+  weft troubleshoot web api
+  weft troubleshoot web api --method POST --path /orders
+  weft troubleshoot -- proxy api      # the caller has the name of a subcommand")]
+pub(crate) struct Troubleshoot {
+    #[command(subcommand)]
+    command: Option<OfSidecar>,
+    /// Name of the calling service or gateway; PEER/SERVICE for a service of a peer
+    #[arg(value_name = "FROM", required = true)]
+    from: Option<String>,
+    /// Name of the called service; PEER/SERVICE for a service of a peer
+    #[arg(value_name = "TO", required = true)]
+    to: Option<String>,
+    #[command(flatten)]
+    call: CallFlags,
+    /// How long to wait at most for the next reports of the proxies
+    #[arg(long, value_name = "DURATION", default_value = "12s", value_parser = GoDuration::parse)]
+    timeout: GoDuration,
+    #[command(flatten)]
+    view: ViewFlags,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
 #[derive(Debug, Subcommand)]
-pub(crate) enum Troubleshoot {
+enum OfSidecar {
     Proxy(proxy::Proxy),
     Upstreams(upstreams::Upstreams),
 }
 
 impl Troubleshoot {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        match self {
-            Self::Proxy(proxy) => proxy.run(env).await,
-            Self::Upstreams(upstreams) => upstreams.run(env).await,
+        match &self.command {
+            Some(OfSidecar::Proxy(proxy)) => proxy.run(env).await,
+            Some(OfSidecar::Upstreams(upstreams)) => upstreams.run(env).await,
+            None => self.diagnose(&self.http.client(env)?).await,
         }
+    }
+
+    async fn diagnose(&self, client: &Client) -> CommandResult {
+        let read = async || {
+            let request = client.get(PATH).param_if("from", self.from.as_deref()).param_if("to", self.to.as_deref());
+            let request = self.call.add_to(request).wait(self.timeout.0);
+            let Json { typed, raw } = request.read_json::<Diagnosis>().await.context("Error following the call")?;
+            Ok(View {
+                text: listing::diagnosis(&typed, &self.http),
+                json: raw,
+                has_fault: typed.verdict != Verdict::Works,
+            })
+        };
+        self.view.show(read).await
     }
 }
 

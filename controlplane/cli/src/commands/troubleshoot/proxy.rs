@@ -2,23 +2,24 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
-use weft_api::wire::edges::EdgesAnswer;
-use weft_api::wire::explain::ExplanationRow;
+use weft_api::diagnosis::proxy as checks;
 use weft_api::wire::proxies::{ProxyResources, ProxyRow};
-use weft_model::{ServiceName, Timestamp};
+use weft_api::wire::troubleshoot::{Diagnosis, Outcome, Step};
+use weft_model::Timestamp;
 
-use super::checks::{self, Check, Outcome};
-use super::{Sidecar, SidecarFlags};
+use super::{PATH, Sidecar, SidecarFlags, listing};
 use crate::client::{Client, HttpFlags, non_empty};
 use crate::commands::proxy::resources;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
 use crate::labels;
-use crate::output::or_empty;
 use crate::view::{View, ViewFlags};
+
+/// How long the command waits for the next reports of the proxies.
+const REPORT_MAX: Duration = Duration::from_secs(6);
 
 /// Check a sidecar or gateway, and each step of its calls to one upstream
 ///
@@ -62,7 +63,10 @@ impl Proxy {
             if let Some(wanted) = &wanted {
                 checks.extend(of_upstream(&client, &sidecar.row, &answer, wanted).await);
             }
-            let text = checks.iter().map(Check::lines).collect::<String>() + &labels::unreported(&answer.servers);
+            let mut seen = BTreeSet::new();
+            checks.retain(|check| seen.insert(check.message.clone()));
+            let text = checks.iter().map(|check| listing::step(check, &self.http)).collect::<String>()
+                + &labels::unreported(&answer.servers);
             let has_fault = checks.iter().any(|check| check.outcome == Outcome::Failed);
             Ok(View { json: json!(checks), text, has_fault })
         };
@@ -82,7 +86,7 @@ impl Proxy {
     }
 }
 
-async fn of_proxy(sidecar: &Sidecar, answer: &ProxyResources) -> Vec<Check> {
+async fn of_proxy(sidecar: &Sidecar, answer: &ProxyResources) -> Vec<Step> {
     let mut checks = checks::connection(&sidecar.row);
     if !answer.connected {
         return checks;
@@ -98,7 +102,7 @@ async fn of_proxy(sidecar: &Sidecar, answer: &ProxyResources) -> Vec<Check> {
     checks
 }
 
-async fn of_upstream(client: &Client, proxy: &ProxyRow, answer: &ProxyResources, wanted: &Wanted) -> Vec<Check> {
+async fn of_upstream(client: &Client, proxy: &ProxyRow, answer: &ProxyResources, wanted: &Wanted) -> Vec<Step> {
     let known = || answer.upstreams.iter().map(|upstream| &upstream.id).chain(answer.omitted_upstreams.keys());
     let ids = match wanted {
         Wanted::Id(id) if known().any(|other| other == id) => BTreeSet::from([id]),
@@ -120,41 +124,29 @@ async fn of_upstream(client: &Client, proxy: &ProxyRow, answer: &ProxyResources,
         }
         checks.extend(known().all(|other| other != id).then(|| checks::no_upstream(proxy, id)));
         let held = answer.upstreams.iter().filter(|upstream| upstream.id == *id && answer.connected);
-        for check in held.flat_map(|upstream| checks::resources(upstream, &answer.resources)) {
-            if !checks.contains(&check) {
-                checks.push(check);
-            }
-        }
+        checks.extend(held.flat_map(|upstream| checks::resources(upstream, &answer.resources)));
         // These gateways forward the calls of others, and a prepared query can lead to any service.
         if !matches!(proxy.kind.as_ref(), "mesh-gateway" | "terminating-gateway") && !id.starts_with("prepared_query:")
         {
-            checks.extend(of_call(client, proxy.service.as_str(), id).await);
+            checks.extend(of_call(client, proxy, id).await);
         }
     }
     checks
 }
 
 /// Follows the calls of an upstream to their end.
-async fn of_call(client: &Client, from: &str, id: &str) -> Vec<Check> {
+async fn of_call(client: &Client, proxy: &ProxyRow, id: &str) -> Vec<Step> {
     let (name, parts) = id.split_once('?').unwrap_or((id, ""));
     let part = |key: &str| parts.split('&').find_map(|part| part.strip_prefix(key));
     let to = part("peer=").map_or_else(|| name.to_owned(), |peer| format!("{peer}/{name}"));
-    let request = client.get("/v1/weft/explain").param("from", from).param("to", &to);
-    let explained = request.param_if("port", part("port=")).param_if("to-dc", part("dc=")).read().await;
-    let mut checks = match &explained {
-        Ok(explanation) => checks::call(from, &to, explanation),
-        Err(error) => vec![Check::note(format!("Instances and intentions are not checked: {error}"))],
-    };
-    let explanation: ExplanationRow = explained.unwrap_or_default();
-    let is_called = |service: &ServiceName, datacenter: &str, peer: &str| match explanation.routes {
-        Some(_) => checks::leads_to(&explanation, service, datacenter, peer),
-        None => *service == name && [datacenter, peer] == ["dc=", "peer="].map(|key| part(key).unwrap_or_default()),
-    };
-    let request = client.get("/v1/weft/edges").param("from", from).param("window", "1m").param("local", "");
-    let mut edges = request.read::<EdgesAnswer>().await.unwrap_or_default().edges;
-    edges.retain(|edge| is_called(&edge.to, edge.datacenter.as_str(), &edge.peer));
-    checks.extend(edges.iter().filter_map(checks::last_calls));
-    let refusals = client.get("/v1/weft/refusals").param("from", from).read().await.unwrap_or_default();
-    checks.extend(checks::last_refusal(&refusals, |pair| is_called(&pair.to, &or_empty(pair.datacenter.as_ref()), "")));
-    checks
+    let request = client.get(PATH).param("from", proxy.service.as_str()).param("to", &to);
+    let request = request.param("proxy", &format!("{}/{}", proxy.node, proxy.id)).wait(REPORT_MAX);
+    let mut steps =
+        match request.param_if("port", part("port=")).param_if("to-dc", part("dc=")).read::<Diagnosis>().await {
+            Ok(diagnosis) => diagnosis.steps,
+            Err(error) => vec![Step::note(format!("Instances, intentions and calls are not checked: {error}"))],
+        };
+    // Scripts know only three outcomes of this command.
+    steps.iter_mut().filter(|step| step.outcome == Outcome::Unknown).for_each(|step| step.outcome = Outcome::Note);
+    steps
 }

@@ -220,8 +220,8 @@ impl World {
         let (word, code) = if is_known { ("allowed", 0) } else { ("not known", 2) };
         let explained = |found, text: &str| found == code && text.starts_with(word) && text.contains(verdict);
         site.until_printed(&format!("explain {call}"), explained).await;
-        // Calls of the last minute may have failed in earlier steps.
-        let is_fine = |line: &str| !line.starts_with('✕') || line.contains("in the last minute");
+        // The last calls may have failed in earlier steps.
+        let is_fine = |line: &str| !line.starts_with('✕') || line.contains(", reported ");
         let checked =
             |_, text: &str| text.lines().all(is_fine) && text.contains("✓ Healthy endpoints") && text.contains(verdict);
         site.until_printed(&self.troubleshoot(call), checked).await;

@@ -1,0 +1,218 @@
+//! Turns a change of a config entry or registration into a command. A change of an entry is tried on a candidate state
+//! first, so that no command is printed that the servers would refuse.
+
+use serde_json::{Value, json};
+use weft_mesh::restrictions;
+use weft_model::acl::AccessLevel;
+use weft_model::catalog::{Indexed, is_same_setting};
+use weft_model::config_entry::{ConfigEntry, Kind};
+use weft_model::txn::{ConfigOp, MARK, TxnOp};
+use weft_model::{NodeName, ServiceName};
+use weft_state::history::{Setting, Subject};
+use weft_state::{Instance, State};
+
+use super::Case;
+use crate::invariants;
+use crate::patch::{Patch, digest};
+use crate::wire::config_entry::Entry;
+use crate::wire::service::agent_service_value;
+use crate::wire::troubleshoot::Step;
+
+/// A document with settings.
+#[derive(Clone, Copy)]
+pub(super) enum Document<'a> {
+    Entry(Kind, &'a ServiceName),
+    Registration(&'a Instance),
+}
+
+/// A field that is set.
+pub(super) struct Field<'a> {
+    pub(super) document: Document<'a>,
+    pub(super) pointer: String,
+    pub(super) value: Value,
+}
+
+/// One word for a POSIX shell.
+#[must_use]
+pub fn quoted(word: &str) -> String {
+    let is_plain = !word.is_empty() && word.chars().all(|one| one.is_ascii_alphanumeric() || "-_./:=,@".contains(one));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
+
+impl Step {
+    pub(super) fn run(mut self, node: Option<&NodeName>, command: String) -> Self {
+        self.commands.push(command);
+        Self { node: node.cloned(), ..self }
+    }
+
+    pub(super) fn advising(self, more: &str) -> Self {
+        let advice = format!("{} {more}", self.advice.unwrap_or_default());
+        Self { advice: Some(advice.trim().to_owned()), ..self }
+    }
+}
+
+impl std::fmt::Display for Field<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} = {} in ", &self.pointer[1..], self.value)?;
+        match self.document {
+            Document::Entry(kind, name) => write!(f, "{} {name}", kind.as_str()),
+            Document::Registration(instance) => write!(f, "the registration of {}", instance.service.value.id),
+        }
+    }
+}
+
+impl Case<'_> {
+    /// The JSON of a document; `null` if the reader may not read it.
+    pub(super) fn read(&self, document: Document<'_>) -> Value {
+        match document {
+            Document::Entry(kind, name) if self.reads_entry(kind, name) => {
+                let stored = self.view.config_entry(kind, name.as_str());
+                stored.map_or_else(|| json!({"Kind": kind.as_str(), "Name": name}), shown)
+            }
+            Document::Registration(one) if self.sees(one) => {
+                agent_service_value(&one.service.value).unwrap_or_default()
+            }
+            Document::Entry(..) | Document::Registration(_) => Value::Null,
+        }
+    }
+
+    pub(super) fn reads_entry(&self, kind: Kind, name: &ServiceName) -> bool {
+        kind.permission(name.as_str(), AccessLevel::Read).is_none_or(|need| (self.allows)(&need))
+    }
+
+    /// The field at a pointer whose keys may have any spelling.
+    pub(super) fn field<'a>(&self, document: Document<'a>, pointer: &str) -> Option<Field<'a>> {
+        let (whole, mut spelt) = (self.read(document), String::new());
+        let mut value = &whole;
+        for key in pointer.split('/').skip(1) {
+            let (key, inner) = match value.as_object() {
+                Some(fields) => {
+                    fields.iter().map(|(name, it)| (name.as_str(), it)).find(|(name, _)| is_same_setting(name, key))?
+                }
+                None => (key, value.get(key.parse::<usize>().ok()?)?),
+            };
+            (spelt, value) = (format!("{spelt}/{key}"), inner);
+        }
+        (!value.is_null() && value != "").then(|| Field { document, pointer: spelt, value: value.clone() })
+    }
+
+    /// The last other value of a field of an entry; `null` if it was not set. `None` if the history has none.
+    pub(super) fn former(&self, field: &Field<'_>) -> Option<Value> {
+        let Document::Entry(kind, name) = field.document else { return None };
+        let subject = Subject::Entry(kind, name.to_string());
+        let value = |setting: &Setting| {
+            let Setting::Entry(entry) = setting else { return None };
+            shown(entry.clone()).pointer(&field.pointer).cloned()
+        };
+        let state = self.view.state();
+        let before = state.as_of(state.last_change(&subject, value)?.index - 1)?;
+        Some(before.setting(&subject).as_ref().and_then(value).unwrap_or_default())
+    }
+
+    /// The state after a patch of an entry, or why it would be refused.
+    pub(super) fn tried(&self, document: Document<'_>, patch: &Patch) -> Result<State, String> {
+        let entry = ConfigEntry::decode(patch.apply(&self.read(document), &[])?).map_err(|error| error.to_string())?;
+        entry.validate().and_then(|()| restrictions::check_entry(&entry)).map_err(|faults| faults.to_string())?;
+        let write = TxnOp::Config(ConfigOp::Set { entry: Box::new(entry), cas: None });
+        // The error can name any service.
+        self.view
+            .state()
+            .with_copied(&[write], self.seen.now)
+            .map_err(|_| "other config entries contradict it".to_owned())
+    }
+
+    /// Adds the command for a patch to a step, or the reason why there is none.
+    pub(super) fn cured(&self, step: Step, document: Document<'_>, patch: &Patch) -> Step {
+        let current = self.read(document);
+        if current.is_null() {
+            return step;
+        }
+        if let Some(owner) = current["Meta"]["external-source"].as_str() {
+            return step
+                .advising(&format!("Make the change in {owner}, which would overwrite it here: {}", edits(patch)));
+        }
+        let edits = format!("{} --if-match {}", edits(patch), digest(&current));
+        match document {
+            Document::Registration(Instance { node, service, .. }) => {
+                let (node, id) = (&node.value.name, self.argument("id", service.value.id.as_str()));
+                let command = format!("weft services patch --node {} {id} {edits}", quoted(node.as_str()));
+                step.advising("If the service comes from a file, change that too.").run(Some(node), command)
+            }
+            Document::Entry(kind, name) => {
+                if let Some(why) = self.objection(document, patch) {
+                    return step.advising(&format!("But the servers would refuse that: {why}"));
+                }
+                let create = if current["ModifyIndex"].is_null() { " --create" } else { "" };
+                let (kind, name, primary) = (kind.as_str(), self.argument("name", name.as_str()), self.in_primary());
+                let step =
+                    step.run(None, format!("weft config patch --kind {kind} {name}{create} {edits}{primary} --wait"));
+                let is_marked = current["Meta"][MARK].is_string();
+                if is_marked {
+                    step.advising("Change its file too, or the next \"weft apply\" reverts it.")
+                } else {
+                    step
+                }
+            }
+        }
+    }
+
+    fn objection(&self, document: Document<'_>, patch: &Patch) -> Option<String> {
+        let broken = |after: State| {
+            let all = invariants::refusals((self.view.state(), &after), self.mesh.scope().default_policy, self.allows);
+            all.into_iter().next().map(|(_, why)| why)
+        };
+        self.tried(document, patch).map_or_else(Some, broken)
+    }
+
+    /// The flags for a full name or ID, whatever namespace the shell has set.
+    pub(super) fn argument(&self, flag: &str, full: &str) -> String {
+        if !self.view.state().uses_namespaces() {
+            return format!("--{flag} {}", quoted(full));
+        }
+        let (namespace, local) = weft_names::namespace::split(full);
+        format!("--namespace {} --{flag} {}", quoted(namespace), quoted(local))
+    }
+
+    /// The flag for a write of policy in a federation.
+    pub(super) fn in_primary(&self) -> String {
+        let place = self.view.state().place().filter(|_| !self.view.state().other_members().is_empty());
+        place.map(|place| format!(" --datacenter {}", quoted(place.primary.as_str()))).unwrap_or_default()
+    }
+
+    /// Like [`Self::cured`], with a new value for a field; `null` removes it.
+    pub(super) fn changed(&self, step: Step, field: &Field<'_>, value: Value) -> Step {
+        self.cured(step, field.document, &field.patch(value))
+    }
+}
+
+impl Field<'_> {
+    pub(super) fn patch(&self, value: Value) -> Patch {
+        if value.is_null() { Patch::remove(&self.pointer) } else { Patch::set(&self.pointer, value) }
+    }
+}
+
+fn shown(stored: Indexed<ConfigEntry>) -> Value {
+    json!(Entry { stored, status: None, reveals_key: false })
+}
+
+fn edits(patch: &Patch) -> String {
+    let assignment = |flag: &str, (pointer, value): &(String, Value)| {
+        let bare = value.as_str().filter(|text| quoted(text) == *text && serde_json::from_str::<Value>(text).is_err());
+        format!("--{flag} {}", quoted(&format!("{pointer}={}", bare.map_or_else(|| value.to_string(), str::to_owned))))
+    };
+    let set = patch.set.iter().map(|one| assignment("set", one));
+    let insert = patch.insert.iter().map(|one| assignment("insert", one));
+    let remove = patch.remove.iter().map(|pointer| format!("--remove {}", quoted(pointer)));
+    set.chain(insert).chain(remove).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn texts_stay_texts() {
+        let printed = ["http", "80", "a'$(b)\n"].map(|text| edits(&Patch::set("/A", text)));
+        assert_eq!(printed, ["--set /A=http", r#"--set '/A="80"'"#, r#"--set '/A="a'\''$(b)\n"'"#]);
+    }
+}

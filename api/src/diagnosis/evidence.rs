@@ -1,0 +1,182 @@
+//! What the reports of proxies say about the present. A report counts the calls of some seconds without their order, so
+//! one that spans a change may show the fault before it, or the fault that it has caused.
+
+use std::time::Duration;
+
+use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME};
+use weft_model::discovery_chain::Target;
+use weft_model::{ServiceName, Topic};
+use weft_names::cluster_name::{ClusterName, Prefix};
+use weft_state::Instance;
+
+use super::{Case, Observations, routes};
+use crate::host::{CallCounts, ClusterOutcomes, ProxyOutcomes, Sample};
+use crate::verdicts::Health;
+
+/// The reports of one proxy about one cluster.
+pub(super) struct Series<'a> {
+    pub(super) proxy: Instance,
+    pub(super) cluster: &'a ClusterOutcomes,
+}
+
+/// Selects the calls with one kind of failure.
+pub(super) type Symptom = fn(&CallCounts) -> u32;
+
+impl CallCounts {
+    /// The requests, or for TCP the connections.
+    pub(super) fn calls(&self) -> u32 {
+        let connections = self.connections.saturating_add(self.without_endpoint).saturating_add(self.overflows);
+        (if self.requests > 0 { self.requests } else { connections }).max(self.grpc_errors)
+    }
+
+    pub(super) fn errors(&self) -> u32 {
+        let of_connections = self.connect_failures.saturating_add(self.without_endpoint).saturating_add(self.overflows);
+        (if self.requests > 0 { self.server_errors } else { of_connections }).max(self.grpc_errors)
+    }
+
+    /// A status such as 404 is an ordinary answer, unless all requests get one.
+    pub(super) fn failures(&self) -> u32 {
+        let refusals = self.unauthorized.saturating_add(self.forbidden).saturating_add(self.rate_limited);
+        self.errors().saturating_add(if self.client_errors == self.requests { self.client_errors } else { refusals })
+    }
+
+    /// Whether so many failed calls make an edge fail.
+    pub(super) fn is_many(&self, failed: u32) -> bool {
+        failed > 0 && Health::of_calls(Some(f64::from(failed) / f64::from(self.calls().max(failed)))) == Health::Failing
+    }
+}
+
+impl ClusterOutcomes {
+    /// The newest report with calls, unless they have ended before the log entry `changed`.
+    pub(super) fn latest(&self, changed: u64) -> Option<&Sample> {
+        self.samples.first().filter(|sample| sample.until >= changed)
+    }
+
+    /// The newest report, if it has a symptom that is not the rest of a fault which has ended.
+    pub(super) fn showing(&self, changed: u64, symptom: Symptom) -> Option<&Sample> {
+        let latest = self.latest(changed).filter(|sample| symptom(&sample.counts) > 0)?;
+        let is_total = |sample: &Sample| symptom(&sample.counts) >= sample.counts.calls();
+        let former = self.samples.get(1).filter(|former| symptom(&former.counts) > 0);
+        let may_have_ended =
+            former.is_some_and(|former| latest.since < changed || (is_total(former) && !is_total(latest)));
+        (!may_have_ended).then_some(latest)
+    }
+}
+
+impl Sample {
+    /// `3 of 5 requests, reported 2 s ago`.
+    pub(super) fn share(&self, count: u32) -> String {
+        let (all, unit) =
+            (self.counts.calls().max(1), if self.counts.requests > 0 { "requests" } else { "connections" });
+        format!("{} of {all} {unit}, reported {} s ago", count.min(all), self.age.as_secs())
+    }
+}
+
+/// The first series with a symptom, and the share of its calls that have it.
+pub(super) fn find<'a>(all: &'a [Series<'a>], changed: u64, symptom: Symptom) -> Option<(&'a Series<'a>, String)> {
+    all.iter().find_map(|one| {
+        one.cluster.showing(changed, symptom).map(|sample| (one, sample.share(symptom(&sample.counts))))
+    })
+}
+
+/// Whether the next report of a proxy can change the diagnosis: its last one began before the question, and may be one
+/// of a transition. `changed` is the index of the state at the question.
+pub(crate) fn may_change(seen: &Observations, changed: u64) -> bool {
+    seen.outcomes.iter().any(|proxy| {
+        let is_unclear =
+            |sample: &Sample| sample.since < changed || (1..sample.counts.calls()).contains(&sample.counts.failures());
+        let mut latest = proxy.clusters.iter().filter_map(|cluster| cluster.samples.first());
+        latest.any(|sample| sample.age <= proxy.age && sample.age + proxy.interval > seen.waited && is_unclear(sample))
+    })
+}
+
+pub(super) fn reports<'a>(case: &Case<'a>, proxy: &Instance) -> Option<&'a ProxyOutcomes> {
+    case.seen.outcomes.iter().find(|one| one.id == proxy.service.value.id && one.node == proxy.node.value.name)
+}
+
+/// How long a proxy has been silent, if it has missed two reports since the question. One that has just started has not.
+pub(super) fn silence(case: &Case<'_>, proxy: &Instance) -> Option<Duration> {
+    let last = reports(case, proxy).filter(|_| case.seen.unreported.is_empty())?;
+    (last.age.min(case.seen.waited) > last.interval.max(Duration::from_secs(5)) * 2).then_some(last.age)
+}
+
+fn series<'a>(case: &Case<'a>, proxies: &[Instance], is_wanted: impl Fn(&Instance, &str) -> bool) -> Vec<Series<'a>> {
+    let mut all = Vec::new();
+    for proxy in proxies.iter().filter(|one| case.sees(one) && !case.is_away(one)) {
+        let clusters = reports(case, proxy).into_iter().flat_map(|reports| &reports.clusters);
+        all.extend(
+            clusters.filter(|one| is_wanted(proxy, &one.name)).map(|cluster| Series { proxy: proxy.clone(), cluster }),
+        );
+    }
+    all
+}
+
+impl<'a> Case<'a> {
+    /// The calls of the caller's proxies to a target. With failover, Envoy counts them under the first target.
+    pub(super) fn sent(&self, target: &Target) -> Vec<Series<'a>> {
+        let legs = routes::legs(self.explanation).filter(|leg| leg.call.target == *target);
+        let targets = legs.filter_map(|leg| leg.targets.first()).map(|(first, _)| first).chain([target]);
+        let domain = self.view.trust_domain().unwrap_or_default();
+        let names: Vec<_> = targets.map(|one| one.cluster_name(domain).to_string()).collect();
+        let mut all =
+            series(self, &self.callers(), |_, name| without_prefixes(name).is_some_and(|name| names.contains(&name)));
+        let has_requests =
+            |one: &Series<'_>| one.cluster.samples.first().is_some_and(|sample| sample.counts.requests > 0);
+        if all.iter().any(has_requests) {
+            all.retain(|one| has_requests(one) || !one.cluster.name.starts_with(&Prefix::FailoverTarget.to_string()));
+        }
+        all
+    }
+
+    /// The calls of a target's sidecars to their applications, for all callers.
+    pub(super) fn delivered(&self, target: &Target) -> Vec<Series<'a>> {
+        series(self, &self.sidecars(target), |sidecar, name| {
+            name == weft_mesh::plan::application_cluster(&sidecar.service.value, &target.port)
+        })
+    }
+
+    /// The index of the last change of a service's entries of these kinds.
+    pub(super) fn entries_changed(&self, service: &ServiceName, kinds: &[Kind]) -> u64 {
+        let changed = |kind: &Kind| self.view.state().touched_at(&Topic::ConfigEntry(*kind, service.to_string()));
+        kinds.iter().map(changed).max().unwrap_or_default()
+    }
+
+    /// The index of the last change of the settings of some proxies of a service.
+    pub(super) fn settings_changed(&self, service: &ServiceName, proxies: &[Instance]) -> u64 {
+        let modified = proxies.iter().map(|one| &one.service).filter(|own| own.modify_index > own.create_index);
+        let general = self.entries_changed(&PROXY_DEFAULTS_NAME.into(), &[Kind::ProxyDefaults]);
+        modified
+            .map(|own| own.modify_index)
+            .fold(general.max(self.entries_changed(service, &[Kind::ServiceDefaults])), u64::max)
+    }
+}
+
+fn without_prefixes(cluster: &str) -> Option<String> {
+    let mut name: ClusterName = cluster.parse().ok()?;
+    for prefix in std::mem::take(&mut name.prefixes) {
+        if let Prefix::Port(port) = prefix {
+            name.labels.port = port;
+        }
+    }
+    Some(name.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failures_count_unless_they_may_belong_to_a_fault_that_has_ended() {
+        // The failed ones of ten requests in the last report, between the indexes 20 and 30, and in the one before.
+        let shows = |changed, failed: [u32; 2]| {
+            let counts =
+                failed.map(|server_errors| CallCounts { requests: 10, server_errors, ..CallCounts::default() });
+            let samples = counts.map(|counts| Sample { since: 20, until: 30, counts, ..Sample::default() }).into();
+            ClusterOutcomes { samples, ..ClusterOutcomes::default() }.showing(changed, CallCounts::errors).is_some()
+        };
+        assert!(shows(10, [10, 10]) && shows(10, [2, 2]), "a lasting fault");
+        assert!(shows(10, [3, 0]) && shows(25, [3, 0]), "a new fault");
+        assert!(!shows(10, [0, 10]) && !shows(10, [3, 10]), "a recovery");
+        assert!(!shows(25, [10, 10]) && !shows(35, [10, 10]), "a change since");
+    }
+}

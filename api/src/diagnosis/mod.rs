@@ -1,0 +1,229 @@
+//! Finds the cause of a failing call, and its cure. Without IO: `v1/troubleshoot.rs` collects what proxies have reported.
+//!
+//! ```text
+//! caller ─> routes ─> instances ─> intentions ─> filters ─> traffic ─> Diagnosis
+//! └────────── from the state and the xDS streams ───────┘   └ from the reports of both sidecars
+//! ```
+//!
+//! The state can show that a call fails. Only reported calls show that it works.
+
+mod application;
+mod caller;
+mod cure;
+mod evidence;
+mod filters;
+mod instances;
+mod intentions;
+mod limits;
+mod protocols;
+pub mod proxy;
+mod routes;
+mod traffic;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use weft_mesh::explain::{Explanation, Leg, Question};
+use weft_mesh::{Mesh, ProxyId, endpoints};
+use weft_model::acl::{AccessLevel, Permission};
+use weft_model::catalog::ServiceKind;
+use weft_model::decode::spelling_hint;
+use weft_model::discovery_chain::Target;
+use weft_model::{ServiceName, Timestamp};
+use weft_state::{Instance, StateView};
+
+use crate::access;
+use crate::host::{ProxyOutcomes, Refusal, SyncState};
+use crate::wire::proxies::{ProxyResources, ProxyRow};
+use crate::wire::troubleshoot::{Diagnosis, Outcome, Step, Verdict};
+
+pub(crate) use caller::called_name;
+pub use cure::quoted;
+pub(crate) use evidence::may_change;
+
+/// The largest number of targets that are followed.
+const TARGETS_MAX: usize = 32;
+
+/// How long a proxy may take to acknowledge its configuration.
+pub(crate) const ACKNOWLEDGE_MAX: Duration = Duration::from_secs(3);
+
+/// A call, and all that is known about it.
+#[derive(Clone, Copy)]
+pub(crate) struct Case<'a> {
+    pub(crate) mesh: &'a Mesh,
+    pub(crate) view: &'a StateView<'a>,
+    pub(crate) question: Question<'a>,
+    pub(crate) explanation: &'a Explanation,
+    /// The only proxy of the caller that counts.
+    pub(crate) proxy: Option<&'a ProxyId>,
+    /// The only target that counts, for a caller in another datacenter.
+    pub(crate) end: Option<&'a Target>,
+    pub(crate) seen: &'a Observations,
+    /// The permissions of the reader.
+    pub(crate) allows: &'a dyn Fn(&Permission) -> bool,
+    /// Whether the routes contain something that the reader may not read.
+    pub(crate) hides_routes: bool,
+}
+
+/// What the servers know beside the state.
+#[derive(Default)]
+pub(crate) struct Observations {
+    pub(crate) now: Timestamp,
+    /// The time since the question.
+    pub(crate) waited: Duration,
+    pub(crate) proxies: Vec<ProxyRow>,
+    /// The resources of one connected proxy of the caller.
+    pub(crate) resources: Option<ProxyResources>,
+    pub(crate) outcomes: Vec<ProxyOutcomes>,
+    /// The refused calls of the caller, newest first.
+    pub(crate) refusals: Vec<Refusal>,
+    /// What other datacenters have found at their targets.
+    pub(crate) remote: Vec<(Target, Result<Diagnosis, String>)>,
+    /// The servers that have not answered.
+    pub(crate) unreported: BTreeSet<String>,
+}
+
+/// Returns the diagnosis, and whether it rests on reported calls.
+pub(crate) fn diagnose(case: &Case<'_>) -> (Diagnosis, bool) {
+    let mut steps = case.end.map_or_else(|| configuration(case), |target| instances::check(case, target));
+    let needs_calls = !has(&steps, Outcome::Failed);
+    if needs_calls {
+        steps.extend(traffic::check(case));
+    }
+    steps.extend(intentions::last_refusal(case));
+    steps.extend(case.seen.unreported.iter().map(|server| {
+        Step::unknown(format!("The server {server} has not answered"), "What its proxies have reported is missing.")
+    }));
+    let mut known = BTreeSet::new();
+    steps.retain(|step| known.insert(step.message.clone()));
+    let verdict = match [Outcome::Failed, Outcome::Unknown].map(|outcome| has(&steps, outcome)) {
+        [true, _] => Verdict::Fails,
+        [false, true] => Verdict::Unknown,
+        [false, false] => Verdict::Works,
+    };
+    (Diagnosis { verdict, steps }, needs_calls)
+}
+
+fn configuration(case: &Case<'_>) -> Vec<Step> {
+    let mut steps = caller::check(case);
+    steps.extend(routes::check(case));
+    let mut legs = case.legs();
+    if legs.len() == TARGETS_MAX {
+        steps.push(Step::unknown(format!("Only {TARGETS_MAX} targets are followed"), "Name a request with --path."));
+    }
+    legs.retain(|leg| case.shows(&leg.call.target));
+    if case.hides_routes || legs.len() < case.legs().len() {
+        let advice = "Ask with a token that may read all services and gateways on the way.";
+        steps.push(Step::unknown("The token may not read a part of the route".to_owned(), advice));
+    }
+    for leg in legs {
+        let of_instances = instances::of_leg(case, leg);
+        // An intention for a misspelt name would be no cure.
+        let exists = of_instances.iter().all(|step| step.code != "not-registered");
+        steps.extend(of_instances);
+        if exists {
+            steps.extend(intentions::of_leg(case, leg).into_iter().chain(filters::check(case, leg)));
+        }
+    }
+    // Each cause so far leaves the proxy without some resource, too.
+    if !has(&steps, Outcome::Failed) {
+        steps.extend(caller::resources(case));
+    }
+    steps
+}
+
+fn has(steps: &[Step], outcome: Outcome) -> bool {
+    steps.iter().any(|step| step.outcome == outcome)
+}
+
+impl<'a> Case<'a> {
+    /// One leg for each target that gets calls.
+    fn legs(&self) -> Vec<&'a Leg> {
+        let mut known = BTreeSet::new();
+        routes::legs(self.explanation).filter(|leg| known.insert(&leg.call.target)).take(TARGETS_MAX).collect()
+    }
+
+    /// The targets that get calls, and that the reader may see.
+    pub(crate) fn targets(&self) -> Vec<&'a Target> {
+        let of_legs = || self.legs().into_iter().map(|leg| &leg.call.target).filter(|to| self.shows(to)).collect();
+        self.end.map_or_else(of_legs, |target| vec![target])
+    }
+
+    /// The sidecars of the caller, or its instances if it is a gateway.
+    pub(crate) fn callers(&self) -> Vec<Instance> {
+        let from = self.question.from;
+        if self.end.is_some() || !self.question.peer.is_empty() {
+            return Vec::new();
+        }
+        let mut all = [self.view.connect_instances(from), self.view.instances(from)].concat();
+        all.retain(|one| {
+            one.service.value.proxy_identity() == Some(from) && self.proxy.is_none_or(|only| *only == id(one))
+        });
+        all
+    }
+
+    /// The sidecars of a target in this datacenter that get calls.
+    pub(crate) fn sidecars(&self, target: &Target) -> Vec<Instance> {
+        let all = self.is_local(target).then(|| endpoints::instances(self.view, None, target)).into_iter().flatten();
+        let called = all.filter_map(|(instance, weight)| weight.map(|_| instance));
+        called.filter(|one| one.service.value.kind == ServiceKind::ConnectProxy && self.sees(one)).collect()
+    }
+
+    pub(crate) fn is_local(&self, target: &Target) -> bool {
+        target.peer.is_empty() && target.datacenter == self.mesh.scope().datacenter
+    }
+
+    fn shows(&self, target: &Target) -> bool {
+        !self.hides_routes && (!target.peer.is_empty() || self.reads(&target.service))
+    }
+
+    fn reads(&self, service: &ServiceName) -> bool {
+        (self.allows)(&access::service(service, AccessLevel::Read))
+    }
+
+    fn sees(&self, instance: &Instance) -> bool {
+        (self.allows)(&access::node(&instance.node.value.name, AccessLevel::Read))
+    }
+
+    fn stream(&self, proxy: &Instance) -> Option<&'a ProxyRow> {
+        self.seen.proxies.iter().find(|row| row.id == proxy.service.value.id && row.node == proxy.node.value.name)
+    }
+
+    fn is_away(&self, proxy: &Instance) -> bool {
+        self.seen.unreported.is_empty() && self.stream(proxy).is_some_and(|row| row.state.is(SyncState::Away))
+    }
+
+    /// The service in the mesh of which an unknown name is a misspelling.
+    fn meant(&self, name: &str) -> Option<String> {
+        let all = self.view.registered_services().filter_map(|service| service.proxy_identity());
+        let names: BTreeSet<_> = all.collect();
+        let (name, readable) = (ServiceName::from(name), names.into_iter().filter(|known| self.reads(known)));
+        let near = readable.filter(|known| known.namespace() == name.namespace()).map(ServiceName::local);
+        let hint = spelling_hint(name.local(), near).filter(|_| self.is_unknown(&name))?;
+        Some(ServiceName::new(name.namespace(), hint).to_string())
+    }
+
+    fn is_unknown(&self, name: &ServiceName) -> bool {
+        self.view.instances(name).is_empty() && self.view.connect_instances(name).is_empty()
+    }
+
+    /// `subset v2 of api in dc2`.
+    fn name(&self, target: &Target) -> String {
+        let Target { service, subset, datacenter, peer, .. } = target;
+        let place = if self.is_local(target) { String::new() } else { format!(" in {datacenter}") };
+        match (peer.as_str(), subset.as_str()) {
+            ("", "") => format!("{service}{place}"),
+            ("", _) => format!("subset {subset} of {service}{place}"),
+            _ => format!("{service} at peer {peer}"),
+        }
+    }
+}
+
+pub(crate) fn id(instance: &Instance) -> ProxyId {
+    ProxyId { node: instance.node.value.name.clone(), id: instance.service.value.id.clone() }
+}
+
+/// `api-1 on n1`.
+fn placed(instance: &Instance) -> String {
+    format!("{} on {}", instance.service.value.id, instance.node.value.name)
+}

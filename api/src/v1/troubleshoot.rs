@@ -1,0 +1,247 @@
+//! `/v1/weft/troubleshoot`: collects what the [diagnosis](crate::diagnosis) of a call needs.
+//!
+//! Proxies report every few seconds. Unless the configuration shows the cause, the answer waits for their next reports, so
+//! that it includes the calls up to the request.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+use weft_mesh::explain::Explanation;
+use weft_mesh::{Mesh, ProxyId};
+use weft_model::GoDuration;
+use weft_model::acl::AccessLevel;
+use weft_model::discovery_chain::Target;
+use weft_state::{State, StateView};
+
+use super::access_logs::REFUSALS;
+use super::explain::{self, Asked};
+use super::proxies;
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
+use crate::diagnosis::{self, ACKNOWLEDGE_MAX, Case, Observations};
+use crate::error::ApiError;
+use crate::host::{Incoming, OUTCOMES, OutcomesQuery, ProxyOutcomes, RefusalQuery, Refusals, SyncState};
+use crate::pool::Queue;
+use crate::query::Query;
+use crate::wire::proxies::ProxyRow;
+use crate::wire::troubleshoot::{Diagnosis, Step, Verdict};
+use crate::{access, members};
+
+/// The default of `wait`, which covers two reports, and its limit.
+const WAIT_USUAL: Duration = Duration::from_secs(12);
+const WAIT_MAX: Duration = Duration::from_secs(120);
+
+/// How long the other servers may take to answer, and the pause between two questions to them.
+const ANSWER_MAX: Duration = Duration::from_secs(1);
+const POLL: Duration = Duration::from_millis(200);
+
+const REFUSALS_WINDOW: Duration = Duration::from_secs(300);
+
+/// The parameters of a request.
+struct Inquiry {
+    call: Call,
+    asked: Asked,
+    proxy: Option<ProxyId>,
+    end: Option<Target>,
+    begun: Instant,
+}
+
+/// The way of the call in one state. The mesh is not the shared one, because the state may be a former one by now.
+struct Way {
+    state: Arc<State>,
+    mesh: Mesh,
+    explanation: Explanation,
+    hides_routes: bool,
+}
+
+pub(crate) async fn troubleshoot(call: Call) -> Outcome {
+    let (wait, index) = (wait(&call)?, call.host.store.current().index());
+    let (inquiry, detour) = Inquiry::read(call)?;
+    let (mut reports, deadline) = (0, inquiry.begun + wait);
+    loop {
+        let way = inquiry.way().await?;
+        let (seen, query) = inquiry.observe(&way).await?;
+        let (mut found, needs_calls) =
+            Queue::Overviews.run(|| inquiry.with_case(&way, &seen, diagnosis::diagnose)).await?;
+        let is_lagging = |row: &ProxyRow| {
+            is_among(row, &query)
+                && !row.state.is(SyncState::Refused)
+                && (row.state.is(SyncState::Waiting) || !row.in_force)
+        };
+        let is_settling = seen.waited <= ACKNOWLEDGE_MAX + POLL && seen.proxies.iter().any(is_lagging);
+        let is_open =
+            reports == 0 || (reports == 1 && found.verdict != Verdict::Works && diagnosis::may_change(&seen, index));
+        if Instant::now() >= deadline || !(is_settling || (needs_calls && is_open)) {
+            found.steps.splice(..0, detour);
+            return Ok(Answer::json(found));
+        }
+        drop((way, seen));
+        if is_settling {
+            sleep(POLL).await;
+        } else {
+            inquiry.next_reports(&query, deadline).await?;
+            reports += 1;
+        }
+    }
+}
+
+fn wait(call: &Call) -> Result<Duration, ApiError> {
+    let Some(text) = call.query.get("wait") else { return Ok(WAIT_USUAL) };
+    let wait = GoDuration::parse(text).ok().map(|wait| wait.0).filter(|wait| *wait <= WAIT_MAX);
+    wait.ok_or_else(|| ApiError::bad_request(format!("wait {text:?} is invalid: expected a duration of at most 2m")))
+}
+
+fn is_among(row: &ProxyRow, query: &OutcomesQuery) -> bool {
+    query.proxies.iter().any(|(node, id)| *id == row.id && *node == row.node)
+}
+
+impl Inquiry {
+    /// Also returns a step if the caller reaches the service under another name.
+    fn read(call: Call) -> Result<(Self, Option<Step>), ApiError> {
+        let state = call.host.store.current();
+        let view = StateView::new(&state);
+        let mut asked = Asked::read(&call, &view)?;
+        authorize(&call, &state, &asked)?;
+        let proxy = call.query.get("proxy").map(|text| {
+            let found = text.split_once('/').map(|(node, id)| ProxyId { node: node.into(), id: id.into() });
+            let is_own = |it: &ProxyId| {
+                view.own_service(&it.node, &it.id).is_some_and(|own| own.value.proxy_identity() == Some(&asked.from))
+            };
+            found.filter(is_own).ok_or_else(|| {
+                ApiError::bad_request(format!("proxy {text:?} is invalid: expected node/id of a proxy of the caller"))
+            })
+        });
+        let end = call.query.get("subset").map(|subset| Target {
+            service: asked.to.clone(),
+            subset: subset.to_owned(),
+            port: call.query.text("port").to_owned(),
+            datacenter: call.host.mesh.scope().datacenter.clone(),
+            ..Target::default()
+        });
+        let (proxy, filter) = (proxy.transpose()?, call.acl_filter(&state)?);
+        let other = diagnosis::called_name(&call.host.mesh, &view, &asked.from, &asked.to).filter(|name| {
+            let needs = [explain::intentions(name), access::service(name, AccessLevel::Read)];
+            end.is_none() && proxy.is_none() && asked.peer.is_empty() && needs.iter().all(|need| filter.allows(need))
+        });
+        let detour = other.map(|name| {
+            let step = Step::note(format!("{} reaches {} through its upstream {name}", asked.from, asked.to));
+            (asked.to, asked.place) = (name, None);
+            step
+        });
+        drop(filter);
+        Ok((Self { call, asked, proxy, end, begun: Instant::now() }, detour))
+    }
+
+    async fn way(&self) -> Result<Way, ApiError> {
+        let Self { call, asked, .. } = self;
+        let (state, mesh) = (call.host.store.current(), Mesh::new(call.host.mesh.scope().clone()));
+        authorize(call, &state, asked)?;
+        let (explanation, hides_routes) = match self.end {
+            Some(_) => (weft_mesh::explain::answer(&mesh, &StateView::new(&state), asked.question(call)), false),
+            None => explain::followed(call, &mesh, &state, asked).await?,
+        };
+        Ok(Way { state, mesh, explanation, hides_routes })
+    }
+
+    fn with_case<T>(&self, way: &Way, seen: &Observations, read: impl FnOnce(&Case<'_>) -> T) -> Result<T, ApiError> {
+        let filter = self.call.acl_filter(&way.state)?;
+        Ok(read(&Case {
+            mesh: &way.mesh,
+            view: &StateView::untracked(&way.state),
+            question: self.asked.question(&self.call),
+            explanation: &way.explanation,
+            proxy: self.proxy.as_ref(),
+            end: self.end.as_ref(),
+            seen,
+            allows: &|need| filter.allows(need),
+            hides_routes: way.hides_routes,
+        }))
+    }
+
+    /// Asks the servers and the other datacenters. Also returns the question about the connected proxies on the way.
+    async fn observe(&self, way: &Way) -> Result<(Observations, OutcomesQuery), ApiError> {
+        let (Self { call, asked, .. }, all) = (self, &self.call.host.server()?.all);
+        let (callers, sidecars, remote) = self.with_case(way, &Observations::default(), |case| {
+            let sidecars =
+                case.targets().into_iter().flat_map(|target| case.sidecars(target)).map(|one| diagnosis::id(&one));
+            let remote = case.targets().into_iter().filter(|to| to.peer.is_empty() && !case.is_local(to)).cloned();
+            (
+                BTreeSet::from_iter(case.callers().iter().map(diagnosis::id)),
+                BTreeSet::from_iter(sidecars),
+                Vec::from_iter(remote),
+            )
+        })?;
+        let answers = join_all(remote.iter().map(|target| self.ask_datacenter(way, target))).await;
+        let streams = proxies::all(call, Arc::clone(&way.state), 0, false).await?;
+        let (mut connected, mut resources) = (Vec::new(), None);
+        for row in streams.proxies.iter().filter(|row| !row.state.is(SyncState::Away)) {
+            let id = ProxyId { node: row.node.clone(), id: row.id.clone() };
+            if resources.is_none() && callers.contains(&id) && row.state.is(SyncState::InStep) && row.in_force {
+                resources = Some(proxies::resources_of(call, &id, false).await);
+            }
+            connected.extend((callers.contains(&id) || sidecars.contains(&id)).then_some((id.node, id.id)));
+        }
+        let names = way.explanation.legs().flat_map(|leg| &leg.targets).map(|(target, _)| target.service.local());
+        let clusters = BTreeSet::from_iter(names.chain(["local_app"])).into_iter().map(str::to_owned).collect();
+        let query = OutcomesQuery { proxies: connected, clusters };
+        let from = Some(asked.from.clone());
+        let refused = RefusalQuery {
+            window: REFUSALS_WINDOW,
+            service: None,
+            from,
+            to: None,
+            readable: None,
+            subset: None,
+            incoming: Incoming::default(),
+        };
+        let (outcomes, refusals) =
+            futures::join!(all.ask(OUTCOMES, &query, ANSWER_MAX), all.ask(REFUSALS, &refused, ANSWER_MAX));
+        let ((outcomes, servers), mut refusals) = (outcomes.split(), Refusals::merge(refusals.split().0).recent);
+        refusals.retain(|one| one.pair.peer.as_deref().unwrap_or_default() == asked.peer);
+        let seen = Observations {
+            now: weft_clock::now(),
+            waited: self.begun.elapsed(),
+            proxies: streams.proxies,
+            resources: resources.and_then(|held| serde_json::from_value(json!(held.ok()?)).ok()),
+            outcomes: ProxyOutcomes::merge(outcomes.concat()),
+            refusals,
+            remote: remote.into_iter().zip(answers).collect(),
+            unreported: servers.unreported.into_iter().chain(streams.servers.unreported).collect(),
+        };
+        Ok((seen, query))
+    }
+
+    async fn ask_datacenter(&self, way: &Way, target: &Target) -> Result<Diagnosis, String> {
+        let query = Query::default().with("from", &self.asked.from).with("to", &target.service).with("wait", "0s");
+        let mut query = query.with("subset", &target.subset).with("port", &target.port);
+        // With a request, the refusals of other requests do not count.
+        if way.explanation.legs().any(|leg| leg.call.request.is_some()) {
+            query = query.with("path", "/");
+        }
+        members::ask(&self.call, &target.datacenter, &format!("/v1/weft/troubleshoot?{}", query.encode())).await
+    }
+
+    /// Waits until each proxy has sent another report.
+    async fn next_reports(&self, query: &OutcomesQuery, deadline: Instant) -> Result<(), ApiError> {
+        let (begun, mut query) = (Instant::now(), OutcomesQuery { clusters: Vec::new(), ..query.clone() });
+        while !query.proxies.is_empty() && Instant::now() < deadline {
+            sleep(POLL).await;
+            let waited = begun.elapsed();
+            let (answers, _) = self.call.host.server()?.all.ask(OUTCOMES, &query, ANSWER_MAX).await.split();
+            let fresh: BTreeSet<_> =
+                answers.into_iter().flatten().filter(|it| it.age < waited).map(|it| (it.node, it.id)).collect();
+            query.proxies.retain(|proxy| !fresh.contains(proxy));
+        }
+        Ok(())
+    }
+}
+
+fn authorize(call: &Call, state: &State, asked: &Asked) -> Result<(), ApiError> {
+    call.require(state, &explain::intentions(&asked.to))?;
+    let mut names = [&asked.to].into_iter().chain(asked.peer.is_empty().then_some(&asked.from));
+    names.try_for_each(|name| call.require(state, &access::service(name, AccessLevel::Read)))
+}

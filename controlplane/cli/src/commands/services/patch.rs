@@ -1,0 +1,42 @@
+//! `weft services patch`.
+
+use serde_json::json;
+
+use crate::client::{HttpFlags, encode_segment};
+use crate::commands::patch_flags::PatchFlags;
+use crate::env::Env;
+use crate::failure::{CommandResult, Context, DONE};
+use crate::output;
+
+/// Change single fields of a registered service, and keep the others
+///
+/// A JSON pointer names a field in the answer of /v1/agent/service/ID. The checks stay. If the service comes from a file,
+/// change that too: the agent reads it again at its next start or reload.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft services patch --id api-sidecar-proxy --set /Proxy/LocalServicePort=8080
+  weft services patch --id api --insert /Tags/-=v2")]
+pub(crate) struct Patch {
+    /// ID of the service instance
+    #[arg(long, value_name = "ID")]
+    id: String,
+    /// Change nothing unless the agent has this node name
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
+    #[command(flatten)]
+    edits: PatchFlags,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+impl Patch {
+    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.http.client(env)?;
+        let request = client.put(format!("/v1/agent/service/patch/{}", encode_segment(&self.id)));
+        let request = request.param_if("node", self.node.as_deref()).json(json!(self.edits.patch()));
+        request.send().await.context(format!("Error changing service {:?}", self.id))?;
+        output::print(&format!("Changed service: {}", self.id))?;
+        Ok(DONE)
+    }
+}

@@ -1,0 +1,46 @@
+//! The text of a diagnosis.
+
+use weft_api::diagnosis::quoted;
+use weft_api::wire::troubleshoot::{Diagnosis, Outcome, Step, Verdict};
+
+use crate::client::HttpFlags;
+use crate::output::printable;
+
+/// The steps up to the first cause.
+pub(super) fn diagnosis(Diagnosis { verdict, steps }: &Diagnosis, http: &HttpFlags) -> String {
+    let mut parts = steps.split_inclusive(|step| step.outcome == Outcome::Failed);
+    let text: String = parts.next().unwrap_or_default().iter().map(|one| step(one, http)).collect();
+    let more = parts.flatten().filter(|step| step.outcome == Outcome::Failed).count();
+    text + &match (verdict, more) {
+        (Verdict::Works, _) => "The call works.".to_owned(),
+        (Verdict::Unknown, _) => "Whether the call works is not known.".to_owned(),
+        (Verdict::Fails, 0) => "The call fails.".to_owned(),
+        (Verdict::Fails, _) => {
+            format!("The call fails. Further causes: {more}. Run this command again after the cure.")
+        }
+    }
+}
+
+/// A step with its cure, whose commands go to the agent that has answered.
+pub(super) fn step(step: &Step, http: &HttpFlags) -> String {
+    let mark = match step.outcome {
+        Outcome::Passed => '✓',
+        Outcome::Failed => '✕',
+        Outcome::Note => '!',
+        Outcome::Unknown => '?',
+    };
+    let address =
+        http.http_addr.as_ref().filter(|address| !address.contains('@') && (step.node.is_none() || is_local(address)));
+    let variable = address.map(|address| format!("WEFT_HTTP_ADDR={} ", quoted(address))).unwrap_or_default();
+    let mut lines = vec![format!("{mark} {}", step.message.trim_end())];
+    lines.extend(step.advice.iter().map(|advice| format!("  {advice}")));
+    lines.extend(step.node.iter().map(|node| format!("  On the node {node}:")));
+    lines.extend(step.commands.iter().map(|command| format!("    {variable}{command}")));
+    lines.iter().map(|line| printable(line) + "\n").collect()
+}
+
+/// Whether an address means the agent of the machine on which a command runs.
+fn is_local(address: &str) -> bool {
+    let host = address.split_once("://").map_or(address, |(_, host)| host);
+    ["127.", "localhost", "[::1]", "/"].iter().any(|start| host.starts_with(start))
+}

@@ -1,0 +1,222 @@
+//! The last two reports with calls of each proxy and cluster, for `weft troubleshoot`. Without IO.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use weft_api::host::{CallCounts, ClusterOutcomes, OutcomesQuery, ProxyOutcomes, Sample};
+use weft_mesh::ProxyId;
+use weft_model::{ServiceName, Timestamp};
+use weft_names::cluster_name::{is_of_service, split_statistic};
+use weft_state::StateView;
+
+use super::otlp::Point;
+
+/// How long a report is kept, and how often old ones are removed.
+const KEPT: Duration = Duration::from_secs(300);
+const SWEEP_EVERY: Duration = Duration::from_secs(60);
+
+/// The number of clusters that a server keeps, and of those of one service's proxies, so that one token cannot fill the table.
+const CLUSTERS_MAX: usize = 50_000;
+const OF_SERVICE_MAX: usize = 5000;
+const NAME_BYTES_MAX: usize = 512;
+
+/// The outcomes in one report: the counts and the open connections of each cluster.
+#[derive(Default)]
+pub(super) struct Reported<'a>(BTreeMap<&'a str, (CallCounts, u64)>);
+
+#[derive(Default)]
+pub(super) struct OutcomeTable {
+    proxies: BTreeMap<ProxyId, Reporter>,
+    /// The number of clusters of each service, and of all.
+    sizes: BTreeMap<ServiceName, usize>,
+    size: usize,
+    swept: Timestamp,
+}
+
+#[derive(Default)]
+struct Reporter {
+    service: ServiceName,
+    heard: Timestamp,
+    interval: Duration,
+    /// The log index at the last report.
+    index: u64,
+    clusters: BTreeMap<String, Box<Cluster>>,
+}
+
+#[derive(Default)]
+struct Cluster {
+    samples: [Option<(Timestamp, Sample)>; 2],
+    open: u64,
+    reached: Option<(u64, u16)>,
+}
+
+impl<'a> Reported<'a> {
+    /// Counts a metric. Returns whether edges have no use for it.
+    pub(super) fn takes(&mut self, name: &'a str, point: &Point<'_>) -> bool {
+        let Some((cluster, stat)) = split(name) else { return false };
+        let is_application = cluster.starts_with("local_app") && !is_of_service(cluster);
+        let (Point::Gauge(number) | Point::Sum(number)) = point else { return is_application };
+        let (counts, open) = self.0.entry(cluster).or_default();
+        let value = number.value.unwrap_or_default();
+        let add = |counter: &mut u32| *counter = counter.saturating_add(value.try_into().unwrap_or(u32::MAX));
+        if stat.ends_with("xx") {
+            add(&mut counts.requests);
+        }
+        if let Some(counter) = own_counter(counts, stat) {
+            add(counter);
+            return true;
+        }
+        match stat {
+            "upstream_cx_active" => *open = value,
+            "upstream_rq_4xx" => add(&mut counts.client_errors),
+            "upstream_rq_5xx" => add(&mut counts.server_errors),
+            "upstream_rq_timeout" | "upstream_rq_per_try_timeout" => add(&mut counts.timeouts),
+            "upstream_cx_total" => add(&mut counts.connections),
+            "upstream_cx_connect_fail" => add(&mut counts.connect_failures),
+            "upstream_cx_none_healthy" => add(&mut counts.without_endpoint),
+            "upstream_cx_rx_bytes_total" => add(&mut counts.bytes_received),
+            "failure" => add(&mut counts.grpc_errors),
+            _ => {}
+        }
+        is_application
+    }
+}
+
+/// The counter for a statistic that edges do not read.
+fn own_counter<'a>(counts: &'a mut CallCounts, stat: &str) -> Option<&'a mut u32> {
+    Some(match stat {
+        "upstream_rq_401" => &mut counts.unauthorized,
+        "upstream_rq_403" => &mut counts.forbidden,
+        "upstream_rq_429" => &mut counts.rate_limited,
+        "upstream_rq_pending_overflow" | "upstream_rq_active_overflow" | "upstream_cx_overflow" => {
+            &mut counts.overflows
+        }
+        "upstream_rq_rx_reset" | "upstream_cx_protocol_error" | "upstream_cx_destroy_remote_with_active_rq" => {
+            &mut counts.resets
+        }
+        _ => return None,
+    })
+}
+
+/// The cluster and the last label in the name of a metric.
+fn split(name: &str) -> Option<(&str, &str)> {
+    let (mut cluster, stat) = name.strip_prefix("cluster.")?.rsplit_once('.')?;
+    if stat == "failure" {
+        cluster = split_statistic(name).or_else(|| cluster.split_once(".grpc"))?.0;
+    }
+    (cluster.len() <= NAME_BYTES_MAX).then_some((cluster, stat))
+}
+
+impl OutcomeTable {
+    /// Adds a report of a registered proxy that has arrived now.
+    pub(super) fn record(
+        &mut self,
+        view: &StateView<'_>,
+        id: &ProxyId,
+        (reported, interval): (Reported<'_>, Duration),
+        now: Timestamp,
+    ) {
+        self.sweep(now);
+        let Some(own) = view.own_service(&id.node, &id.id) else { return };
+        let Some(service) = own.value.proxy_identity() else { return };
+        let proxy = self.proxies.entry(id.clone()).or_default();
+        let (mut since, until) = (proxy.index.max(own.create_index), view.state().index());
+        if now.since(proxy.heard) > interval * 3 / 2 {
+            // This server has not got the report before.
+            let earlier = view.state().revisions().find(|revision| revision.at <= now.minus(interval));
+            since = since.max(earlier.map_or(0, |revision| revision.index));
+        }
+        (proxy.service, proxy.heard, proxy.interval, proxy.index) = (service.clone(), now, interval, until);
+        proxy.clusters.values_mut().for_each(|cluster| cluster.open = 0);
+        let port = own.value.proxy.as_ref().filter(|_| own.modify_index <= since).map(|it| it.local_service_port);
+        let of_service = self.sizes.entry(service.clone()).or_default();
+        for (name, (counts, open)) in reported.0 {
+            let has_room = self.size < CLUSTERS_MAX && *of_service < OF_SERVICE_MAX;
+            if has_room && (has_calls(&counts) || open > 0) && !proxy.clusters.contains_key(name) {
+                (self.size, *of_service) = (self.size + 1, *of_service + 1);
+                proxy.clusters.insert(name.to_owned(), Box::default());
+            }
+            if let Some(cluster) = proxy.clusters.get_mut(name) {
+                cluster.open = open;
+                cluster.add(Sample { age: Duration::ZERO, since, until, counts }, port, now);
+            }
+        }
+    }
+
+    fn sweep(&mut self, now: Timestamp) {
+        if now.since(self.swept) < SWEEP_EVERY {
+            return;
+        }
+        self.swept = now;
+        self.proxies.retain(|_, proxy| now.since(proxy.heard) < KEPT);
+        self.sizes.clear();
+        for proxy in self.proxies.values_mut() {
+            proxy.clusters.retain(|_, cluster| cluster.open > 0 || cluster.samples(now).next().is_some());
+            *self.sizes.entry(proxy.service.clone()).or_default() += proxy.clusters.len();
+        }
+        self.size = self.sizes.values().sum();
+    }
+
+    pub(super) fn select(&self, query: &OutcomesQuery, now: Timestamp) -> Vec<ProxyOutcomes> {
+        let of_proxy = |(node, id)| {
+            let id = ProxyId { node, id };
+            let proxy = self.proxies.get(&id)?;
+            let wanted =
+                proxy.clusters.iter().filter(|(name, _)| query.clusters.iter().any(|part| name.contains(part)));
+            let clusters = wanted.map(|(name, cluster)| ClusterOutcomes {
+                name: name.clone(),
+                samples: cluster.samples(now).collect(),
+                open: cluster.open,
+                reached: cluster.reached,
+            });
+            let (age, interval) = (now.since(proxy.heard), proxy.interval);
+            Some(ProxyOutcomes { node: id.node, id: id.id, age, interval, clusters: clusters.collect() })
+        };
+        query.proxies.iter().cloned().filter_map(of_proxy).collect()
+    }
+}
+
+fn has_calls(counts: &CallCounts) -> bool {
+    CallCounts { bytes_received: 0, resets: 0, ..*counts } != CallCounts::default()
+}
+
+impl Cluster {
+    fn add(&mut self, sample: Sample, port: Option<u16>, now: Timestamp) {
+        let counts = sample.counts;
+        if has_calls(&counts) {
+            self.samples = [Some((now, sample)), self.samples[0]];
+            let has_reached = counts.connect_failures == 0 && counts.server_errors == 0 && counts.bytes_received > 0;
+            self.reached = port.filter(|_| has_reached).map(|port| (sample.since, port)).or(self.reached);
+        } else if let Some((_, last)) = &mut self.samples[0] {
+            // The answer on a connection can come in a later report.
+            last.counts.bytes_received = last.counts.bytes_received.saturating_add(counts.bytes_received);
+        }
+    }
+
+    fn samples(&self, now: Timestamp) -> impl Iterator<Item = Sample> {
+        let aged = self.samples.iter().flatten().map(move |(at, sample)| Sample { age: now.since(*at), ..*sample });
+        aged.filter(|sample| sample.age < KEPT)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::otlp::Number;
+    use super::*;
+
+    #[test]
+    fn edges_get_only_their_own_statistics() {
+        let (mut reported, point) =
+            (Reported::default(), Point::Sum(Number { value: Some(u64::MAX), ..Number::default() }));
+        assert!(reported.takes("cluster.local_app.grpc.a.B.C.failure", &point));
+        assert!(reported.takes("cluster.api.default.dc1.internal.x.consul.upstream_rq_429", &point));
+        assert!(!reported.takes("cluster.api.default.dc1.internal.x.consul.upstream_rq_4xx", &point));
+        assert!(!reported.takes("server.live", &point));
+        assert_eq!(reported.0["local_app"].0.grpc_errors, u32::MAX);
+    }
+
+    #[test]
+    fn the_call_keeps_its_wire_format() {
+        weft_api::host::OUTCOMES.assert_wire_format();
+    }
+}
