@@ -6,7 +6,7 @@ use weft_state::Instance;
 
 use super::cure::{Document, quoted};
 use super::evidence::{Series, Symptom, find};
-use super::{Case, instances, limits, protocols, routes};
+use super::{Case, filters, instances, limits, protocols, routes};
 use crate::host::CallCounts;
 use crate::patch::Patch;
 use crate::wire::troubleshoot::Step;
@@ -37,6 +37,11 @@ impl<'a> Delivery<'a> {
     /// Whether a last report has a symptom, even if that may have ended.
     pub(super) fn has(&self, symptom: Symptom) -> bool {
         self.series.iter().filter_map(|one| one.cluster.latest(self.changed)).any(|sample| symptom(&sample.counts) > 0)
+    }
+
+    /// Whether calls have failed on this hop, and not at a filter before it.
+    pub(super) fn has_errors(&self) -> bool {
+        self.has(|it| (it.bytes_received | it.connect_failures | it.resets | it.timeouts).min(it.errors()))
     }
 
     fn application(&self, sidecar: &Instance) -> Option<Instance> {
@@ -105,11 +110,10 @@ impl<'a> Delivery<'a> {
         }
         let (one, share) = self.find(|counts| counts.resets.min(counts.server_errors))?;
         let (name, protocol) = (self.name(&one.proxy), protocols::of_sidecar(self.case, self.target, Some(&one.proxy)));
-        let has_answered =
-            |it: &crate::host::Sample| it.since >= self.changed && it.counts.server_errors < it.counts.requests;
-        if one.cluster.reached.is_some_and(|(since, _)| since >= self.changed)
-            || one.cluster.samples.iter().any(has_answered)
-        {
+        // The first answers after a change can still have had the former settings.
+        let is_settled = one.cluster.samples.get(1).is_none_or(|former| former.since >= self.changed);
+        let has_answers = is_settled && self.has(|counts| counts.requests.saturating_sub(counts.server_errors));
+        if has_answers || one.cluster.reached.is_some_and(|(since, _)| since >= self.changed) {
             let message = format!("The {name} closes connections without a response ({share})");
             return Some(Step::failed(
                 "application-resets",
@@ -140,13 +144,20 @@ impl<'a> Delivery<'a> {
         if self.has(|it| (it.connect_failures | it.resets | it.timeouts | it.overflows).min(it.errors())) {
             return None;
         }
+        // It also counts those of its authorization service and of a shared rate limit.
+        let limits = self.case.view.service_defaults(self.target.service.as_str()).and_then(|own| own.rate_limits);
+        if !self.has(|it| it.bytes_received) || (got.rate_limited > 0 && limits.is_some_and(|it| it.shared.is_some())) {
+            return None;
+        }
+        let who =
+            if filters::authorizer(self.case, self.target).is_some() { "or its ExtAuthz service" } else { "itself" };
         let mut received = kinds.into_iter().filter(|(_, symptom)| got.is_many(symptom(got)));
         let (kind, (one, share)) = received.find_map(|(kind, symptom)| Some((kind, self.find(symptom)?)))?;
         let tap = format!(
             "\"weft tap {}\" shows them as they arrive, after any rewrite",
             quoted(self.target.service.as_str())
         );
-        let message = format!("The {} itself answers with {kind} ({share})", self.name(&one.proxy));
+        let message = format!("The {} {who} answers with {kind} ({share})", self.name(&one.proxy));
         let step = Step::failed(
             "application-errors",
             message,

@@ -84,7 +84,7 @@ pub(super) fn last_refusal(case: &Case<'_>) -> Option<Step> {
     let line = line.map(|line| format!(": {} {}", line.method, line.path)).unwrap_or_default();
     Some(Step::note(format!(
         "The last refused call was at {}, by the rule {}{line}",
-        rfc3339(last.time),
+        rfc3339(weft_model::Timestamp(last.time.seconds() * 1_000_000_000)),
         last.pair.rule
     )))
 }

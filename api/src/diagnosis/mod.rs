@@ -119,7 +119,7 @@ fn configuration(case: &Case<'_>) -> Vec<Step> {
     for leg in legs {
         let of_instances = instances::of_leg(case, leg);
         // An intention for a misspelt name would be no cure.
-        let exists = of_instances.iter().all(|step| step.code != "not-registered");
+        let exists = of_instances.iter().all(|step| !matches!(step.code.as_str(), "not-registered" | "unknown-port"));
         steps.extend(of_instances);
         if exists {
             steps.extend(intentions::of_leg(case, leg).into_iter().chain(filters::check(case, leg)));

@@ -17,6 +17,9 @@ use crate::wire::troubleshoot::{Outcome, Step};
 /// How long calls that have worked are evidence.
 const SUCCESS_MAX: Duration = Duration::from_secs(60);
 
+/// How much earlier than its report a refusal may seem to be.
+const CLOCK_SLACK: Duration = Duration::from_millis(250);
+
 const ROUTING: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
 
 /// The calls to one target.
@@ -39,10 +42,16 @@ pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
         let works = found.as_ref().is_some_and(|step| step.outcome == Outcome::Passed);
         idle.extend(found.is_none().then(|| Step::note(format!("No recent call has gone to {}", case.name(target)))));
         let is_open = found.as_ref().is_none_or(|step| {
-            matches!(step.code.as_str(), "" | "wrong-protocol" | "no-answer" | "failed-calls" | "application-errors")
+            matches!(
+                step.code.as_str(),
+                "" | "application-resets" | "wrong-protocol" | "no-answer" | "failed-calls" | "application-errors"
+            )
         });
         let mismatch = is_open.then(|| protocols::mismatch(case, target)).flatten();
-        steps.extend(mismatch.map(|step| if works { Step::note(step.message) } else { step }).into_iter().chain(found));
+        match mismatch {
+            Some(step) if !works => steps.push(step),
+            other => steps.extend(other.map(|step| Step::note(step.message)).into_iter().chain(found)),
+        }
     }
     if case.end.is_some() || has(&steps, Outcome::Failed) {
         return steps;
@@ -140,11 +149,11 @@ impl<'a> Traffic<'a> {
             .sent
             .iter()
             .filter_map(begun)
-            .filter(|(last, _)| last.counts.client_errors | last.counts.grpc_errors > 0);
+            .filter(|(last, _)| last.counts.client_errors.max(last.counts.grpc_errors) > last.counts.server_errors);
         let age = if case.callers().is_empty() {
             Duration::from_secs(10)
         } else {
-            refusing.map(|(last, interval)| last.age + interval * 2).max()?
+            refusing.map(|(last, interval)| last.age + interval + CLOCK_SLACK).max()?
         };
         let recent = case
             .seen
@@ -171,9 +180,7 @@ impl<'a> Traffic<'a> {
             })
             .or_else(|| limits::rate(case, target, sample.counts.calls(), &share(|it| it.rate_limited)?))
             .or_else(|| self.denied(sample, &share).filter(|_| is_current))
-            .or_else(|| {
-                self.lost(one, sample).filter(|_| sample.since >= self.cured && !delivery.has(CallCounts::errors))
-            })
+            .or_else(|| self.lost(one, sample).filter(|_| sample.since >= self.cured && !delivery.has_errors()))
     }
 
     /// Requests that a filter of the called sidecar has answered.
@@ -226,6 +233,11 @@ impl<'a> Traffic<'a> {
     fn lost(&self, one: &Series<'_>, sample: &Sample) -> Option<Step> {
         let (Self { case, target, .. }, counts) = (self, &sample.counts);
         let (name, own, share) = (case.name(target), placed(&one.proxy), sample.share(self.failed(one, sample)));
+        // Proxies apply a change a moment after its log entry.
+        let is_settled = one.cluster.samples.get(1).is_none_or(|former| former.since >= self.cured);
+        if !is_settled && self.failed(one, sample) < counts.calls() {
+            return None;
+        }
         if counts.failures() > 0 {
             one.cluster.showing(self.cured, CallCounts::failures)?;
         }
@@ -307,6 +319,23 @@ impl<'a> Traffic<'a> {
                 call_again(self.case),
             ));
         }
+        // The calls that a circuit breaker admits end later than those that it refuses.
+        let is_tail = |one: &Series<'_>| {
+            let ([last, former], Some(reports)) =
+                (one.cluster.samples.as_slice(), evidence::reports(self.case, &one.proxy))
+            else {
+                return false;
+            };
+            former.until >= self.changed
+                && former.counts.overflows.min(former.counts.errors()) > 0
+                && former.age < last.age + reports.interval * 2
+        };
+        if all().any(is_tail) {
+            return Some(Step::unknown(
+                format!("A limit has refused calls to {name} until a moment ago"),
+                call_again(self.case),
+            ));
+        }
         // Calls that work after others have failed are newer than the change in between.
         let has_failed =
             all().filter_map(|one| one.cluster.samples.get(1)).any(|it| it.counts.is_many(it.counts.failures()));
@@ -324,6 +353,7 @@ impl<'a> Traffic<'a> {
             let others = Some(sample.counts.client_errors)
                 .filter(|count| *count > 0)
                 .map(|count| format!("; {count} had a status of 4xx"));
+            let others = others.or_else(|| has_failed.then(|| "; earlier ones have failed".to_owned()));
             return Some(Step::passed(format!(
                 "{name} has answered the last calls ({}{})",
                 sample.share(worked(sample)),

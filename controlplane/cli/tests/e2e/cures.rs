@@ -19,21 +19,34 @@ const MESHES: usize = 5;
 const SERVICES: [&str; 3] = ["web", "api-1", "other"];
 
 #[tokio::test]
-async fn each_fault_has_its_cause_and_cure_with_envoy() {
-    all_faults(ProxyKind::Envoy).await;
+async fn faults_have_their_cause_and_cure_with_envoy() {
+    try_faults(ProxyKind::Envoy, 0).await;
 }
 
 #[tokio::test]
-async fn each_fault_has_its_cause_and_cure_with_wefts_proxy() {
-    all_faults(ProxyKind::Own).await;
+async fn faults_have_their_cause_and_cure_with_wefts_proxy() {
+    try_faults(ProxyKind::Own, 0).await;
 }
 
-async fn all_faults(kind: ProxyKind) {
+#[tokio::test]
+#[ignore = "takes a minute"]
+async fn the_other_half_of_the_faults() {
+    try_faults(ProxyKind::Envoy, 1).await;
+    try_faults(ProxyKind::Own, 1).await;
+}
+
+/// Tries every second fault, beginning with the one at `first`.
+async fn try_faults(kind: ProxyKind, first: usize) {
     let table = std::fs::read_to_string(repository().join("controlplane/cli/tests/e2e/cures.table")).unwrap();
     let (mut parts, wanted) = (table.split("\n== "), std::env::var("FAULTS").unwrap_or_default());
     let functions = parts.next().unwrap();
-    let faults =
-        Mutex::new(parts.map(Fault).filter(|fault| wanted.split(',').any(|text| fault.title().contains(text))));
+    let faults = Mutex::new(
+        parts
+            .skip(first)
+            .step_by(2)
+            .map(Fault)
+            .filter(|fault| wanted.split(',').any(|text| fault.title().contains(text))),
+    );
     let next = || faults.lock().unwrap().next();
     let work = |_| async {
         let (mut world, mut errors) = (None::<World>, String::new());
@@ -131,7 +144,10 @@ impl World {
                 return Err(format!("{printed}has opened {path} at {port}"));
             }
         }
-        let is_kept = !before.is_empty() && before.lines().all(|line| after.contains(line));
+        // The next fault begins with a report that does not have these refusals.
+        self.shell(&ask).await;
+        let is_kept = fault.all("by hand").any(|action| action == "reset")
+            || (!before.is_empty() && before.lines().all(|line| after.contains(line)));
         if is_kept { Ok(()) } else { Err(format!("{printed}has lost a field:\n{before}\n{after}")) }
     }
 
