@@ -115,6 +115,7 @@ pub(crate) async fn serve(
     };
     // Outlier detection counts consecutive failures to connect, and this connection may last long.
     up.report(true);
+    target.stats.forwarded();
     let Ok(_socket) = down.admit_endpoint(&up.conn) else {
         return log.write(&down, &Entry { flags: Flags::UPSTREAM_OVERFLOW, ..log.entry() });
     };

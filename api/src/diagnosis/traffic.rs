@@ -53,6 +53,7 @@ pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
             other => steps.extend(other.map(|step| Step::note(step.message)).into_iter().chain(found)),
         }
     }
+    steps.extend(targets.iter().find_map(|target| at_other_port(case, target)));
     if case.end.is_some() || has(&steps, Outcome::Failed) {
         return steps;
     }
@@ -71,6 +72,17 @@ pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
         Step::unknown(format!("{} has not reported its calls", placed(&one)), advice)
     }));
     steps
+}
+
+/// The cause of failed calls to another port of a target, unless the question names a port.
+fn at_other_port(case: &Case<'_>, target: &Target) -> Option<Step> {
+    let sidecar = case.sidecars(target).into_iter().next().filter(|_| case.question.port.is_none())?;
+    sidecar.service.value.ports.iter().filter(|port| port.name != target.port).find_map(|port| {
+        let other = Target { port: port.name.clone(), ..target.clone() };
+        let traffic = Traffic::to(case, &other);
+        let step = traffic.judge().filter(|step| step.outcome == Outcome::Failed && !traffic.sent.is_empty())?;
+        Some(Step { message: format!("At the port {}: {}", port.name, step.message), ..step })
+    })
 }
 
 fn call_again(case: &Case<'_>) -> String {
@@ -349,21 +361,16 @@ impl<'a> Traffic<'a> {
         };
         let valid =
             latest.filter(|it| it.age <= SUCCESS_MAX && (it.since >= self.changed || has_failed) && worked(it) > 0);
-        if let Some(sample) = valid.min_by_key(|sample| sample.age) {
-            let others = Some(sample.counts.client_errors)
-                .filter(|count| *count > 0)
-                .map(|count| format!("; {count} had a status of 4xx"));
-            let others = others.or_else(|| has_failed.then(|| "; earlier ones have failed".to_owned()));
-            return Some(Step::passed(format!(
-                "{name} has answered the last calls ({}{})",
-                sample.share(worked(sample)),
-                others.unwrap_or_default()
-            )));
-        }
-        let open: u64 = self.sent.iter().map(|one| one.cluster.open).fold(0, u64::saturating_add);
-        let message = format!("{open} connections to {name} are open, but none has carried a new call to its end");
-        (open > 0 && !protocols::of_target(self.case, self.target).is_http())
-            .then(|| Step::unknown(message, call_again(self.case)))
+        let sample = valid.min_by_key(|sample| sample.age)?;
+        let others = Some(sample.counts.client_errors)
+            .filter(|count| *count > 0)
+            .map(|count| format!("; {count} had a status of 4xx"));
+        let others = others.or_else(|| has_failed.then(|| "; earlier ones have failed".to_owned()));
+        Some(Step::passed(format!(
+            "{name} has answered the last calls ({}{})",
+            sample.share(worked(sample)),
+            others.unwrap_or_default()
+        )))
     }
 
     /// Whether connections without requests have reached the application. weft's own proxy counts bytes at their end.

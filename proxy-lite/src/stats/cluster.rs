@@ -16,6 +16,7 @@ use crate::config::{Endpoint, Limits};
 pub(crate) struct ClusterStats {
     connections: AtomicU64,
     failures: AtomicU64,
+    forwarded: AtomicU64,
     active_connections: AtomicU64,
     received: AtomicU64,
     sent: AtomicU64,
@@ -87,6 +88,11 @@ impl ClusterStats {
     /// Counts an attempt to connect to an endpoint; `is_open`: it succeeded.
     pub(crate) fn connected(&self, is_open: bool) {
         add(if is_open { &self.connections } else { &self.failures }, 1);
+    }
+
+    /// Counts a forwarded TCP connection of a client. As a tunnel, it needs no new connection to the endpoint.
+    pub(crate) fn forwarded(&self) {
+        add(&self.forwarded, 1);
     }
 
     /// Counts a response.
@@ -196,6 +202,7 @@ impl ClusterStats {
             // Envoy counts failed connections here, too.
             ("upstream_cx_total", read(&self.connections) + read(&self.failures)),
             ("upstream_cx_connect_fail", read(&self.failures)),
+            ("upstream_cx_forwarded", read(&self.forwarded)),
             ("upstream_cx_rx_bytes_total", read(&self.received)),
             ("upstream_cx_tx_bytes_total", read(&self.sent)),
             ("upstream_rq_total", read(&self.requests)),

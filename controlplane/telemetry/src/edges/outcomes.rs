@@ -20,6 +20,9 @@ const CLUSTERS_MAX: usize = 50_000;
 const OF_SERVICE_MAX: usize = 5000;
 const NAME_BYTES_MAX: usize = 512;
 
+/// The TCP connections that weft's own proxy has forwarded. Its tunnels share connections.
+const FORWARDED: &str = "upstream_cx_forwarded";
+
 /// The outcomes in one report: the counts and the open connections of each cluster.
 #[derive(Default)]
 pub(super) struct Reported<'a>(BTreeMap<&'a str, (CallCounts, u64)>);
@@ -71,14 +74,16 @@ impl<'a> Reported<'a> {
             "upstream_rq_4xx" => add(&mut counts.client_errors),
             "upstream_rq_5xx" => add(&mut counts.server_errors),
             "upstream_rq_timeout" | "upstream_rq_per_try_timeout" => add(&mut counts.timeouts),
-            "upstream_cx_total" => add(&mut counts.connections),
+            "upstream_cx_total" | FORWARDED => {
+                counts.connections = counts.connections.max(value.try_into().unwrap_or(u32::MAX))
+            }
             "upstream_cx_connect_fail" => add(&mut counts.connect_failures),
             "upstream_cx_none_healthy" => add(&mut counts.without_endpoint),
             "upstream_cx_rx_bytes_total" => add(&mut counts.bytes_received),
             "failure" => add(&mut counts.grpc_errors),
             _ => {}
         }
-        is_application
+        is_application || stat == FORWARDED
     }
 }
 
@@ -181,7 +186,17 @@ fn has_calls(counts: &CallCounts) -> bool {
 }
 
 impl Cluster {
-    fn add(&mut self, sample: Sample, port: Option<u16>, now: Timestamp) {
+    fn add(&mut self, mut sample: Sample, mut port: Option<u16>, now: Timestamp) {
+        // Further answers on lasting TCP connections are calls too, but must not displace a failure.
+        let is_answered = |last: CallCounts| {
+            last.requests == 0 && last.bytes_received > 0 && (last.connect_failures | last.overflows) == 0
+        };
+        if !has_calls(&sample.counts)
+            && sample.counts.bytes_received > 0
+            && self.samples[0].is_none_or(|(_, last)| is_answered(last.counts))
+        {
+            (sample.counts.connections, port) = (1, None);
+        }
         let counts = sample.counts;
         if has_calls(&counts) {
             self.samples = [Some((now, sample)), self.samples[0]];
