@@ -46,7 +46,7 @@ function shortcut(key) {
  * @param {number[]} direction
  */
 function move(from, [dx, dy]) {
-  const links = from.matches('a') && from.closest('[data-arrows]')?.querySelectorAll('a:not(.call)');
+  const links = from.matches('a') && from.closest('[data-arrows]')?.querySelectorAll('a');
   if (!links) return undefined;
   const centre = (element) => {
     const { x, y, width, height } = element.getBoundingClientRect();
@@ -59,6 +59,7 @@ function move(from, [dx, dy]) {
     return ahead > 8 ? ahead + 4 * Math.abs((toX - x) * dy + (toY - y) * dx) : Infinity;
   };
   const nearest = [...links]
+    .filter((link) => !link.matches('.call'))
     .map((link) => ({ link, distance: distance(link) }))
     .reduce((a, b) => (b.distance < a.distance ? b : a));
   return () => nearest.distance < Infinity && nearest.link.focus();
