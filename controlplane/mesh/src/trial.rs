@@ -89,6 +89,10 @@ pub fn unjudged(
     if views[0].documents::<Grant>().any(|grant| views[1].document(&grant.name) != Some(grant)) {
         reasons.push("a trial cannot judge the change or removal of a grant".to_owned());
     }
+    for grant in views[0].documents::<Grant>().filter(|grant| hides_refusals(&views, grant, [was, is])) {
+        let name = if shows(&grant.to) { grant.name.as_str() } else { "that the token may not read" };
+        reasons.push(format!("the grant {name} hides calls that would be refused after its end: try again then"));
+    }
     let [was, is] = views.each_ref().map(redirects_to_nowhere);
     if !is.is_subset(&was) {
         reasons.push("a trial cannot judge a redirect to an unknown datacenter, whose calls fail".to_owned());
@@ -203,6 +207,16 @@ pub fn coverage(view: &StateView<'_>, trial: &Trial, default: DefaultPolicy) -> 
         (name.clone(), coverage)
     };
     trial.services.keys().map(of_service).collect()
+}
+
+/// Whether a caller of a grant may lose access that would have outlasted the grant. A caller that the grant names, and that
+/// has no intention, is meant to lose it.
+fn hides_refusals(views: &[StateView<'_>; 2], grant: &Grant, defaults: [DefaultPolicy; 2]) -> bool {
+    let lists = views.each_ref().map(|view| of_this_mesh(&enforced(view, &grant.to)));
+    let named = lists.iter().flatten().map(|one| &one.source).filter(|from| grant.from.covers(from));
+    (grant.from.is_wildcard() || authz::deciding(&lists[0], &grant.from).is_some())
+        && !views[0].connect_instances(&grant.to).is_empty()
+        && named.chain([&grant.from]).any(|from| may_narrow(&lists, from, defaults))
 }
 
 /// Whether the second list of intentions may refuse a request of a caller that the first one allows.

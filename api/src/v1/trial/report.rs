@@ -17,7 +17,7 @@ use super::budget::Budget;
 use crate::access::{self, AclFilter};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{EdgeQuery, EdgeSummary, JudgedRequests, TrialPair};
+use crate::host::{EdgeQuery, EdgeSummary, JudgedRequests, ObservedEdge, TrialPair};
 use crate::wire::rfc3339;
 use crate::wire::trial::{TrialPairRow, TrialReport, TrialResult};
 
@@ -70,7 +70,7 @@ pub(super) async fn report(
             observed.gaps.push("the reports about connections are incomplete".to_owned());
         }
         let view = StateView::new(state);
-        let ports = TcpPorts { view: &view, default: call.host.mesh.default_policy(&view), trial, summary: &summary };
+        let ports = TcpPorts::new(&view, call.host.mesh.default_policy(&view), trial, &summary);
         if trial.default_policy.is_some() && coverage.values().any(|service| service.narrows_connections) {
             observed.gaps.extend(ports.silent_callers());
         }
@@ -160,15 +160,13 @@ impl Observed {
     /// Adds the connections to the TCP ports of a service that the callers' proxies have reported. The reports do not tell
     /// ports apart, so a caller's upstreams tell which kind of port it calls.
     fn add_connections(&mut self, ports: &TcpPorts<'_>, name: &ServiceName, coverage: &Coverage, budget: &Budget) {
-        let TcpPorts { view, default, trial, summary } = *ports;
+        let TcpPorts { view, default, trial, .. } = *ports;
         let Some(service) = trial.services.get(name) else { return };
         let decisions =
             |from| (authz::check(view, from, name, default), trial::would_connect(view, trial, (from, name), default));
         let mut seen = BTreeSet::new();
-        let gateways = view.instances_of(weft_model::catalog::ServiceKind::MeshGateway);
-        let (forwarded, direct): (Vec<_>, Vec<_>) = (summary.edges.iter())
-            .filter(|edge| edge.to == *name && edge.datacenter.is_empty() && edge.peer.is_empty())
-            .partition(|edge| gateways.iter().any(|gateway| gateway.service.value.name == edge.from));
+        let edges = ports.edges.get(name).into_iter().flatten().copied();
+        let (forwarded, direct): (Vec<_>, Vec<_>) = edges.partition(|edge| ports.mesh_gateways.contains(&edge.from));
         if coverage.narrows_connections && !forwarded.is_empty() && !view.datacenters().is_empty() {
             self.gaps.push(format!("a mesh gateway does not report whose connections it forwards to {name}"));
         }
@@ -211,15 +209,29 @@ impl Observed {
 }
 
 /// What the connections to TCP ports are judged with.
-#[derive(Clone, Copy)]
 struct TcpPorts<'a> {
     view: &'a StateView<'a>,
     default: DefaultPolicy,
     trial: &'a Trial,
-    summary: &'a EdgeSummary,
+    /// The edges within this datacenter, by their destination.
+    edges: BTreeMap<&'a ServiceName, Vec<&'a ObservedEdge>>,
+    /// The number of each service's proxies that report.
+    reporting: BTreeMap<&'a ServiceName, usize>,
+    mesh_gateways: BTreeSet<ServiceName>,
 }
 
-impl TcpPorts<'_> {
+impl<'a> TcpPorts<'a> {
+    fn new(view: &'a StateView<'a>, default: DefaultPolicy, trial: &'a Trial, summary: &'a EdgeSummary) -> Self {
+        let mut edges = BTreeMap::<_, Vec<_>>::new();
+        for edge in summary.edges.iter().filter(|edge| edge.datacenter.is_empty() && edge.peer.is_empty()) {
+            edges.entry(&edge.to).or_default().push(edge);
+        }
+        let reporting = summary.services.iter().map(|service| (&service.name, service.reporting)).collect();
+        let gateways = view.instances_of(weft_model::catalog::ServiceKind::MeshGateway);
+        let mesh_gateways = gateways.iter().map(|gateway| gateway.service.value.name.clone()).collect();
+        Self { view, default, trial, edges, reporting, mesh_gateways }
+    }
+
     /// A gap for each service that can connect to any other one without an upstream, and has not reported its connections.
     fn silent_callers(&self) -> impl Iterator<Item = String> {
         let is_native = |name| self.view.connect_instances(name).iter().any(|one| one.service.value.native);
@@ -233,8 +245,7 @@ impl TcpPorts<'_> {
 
     /// Whether the reports of all proxies of a caller cover the beginning of the trial.
     fn has_reported(&self, caller: &ServiceName) -> bool {
-        let own = self.summary.services.iter().find(|service| service.name == *caller);
-        own.is_some_and(|own| own.reporting >= self.view.connect_instances(caller).len().max(1))
+        self.reporting.get(caller).is_some_and(|count| *count >= self.view.connect_instances(caller).len().max(1))
             && weft_clock::now().since(self.trial.since) >= REPORT_DELAY
     }
 }

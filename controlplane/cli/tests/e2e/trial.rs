@@ -211,6 +211,24 @@ async fn the_switch_passes_only_with_the_suggested_intentions(protocol: Protocol
     let early = weft(switch).await;
     assert!(early.code == 2 && early.stdout.contains("web -> api"), "{}{}", early.stdout, early.stderr);
 
+    assert_eq!(weft("grant * api --for 1h --name all").await.code, 0);
+    let hidden = weft(switch).await;
+    assert!(hidden.code == 2 && hidden.stdout.contains("api.all hides calls"), "{}{}", hidden.stdout, hidden.stderr);
+    assert_eq!(weft("grant revoke all --wait").await.code, 0);
+
+    // In a folder of policy, a suggestion replaces no other entry, and defines none twice.
+    let policies = mesh.scratch.path().join("policies");
+    let (file, suggest) = (policies.join("own.yml"), format!("intention suggest --force --out {}", policies.display()));
+    let entry =
+        |name: &str| format!("---\nKind: service-intentions\nName: {name}\nSources: [{{Name: a, Action: allow}}]\n");
+    std::fs::create_dir(&policies).unwrap();
+    std::fs::write(&file, entry("api") + &entry("db")).unwrap();
+    assert!(weft(&suggest).await.stderr.contains("must be edited by hand"));
+    std::fs::write(&file, entry("api")).unwrap();
+    std::fs::write(policies.join("db.yml"), entry("db")).unwrap();
+    assert!(weft(&suggest).await.stderr.contains("db.yml has other intentions for db than the cluster"));
+    assert!(std::fs::read_to_string(&file).unwrap().contains("Name: web"));
+
     let folder = mesh.scratch.path().join("suggested").display().to_string();
     for command in [
         &format!("intention suggest --out {folder}"),

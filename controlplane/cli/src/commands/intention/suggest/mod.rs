@@ -1,13 +1,13 @@
 //! `weft intention suggest`: the intentions that the observed calls need.
 
 mod coverage;
+mod folder;
 mod needs;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::ValueEnum;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use weft_api::wire::edges::EdgesAnswer;
@@ -20,7 +20,7 @@ use crate::commands::config::export;
 use crate::commands::grant;
 use crate::document::render::Syntax;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure, plain_io};
+use crate::failure::{CommandResult, Context, DONE};
 use crate::{figures, output};
 use needs::{Need, Rules};
 
@@ -114,7 +114,7 @@ impl Suggest {
         let entries = entries.context("Error reading the intentions")?;
         if let Some(folder) = &self.out {
             output::print(&report)?;
-            return self.write(folder, &entries);
+            return folder::write(folder, &entries, &rules, self.format, self.force);
         }
         eprint!("{report}");
         let texts = entries.iter().map(|entry| self.format.render(entry));
@@ -174,33 +174,6 @@ impl Suggest {
             if requests > 0 { format!("requests: {requests}") } else { format!("connections: {connections}") }
         };
         (traffic.into_iter().map(|(pair, counts)| (pair, text(counts))).collect(), left_out)
-    }
-
-    fn write(&self, folder: &Path, entries: &[Value]) -> CommandResult {
-        let file = |entry: &Value, syntax: Syntax| {
-            folder.join(export::layout::path(
-                &format!("service-intentions/{}", entry["Name"].as_str().unwrap_or_default()),
-                syntax.extension(),
-            ))
-        };
-        // An entry keeps the syntax of its file, so that the folder does not define it twice.
-        let former =
-            |entry: &Value| Syntax::value_variants().iter().copied().find(|syntax| file(entry, *syntax).exists());
-        if let Some(path) = entries.iter().find_map(|entry| Some(file(entry, former(entry)?))).filter(|_| !self.force) {
-            return Err(Failure::new(format!(
-                "No file was written: {} exists. Overwrite it with --force",
-                path.display()
-            )));
-        }
-        for entry in entries {
-            let syntax = former(entry).unwrap_or(self.format);
-            let path = file(entry, syntax);
-            export::write(&path, &(syntax.render(entry), 0o666))
-                .map_err(|error| plain_io(&error))
-                .context(format!("cannot write {}", path.display()))?;
-        }
-        let noun = if entries.len() == 1 { "file" } else { "files" };
-        output::finish(&format!("Wrote {} {noun} to {}.", entries.len(), folder.display()))
     }
 }
 

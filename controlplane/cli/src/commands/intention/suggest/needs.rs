@@ -23,6 +23,10 @@ pub(super) enum Need {
 
 impl Rules {
     pub(super) fn need(&self, from: &ServiceName, to: &ServiceName) -> Need {
+        // The names come from the reports of proxies.
+        if from.as_str().contains('*') || to.as_str().contains('*') {
+            return Need::Review("a wildcard would allow more than the observed calls".to_owned());
+        }
         if let Some(Intention { source, destination, rule, jwt, .. }) = self.deciding(from, to) {
             let review = |what| Need::Review(format!("the intention {source} => {destination} {what}"));
             match rule {
@@ -84,6 +88,7 @@ mod tests {
         for (from, to, expected) in [
             ("web", "api", "Intention"),
             ("web", "new", "Intention"),
+            ("web", "*", "wildcard"),
             ("cart", "api", "Nothing"),
             ("cron", "api", "permissions"),
             ("old", "api", "audit"),

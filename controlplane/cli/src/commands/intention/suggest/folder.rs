@@ -1,0 +1,74 @@
+//! Writes suggested entries to a folder that may have other policy, or the suggestions of an earlier run.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+use weft_model::config_entry::{ConfigEntry, ServiceIntentions};
+
+use super::needs::Rules;
+use crate::commands::config::export;
+use crate::document::render::Syntax;
+use crate::document::{self, entries};
+use crate::failure::{CommandResult, Context, Failure, plain_io};
+use crate::folder::files::{self, Purpose};
+use crate::output::{self, printable};
+
+/// An entry that the folder has already.
+struct Existing {
+    path: PathBuf,
+    /// `None` if the file has other entries too, or a syntax that cannot be written.
+    syntax: Option<Syntax>,
+    is_stored: bool,
+}
+
+/// With `force`, an entry replaces the file that defines it and nothing else.
+pub(super) fn write(folder: &Path, suggested: &[Value], rules: &Rules, format: Syntax, force: bool) -> CommandResult {
+    let (mut existing, mut texts) = (read(folder, rules)?, Vec::new());
+    for entry in suggested {
+        let name = document::text(entry, "Name").unwrap_or_default();
+        let new = folder.join(export::layout::path(&format!("service-intentions/{name}"), format.extension()));
+        let refuse = |path: &Path, why: &str| {
+            Err(Failure::new(printable(&format!("No file was written: {} {why}", path.display()))))
+        };
+        let (path, syntax) = match existing.remove(name) {
+            Some(Existing { path, syntax: Some(syntax), .. }) if force => (path, syntax),
+            Some(Existing { path, syntax: Some(_), .. }) => return refuse(&path, "exists. Overwrite it with --force"),
+            Some(Existing { path, .. }) => {
+                return refuse(&path, &format!("has the intentions of {name}, and must be edited by hand"));
+            }
+            None if new.exists() => return refuse(&new, "has other contents. Rename it"),
+            None => (new, format),
+        };
+        texts.push((path, syntax.render(entry)));
+    }
+    for (path, text) in texts {
+        let written = export::write(&path, &(text, 0o666));
+        written.map_err(|error| plain_io(&error)).context(format!("cannot write {}", path.display()))?;
+    }
+    for (name, other) in existing.iter().filter(|(_, other)| !other.is_stored) {
+        let text = format!("{} has other intentions for {name} than the cluster", other.path.display());
+        eprintln!("Warning: {}: an apply of the folder writes these too", printable(&text));
+    }
+    let noun = if suggested.len() == 1 { "file" } else { "files" };
+    output::finish(&format!("Wrote {} {noun} to {}.", suggested.len(), folder.display()))
+}
+
+/// The `service-intentions` entries in a folder, by name. Invalid files are left to `apply`, which refuses them.
+fn read(folder: &Path, rules: &Rules) -> Result<BTreeMap<String, Existing>, Failure> {
+    let mut found = BTreeMap::new();
+    let paths = Vec::from_iter(folder.is_dir().then(|| folder.display().to_string()));
+    for file in files::list(&paths, Purpose::Base)? {
+        let documents = entries::load(&file).unwrap_or_default();
+        let syntax =
+            [Syntax::Hcl, Syntax::Json].into_iter().find(|one| entries::has_extension(&file, &[one.extension()]));
+        let syntax = syntax.or(entries::is_yaml(&file).then_some(Syntax::Yaml)).filter(|_| documents.len() == 1);
+        for entry in documents.into_iter().filter_map(|one| ConfigEntry::decode(one.value).ok()) {
+            let Some(own) = entry.document::<ServiceIntentions>() else { continue };
+            let is_stored =
+                rules.entries.get(&own.name).is_some_and(|one| one.sources == own.sources && one.jwt == own.jwt);
+            found.insert(own.name.to_string(), Existing { path: PathBuf::from(&file), syntax, is_stored });
+        }
+    }
+    Ok(found)
+}
