@@ -50,6 +50,7 @@ async fn applying_an_export_changes_nothing() {
     site.expect("config export out --force --format yaml", 0, &["Removed out/tcp-route/db.yaml"]);
 
     site.expect("config export copy --include private-keys", 0, &["contain secret keys"]);
+    site.expect("config export copy --force", 1, &["shop.hcl would lose its private key"]);
     assert_eq!(path("copy/inline-certificate/shop.hcl").metadata().unwrap().permissions().mode() & 0o777, 0o600);
     let other = Agent::standalone(&[]).await;
     let there = format!("--http-addr {}", other.address());

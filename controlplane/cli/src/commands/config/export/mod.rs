@@ -101,6 +101,16 @@ impl Export {
                 return Err(Failure::new(format!("{doing}: another entry has the same file name")));
             }
         }
+        // Servers do not reveal keys by default, so a file may have the only copy that can be read.
+        let mut replaced = earlier.iter().filter(|(_, object)| contents.contains_key(&self.path(object)));
+        if !self.include.contains(&Extra::PrivateKeys)
+            && let Some((path, _)) = replaced.find(|(path, object)| has_private_key(path, object))
+        {
+            return Err(Failure::new(format!(
+                "Nothing was exported: {} would lose its private key. Move the file, or use --include private-keys",
+                path.display()
+            )));
+        }
         for (path, content) in &contents {
             write(path, content)
                 .map_err(|error| plain_io(&error))
@@ -232,6 +242,13 @@ impl Export {
     fn path(&self, object: &str) -> PathBuf {
         Path::new(&self.folder).join(layout::path(object, self.format.extension()))
     }
+}
+
+/// Whether the file of the entry `KIND/NAME` has a certificate with its private key.
+fn has_private_key(path: &Path, object: &str) -> bool {
+    let documents = || entries::load(&path.to_string_lossy()).unwrap_or_default().into_iter();
+    kind_and_name(object).0 == Kind::InlineCertificate.as_str()
+        && documents().any(|one| ConfigEntry::decode(one.value).is_ok_and(|entry| document::has_secret(&entry)))
 }
 
 /// The document of the default intention policy; `None` if the token may not read it.

@@ -21,7 +21,7 @@ use crate::commands::grant;
 use crate::document::render::Syntax;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
-use crate::{figures, output};
+use crate::{document, figures, output};
 use needs::{Need, Rules};
 
 /// Write the intentions that the observed calls need, as files for "weft apply"
@@ -179,16 +179,21 @@ impl Suggest {
 
 /// The entries of the destinations of `added`: the stored documents with the new sources.
 fn extended(stored: &[Value], added: &Pairs<'_>) -> Vec<Value> {
-    let stored: BTreeMap<_, _> = stored.iter().filter_map(|entry| Some((entry["Name"].as_str()?, entry))).collect();
-    let mut entries = BTreeMap::new();
+    let stored: BTreeMap<_, _> =
+        stored.iter().filter_map(|entry| Some((document::text(entry, "Name")?, entry))).collect();
+    let mut sources = BTreeMap::<_, Vec<_>>::new();
     for (from, to) in added.keys() {
-        let empty = json!({ "Kind": "service-intentions", "Name": to, "Sources": [] });
-        let entry = entries.entry(to).or_insert_with(|| stored.get(to.as_str()).copied().cloned().unwrap_or(empty));
-        if let Some(sources) = entry["Sources"].as_array_mut() {
-            sources.push(json!({ "Name": from, "Action": "allow" }));
-        }
+        sources.entry(*to).or_default().push(json!({ "Name": from, "Action": "allow" }));
     }
-    entries.into_values().collect()
+    let entry = |(to, new): (&ServiceName, Vec<Value>)| {
+        let empty = json!({ "Kind": "service-intentions", "Name": to });
+        let former = stored.get(to.as_str()).copied().unwrap_or(&empty);
+        let kept = document::field(former, "Sources").and_then(Value::as_array).into_iter().flatten().cloned();
+        let mut fields = former.as_object().cloned().unwrap_or_default();
+        fields.insert("Sources".to_owned(), kept.chain(new).collect());
+        Value::Object(fields)
+    };
+    sources.into_iter().map(entry).collect()
 }
 
 fn section(heading: &str, rows: Vec<[String; 2]>) -> Option<String> {
