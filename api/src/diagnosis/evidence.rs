@@ -47,6 +47,11 @@ impl CallCounts {
 }
 
 impl ClusterOutcomes {
+    /// The calls of both reports, between which a burst can be divided.
+    pub(super) fn calls(&self) -> u32 {
+        self.samples.iter().map(|sample| sample.counts.calls()).fold(0, u32::saturating_add)
+    }
+
     /// The newest report with calls, unless they have ended before the log entry `changed`.
     pub(super) fn latest(&self, changed: u64) -> Option<&Sample> {
         self.samples.first().filter(|sample| sample.until >= changed)
@@ -120,6 +125,11 @@ impl<'a> Case<'a> {
         let names: Vec<_> = targets.map(|one| one.cluster_name(domain).to_string()).collect();
         let mut all =
             series(self, &self.callers(), |_, name| without_prefixes(name).is_some_and(|name| names.contains(&name)));
+        // A cluster with older calls than another one of its proxy has been replaced.
+        let age = |one: &Series<'_>| one.cluster.samples.first().map_or(Duration::MAX, |sample| sample.age);
+        all.sort_by_key(age);
+        let mut newest = std::collections::BTreeMap::new();
+        all.retain(|one| *newest.entry(super::id(&one.proxy)).or_insert_with(|| age(one)) == age(one));
         let has_requests =
             |one: &Series<'_>| one.cluster.samples.first().is_some_and(|sample| sample.counts.requests > 0);
         if all.iter().any(has_requests) {

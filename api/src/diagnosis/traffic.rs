@@ -129,7 +129,10 @@ impl<'a> Traffic<'a> {
     }
 
     /// The failed calls in a report, without those that the current configuration is known not to fail.
-    fn failed(&self, one: &Series<'_>, Sample { since, counts, .. }: &Sample) -> u32 {
+    fn failed(&self, one: &Series<'_>, sample @ Sample { since, counts, .. }: &Sample) -> u32 {
+        if let Some(count) = self.limited(sample) {
+            return count;
+        }
         if self.is_unanswered(one, counts) {
             return counts.calls();
         }
@@ -140,6 +143,17 @@ impl<'a> Traffic<'a> {
         let is_other = is_refusal && (is_past || self.case.question.request.is_some());
         let failed = counts.failures().saturating_sub(if is_other { counts.forbidden } else { 0 });
         failed.saturating_sub(if is_past { counts.without_endpoint } else { 0 })
+    }
+
+    /// The TCP connections that a rate limit has closed. The caller's proxy sees no error, but most do not reach the application.
+    fn limited(&self, Sample { age, counts, .. }: &Sample) -> Option<u32> {
+        let has_limit = self.case.view.service_defaults(self.target.service.as_str())?.rate_limits.is_some();
+        let interval = evidence::reports(self.case, &self.delivery.series.first()?.proxy)?.interval;
+        let samples =
+            self.delivery.series.iter().flat_map(|one| &one.cluster.samples).filter(|it| it.age <= *age + interval);
+        let arrived = samples.map(|it| it.counts.calls()).fold(0, u32::saturating_add);
+        let opened = counts.connections.saturating_sub(counts.connect_failures);
+        (has_limit && counts.requests == 0 && opened / 2 > arrived).then(|| opened - arrived)
     }
 
     /// Whether TCP connections have ended without a byte in return.
@@ -190,7 +204,10 @@ impl<'a> Traffic<'a> {
             .or_else(|| {
                 one.cluster.showing(self.cured, CallCounts::failures).and_then(|_| delivery.erring(&sample.counts))
             })
-            .or_else(|| limits::rate(case, target, sample.counts.calls(), &share(|it| it.rate_limited)?))
+            .or_else(|| {
+                let of_connections = || self.limited(sample).map(|count| sample.share(count));
+                limits::rate(case, target, one.cluster.calls(), &share(|it| it.rate_limited).or_else(of_connections)?)
+            })
             .or_else(|| self.denied(sample, &share).filter(|_| is_current))
             .or_else(|| self.lost(one, sample).filter(|_| sample.since >= self.cured && !delivery.has_errors()))
     }
@@ -261,7 +278,8 @@ impl<'a> Traffic<'a> {
         if let Some(full) = self.delivery.series.iter().find(is_full) {
             return Some(limits::inbound_connections(case, target, &full.proxy, &share));
         }
-        let of_connections = || limits::rate(case, target, counts.calls(), &share).filter(|_| counts.requests == 0);
+        let of_connections =
+            || limits::rate(case, target, one.cluster.calls(), &share).filter(|_| counts.requests == 0);
         Some(if counts.without_endpoint > 0 {
             let advice = "Its PassiveHealthCheck has ejected them after errors, or they fail its ActiveHealthCheck.";
             let step =
