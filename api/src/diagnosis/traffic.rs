@@ -343,7 +343,14 @@ impl<'a> Traffic<'a> {
     fn success(&self) -> Option<Step> {
         let (name, all) = (self.case.name(self.target), || self.sent.iter().chain(&self.delivery.series));
         // A sidecar closes a TCP connection that its application refuses, and its caller sees no error in that.
-        if self.delivery.has(|counts| counts.connect_failures) {
+        // Only an answer ends that: a later attempt can be reported before its failure.
+        let is_refusing = |one: &Series<'_>| {
+            let mut current = one.cluster.samples.iter().filter(|it| it.until >= self.delivery.changed);
+            current
+                .find(|it| it.counts.connect_failures > 0 || it.counts.bytes_received > 0)
+                .is_some_and(|it| it.counts.connect_failures > 0)
+        };
+        if self.delivery.series.iter().any(is_refusing) {
             return Some(Step::unknown(
                 format!("The application of {name} has refused connections until a moment ago"),
                 call_again(self.case),
@@ -377,8 +384,11 @@ impl<'a> Traffic<'a> {
                 it.counts.calls().saturating_sub(it.counts.failures())
             }
         };
-        let valid =
-            latest.filter(|it| it.age <= SUCCESS_MAX && (it.since >= self.changed || has_failed) && worked(it) > 0);
+        // One answer stands for all TCP connections of a report, so the called sidecar has to have seen answers too.
+        let is_confirmed = |it: &Sample| it.counts.requests > 0 || self.delivery.has(|counts| counts.bytes_received);
+        let valid = latest.filter(|it| {
+            it.age <= SUCCESS_MAX && (it.since >= self.changed || (has_failed && is_confirmed(it))) && worked(it) > 0
+        });
         let sample = valid.min_by_key(|sample| sample.age)?;
         let others = Some(sample.counts.client_errors)
             .filter(|count| *count > 0)
