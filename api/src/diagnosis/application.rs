@@ -9,7 +9,7 @@ use super::evidence::{Series, Symptom, find};
 use super::{Case, filters, instances, limits, protocols, routes};
 use crate::host::CallCounts;
 use crate::patch::Patch;
-use crate::wire::troubleshoot::Step;
+use crate::wire::troubleshoot::{Outcome, Step};
 
 /// The calls of a target's sidecars to their applications.
 pub(super) struct Delivery<'a> {
@@ -66,10 +66,14 @@ impl<'a> Delivery<'a> {
         let (Series { proxy: sidecar, cluster }, share) = self.find(|counts| counts.connect_failures)?;
         let message = format!("The sidecar cannot connect to the {} ({share})", self.name(sidecar));
         let (own, application) = (sidecar.service.value.proxy.as_ref()?, self.application(sidecar));
+        let (checked, registered) =
+            (application.as_ref().and_then(checked_port), application.as_ref().map(|one| one.service.value.port));
+        // The port of a check may be one for administrators.
+        let is_misled = checked != Some(own.local_service_port) && registered != Some(own.local_service_port);
         let ports = [
             (cluster.reached.map(|(_, port)| port), "Its last answers came from"),
-            (application.as_ref().and_then(checked_port), "Its check passes on"),
-            (application.as_ref().map(|one| one.service.value.port), "It is registered with"),
+            (registered.filter(|_| is_misled), "It is registered with"),
+            (checked, "Its check passes on"),
         ];
         let has_port = self.target.port.is_empty() && own.local_service_socket_path.is_empty();
         let known = ports.into_iter().find_map(|(port, why)| Some((port.filter(|port| *port != 0 && has_port)?, why)));
@@ -123,6 +127,25 @@ impl<'a> Delivery<'a> {
         }
         let message = format!("The {name} does not answer in the declared protocol {} ({share})", protocol.as_str());
         Some(protocols::corrected(self.case, Step::failed("wrong-protocol", message, ""), self.target, &one.proxy))
+    }
+
+    /// An application that has got calls, and has not answered before any timeout.
+    pub(super) fn hanging(&self) -> Option<Step> {
+        let lacks_answer =
+            |one: &&Series<'_>| one.cluster.latest(self.changed).is_some_and(|it| it.counts.lacks_answer());
+        let Series { proxy, cluster } = self.series.iter().find(lacks_answer)?;
+        let message = format!("Calls have reached the {}, but no answer is reported", self.name(proxy));
+        let is_http = protocols::of_sidecar(self.case, self.target, Some(proxy)).is_http();
+        let (outcome, advice) = match (is_http, cluster.open > 0) {
+            (true, false) => (Outcome::Failed, "The callers have given up. Find out why the application is slow."),
+            (true, true) => (Outcome::Unknown, "The application is slow, or hangs. Read its log."),
+            (false, false) => (Outcome::Unknown, "Unless its protocol has no answers, read its log."),
+            (false, true) => (
+                Outcome::Unknown,
+                "It hangs, or the connections are still in use: weft's own proxy reports answers when a connection ends.",
+            ),
+        };
+        Some(Step { outcome, ..Step::failed("no-answer", message, advice) })
     }
 
     /// An application that answers with the errors that its callers get.

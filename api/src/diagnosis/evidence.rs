@@ -40,6 +40,11 @@ impl CallCounts {
         self.errors().saturating_add(if self.client_errors == self.requests { self.client_errors } else { refusals })
     }
 
+    /// Whether calls have begun, and none has got an answer or an error.
+    pub(super) fn lacks_answer(&self) -> bool {
+        self.connections > 0 && (self.requests | self.bytes_received | self.errors()) == 0
+    }
+
     /// Whether so many failed calls make an edge fail.
     pub(super) fn is_many(&self, failed: u32) -> bool {
         failed > 0 && Health::of_calls(Some(f64::from(failed) / f64::from(self.calls().max(failed)))) == Health::Failing
@@ -88,8 +93,11 @@ pub(super) fn find<'a>(all: &'a [Series<'a>], changed: u64, symptom: Symptom) ->
 /// of a transition. `changed` is the index of the state at the question.
 pub(crate) fn may_change(seen: &Observations, changed: u64) -> bool {
     seen.outcomes.iter().any(|proxy| {
-        let is_unclear =
-            |sample: &Sample| sample.since < changed || (1..sample.counts.calls()).contains(&sample.counts.failures());
+        let is_unclear = |sample: &Sample| {
+            sample.since < changed
+                || sample.counts.lacks_answer()
+                || (1..sample.counts.calls()).contains(&sample.counts.failures())
+        };
         let mut latest = proxy.clusters.iter().filter_map(|cluster| cluster.samples.first());
         latest.any(|sample| sample.age <= proxy.age && sample.age + proxy.interval > seen.waited && is_unclear(sample))
     })
@@ -174,6 +182,13 @@ fn without_prefixes(cluster: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_connection_alone_is_no_answer() {
+        let begun = CallCounts { connections: 1, ..CallCounts::default() };
+        let ended = [CallCounts { bytes_received: 1, ..begun }, CallCounts { connect_failures: 1, ..begun }];
+        assert!(begun.lacks_answer() && !ended.iter().any(CallCounts::lacks_answer));
+    }
 
     #[test]
     fn failures_count_unless_they_may_belong_to_a_fault_that_has_ended() {

@@ -23,6 +23,9 @@ use crate::wire::troubleshoot::Step;
 /// The number of former versions of an entry in which a cure is searched.
 const VERSIONS_MAX: usize = 8;
 
+/// A longer path of a refusal may have been shortened to the characters that fit in 256 bytes.
+const WHOLE_PATH_MAX: usize = 252;
+
 pub(super) fn of_leg(case: &Case<'_>, leg: &Leg) -> Option<Step> {
     let (from, target) = (case.question.from, &leg.call.target);
     let service = &target.service;
@@ -54,7 +57,8 @@ pub(super) fn of_refusal(case: &Case<'_>, target: &Target, refusal: &Refusal) ->
     let (from, line) = (case.question.from, refusal.request.clone()?);
     let request = Request { method: line.method, path: line.path, ..Request::default() };
     let verdict = authz::verdict(&case.view.enforced_intentions_to(&target.service), terms(case), from, Some(&request));
-    (verdict.action == Action::Deny).then(|| match shows_path(case, refusal) && request.method != "OTHER" {
+    let is_known = request.method != "OTHER" && request.path.len() <= WHOLE_PATH_MAX;
+    (verdict.action == Action::Deny).then(|| match shows_path(case, refusal) && is_known {
         true => refused(case, target, &verdict, Some(&request)),
         false => {
             let message = format!(
@@ -173,9 +177,16 @@ fn allowed(
     // A service that gets the calls for another one must not admit more of them.
     let original = (to != service).then(|| self::matching(case, case.view, to).into_iter().next()).flatten();
     let entry = case.view.document::<ServiceIntentions>(service.as_str());
-    if matching.iter().chain(&original).any(|one| one.jwt.is_some()) && entry.is_none_or(|entry| entry.jwt.is_none()) {
+    let is_shut = matching.first().is_none_or(|one| one.rule == Rule::Action(Action::Deny));
+    let former = is_shut.then(|| former_intention(case, service)).flatten();
+    // Without a request, the cure copies whole permissions with their JWTs.
+    let needs_jwt = |one: &Intention| {
+        let in_permission = matches!(&one.rule, Rule::Permissions(all) if all.iter().any(|it| it.jwt.is_some()));
+        one.jwt.is_some() || (in_permission && request.is_some())
+    };
+    if matching.iter().chain(&original).chain(&former).any(needs_jwt) && entry.is_none_or(|entry| entry.jwt.is_none()) {
         return step.advising(&format!(
-            "Write an intention for {service} that requires the same JWT as the other one for this call."
+            "Other or former rules for {from} require a JWT. If it should make this call, write a rule for {service} with that JWT."
         ));
     }
     let sources = entry.map(|entry| entry.sources.as_slice()).unwrap_or_default();
@@ -196,7 +207,11 @@ fn allowed(
     let (permissions, advice) = match (request, misspelt) {
         (Some(request), _) => (with_request(case, matching.first(), request), "allow this method and path"),
         (None, Some(source)) => (source.permissions.iter().map(|one| json!(one)).collect(), "give it the same rule"),
-        (None, None) => match former_permissions(case, service).or_else(|| original.and_then(permissions_of)) {
+        (None, None) => match former
+            .or_else(|| matching.first().cloned())
+            .and_then(permissions_of)
+            .or_else(|| original.and_then(permissions_of))
+        {
             Some(former) => (former.iter().map(|one| json!(one)).collect(), "give it the permissions that it had"),
             None => (Vec::new(), "allow it"),
         },
@@ -246,15 +261,14 @@ fn with_request(case: &Case<'_>, deciding: Option<&Intention>, request: &Request
     all
 }
 
-/// The permissions of the last intention that has allowed the caller anything; `None` if it has allowed all calls.
-fn former_permissions(case: &Case<'_>, service: &ServiceName) -> Option<Vec<Permission>> {
+/// The last intention that has allowed the caller anything.
+fn former_intention(case: &Case<'_>, service: &ServiceName) -> Option<Intention> {
     let state = case.view.state();
     let concerns = |subject: &Subject| matches!(subject, Subject::Entry(Kind::ServiceIntentions, name) if ServiceName::from(name.as_str()).covers(service));
     let revisions = state.revisions().filter(|revision| revision.subjects().any(concerns)).take(VERSIONS_MAX);
     let former = revisions
         .filter_map(|one| matching(case, &StateView::new(&state.as_of(one.index - 1)?), service).into_iter().next());
-    let last = former.chain(matching(case, case.view, service)).find(|one| one.rule != Rule::Action(Action::Deny))?;
-    permissions_of(last)
+    former.chain(matching(case, case.view, service)).find(|one| one.rule != Rule::Action(Action::Deny))
 }
 
 fn permissions_of(intention: Intention) -> Option<Vec<Permission>> {

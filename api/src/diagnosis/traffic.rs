@@ -49,6 +49,7 @@ pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
         });
         let mismatch = is_open.then(|| protocols::mismatch(case, target)).flatten();
         match mismatch {
+            Some(step) if found.is_none() => steps.push(Step { outcome: Outcome::Unknown, ..step }),
             Some(step) if !works => steps.push(step),
             other => steps.extend(other.map(|step| Step::note(step.message)).into_iter().chain(found)),
         }
@@ -124,7 +125,10 @@ impl<'a> Traffic<'a> {
         let mut latest = self.sent.iter().filter_map(|one| Some((one, one.cluster.latest(self.changed)?)));
         cause.or_else(|| match latest.find(|(one, sample)| sample.counts.is_many(self.failed(one, sample))) {
             Some((one, sample)) => Some(self.cause(one, sample).unwrap_or_else(|| self.unclear(one, sample))),
-            None => self.success(),
+            None => self.success().or_else(|| {
+                let mut all = self.sent.iter().filter_map(|one| one.cluster.latest(self.changed));
+                all.find(|sample| sample.counts.lacks_answer()).and_then(|_| self.delivery.hanging())
+            }),
         })
     }
 
@@ -200,6 +204,7 @@ impl<'a> Traffic<'a> {
             .or_else(|| {
                 share(|it| it.overflows.min(it.errors())).map(|share| limits::circuit_breaker(case, &one.proxy, &share))
             })
+            .or_else(|| delivery.hanging().filter(|_| sample.counts.lacks_answer() && is_current))
             .or_else(|| delivery.silent().filter(|_| sample.counts.errors() > 0 || sample.counts.requests == 0))
             .or_else(|| {
                 one.cluster.showing(self.cured, CallCounts::failures).and_then(|_| delivery.erring(&sample.counts))
@@ -377,8 +382,12 @@ impl<'a> Traffic<'a> {
         let has_failed =
             all().filter_map(|one| one.cluster.samples.get(1)).any(|it| it.counts.is_many(it.counts.failures()));
         let latest = self.sent.iter().filter_map(|one| one.cluster.latest(self.changed));
+        // HTTP/2 exchanges bytes without any response.
+        let bytes_are_answers = self.delivery.series.is_empty()
+            || self.delivery.has(|counts| counts.requests)
+            || !protocols::of_target(self.case, self.target).is_http();
         let worked = |it: &Sample| {
-            if it.counts.requests == 0 && !self.carries_bytes(it) {
+            if it.counts.requests == 0 && (it.counts.bytes_received == 0 || !bytes_are_answers) {
                 0
             } else {
                 it.counts.calls().saturating_sub(it.counts.failures())
@@ -399,12 +408,5 @@ impl<'a> Traffic<'a> {
             sample.share(worked(sample)),
             others.unwrap_or_default()
         )))
-    }
-
-    /// Whether connections without requests have reached the application. weft's own proxy counts bytes at their end.
-    fn carries_bytes(&self, sample: &Sample) -> bool {
-        sample.counts.bytes_received > 0
-            || (self.delivery.series.iter().any(|one| one.cluster.open > 0)
-                && !protocols::of_target(self.case, self.target).is_http())
     }
 }

@@ -68,9 +68,9 @@ pub(crate) async fn troubleshoot(call: Call) -> Outcome {
         let (mut found, needs_calls) =
             Queue::Overviews.run(|| inquiry.with_case(&way, &seen, diagnosis::diagnose)).await?;
         let is_lagging = |row: &ProxyRow| {
-            is_among(row, &query)
-                && !row.state.is(SyncState::Refused)
+            !row.state.is(SyncState::Refused)
                 && (row.state.is(SyncState::Waiting) || !row.in_force)
+                && is_among(row, &query)
         };
         let is_settling = seen.waited <= ACKNOWLEDGE_MAX + POLL && seen.proxies.iter().any(is_lagging);
         let is_open =

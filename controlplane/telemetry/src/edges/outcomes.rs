@@ -23,9 +23,12 @@ const NAME_BYTES_MAX: usize = 512;
 /// The TCP connections that weft's own proxy has forwarded. Its tunnels share connections.
 const FORWARDED: &str = "upstream_cx_forwarded";
 
-/// The outcomes in one report: the counts and the open connections of each cluster.
+/// The size of the frame with which a proxy closes an idle HTTP/2 connection.
+const GOAWAY_BYTES: u64 = 17;
+
+/// The outcomes in one report: for each cluster the counts, the open connections and the sent bytes.
 #[derive(Default)]
-pub(super) struct Reported<'a>(BTreeMap<&'a str, (CallCounts, u64)>);
+pub(super) struct Reported<'a>(BTreeMap<&'a str, (CallCounts, u64, u64)>);
 
 #[derive(Default)]
 pub(super) struct OutcomeTable {
@@ -59,7 +62,7 @@ impl<'a> Reported<'a> {
         let Some((cluster, stat)) = split(name) else { return false };
         let is_application = cluster.starts_with("local_app") && !is_of_service(cluster);
         let (Point::Gauge(number) | Point::Sum(number)) = point else { return is_application };
-        let (counts, open) = self.0.entry(cluster).or_default();
+        let (counts, open, sent) = self.0.entry(cluster).or_default();
         let value = number.value.unwrap_or_default();
         let add = |counter: &mut u32| *counter = counter.saturating_add(value.try_into().unwrap_or(u32::MAX));
         if stat.ends_with("xx") {
@@ -71,6 +74,7 @@ impl<'a> Reported<'a> {
         }
         match stat {
             "upstream_cx_active" => *open = value,
+            "upstream_cx_tx_bytes_total" => *sent = value,
             "upstream_rq_4xx" => add(&mut counts.client_errors),
             "upstream_rq_5xx" => add(&mut counts.server_errors),
             "upstream_rq_timeout" | "upstream_rq_per_try_timeout" => add(&mut counts.timeouts),
@@ -135,7 +139,11 @@ impl OutcomeTable {
         proxy.clusters.values_mut().for_each(|cluster| cluster.open = 0);
         let port = own.value.proxy.as_ref().filter(|_| own.modify_index <= since).map(|it| it.local_service_port);
         let of_service = self.sizes.entry(service.clone()).or_default();
-        for (name, (counts, open)) in reported.0 {
+        for (name, (mut counts, open, sent)) in reported.0 {
+            // A call on an older connection that gets no answer leaves no other trace.
+            if sent > GOAWAY_BYTES && counts == CallCounts::default() {
+                counts.connections = 1;
+            }
             let has_room = self.size < CLUSTERS_MAX && *of_service < OF_SERVICE_MAX;
             if has_room && (has_calls(&counts) || open > 0) && !proxy.clusters.contains_key(name) {
                 (self.size, *of_service) = (self.size + 1, *of_service + 1);
