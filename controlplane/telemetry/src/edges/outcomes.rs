@@ -144,6 +144,11 @@ impl OutcomeTable {
             if sent > GOAWAY_BYTES && counts == CallCounts::default() {
                 counts.connections = 1;
             }
+            // Envoy begins to connect to a TCP application for each check of its own port. That must not displace a call.
+            let is_empty = (sent | open) == 0 && CallCounts { connections: 0, ..counts } == CallCounts::default();
+            if is_empty && name.starts_with("local_app") {
+                continue;
+            }
             let has_room = self.size < CLUSTERS_MAX && *of_service < OF_SERVICE_MAX;
             if has_room && (has_calls(&counts) || open > 0) && !proxy.clusters.contains_key(name) {
                 (self.size, *of_service) = (self.size + 1, *of_service + 1);
