@@ -175,10 +175,13 @@ impl<'a> Traffic<'a> {
         let Self { case, target, .. } = self;
         let begun =
             |one: &Series<'_>| Some((*one.cluster.samples.first()?, evidence::reports(case, &one.proxy)?.interval));
+        // A status such as 404 from the application is no sign of a refusal.
+        let is_of_application = self.delivery.has(|counts| counts.client_errors);
         let refusing = self
             .sent
             .iter()
             .filter_map(begun)
+            .filter(|(last, _)| !is_of_application || (last.counts.forbidden | last.counts.grpc_errors) > 0)
             .filter(|(last, _)| last.counts.client_errors.max(last.counts.grpc_errors) > last.counts.server_errors);
         let age = if case.callers().is_empty() {
             Duration::from_secs(10)
