@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::Value;
-use weft_mesh::canary::{Action, Decision, Situation, Transition, versions};
+use weft_mesh::canary::{Action, Decision, Situation, Transition, versions, weight};
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::config_entry::canary::{Phase, Progress};
 use weft_model::config_entry::{Canary, Kind};
@@ -176,10 +176,19 @@ fn find<'a>(call: &Call, state: &'a State) -> Result<&'a Canary, ApiError> {
 fn row(view: &StateView<'_>, canary: &Canary) -> CanaryRow {
     let progress = canary.progress.as_deref();
     let timed = progress.filter(|progress| matches!(progress.phase, Phase::Pending | Phase::Running));
+    let mut status = progress.map(Progress::status).unwrap_or_default();
+    if let Some(routing) = progress.and_then(|progress| progress.routing.as_ref())
+        && view.document(&canary.name).is_none_or(|splitter| !routing.has_written(splitter))
+    {
+        status.weight = weight(view, canary).map_or(status.weight, |weight| f64::from(weight) / 100.0);
+        if status.phase.has_ended() {
+            status.reason += "; the service-splitter has changed since";
+        }
+    }
     CanaryRow {
         name: canary.name.clone(),
         settings: canary.settings(),
-        status: progress.map(Progress::status).unwrap_or_default(),
+        status,
         versions: versions(view, canary),
         steps: canary.all_steps().iter().map(ToString::to_string).collect(),
         started: progress.map(|progress| rfc3339(progress.started)),

@@ -17,6 +17,9 @@ const CLEAR_FIXED: f64 = 2.7;
 const CLEAR_COMPARED: f64 = 6.0;
 const CLEAR_BURST: f64 = 9.0;
 
+/// The evidence with which errors fail a step below [`SAMPLE_MIN`]: that of five failures in five calls, at a bound of 5 %.
+const CLEAR_FEW: f64 = 14.0;
+
 /// Fewer bad requests fail a step only with the evidence [`CLEAR_BURST`].
 const BAD_MIN: f64 = 4.0;
 
@@ -63,7 +66,9 @@ impl<'a> Judge<'a> {
     pub(super) fn failure(&self) -> Option<String> {
         let windows = &self.situation.observed.windows;
         let clear = |samples: &Samples, least: f64| {
-            let mut all = self.excesses(samples).into_iter().filter(|_| self.is_large(&samples.new));
+            let of_few = (samples.new.errors as f64 > BAD_MIN).then_some(CLEAR_FEW);
+            let least = self.is_large(&samples.new).then_some(least).or(of_few)?;
+            let mut all = self.excesses(samples).into_iter();
             all.find(|excess| excess.evidence >= excess.clear.max(least)).map(|excess| excess.text)
         };
         clear(&windows.all, 0.0)
@@ -80,7 +85,7 @@ impl<'a> Judge<'a> {
         }
         if samples.new.responses < canary.min_requests() {
             return Some(format!(
-                "too few requests: {new} has had {} of {}",
+                "too few requests: {new} has had {} of {} that count",
                 samples.new.responses,
                 canary.min_requests()
             ));

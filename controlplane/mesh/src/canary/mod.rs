@@ -130,10 +130,13 @@ impl Situation<'_> {
             Action::Abort => (Phase::RolledBack, "aborted"),
         };
         let phase = self.canary.phase();
-        if phase == wanted {
+        // The former weights can return after the end, for example with a folder that has the splitter.
+        let is_undone =
+            phase.has_ended() && weight(self.view, self.canary).is_some_and(|now| now != phase.weight(None));
+        if phase == wanted && !is_undone {
             return Ok(None);
         }
-        if !phase.is_active() && wanted != Phase::NotStarted {
+        if !phase.is_active() && phase != wanted && wanted != Phase::NotStarted {
             return Err(format!("it is {phase}, and cannot be {verb}"));
         }
         match (self.started(), action) {
@@ -208,7 +211,10 @@ impl Situation<'_> {
         let subject = Subject::Entry(kind, name.clone());
         let revision = self.view.state().revisions().find(|revision| revision.subjects().any(|one| *one == subject));
         let revision = revision.map(|revision| format!(" in revision {}", revision.index)).unwrap_or_default();
-        Some(format!("somebody has changed the {}{revision}, and the canary does not overwrite that", kind.as_str()))
+        Some(format!(
+            "somebody has changed the {}{revision}, and the canary does not overwrite that: resume, promote or abort it",
+            kind.as_str()
+        ))
     }
 
     /// `None` if the canary is paused for this reason already.
@@ -231,6 +237,16 @@ impl Situation<'_> {
     fn is_overdue(&self) -> bool {
         self.canary.progress.as_ref().is_some_and(|progress| self.now.since(progress.since) >= self.canary.deadline())
     }
+}
+
+/// The weight that the splitter gives the new version now, in hundredths of a percent of both versions' calls. `None` if the
+/// canary has not started, or no splitter leads to its versions.
+#[must_use]
+pub fn weight(view: &StateView<'_>, canary: &Canary) -> Option<u32> {
+    let (routing, splitter) = (canary.progress.as_ref()?.routing.as_ref()?, view.document(&canary.name)?);
+    let [old, new] =
+        [&routing.old, &routing.new].map(|it| it.splits(splitter).map(|(_, split)| split.hundredths()).sum::<u32>());
+    (new * 10_000).checked_div(old + new)
 }
 
 impl Observation {

@@ -172,7 +172,8 @@ fn figures_pass_fail_or_delay_a_step() {
         (&fixed, good, calls(100, 5, 3.0), "step 50%"),
         (&fixed, good, calls(100, 6, 3.0), "wait: v2 has 6.0% errors, and the bound is 5%"),
         (&fixed, good, calls(20, 4, 3.0), "rolled back: v2 has 20.0% errors"),
-        (&fixed, good, calls(19, 19, 3.0), "wait: too few requests: v2 has had 19 of 20"),
+        (&fixed, good, calls(19, 5, 3.0), "wait: too few requests: v2 has had 19 of 20"),
+        (&fixed, good, calls(5, 5, 3.0), "rolled back"),
         (&fixed, good, Sample { retries: 100, ..good }, "rolled back: v2 has 20.8% errors"),
         (&fixed, good, Sample { client_errors: 300, ..good }, "rolled back: v2 has 75.0% responses with 4xx"),
         (&fixed, good, Sample { attempts: 500, ..good }, "wait: v2 has not answered 20.0%"),
@@ -219,6 +220,9 @@ fn missing_reports_wait_until_the_deadline_but_do_not_hide_errors() {
     assert_eq!(world.pass(), "wait: a gap");
     world.now = world.now.plus(Duration::from_secs(60));
     begins(&world.pass(), "rolled back: the deadline of 1m0s has passed: a gap");
+    world.write("service-splitter", splitter(&[("v1", 70), ("v2", 30)]));
+    world.act(Action::Abort);
+    assert_eq!(world.splits(), "v1=100");
     world.observed.gap = None;
     assert_eq!(world.start(json!({})), "wait: ");
     begins(&world.start(json!({"Release": "fixed"})), "step 20%");

@@ -26,13 +26,22 @@ const REPORTERS_MAX: usize = 20_000;
 #[derive(Default)]
 pub(super) struct Steps(BTreeMap<(ServiceName, Timestamp), Step>);
 
+/// What a server knows about the versions when a step begins.
+#[derive(Default)]
+pub(super) struct BeforeStep {
+    /// The last report with a call to the new version.
+    pub(super) last_call: Option<Timestamp>,
+    /// The proxies with connections to the services, and their intervals. The step waits for their reports.
+    pub(super) connected: Vec<(ProxyId, Duration)>,
+}
+
 struct Step {
     versions: [Version; 2],
     asked: Timestamp,
-    /// Reports that begin earlier may have calls from before the canary.
-    judged_from: Timestamp,
-    /// Whether the new version has had no calls before the step, so that those of any report belong to the step.
-    was_idle: bool,
+    begun: Timestamp,
+    follows_step: bool,
+    /// The last report with a call to the new version before the step.
+    last_call: Option<Timestamp>,
     enforced_at: Option<Timestamp>,
     /// `recent` has only the current period.
     windows: Windows,
@@ -43,11 +52,10 @@ struct Step {
 }
 
 impl Steps {
-    /// `last_call` tells when a version was called last.
     pub(super) fn answer(
         &mut self,
         question: &StepQuestion,
-        last_call: impl FnOnce(&Version) -> Option<Timestamp>,
+        before: impl FnOnce() -> BeforeStep,
         now: Timestamp,
     ) -> Result<StepCounts, String> {
         let key = (question.canary.clone(), question.since);
@@ -58,17 +66,22 @@ impl Steps {
             }
         }
         let step = self.0.entry(key).or_insert_with(|| {
-            let was_called = !question.follows_step && last_call(&question.versions[1]) > Some(now.minus(KEPT));
+            let BeforeStep { last_call, connected } = before();
+            let expected = |(proxy, interval)| {
+                let reporter = reporter(&proxy, interval, Duration::ZERO);
+                (proxy, (reporter, now))
+            };
             Step {
                 versions: question.versions.clone(),
                 asked: now,
-                judged_from: if was_called { now } else { Timestamp::default() },
-                was_idle: !question.follows_step && !was_called,
+                begun: now,
+                follows_step: question.follows_step,
+                last_call,
                 enforced_at: None,
                 windows: Windows::default(),
                 period_start: now,
                 former_period: Samples::default(),
-                reporters: BTreeMap::new(),
+                reporters: connected.into_iter().take(REPORTERS_MAX).map(expected).collect(),
             }
         });
         step.asked = now;
@@ -97,9 +110,11 @@ impl Steps {
                 sum
             });
             let samples = Samples { old, new };
-            if step.reporters.contains_key(proxy)
-                || (samples != Samples::default() && is_allowed(&step.versions[0].service))
-            {
+            let is_caller =
+                clusters.iter().any(|(target, _)| step.versions.iter().any(|it| it.service == target.service));
+            if is_caller && !is_allowed(&step.versions[0].service) {
+                step.reporters.remove(proxy);
+            } else if is_caller || step.reporters.contains_key(proxy) {
                 step.add((proxy, interval), &samples, now);
             }
         }
@@ -116,7 +131,10 @@ impl Step {
         if now.since(self.period_start) >= PERIOD {
             (self.former_period, self.period_start) = (std::mem::take(&mut self.windows.recent), now);
         }
-        if start >= self.judged_from {
+        // An Envoy may have sent the two reports before this one to other servers.
+        let was_idle = !self.follows_step && self.last_call < Some(start.minus(interval * 5 / 2));
+        // Otherwise the report may have calls from before the canary.
+        if start >= self.begun || self.follows_step || was_idle {
             self.windows.all += samples;
             self.windows.recent += samples;
         }
@@ -125,15 +143,18 @@ impl Step {
         if self.enforced_at.is_some_and(|at| start >= at) {
             self.windows.enforced += samples;
             covered += interval;
-        } else if self.enforced_at.is_some() && self.was_idle {
+        } else if self.enforced_at.is_some() && was_idle {
             self.windows.enforced += samples;
         }
         if former.is_some() || self.reporters.len() < REPORTERS_MAX {
-            let ProxyId { node, id } = proxy.clone();
-            let reporter = Reporter { node, id, interval, covered, silence: Duration::ZERO };
-            self.reporters.insert(proxy.clone(), (reporter, now));
+            self.reporters.insert(proxy.clone(), (reporter(proxy, interval, covered), now));
         }
     }
+}
+
+fn reporter(proxy: &ProxyId, interval: Duration, covered: Duration) -> Reporter {
+    let ProxyId { node, id } = proxy.clone();
+    Reporter { node, id, interval, covered, silence: Duration::ZERO }
 }
 
 fn sample(cluster: &ClusterReport) -> Sample {
@@ -181,26 +202,27 @@ mod tests {
     fn a_step_counts_from_its_enforcement_and_no_calls_from_before_its_beginning() {
         for (last_call, wanted) in [(None, (111, 110)), (Some(at(0)), (110, 100))] {
             let mut steps = Steps::default();
-            steps.answer(&question(false), |_| last_call, at(0)).unwrap();
+            let connected = vec![(ProxyId { node: "n".into(), id: "frozen".into() }, Duration::from_secs(5))];
+            steps.answer(&question(false), || BeforeStep { last_call, connected }, at(0)).unwrap();
             report(&mut steps, "web", 1, 3);
-            steps.answer(&question(true), |_| None, at(6)).unwrap();
+            steps.answer(&question(true), BeforeStep::default, at(6)).unwrap();
             report(&mut steps, "web", 10, 8);
             report(&mut steps, "web", 100, 13);
             report(&mut steps, "denied", 1000, 13);
-            report(&mut steps, "idle", 0, 13);
-            let StepCounts { windows, reporters, .. } = steps.answer(&question(false), |_| None, at(15)).unwrap();
+            let StepCounts { windows, reporters, .. } =
+                steps.answer(&question(false), BeforeStep::default, at(15)).unwrap();
             assert_eq!((windows.all.new.responses, windows.enforced.new.responses), wanted);
             let times: Vec<_> = reporters.iter().map(|one| (one.covered.as_secs(), one.silence.as_secs())).collect();
-            assert_eq!(times, [(5, 2)]);
+            assert_eq!(times, [(0, 15), (5, 2)]);
         }
     }
 
     #[test]
     fn old_calls_leave_the_recent_window_and_a_step_without_questions_is_dropped() {
         let mut steps = Steps::default();
-        steps.answer(&question(true), |_| None, at(0)).unwrap();
+        steps.answer(&question(true), BeforeStep::default, at(0)).unwrap();
         (1..=10).for_each(|number| report(&mut steps, "web", 1, 5 * number));
-        let windows = steps.answer(&question(true), |_| None, at(50)).unwrap().windows;
+        let windows = steps.answer(&question(true), BeforeStep::default, at(50)).unwrap().windows;
         assert_eq!((windows.all.new.responses, windows.recent.new.responses), (10, 3));
         report(&mut steps, "web", 1, 110);
         assert!(steps.0.is_empty());

@@ -34,7 +34,6 @@ use weft_api::canary::STEP_COUNTS;
 use weft_api::host::{EdgeHistory, EdgeQuery, EdgeSummary, Edges, OUTCOMES};
 use weft_calls::{AllServers, Call, Handlers};
 use weft_model::Datacenter;
-use weft_model::config_entry::canary::Version;
 
 pub(crate) use report::Callee;
 pub use service::{ProxyMetrics, service};
@@ -72,8 +71,8 @@ impl LocalEdges {
         member.add(EDGE_HISTORY, self, async |edges, question| Ok(edges.table.lock().history(&question)));
         member.add(OUTCOMES, self, async |edges, query| Ok(edges.outcomes.lock().select(&query, weft_clock::now())));
         member.add(STEP_COUNTS, self, async |edges, question| {
-            let last_call = |new: &Version| edges.table.lock().last_call(&new.service, new.subset.as_deref());
-            edges.canaries.lock().answer(&question, last_call, weft_clock::now())
+            let now = weft_clock::now();
+            edges.canaries.lock().answer(&question, || edges.table.lock().before_step(&question.versions, now), now)
         });
     }
 }

@@ -165,14 +165,15 @@ impl Receiver {
             *counts += &cluster.counts;
             *open = open.saturating_add(cluster.open);
         }
-        if kind != Some(ServiceKind::MeshGateway) {
-            // The refusals of a denied caller say nothing about a version, and its reports must not decide about one.
-            let is_allowed =
-                |to: &ServiceName| Rulings::new(&self.mesh, view).of(&caller, to).action != Some(Action::Deny);
-            self.edges.canaries.lock().record((proxy, report.interval()), &targets, is_allowed, weft_clock::now());
-        }
+        // The refusals of a denied caller say nothing about a version, and its reports must not decide about one.
+        let is_allowed = |to: &ServiceName| {
+            kind != Some(ServiceKind::MeshGateway)
+                && Rulings::new(&self.mesh, view).of(&caller, to).action != Some(Action::Deny)
+        };
+        self.edges.canaries.lock().record((proxy, report.interval()), &targets, is_allowed, weft_clock::now());
+        let id = proxy.clone();
         let digest = Sha256::digest(proxy.to_string());
         let proxy = digest.iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte));
-        Calls { proxy, caller, interval: report.interval(), next: None, callees, subsets }
+        Calls { proxy, id, caller, interval: report.interval(), next: None, callees, subsets }
     }
 }

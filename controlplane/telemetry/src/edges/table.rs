@@ -7,8 +7,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weft_api::host::EdgeQuery;
+use weft_mesh::ProxyId;
+use weft_model::config_entry::canary::Version;
 use weft_model::{Datacenter, ServiceName, Timestamp};
 
+use super::canaries::BeforeStep;
 use super::counts::{Count, Counts};
 use super::report::Callee;
 use super::series::{COARSE, Coverage, FINE, Series, floor};
@@ -49,6 +52,8 @@ struct Caller {
     /// The seconds for which a proxy of the service has reported.
     coverage: Coverage,
     proxies: BTreeMap<u64, Reporter<Callee>>,
+    /// The ID of each of these proxies, and the interval of its reports.
+    ids: BTreeMap<u64, (ProxyId, Duration)>,
     edges: BTreeMap<Callee, Edge>,
 }
 
@@ -79,6 +84,7 @@ pub(super) struct Reporter<E> {
 pub(super) struct Calls {
     /// Identifies the proxy on all servers.
     pub(super) proxy: u64,
+    pub(super) id: ProxyId,
     pub(super) caller: ServiceName,
     pub(super) interval: Duration,
     /// The time until the next report, if it is configured.
@@ -253,6 +259,7 @@ impl Table {
         }
         let valid_until = now.plus(calls.interval.max(calls.next.unwrap_or(Duration::from_secs(1))) * MISSED_MAX);
         let first_heard = caller.proxies.get(&calls.proxy).map_or(now, |known| known.first_heard);
+        caller.ids.insert(calls.proxy, (calls.id, calls.interval));
         caller.proxies.insert(calls.proxy, Reporter { first_heard, heard: now, valid_until, open: all_open });
     }
 
@@ -267,6 +274,7 @@ impl Table {
             caller.edges.retain(|_, edge| edge.last_used >= oldest);
             caller.edges.values_mut().for_each(|edge| edge.subsets.retain(|_, subset| subset.last_used >= oldest));
             caller.proxies.retain(|_, proxy| proxy.heard.seconds() >= oldest);
+            caller.ids.retain(|proxy, _| caller.proxies.contains_key(proxy));
             !caller.proxies.is_empty()
         });
         self.edges = self.callers.values().map(|caller| caller.edges.len()).sum();
@@ -274,11 +282,20 @@ impl Table {
             self.callers.values().flat_map(|caller| caller.edges.values()).map(|edge| edge.subsets.len()).sum();
     }
 
-    /// The time of the last report with a call to a service of this mesh, or to one of its subsets.
-    pub(super) fn last_call(&self, service: &ServiceName, subset: Option<&str>) -> Option<Timestamp> {
-        let edges = self.callers.values().flat_map(|caller| &caller.edges);
-        let edges = edges.filter(|(to, _)| to.service == *service && to.peer.is_empty());
-        edges.filter_map(|(_, edge)| edge.part(subset)?.last_call).max()
+    /// What is known about the versions of a canary when a step begins.
+    pub(super) fn before_step(&self, [old, new]: &[Version; 2], now: Timestamp) -> BeforeStep {
+        let mut known = BeforeStep::default();
+        for caller in self.callers.values() {
+            let edges = caller.edges.iter().filter(|(to, _)| to.service == new.service && to.peer.is_empty());
+            let last_calls = edges.filter_map(|(_, edge)| edge.part(new.subset.as_deref())?.last_call);
+            known.last_call = known.last_call.max(last_calls.max());
+            let is_version =
+                |(to, _): &(Callee, u64)| to.peer.is_empty() && [old, new].iter().any(|it| it.service == to.service);
+            let connected =
+                caller.proxies.iter().filter(|(_, it)| it.valid_until >= now && it.open.iter().any(is_version));
+            known.connected.extend(connected.filter_map(|(proxy, _)| caller.ids.get(proxy).cloned()));
+        }
+        known
     }
 
     pub(super) fn summary(&mut self, question: &Question) -> Summary {

@@ -33,6 +33,7 @@ fn calls(from: &str, to: impl IntoIterator<Item = String>, requests: u64, millis
     let callees = to.into_iter().map(|to| (callee(&format!("{to}.default.dc1.internal")), (counts, 2))).collect();
     Calls {
         proxy: 1,
+        id: weft_mesh::ProxyId { node: "n".into(), id: from.into() },
         caller: from.into(),
         interval: Duration::from_secs(5),
         next: None,

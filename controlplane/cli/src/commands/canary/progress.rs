@@ -78,6 +78,7 @@ pub(super) fn details(row: &CanaryRow) -> String {
     let mut lines = vec![
         ("Canary", format!("{name}, from {} to {}{release}", settings.from, settings.to)),
         ("Phase", status.phase.to_string()),
+        ("Reason", status.reason.clone()),
         ("Weight", format!("{}%", status.weight)),
         ("Steps", steps.join(", ")),
     ];
