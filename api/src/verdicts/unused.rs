@@ -103,10 +103,10 @@ mod tests {
     fn any_traffic_is_use() {
         let none = Figures { connections: Some(0), ..Figures::default() };
         assert!(!is_used(&none));
-        assert!(is_used(&Figures { requests: 1, ..none }));
-        assert!(is_used(&Figures { errors: 1, ..none }));
-        assert!(is_used(&Figures { connections: Some(1), ..none }));
-        assert!(is_used(&Figures { connections_opened: 1, ..none }));
+        assert!(is_used(&Figures { requests: 1, ..none.clone() }));
+        assert!(is_used(&Figures { errors: 1, ..none.clone() }));
+        assert!(is_used(&Figures { connections: Some(1), ..none.clone() }));
+        assert!(is_used(&Figures { connections_opened: 1, ..none.clone() }));
         assert!(is_used(&Figures { bytes_received: 1, ..none }));
     }
 

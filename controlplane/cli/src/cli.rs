@@ -69,8 +69,8 @@ enum Command {
     Info(info::Info),
     Init(init::Init),
     #[command(subcommand)]
-    Intention(intention::Intention),
-    Grant(crate::commands::grant::Grants),
+    Intention(Box<intention::Intention>),
+    Grant(Box<crate::commands::grant::Grants>),
     Join(join::Join),
     #[cfg(feature = "k8s")]
     #[command(subcommand)]

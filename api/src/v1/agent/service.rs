@@ -88,7 +88,7 @@ pub(crate) async fn patch_service(call: Call) -> Outcome {
     let service = local::existing_service(&call, &id).await?.value;
     call.require_now(&service.permission(AccessLevel::Write))?;
     let refuse = |why: String| ApiError::bad_request(format!("The service is not changed: {why}"));
-    if let Some(node) = call.query.get("node").filter(|node| NodeName::from(*node) != *call.own_node()) {
+    if let Some(node) = call.query.get("node").map(NodeName::from).filter(|node| node != call.own_node()) {
         return Err(refuse(format!("expected the agent of the node {node:?}, but this is {}", call.own_node())));
     }
     let patch: Patch =

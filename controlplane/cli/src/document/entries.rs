@@ -105,7 +105,7 @@ fn unclear_beginnings(text: &str, documents: &[hcl::Document]) -> Vec<String> {
         let has_paragraphs =
             one.places.fields.values().any(|key| key.at.line > one.places.at.line && follows_break(key.at.line));
         (begins_inside && has_paragraphs)
-            .then(|| format!("{at}: a new entry begins here, without the keys above it: put an empty line before it"))
+            .then(|| format!("{at}: a new entry begins here, without the keys above it: begin each entry with its Kind, after an empty line"))
     };
     documents.iter().zip(documents.iter().skip(1)).filter_map(warning).collect()
 }

@@ -190,7 +190,9 @@ async fn tcp_ports_silent_services_and_routes_are_not_passed() {
     expect("config write --override shop --note canary FILE", 0, "").await;
     expect("explain web api", 2, "routed    to store in revision").await;
     expect("explain web api", 2, "before    allowed by intention web => api").await;
-    expect("troubleshoot proxy --proxy-id web --upstream api", 2, "intention create --wait web store").await;
+    for cure in ["config patch --kind service-intentions --name store", r#"{"Name":"web","Action":"allow"}"#] {
+        expect("troubleshoot proxy --proxy-id web --upstream api", 2, cure).await;
+    }
 }
 
 async fn the_switch_passes_only_with_the_suggested_intentions(protocol: Protocol, own: OwnProxy) {

@@ -14,7 +14,7 @@ use weft_model::txn::KUBERNETES_OWNER;
 use crate::changes::{self, NoteFlag};
 use crate::client::{Client, HttpFlags, Json, Request};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, DONE, FAILED, Failure};
 use crate::folder::marks::{self, MarkFlags};
 use crate::folder::target::{OfflineFlags, Target};
 use crate::folder::{Write, files, is_chosen, stored};
@@ -202,7 +202,9 @@ impl Apply {
                 warn(format!("keeps the mark {was:?}, so the next apply with that mark overwrites it"));
             }
         }
-        if taken.is_empty() { Ok(()) } else { Err(nothing_written(taken)) }
+        // An entry that another mark has taken is drift, too.
+        let code = if self.detailed_exitcode { HAS_CHANGES } else { FAILED };
+        if taken.is_empty() { Ok(()) } else { Err(nothing_written(taken).with_code(code)) }
     }
 
     /// With `--wait`, waits once for all entries. Proxies may still lack the earlier changes of those that this run has left

@@ -15,10 +15,11 @@ use serde_json::{Value, json};
 use weft_api::policy_document::DEFAULT_POLICY;
 use weft_api::wire::config_entry::HIDDEN_KEY;
 use weft_api::wire::intention::DefaultPolicyDocument;
+use weft_model::config_entry::canary::Status;
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, KINDS, Kind};
 use weft_model::txn::KUBERNETES_OWNER;
 
-use crate::client::{Client, ClientError, HttpFlags};
+use crate::client::{Client, ClientError, HttpFlags, parse_value};
 use crate::document::entries;
 use crate::document::render::Syntax;
 use crate::env::Env;
@@ -210,6 +211,13 @@ impl Export {
         if stored::meta(row, KUBERNETES_OWNER).is_some() && !self.include.contains(&Extra::Kubernetes) {
             notice("the entries of the Kubernetes controller are left out without --include kubernetes");
             return Ok(None);
+        }
+        let status = crate::document::field(row, "Status").and_then(|status| parse_value::<Status>(status).ok());
+        if status.is_some_and(|status| status.phase.is_active()) {
+            notice(
+                "the splitter and the router of a running canary are those of one step, which an apply would bring back. \
+                 Export again after its end",
+            );
         }
         let entry = (object != DEFAULT_POLICY).then(|| ConfigEntry::decode(row.clone())).transpose();
         let mut entry = entry.map_err(|error| format!("the server may be newer than this command: {error}"))?;
