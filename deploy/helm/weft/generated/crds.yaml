@@ -2314,6 +2314,8 @@ spec:
                                       type: string
               through:
                 type: boolean
+              exceptGrants:
+                type: boolean
               meta:
                 type: object
                 additionalProperties:
@@ -2339,3 +2341,136 @@ spec:
                       type: string
                     observedGeneration:
                       type: integer
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: canaries.weft.internal
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  group: weft.internal
+  scope: Namespaced
+  names:
+    kind: Canary
+    plural: canaries
+    singular: canary
+    categories:
+    - weft
+  versions:
+  - name: v1alpha1
+    served: true
+    storage: true
+    subresources:
+      status: {}
+    additionalPrinterColumns:
+    - name: Synced
+      type: string
+      jsonPath: .status.conditions[0].status
+    - name: Reason
+      type: string
+      jsonPath: .status.conditions[0].reason
+    - name: Phase
+      type: string
+      jsonPath: .status.phase
+    - name: Step
+      type: string
+      jsonPath: .status.step
+    - name: Age
+      type: date
+      jsonPath: .metadata.creationTimestamp
+    schema:
+      openAPIV3Schema:
+        type: object
+        properties:
+          spec:
+            type: object
+            properties:
+              name:
+                type: string
+              from:
+                type: string
+              to:
+                type: string
+              release:
+                type: string
+              mirror:
+                type: number
+              header:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                    present:
+                      type: boolean
+                    exact:
+                      type: string
+                    prefix:
+                      type: string
+                    suffix:
+                      type: string
+                    regex:
+                      type: string
+                    invert:
+                      type: boolean
+                    range:
+                      type: object
+                      properties:
+                        start:
+                          type: integer
+                        end:
+                          type: integer
+              steps:
+                type: array
+                items:
+                  type: number
+              interval:
+                x-kubernetes-preserve-unknown-fields: true
+              deadline:
+                x-kubernetes-preserve-unknown-fields: true
+              minRequests:
+                type: integer
+                minimum: 0
+              maxErrorRate:
+                type: number
+              maxErrorIncrease:
+                type: number
+              maxClientErrorIncrease:
+                type: number
+              maxLatency:
+                x-kubernetes-preserve-unknown-fields: true
+              maxLatencyRatio:
+                type: number
+              percentile:
+                type: number
+              meta:
+                type: object
+                additionalProperties:
+                  type: string
+            description: The fields of the config entry canary.
+          status:
+            type: object
+            properties:
+              conditions:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    type:
+                      type: string
+                    status:
+                      type: string
+                    reason:
+                      type: string
+                    message:
+                      type: string
+                    lastTransitionTime:
+                      type: string
+                    observedGeneration:
+                      type: integer
+              phase:
+                type: string
+              step:
+                type: string

@@ -59,3 +59,5 @@
 - {"when":"inject","scope":"cluster","group":"weft.internal","resource":"jwtproviders/status","verbs":["patch"]}
 - {"when":"inject","scope":"cluster","group":"weft.internal","resource":"invariants","verbs":["list","watch","patch"]}
 - {"when":"inject","scope":"cluster","group":"weft.internal","resource":"invariants/status","verbs":["patch"]}
+- {"when":"inject","scope":"cluster","group":"weft.internal","resource":"canaries","verbs":["list","watch","patch"]}
+- {"when":"inject","scope":"cluster","group":"weft.internal","resource":"canaries/status","verbs":["patch"]}
