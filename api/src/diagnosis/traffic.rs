@@ -182,7 +182,11 @@ impl<'a> Traffic<'a> {
             .iter()
             .filter_map(begun)
             .filter(|(last, _)| !is_of_application || (last.counts.forbidden | last.counts.grpc_errors) > 0)
-            .filter(|(last, _)| last.counts.client_errors.max(last.counts.grpc_errors) > last.counts.server_errors);
+            .filter(|(Sample { counts, .. }, _)| {
+                // Nor are the 401 of a JWT and the 429 of a rate limit.
+                let others = counts.unauthorized.saturating_add(counts.rate_limited);
+                counts.client_errors.saturating_sub(others).max(counts.grpc_errors) > counts.server_errors
+            });
         let age = if case.callers().is_empty() {
             Duration::from_secs(10)
         } else {
