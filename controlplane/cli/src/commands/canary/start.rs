@@ -32,8 +32,8 @@ pub(crate) struct Start {
     /// Label of the release, such as the tag of an image
     #[arg(long, value_name = "TEXT")]
     release: Option<String>,
-    /// Begin with a step that copies all requests to the new version; --mirror 10 copies 10 %
-    #[arg(long, value_name = "PERCENT", num_args = 0..=1, default_missing_value = "100", value_parser = percent)]
+    /// Begin with a step that copies all requests to the new version; --mirror=10 copies 10 %
+    #[arg(long, value_name = "PERCENT", num_args = 0..=1, require_equals = true, default_missing_value = "100", value_parser = percent)]
     mirror: Option<f64>,
     /// Begin with a step that sends the requests with this header to the new version; can be repeated
     #[arg(long, value_name = "NAME[=VALUE]")]
