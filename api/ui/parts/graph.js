@@ -151,22 +151,24 @@ function line({ arrow, lit, d }) {
 
 /**
  * Only arrows with trouble are stops for the keyboard, at their label.
- * @type {(arrow: Arrow, shape: unknown, isStop?: boolean) => unknown}
+ * @type {(arrow: Arrow, shape: unknown, isStop?: boolean, texts?: string[]) => unknown}
  */
-function linked({ address, description }, shape, isStop) {
+function linked({ address, description }, shape, isStop, texts = []) {
   if (!address) return shape;
+  // Users of voice control say the visible text, so the name has to contain it.
+  const name = `${texts.join(' ')} Troubleshoot ${description}`.trim();
   return svg`
-    <a class="call" href=${address} tabindex=${isStop ? 0 : -1} aria-label="Troubleshoot ${description}">${shape}</a>`;
+    <a class="call" href=${address} tabindex=${isStop ? 0 : -1} aria-label=${name}>${shape}</a>`;
 }
 
 function label({ arrow, lit, texts, x, y, width, height }) {
   const top = y + 4 - (texts.length - 1) * 7;
-  const lines = texts.map((text, at) => svg`<tspan x=${x} y=${top + at * 14}>${text}</tspan>`);
+  const lines = texts.map((text, at) => svg`<tspan x=${x} y=${top + at * 14}>${text}</tspan> `);
   const shape = svg`
     <rect x=${x - width / 2} y=${y - height / 2} width=${width} height=${height} rx="4"/><text>${lines}</text>`;
   return svg`
     <g class="arrow label ${arrow.look} ${lit ? 'lit' : ''}">
-      ${linked(arrow, shape, arrow.look !== 'healthy')}
+      ${linked(arrow, shape, arrow.look !== 'healthy', texts)}
     </g>`;
 }
 
