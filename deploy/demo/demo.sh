@@ -160,8 +160,8 @@ show "$weft" config write --wait "$work/versions.hcl" || fail "the subsets were 
 start api-3 python3 "$here/api.py" api-3 "$api3_port" 5
 show "$weft" services register "$work/api-3.hcl" || fail "the service was refused"
 sidecar api-3 "$api3_admin"
-v2_is_healthy() { [[ $(curl -sS "http://$WEFT_HTTP_ADDR/v1/health/connect/api?passing") == *api-3-sidecar-proxy* ]]; }
-eventually 30 "v2 does not become healthy" v2_is_healthy
+eventually 30 "v2 does not become healthy" \
+    curl -sSf "http://$WEFT_HTTP_ADDR/v1/agent/health/service/id/api-3-sidecar-proxy"
 start calls curl -sS --parallel --parallel-max 4 "http://127.0.0.1:$api_local/[1-100000]"
 code=0
 show "$weft" canary start api --from v1 --to v2 --steps 20,50,100 --interval 10s --max-error-rate 5 --min-requests 20 \
