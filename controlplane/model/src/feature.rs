@@ -3,7 +3,7 @@
 //! During an upgrade, servers of different versions apply the same log. An older server stops at an unknown command,
 //! and drops unknown fields, so that its state would differ from that of the others. Each new command or stored field
 //! therefore belongs to a [`Feature`], and is not written before the cluster has reached the feature's level. The
-//! leader raises the level when every server has reported that it supports the next one.
+//! leader raises the level to the highest one that every server has reported. All features of a release share one level.
 
 use crate::acl::{AclOp, Policy, Rules};
 use crate::catalog::{Proxy, Service};
@@ -42,74 +42,77 @@ pub const DATACENTERS: u32 = 5;
 /// and transactions may write config entries.
 pub const REVISIONS: u32 = 6;
 
+/// The feature level of version 0.2.0. No release has the levels 7 to 10.
+const VERSION_0_2: u32 = 11;
+
 /// The feature level from which a transaction may depend on unchanged policy, the age of a gateway route is part of its
 /// history, and the deletion of the last invariant needs a proof.
-pub const CONDITIONS: u32 = 7;
+pub const CONDITIONS: u32 = VERSION_0_2;
 
 /// The feature level from which a write of routes needs a proof of the invariants.
-pub const ROUTE_PROOFS: u32 = 7;
+pub const ROUTE_PROOFS: u32 = VERSION_0_2;
 
 /// The feature level from which the private keys of `inline-certificate` entries and the tokens of prepared queries are
 /// sealed.
-pub const SEALED_ENTRIES: u32 = 7;
+pub const SEALED_ENTRIES: u32 = VERSION_0_2;
 
 /// The feature level from which the state keeps the names of mesh gateways whose agents have left.
-pub const DEPARTED_GATEWAYS: u32 = 7;
+pub const DEPARTED_GATEWAYS: u32 = VERSION_0_2;
 
 /// The feature level from which config entries may have further forms of Consul, such as negative timeouts, an
 /// intention keeps its create index when its source changes, and `SkipNodeUpdate` creates a node without an address.
-pub const CONSUL_FORMS: u32 = 8;
+pub const CONSUL_FORMS: u32 = VERSION_0_2;
 
 /// The feature level from which the state records the writes that may deny a caller.
-pub const REVOCATIONS: u32 = 9;
+pub const REVOCATIONS: u32 = VERSION_0_2;
 
 /// The feature level from which ACL tokens may have their sealed secret.
-pub const SEALED_TOKENS: u32 = 8;
+pub const SEALED_TOKENS: u32 = VERSION_0_2;
 
 /// The feature level from which ACL tokens may expire after more than a day.
-pub const LONG_TOKENS: u32 = 9;
+pub const LONG_TOKENS: u32 = VERSION_0_2;
 
 /// The feature level from which the provider of the CA may be Vault.
-pub const VAULT_CA: u32 = 9;
+pub const VAULT_CA: u32 = VERSION_0_2;
 
 /// The feature level from which an empty cluster takes the place of the one whose snapshot it restores, and the state
 /// records deletions.
-pub const RECOVERY: u32 = 10;
+pub const RECOVERY: u32 = VERSION_0_2;
 
 /// The feature level from which services may be in other namespaces than `default`.
-pub const NAMESPACES: u32 = 10;
+pub const NAMESPACES: u32 = VERSION_0_2;
 
 /// The feature level from which resolvers may have backends and ports.
-pub const BACKENDS: u32 = 10;
+pub const BACKENDS: u32 = VERSION_0_2;
 
 /// The feature level from which routes may have CORS policies and headers in redirects, and API gateways server names,
 /// client certificates, weights for TCP, and backends with TLS.
-pub const GATEWAY_FIELDS: u32 = 10;
+pub const GATEWAY_FIELDS: u32 = VERSION_0_2;
 
 /// The feature level from which client agents may join with a token.
-pub const MACHINES: u32 = 10;
+pub const MACHINES: u32 = VERSION_0_2;
 
 /// The feature level from which the history records each new root of the CA.
-pub const ROOT_REVISIONS: u32 = 11;
+pub const ROOT_REVISIONS: u32 = VERSION_0_2;
 
 /// The feature level from which routed, linked and imported services have virtual IPs.
-pub const MORE_VIRTUAL_IPS: u32 = 10;
+pub const MORE_VIRTUAL_IPS: u32 = VERSION_0_2;
 
 /// In a cluster that was created with this feature level or a later one, transparent proxies ask for their destinations,
 /// and servers sign more certificates per second.
-pub const LARGE_MESH_DEFAULTS: u32 = 10;
+pub const LARGE_MESH_DEFAULTS: u32 = VERSION_0_2;
 
 /// The feature level from which peerings contain the routes of exported services.
-pub const PEER_ROUTES: u32 = 10;
+pub const PEER_ROUTES: u32 = VERSION_0_2;
 
 /// The feature level from which a trial may be about the default intention policy.
-pub const DEFAULT_POLICY_TRIALS: u32 = 11;
+pub const DEFAULT_POLICY_TRIALS: u32 = VERSION_0_2;
 
 /// The feature level from which the state may contain grants, ACL rules for them, and invariants that except them.
-pub const GRANTS: u32 = 11;
+pub const GRANTS: u32 = VERSION_0_2;
 
 /// The feature level from which the state may contain canaries, and servers keep figures by subset.
-pub const CANARIES: u32 = 11;
+pub const CANARIES: u32 = VERSION_0_2;
 
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
@@ -173,11 +176,11 @@ pub const FEATURES: &[Feature] = &[
     Feature { level: DEPARTED_GATEWAYS, name: "the names of departed mesh gateways", is_written_by: |_| false },
     Feature { level: SEALED_ENTRIES, name: "sealed keys of certificates and tokens of queries", is_written_by: seals },
     Feature {
-        level: CONSUL_FORMS,
-        name: "negative timeouts, and further forms of Consul's config entries",
+        level: VERSION_0_2,
+        name: "negative timeouts, CORS, and further fields of config entries that 0.1.0 does not know",
         is_written_by: |command| {
-            writes_entry(command, |entry| entry.level() >= CONSUL_FORMS)
-                || copies(command, |row| matches!(row, Row::Entry(entry) if entry.value.level() >= CONSUL_FORMS))
+            writes_entry(command, |entry| entry.level() >= VERSION_0_2)
+                || copies(command, |row| matches!(row, Row::Entry(entry) if entry.value.level() >= VERSION_0_2))
         },
     },
     Feature {
@@ -211,14 +214,6 @@ pub const FEATURES: &[Feature] = &[
         level: MORE_VIRTUAL_IPS,
         name: "virtual IPs of routed, linked and imported services",
         is_written_by: |_| false,
-    },
-    Feature {
-        level: GATEWAY_FIELDS,
-        name: "CORS, and further fields of routers and API gateways",
-        is_written_by: |command| {
-            writes_entry(command, |entry| entry.level() >= GATEWAY_FIELDS)
-                || copies(command, |row| matches!(row, Row::Entry(entry) if entry.value.level() >= GATEWAY_FIELDS))
-        },
     },
     Feature {
         level: PEER_ROUTES,

@@ -130,7 +130,7 @@ impl State {
     }
 
     /// The feature level with which the cluster was created, for defaults that only new clusters have. It is 0 for
-    /// levels below 10. A restored snapshot brings that of its cluster.
+    /// levels below 11. A restored snapshot brings that of its cluster.
     #[must_use]
     pub const fn first_level(&self) -> u32 {
         self.first_level

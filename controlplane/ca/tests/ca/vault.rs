@@ -84,7 +84,7 @@ fn secrets_are_sealed_and_follow_the_sealing_key() {
         assert!(seal::state::seal(&Keyring::default(), &sealed, clear.clone()).is_err());
         assert_eq!(*seal::state::open(&new, &seal::state::reseal(&both, &sealed).unwrap().unwrap()), clear);
         let write = Command::CaUpdate { expected_modify_index: 0, ca: Box::new(sealed) };
-        assert_eq!(feature::missing(&write, 8).unwrap().level, feature::VAULT_CA);
+        assert_eq!(feature::missing(&write, feature::REVISIONS).unwrap().level, feature::VAULT_CA);
     }
 }
 

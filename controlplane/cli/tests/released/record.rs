@@ -13,12 +13,15 @@ use crate::commands::tree;
 use crate::recorded::{ADDRESS, home, json, server};
 use crate::surface::routes;
 
-/// Sends the writes of `fill.json`. `{ID}` in a path stands for the last `ID` in a response.
+/// Sends the writes of `fill.json`. `{ID}` in a path stands for the last `ID` in a response, and `{TOMORROW}` in a body for
+/// the time in a day.
 async fn fill(server: &Server, writes: &Value) {
     let mut id = String::new();
     for write in writes.as_array().unwrap() {
         let text = |at: usize| write[at].as_str().unwrap_or_default();
         let body = if write[2].is_string() || write[2].is_null() { text(2).to_owned() } else { write[2].to_string() };
+        let body =
+            body.replace("{TOMORROW}", &(jiff::Timestamp::now() + jiff::SignedDuration::from_hours(24)).to_string());
         let reply = server.try_send(text(0), &text(1).replace("{ID}", &id), &body).await.unwrap();
         assert_eq!(reply.status, 200, "{write}: {}", reply.text());
         if let Ok(Value::Object(answer)) = serde_json::from_str(&reply.text())

@@ -30,7 +30,7 @@ fn rules(role: &str, cluster: &str) -> String {
     }
 }
 
-/// The rules of a role for the services outside `default`, which servers accept from feature level 10 on.
+/// The rules of a role for the services outside `default`, which servers accept from feature level 11 on.
 fn namespace_rules(role: &str) -> String {
     let access = if role == CONTROLLER { "policy = \"write\" intentions = \"write\"" } else { "policy = \"read\"" };
     format!("namespace_prefix \"\" {{\n  service_prefix \"\" {{ {access} }}\n}}\n")

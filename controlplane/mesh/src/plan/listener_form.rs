@@ -16,10 +16,9 @@ pub enum ListenerForm {
     /// Uniform listeners that also report refused calls to the agent, name the rule in their replies, and can be tapped.
     Reporting,
     /// Reporting listeners that also accept HTTP/1.0 and offers of TLS, and have the raised limits of their upstreams. They
-    /// stay the same when the default access log or the header with the caller's identity is turned on or off.
+    /// stay the same when the default access log or the header with the caller's identity is turned on or off, and
+    /// those of ingress and API gateways count failed gRPC calls. Envoys that version 0.2.0 has started ask for them as form 4.
     Tolerant,
-    /// Tolerant listeners with which ingress and API gateways also count failed gRPC calls.
-    GrpcCounting,
     /// The listeners of weft's own proxy: as needed, and reporting.
     OwnProxy,
     /// The listeners of a gRPC program that takes the place of a sidecar.
@@ -35,15 +34,14 @@ impl ListenerForm {
             0 => Self::AsNeeded,
             1 => Self::Uniform,
             2 => Self::Reporting,
-            3 => Self::Tolerant,
-            _ => Self::GrpcCounting,
+            _ => Self::Tolerant,
         }
     }
 
     /// Whether listeners have all properties of [`Self::Tolerant`].
     #[must_use]
     pub const fn is_tolerant(self) -> bool {
-        matches!(self, Self::Tolerant | Self::GrpcCounting)
+        matches!(self, Self::Tolerant)
     }
 
     /// Whether listeners have the same filters and options for all HTTP protocols and settings.

@@ -9,7 +9,7 @@ use weft_model::{Command, feature};
 
 use super::fields::TABLE;
 
-const KNOWN_LEVEL: u32 = 7;
+const KNOWN_LEVEL: u32 = 6;
 
 /// For each kind, a digest of the fields that servers of [`KNOWN_LEVEL`] can read. These digests never change.
 const KNOWN: &str = "service-defaults:41f65f8c proxy-defaults:2009f481 service-intentions:90741db2 mesh:c48c525f \
@@ -23,16 +23,16 @@ const KNOWN: &str = "service-defaults:41f65f8c proxy-defaults:2009f481 service-i
 const LEVELS: &[(&str, &str, u32, &str)] = &[
     ("service-router", "Routes.Match.HTTP.Percent", 3, r#"{"Routes": [{"Match": {"HTTP": {"Percent": 5}}}]}"#),
     ("service-defaults", "TransparentProxy.TPROXY", 4, r#"{"TransparentProxy": {"TPROXY": true}}"#),
-    ("service-defaults", "MaxRequestHeadersKB", 8, r#"{"MaxRequestHeadersKB": 96}"#),
-    ("service-defaults", "UpstreamConfig.Overrides.Peer", 8, r#"{"UpstreamConfig": {"Overrides": [{"Peer": "a"}]}}"#),
-    ("service-defaults", "UpstreamConfig.Defaults.Peer", 8, r#"{"UpstreamConfig": {"Defaults": {"Peer": "a"}}}"#),
-    ("api-gateway", "Listeners.MaxRequestHeadersKB", 8, r#"{"Listeners": [{"MaxRequestHeadersKB": 96}]}"#),
-    ("service-resolver", "a negative timeout", 8, r#"{"RequestTimeout": "-1s"}"#),
-    ("service-router", "a negative timeout", 8, r#"{"Routes": [{"Destination": {"IdleTimeout": "-1s"}}]}"#),
-    ("service-resolver", "Backends", 10, r#"{"Backends": [{}]}"#),
-    ("service-resolver", "Ports", 10, r#"{"Ports": [{"Port": 80}]}"#),
-    ("service-router", "Routes.CORS", 10, r#"{"Routes": [{"CORS": {}}]}"#),
-    ("service-router", "Routes.Redirect.Headers", 10, r#"{"Routes": [{"Redirect": {"Headers": {"a": "b"}}}]}"#),
+    ("service-defaults", "MaxRequestHeadersKB", 11, r#"{"MaxRequestHeadersKB": 96}"#),
+    ("service-defaults", "UpstreamConfig.Overrides.Peer", 11, r#"{"UpstreamConfig": {"Overrides": [{"Peer": "a"}]}}"#),
+    ("service-defaults", "UpstreamConfig.Defaults.Peer", 11, r#"{"UpstreamConfig": {"Defaults": {"Peer": "a"}}}"#),
+    ("api-gateway", "Listeners.MaxRequestHeadersKB", 11, r#"{"Listeners": [{"MaxRequestHeadersKB": 96}]}"#),
+    ("service-resolver", "a negative timeout", 11, r#"{"RequestTimeout": "-1s"}"#),
+    ("service-router", "a negative timeout", 11, r#"{"Routes": [{"Destination": {"IdleTimeout": "-1s"}}]}"#),
+    ("service-resolver", "Backends", 11, r#"{"Backends": [{}]}"#),
+    ("service-resolver", "Ports", 11, r#"{"Ports": [{"Port": 80}]}"#),
+    ("service-router", "Routes.CORS", 11, r#"{"Routes": [{"CORS": {}}]}"#),
+    ("service-router", "Routes.Redirect.Headers", 11, r#"{"Routes": [{"Redirect": {"Headers": {"a": "b"}}}]}"#),
     ("grant", "Name", 11, "{}"),
     ("grant", "From", 11, "{}"),
     ("grant", "To", 11, "{}"),
@@ -41,15 +41,15 @@ const LEVELS: &[(&str, &str, u32, &str)] = &[
     ("grant", "Reason", 11, "{}"),
     ("grant", "Meta", 11, "{}"),
     ("invariant", "ExceptGrants", 11, r#"{"ExceptGrants": true}"#),
-    ("tcp-route", "Services.Weight", 10, r#"{"Services": [{"Weight": 1}]}"#),
-    ("api-gateway", "Listeners.TLS.ServerName", 10, r#"{"Listeners": [{"TLS": {"ServerName": "a"}}]}"#),
+    ("tcp-route", "Services.Weight", 11, r#"{"Services": [{"Weight": 1}]}"#),
+    ("api-gateway", "Listeners.TLS.ServerName", 11, r#"{"Listeners": [{"TLS": {"ServerName": "a"}}]}"#),
     (
         "api-gateway",
         "Listeners.TLS.ClientCACertificates",
-        10,
+        11,
         r#"{"Listeners": [{"TLS": {"ClientCACertificates": "a"}}]}"#,
     ),
-    ("api-gateway", "TLSBackends", 10, r#"{"TLSBackends": [{}]}"#),
+    ("api-gateway", "TLSBackends", 11, r#"{"TLSBackends": [{}]}"#),
     ("canary", "Name", 11, "{}"),
     ("canary", "Meta", 11, "{}"),
     ("canary", "Progress", 11, "{}"),
@@ -68,8 +68,8 @@ const LEVELS: &[(&str, &str, u32, &str)] = &[
     ("canary", "MaxClientErrorIncrease", 11, "{}"),
     ("canary", "MaxLatency", 11, "{}"),
     ("canary", "MaxLatencyRatio", 11, "{}"),
-    ("mesh", "ConsulDefaults", 8, r#"{"ConsulDefaults": true}"#),
-    ("http-route", "a rule without matches", 8, r#"{"Rules": [{}]}"#),
+    ("mesh", "ConsulDefaults", 11, r#"{"ConsulDefaults": true}"#),
+    ("http-route", "a rule without matches", 11, r#"{"Rules": [{}]}"#),
 ];
 
 #[test]

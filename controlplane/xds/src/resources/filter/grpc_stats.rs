@@ -1,6 +1,5 @@
 //! The HTTP filter that counts gRPC calls and their results for metrics.
 
-use weft_mesh::plan::ListenerForm;
 use weft_model::config_entry::Protocol;
 use weft_proto::any;
 use weft_proto::envoy::filter::http::grpc_stats::FilterConfig;
@@ -19,7 +18,7 @@ pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
             per_method_stat_specifier: Some(PerMethodStatSpecifier::StatsForAllMethods(boolean(false))),
             ..FilterConfig::default()
         };
-        return (edge.form == ListenerForm::GrpcCounting).then(|| FilterSettings::Fixed(any(&config)));
+        return edge.form.is_tolerant().then(|| FilterSettings::Fixed(any(&config)));
     }
     let config = FilterConfig {
         per_method_stat_specifier: Some(PerMethodStatSpecifier::StatsForAllMethods(boolean(true))),
