@@ -84,6 +84,15 @@ impl Db {
     fn logs(&self) -> &ColumnFamily {
         self.rocks.cf_handle(LOGS).expect("opened with this family")
     }
+
+    /// Deletes the table files that have only entries up to `last`, because a range deletion frees no disk space by itself.
+    fn delete_tables_through(&self, last: u64) -> io::Result<()> {
+        // The range deletion must be durable first, or a crash would leave a gap.
+        self.sync()?;
+        // Unlike RocksDB's other ranges, this one includes its end.
+        let last = last + u64::from(active(Mutant::PurgeDeletesLiveEntry));
+        self.rocks.delete_file_in_range_cf(self.logs(), key(0), key(last)).map_err(io_error)
+    }
 }
 
 impl Records for Db {
@@ -116,19 +125,13 @@ impl Records for Db {
                 RecordChange::Entry(index, bytes) => writes.put_cf(self.logs(), key(*index), bytes),
                 RecordChange::Remove(range) => {
                     writes.delete_range_cf(self.logs(), key(range.start), key(range.end));
-                    purged = purged.max((range.start == 0).then_some(range.end));
+                    let is_purge = range.start == 0 && range.end != u64::MAX;
+                    purged = purged.max(range.clone().next_back().filter(|_| is_purge));
                 }
             }
         }
         self.rocks.write_opt(writes, &WriteOptions::default()).map_err(io_error)?;
-        match purged {
-            // A range deletion in RocksDB frees no disk space by itself. It must be durable before files are deleted.
-            Some(end) => {
-                self.sync()?;
-                self.rocks.delete_file_in_range_cf(self.logs(), key(0), key(end)).map_err(io_error)
-            }
-            None => Ok(()),
-        }
+        purged.map_or(Ok(()), |last| self.delete_tables_through(last))
     }
 
     fn sync(&self) -> io::Result<()> {
