@@ -114,6 +114,13 @@ pub const GRANTS: u32 = VERSION_0_2;
 /// The feature level from which the state may contain canaries, and servers keep figures by subset.
 pub const CANARIES: u32 = VERSION_0_2;
 
+/// The feature level of version 0.3.0.
+const VERSION_0_3: u32 = 12;
+
+/// The feature level from which the `mesh` entry may choose the default timeout. In a cluster that was created with it or a
+/// later one, that timeout ends when the response begins.
+pub const LONG_RESPONSES: u32 = VERSION_0_3;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers
@@ -230,6 +237,14 @@ pub const FEATURES: &[Feature] = &[
     },
     Feature { level: GRANTS, name: "grants", is_written_by: uses_grants },
     Feature { level: CANARIES, name: "canaries", is_written_by: |command| names_kind(command, Kind::Canary) },
+    Feature {
+        level: LONG_RESPONSES,
+        name: "long responses",
+        is_written_by: |command| {
+            writes_entry(command, |entry| entry.level() >= LONG_RESPONSES)
+                || copies(command, |row| matches!(row, Row::Entry(entry) if entry.value.level() >= LONG_RESPONSES))
+        },
+    },
 ];
 
 /// Whether a command names a grant, or writes an ACL rule or an invariant about grants.
