@@ -62,6 +62,9 @@ struct Inner {
     durable: bool,
     cache: Arc<Mutex<LogCache>>,
     watermark: Arc<tokio::sync::Mutex<Watermark>>,
+    /// Locked for writing while entries are removed, and for reading while entries are read from the disk. openraft
+    /// needs each read to be atomic.
+    removal: tokio::sync::RwLock<()>,
 }
 
 impl LogStore {
@@ -87,7 +90,8 @@ impl LogStore {
         };
         let queue = Queue::start(writer).map_err(StartError::io(&path))?;
         let watermark = Arc::new(tokio::sync::Mutex::new(watermark));
-        Ok(Self { inner: Arc::new(Inner { queue, records, durable, cache, watermark }) })
+        let removal = tokio::sync::RwLock::default();
+        Ok(Self { inner: Arc::new(Inner { queue, records, durable, cache, watermark, removal }) })
     }
 
     /// The log ids of the Raft log's last entry and last purged entry.
@@ -195,12 +199,14 @@ impl RaftLogStorage<Types> for LogStore {
         // data loss. The guard prevents a new watermark until the log is truncated.
         let watermark = Arc::clone(&self.inner.watermark).lock_owned().await;
         let _watermark = change(watermark, move |watermark| watermark.lower(last)).await?;
+        let _removal = self.inner.removal.write().await;
         self.inner.queue.complete(|done| Job::Truncate { after: last, done }).await?;
         self.inner.cache.lock().truncate_after(last);
         Ok(())
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        let _removal = self.inner.removal.write().await;
         self.inner.queue.complete(|done| Job::Purge { upto, done }).await?;
         self.inner.cache.lock().purge(upto);
         Ok(())

@@ -1,5 +1,6 @@
 //! The log's RocksDB database: its options, reads and writes.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -85,6 +86,12 @@ impl Db {
         self.rocks.cf_handle(LOGS).expect("opened with this family")
     }
 
+    /// The names of the table files with log entries.
+    fn tables(&self) -> io::Result<BTreeSet<String>> {
+        let files = self.rocks.live_files().map_err(io_error)?;
+        Ok(files.into_iter().filter(|file| file.column_family_name == LOGS).map(|file| file.name).collect())
+    }
+
     /// Deletes the table files that have only entries up to `last`, because a range deletion frees no disk space by itself.
     fn delete_tables_through(&self, last: u64) -> io::Result<()> {
         // The range deletion must be durable first, or a crash would leave a gap.
@@ -92,6 +99,23 @@ impl Db {
         // Unlike RocksDB's other ranges, this one includes its end.
         let last = last + u64::from(active(Mutant::PurgeDeletesLiveEntry));
         self.rocks.delete_file_in_range_cf(self.logs(), key(0), key(last)).map_err(io_error)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+impl Db {
+    /// Ends a table file after each block of 4 KiB, and spreads few of them over several levels.
+    pub(super) fn use_tiny_tables(&self) {
+        let sizes =
+            [("write_buffer_size", "65536"), ("target_file_size_base", "1"), ("max_bytes_for_level_base", "65536")];
+        self.rocks.set_options_cf(self.logs(), &sizes).unwrap();
+    }
+
+    /// Writes the entries in memory to a table file, and waits for the compactions that follow.
+    pub(super) fn flush_tables(&self) {
+        self.rocks.flush_cf(self.logs()).unwrap();
+        self.rocks.wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();
     }
 }
 
@@ -151,10 +175,15 @@ impl Records for Db {
         for family in [self.logs(), self.meta()] {
             self.rocks.flush_cf(family).map_err(io_error)?;
         }
+        let before = self.tables()?;
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
         self.rocks.compact_range_cf_opt(self.logs(), None::<&[u8]>, None::<&[u8]>, &options);
-        Ok(())
+        // RocksDB's C interface drops the status of a compaction.
+        match self.tables()?.intersection(&before).next() {
+            Some(table) => Err(io::Error::other(format!("the compaction has not rewritten the table file {table}"))),
+            None => Ok(()),
+        }
     }
 
     fn latency(&self) -> Duration {

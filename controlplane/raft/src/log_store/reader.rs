@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
 use openraft::OptionalSend;
@@ -39,24 +39,28 @@ impl RaftLogReader<Types> for LogStore {
 impl LogStore {
     /// The first log entries of a range, until their total size reaches `bytes`.
     async fn read(&self, range: impl RangeBounds<u64>, bytes: usize) -> io::Result<Vec<Entry>> {
-        let (start, end, memory_first, mut recent) = {
-            let cache = self.inner.cache.lock();
-            let (start, end) = clamp(&range, cache.bounds());
-            let (memory_first, recent) = cache.recent(start, end);
-            (start, end, memory_first, recent)
-        };
-        if start >= end || memory_first <= start {
+        let (on_disk, mut recent) = self.locate(&range);
+        if on_disk.is_empty() {
             limit(&mut recent, bytes);
             return Ok(recent);
         }
+        let _removal = self.inner.removal.read().await;
+        let (Range { start, end }, recent) = self.locate(&range);
         let records = Arc::clone(&self.inner.records);
-        let stored_end = end.min(memory_first);
-        let mut entries = blocking(move || stored(&*records, start, stored_end, bytes)).await?;
-        if entries.last().is_some_and(|last| last.log_id.index + 1 == stored_end) {
+        let mut entries = blocking(move || stored(&*records, start, end, bytes)).await?;
+        if start + entries.len() as u64 == end {
             entries.extend(recent);
             limit(&mut entries, bytes);
         }
         Ok(entries)
+    }
+
+    /// Divides the log's entries in a range: the indexes of those that are only on the disk, and those in memory.
+    fn locate(&self, range: &impl RangeBounds<u64>) -> (Range<u64>, Vec<Entry>) {
+        let cache = self.inner.cache.lock();
+        let (start, end) = clamp(range, cache.bounds());
+        let (memory_first, recent) = cache.recent(start, end);
+        (start..end.min(memory_first).max(start), recent)
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod damage;
 mod grouping;
+mod model;
 mod reopen;
 mod suite;
 
