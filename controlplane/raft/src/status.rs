@@ -31,6 +31,8 @@ pub struct Status {
     pub applied_index: u64,
     /// The last entry that the newest raft snapshot covers; 0 when there is none.
     pub last_snapshot_index: u64,
+    /// The last entry that was purged from the log; 0 when there is none.
+    pub purged_index: u64,
     pub leader: Option<u64>,
     /// The address of the Raft leader.
     pub leader_address: Option<String>,
@@ -55,6 +57,7 @@ impl Status {
             commit_index,
             applied_index,
             last_snapshot_index: index(metrics.snapshot),
+            purged_index: index(metrics.purged),
             leader: metrics.current_leader,
             leader_address: metrics.current_leader.and_then(|id| members.get(&id)).map(|server| server.address.clone()),
             members,

@@ -21,7 +21,8 @@ impl Checker for Coverage {
     }
 
     fn check(&self, run: &RunData) -> Verdict {
-        let missing: Vec<Finding> = faults(run).into_iter().chain(leader_cases(run)).chain(operations(run)).collect();
+        let missing: Vec<Finding> =
+            [faults, leader_cases, purges, operations].iter().flat_map(|find| find(run)).collect();
         if missing.is_empty() {
             return Verdict::True;
         }
@@ -62,6 +63,14 @@ fn leader_cases(run: &RunData) -> Vec<Finding> {
         }
     }
     findings
+}
+
+fn purges(run: &RunData) -> Vec<Finding> {
+    let has_purged = |server: &String| {
+        run.dumps.get(server).into_iter().flatten().any(|dump| dump.number("PurgedIndex").is_some_and(|at| at > 0))
+    };
+    let without = run.config.servers.iter().filter(|server| run.config.purges && !has_purged(server));
+    without.map(|server| missing(format!("{server} never purged its log"))).collect()
 }
 
 /// Finds kinds of operations of which too few succeeded while faults were injected.

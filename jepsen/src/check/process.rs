@@ -12,9 +12,16 @@ use crate::history::{RunData, Sample};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Process;
 
-/// Text that appears only in the log of a server that crashed.
-const ALARMS: [&str; 6] =
-    ["panicked at", "RUST_BACKTRACE", "AddressSanitizer", "ThreadSanitizer", "LeakSanitizer", "stack overflow"];
+/// Text that appears only in the log of a server that crashed, or that had to repair a fault of its own.
+const ALARMS: [&str; 7] = [
+    "panicked at",
+    "RUST_BACKTRACE",
+    "AddressSanitizer",
+    "ThreadSanitizer",
+    "LeakSanitizer",
+    "stack overflow",
+    "a purge has deleted a live entry",
+];
 
 /// A resource of a server process: its name, its value in a sample, and the greatest value allowed after the faults for
 /// a given value before them.

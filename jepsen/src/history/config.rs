@@ -26,6 +26,8 @@ pub struct RunConfig {
     pub faults: Vec<String>,
     /// Faults that must be injected both with and without the leader among their targets.
     pub both_leader_cases: Vec<String>,
+    /// Whether each server must have purged its log.
+    pub purges: bool,
     /// Prefixes of the names of the checkers to run; empty: all that apply to the workloads.
     pub checkers: Vec<String>,
     /// Times since the start of the run: when the load began, the faults began, the faults ended, and the load with its

@@ -126,6 +126,9 @@ impl Plan {
             SystemKind::Weft => {
                 let config = self.dir.join("weft.json");
                 let mut settings = Weft::settings(self.scenario.snapshot_threshold, self.scenario.servers);
+                if let Some(entries) = self.scenario.trailing_logs {
+                    settings["raft_trailing_logs"] = json!(entries);
+                }
                 if self.scenario.has_sidecars() || self.scenario.has_mesh() {
                     settings["default_intention_policy"] = json!("deny");
                 }
@@ -163,6 +166,7 @@ impl Plan {
             pauses_or_clocks: numbers.iter().any(|number| number == "F2" || number == "F6"),
             faults: numbers,
             both_leader_cases: scenario.both_leader_cases.clone(),
+            purges: scenario.trailing_logs.is_some(),
             ok_under_faults: 1,
             election_ms: 1600,
             recovery_ms: 30_000,

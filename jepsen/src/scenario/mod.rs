@@ -32,6 +32,8 @@ pub struct Scenario {
     /// Numbers of the faults that must be injected both with and without the leader among their targets.
     pub both_leader_cases: Vec<String>,
     pub snapshot_threshold: u64,
+    /// The number of log entries that stay below a raft snapshot; `None`: so many that the log is never purged.
+    pub trailing_logs: Option<u64>,
     /// Whether each server gets its own file system, if the backend supports it.
     pub disks: bool,
 }
@@ -54,6 +56,7 @@ impl Scenario {
             tracks: 1,
             both_leader_cases: Vec::new(),
             snapshot_threshold: 50,
+            trailing_logs: None,
             disks: false,
         }
     }

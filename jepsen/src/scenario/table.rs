@@ -1,5 +1,5 @@
-//! The table of test scenarios. Every change must pass `S1` to `S9`, `federation` and `tokens`; the others run at night
-//! or for the self-test.
+//! The table of test scenarios. Every change must pass `S1` to `S9`, `federation`, `tokens` and `purge`; the others
+//! run at night or for the self-test.
 
 use super::Scenario;
 use crate::nemesis::{FAULTS, Need};
@@ -20,6 +20,7 @@ pub static SCENARIOS: &[(&str, bool, Build)] = &[
     ("S9", true, s9),
     ("federation", true, federation),
     ("tokens", true, tokens),
+    ("purge", true, purge),
     ("wan-outage", false, wan_outage),
     ("enforced", false, enforced),
     ("recovery", false, recovery),
@@ -104,6 +105,15 @@ fn federation() -> Scenario {
 fn tokens() -> Scenario {
     let what = "requests with live and deleted ACL tokens while servers pause, are partitioned and are killed";
     Scenario::new("tokens", what, &["tokens"], &["pause", "partition", "kill"], 30).both(&["F3"])
+}
+
+fn purge() -> Scenario {
+    // A table file holds eight of the large values. The trailing entries fill several, so that purges delete files.
+    let what =
+        "sets between large values, with frequent raft snapshots and purges, while servers are killed and restarted";
+    let mut scenario = Scenario::new("purge", what, &["bulk"], &["kill", "kill-all", "rolling"], 90);
+    (scenario.snapshot_threshold, scenario.trailing_logs, scenario.rest_ms) = (10, Some(100), 700);
+    scenario.hold(100, 1500)
 }
 
 fn wan_outage() -> Scenario {

@@ -7,6 +7,7 @@
 
 pub mod append;
 pub mod authz;
+pub mod bulk;
 pub mod catalog;
 pub mod completion;
 pub mod drive;
@@ -50,6 +51,7 @@ pub fn named(name: &str, system: &str) -> Option<Arc<dyn Workload>> {
     match name {
         "append" if weft => Some(Arc::new(append::AppendWorkload::default())),
         "authz" if weft => Some(Arc::new(authz::AuthzWorkload::default())),
+        "bulk" if weft => Some(Arc::new(bulk::BulkWorkload::default())),
         "catalog" if weft => Some(Arc::new(catalog::CatalogWorkload::default())),
         "federation" if weft => Some(Arc::new(federation::FederationWorkload::new(store))),
         "lock" if weft => Some(Arc::new(locks::LocksWorkload::default())),

@@ -25,6 +25,7 @@ pub(super) fn document(raft_id: u64, cluster: &ClusterState, formation: &Formati
         "CommitIndex": status.commit_index.min(cluster.last_log_index),
         "AppliedIndex": status.applied_index,
         "SnapshotIndex": status.last_snapshot_index,
+        "PurgedIndex": status.purged_index,
         "FeatureLevel": state.level(),
         "StateIndex": state.index(),
         "StateHash": state.hash().iter().map(|byte| format!("{byte:02x}")).collect::<String>(),
