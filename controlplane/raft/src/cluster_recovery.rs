@@ -15,7 +15,9 @@ use weft_model::{Command, Envelope, RequestId, Timestamp};
 use crate::data_dir::DataDir;
 use crate::disk::{Disk, RecordBatch, RecordChange, Records};
 use crate::error::StartError;
-use crate::log_store::{Durability, Recovered, ends, entry_record, log_membership, vote_record};
+use crate::log_store::{
+    Durability, Recovered, ends, entry_record, log_membership, purged_record, skip_entry, vote_record,
+};
 use crate::member::Server;
 use crate::request::Request;
 use crate::snapshot::{LogBounds, SnapshotStore};
@@ -31,6 +33,8 @@ pub struct StoppedServer {
     pub members: BTreeMap<u64, Server>,
     /// The index of the last entry in this server's log.
     pub last_index: u64,
+    /// The index of an entry that this server's log lacks, and that no raft snapshot covers.
+    pub missing_entry: Option<u64>,
 }
 
 /// Reads the data directory of a stopped server.
@@ -41,15 +45,21 @@ pub fn inspect(dir: &Path) -> Result<StoppedServer, StartError> {
     OfflineDataDir::open(dir).map(|kept| kept.offline)
 }
 
-/// Replaces the members of a stopped server's cluster. The change is durable when this returns.
+/// Replaces the members of a stopped server's cluster. The change is durable when this returns. A missing
+/// entry of the log is skipped.
 ///
 /// # Errors
-/// As [`inspect`]; also when the server itself is not among the voters.
+/// As [`inspect`]; also when the server itself is not among the voters, or when an entry is missing and other members
+/// remain.
 pub fn recover(dir: &Path, members: BTreeMap<u64, Server>) -> Result<StoppedServer, StartError> {
     let kept = OfflineDataDir::open(dir)?;
     let voters: BTreeSet<u64> = members.iter().filter(|(_, server)| !server.read_replica).map(|(id, _)| *id).collect();
     if !voters.contains(&kept.offline.id) {
         let why = format!("server {} must be among the voters, because it has the data", kept.offline.id);
+        return Err(StartError::Config(why));
+    }
+    if let (Some(index), 2..) = (kept.offline.missing_entry, members.len()) {
+        let why = format!("no other server can stay a member: they have the log entry {index}, and this one lacks it");
         return Err(StartError::Config(why));
     }
     let membership = Membership::new(vec![voters], members.clone());
@@ -63,7 +73,7 @@ pub fn recover(dir: &Path, members: BTreeMap<u64, Server>) -> Result<StoppedServ
     let entries: Vec<_> = payloads.into_iter().zip(index..).map(to_entry).collect();
     let last_index = entries.last().map_or(0, |entry| entry.log_id.index);
     kept.append(&entries, term)?;
-    Ok(StoppedServer { id: kept.offline.id, members, last_index })
+    Ok(StoppedServer { id: kept.offline.id, members, last_index, missing_entry: None })
 }
 
 /// Marks the removed servers' ids as retired, so that they cannot be used again. The log entry has no random id and no
@@ -79,8 +89,10 @@ struct OfflineDataDir {
     records: Arc<dyn Records>,
     offline: StoppedServer,
     last: Option<LogId>,
-    /// Whether the newest raft snapshot reaches further than the log.
-    jump: bool,
+    /// The entry up to which the log must be purged, because the newest raft snapshot covers entries that the log lacks.
+    purge: Option<LogId>,
+    /// The place of a missing entry that no raft snapshot covers.
+    missing: Option<LogId>,
     term: u64,
 }
 
@@ -90,7 +102,7 @@ impl OfflineDataDir {
         let id = data.node_id();
         let disk = RealDisk::new(Arc::new(data), Durability::Synced);
         let records = disk.records()?;
-        let Recovered { vote, purged, last, .. } = ends(&*records, disk.metadata())?;
+        let Recovered { vote, purged, last, gap, .. } = ends(&*records, disk.metadata())?;
         let (_, start) = SnapshotStore::open(disk.snapshots(), LogBounds { purged, last })?;
         let (base, base_members) = start
             .map_or_else(Default::default, |(meta, _)| (meta.last_log_id, meta.last_membership.membership().clone()));
@@ -98,19 +110,28 @@ impl OfflineDataDir {
         let membership = log_membership(&*records, from).map_err(StartError::io(records.path()))?;
         let members = membership.unwrap_or(base_members);
         let members: BTreeMap<_, _> = members.nodes().map(|(id, server)| (*id, server.clone())).collect();
-        let jump = base > last;
+        let purge = if base > last { base } else { gap.and_then(|gap| gap.closed_by_purge(base)) };
+        // The term of a missing entry is known only if the entry was the last one.
+        let missing = gap.filter(|_| purge.is_none()).and_then(|gap| match gap.next {
+            Some(next) => Some(LogId::new(next.leader_id, gap.index)),
+            None => last,
+        });
         let last = last.max(base);
         let term = vote.map_or(0, |vote| vote.leader_id.term).max(last.map_or(0, |last| last.leader_id.term));
-        let offline = StoppedServer { id, members, last_index: last.map_or(0, |last| last.index) };
-        Ok(Self { records, offline, last, jump, term })
+        let (last_index, missing_entry) = (last.map_or(0, |last| last.index), missing.map(|missing| missing.index));
+        let offline = StoppedServer { id, members, last_index, missing_entry };
+        Ok(Self { records, offline, last, purge, missing, term })
     }
 
     fn append(&self, entries: &[Entry], term: u64) -> Result<(), StartError> {
         let written = || {
             let mut batch = RecordBatch::default();
-            if let (true, Some(last)) = (self.jump, self.last) {
-                batch.add(crate::log_store::purged_record(&last)?);
-                batch.add(RecordChange::Remove(0..last.index + 1));
+            if let Some(upto) = self.purge {
+                batch.add(purged_record(&upto)?);
+                batch.add(RecordChange::Remove(0..upto.index + 1));
+            }
+            if let Some(missing) = self.missing {
+                skip_entry(&*self.records, missing)?.into_iter().for_each(|change| batch.add(change));
             }
             batch.add(vote_record(&Vote::new(term, self.offline.id))?);
             for entry in entries {

@@ -51,6 +51,8 @@ pub struct ClusterState {
     pub changing: bool,
     pub last_log_term: u64,
     pub last_log_index: u64,
+    /// The index that the log had reached before it was cut at a gap, until it is repaired; otherwise 0.
+    pub former_log_end: u64,
 }
 
 /// The last contact of this server with a leader.
@@ -80,6 +82,7 @@ pub(crate) fn read(core: &Core) -> ClusterState {
             || members.log_id() != metrics.committed_membership_config.log_id(),
         last_log_term: last.map_or(0, |last| last.leader_id.term),
         last_log_index: last.map_or(0, |last| last.index),
+        former_log_end: core.progress.former_log_end().map_or(0, |end| end.index),
         status,
     }
 }

@@ -18,6 +18,14 @@ pub enum StartError {
     /// Acknowledged data is missing or unreadable. Starting would hide the loss.
     #[error("{path} is damaged: {why}; restore it from a backup, or remove the directory and let this server rejoin")]
     Damaged { path: PathBuf, why: String },
+    /// A purge of an earlier version has deleted a log entry, and neither a raft snapshot nor another voter has it.
+    #[error(
+        "{path} lacks the entry {index}, which a purge of weft 0.2.0 or earlier has deleted, and no raft snapshot covers \
+         it. That entry is at most one write; all other entries are intact. To continue with this server alone and lose \
+         only that write, copy the data directory, and run `weft operator raft recover --data-dir DIR \
+         --skip-missing-entry`. A restored backup would lose all writes since the backup"
+    )]
+    MissingEntry { path: PathBuf, index: u64 },
     /// An operation on a file of the data directory failed.
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: io::Error },

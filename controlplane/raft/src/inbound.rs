@@ -17,6 +17,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use openraft::raft::VoteRequest;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
@@ -26,6 +27,7 @@ use crate::leader_calls;
 use crate::member_calls;
 use crate::read_index::ReadIndex;
 use crate::transport::{CallRefused, Caller, FrameStream, Inbound, Method};
+use crate::types::Types;
 use crate::wire;
 
 /// Answers all requests of other servers except [`Method::Hello`].
@@ -54,8 +56,8 @@ impl Inbound for PeerHandler {
             let core = core?;
             refuse_removed(&core, from.id)?;
             match method {
-                Method::Vote => encode_response(core.raft.vote(decode_request(&body)?).await),
-                Method::PreVote => encode_response(core.raft.pre_vote(decode_request(&body)?).await),
+                Method::Vote => encode_response(core.raft.vote(vote_request(&core, &body)?).await),
+                Method::PreVote => encode_response(core.raft.pre_vote(vote_request(&core, &body)?).await),
                 Method::TransferLeader => {
                     encode_response(core.raft.handle_transfer_leader(decode_request(&body)?).await)
                 }
@@ -103,6 +105,12 @@ fn refuse_removed(core: &Core, id: u64) -> Result<(), CallRefused> {
         return Err(CallRefused(why));
     }
     Ok(())
+}
+
+fn vote_request(core: &Core, body: &[u8]) -> Result<VoteRequest<Types>, CallRefused> {
+    let request = decode_request(body)?;
+    core.progress.check_candidate(&request).map_err(CallRefused)?;
+    Ok(request)
 }
 
 fn decode_request<T: DeserializeOwned>(body: &[u8]) -> Result<T, CallRefused> {

@@ -11,6 +11,7 @@
 mod cache;
 mod codec;
 mod db;
+mod gap;
 mod offline;
 mod queue;
 mod reader;
@@ -42,7 +43,7 @@ pub(crate) use codec::decode_entry;
 pub(crate) use db::{Db, Durability};
 #[cfg(test)]
 pub(crate) use offline::replayed;
-pub(crate) use offline::{ends, entry_record, log_membership, purged_record, vote_record};
+pub(crate) use offline::{ends, entry_record, log_membership, purged_record, skip_entry, vote_record};
 use queue::Queue;
 pub(crate) use recover::{Recovered, log_id_text};
 use watermark::{Mark, Watermark};
@@ -65,6 +66,7 @@ struct Inner {
     /// Locked for writing while entries are removed, and for reading while entries are read from the disk. openraft
     /// needs each read to be atomic.
     removal: tokio::sync::RwLock<()>,
+    progress: Arc<Progress>,
 }
 
 impl LogStore {
@@ -72,9 +74,9 @@ impl LogStore {
     pub(crate) fn open(disk: &dyn Disk, progress: Arc<Progress>) -> Result<Self, StartError> {
         let records = disk.records()?;
         let path = records.path().to_owned();
-        let recovered = recover::recover(&*records)?;
         let mut watermark = Watermark::open(disk.metadata())?;
-        watermark.check(&recovered, &path)?;
+        let recovered = recover::recover(&*records, &watermark)?;
+        progress.set_former_log_end(watermark.former_end());
         let durable = disk.is_durable();
         if durable {
             watermark.begin().map_err(StartError::io(&path))?;
@@ -84,14 +86,14 @@ impl LogStore {
             records: Arc::clone(&records),
             jobs,
             cache: Arc::clone(&cache),
-            progress,
+            progress: Arc::clone(&progress),
             durable,
             delayed: DelayedWrites::default(),
         };
         let queue = Queue::start(writer).map_err(StartError::io(&path))?;
         let watermark = Arc::new(tokio::sync::Mutex::new(watermark));
         let removal = tokio::sync::RwLock::default();
-        Ok(Self { inner: Arc::new(Inner { queue, records, durable, cache, watermark, removal }) })
+        Ok(Self { inner: Arc::new(Inner { queue, records, durable, cache, watermark, removal, progress }) })
     }
 
     /// The log ids of the Raft log's last entry and last purged entry.
@@ -127,7 +129,10 @@ impl LogStore {
             let cache = self.inner.cache.lock();
             Mark::new(cache.vote, cache.last_durable())
         };
-        change(watermark, move |watermark| watermark.set(mark)).await?;
+        let watermark = change(watermark, move |watermark| watermark.raise(mark)).await?;
+        if watermark.former_end().is_none() && self.inner.progress.set_former_log_end(None).is_some() {
+            tracing::info!("the raft log is complete again");
+        }
         Ok(())
     }
 
@@ -167,6 +172,9 @@ impl RaftLogStorage<Types> for LogStore {
         let vote = *vote;
         self.inner.queue.complete(|done| Job::Vote { vote, done }).await?;
         self.inner.cache.lock().vote = Some(vote);
+        if vote.committed {
+            self.remove_hidden_entries().await?;
+        }
         Ok(())
     }
 

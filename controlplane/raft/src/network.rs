@@ -81,6 +81,16 @@ impl NetworkClient {
         let answer = self.peers.call(self.address(), method, body, deadline).await.map_err(rpc_error)?;
         wire::decode(&answer).map_err(codec_error)
     }
+
+    async fn ask_for_vote(
+        &self,
+        method: Method,
+        request: &VoteRequest<Types>,
+        deadline: Duration,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.progress.check_candidate(request).map_err(|why| rpc_error(TransportError::Refused(why)))?;
+        elected_anyway(self.ask(method, request, deadline).await, request)
+    }
 }
 
 impl RaftNetworkV2<Types> for NetworkClient {
@@ -115,8 +125,7 @@ impl RaftNetworkV2<Types> for NetworkClient {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let answer = self.ask(Method::Vote, &request, option.soft_ttl()).await;
-        elected_anyway(answer, &request)
+        self.ask_for_vote(Method::Vote, &request, option.soft_ttl()).await
     }
 
     /// Must be implemented, because openraft counts a missing method as a granted pre-vote. An unreachable
@@ -126,8 +135,7 @@ impl RaftNetworkV2<Types> for NetworkClient {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let answer = self.ask(Method::PreVote, &request, option.soft_ttl()).await;
-        elected_anyway(answer, &request)
+        self.ask_for_vote(Method::PreVote, &request, option.soft_ttl()).await
     }
 
     async fn transfer_leader(

@@ -6,7 +6,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
+use openraft::raft::VoteRequest;
+use parking_lot::Mutex;
 use tokio::sync::watch;
+
+use crate::types::{LogId, Types};
 
 #[derive(Default)]
 pub(crate) struct Progress {
@@ -14,6 +18,8 @@ pub(crate) struct Progress {
     syncs: AtomicU64,
     snapshot_transfers: AtomicUsize,
     snapshot_requested: AtomicBool,
+    /// The end that the log had before it was cut at a gap, until the log has reached that end again.
+    former_log_end: Mutex<Option<LogId>>,
 }
 
 /// Counts a raft snapshot as being sent until this value is dropped.
@@ -46,6 +52,26 @@ impl Progress {
 
     pub(crate) fn take_snapshot_request(&self) -> bool {
         self.snapshot_requested.swap(false, Ordering::Relaxed)
+    }
+
+    pub(crate) fn former_log_end(&self) -> Option<LogId> {
+        *self.former_log_end.lock()
+    }
+
+    /// Replaces the former end of the log, and returns the previous value.
+    pub(crate) fn set_former_log_end(&self, end: Option<LogId>) -> Option<LogId> {
+        std::mem::replace(&mut self.former_log_end.lock(), end)
+    }
+
+    /// Refuses a candidate, this server or another one, that lacks entries which this server has acknowledged and then
+    /// cut from its log. Raft compares the candidate only with the entries that the log still has.
+    pub(crate) fn check_candidate(&self, request: &VoteRequest<Types>) -> Result<(), String> {
+        match self.former_log_end() {
+            Some(end) if request.last_log_id < Some(end) => {
+                Err(format!("this server repairs its raft log, and votes only for a log that reaches {end}"))
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     pub(crate) fn count_sync(&self) {

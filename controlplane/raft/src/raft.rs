@@ -104,7 +104,7 @@ impl Raft {
         let openraft_config = Arc::new(config.openraft()?);
         let progress = Arc::new(Progress::default());
         let dir_released = disk.released();
-        let opened = storage::open(disk, Arc::clone(&store), Arc::clone(&progress)).await?;
+        let opened = storage::open(disk, config.node_id, Arc::clone(&store), Arc::clone(&progress)).await?;
         let OpenedStorage { log, snapshots, machine, hashes } = opened;
         let peers = Peers::new(transport);
         let network = NetworkFactory { peers: Arc::clone(&peers), progress: Arc::clone(&progress) };

@@ -39,15 +39,21 @@ pub(crate) fn disk(data_dir: Option<&Path>, node_id: u64) -> Result<Arc<dyn Disk
 /// Recovers the Raft log and the state from a server's disk.
 pub(crate) async fn open(
     disk: Arc<dyn Disk>,
+    id: u64,
     store: Arc<Store>,
     progress: Arc<Progress>,
 ) -> Result<OpenedStorage, StartError> {
     // In a simulation the log's writer is a task, which must be spawned on the runtime.
-    let opened = blocking(move || Ok(open_blocking(&*disk, store, progress))).await;
+    let opened = blocking(move || Ok(open_blocking(&*disk, id, store, progress))).await;
     opened.map_err(|error| StartError::Raft(error.to_string()))?
 }
 
-fn open_blocking(disk: &dyn Disk, store: Arc<Store>, progress: Arc<Progress>) -> Result<OpenedStorage, StartError> {
+fn open_blocking(
+    disk: &dyn Disk,
+    id: u64,
+    store: Arc<Store>,
+    progress: Arc<Progress>,
+) -> Result<OpenedStorage, StartError> {
     refuse_diverged(&*disk.metadata())?;
     let log = LogStore::open(disk, Arc::clone(&progress))?;
     let (last, purged) = log.ends();
@@ -59,6 +65,9 @@ fn open_blocking(disk: &dyn Disk, store: Arc<Store>, progress: Arc<Progress>) ->
         let (committed, ends) = (log_id_text(log.committed()), log_id_text(last.max(base)));
         let why = format!("entry {committed} was committed, but the log and the raft snapshots end at {ends}");
         return Err(StartError::damaged(&path, why));
+    }
+    if let Some((meta, _)) = &start {
+        log.repair(id, meta)?;
     }
     let snapshots = Arc::new(snapshot_store);
     let hashes = Hashes::new(disk.metadata());

@@ -4,6 +4,7 @@
 #[allow(clippy::unwrap_used, clippy::expect_used)]
 mod cluster;
 mod envelope;
+mod gap;
 mod memory_net;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -12,6 +13,7 @@ mod samples;
 #[cfg(test)]
 pub(crate) use cluster::{Cluster, Node, impatient, member, patient};
 pub use envelope::envelope;
+pub use gap::lose_first_entry;
 pub use memory_net::{LinkState, MemoryNet};
 #[cfg(test)]
 pub(crate) use samples::*;

@@ -11,6 +11,7 @@ mod invariants;
 mod join_secret;
 mod leaving;
 mod listeners;
+mod log_gap;
 mod machines;
 mod peering;
 mod proxies;

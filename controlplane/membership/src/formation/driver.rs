@@ -293,7 +293,7 @@ pub(super) fn view(raft: &Raft) -> RaftView {
     RaftView {
         // Without members, Raft may have stored a vote, but belongs to no cluster yet.
         initialized: !state.members.is_empty(),
-        last_log: state.last_log_index,
+        last_log: state.last_log_index.max(state.former_log_end),
         retired: raft.retired(),
         level: raft.level(),
         leads: raft.leads() && raft.contact().known_leader,

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use openraft::EntryPayload;
 
+use super::gap::Gap;
 use super::recover::Recovered;
 use crate::types::{Entry, LogId, Vote};
 
@@ -18,6 +19,8 @@ pub(super) struct LogCache {
     pub(super) purged: Option<LogId>,
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
+    /// The gap that the log has on the disk, until it is repaired.
+    pub(super) gap: Option<Gap>,
     /// The last log entry that is durable.
     durable: Option<LogId>,
     /// The index of the first entry that the log still has.
@@ -33,6 +36,7 @@ impl LogCache {
             purged: recovered.purged,
             vote: recovered.vote,
             committed: recovered.committed,
+            gap: recovered.gap,
             durable: recovered.last,
             first: next(recovered.purged),
             recent: VecDeque::new(),

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
+use weft_model::Command;
 
 use super::codec;
 use super::recover::{PURGED, Recovered, VOTE, recover};
@@ -14,9 +15,24 @@ use crate::types::{Entry, LogId, Membership, Vote};
 
 /// Reads and checks the whole Raft log.
 pub(crate) fn ends(records: &dyn Records, metadata: Arc<dyn Files>) -> Result<Recovered, StartError> {
-    let recovered = recover(records)?;
-    Watermark::open(metadata)?.check(&recovered, records.path())?;
-    Ok(recovered)
+    recover(records, &Watermark::open(metadata)?)
+}
+
+/// The changes that put an entry without effect into the place of a missing one. The later entries that compare the
+/// hash of the state lose their effect too, because the state no longer has that hash.
+pub(crate) fn skip_entry(records: &dyn Records, missing: LogId) -> io::Result<Vec<RecordChange>> {
+    let blank = |log_id| entry_record(&Entry { log_id, payload: EntryPayload::Blank });
+    let mut changes = vec![blank(missing)?];
+    records.entries(missing.index + 1, u64::MAX, &mut |index, value| {
+        let entry = codec::decode_entry(index, value)?;
+        if let EntryPayload::Normal(request) = &entry.payload
+            && matches!(request.envelope()?.command, Command::Verify { .. })
+        {
+            changes.push(blank(entry.log_id)?);
+        }
+        Ok(())
+    })?;
+    Ok(changes)
 }
 
 /// The newest cluster membership in the Raft log.

@@ -3,6 +3,8 @@
 use std::io;
 
 use super::codec;
+use super::gap::Gap;
+use super::watermark::Watermark;
 use crate::disk::Records;
 use crate::error::StartError;
 use crate::types::{LogId, Vote};
@@ -21,19 +23,29 @@ pub(crate) struct Recovered {
     pub(crate) purged: Option<LogId>,
     /// The last log entry, or the last purged entry if the log is empty.
     pub(crate) last: Option<LogId>,
+    pub(crate) gap: Option<Gap>,
 }
 
 /// Reads the whole Raft log once. This verifies every checksum, and finds a gap or a missing end now, not when a
-/// follower asks for the entries.
-pub(super) fn recover(records: &dyn Records) -> Result<Recovered, StartError> {
+/// follower asks for the entries. The only gap that is no error is a [`Gap`].
+pub(super) fn recover(records: &dyn Records, watermark: &Watermark) -> Result<Recovered, StartError> {
     let damaged = |error: io::Error| StartError::damaged(records.path(), error.to_string());
+    let purged = read_metadata(records, PURGED).map_err(damaged)?;
     let mut found = Recovered {
         vote: read_metadata(records, VOTE).map_err(damaged)?,
         committed: read_metadata(records, COMMITTED).map_err(damaged)?,
-        purged: read_metadata(records, PURGED).map_err(damaged)?,
-        last: None,
+        purged,
+        last: purged,
+        gap: None,
     };
-    found.last = scan(records, found.purged).map_err(damaged)?;
+    scan(records, &mut found).map_err(damaged)?;
+    if let (Some(purged), Some(end)) = (purged, watermark.log().max(found.committed))
+        && found.last == Some(purged)
+        && end.index == purged.index + 1
+    {
+        (found.last, found.gap) = (Some(end), Some(Gap { index: end.index, next: None }));
+    }
+    watermark.check(&found, records.path())?;
     Ok(found)
 }
 
@@ -42,19 +54,22 @@ pub(super) fn read_metadata<T: DeserializeOwned>(records: &dyn Records, name: &s
     records.metadata(name)?.map(|bytes| codec::decode_record(name, &bytes)).transpose()
 }
 
-fn scan(records: &dyn Records, purged: Option<LogId>) -> io::Result<Option<LogId>> {
-    let mut last = purged;
-    let start = purged.map_or(0, |purged| purged.index + 1);
+/// Finds the last entry of the log, and its gap.
+fn scan(records: &dyn Records, found: &mut Recovered) -> io::Result<()> {
+    let start = found.purged.map_or(0, |purged| purged.index + 1);
     records.entries(start, u64::MAX, &mut |index, value| {
-        let next = codec::decode_log_id(index, value)?;
-        let expected = last.map_or(0, |last| last.index + 1);
-        if next.index != expected || Some(next.leader_id) < last.map(|last| last.leader_id) {
+        let (last, next) = (found.last, codec::decode_log_id(index, value)?);
+        let mut expected = last.map_or(0, |last| last.index + 1);
+        if last.is_some() && expected == start && index == start + 1 {
+            found.gap = Some(Gap { index: start, next: Some(next) });
+            expected = index;
+        }
+        if index != expected || Some(next.leader_id) < last.map(|last| last.leader_id) {
             return Err(io::Error::other(format!("entry {next} follows {}", log_id_text(last))));
         }
-        last = Some(next);
+        found.last = Some(next);
         Ok(())
-    })?;
-    Ok(last)
+    })
 }
 
 /// A log id as `TERM.INDEX`, for messages.

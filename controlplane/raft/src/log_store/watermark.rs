@@ -22,11 +22,13 @@ pub(super) const NAME: &str = "WATERMARK";
 pub(super) struct Mark {
     pub(super) term: u64,
     pub(super) log: Option<LogId>,
+    /// Whether the log was cut at a gap, and has not reached this end again.
+    pub(super) is_repairing: bool,
 }
 
 impl Mark {
     pub(super) fn new(vote: Option<Vote>, log: Option<LogId>) -> Self {
-        Self { term: vote.map_or(0, |vote| vote.leader_id.term), log }
+        Self { term: vote.map_or(0, |vote| vote.leader_id.term), log, is_repairing: false }
     }
 }
 
@@ -64,7 +66,7 @@ impl Watermark {
             }
             return Ok(());
         };
-        if is.log < was.log {
+        if is.log < was.log && !was.is_repairing {
             let why = format!("the log ends at {}, but it once reached {}", log_id_text(is.log), log_id_text(was.log));
             return Err(StartError::damaged(log_path, why));
         }
@@ -82,8 +84,31 @@ impl Watermark {
         self.set(self.mark.unwrap_or_default())
     }
 
+    /// The end of the log at the time of the watermark.
+    pub(super) fn log(&self) -> Option<LogId> {
+        self.mark?.log
+    }
+
+    /// The end that the log had before it was cut at a gap, until the log has reached that end again.
+    pub(super) fn former_end(&self) -> Option<LogId> {
+        self.mark.filter(|mark| mark.is_repairing)?.log
+    }
+
+    /// Records the end of a log that is about to be cut at a gap, and returns the end that it must reach again.
+    pub(super) fn begin_repair(&mut self, last: Option<LogId>) -> io::Result<Option<LogId>> {
+        let mark = self.mark.unwrap_or_default();
+        self.set(Mark { log: mark.log.max(last), is_repairing: true, ..mark })?;
+        Ok(self.former_end())
+    }
+
+    /// Records the current end of the log, unless the log has yet to reach its former end.
+    pub(super) fn raise(&mut self, mark: Mark) -> io::Result<()> {
+        let former_end = self.former_end();
+        self.set(if mark.log < former_end { Mark { log: former_end, is_repairing: true, ..mark } } else { mark })
+    }
+
     /// Replaces the log's watermark, durably.
-    pub(super) fn set(&mut self, mark: Mark) -> io::Result<()> {
+    fn set(&mut self, mark: Mark) -> io::Result<()> {
         if self.mark != Some(mark) {
             write_file(&*self.files, NAME, print(mark).as_bytes())?;
             self.mark = Some(mark);
@@ -94,12 +119,13 @@ impl Watermark {
     /// Lowers the log's watermark before the log entries after `last` are truncated.
     pub(super) fn lower(&mut self, last: Option<LogId>) -> io::Result<()> {
         let mark = self.mark.unwrap_or_default();
-        self.set(Mark { log: mark.log.min(last), ..mark })
+        if mark.is_repairing { Ok(()) } else { self.set(Mark { log: mark.log.min(last), ..mark }) }
     }
 }
 
 fn print(mark: Mark) -> String {
-    format!("term = {}\nlog = {}\n", mark.term, log_id_text(mark.log))
+    let repair = if mark.is_repairing { "repairing = true\n" } else { "" };
+    format!("term = {}\nlog = {}\n{repair}", mark.term, log_id_text(mark.log))
 }
 
 fn parse(text: &str) -> Option<Mark> {
@@ -112,7 +138,7 @@ fn parse(text: &str) -> Option<Mark> {
             Some(LogId::new(LeaderId::new(term.parse().ok()?), index.parse().ok()?))
         }
     };
-    Some(Mark { term, log })
+    Some(Mark { term, log, is_repairing: value("repairing") == Some("true") })
 }
 
 #[cfg(test)]
@@ -122,7 +148,9 @@ mod tests {
     #[test]
     fn a_mark_reads_back() {
         let log = Some(LogId::new(LeaderId::new(3), 1234));
-        for mark in [Mark::default(), Mark { term: 4, log }] {
+        for mark in
+            [Mark::default(), Mark { term: 4, log, is_repairing: false }, Mark { term: 4, log, is_repairing: true }]
+        {
             assert_eq!(parse(&print(mark)), Some(mark));
         }
         assert_eq!(parse("term = 4\nlog = "), None);

@@ -3,6 +3,7 @@
 mod batching;
 mod faults;
 mod forwarding;
+mod gap;
 mod kill;
 mod members;
 mod reading;

@@ -27,6 +27,9 @@ pub(crate) struct Recover {
     /// Server to keep, by node name or ID, with its new address; may be given several times
     #[arg(long, value_name = "SERVER[=HOST:PORT]")]
     peer: Vec<String>,
+    /// Continue with this server alone although its log lacks an entry, and lose the write of that entry
+    #[arg(long, conflicts_with = "peer")]
+    skip_missing_entry: bool,
     /// Print the members without changing them
     #[arg(long)]
     dry_run: bool,
@@ -41,9 +44,18 @@ impl Recover {
             chosen(known.id, &known.members, &self.peer)?
         };
         output::print(&format!("The log of this server ends at index {}.", known.last_index))?;
+        if let Some(index) = known.missing_entry {
+            output::print(&format!("The log lacks the entry {index}, which is at most one write."))?;
+        }
         output::print(&table(&members))?;
         if self.dry_run {
             return Ok(DONE);
+        }
+        if known.missing_entry.is_some() && !self.skip_missing_entry {
+            return Err(Failure::new(
+                "Error recovering: this log is incomplete. Recover a server with a complete log, or lose the missing \
+                 write with --skip-missing-entry",
+            ));
         }
         weft_raft::recover(&self.data_dir, members).context("Error recovering")?;
         output::finish("The members were replaced. Start this server first.")
