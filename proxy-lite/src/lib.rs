@@ -51,5 +51,6 @@ pub use clients::ClientLimits;
 pub use config::check_resource;
 pub use control_plane::ControlPlane;
 pub use hot_restart::Predecessor;
+pub use refresh::{ReportedFaults, WatchedSecret};
 pub use run::{Settings, raise_file_limit, run};
 pub use state::{Saved, StateDir};

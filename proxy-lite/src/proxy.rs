@@ -25,7 +25,7 @@ use crate::demand::Demand;
 use crate::hot_restart::{ADMIN, Sockets, Successor};
 use crate::lifecycle::Lifecycle;
 use crate::listener::{ActiveListener, Config, adopt, check_bindable, open};
-use crate::refresh::Refresh;
+use crate::refresh::{Refresh, ReportedFaults};
 use crate::request::limit;
 use crate::state::StateStore;
 use crate::stats::Stats;
@@ -198,8 +198,7 @@ impl Proxy {
         self.connected.send_replace(Some(channel));
         // Listeners that could not be opened, which this proxy has reported to the control plane (NACK).
         let mut refused = BTreeSet::new();
-        // The same for secrets whose files could not be read.
-        let mut unreadable = BTreeSet::<String>::new();
+        let mut reported = ReportedFaults::default();
         loop {
             let serves = |name: &String| self.config.listeners.contains_key(name) && !self.faults.contains_key(name);
             let well: Vec<_> = refused.extract_if(.., |name| serves(name)).collect();
@@ -207,11 +206,9 @@ impl Proxy {
                 // The control plane sends these listeners again, and the reply (ACK) clears their error.
                 requests.send(Session::resubscribe(Kind::Listener, well)).await?;
             }
-            let reported = std::mem::replace(&mut unreadable, self.refresh.files.faulty());
-            let outdated = reported
-                .symmetric_difference(&unreadable)
-                .filter(|name| self.session.resources.files.contains_key(*name));
-            let outdated = Vec::from_iter(outdated.cloned());
+            let mut outdated = reported.update(self.refresh.files.faults());
+            let resources = &self.session.resources;
+            outdated.retain(|name| resources.files.contains_key(name) || resources.leaves.contains_key(name));
             if !outdated.is_empty() {
                 requests.send(Session::resubscribe(Kind::Secret, outdated)).await?;
             }
@@ -235,8 +232,6 @@ impl Proxy {
                     }
                     if kind == Some(Kind::Secret) {
                         self.read_files(&mut received);
-                        unreadable.retain(|name| !received.names.contains(name));
-                        unreadable.extend(self.refresh.files.faulty().intersection(&received.names).cloned());
                     }
                     // Endpoints refer to no other resources, so the subscriptions stay the same.
                     let follows = if kind == Some(Kind::Endpoints) { Vec::new() } else { self.session.update_subscriptions() };
@@ -279,10 +274,10 @@ impl Proxy {
         }
     }
 
-    /// Reads the files that received secrets name. Rejects the secrets whose files cannot be used.
+    /// Reads the files that received secrets name. Rejects the secrets that cannot be used.
     fn read_files(&mut self, received: &mut Received) {
         self.refresh.files.load(&mut self.session.resources);
-        let faults = received.names.iter().filter_map(|name| Some((name, self.refresh.files.fault(name)?)));
+        let faults = self.refresh.files.faults().into_iter().filter(|(name, _)| received.names.contains(name));
         received.faults.extend(faults.map(|(name, fault)| format!("{name}: {fault}")));
     }
 

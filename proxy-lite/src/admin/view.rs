@@ -79,7 +79,7 @@ impl ProxyView {
 
     /// This proxy's certificates and trusted roots, in the format of Envoy's admin page `/certs`.
     pub(super) fn certificates(&self) -> Vec<Value> {
-        let roots: Vec<_> = self.resources.roots.values().flat_map(|roots| roots.certificates.clone()).collect();
+        let roots: Vec<_> = self.resources.roots.values().flat_map(|roots| roots.bundle.certificates.clone()).collect();
         self.resources.own_leaves().map(|leaf| certs_json(&roots, &leaf.chain)).collect()
     }
 

@@ -1,5 +1,5 @@
-//! Reads the server name (SNI) in the first message of a TLS client (RFC 8446, 4.1.2; RFC 6066, 3). Versions and ciphers
-//! are not checked, because the server behind a gateway may accept some that this proxy does not.
+//! Reads the server name (SNI) and the ALPN protocols in the first message of a TLS client (RFC 8446, 4.1.2; RFC 6066, 3).
+//! Versions and ciphers are not checked, because the server behind a gateway may accept some that this proxy does not.
 
 use super::Unparsed::{self, Incomplete, Invalid};
 
@@ -9,9 +9,44 @@ const NAME_MAX: usize = 255;
 /// The first byte of a TLS connection.
 pub(crate) const HANDSHAKE: u8 = 22;
 const CLIENT_HELLO: u8 = 1;
+const RECORD_HEADER: usize = 5;
+/// The types of extensions.
+pub(crate) const SERVER_NAME: [u8; 2] = [0, 0];
+const ALPN: [u8; 2] = [0, 16];
 
 /// The server name in lower case; `None`: the client names no server.
-pub(crate) fn server_name(mut input: &[u8]) -> Result<Option<String>, Unparsed> {
+pub(crate) fn server_name(input: &[u8]) -> Result<Option<String>, Unparsed> {
+    let message = message(input)?;
+    let name = extension(&message, SERVER_NAME).ok_or(Invalid)?;
+    name.map(|(_, content)| only_name(content).ok_or(Invalid)).transpose()
+}
+
+/// The ALPN protocols that the client offers.
+pub(crate) fn protocols(input: &[u8]) -> Vec<Vec<u8>> {
+    let message = message(input).unwrap_or_default();
+    let list = extension(&message, ALPN).flatten().and_then(|(_, mut content)| vector(&mut content, 2));
+    let mut list = list.unwrap_or_default();
+    std::iter::from_fn(|| vector(&mut list, 1).map(<[u8]>::to_vec)).collect()
+}
+
+/// Where an extension begins in handshake messages of which the first is a ClientHello.
+pub(crate) fn place(messages: &[u8], kind: [u8; 2]) -> Option<usize> {
+    extension(messages, kind)?.map(|(at, _)| at)
+}
+
+/// Where an extension begins in the records of a ClientHello.
+pub(crate) fn place_in_records(input: &[u8], kind: [u8; 2]) -> Option<usize> {
+    let (mut at, mut record) = (place(&message(input).ok()?, kind)? + RECORD_HEADER, 0);
+    loop {
+        record += RECORD_HEADER + number(input.get(record + 3..record + RECORD_HEADER)?);
+        if at < record {
+            return Some(at);
+        }
+        at += RECORD_HEADER;
+    }
+}
+
+fn message(mut input: &[u8]) -> Result<Vec<u8>, Unparsed> {
     // The message may be spread over several records.
     let mut message = Vec::new();
     loop {
@@ -24,23 +59,27 @@ pub(crate) fn server_name(mut input: &[u8]) -> Result<Option<String>, Unparsed> 
         if rest.get(..3).is_some_and(|length| number(length) > MESSAGE_MAX) {
             return Err(Invalid);
         }
-        if let Some(body) = vector(&mut &*rest, 3) {
-            return of_body(body).ok_or(Invalid);
+        if vector(&mut &*rest, 3).is_some() {
+            return Ok(message);
         }
     }
 }
 
-fn of_body(body: &[u8]) -> Option<Option<String>> {
+/// The place and the content of an extension, if the message has it; `None`: the message is invalid.
+fn extension(message: &[u8], wanted: [u8; 2]) -> Option<Option<(usize, &[u8])>> {
+    let body = vector(&mut message.strip_prefix(&[CLIENT_HELLO])?, 3)?;
     // The version and the random number are followed by the session, the cipher suites and the compression methods.
     let mut rest = body.get(2 + 32..)?;
     for width in [1, 2, 1] {
         vector(&mut rest, width)?;
     }
     let (mut extensions, mut found) = (if rest.is_empty() { rest } else { vector(&mut rest, 2)? }, None);
+    let end = 4 + body.len() - rest.len();
     while !extensions.is_empty() {
+        let at = end - extensions.len();
         let (kind, content) = (extensions.split_off(..2)?, vector(&mut extensions, 2)?);
         // Of several names, the server behind a gateway could take another one than the gateway.
-        if kind == [0, 0] && found.replace(only_name(content)?).is_some() {
+        if kind == wanted && found.replace((at, content)).is_some() {
             return None;
         }
     }

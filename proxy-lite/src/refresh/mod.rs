@@ -3,6 +3,7 @@
 
 mod host_names;
 mod secret_files;
+mod watched_secret;
 
 use std::time::Duration;
 
@@ -10,7 +11,9 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::config::Resources;
 use host_names::HostNames;
+pub use secret_files::ReportedFaults;
 use secret_files::WatchedFiles;
+pub use watched_secret::WatchedSecret;
 
 const EVERY: Duration = Duration::from_secs(1);
 

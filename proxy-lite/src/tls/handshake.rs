@@ -11,6 +11,7 @@ use rustls::{CipherSuite, ClientConfig, CommonState, Error, ProtocolVersion, Ser
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
+use super::invalid_name;
 use super::records::{Records, record_length};
 use super::stream::TlsStream;
 use crate::inspect::{INSPECTED_MAX, Unparsed, client_hello};
@@ -33,6 +34,16 @@ pub(crate) struct TlsSession {
 
 /// A connection after its handshake, with the certificates of the peer.
 pub(super) type Established = (TlsStream, Vec<CertificateDer<'static>>);
+
+/// A connection before its handshake.
+pub(super) struct Opening {
+    tcp: TcpStream,
+    /// What the peer has sent.
+    pub(super) input: Vec<u8>,
+    pub(super) server_name: Option<String>,
+    /// Whether rustls must not see the server name. That needs the provider of `invalid_name`.
+    pub(super) hides_name: bool,
+}
 
 /// The client or the server of a handshake. rustls has no trait for both.
 trait Endpoint {
@@ -85,20 +96,31 @@ pub(super) async fn connect(
     protocols: Vec<Vec<u8>>,
 ) -> io::Result<Established> {
     let client = UnbufferedClientConnection::new_with_alpn(config, name, protocols).map_err(invalid)?;
-    Box::pin(shake_hands(client, tcp, Vec::new(), None)).await
+    Box::pin(shake_hands(client, Opening { tcp, input: Vec::new(), server_name: None, hides_name: false })).await
 }
 
-pub(super) async fn accept(mut tcp: TcpStream, config: Arc<ServerConfig>) -> io::Result<Established> {
-    // The server of rustls does not tell the server name. It reports the errors of the first message.
-    let mut input = Vec::new();
-    let name = loop {
-        read(&mut tcp, &mut input).await?;
-        match client_hello::server_name(&input) {
-            Err(Unparsed::Incomplete) if input.len() < INSPECTED_MAX => {}
-            name => break name.ok().flatten(),
-        }
-    };
-    Box::pin(shake_hands(UnbufferedServerConnection::new(config).map_err(invalid)?, tcp, input, name)).await
+pub(super) async fn accept(tcp: TcpStream, config: Arc<ServerConfig>) -> io::Result<Established> {
+    Opening::read(tcp).await?.accept(config).await
+}
+
+impl Opening {
+    /// Reads the first message of a client.
+    pub(super) async fn read(mut tcp: TcpStream) -> io::Result<Self> {
+        // The server of rustls does not tell the server name. It reports the errors of the first message.
+        let mut input = Vec::new();
+        let server_name = loop {
+            read(&mut tcp, &mut input).await?;
+            match client_hello::server_name(&input) {
+                Err(Unparsed::Incomplete) if input.len() < INSPECTED_MAX => {}
+                name => break name.ok().flatten(),
+            }
+        };
+        Ok(Self { tcp, input, server_name, hides_name: false })
+    }
+
+    pub(super) async fn accept(self, config: Arc<ServerConfig>) -> io::Result<Established> {
+        Box::pin(shake_hands(UnbufferedServerConnection::new(config).map_err(invalid)?, self)).await
+    }
 }
 
 async fn read(tcp: &mut TcpStream, input: &mut Vec<u8>) -> io::Result<()> {
@@ -116,15 +138,15 @@ async fn read(tcp: &mut TcpStream, input: &mut Vec<u8>) -> io::Result<()> {
     }
 }
 
-async fn shake_hands(
-    mut endpoint: impl Endpoint,
-    mut tcp: TcpStream,
-    mut input: Vec<u8>,
-    server_name: Option<String>,
-) -> io::Result<Established> {
+async fn shake_hands(mut endpoint: impl Endpoint, opening: Opening) -> io::Result<Established> {
+    let Opening { mut tcp, mut input, server_name, hides_name } = opening;
     // rustls gets one record after the other, so that it does not decrypt those that follow the handshake.
     let (mut record_end, mut output) = (0, Vec::new());
     loop {
+        if hides_name {
+            // A second ClientHello follows a HelloRetryRequest.
+            invalid_name::hide(&mut input);
+        }
         let given = record_end.min(input.len());
         let UnbufferedStatus { discard, state } = endpoint.process(&mut input[..given]);
         let needs_input = match state {

@@ -3,10 +3,14 @@
 
 mod alpn;
 mod certs_json;
+mod der;
 mod external;
+mod fitness;
 mod handshake;
 mod handshake_error;
+mod invalid_name;
 mod peer;
+mod pem;
 mod records;
 mod secret;
 mod stream;
@@ -31,9 +35,11 @@ use tokio::net::TcpStream;
 pub(crate) use alpn::{HTTP_1, HTTP_2, TUNNELS};
 pub(crate) use certs_json::certs_json;
 pub(crate) use external::{ExternalClient, ExternalServer, ExternalTls, TlsInputs, Trust};
+pub(crate) use fitness::Fitness;
 pub(crate) use handshake::TlsSession;
 pub(crate) use handshake_error::HandshakeError;
 pub(crate) use peer::Peer;
+pub(crate) use pem::normalize as normalize_pem;
 pub(crate) use secret::{Leaf, Roots, SecretContent, SecretFiles};
 pub(crate) use stream::TlsStream;
 pub(crate) use transport::{OWN_LEAF, TlsSettings, Transport};

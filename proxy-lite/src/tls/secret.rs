@@ -4,19 +4,23 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use rustls::RootCertStore;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::sign::CertifiedKey;
-use rustls::{InconsistentKeys, RootCertStore};
+use rustls::sign::{CertifiedKey, SigningKey};
 use weft_proto::envoy::core::DataSource;
 use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::extension::tls::secret;
 use weft_proto::envoy::extension::tls::{
     CertificateValidationContext, Secret, SpiffeCertValidatorConfig, TlsCertificate,
 };
+use weft_tls_signatures::ALGORITHMS;
+use x509_parser::oid_registry::OID_PKCS1_RSASSAPSS;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
+use super::der;
+use super::pem::{self, Bundle};
 use crate::decode::refuse::only;
 use crate::decode::{Fault, unpack};
 
@@ -33,7 +37,7 @@ pub(crate) struct Roots {
     pub(crate) store: Arc<RootCertStore>,
     /// The roots of each trust domain. Empty if all roots vouch for all identities.
     by_domain: BTreeMap<String, Arc<RootCertStore>>,
-    pub(crate) certificates: Vec<CertificateDer<'static>>,
+    pub(crate) bundle: Bundle,
 }
 
 /// The supported types of SDS secrets.
@@ -60,20 +64,32 @@ impl fmt::Debug for Leaf {
 impl Leaf {
     /// Reads a certificate chain and its private key, both in PEM.
     pub(crate) fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, Fault> {
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| "the private key cannot be read".to_owned())?;
-        Ok(Self { chain: certificates(chain)?, key })
+        let chain = Bundle::read(chain)?.certificates;
+        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| match memchr::memmem::find(key, b"ENCRYPTED") {
+            Some(_) => "the private key is encrypted",
+            None => "expected a private key in PEM, found none that is complete",
+        })?;
+        Ok(Self { chain, key })
     }
 
-    /// The chain with a key that can sign. The key has to belong to the certificate.
+    /// The chain with a key that can sign. The key has to belong to the first certificate.
     pub(crate) fn certified(&self) -> Result<CertifiedKey, Fault> {
-        let key = any_supported_type(&self.key)
-            .map_err(|_| "the private key is not RSA with at least 2048 bits, ECDSA or Ed25519")?;
-        let certified = CertifiedKey::new(self.chain.clone(), key);
-        // rustls cannot compare the key of each certificate that clients accept.
-        if certified.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {
-            return Err("the private key does not belong to the certificate".to_owned());
+        let parsed: Result<Vec<_>, _> = self.chain.iter().map(|der| X509Certificate::from_der(der)).collect();
+        let parsed = parsed.map_err(|_| "a certificate of the chain is damaged")?;
+        if parsed.first().is_some_and(|(_, own)| own.public_key().algorithm.algorithm == OID_PKCS1_RSASSAPSS) {
+            return Err("the certificate has an RSA-PSS key; expected RSA, ECDSA or Ed25519".to_owned());
         }
-        Ok(certified)
+        let key = any_supported_type(&self.key).map_err(
+            |_| "the private key is not RSA with 2048 to 8192 bits, ECDSA with P-256, P-384 or P-521, or Ed25519",
+        )?;
+        match parsed.iter().position(|(_, certificate)| belongs_to(&*key, certificate.public_key().raw)) {
+            Some(0) => Ok(CertifiedKey::new(self.chain.clone(), key)),
+            Some(at) => Err(format!(
+                "the chain is in the wrong order: the private key belongs to certificate {}, which has to be the first",
+                at + 1
+            )),
+            None => Err("the private key does not belong to the certificate".to_owned()),
+        }
     }
 
     /// The last second in which the certificate is valid, as Unix time.
@@ -88,6 +104,34 @@ impl SecretContent {
     /// A certificate that can be used for TLS.
     pub(crate) fn of_leaf(leaf: Leaf) -> Result<Self, Fault> {
         leaf.certified().map(|_| Self::Leaf(leaf))
+    }
+
+    /// A secret that has this content in PEM; `None` for the names of files.
+    pub(crate) fn inline(&self, name: String) -> Option<Secret> {
+        let source =
+            |text| Some(DataSource { specifier: Some(Specifier::InlineString(text)), ..DataSource::default() });
+        let content = match self {
+            Self::Leaf(Leaf { chain, key }) => {
+                let label = if matches!(key, PrivateKeyDer::Pkcs1(_)) {
+                    "RSA PRIVATE KEY"
+                } else if matches!(key, PrivateKeyDer::Sec1(_)) {
+                    "EC PRIVATE KEY"
+                } else {
+                    "PRIVATE KEY"
+                };
+                secret::Type::TlsCertificate(TlsCertificate {
+                    certificate_chain: source(chain.iter().map(|der| pem::encode("CERTIFICATE", der)).collect()),
+                    private_key: source(pem::encode(label, key.secret_der())),
+                    ..TlsCertificate::default()
+                })
+            }
+            Self::Roots(roots) => secret::Type::ValidationContext(CertificateValidationContext {
+                trusted_ca: source(roots.bundle.to_pem()),
+                ..CertificateValidationContext::default()
+            }),
+            Self::Files(_) => return None,
+        };
+        Some(Secret { name, r#type: Some(content) })
     }
 
     pub(crate) fn read(secret: &Secret) -> Result<Self, Fault> {
@@ -114,8 +158,8 @@ impl SecretContent {
 
 impl Roots {
     pub(crate) fn from_pem(pem: &[u8]) -> Result<Self, Fault> {
-        let certificates = certificates(pem)?;
-        Ok(Self { store: store(&certificates)?, by_domain: BTreeMap::new(), certificates })
+        let bundle = Bundle::read(pem)?;
+        Ok(Self { store: store(&bundle.certificates)?, by_domain: BTreeMap::new(), bundle })
     }
 
     pub(super) fn read(context: &CertificateValidationContext) -> Result<Self, Fault> {
@@ -126,14 +170,14 @@ impl Roots {
         let config = validator.typed_config.as_ref().ok_or("the certificate validator has no typed_config")?;
         let (mut all, mut by_domain) = (Vec::new(), BTreeMap::new());
         for domain in unpack::<SpiffeCertValidatorConfig>(config)?.trust_domains {
-            let certificates = certificates(bytes(domain.trust_bundle.as_ref())?)?;
+            let certificates = Bundle::read(bytes(domain.trust_bundle.as_ref())?)?.certificates;
             by_domain.insert(domain.name, store(&certificates)?);
             all.extend(certificates);
         }
         if by_domain.is_empty() {
             return Err("the certificate validator has no trust domain".to_owned());
         }
-        Ok(Self { store: store(&all)?, by_domain, certificates: all })
+        Ok(Self { store: store(&all)?, by_domain, bundle: Bundle { certificates: all, ..Bundle::default() } })
     }
 
     /// Whether each root vouches only for the identities of its trust domain.
@@ -162,13 +206,16 @@ fn leaf(certificate: &TlsCertificate) -> Result<Leaf, Fault> {
     Leaf::from_pem(bytes(certificate.certificate_chain.as_ref())?, bytes(certificate.private_key.as_ref())?)
 }
 
-fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Fault> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    match found {
-        Ok(found) if !found.is_empty() => Ok(found),
-        Ok(_) => Err("the secret holds no certificate".to_owned()),
-        Err(error) => Err(format!("a certificate cannot be read: {error}")),
-    }
+/// Whether a private key belongs to a `SubjectPublicKeyInfo`. A point of a curve has several encodings, so a signature
+/// decides if the bytes differ.
+fn belongs_to(key: &dyn SigningKey, public: &[u8]) -> bool {
+    const MESSAGE: &[u8] = b"a private key belongs to a certificate";
+    key.public_key().is_some_and(|own| *own == *public)
+        || key.choose_scheme(&ALGORITHMS.supported_schemes()).is_some_and(|signer| {
+            signer
+                .sign(MESSAGE)
+                .is_ok_and(|signature| der::has_signed_with(public, signer.scheme(), MESSAGE, &signature))
+        })
 }
 
 fn file(source: Option<&DataSource>) -> Option<String> {

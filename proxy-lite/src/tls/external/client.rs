@@ -6,17 +6,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::Context as _;
 use rustls::client::Resumption;
-use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
-use rustls::{CertificateError, ClientConfig, Error};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use tokio::net::TcpStream;
-use weft_tls_signatures::signature_methods;
+use weft_tls_signatures::ALGORITHMS;
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 
-use super::{ExternalTls, SubjectName, TlsInputs, wildcard};
-use crate::tls::verifier::ChainOnly;
-use crate::tls::{HandshakeError, Roots, TlsStream, handshake, provider};
+use super::path::{Authorities, Role};
+use super::{ExternalTls, SubjectName, TlsInputs, verify_tls12_signature, verify_tls13_signature, wildcard};
+use crate::tls::{HandshakeError, TlsStream, handshake, provider};
 
 pub(crate) struct ExternalClient {
     pub(crate) inputs: TlsInputs,
@@ -29,8 +29,7 @@ pub(crate) struct ExternalClient {
 #[derive(Debug)]
 struct Verifier {
     settings: Arc<ExternalTls>,
-    roots: Arc<Roots>,
-    chain: ChainOnly,
+    authorities: Authorities,
 }
 
 impl ExternalClient {
@@ -55,11 +54,11 @@ fn config(TlsInputs { settings, leaves, roots }: &TlsInputs) -> anyhow::Result<C
     anyhow::ensure!(leaves.len() == settings.certificates.len(), "the client certificate cannot be read");
     let provider = Arc::new(provider(&settings.suites));
     let versions: Vec<_> = provider.cipher_suites.iter().map(|suite| suite.version()).collect();
-    let chain = ChainOnly::new(Arc::clone(&roots.store), &provider);
+    let authorities = Authorities::new(roots);
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions)?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Verifier { settings: Arc::clone(settings), roots, chain }));
+        .with_custom_certificate_verifier(Arc::new(Verifier { settings: Arc::clone(settings), authorities }));
     let mut config = match leaves.first().map(|leaf| leaf.certified()).transpose().map_err(anyhow::Error::msg)? {
         Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
         None => builder.with_no_client_auth(),
@@ -78,10 +77,7 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let (_, parsed) = X509Certificate::from_der(end_entity).map_err(|_| CertificateError::BadEncoding)?;
-        // `openssl req -x509` makes a certificate that is its own CA, which rustls accepts in no chain.
-        if !(parsed.validity().is_valid() && self.roots.certificates.iter().any(|root| root == end_entity)) {
-            self.chain.chain(end_entity, intermediates, now)?;
-        }
+        self.authorities.verify(end_entity, intermediates, Role::Server, now)?;
         let (wanted, found) = (&self.settings.names, parsed.subject_alternative_name().ok().flatten());
         let mut found = found.iter().flat_map(|names| &names.value.general_names);
         if wanted.is_empty() || found.any(|found| wanted.iter().any(|name| name.is(found))) {
@@ -90,7 +86,27 @@ impl ServerCertVerifier for Verifier {
         Err(CertificateError::NotValidForName.into())
     }
 
-    signature_methods!(tls12: true);
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, leaf, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, leaf, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        ALGORITHMS.supported_schemes()
+    }
 }
 
 impl SubjectName {

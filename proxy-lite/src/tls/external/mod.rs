@@ -2,24 +2,29 @@
 
 mod client;
 mod client_verifier;
+mod path;
 mod server;
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use rustls::CipherSuite;
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::pki_types::CertificateDer;
+use rustls::{CertificateError, CipherSuite, DigitallySignedStruct, Error};
 use weft_proto::Message as _;
 use weft_proto::envoy::core::config_source::ConfigSourceSpecifier;
 use weft_proto::envoy::extension::tls::common_tls_context::ValidationContextType;
 use weft_proto::envoy::extension::tls::subject_alt_name_matcher::SanType;
 use weft_proto::envoy::extension::tls::{CommonTlsContext, SdsSecretConfig, SubjectAltNameMatcher};
 use weft_proto::envoy::matcher::string_matcher::MatchPattern;
+use weft_tls_signatures::ALGORITHMS;
+use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 pub(crate) use client::ExternalClient;
 pub(crate) use server::ExternalServer;
 
 use super::transport::suites;
-use super::{Leaf, Roots};
+use super::{Leaf, Roots, der};
 use crate::decode::Fault;
 use crate::decode::refuse::only;
 
@@ -68,7 +73,7 @@ impl PartialEq for TlsInputs {
         self.settings.encoded == other.settings.encoded
             && self.settings.server_name == other.settings.server_name
             && self.leaves.iter().map(Arc::as_ptr).eq(other.leaves.iter().map(Arc::as_ptr))
-            && self.roots.as_ref().map(|it| &it.certificates) == other.roots.as_ref().map(|it| &it.certificates)
+            && self.roots.as_ref().map(|it| &it.bundle) == other.roots.as_ref().map(|it| &it.bundle)
     }
 }
 
@@ -143,6 +148,29 @@ impl SubjectName {
         };
         name.ok_or_else(|| "a subject name has to be an exact host name, IP address or URI".to_owned())
     }
+}
+
+/// The `SubjectPublicKeyInfo` of a certificate. rustls would refuse to read some of those that `path` accepts.
+fn public_key(certificate: &CertificateDer<'_>) -> Result<Vec<u8>, Error> {
+    let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    Ok(parsed.public_key().raw.to_vec())
+}
+
+fn verify_tls12_signature(
+    message: &[u8],
+    leaf: &CertificateDer<'_>,
+    signed: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    let is_valid = der::has_signed_with(&public_key(leaf)?, signed.scheme, message, signed.signature());
+    is_valid.then(HandshakeSignatureValid::assertion).ok_or_else(|| CertificateError::BadSignature.into())
+}
+
+fn verify_tls13_signature(
+    message: &[u8],
+    leaf: &CertificateDer<'_>,
+    signed: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    rustls::crypto::verify_tls13_signature_with_raw_key(message, &public_key(leaf)?.into(), signed, &ALGORITHMS)
 }
 
 /// The name with a wildcard that covers a host in a certificate.

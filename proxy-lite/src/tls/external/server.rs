@@ -4,8 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use rustls::ServerConfig;
+use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::Ticketer;
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
@@ -13,14 +14,18 @@ use tokio::net::TcpStream;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::client_verifier::ClientVerifier;
+use super::path::Authorities;
 use super::{TlsInputs, Trust, wildcard};
 use crate::inspect::client_hello;
+use crate::tls::handshake::Opening;
 use crate::tls::peer::dns;
-use crate::tls::{HTTP_1, HandshakeError, TlsStream, handshake, provider};
+use crate::tls::{HandshakeError, TlsStream, invalid_name, provider};
 
 pub(crate) struct ExternalServer {
     pub(crate) inputs: TlsInputs,
     config: Arc<ServerConfig>,
+    /// For the clients whose server name is not a host name.
+    of_invalid_names: Arc<ServerConfig>,
     clients: Arc<dyn ClientCertVerifier>,
 }
 
@@ -32,37 +37,37 @@ struct Certificates {
 
 impl ExternalServer {
     pub(crate) fn new(inputs: TlsInputs) -> anyhow::Result<Self> {
-        let provider = Arc::new(provider(&inputs.settings.suites));
-        let versions: Vec<_> = provider.cipher_suites.iter().map(|suite| suite.version()).collect();
         let clients = match (&inputs.settings.trust, &inputs.roots) {
             (Trust::Anybody, _) => WebPkiClientVerifier::no_client_auth(),
             (Trust::Inline(_) | Trust::Secret(_), None) => anyhow::bail!("the CA certificates cannot be read"),
-            (Trust::Inline(_) | Trust::Secret(_), Some(roots)) => {
-                let strict =
-                    WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots.store), Arc::clone(&provider));
-                Arc::new(ClientVerifier { strict: strict.build()?, roots: Arc::clone(roots) })
-            }
+            (Trust::Inline(_) | Trust::Secret(_), Some(roots)) => Arc::new(ClientVerifier {
+                authorities: Authorities::new(Arc::clone(roots)),
+                subjects: roots.store.subjects(),
+            }),
         };
         let mut certificates = Certificates::default();
         for leaf in &inputs.leaves {
             certificates.add(leaf.certified().map_err(anyhow::Error::msg)?.into());
         }
-        let mut config = ServerConfig::builder_with_provider(provider)
-            .with_protocol_versions(&versions)?
-            .with_client_cert_verifier(Arc::clone(&clients))
-            .with_cert_resolver(Arc::new(certificates));
-        config.session_storage = Arc::new(NoServerSessionStorage {});
+        let certificates = Arc::new(certificates);
+        let build = |provider: CryptoProvider| {
+            let versions: Vec<_> = provider.cipher_suites.iter().map(|suite| suite.version()).collect();
+            let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
+                .with_protocol_versions(&versions)?
+                .with_client_cert_verifier(Arc::clone(&clients))
+                .with_cert_resolver(certificates.clone());
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+            config.alpn_protocols.clone_from(&inputs.settings.alpn);
+            (config.enable_secret_extraction, config.ignore_client_order) = (true, true);
+            anyhow::Ok(config)
+        };
+        let mut config = build(provider(&inputs.settings.suites))?;
         // A resumed session would be accepted after the client's certificate has expired.
         if inputs.roots.is_none() {
             config.ticketer = Ticketer::new()?;
         }
-        config.alpn_protocols.clone_from(&inputs.settings.alpn);
-        // rustls refuses a client that offers none of the protocols.
-        if config.alpn_protocols.iter().any(|protocol| protocol == HTTP_1) {
-            config.alpn_protocols.push(b"http/1.0".to_vec());
-        }
-        (config.enable_secret_extraction, config.ignore_client_order) = (true, true);
-        Ok(Self { inputs, config: Arc::new(config), clients })
+        let of_invalid_names = Arc::new(build(invalid_name::provider(provider(&inputs.settings.suites)))?);
+        Ok(Self { inputs, config: Arc::new(config), of_invalid_names, clients })
     }
 
     pub(crate) async fn accept(&self, stream: TcpStream) -> Result<TlsStream, HandshakeError> {
@@ -71,7 +76,15 @@ impl ExternalServer {
         if stream.peek(&mut first).await? > 0 && first != [client_hello::HANDSHAKE] {
             return Err(HandshakeError::Other("the client does not speak TLS".to_owned()));
         }
-        let (mut stream, chain) = handshake::accept(stream, Arc::clone(&self.config)).await?;
+        let mut opening = Opening::read(stream).await?;
+        opening.hides_name = opening.server_name.as_deref().is_some_and(|name| ServerName::try_from(name).is_err());
+        let mut config = Arc::clone(if opening.hides_name { &self.of_invalid_names } else { &self.config });
+        // rustls would refuse a client that offers none of the protocols. As with Envoy, the handshake then chooses none.
+        let offered = client_hello::protocols(&opening.input);
+        if !offered.is_empty() && !offered.iter().any(|protocol| config.alpn_protocols.contains(protocol)) {
+            Arc::make_mut(&mut config).alpn_protocols.clear();
+        }
+        let (mut stream, chain) = opening.accept(config).await?;
         stream.external_chain = chain;
         Ok(stream.of_external_peer())
     }
@@ -79,7 +92,7 @@ impl ExternalServer {
     /// Whether a client with these certificates, which `former` has accepted, may stay connected.
     pub(crate) fn still_trusts(&self, chain: &[CertificateDer<'_>], former: &Self) -> bool {
         let Some(own) = &self.inputs.roots else { return true };
-        former.inputs.roots.as_ref().is_some_and(|former| former.certificates == own.certificates)
+        former.inputs.roots.as_ref().is_some_and(|former| former.bundle == own.bundle)
             || matches!(chain, [leaf, above @ ..] if self.clients.verify_client_cert(leaf, above, UnixTime::now()).is_ok())
     }
 }

@@ -1,0 +1,79 @@
+//! Certificate policies (RFC 5280, 6.1). A gateway asks for no particular policy, so they matter only below a CA that
+//! requires an explicit one. The last level of the RFC's tree of policies then tells whether any is valid.
+
+use std::collections::BTreeSet;
+
+use x509_parser::prelude::ParsedExtension;
+
+use super::Certificate;
+
+/// The encoded OID of `anyPolicy`.
+const ANY: &[u8] = &[85, 29, 32, 0];
+
+/// The extensions of a certificate about policies. A limit is the number of further certificates before it applies.
+#[derive(Default)]
+struct Policies<'a> {
+    own: BTreeSet<&'a [u8]>,
+    mappings: BTreeSet<(&'a [u8], &'a [u8])>,
+    require_explicit: Option<u32>,
+    inhibit_mapping: Option<u32>,
+    inhibit_any: Option<u32>,
+}
+
+/// Checks the policies of a path, which begins with the leaf. Those of the trusted certificate do not count.
+pub(super) fn check(path: &[Certificate<'_>]) -> Result<(), &'static str> {
+    let (mut explicit, mut mapping, mut any) = (u32::MAX, u32::MAX, u32::MAX);
+    let mut expected = BTreeSet::from([ANY]);
+    for (at, certificate) in path.iter().enumerate().rev().skip(1) {
+        let (policies, counts) = (Policies::of(certificate), at == 0 || !certificate.is_self_issued());
+        let is_expected = |policy: &&[u8]| *policy != ANY && (expected.contains(policy) || expected.contains(ANY));
+        let mut valid: BTreeSet<&[u8]> = policies.own.iter().copied().filter(is_expected).collect();
+        if policies.own.contains(ANY) && (any > 0 || !counts) {
+            valid.append(&mut expected);
+        }
+        expected = if at == 0 { valid } else { policies.mapped(&valid, mapping > 0)? };
+        let lower = |left: u32, limit: Option<u32>| left.saturating_sub(counts.into()).min(limit.unwrap_or(u32::MAX));
+        explicit = lower(explicit, policies.require_explicit);
+        mapping = lower(mapping, policies.inhibit_mapping);
+        any = lower(any, policies.inhibit_any);
+    }
+    if explicit == 0 && expected.is_empty() {
+        return Err("a CA requires a certificate policy, and none is valid for the whole path");
+    }
+    Ok(())
+}
+
+impl<'a> Policies<'a> {
+    fn of(certificate: &'a Certificate<'_>) -> Self {
+        let mut found = Self::default();
+        for extension in certificate.extensions() {
+            if let ParsedExtension::CertificatePolicies(all) = extension {
+                found.own.extend(all.iter().map(|it| it.policy_id.as_bytes()));
+            } else if let ParsedExtension::PolicyMappings(all) = extension {
+                let pairs = all.mappings.iter().map(|it| (&it.issuer_domain_policy, &it.subject_domain_policy));
+                found.mappings.extend(pairs.map(|(from, to)| (from.as_bytes(), to.as_bytes())));
+            } else if let ParsedExtension::PolicyConstraints(limits) = extension {
+                found.require_explicit = limits.require_explicit_policy;
+                found.inhibit_mapping = limits.inhibit_policy_mapping;
+            } else if let ParsedExtension::InhibitAnyPolicy(limit) = extension {
+                found.inhibit_any = Some(limit.skip_certs);
+            }
+        }
+        found
+    }
+
+    /// The policies that the next certificate may have.
+    fn mapped(&self, valid: &BTreeSet<&'a [u8]>, may_map: bool) -> Result<BTreeSet<&'a [u8]>, &'static str> {
+        let mut next = valid.clone();
+        for (from, to) in &self.mappings {
+            if *from == ANY || *to == ANY {
+                return Err("a CA maps anyPolicy");
+            }
+            next.remove(from);
+        }
+        let mappings =
+            self.mappings.iter().filter(|(from, _)| may_map && (valid.contains(from) || valid.contains(ANY)));
+        next.extend(mappings.map(|(_, to)| *to));
+        Ok(next)
+    }
+}

@@ -1,0 +1,91 @@
+//! Reads certificates and CRLs from PEM, with all labels that OpenSSL writes for them.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use rustls::pki_types::CertificateDer;
+
+use super::der;
+use crate::decode::Fault;
+
+/// What a PEM text holds besides keys.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Bundle {
+    /// Never empty.
+    pub(crate) certificates: Vec<CertificateDer<'static>>,
+    /// The certificates that `openssl x509 -addreject` has marked, each followed by its trust settings.
+    pub(super) distrusted: Vec<Vec<u8>>,
+    pub(super) crls: Vec<Vec<u8>>,
+}
+
+impl Bundle {
+    pub(super) fn read(pem: &[u8]) -> Result<Self, Fault> {
+        let (text, mut found) = (String::from_utf8_lossy(pem), Self::default());
+        let mut lines = text.split(['\n', '\r']).map(str::trim);
+        while let Some(label) = lines.find_map(|line| line.strip_prefix("-----BEGIN ")?.strip_suffix("-----")) {
+            let mut content = || decode(label, &mut lines);
+            match label {
+                "CERTIFICATE" | "X509 CERTIFICATE" => found.certificates.push(content()?.into()),
+                "TRUSTED CERTIFICATE" => found.add_with_trust(&content()?)?,
+                "X509 CRL" => found.crls.push(content()?),
+                _ => {}
+            }
+        }
+        if found.certificates.is_empty() {
+            return Err("expected a certificate in PEM, found none".to_owned());
+        }
+        Ok(found)
+    }
+
+    pub(super) fn to_pem(&self) -> String {
+        let certificates = self.certificates.iter().map(|der| match self.distrust_of(der) {
+            Some(block) => encode("TRUSTED CERTIFICATE", block),
+            None => encode("CERTIFICATE", der),
+        });
+        certificates.chain(self.crls.iter().map(|der| encode("X509 CRL", der))).collect()
+    }
+
+    pub(super) fn distrust_of(&self, certificate: &[u8]) -> Option<&Vec<u8>> {
+        self.distrusted.iter().find(|block| block.starts_with(certificate))
+    }
+
+    /// Adds a certificate that OpenSSL's trust settings may follow.
+    fn add_with_trust(&mut self, block: &[u8]) -> Result<(), Fault> {
+        const REJECTED_USES: u8 = 0xa0;
+        /// The encoded OIDs of `serverAuth` and `anyExtendedKeyUsage`.
+        const OF_SERVERS: [&[u8]; 2] = [&[6, 8, 43, 6, 1, 5, 5, 7, 3, 1], &[6, 4, 85, 29, 37, 0]];
+        let damaged = "a TRUSTED CERTIFICATE is damaged";
+        let (certificate, settings) = der::split(block).ok_or(damaged)?;
+        let settings = if settings.is_empty() { Vec::new() } else { der::children(settings).ok_or(damaged)? };
+        for uses in settings.into_iter().filter(|it| it.starts_with(&[REJECTED_USES])) {
+            if der::children(uses).ok_or(damaged)?.iter().any(|one| OF_SERVERS.contains(one)) {
+                self.distrusted.push(block.to_vec());
+            }
+        }
+        self.certificates.push(certificate.to_vec().into());
+        Ok(())
+    }
+}
+
+/// Takes the lines until the end of a block.
+fn decode<'a>(label: &str, lines: &mut impl Iterator<Item = &'a str>) -> Result<Vec<u8>, Fault> {
+    let (end, mut body) = (format!("-----END {label}-----"), String::new());
+    for line in lines {
+        if line.starts_with(&end) {
+            return STANDARD.decode(body).map_err(|_| format!("a {label} is not valid base64"));
+        }
+        body.extend(line.split_ascii_whitespace());
+    }
+    Err(format!("a {label} is incomplete"))
+}
+
+/// A block of PEM.
+pub(super) fn encode(label: &str, der: &[u8]) -> String {
+    let lines: String = der.chunks(48).map(|chunk| STANDARD.encode(chunk) + "\n").collect();
+    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
+}
+
+/// The text of a file without a byte order mark and without indentation, after which other readers find no block.
+pub(crate) fn normalize(bytes: &[u8]) -> Vec<u8> {
+    let lines = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).split(|byte| *byte == b'\n');
+    Vec::from_iter(lines.map(<[u8]>::trim_ascii)).join(&b'\n')
+}
