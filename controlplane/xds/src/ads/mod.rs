@@ -15,6 +15,7 @@ mod node;
 mod request;
 mod service;
 mod stream;
+mod substitutes;
 mod task;
 mod variant;
 
@@ -25,6 +26,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::Status;
 use weft_model::envoy::{self, EnvoyVersion};
+
+pub use substitutes::placeholder;
 
 use crate::ledger::Ledger;
 use crate::session::{Limits, TooManyNames};

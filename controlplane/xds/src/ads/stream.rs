@@ -12,6 +12,7 @@ use tonic::Status;
 use super::asked::AskedAddresses;
 use super::deadlines::Deadlines;
 use super::framing::{self, Requests, Sender};
+use super::substitutes::Substitutes;
 use super::variant::{Incoming, Variant};
 use super::{Config, Shared, node};
 use crate::ledger::{Entry, Identity};
@@ -45,6 +46,7 @@ pub(super) struct Stream<'a> {
     is_own_proxy: bool,
     session: Session,
     asked: AskedAddresses,
+    substitutes: Substitutes,
     entry: Entry,
     settled: PerType<Option<u64>>,
     unknown: HashSet<String>,
@@ -73,10 +75,11 @@ impl<'a> Stream<'a> {
             } else if config.serves_grpc_libraries {
                 session.of_grpc_library()
             } else {
-                session.with_clusters_first(asked.can_ask())
+                session.with_clusters_first(asked.can_ask()).with_isolated_certificates()
             },
             entry: shared.ledger.enter(number, identity, subscription.freshness(), subscription.notices()),
             asked,
+            substitutes: Substitutes::default(),
             settled: PerType::default(),
             unknown: HashSet::new(),
             deadlines: Deadlines { age: age.map(|age| Instant::now() + age), send: None, ack: None },
@@ -103,6 +106,9 @@ impl<'a> Stream<'a> {
                     Err(refusal) => return Some(refused(&self.node, refusal)),
                 }
             }
+            if let Some(Break(end)) = self.substitutes.poll_retry(&self.session).map(|retry| self.receive(retry)) {
+                return end;
+            }
             let full = self.send_ready::<V>(sender);
             self.record_settled();
             tokio::select! {
@@ -118,7 +124,7 @@ impl<'a> Stream<'a> {
                 inspections = self.entry.inspections() => for inspection in inspections {
                     drop(inspection.send(self.session.holdings()));
                 },
-                () = sleep_until(self.asked.due().unwrap_or_else(|| self.deadlines.next())) => {
+                () = sleep_until(self.asked.due().or(self.substitutes.due()).unwrap_or_else(|| self.deadlines.next())) => {
                     if let Some(end) = self.deadlines.expired(Instant::now()) {
                         tracing::info!(node = self.node, reason = end.reason(), "xDS stream ended");
                         return end.status();
@@ -198,6 +204,7 @@ impl<'a> Stream<'a> {
         let (names, reason) = (&nack.names, &nack.error_detail.message);
         tracing::warn!(node, kind, nonce, code, ?names, reason, "proxy rejected xDS resources (NACK)");
         self.entry.nacked(nack);
+        self.substitutes.note(nack, &self.session);
     }
 
     /// Logs a request for an unsupported resource type. It gets no response; the client continues without these
@@ -220,6 +227,10 @@ impl<'a> Stream<'a> {
     fn send_ready<V: Variant>(&mut self, sender: &Sender) -> bool {
         while let Ok(permit) = sender.try_reserve() {
             self.deadlines.send = None;
+            if let Some(response) = self.substitutes.poll_response() {
+                permit.send(Box::new(framing::encode(&V::Frame::from(response))));
+                continue;
+            }
             let Some(response) = self.session.poll_response() else {
                 self.log_oversized();
                 return false;

@@ -327,6 +327,7 @@ impl Entry {
             of_type.has_rejections =
                 ResourceType::all().any(|of| of.kind().short == *short && session.has_rejections(of));
         }
+        record.rejects_secrets(session.rejected_secrets());
         let has_moved = record.update(index, unsettled);
         drop(record);
         if has_moved {

@@ -9,7 +9,10 @@ use weft_mesh::Notice;
 
 use super::change::AckStatus;
 use crate::session::{Nack, Protocol, Response, UnsettledChanges};
-use crate::set::ResourceType;
+use crate::set::{Name, ResourceType};
+
+/// How many rejected secrets a record names.
+const REJECTED_SECRETS_MAX: usize = 50;
 
 /// The identity of the xDS client of a stream.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,7 +85,7 @@ pub struct TypeRecord {
     /// The last rejection.
     pub last_nack: Option<NackRecord>,
     /// Whether the proxy has rejected the current version of a resource.
-    #[serde(skip)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_rejections: bool,
 }
 
@@ -189,6 +192,23 @@ impl ProxyRecord {
             names: nack.names.iter().map(|name| name.to_string()).collect(),
             at_ms: unix_ms(),
         });
+    }
+
+    /// Lets the last rejection of secrets name all that are still rejected. Each is rejected and mended on its own.
+    pub(super) fn rejects_secrets<'a>(&mut self, rejected: impl Iterator<Item = (&'a Name, &'a Arc<str>)>) {
+        let of_type = self.types.get_mut(ResourceType::Secret.kind().short);
+        let Some(nack) = of_type.and_then(|of_type| of_type.last_nack.as_mut()) else { return };
+        let (mut names, mut messages) = (Vec::new(), Vec::new());
+        for (name, message) in rejected.take(REJECTED_SECRETS_MAX) {
+            let message = if message.contains(&**name) { message.to_string() } else { format!("{name}: {message}") };
+            if !messages.contains(&message) {
+                messages.push(message);
+            }
+            names.push(name.to_string());
+        }
+        if !names.is_empty() {
+            (nack.names, nack.message) = (names, messages.join("; "));
+        }
     }
 
     fn of_type(&mut self, of: ResourceType) -> &mut TypeRecord {

@@ -88,7 +88,8 @@ impl Composer<'_> {
         let (dirty, isolated) = (self.state.dirty(), self.state.isolated());
         let names = dirty.map(|name| (name, false));
         for (name, is_isolated) in names.chain(isolated.map(|name| (name, true))) {
-            if is_isolated && !message.items.is_empty() {
+            let is_alone = |name: &Name| self.state.is_sent_alone(name);
+            if message.items.first().is_some_and(|(first, _)| is_isolated || is_alone(first) || is_alone(name)) {
                 break;
             }
             match self.due(name) {

@@ -105,6 +105,14 @@ impl Session {
         self
     }
 
+    /// The session of an Envoy, whose rejection of a secret names none. With incremental xDS, each certificate of a user
+    /// gets a response of its own.
+    #[must_use]
+    pub fn with_isolated_certificates(mut self) -> Self {
+        self.types[ResourceType::Secret].isolates_certificates = self.protocol == Protocol::Delta;
+        self
+    }
+
     /// The session of a gRPC library. It asks only for the types that it needs, and forgets a resource when it unsubscribes.
     /// So each change of its subscriptions counts, also with a stale nonce, and its version does not tell what it has.
     #[must_use]
@@ -222,6 +230,19 @@ impl Session {
         self.offer
             .as_ref()
             .is_some_and(|offer| self.types[of].rejects_any(|name| offer.set.get(of, name).map(|it| it.version())))
+    }
+
+    /// The current version of a subscribed secret that is sent alone, and another version if the client has acknowledged one.
+    pub(crate) fn isolated_certificate(&self, name: &str) -> Option<(&Arc<Resource>, Option<&Arc<Resource>>)> {
+        let state = &self.types[ResourceType::Secret];
+        let current = self.offer.as_ref()?.set.get(ResourceType::Secret, name)?;
+        (state.is_sent_alone(name) && state.subscription.covers(name))
+            .then(|| (current, state.last(name).filter(|former| *former != current)))
+    }
+
+    /// The secrets that the client has rejected, with its error texts.
+    pub(crate) fn rejected_secrets(&self) -> impl Iterator<Item = (&Name, &Arc<str>)> {
+        self.types[ResourceType::Secret].rejections()
     }
 
     /// Whether the client still has to answer an xDS response with an ACK or NACK.

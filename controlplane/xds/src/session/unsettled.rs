@@ -106,6 +106,18 @@ impl UnsettledNames {
         self.0.values().find_map(|changes| changes.refusal.as_ref())
     }
 
+    pub(super) fn refusals(&self) -> impl Iterator<Item = (&Name, &Arc<str>)> {
+        self.0.iter().filter_map(|(name, changes)| Some((name, changes.refusal.as_ref()?)))
+    }
+
+    /// Lets a rejected certificate of a user hold up only the changes that may have asked for it: the last one before the
+    /// client's request, unless the client `had` this version. Other changes, such as intentions, do not depend on it.
+    pub(super) fn narrow(&mut self, name: &str, had: bool) {
+        let Some(Changes { unsent: Spans(spans), .. }) = self.0.get_mut(name) else { return };
+        spans.retain(|span| !had || span.first > 0);
+        spans.iter_mut().filter(|span| span.first == 0).for_each(|span| span.first = span.last);
+    }
+
     /// Records that a resource was changed within a span of Raft indexes.
     pub(super) fn change(&mut self, name: &Name, span: Span) {
         self.0.entry(name.clone()).or_default().unsent.add(span);

@@ -12,3 +12,12 @@ pub use body::{Body, Ref};
 pub use kind::{KINDS, Kind, PerType, ResourceType};
 pub use resource::{Name, Resource, Undecodable, Version};
 pub use resource_set::ResourceSet;
+
+/// Whether a secret of a gateway has a user's certificate or CA file, and not one of the mesh's CA.
+#[must_use]
+pub fn is_users_secret(name: &str) -> bool {
+    matches!(
+        name.split_once(':'),
+        Some(("file-system-certificate" | "inline-certificate" | "ca-file" | "cert-file", _))
+    )
+}

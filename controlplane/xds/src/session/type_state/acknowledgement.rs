@@ -7,7 +7,7 @@ use super::{Held, PendingResponse, TypeState};
 use crate::session::message::{Acknowledgement, Change, Nack, Request};
 use crate::session::nack;
 use crate::session::unsettled::EARLIER_RESOURCES;
-use crate::set::{Name, ResourceType};
+use crate::set::{Name, ResourceType, is_users_secret};
 
 impl TypeState {
     /// SotW: whether an xDS request has the nonce of a response before the last one. Such a request is ignored, because
@@ -85,7 +85,8 @@ impl TypeState {
         for (name, item) in pending.items {
             let had = item.as_ref().is_some_and(|resource| self.has(resource));
             // The files that a secret names can become unusable after its ACK.
-            if had && !(of == ResourceType::Secret && named_resources.contains(&name)) {
+            let is_certificate = of == ResourceType::Secret && is_users_secret(&name);
+            if had && !(of == ResourceType::Secret && named_resources.contains(&name) || is_certificate && alone) {
                 self.unsettled.ack(&name);
                 continue;
             }
@@ -99,6 +100,9 @@ impl TypeState {
             match touched {
                 true => self.unsettled.resend(&name),
                 false => self.unsettled.refuse(&name, error),
+            }
+            if is_certificate {
+                self.unsettled.narrow(&name, had);
             }
             match item {
                 Some(resource) if alone || named_resources.contains(&name) => {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::ordering::{PushOrder, Readiness};
 use super::subscription::TypeSubscription;
 use super::unsettled::UnsettledNames;
-use crate::set::{Name, Resource, Version};
+use crate::set::{Name, Resource, Version, is_users_secret};
 
 /// The version of a resource that the client has, as far as the server knows.
 #[derive(Debug)]
@@ -61,6 +61,8 @@ pub(super) struct TypeState {
     pub(super) drops_former_versions: bool,
     /// Whether the client gets the new filter chains of a listener before the listener itself.
     pub(super) warms_chains: bool,
+    /// Whether each certificate of a user gets a response of its own.
+    pub(super) isolates_certificates: bool,
     /// Names of resources that may differ between the client and the latest resource set.
     dirty: BTreeSet<Name>,
     /// The resources of a rejected response that the client may not have rejected. They are sent again after the next
@@ -116,6 +118,15 @@ impl TypeState {
 
     pub(super) fn isolated(&self) -> impl Iterator<Item = &Name> {
         self.isolated.iter()
+    }
+
+    pub(super) fn is_sent_alone(&self, name: &str) -> bool {
+        self.isolates_certificates && is_users_secret(name)
+    }
+
+    /// The rejected resources whose error texts are known.
+    pub(super) fn rejections(&self) -> impl Iterator<Item = (&Name, &Arc<str>)> {
+        self.unsettled.refusals().filter(|(name, _)| self.rejected.contains_key(*name))
     }
 
     pub(super) fn held_names(&self) -> impl Iterator<Item = &Name> {
