@@ -37,7 +37,7 @@ pub(crate) use error::ClientError;
 pub(crate) use flags::{HttpFlags, non_empty};
 pub(crate) use json::{Json, parse, parse_value, retain_rows};
 use notice::Notices;
-pub(crate) use probe::check_control_plane;
+pub(crate) use probe::{check_control_plane, fails_handshake};
 pub(crate) use tls::{Tls, TlsSettings};
 pub(crate) use url::{encode_key, encode_segment};
 

@@ -34,6 +34,14 @@ pub(crate) async fn check_control_plane(address: &Address, tls: Option<&Tls>) ->
     outcome.unwrap_or_else(|_| late()).map_err(|why| format!("{address}: {why}"))
 }
 
+/// Whether a control plane accepts a connection, and the TLS handshake with it fails.
+pub(crate) async fn fails_handshake(address: &Address, tls: &Tls) -> bool {
+    let Address::Tcp { host, port, .. } = address else { return false };
+    let handshake =
+        async { tls.handshake(TcpStream::connect((host.as_str(), *port)).await.ok()?, address, host).await.err() };
+    matches!(timeout(PROBE_TIMEOUT, handshake).await, Ok(Some(_)))
+}
+
 async fn connect(address: &Address, tls: Option<&Tls>) -> Result<(), String> {
     let Address::Tcp { host, port, security } = address else { return Ok(()) };
     let connected = TcpStream::connect((host.as_str(), *port)).await;

@@ -38,7 +38,7 @@ pub(crate) struct TlsFlags {
 }
 
 /// The settings for TLS connections to an agent, from flags and environment variables; flags win.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct TlsSettings {
     /// The file or directory of trusted CA certificates; `None` means the system's CAs.
     pub(crate) ca: Option<PathBuf>,

@@ -45,6 +45,8 @@ pub(crate) struct EnvoySettings {
     pub(crate) admin_access_log: String,
     /// The gRPC addresses of the control plane's servers. Envoy can use any of them.
     pub(crate) control_plane: Vec<Address>,
+    /// The Unix socket through which Envoy gets its xDS resources, if it does not ask the control plane itself.
+    pub(crate) relay: Option<PathBuf>,
     pub(crate) tls: ControlPlaneTls,
     pub(crate) token: Secret,
 }
@@ -60,7 +62,8 @@ pub(crate) struct ControlPlaneTls {
     pub(crate) server_name: Option<String>,
 }
 
-const AGENT_CLUSTER: &str = "local_agent";
+pub(crate) const AGENT_CLUSTER: &str = "local_agent";
+pub(crate) const RELAY_CLUSTER: &str = "local_agent_relay";
 
 /// Builds Envoy's bootstrap configuration.
 ///
@@ -82,7 +85,7 @@ pub(crate) fn build(proxy: &Proxy, settings: &EnvoySettings, env: &Env) -> Resul
         "node": node(proxy),
         "static_resources": static_resources(settings, &options),
         "stats_config": options.stats_config.clone().unwrap_or_else(|| stats::config(proxy, &options)),
-        "dynamic_resources": dynamic_resources(settings.token.reveal()),
+        "dynamic_resources": dynamic_resources(settings),
         "layered_runtime": {
             "layers": [{
                 "name": "base",
@@ -146,6 +149,7 @@ fn static_resources(settings: &EnvoySettings, options: &Options) -> Value {
         control_plane["transport_socket"] = transport::socket(&settings.control_plane, &settings.tls);
     }
     let mut clusters = vec![control_plane];
+    clusters.extend(settings.relay.clone().map(|path| endpoint::http2_cluster(RELAY_CLUSTER, &[Address::Unix(path)])));
     let mut listeners: Vec<_> = options.exposed_pages.iter().map(static_listener::listener).collect();
     if !listeners.is_empty() {
         clusters.push(static_listener::admin_cluster(settings.admin));
@@ -158,11 +162,14 @@ fn static_resources(settings: &EnvoySettings, options: &Options) -> Value {
     json!({ "clusters": clusters, "listeners": listeners })
 }
 
-fn dynamic_resources(token: &str) -> Value {
+fn dynamic_resources(settings: &EnvoySettings) -> Value {
     // Envoy waits without a timeout for its first listeners and clusters, because it serves nothing without them.
     let over_ads = json!({ "ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": "0s" });
     // By default, Envoy waits up to 30 seconds between attempts, and keeps its old intentions that long after an outage.
-    let mut agent = agent_service(token);
+    let mut agent = agent_service(settings.token.reveal());
+    if settings.relay.is_some() {
+        agent["envoy_grpc"]["cluster_name"] = json!(RELAY_CLUSTER);
+    }
     agent["envoy_grpc"]["retry_policy"] = json!({"retry_back_off": {"base_interval": "0.5s", "max_interval": "5s"}});
     json!({
         "lds_config": over_ads,

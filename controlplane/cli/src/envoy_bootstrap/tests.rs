@@ -57,6 +57,7 @@ fn settings(input: &Value) -> EnvoySettings {
             .split(',')
             .map(|one| Address::parse(one, "x", GRPC, Security::Plain).unwrap())
             .collect(),
+        relay: None,
         tls: ControlPlaneTls {
             ca_certificates: text("authorities", ""),
             client_certificate: input["own"]

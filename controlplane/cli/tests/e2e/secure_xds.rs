@@ -85,3 +85,15 @@ async fn a_sidecar_gets_its_configuration_only_with_valid_certificates() {
     sidecar.wait_live().await;
     assert!(sidecar.stat("cluster.local_agent.ssl.handshake").await > 0);
 }
+
+#[tokio::test]
+async fn the_relay_of_a_gateway_uses_mutual_tls() {
+    let scratch = Scratch::new();
+    let (agent, port) = agent(&scratch).await;
+    let (address, flags) = (agent.address(), flags(&scratch, port, "ca", Some("envoy"), "localhost"));
+    let of_gateway = ["--gateway", "api", "--register", "--http-addr", &address];
+    let flags = Vec::from_iter(of_gateway.into_iter().chain(flags.iter().map(String::as_str)));
+    let gateway = Sidecar::envoy(&weft_testkit::binary(), scratch.path(), "edge", &flags);
+    gateway.wait_live().await;
+    assert!(gateway.config_dump().await.to_string().contains("local_agent_relay"), "{}", gateway.log());
+}

@@ -62,7 +62,7 @@ enum SyncState {
 
 impl SyncState {
     fn of(of_type: &TypeRecord) -> Self {
-        if of_type.last_nack.as_ref().is_some_and(|nack| nack.nonce == of_type.sent_nonce) {
+        if of_type.has_rejections || of_type.last_nack.as_ref().is_some_and(|nack| nack.nonce == of_type.sent_nonce) {
             return Self::Refused;
         }
         if of_type.sent_version == of_type.acked_version { Self::Acknowledged } else { Self::Waiting }

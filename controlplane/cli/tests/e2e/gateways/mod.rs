@@ -1,11 +1,14 @@
 //! Ingress, API and terminating gateways: weft's own proxy and Envoy, started with `--gateway --register`.
 
 mod api;
+mod certificate_files;
 mod client_limits;
 mod host_names;
 mod ingress;
 mod openssl;
 mod own_proxy;
+mod pki;
+mod renewals;
 mod terminating;
 mod tls;
 
@@ -103,6 +106,14 @@ impl Client<'_> {
 
 fn containing(text: String, wanted: &str) -> Result<String, String> {
     if text.contains(wanted) { Ok(text) } else { Err(text) }
+}
+
+/// Runs a script in the scratch directory, and returns its output or its errors.
+async fn shell(scratch: &Scratch, script: &str) -> Result<String, String> {
+    let mut command = tokio::process::Command::new("bash");
+    let ended = command.args(["-ec", script]).current_dir(scratch.path()).kill_on_drop(true).output().await.unwrap();
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    if ended.status.success() { Ok(text(&ended.stdout)) } else { Err(text(&ended.stderr)) }
 }
 
 /// Waits until the check of a gateway passes.

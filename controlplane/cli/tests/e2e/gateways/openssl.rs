@@ -3,10 +3,9 @@
 use std::fs;
 
 use serde_json::json;
-use tokio::process::Command;
 use weft_testkit::{Agent, ProxyKind, SECOND, Scratch, free_port, until, until_ok};
 
-use super::{Service, containing};
+use super::{Service, containing, shell};
 
 /// `forged` names the trusted CA as its issuer, and is signed by another one.
 const CERTIFICATES: &str = "
@@ -20,11 +19,7 @@ const CERTIFICATES: &str = "
 #[tokio::test]
 async fn the_own_gateway_takes_their_client_certificates_and_reports_unusable_files() {
     let scratch = Scratch::new();
-    let shell = async |script: &str| {
-        let ended = Command::new("sh").args(["-ec", script]).current_dir(scratch.path()).output().await.unwrap();
-        let text = |bytes| String::from_utf8(bytes).unwrap();
-        if ended.status.success() { Ok(text(ended.stdout)) } else { Err(text(ended.stderr)) }
-    };
+    let shell = async |script: &str| shell(&scratch, script).await;
     let (agent, port, trusted) = (Agent::dev(&scratch).await, free_port(), shell(CERTIFICATES).await.unwrap());
     let _web = Service::start(&scratch, &agent, "web", "http").await;
     let file = |name: &str, kind: &str| scratch.path().join(format!("{name}.{kind}"));

@@ -24,7 +24,7 @@ const MANAGEMENT: &str = "e95b599e-166e-7d80-08ad-aee76e7ddf19";
 const GATEWAY: &str = "3f1c6e0a-52b7-4d59-9c1e-7a0d8b64f2c3";
 
 /// Registers an instance of a service outside the mesh.
-async fn external(agent: &Agent, name: &str, (address, port): (&str, u16), version: &str) {
+pub(super) async fn external(agent: &Agent, name: &str, (address, port): (&str, u16), version: &str) {
     let service = json!({ "Service": name, "Address": address, "Port": port, "Meta": { "version": version } });
     agent
         .put(
@@ -210,6 +210,14 @@ async fn a_terminating_gateway_originates_tls_and_demands_the_name(proxy: ProxyK
     // The file that the gateway cannot read delays no other change.
     agent.intend("web", "by-sni", "deny").await;
     until_ok("the intention holds", SECOND, async || closing_tcp(by_sni).await).await;
+
+    // A CA file that appears, and one that is overwritten.
+    containing(agent.get("/v1/weft/proxies?all").await.to_string(), "ca-file:unreadable: ").unwrap();
+    fs::write(scratch.path().join("missing"), &authority.pem).unwrap();
+    fs::write(scratch.path().join("ca"), Authority::new().pem).unwrap();
+    until_answer(refused[2], "bank hello").await;
+    until_ok("the former CA is not trusted", 5 * SECOND, async || closing_tcp(by_address).await).await;
+    super::certificate_files::until_reported(&agent, &[]).await;
 }
 
 with_both_proxies!(the_own_proxy_calls_a_linked_service_whose_name_dns_does_not_allow);

@@ -17,6 +17,7 @@ use vmm_sys_util::signal::{Error, block_signal, unblock_signal};
 
 use crate::client::{Client, HttpFlags};
 use crate::env::Env;
+use crate::envoy_bootstrap::{AGENT_CLUSTER, RELAY_CLUSTER};
 use crate::failure::{CommandResult, DONE};
 
 /// The environment variable that makes `weft connect envoy` the child process. Its value is a [`Drain`] in JSON.
@@ -114,5 +115,6 @@ impl Drain {
 /// Envoy also counts each forwarded TCP connection as a request.
 async fn has_calls(admin: &Client) -> Option<bool> {
     let gauges = admin.get("/stats").param("filter", "upstream_rq_active$").send().await.ok()?.text();
-    Some(gauges.lines().any(|line| !line.starts_with("cluster.local_agent.") && !line.ends_with(": 0")))
+    let is_to_agent = |line: &str| matches!(line.split('.').nth(1), Some(AGENT_CLUSTER | RELAY_CLUSTER));
+    Some(gauges.lines().any(|line| !is_to_agent(line) && !line.ends_with(": 0")))
 }

@@ -1,22 +1,26 @@
 //! `weft connect envoy`: runs Envoy as a sidecar or gateway, or prints its bootstrap configuration.
 
 mod drain;
+mod relay;
 mod start;
 mod version;
 
 use std::ffi::OsString;
 
+use futures::future::join_all;
 use weft_model::GoDuration;
+use weft_model::catalog::ServiceKind;
 
 use super::control_plane;
 use super::gateway::GatewayFlags;
 use super::sidecar::{ResolvedProxy, SidecarFlags, admin_address};
-use crate::client::{Address, non_empty};
+use crate::client::{Address, Tls, fails_handshake, non_empty};
 use crate::env::Env;
 use crate::envoy_bootstrap::{self, ControlPlaneTls, EnvoySettings};
-use crate::failure::{CommandResult, Context, Failure};
+use crate::failure::{CommandResult, Context, Failure, plain_io};
 use crate::output;
 use drain::Drain;
+use relay::{Relay, Socket};
 
 /// Run Envoy as the sidecar of a service or as a gateway, or print its bootstrap configuration
 ///
@@ -77,7 +81,11 @@ impl Envoy {
         if let Some(drain) = Drain::of(env) {
             return drain.run().await;
         }
-        let (bootstrap, drain) = self.build(env).await.map_err(|failure| Failure::new(format!("==> {failure}")))?;
+        if let Some(relay) = Relay::of(env) {
+            return relay.run().await;
+        }
+        let (bootstrap, drain, relay) =
+            self.build(env).await.map_err(|failure| Failure::new(format!("==> {failure}")))?;
         if self.bootstrap {
             return output::finish(&bootstrap);
         }
@@ -85,10 +93,10 @@ impl Envoy {
         if !self.ignore_envoy_compatibility {
             version::check(binary)?;
         }
-        Err(start::replace_process(binary, &bootstrap, &self.extra, &drain))
+        Err(start::replace_process(binary, &bootstrap, &self.extra, &drain, relay.as_ref()))
     }
 
-    async fn build(&self, env: &Env) -> Result<(String, Drain), Failure> {
+    async fn build(&self, env: &Env) -> Result<(String, Drain, Option<(Relay, Socket)>), Failure> {
         let admin = admin_address(&self.admin_bind)?;
         let resolved = self.gateway.resolve(&self.sidecar, env, !self.no_central_config).await?;
         let ResolvedProxy { client, proxy, control_plane, tls_settings, .. } = &resolved;
@@ -107,10 +115,12 @@ impl Envoy {
         if !self.bootstrap {
             control_plane::warn_if_unreachable(control_plane, resolved.tls(env)?.as_ref()).await;
         }
+        let relay = if self.bootstrap { None } else { relay(&resolved).await };
         let settings = EnvoySettings {
             admin,
             admin_access_log: self.admin_access_log_path.clone(),
             control_plane: control_plane.clone(),
+            relay: relay.as_ref().map(|(_, socket)| socket.path()),
             tls,
             token: client.token().cloned().unwrap_or_default(),
         };
@@ -119,6 +129,32 @@ impl Envoy {
         Ok((
             output::json_text(&bootstrap, "  "),
             Drain { pid, admin, grace_period, is_sidecar: !resolved.kind.is_gateway() },
+            relay,
         ))
     }
+}
+
+/// The relay of a gateway that can have certificates in files.
+async fn relay(resolved: &ResolvedProxy) -> Option<(Relay, Socket)> {
+    matches!(resolved.kind, ServiceKind::ApiGateway | ServiceKind::TerminatingGateway).then_some(())?;
+    let warn =
+        |why: &String| eprintln!("Warning: Envoy reads certificate files itself, and only when they are moved: {why}");
+    prepare_relay(resolved).await.inspect_err(warn).ok()
+}
+
+async fn prepare_relay(resolved: &ResolvedProxy) -> Result<(Relay, Socket), String> {
+    let addresses = &resolved.control_plane;
+    if addresses.iter().any(|address| matches!(address, Address::Unix(_))) {
+        return Err("the gRPC address is a Unix socket".to_owned());
+    }
+    let settings = addresses.iter().any(Address::is_secure).then(|| resolved.tls_settings.clone());
+    if let Some(settings) = &settings {
+        // Envoy accepts some certificates that rustls does not.
+        let tls = Tls::new(settings, &Env::default()).map_err(|failure| failure.to_string())?;
+        if join_all(addresses.iter().map(|address| fails_handshake(address, &tls))).await.contains(&true) {
+            return Err("weft's TLS handshake with the control plane fails".to_owned());
+        }
+    }
+    let socket = Socket::bind().map_err(|error| format!("cannot open a Unix socket: {}", plain_io(&error)))?;
+    Ok((Relay::new(addresses.iter().map(Address::authority).collect(), settings), socket))
 }

@@ -10,6 +10,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use super::drain::Drain;
+use super::relay::{Relay, Socket};
 use crate::failure::{Failure, plain_io};
 
 /// Arguments that only make sense with Envoy's hot restart.
@@ -28,7 +29,13 @@ const DRAIN_STRATEGY: &str = "--drain-strategy";
 const AT_ONCE: &str = "immediate";
 
 /// Replaces this process with Envoy. Returns only on failure.
-pub(super) fn replace_process(binary: &str, bootstrap: &str, extra: &[OsString], drain: &Drain) -> Failure {
+pub(super) fn replace_process(
+    binary: &str,
+    bootstrap: &str,
+    extra: &[OsString],
+    drain: &Drain,
+    relay: Option<&(Relay, Socket)>,
+) -> Failure {
     let file = match inheritable(bootstrap) {
         Ok(file) => file,
         Err(error) => return Failure::new(format!("==> cannot pass the bootstrap to Envoy: {}", plain_io(&error))),
@@ -43,6 +50,10 @@ pub(super) fn replace_process(binary: &str, bootstrap: &str, extra: &[OsString],
             Ok(_) => {}
             Err(error) => eprintln!("==> SIGTERM will end Envoy's running calls: {}", plain_io(&error)),
         }
+    }
+    // The relay inherits the blocked SIGTERM, so it lasts as long as the drain.
+    if let Some(Err(error)) = relay.map(|(relay, socket)| relay.start(socket)) {
+        return Failure::new(format!("==> cannot start the relay of Envoy's configuration: {}", plain_io(&error)));
     }
     let error = Command::new(binary).args(arguments).stdin(file).exec();
     if error.kind() == ErrorKind::NotFound && !binary.contains('/') {
