@@ -60,6 +60,10 @@ pub fn parse_machine_uri(uri: &str) -> Option<(&str, &str)> {
 /// In a hash policy of weft's own proxy, the beginning of a header name whose rest is the value to hash.
 pub const CONSTANT_HASH_HEADER: &str = ":weft-constant=";
 
+/// In the metadata of a listener of weft's own proxy, the key that makes the header of the PROXY protocol optional. Older
+/// versions ignore metadata, and would reject Envoy's field for it.
+pub const OPTIONAL_PROXY_HEADER: &str = "weft.optional_proxy_header";
+
 /// `<service>.<namespace>.<partition>`, with which the names in discovery chains and of upstreams' statistics begin.
 #[must_use]
 pub fn qualified(service: &str) -> String {

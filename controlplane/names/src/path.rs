@@ -53,6 +53,10 @@ pub fn normalize(target: &str, rules: PathRules) -> Result<NormalizedPath<'_>, &
     if is_plain {
         return Ok(NormalizedPath::Path(Cow::Borrowed(target)));
     }
+    // An application may end the path there, after the rules have matched all of it.
+    if rules.normalizes && path.contains("%00") {
+        return Err("the path has an escaped null byte");
+    }
     let decodes = rules.normalizes || rules.escaped_slashes != EscapedSlashes::Keep;
     let mut path = if decodes { without_nested_escapes(path) } else { Cow::Borrowed(path) };
     let mut is_moved = false;
@@ -135,22 +139,23 @@ fn unescape(path: &str, wanted: impl Fn(u8) -> bool) -> String {
     plain
 }
 
-/// Removes the dot segments of a path (RFC 3986, 5.2.4).
+/// Removes the dot segments of a path (RFC 3986, 5.2.4). As in Envoy, `..;x` is one too: servlet containers remove the
+/// parameter first.
 fn without_dots(path: &str) -> String {
     let mut kept: Vec<&str> = Vec::new();
     let parts: Vec<&str> = path.split('/').skip(1).collect();
     for (index, part) in parts.iter().enumerate() {
         let is_last = index + 1 == parts.len();
-        match *part {
-            "." | ".." => {
-                if *part == ".." {
+        match part.split_once(';').map_or(*part, |(name, _)| name) {
+            dots @ ("." | "..") => {
+                if dots == ".." {
                     kept.pop();
                 }
                 if is_last {
                     kept.push("");
                 }
             }
-            part => kept.push(part),
+            _ => kept.push(part),
         }
     }
     format!("/{}", kept.join("/"))
@@ -174,6 +179,7 @@ mod tests {
             ("/a/%2e%2E/c", "/c"),
             ("/a/..", "/"),
             ("/a/.", "/a/"),
+            ("/a/b/..;x/.;/c;y", "/a/c;y"),
             ("/../../a", "/a"),
             ("//a///b", "/a/b"),
             ("/a\\..\\b", "/b"),
@@ -181,6 +187,7 @@ mod tests {
             ("/%2561", "/%2561"),
             ("/.well-known/a", "/.well-known/a"),
             ("/100%", "/100%"),
+            ("/a?b=%00", "/a?b=%00"),
             ("/%u002e/%%55002e/%user", "/%25u002e/%25U002e/%user"),
             ("/%2/%zz/%%20", "/%2/%zz/%%20"),
             ("/%%32e/%2%65/%%32%46", "/%252e/%252e/%252F"),
@@ -191,7 +198,7 @@ mod tests {
                 "{written}"
             );
         }
-        for wrong in ["", "a", "*", "http://a/", "/a#b", "/é"] {
+        for wrong in ["", "a", "*", "http://a/", "/a#b", "/é", "/a%00"] {
             assert!(normalize(wrong, rules(EscapedSlashes::Keep)).is_err(), "{wrong}");
         }
     }

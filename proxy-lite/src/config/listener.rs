@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use weft_names::on_demand;
+use weft_names::{OPTIONAL_PROXY_HEADER, on_demand};
 use weft_proto::Any;
 use weft_proto::envoy::core::TrafficDirection;
 use weft_proto::envoy::filter::network::connection_limit::ConnectionLimit;
@@ -51,6 +51,8 @@ pub(crate) struct Listener {
 pub(crate) struct Admission {
     /// Each connection begins with a header of the PROXY protocol.
     pub(crate) has_proxy_protocol: bool,
+    /// A connection may also begin without that header.
+    pub(crate) is_proxy_header_optional: bool,
     /// The clients are other proxies, so that one address stands for many callers.
     pub(crate) is_behind_proxies: bool,
     /// The number of open connections that the filter chain may have.
@@ -101,10 +103,10 @@ impl Listener {
             wire,
             reads [
                 name, address, filter_chains, filter_chain_matcher, default_filter_chain, listener_filters,
-                transparent, access_log, listener_specifier, traffic_direction
+                transparent, access_log, listener_specifier, traffic_direction, metadata
             ],
             ignores [
-                stat_prefix, stats_matcher, metadata, drain_type, listener_filters_timeout,
+                stat_prefix, stats_matcher, drain_type, listener_filters_timeout,
                 continue_on_listener_filters_timeout, per_connection_buffer_limit_bytes, connection_balance_config,
                 freebind, tcp_fast_open_queue_length, tcp_backlog_size, tcp_keepalive, reuse_port, enable_reuse_port,
                 enable_mptcp, max_connections_to_accept_per_socket_event, ignore_global_conn_limit,
@@ -194,6 +196,10 @@ impl Listener {
             external_tls: tls.external,
             admission: Admission {
                 has_proxy_protocol: inspectors(wire).len() < wire.listener_filters.len(),
+                is_proxy_header_optional: wire
+                    .metadata
+                    .as_ref()
+                    .is_some_and(|metadata| metadata.filter_metadata.contains_key(OPTIONAL_PROXY_HEADER)),
                 is_behind_proxies: has_hops || wire.traffic_direction() != TrafficDirection::Outbound,
                 connections_max,
             },

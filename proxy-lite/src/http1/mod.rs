@@ -8,6 +8,7 @@ pub(crate) mod fuzz;
 pub(crate) mod head;
 pub(crate) mod request;
 pub(crate) mod response;
+pub(crate) mod websocket;
 
 /// Why an HTTP message is invalid. Clients get this text in the response to an invalid request.
 pub(crate) type ParseError = &'static str;

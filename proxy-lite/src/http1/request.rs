@@ -20,6 +20,9 @@ use crate::matcher::{RequestAttributes, is_grpc};
 /// The maximum number of headers in a request or response, as in Envoy.
 pub(crate) const HEADERS_MAX: usize = 100;
 
+/// The methods whose requests need no length if they are empty, as in Envoy.
+const WITHOUT_CONTENT: [&str; 4] = ["GET", "HEAD", "DELETE", "TRACE"];
+
 /// Storage for the parsed headers of a request or response.
 pub(crate) type Slots<'a> = [MaybeUninit<Header<'a>>; HEADERS_MAX];
 
@@ -91,6 +94,10 @@ pub(crate) fn read<'h, 'a>(
         return Err(Refusal::ParseError("HTTP/1.0 has no chunked encoding"));
     }
     let (authority, target) = split_target(target, fields.host, is_old)?;
+    // An application that builds a URL from `a.test/.shop.test` would link to another host than the one that was routed.
+    if rules.trusted_hops.is_some() && authority.iter().any(|byte| b" \t/\\?#".contains(byte)) {
+        return Err(Refusal::ParseError("the host has an invalid character"));
+    }
     let path = match normalize(target, rules.path)? {
         NormalizedPath::Path(path) => path,
         NormalizedPath::Redirect(path) => return Err(Refusal::Moved(path)),
@@ -263,6 +270,8 @@ impl<'r> ForwardedRequest<'r> {
             Some(Body::Done) if upgrades => {}
             Some(Body::Done | Body::UntilEnd) => line(out, "content-length", b"0"),
             None if !self.request.body.is_done() => line(out, "transfer-encoding", b"chunked"),
+            // Servers demand a length for methods that have content, and HTTP/2 sends an empty body without one.
+            None if !upgrades && !WITHOUT_CONTENT.contains(method) => line(out, "content-length", b"0"),
             None => {}
         }
         if upgrades {
@@ -487,6 +496,21 @@ mod tests {
     fn an_upgrade_is_forwarded() {
         let text = "GET / HTTP/1.1\r\nhost: a\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n\r\n";
         assert!(sent_on(text).unwrap().ends_with("connection: upgrade\r\nupgrade: websocket\r\n\r\n"));
+    }
+
+    #[test]
+    fn a_gateway_rejects_a_host_that_would_change_a_url() {
+        let of_gateway = HttpSettings { trusted_hops: Some(0), ..rules() };
+        for (host, is_valid) in
+            [("a.test:80", true), ("[::1]", true), ("a/.test", false), ("a b", false), ("a#", false)]
+        {
+            let text = format!("GET / HTTP/1.1\r\nhost: {host}\r\n\r\n");
+            assert_eq!(
+                read(text.as_bytes(), &mut slots(), &of_gateway, Source::Connection).is_ok(),
+                is_valid,
+                "{host}"
+            );
+        }
     }
 
     #[test]

@@ -1,12 +1,16 @@
 //! The head of a response: parsed, and written for the client.
 
+use std::borrow::Cow;
+
 use httparse::Status;
+use memchr::memchr;
 use tokio::time::Instant;
 
 use super::ParseError;
 use super::body::{Body, Framing, Source};
 use super::fields::Fields;
 use super::request::{line, slots};
+use super::websocket::Handshake;
 use crate::access_log::agent::RULE_HEADER;
 use crate::routes::Expired;
 
@@ -20,8 +24,8 @@ pub(crate) struct RequestInfo {
     pub(crate) is_head: bool,
     /// The body of the request has no minimum rate: it is a gRPC stream, or comes from the mesh.
     pub(crate) may_pause: bool,
-    /// The request asks for an upgrade to another protocol.
-    pub(crate) upgrades: bool,
+    /// `None`: the request asks for no WebSocket.
+    pub(crate) websocket: Option<Handshake>,
     /// The client waits for `100 Continue` before it sends the body.
     pub(crate) expects_continue: bool,
     /// The client speaks HTTP/1.0, which has no chunked encoding.
@@ -44,7 +48,7 @@ pub(crate) struct RequestInfo {
 pub(super) const ORDINARY: RequestInfo = RequestInfo {
     is_head: false,
     may_pause: false,
-    upgrades: false,
+    websocket: None,
     expects_continue: false,
     is_old: false,
     keeps_alive: true,
@@ -80,7 +84,10 @@ pub(crate) fn read(
 ) -> Result<Option<Response>, ParseError> {
     let mut slots = slots();
     let mut parsed = httparse::Response::new(&mut []);
-    let config = httparse::ParserConfig::default();
+    let mut config = httparse::ParserConfig::default();
+    config
+        .allow_obsolete_multiline_headers_in_responses(true)
+        .allow_multiple_spaces_in_response_status_delimiters(true);
     let length = match config.parse_response_with_uninit_headers(&mut parsed, buffer, &mut slots) {
         Ok(Status::Complete(length)) => length,
         Ok(Status::Partial) if buffer.len() < HEAD_MAX => return Ok(None),
@@ -92,7 +99,7 @@ pub(crate) fn read(
     if status < 100 {
         return Err("the response has an invalid status");
     }
-    if status == 101 && !info.upgrades {
+    if status == 101 && info.websocket.is_none() {
         return Err("the response changes the protocol without a request for it");
     }
     let has_none = info.is_head || status < 200 || matches!(status, 204 | 304);
@@ -112,8 +119,11 @@ pub(crate) fn read(
     };
     let has_chunks = framing == Framing::Chunks || (framing == Framing::Same && is_chunked);
     let ends_by_closing = !info.is_on_stream && !info.is_bridged && !has_chunks && (is_endless || is_chunked);
+    // These responses have no length (RFC 9110, 8.6). A server that names one may send as much before its next response.
+    let has_no_length = status < 200 || status == 204;
+    let is_in_step = body != Body::UntilEnd && !(has_no_length && fields.body.as_ref().is_some_and(|it| !it.is_done()));
     let keeps_alive =
-        !fields.closes && body != Body::UntilEnd && (parsed.version == Some(1) || fields.keeps_alive) && status != 101;
+        !fields.closes && is_in_step && (parsed.version == Some(1) || fields.keeps_alive) && status != 101;
 
     out.reserve(length + 64);
     let digits = [100, 10, 1].map(|place| b'0' + (status / place % 10) as u8);
@@ -121,27 +131,42 @@ pub(crate) fn read(
     for part in [b"HTTP/1.1 ", digits.as_slice(), b" ", reason, b"\r\n"] {
         out.extend_from_slice(part);
     }
-    let is_reserved = |name: &str| info.is_inbound && name.eq_ignore_ascii_case(RULE_HEADER);
+    let is_dropped = |name: &str| {
+        (info.is_inbound && name.eq_ignore_ascii_case(RULE_HEADER))
+            || (has_no_length && name.eq_ignore_ascii_case("content-length"))
+    };
     for header in
-        parsed.headers.iter().filter(|header| fields.passes(header, parsed.headers) && !is_reserved(header.name))
+        parsed.headers.iter().filter(|header| fields.passes(header, parsed.headers) && !is_dropped(header.name))
     {
-        line(out, header.name, header.value);
+        line(out, header.name, &unfolded(header.value));
     }
-    if has_chunks || (has_none && !info.is_old && matches!(fields.body, Some(Body::Chunked(_)))) {
+    if has_chunks || (has_none && !has_no_length && !info.is_old && matches!(fields.body, Some(Body::Chunked(_)))) {
         line(out, "transfer-encoding", b"chunked");
     } else if source != Source::Connection && !has_none && body == Body::Done && fields.body.is_none() {
         line(out, "content-length", b"0");
     }
     if status == 101 {
         line(out, "connection", b"upgrade");
-        line(out, "upgrade", fields.upgrade.unwrap_or_default());
+        line(out, "upgrade", &unfolded(fields.upgrade.unwrap_or_default()));
     } else if status >= 200 && (ends_by_closing || !info.keeps_alive) {
         line(out, "connection", b"close");
     } else if info.is_old {
         line(out, "connection", b"keep-alive");
     }
     out.extend_from_slice(b"\r\n");
+    if let Some(handshake) = info.websocket.filter(|_| status == 101) {
+        handshake.complete(out);
+    }
     Ok(Some(Response { status, body, keeps_alive, ends_by_closing, framing, length }))
+}
+
+/// The value of a header with a space in the place of each fold (RFC 9112, 5.2).
+fn unfolded(value: &[u8]) -> Cow<'_, [u8]> {
+    if memchr(b'\n', value).is_none() {
+        return Cow::Borrowed(value);
+    }
+    let lines = value.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| !line.is_empty());
+    Cow::Owned(lines.collect::<Vec<_>>().join(&b' '))
 }
 
 #[cfg(test)]
@@ -168,6 +193,22 @@ mod tests {
         assert!(written.contains("connection: close"));
         let (response, _) = passed("HTTP/1.1 304 Not Modified\r\nContent-Length: 5\r\n\r\n", ORDINARY).unwrap();
         assert_eq!((response.body, response.keeps_alive), (Body::Done, true));
+    }
+
+    #[test]
+    fn a_folded_header_becomes_one_line() {
+        let text = "HTTP/1.1  200 OK\r\nA:\r\n b \r\n\tc: d\n e\r\nContent-Length: 0\r\n\r\n";
+        assert_eq!(passed(text, ORDINARY).unwrap().1, "HTTP/1.1 200 OK\r\nA: b c: d e\r\nContent-Length: 0\r\n\r\n");
+    }
+
+    #[test]
+    fn a_response_without_content_loses_its_length_and_its_connection() {
+        for (header, is_reused) in
+            [("Content-Length: 0", true), ("Content-Length: 5", false), ("Transfer-Encoding: chunked", false)]
+        {
+            let (response, written) = passed(&format!("HTTP/1.1 204 \r\n{header}\r\n\r\n"), ORDINARY).unwrap();
+            assert_eq!((response.keeps_alive, written.as_str()), (is_reused, "HTTP/1.1 204 \r\n\r\n"), "{header}");
+        }
     }
 
     #[test]
@@ -204,6 +245,7 @@ mod tests {
         for text in [
             "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n",
             "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n",
+            "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n 5\r\n\r\n",
             "SSH-2.0\r\n\r\n",
             "HTTP/1.1 000 \r\n\r\n",
         ] {

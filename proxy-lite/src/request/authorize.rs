@@ -164,7 +164,7 @@ impl Check {
     async fn send(&self, (mut head, input): (Vec<u8>, Vec<u8>), pools: &Rc<Pools>) -> Option<(Done, Vec<u8>)> {
         self.service.added.iter().for_each(|(name, value)| set(&mut head, name, value.as_bytes()));
         let body = if input.is_empty() { Body::Done } else { Body::Length(input.len() as u64) };
-        let timeouts = Timeouts { response: Some(self.service.timeout), idle: None, caller_max: None };
+        let timeouts = Timeouts { response: Some(self.service.timeout), attempt: None, idle: None, caller_max: None };
         let target = Arc::clone(self.target.as_ref()?.member());
         OwnRequest { target, head, body: (body, Framing::Same), timeouts }.send(input, true, pools).await
     }

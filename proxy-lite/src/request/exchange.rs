@@ -128,8 +128,6 @@ struct Request {
     sent: Option<Instant>,
     timeouts: Timeouts,
     deadline: Option<(Instant, Expired)>,
-    /// How long the endpoint may take until its response begins; `None`: as long as for the whole response.
-    attempt_timeout: Option<Duration>,
     /// The number of forwarded bytes of the request's and the response's body together, and when a byte or a head last moved.
     moved: (u64, Instant),
     /// When the proxy itself asks the client for the body; `None`: the client does not wait for that.
@@ -168,12 +166,11 @@ pub(crate) async fn exchange(
         is_continued: false,
         rate: client.limits().filter(|_| has_body && !info.may_pause).and_then(BodyRate::new).map(Box::new),
         kept: may_be_refused.then(|| Box::new(Replay::for_refusals())),
-        transfer: Transfer { stays_open: info.upgrades, ..Transfer::new(body, framing) },
+        transfer: Transfer { stays_open: info.websocket.is_some(), ..Transfer::new(body, framing) },
         received: None,
         sent: None,
         timeouts,
         deadline: info.deadline,
-        attempt_timeout: hooks.as_ref().and_then(Hooks::attempt_timeout),
         moved: (0, clock::now()),
     };
     let mut interim = 0_usize;
@@ -226,7 +223,7 @@ pub(crate) async fn exchange(
         let endpoint_stays = is_whole && discard(endpoint, response.body);
         return Err(ExchangeError::Dropped { status: response.status, endpoint_stays });
     }
-    request.attempt_timeout = None;
+    request.timeouts.attempt = None;
     let is_upgraded = response.status == 101;
     let transfer = Transfer::new(response.body, response.framing);
     let (begun, mut transfer) = (clock::now(), Transfer { stays_open: is_upgraded, ..transfer });
@@ -338,7 +335,7 @@ impl Request {
         let limits = [
             (waits_since, self.timeouts.response, Expired::Response),
             // A hedged attempt goes on beside the next one, so it needs the whole request.
-            (if hedges { self.sent } else { waits_since }, self.attempt_timeout, Expired::Attempt),
+            (if hedges { self.sent } else { waits_since }, self.timeouts.attempt, Expired::Attempt),
             (Some(self.moved.1), self.timeouts.idle, idle),
         ];
         let limits = limits.into_iter().filter_map(|(since, limit, expired)| Some((since? + limit?, expired)));

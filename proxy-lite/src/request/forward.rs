@@ -120,7 +120,7 @@ impl Forwarding<'_> {
             self.limit().await?;
             self.prepare().await?;
         }
-        let first = if self.request.info.upgrades { Want::Upgrade } else { Want::Any };
+        let first = if self.request.info.websocket.is_some() { Want::Upgrade } else { Want::Any };
         let mut want = first;
         loop {
             if self.state.as_ref().is_none_or(|state| state.resumed.is_none()) {
@@ -199,7 +199,7 @@ impl Forwarding<'_> {
         let mut body = request.body.clone();
         if is_sent {
             body.0 = Body::Done;
-        } else if request.info.upgrades {
+        } else if request.info.websocket.is_some() {
             held.conn.write_upgrade(&request.head);
         } else {
             held.conn.write_head(&request.head, body.0.is_done());

@@ -45,7 +45,7 @@ impl OwnRequest {
         held.conn.write_head(&self.head, self.body.0.is_done());
         let info = RequestInfo {
             is_head: Head(&self.head).header(":method") == Some(b"HEAD"),
-            upgrades: false,
+            websocket: None,
             expects_continue: false,
             is_old: false,
             keeps_alive: true,

@@ -24,6 +24,7 @@ use crate::config::Protocol;
 use crate::http1::head::Head;
 use crate::http1::request::{ForwardedRequest, Request};
 use crate::http1::response::RequestInfo;
+use crate::http1::websocket::Handshake;
 use crate::listener::Http;
 use crate::routes::{Action, Expired, Forward, HashPolicy, Random, RequestHash, Route, Timeouts, WeightedCluster};
 use crate::upstream::Choice;
@@ -145,7 +146,7 @@ impl Incoming<'_> {
                 cookies: hash.cookies,
                 choice: Choice { hash: hash.hash, ..Choice::default() },
                 aggregate: (!Arc::ptr_eq(whole, target)).then(|| Arc::clone(whole)),
-                attempt_timeout: forward.retries.as_ref().and_then(|policy| policy.attempt_timeout),
+                attempt_timeout: timeouts.attempt,
                 replay: (retries.is_some() || !mirrors.is_empty()).then(Replay::default),
                 retries,
                 mirrors,
@@ -153,6 +154,7 @@ impl Incoming<'_> {
                 resumed: None,
             })
         });
+        let websocket = upgrades.then(|| Handshake::begin(&mut head));
         let Request { is_old, keeps_alive, .. } = *request;
         Next::Forward(Box::new(ForwardRequest {
             record: self.record,
@@ -161,7 +163,7 @@ impl Incoming<'_> {
             body,
             info: RequestInfo {
                 is_head,
-                upgrades,
+                websocket,
                 expects_continue: request.expects_continue(),
                 is_old,
                 keeps_alive,

@@ -62,7 +62,7 @@ impl RouteState {
             self.choice.tried.push(endpoint.clone());
         }
         let left = self.deadline(timeouts).map(|until| until.saturating_duration_since(clock::now()));
-        Timeouts { response: left.or(timeouts.response), ..timeouts }
+        Timeouts { response: left.or(timeouts.response), attempt: self.attempt_timeout, ..timeouts }
     }
 
     /// Forgets the last attempt, because the endpoint has not seen it. The next one may go to the same endpoint.
@@ -138,11 +138,6 @@ pub(super) struct Hooks<'a> {
 impl Hooks<'_> {
     pub(super) fn replay(&mut self) -> Option<&mut Replay> {
         self.state.replay.as_mut()
-    }
-
-    /// How long the endpoint may take until its response begins.
-    pub(super) const fn attempt_timeout(&self) -> Option<Duration> {
-        self.state.attempt_timeout
     }
 
     /// Ready once an earlier attempt has a response, with which the request goes on.

@@ -141,6 +141,7 @@ impl Forward {
                 .as_ref()
                 .map(|retries| RetryPolicy::read(retries, wire.hedge_policy.as_ref()))
                 .transpose()?
+                .filter(|policy| !policy.is_idle())
                 .map(Arc::new),
         })
     }

@@ -21,15 +21,13 @@ pub(crate) struct RetryPolicy {
     requests: Vec<HeaderMatcher>,
     /// The maximum number of retries of a request.
     pub(crate) count: u32,
-    /// How long each attempt may take until the response begins.
-    pub(crate) attempt_timeout: Option<Duration>,
     /// The pause before the first retry is random, up to this duration. The bound doubles with each retry, up to
     /// `pause_max`.
     pub(crate) pause: Duration,
     pub(crate) pause_max: Duration,
     /// A retry goes to another endpoint if there is one.
     pub(crate) avoids_tried: bool,
-    /// After `attempt_timeout`, the request is sent again while the first attempt goes on. The first response counts.
+    /// After the timeout of an attempt, the request is sent again while that attempt goes on. The first response counts.
     pub(crate) hedges: bool,
 }
 
@@ -98,12 +96,16 @@ impl RetryPolicy {
             status_codes: wire.retriable_status_codes.clone(),
             requests: wire.retriable_request_headers.iter().map(HeaderMatcher::read).collect::<Result<_, _>>()?,
             count: wire.num_retries.map_or(1, |count| count.value),
-            attempt_timeout: wire.per_try_timeout.map(duration).filter(|limit| !limit.is_zero()),
             pause,
             pause_max,
             avoids_tried: avoids_tried(&wire.retry_host_predicate)?,
             hedges: hedging.is_some_and(|hedging| hedging.hedge_on_per_try_timeout),
         })
+    }
+
+    /// Whether the policy only carries the timeout of an attempt, so that no body has to be kept for it.
+    pub(super) const fn is_idle(&self) -> bool {
+        self.conditions.is_empty() && !self.hedges
     }
 
     /// Whether the policy applies to a request at all.

@@ -17,6 +17,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 pub(crate) struct Timeouts {
     /// The timeout from the last byte of the request sent to the last byte of the response.
     pub(crate) response: Option<Duration>,
+    /// How long each attempt may take until its response begins.
+    pub(crate) attempt: Option<Duration>,
     /// The idle timeout: how long a request may go on without a byte in either direction.
     pub(crate) idle: Option<Duration>,
     /// The limit for the deadline that gRPC clients choose with `grpc-timeout`. 0: no limit; `None`: the route is not one
@@ -45,7 +47,9 @@ impl Timeouts {
         if let Some(limits) = &wire.max_stream_duration {
             refuse!(limits, max_stream_duration, grpc_timeout_header_offset);
         }
+        let attempt = wire.retry_policy.as_ref().and_then(|policy| policy.per_try_timeout);
         Ok(Self {
+            attempt: attempt.map(duration).filter(|limit| !limit.is_zero()),
             response: Some(wire.timeout.map_or(TIMEOUT, duration)).filter(|limit| !limit.is_zero()),
             idle: Some(wire.idle_timeout.map_or(IDLE_TIMEOUT, duration)).filter(|limit| !limit.is_zero()),
             caller_max: wire.max_stream_duration.and_then(|limits| limits.grpc_timeout_header_max).map(duration),
@@ -55,7 +59,7 @@ impl Timeouts {
     /// The timeouts of a copy for a mirror. The copy always ends: no client is there to end a stream.
     pub(crate) fn of_copy(self) -> Self {
         let response = self.response.unwrap_or(TIMEOUT);
-        Self { response: Some(response), idle: self.idle.or(Some(response)), ..self }
+        Self { response: Some(response), attempt: None, idle: self.idle.or(Some(response)), ..self }
     }
 
     /// The time that a gRPC client has chosen for its call with the header `grpc-timeout`, if the route allows as much and
@@ -79,7 +83,7 @@ mod tests {
     fn a_caller_can_only_shorten_the_timeout() {
         let seconds = |count| Some(Duration::from_secs(count));
         let chosen = |response, caller_max, callers| {
-            Timeouts { response, idle: None, caller_max }.of_caller(Duration::from_secs(callers))
+            Timeouts { response, attempt: None, idle: None, caller_max }.of_caller(Duration::from_secs(callers))
         };
         assert_eq!(chosen(seconds(5), seconds(0), 1), seconds(1));
         assert_eq!(chosen(seconds(5), seconds(0), 10), None);
@@ -90,7 +94,7 @@ mod tests {
 
     #[test]
     fn a_copy_always_has_a_timeout() {
-        let timeouts = |response, idle| Timeouts { response, idle, caller_max: None };
+        let timeouts = |response, idle| Timeouts { response, attempt: None, idle, caller_max: None };
         let (short, long) = (Some(Duration::from_secs(1)), Some(Duration::from_secs(60)));
         assert_eq!(timeouts(None, None).of_copy(), timeouts(Some(TIMEOUT), Some(TIMEOUT)));
         assert_eq!(timeouts(long, short).of_copy(), timeouts(long, short));

@@ -166,7 +166,10 @@ async fn serve_direct(mut new: NewConnection, current: ListenerHandle, shared: S
             let balancer = admit(&shared, new.remote, AddressOf::LoadBalancer)?;
             let reading = timeout_at(new.deadline, first_bytes::proxy_header(&mut new.stream));
             let header = unless_evicted(balancer.as_deref(), pin!(reading)).await?.map_err(|_| InspectionTimeout)?;
-            if let Some((remote, local)) = header.ok_or(InvalidProxyHeader)?.ends {
+            if header.is_none() && !admission.is_proxy_header_optional {
+                return Err(InvalidProxyHeader);
+            }
+            if let Some((remote, local)) = header.and_then(|header| header.ends) {
                 (new.remote, new.called) = (remote, Some(local));
             }
         }

@@ -19,6 +19,9 @@ const PAUSE: char = '\u{1}';
 /// At the beginning of a response: the server sends it before it has read the body.
 const EARLY: char = '\u{2}';
 
+/// The cases in which passing a request on as it is would defeat the rules of the proxy.
+const AS_ENVOY: [&str; 3] = ["dot segments", "a dot segment with a parameter", "a null byte"];
+
 /// Headers that proxies add or replace, and those of the framing.
 const IGNORED: [&str; 8] =
     ["x-request-id", "x-forwarded-", "x-envoy-", "date", "server", "connection", "content-length", "transfer-encoding"];
@@ -34,6 +37,8 @@ fn cases() -> Vec<(&'static str, String, String)> {
         ("percent signs without digits", get("/a%zz/%%20?b=%")),
         ("an escape inside an escape", get("/%%32e")),
         ("dot segments", get("/a/../b//c")),
+        ("a dot segment with a parameter", get("/a/b/..;x/c")),
+        ("a null byte", get("/a%00")),
         ("a vertical bar", get("/a|b")),
         ("UTF-8 in the path", get("/é")),
         ("UTF-8 in the query", get("/?q=é")),
@@ -56,6 +61,7 @@ fn cases() -> Vec<(&'static str, String, String)> {
         ("a header of 50 KiB", with(&format!("x-long: {}\r\ncontent-length: 0", "a".repeat(50 << 10)), "")),
         ("a header of 200 KiB", with(&format!("x-long: {}\r\ncontent-length: 0", "a".repeat(200 << 10)), "")),
         ("chunks with extensions", with(chunked, "1;a=b\r\nx\r\n2\r\nyz\r\n0\r\n\r\n")),
+        ("chunks without content", with(chunked, "0\r\n\r\n")),
         ("an invalid chunk", with(chunked, "x\r\n")),
         ("request trailers", with(&format!("{chunked}\r\ntrailer: x-sum"), "1\r\na\r\n0\r\nx-sum: 1\r\n\r\n")),
         ("a client that takes trailers", with("te: trailers\r\ncontent-length: 0", "")),
@@ -67,6 +73,9 @@ fn cases() -> Vec<(&'static str, String, String)> {
     let responses = [
         ("early hints", format!("HTTP/1.1 103 Early Hints\r\nlink: </a>\r\n\r\n{OK}")),
         ("no content with a length", "HTTP/1.1 204 No Content\r\ncontent-length: 0\r\n\r\n".to_owned()),
+        ("no content with a length above 0", "HTTP/1.1 204 No Content\r\ncontent-length: 5\r\n\r\n".to_owned()),
+        ("a folded response header", OK.replace("OK\r\n", "OK\r\nx-folded: a\r\n b\r\n")),
+        ("two spaces before the status", OK.replace(" 200", "  200")),
         ("not modified with a length", "HTTP/1.1 304 Not Modified\r\ncontent-length: 9\r\n\r\n".to_owned()),
         ("a body until the end", format!("HTTP/1.0 200 OK\r\n\r\nall{PAUSE}")),
         ("a body that is cut", format!("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\npart{PAUSE}")),
@@ -158,6 +167,10 @@ async fn application(stream: TcpStream, responses: Arc<Vec<String>>, received: R
         let case = value(&headers, "x-case").unwrap().to_owned();
         let response = &responses[case.split(' ').next().unwrap().parse::<usize>().unwrap()];
         let is_early = response.starts_with(EARLY);
+        let has_length = ["content-length", "transfer-encoding"].iter().any(|name| value(&headers, name).is_some());
+        if first.starts_with("POST") && !has_length {
+            return stream.write_all(b"HTTP/1.1 411 Length Required\r\ncontent-length: 0\r\n\r\n").await;
+        }
         let content = if is_early { String::new() } else { body(&mut stream, &headers, false).await? };
         received.lock().unwrap().insert(case, format!("{first} {:?} {content:?}", shown(&headers)));
         stream.write_all(response.replace([PAUSE, EARLY], "").as_bytes()).await?;
@@ -219,7 +232,7 @@ async fn requests_and_responses_pass_as_directly_or_as_through_envoy() {
         let (directly, envoy, own) =
             (observe(direct).await, observe(running[0].port).await, observe(running[1].port).await);
         let is_named = table.contains(&format!("| {} |", name.to_lowercase()));
-        if (own == directly || own == envoy) == is_named || own.contains("Elapsed") {
+        if ((own == directly && !AS_ENVOY.contains(name)) || own == envoy) == is_named || own.contains("Elapsed") {
             wrong.push(format!(
                 "{name} (in the manual: {is_named})\n  direct {directly}\n  Envoy  {envoy}\n  own    {own}"
             ));

@@ -71,7 +71,7 @@ async fn send(service: &str, batch: &[Span], pools: &Rc<Pools>) {
         target: Arc::clone(collector.member()),
         head: head.into_bytes(),
         body: (Body::Length(length as u64), Framing::Same),
-        timeouts: Timeouts { response: Some(TIMEOUT), idle: None, caller_max: None },
+        timeouts: Timeouts { response: Some(TIMEOUT), attempt: None, idle: None, caller_max: None },
     };
     request.send(input, false, pools).await;
 }
