@@ -91,7 +91,9 @@ pub mod extension {
     pub use v3::access_loggers::open_telemetry::v3 as open_telemetry_access_log;
     pub use v3::access_loggers::stream::v3 as stream_access_log;
     pub use v3::clusters::aggregate::v3 as aggregate_cluster;
+    pub use v3::common::matching::v3 as matching;
     pub use v3::common::ratelimit::v3 as rate_limit;
+    pub use v3::filters::common::matcher::action::v3 as match_action;
     pub use v3::filters::common::set_filter_state::v3 as filter_state;
     pub use v3::http::early_header_mutation::header_mutation::v3 as early_header_mutation;
     pub use v3::http::header_formatters::preserve_case::v3 as preserve_case;

@@ -1,6 +1,7 @@
 //! The timeouts and limits that have failed calls. A cure raises one, or returns to its default.
 
 use serde_json::{Value, json};
+use weft_mesh::routing::DefaultTimeout;
 use weft_model::GoDuration;
 use weft_model::config_entry::Kind;
 use weft_model::discovery_chain::Target;
@@ -10,8 +11,7 @@ use super::cure::{Document, Field};
 use super::{Case, placed, routes};
 use crate::wire::troubleshoot::Step;
 
-/// The defaults of proxies: the request timeout, and each circuit breaker.
-const TIMEOUT_MS: u64 = 15_000;
+/// The default of each circuit breaker.
 const BREAKER: u64 = 1024;
 
 /// A number, or a duration in milliseconds; `None` for no limit.
@@ -56,14 +56,22 @@ pub(super) fn timeout(case: &Case<'_>, target: &Target, share: &str) -> Step {
     let step = Step::failed("timeout", message, "Find out why the application is slow.");
     match request_timeout(case, target) {
         None if target.peer.is_empty() => {
-            let step = step.advising("Or set a longer timeout than the default of 15 s.");
+            let step = step.advising(match DefaultTimeout::of(case.view) {
+                DefaultTimeout::Headers => {
+                    "By default, a response has 15 s to begin. Or set a longer RequestTimeout, which also limits its body."
+                }
+                DefaultTimeout::Response => {
+                    "For downloads and event streams, set HTTP.AllowLongResponses in the mesh entry. Or set a longer \
+                     timeout than the default of 15 s."
+                }
+            });
             case.cured(
                 step,
                 Document::Entry(Kind::ServiceResolver, &target.service),
                 &crate::patch::Patch::set("/RequestTimeout", "60s"),
             )
         }
-        field => raised(case, step, field, TIMEOUT_MS),
+        field => raised(case, step, field, DefaultTimeout::MS),
     }
 }
 
@@ -71,7 +79,7 @@ pub(super) fn local_timeout(case: &Case<'_>, target: &Target, sidecar: &Instance
     let step = Step::failed("timeout", message, "Find out why the application is slow.");
     let fields = ["LocalRequestTimeoutMs", "LocalIdleTimeoutMs"]
         .map(|name| of_sidecar(case, target, sidecar, name).filter(|it| it.value != 0));
-    raised(case, step, lowest(fields.into_iter().chain([request_timeout(case, target)])), TIMEOUT_MS)
+    raised(case, step, lowest(fields.into_iter().chain([request_timeout(case, target)])), DefaultTimeout::MS)
 }
 
 pub(super) fn inbound_connections(case: &Case<'_>, target: &Target, sidecar: &Instance, share: &str) -> Step {

@@ -150,8 +150,12 @@ function routeTable(routes, to) {
       : Status
         ? `status ${Status} from the caller's proxy`
         : Legs?.map(leg);
-  const limits = ({ RequestTimeout, NumRetries }) =>
-    [RequestTimeout && `timeout ${RequestTimeout}`, NumRetries && count(NumRetries, 'retry', 'retries')]
+  const limits = ({ RequestTimeout, PerTryTimeout, NumRetries }) =>
+    [
+      RequestTimeout && RequestTimeout !== '0s' && `timeout ${RequestTimeout}`,
+      PerTryTimeout && `${PerTryTimeout} until the response begins`,
+      NumRetries && count(NumRetries, 'retry', 'retries'),
+    ]
       .filter(Boolean)
       .join(', ');
   return table(

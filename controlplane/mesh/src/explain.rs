@@ -33,14 +33,11 @@ use crate::mesh_gateways::{GatewayMode, origin};
 use crate::opaque::Opaque;
 use crate::ports::{Basis, Ports};
 use crate::request::Request;
-use crate::routing::{self, Forward, MILLION, Retries, Timeouts};
+use crate::routing::{self, DefaultTimeout, Forward, MILLION, Retries, Timeouts};
 use crate::{Mesh, effective, peers};
 pub use arrival::{Arrival, RoutedCall, arrival};
 use obstacles::Filters;
 pub use outage::Outage;
-
-/// The time limit of HTTP requests, in milliseconds, if neither route nor resolver sets one.
-const REQUEST_TIMEOUT_MS: u64 = 15_000;
 
 /// The calls to explain.
 #[derive(Clone, Copy, Debug)]
@@ -433,6 +430,7 @@ struct Explainer<'a> {
     to: &'a ServiceName,
     table: &'a Table,
     protocol: Protocol,
+    default_timeout: DefaultTimeout,
     /// The request as the routes see it.
     request: Option<Request>,
     /// What the caller's proxy does to the request before it routes.
@@ -503,6 +501,7 @@ impl<'a> Explainer<'a> {
             to,
             table,
             protocol: call.protocol,
+            default_timeout: DefaultTimeout::of(view),
             request,
             before_routes,
             counts,
@@ -597,7 +596,7 @@ impl<'a> Explainer<'a> {
         };
         Action::Forward {
             legs: forward.legs.iter().map(|leg| self.leg(route, forward, leg)).collect(),
-            timeouts: in_force(forward, self.protocol),
+            timeouts: in_force(forward, self.protocol, self.default_timeout),
             retries: forward.retries.clone(),
         }
     }
@@ -662,15 +661,13 @@ impl<'a> Explainer<'a> {
     }
 }
 
-/// The time limits of a route with the defaults of the protocol.
-fn in_force(forward: &Forward, protocol: Protocol) -> Timeouts {
-    let default_ms = match protocol {
-        Protocol::Tcp => return Timeouts::default(),
-        Protocol::Http | Protocol::Http2 => REQUEST_TIMEOUT_MS,
-        Protocol::Grpc => 0,
-    };
-    let Timeouts { request_ms, try_ms, idle_ms } = forward.timeouts;
-    Timeouts { request_ms: request_ms.or(Some(default_ms)), try_ms, idle_ms }
+/// The time limits of a route with the defaults.
+fn in_force(forward: &Forward, protocol: Protocol, default: DefaultTimeout) -> Timeouts {
+    if !protocol.is_http() {
+        return Timeouts::default();
+    }
+    let timeouts = default.for_route(forward, protocol);
+    Timeouts { request_ms: timeouts.request_ms.or(Some(DefaultTimeout::MS)), ..timeouts }
 }
 
 impl Explanation {

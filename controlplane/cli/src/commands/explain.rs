@@ -288,9 +288,13 @@ fn name(rule: &RuleRow) -> String {
 
 /// The time limits and retries of a route, unless they are the usual ones.
 fn limits(RouteRow { timeouts, retries, .. }: &RouteRow) -> Option<Line> {
+    let (request, per_try) = match (timeouts.request_timeout, timeouts.per_try_timeout) {
+        (Some(request), Some(per_try)) if request.is_zero() && per_try == USUAL_TIMEOUT => (None, None),
+        (request, per_try) => (request.filter(|time| *time != USUAL_TIMEOUT), per_try),
+    };
     let shown = [
-        (timeouts.request_timeout.filter(|time| *time != USUAL_TIMEOUT), ""),
-        (timeouts.per_try_timeout, " per try"),
+        (request, ""),
+        (per_try, " per try"),
         (retries.as_ref().and_then(|retries| retries.hedge_after), " until a second try"),
         (timeouts.idle_timeout, " without data"),
     ];

@@ -136,7 +136,7 @@ fn node(proxy: &Proxy) -> Value {
             "namespace": proxy.namespace(),
             "partition": weft_names::PARTITION,
             "node_name": proxy.node,
-            LISTENER_FORM: 4,
+            LISTENER_FORM: 5,
             weft_names::on_demand::METADATA: "",
         },
     })

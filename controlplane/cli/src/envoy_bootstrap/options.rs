@@ -142,7 +142,9 @@ impl Keys<'_> {
         let Some(text) = self.text(key)? else { return Ok(None) };
         let text = self.expand_variables(key, &text)?;
         let bind: SocketAddr = text.parse().map_err(|_| format!("{key}: expected IP:PORT, found {text:?}"))?;
-        Ok(Some(ExposedPage { page, bind }))
+        let is_on = |value: &Value| value == true || value == "true";
+        let takes_proxy_header = page.is_health_check() && self.config.get("proxy_protocol").is_some_and(is_on);
+        Ok(Some(ExposedPage { page, bind, takes_proxy_header }))
     }
 
     fn sink(&self, sink: &Sink) -> Result<Option<Value>, String> {

@@ -22,6 +22,12 @@ pub(super) struct AdminPage {
     admin_path: &'static str,
 }
 
+impl AdminPage {
+    pub(super) fn is_health_check(&self) -> bool {
+        self.path == "/ready"
+    }
+}
+
 /// All pages of Envoy's admin interface that static listeners can expose.
 pub(super) const ADMIN_PAGES: &[AdminPage] = &[
     AdminPage {
@@ -44,6 +50,8 @@ pub(super) const ADMIN_PAGES: &[AdminPage] = &[
 pub(super) struct ExposedPage {
     pub(super) page: &'static AdminPage,
     pub(super) bind: SocketAddr,
+    /// Whether a connection may begin with a header of the PROXY protocol, as that of a load balancer's check does.
+    pub(super) takes_proxy_header: bool,
 }
 
 /// The cluster through which the static listeners reach Envoy's admin interface.
@@ -58,18 +66,28 @@ pub(super) fn admin_cluster(admin: SocketAddr) -> Value {
 
 /// Builds the listener.
 pub(super) fn listener(exposed: &ExposedPage) -> Value {
-    json!({
+    let mut listener = json!({
         "name": exposed.page.listener,
         "address": endpoint::socket(exposed.bind),
         "filter_chains": [{ "filters": [{
             "name": "envoy.filters.network.http_connection_manager",
             "typed_config": manager(exposed.page),
         }] }],
-    })
+    });
+    if exposed.takes_proxy_header {
+        listener["listener_filters"] = json!([{
+            "name": "envoy.filters.listener.proxy_protocol",
+            "typed_config": {
+                "@type": "type.googleapis.com/envoy.extensions.filters.listener.proxy_protocol.v3.ProxyProtocol",
+                "allow_requests_without_proxy_protocol": true,
+            },
+        }]);
+    }
+    listener
 }
 
 fn manager(page: &AdminPage) -> Value {
-    json!({
+    let mut manager = json!({
         "@type": "type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager",
         "stat_prefix": page.listener,
         "codec_type": "HTTP1",
@@ -91,5 +109,10 @@ fn manager(page: &AdminPage) -> Value {
             "name": "envoy.filters.http.router",
             "typed_config": { "@type": "type.googleapis.com/envoy.extensions.filters.http.router.v3.Router" },
         }],
-    })
+    });
+    if page.is_health_check() {
+        // HAProxy checks with HTTP/1.0 by default.
+        manager["http_protocol_options"] = json!({ "accept_http_10": true, "default_host_for_http_10": "localhost" });
+    }
+    manager
 }

@@ -77,8 +77,8 @@ async fn a_long_idle_time_reaches_the_caller_of_a_tcp_service() {
 
 with_both_proxies!(gateways_work_behind_a_load_balancer);
 async fn gateways_work_behind_a_load_balancer(proxy: ProxyKind, sidecars: ProxyKind) {
-    let (scratch, backend, [of_api, of_ingress]) =
-        (Scratch::new(), Backend::of_heads().await, [free_port(), free_port()]);
+    let (scratch, backend) = (Scratch::new(), Backend::of_heads().await);
+    let [of_api, of_ingress, api_ready, ingress_ready] = std::array::from_fn(|_| free_port());
     let agent = Agent::dev(&scratch).await;
     let defaults = |config: Value| json!({ "Kind": "proxy-defaults", "Name": "global", "Config": config });
     let services = json!([{ "Name": "api" }]);
@@ -96,8 +96,9 @@ async fn gateways_work_behind_a_load_balancer(proxy: ProxyKind, sidecars: ProxyK
     }
     agent.register(&callee("api", "api", backend.port, free_port())).await;
     let mut proxies = vec![sidecars.sidecar_for(&scratch, &agent, "api").await];
-    for (kind, name) in [("api", "edge"), ("ingress", "front")] {
-        agent.register(&json!({ "Kind": format!("{kind}-gateway"), "Name": name, "Address": "127.0.0.1" })).await;
+    for (kind, name, port) in [("api", "edge", api_ready), ("ingress", "front", ingress_ready)] {
+        let kind_name = format!("{kind}-gateway");
+        agent.register(&json!({ "Kind": kind_name, "Name": name, "Address": "127.0.0.1", "Port": port })).await;
         proxies.push(proxy.registered_gateway(&scratch, &agent, kind, name).await);
     }
     expect(of_api, &of_size(9), " 431 ").await;
@@ -116,6 +117,14 @@ async fn gateways_work_behind_a_load_balancer(proxy: ProxyKind, sidecars: ProxyK
             expect(port, request, part).await;
         }
     }
+    // Version 1, version 2 with the command LOCAL, and no header.
+    for header in ["PROXY TCP4 192.0.2.7 127.0.0.1 5000 80\r\n", "\r\n\r\n\0\r\nQUIT\n \0\0\0", ""] {
+        for port in [api_ready, ingress_ready] {
+            expect(port, &format!("{header}{}", with_headers("").replacen('/', "/ready", 1)), " 200 ").await;
+        }
+    }
+    let unannounced = raw(of_api, with_headers("").as_bytes()).await;
+    assert!(!unannounced.is_ok_and(|response| response.contains("HTTP")));
 }
 
 with_both_proxies!(a_terminating_gateway_gets_only_the_calls_for_instances_without_a_sidecar);

@@ -1,7 +1,7 @@
 //! Calls to sidecars without TLS: to exposed paths, and during the migration to the mesh.
 
 use serde_json::json;
-use weft_testkit::{Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, free_port, until_ok};
+use weft_testkit::{Backend, Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, free_port, until_ok};
 
 /// Waits until a request without TLS has this result: the status, or `None` if the connection fails.
 async fn until_answered(port: u16, path: &str, wanted: Option<u16>) {
@@ -15,12 +15,18 @@ async fn until_answered(port: u16, path: &str, wanted: Option<u16>) {
 async fn a_path_is_exposed(own: OwnProxy) {
     let mesh = Plan::of(Protocol::Http).denying().with_own(own).start().await;
     let port = free_port();
-    let paths = json!([{ "Path": "/health", "ListenerPort": port }]);
+    let exporter = Backend::http("exporter").await;
+    let paths = json!([
+        { "Path": "/health", "ListenerPort": port },
+        { "Path": "/metrics", "ListenerPort": port, "LocalPathPort": exporter.port, "Protocol": "http2" },
+    ]);
     let defaults =
         json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http", "Expose": { "Paths": paths } });
     mesh.agent.write_config(&defaults).await;
     until_answered(port, "/health", Some(200)).await;
     assert_eq!(Http1::to(port).get("/health?verbose").await.unwrap().text(), "api-1 GET /health?verbose");
+    until_answered(port, "/metrics", Some(200)).await;
+    assert_eq!(Http1::to(port).get("/metrics").await.unwrap().text(), "exporter GET /metrics");
     for other in ["/", "/health/", "/healthy", "/admin"] {
         assert_eq!(Http1::to(port).get(other).await.unwrap().status, 404, "{other}");
     }

@@ -1,32 +1,71 @@
 //! HTTP paths of the application that anybody can call through the sidecar, without a certificate: for health checks
 //! and metrics.
 
-use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use weft_model::catalog::{ExposePath, Proxy, Service};
 use weft_model::config_entry::Protocol;
+use weft_model::discovery_chain::digest;
 use weft_state::StateView;
 
 use super::gateway::Gateway;
 use super::{ListenerForm, Part, Plan};
-use crate::Mesh;
 use crate::address::{Bind, Local};
+use crate::routing::DefaultTimeout;
+use crate::{Mesh, names};
 
-/// A listener for one path. It answers requests for other paths with status 404.
+/// A listener for some paths. It answers requests for other paths with status 404.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ExposedPort {
+    pub bind: Bind,
+    /// The listener depends only on this path, so that the others come and go without closing a connection.
+    pub first: ExposedPath,
+    pub others: Vec<ExposedPath>,
+    pub form: ListenerForm,
+    pub default_timeout: DefaultTimeout,
+    /// The addresses from which clients may connect, besides loopback; `None`: all.
+    pub sources: Option<BTreeSet<IpAddr>>,
+}
+
+/// A path that can be called.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ExposedPath {
-    pub bind: Bind,
-    /// The only path that can be called.
     pub path: String,
     /// The protocol of the application, `http` or `http2`.
     pub protocol: Protocol,
     /// The address of the application.
     pub local: Local,
-    pub form: ListenerForm,
-    /// The addresses from which clients may connect, besides loopback; `None`: all.
-    pub sources: Option<BTreeSet<IpAddr>>,
+}
+
+impl ExposedPort {
+    /// The name of the listener and of its route table.
+    #[must_use]
+    pub fn name(&self) -> String {
+        names::exposed_listener(&self.first.path, &self.bind)
+    }
+
+    /// Each path with the name of its cluster.
+    pub fn clusters(&self) -> impl Iterator<Item = (String, &ExposedPath)> {
+        let others = self.others.iter().map(|other| (format!("{}_{}", self.name(), digest(&other.path)), other));
+        std::iter::once((self.name(), &self.first)).chain(others)
+    }
+
+    /// Adds the path of another listener on the same address.
+    fn merge(&mut self, other: Self) -> Result<(), String> {
+        if other.sources != self.sources {
+            return Err(format!("the port of {} is open to other clients", self.first.path));
+        }
+        let known = std::iter::once(&self.first).chain(&self.others).find(|known| known.path == other.first.path);
+        match known.map(|known| *known == other.first) {
+            Some(true) => {}
+            Some(false) => return Err("an earlier item has the same Path and ListenerPort".to_owned()),
+            None => self.others.push(other.first),
+        }
+        Ok(())
+    }
 }
 
 /// Adds the listeners of the exposed paths to the plan of a proxy. `proxy` is the effective configuration.
@@ -51,35 +90,45 @@ pub(super) fn add(
     if proxy.expose.checks {
         paths.extend(of_checks(plan, mesh, view, sidecar));
     }
-    add_paths(plan, paths, proxy, ip, form);
+    add_paths(plan, view, paths, proxy, (ip, form));
 }
 
 /// Adds the listeners of the paths in a gateway's own registration, such as that of its metrics. Envoy has
 /// `envoy_prometheus_bind_addr` for that, and an upgrade must not open a port of a running gateway.
-pub(super) fn add_to_gateway(plan: &mut Plan, gateway: &Gateway<'_>) {
+pub(super) fn add_to_gateway(plan: &mut Plan, view: &StateView<'_>, gateway: &Gateway<'_>) {
     let Some(proxy) = gateway.service.proxy.as_deref().filter(|proxy| !proxy.expose.paths.is_empty()) else { return };
     if gateway.form != ListenerForm::OwnProxy {
         plan.notice(&gateway.about, "Expose.Paths has no effect if Envoy runs the gateway");
     } else if let Some(address) = gateway.addresses.first() {
         let paths = proxy.expose.paths.iter().map(|path| (path.clone(), None)).collect();
-        add_paths(plan, paths, proxy, address.ip, gateway.form);
+        add_paths(plan, view, paths, proxy, (address.ip, gateway.form));
     }
 }
 
 fn add_paths(
     plan: &mut Plan,
+    view: &StateView<'_>,
     paths: Vec<(ExposePath, Option<BTreeSet<IpAddr>>)>,
     proxy: &Proxy,
-    ip: IpAddr,
-    form: ListenerForm,
+    (ip, form): (IpAddr, ListenerForm),
 ) {
+    let mut ports = BTreeMap::<u16, ExposedPort>::new();
     for (path, sources) in paths {
-        let about = format!("exposed path {}", path.path);
-        match exposed(&path, proxy, ip, form).and_then(|exposed| plan.check_bind(&exposed.bind).map(|()| exposed)) {
-            Ok(exposed) => drop(plan.parts.insert(Part::Exposed(Arc::new(ExposedPath { sources, ..exposed })))),
-            Err(reason) => plan.notice(about, format!("{reason}; the path is not exposed")),
+        let added = exposed(&path, proxy).and_then(|first| {
+            let (bind, default_timeout) = (Bind::Tcp { ip, port: path.listener_port }, DefaultTimeout::of(view));
+            plan.check_bind(&bind)?;
+            let port = ExposedPort { bind, first, others: Vec::new(), form, default_timeout, sources };
+            match ports.entry(path.listener_port) {
+                Entry::Occupied(mut known) => known.get_mut().merge(port)?,
+                Entry::Vacant(free) => _ = free.insert(port),
+            }
+            Ok(())
+        });
+        if let Err(reason) = added {
+            plan.notice(format!("exposed path {}", path.path), format!("{reason}; the path is not exposed"));
         }
     }
+    plan.parts.extend(ports.into_values().map(|port| Part::Exposed(Arc::new(port))));
 }
 
 /// The paths of the application's checks, which only the machine of the agent may call.
@@ -102,7 +151,7 @@ fn of_checks(
     paths
 }
 
-fn exposed(path: &ExposePath, proxy: &Proxy, ip: IpAddr, form: ListenerForm) -> Result<ExposedPath, String> {
+fn exposed(path: &ExposePath, proxy: &Proxy) -> Result<ExposedPath, String> {
     if path.listener_port == 0 {
         return Err("ListenerPort is not set".into());
     }
@@ -115,11 +164,8 @@ fn exposed(path: &ExposePath, proxy: &Proxy, ip: IpAddr, form: ListenerForm) -> 
     }
     let host = if proxy.local_service_address.is_empty() { "127.0.0.1" } else { &proxy.local_service_address };
     Ok(ExposedPath {
-        bind: Bind::Tcp { ip, port: path.listener_port },
         path: path.path.clone(),
         protocol: if path.protocol == "http2" { Protocol::Http2 } else { Protocol::Http },
         local: Local::Tcp { host: host.to_owned(), port },
-        form,
-        sources: None,
     })
 }

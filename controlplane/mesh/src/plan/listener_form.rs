@@ -19,6 +19,9 @@ pub enum ListenerForm {
     /// stay the same when the default access log or the header with the caller's identity is turned on or off, and
     /// those of ingress and API gateways count failed gRPC calls. Envoys that version 0.2.0 has started ask for them as form 4.
     Tolerant,
+    /// Tolerant listeners that also complete the handshakes of WebSockets, and accept a header of the PROXY protocol on the
+    /// port of a gateway that answers `/ready`.
+    Handshaking,
     /// The listeners of weft's own proxy: as needed, and reporting.
     OwnProxy,
     /// The listeners of a gRPC program that takes the place of a sidecar.
@@ -26,6 +29,9 @@ pub enum ListenerForm {
 }
 
 impl ListenerForm {
+    /// The form of the Envoys that this version starts.
+    pub const LATEST: Self = Self::Handshaking;
+
     /// The form with this number, by which the bootstrap configuration of a proxy asks for it. A number that this version
     /// does not know stands for the latest form.
     #[must_use]
@@ -34,14 +40,26 @@ impl ListenerForm {
             0 => Self::AsNeeded,
             1 => Self::Uniform,
             2 => Self::Reporting,
-            _ => Self::Tolerant,
+            3 | 4 => Self::Tolerant,
+            _ => Self::LATEST,
         }
     }
 
     /// Whether listeners have all properties of [`Self::Tolerant`].
     #[must_use]
     pub const fn is_tolerant(self) -> bool {
-        matches!(self, Self::Tolerant)
+        matches!(self, Self::Tolerant | Self::Handshaking)
+    }
+
+    /// Whether listeners have a filter for the handshakes of WebSockets. weft's own proxy needs none.
+    #[must_use]
+    pub const fn has_websocket_filter(self) -> bool {
+        matches!(self, Self::Handshaking)
+    }
+
+    /// Whether a listener can accept connections both with and without a header of the PROXY protocol.
+    pub(super) const fn has_optional_proxy_header(self) -> bool {
+        matches!(self, Self::Handshaking | Self::OwnProxy)
     }
 
     /// Whether listeners have the same filters and options for all HTTP protocols and settings.

@@ -53,7 +53,7 @@ pub use authorizer::{AuthorizationService, Authorizer, CheckHeaders, LocalAuthor
 pub use cluster::{AggregateCluster, Cluster, ClusterId, ConnectionPool, Limits, OutlierDetection, RetryBudget};
 pub use denied::{called_service, denying_rule};
 pub use destinations::CalledHosts;
-pub use exposed::ExposedPath;
+pub use exposed::{ExposedPath, ExposedPort};
 pub use extensions::{Extension, ExtensionFilterRef, ExtensionKind, ExtensionSettings, HeaderProcessor, PatchedPart};
 pub use filters::ConnectionFilter;
 pub use gateway::*;
@@ -125,7 +125,7 @@ pub enum Part {
     /// The cluster of the application behind the sidecar.
     LocalApp(Arc<LocalApp>),
     /// The listener of a path that anybody can call.
-    Exposed(Arc<ExposedPath>),
+    Exposed(Arc<ExposedPort>),
     /// The rate limits of the public listener.
     RateLimits(Arc<RateLimits>),
     /// The rate limit that all instances of the service share.
@@ -259,7 +259,7 @@ impl Part {
             let port = if inbound.port.is_empty() { String::new() } else { format!(" of port {}", inbound.port) };
             Some((&inbound.bind, format!("the public listener{port}")))
         } else if let Self::Exposed(exposed) = part {
-            Some((&exposed.bind, format!("the exposed path {}", exposed.path)))
+            Some((&exposed.bind, format!("the exposed path {}", exposed.first.path)))
         } else if let Self::ServerNames(listener) = part {
             Some((&listener.bind, "the listener of upstreams with server names".to_owned()))
         } else if let Self::Transparent(listener) = part {

@@ -22,7 +22,7 @@ use crate::defaults::Defaults;
 use crate::no_effect::EXACT;
 use crate::opaque::Opaque;
 use crate::restrictions::limits;
-use crate::routing::Routing;
+use crate::routing::{DefaultTimeout, Routing};
 use crate::{Mesh, Notice, effective, names, queries};
 
 /// Envoy's default for the share of the endpoints that outlier detection may eject.
@@ -67,6 +67,7 @@ pub struct RouteTable {
     pub protocol: Protocol,
     /// Whether the table is for weft's own proxy.
     pub is_for_own_proxy: bool,
+    pub default_timeout: DefaultTimeout,
     pub routing: Arc<Routing>,
     /// The customization of all clusters of the upstream; see [`ClusterId`].
     pub customization: String,
@@ -232,7 +233,14 @@ pub(super) fn prepare_chain(
     policy.remote = remote_targets::targets(mesh, view, &plan.registration, upstream, &routing);
     let (customization, mut parts) = policy.clusters(&name, &routing, plan, view);
     let is_for_own_proxy = listeners.form == ListenerForm::OwnProxy;
-    let table = RouteTable { name: name.clone(), protocol: policy.protocol, is_for_own_proxy, routing, customization };
+    let table = RouteTable {
+        name: name.clone(),
+        protocol: policy.protocol,
+        is_for_own_proxy,
+        default_timeout: DefaultTimeout::of(view),
+        routing,
+        customization,
+    };
     let cluster = (!policy.protocol.is_http()).then(|| table.routing.targets.keys().next()).flatten();
     let has_backends = cluster.is_some() && table.routing.targets.keys().any(|target| target.selection.is_some());
     let split = table.routing.connection_legs().iter().filter(|_| has_backends);

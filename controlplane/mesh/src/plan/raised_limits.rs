@@ -43,7 +43,7 @@ impl RaisedLimits {
     /// The limits that listeners of this form get. weft's own proxy keeps idle connections anyway.
     pub(super) fn in_form(self, form: ListenerForm) -> Self {
         match form {
-            ListenerForm::Tolerant => self,
+            ListenerForm::Tolerant | ListenerForm::Handshaking => self,
             ListenerForm::OwnProxy => Self { tcp_idle_ms: None, ..self },
             ListenerForm::AsNeeded | ListenerForm::Uniform | ListenerForm::Reporting | ListenerForm::Proxyless => {
                 Self::default()

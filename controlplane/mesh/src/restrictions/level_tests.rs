@@ -69,6 +69,7 @@ const LEVELS: &[(&str, &str, u32, &str)] = &[
     ("canary", "MaxLatency", 11, "{}"),
     ("canary", "MaxLatencyRatio", 11, "{}"),
     ("mesh", "ConsulDefaults", 11, r#"{"ConsulDefaults": true}"#),
+    ("mesh", "HTTP.AllowLongResponses", 12, r#"{"HTTP": {"AllowLongResponses": false}}"#),
     ("http-route", "a rule without matches", 11, r#"{"Rules": [{}]}"#),
 ];
 

@@ -86,12 +86,12 @@ pub struct HeaderEdits {
     pub remove: Vec<String>,
 }
 
-/// The time limits of a request in milliseconds; `None`: the default of the protocol.
+/// The time limits of a request in milliseconds; `None`: the [default](super::DefaultTimeout).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timeouts {
     /// From the end of the request to the end of the response, with all retries. 0: no limit.
     pub request_ms: Option<u64>,
-    /// The limit of each try.
+    /// The limit of each try, until its response begins.
     pub try_ms: Option<u64>,
     /// How long no bytes may move. 0: no limit.
     pub idle_ms: Option<u64>,

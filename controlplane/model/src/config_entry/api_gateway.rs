@@ -131,7 +131,11 @@ impl Entry for ApiGateway {
                     && earlier.hostname == listener.hostname
                     && earlier.tls.client_ca_certificates == listener.tls.client_ca_certificates;
                 if earlier.connections() == listener.connections() && !alike {
-                    faults.say(format!("listeners {:?} and {:?} cannot be merged", earlier.name, listener.name));
+                    faults.say(format!(
+                        "listeners {:?} and {:?} cannot be merged: with another Protocol, Hostname or \
+                         TLS.ClientCACertificates on the same port, each needs its own TLS.ServerName",
+                        earlier.name, listener.name
+                    ));
                 }
             }
         }

@@ -6,6 +6,7 @@ use super::Entry;
 use super::shared::{not_one_of, validate_tls_versions};
 use crate::catalog::Meta;
 use crate::faults::Faults;
+use crate::feature::LONG_RESPONSES;
 
 /// The only valid name of a `mesh` entry.
 pub const MESH_NAME: &str = "mesh";
@@ -68,6 +69,10 @@ pub struct TlsDirection {
 #[serde(rename_all = "PascalCase", default)]
 pub struct HttpConfig {
     pub sanitize_x_forwarded_client_cert: bool,
+    /// Whether the default timeout of a route ends when the response begins. `None`: it does in new installations. Not
+    /// part of Consul.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub allow_long_responses: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub incoming: Option<HttpIncoming>,
 }
@@ -110,6 +115,10 @@ const ESCAPED_SLASHES: [&str; 6] = [
 const UNDERSCORES: [&str; 4] = ["", "ALLOW", "REJECT_REQUEST", "DROP_HEADER"];
 
 impl Entry for Mesh {
+    fn level(&self) -> u32 {
+        self.allows_long_responses().map_or(0, |_| LONG_RESPONSES)
+    }
+
     fn has_consul_forms(&self) -> bool {
         self.consul_defaults
     }
@@ -129,6 +138,12 @@ impl Entry for Mesh {
 }
 
 impl Mesh {
+    /// The value of `HTTP.AllowLongResponses`.
+    #[must_use]
+    pub fn allows_long_responses(&self) -> Option<bool> {
+        self.http.as_ref()?.allow_long_responses
+    }
+
     /// How proxies normalize HTTP requests. `None` if the `mesh` entry does not set it.
     #[must_use]
     pub fn request_normalization(&self) -> Option<&RequestNormalization> {

@@ -144,7 +144,7 @@ pub(crate) fn concerns_absent(
         return true;
     }
     let compiler = ProxyCompiler::new(Arc::clone(resources), proxy.id.clone());
-    let mut compiler = compiler.with_listeners(ListenerForm::Tolerant);
+    let mut compiler = compiler.with_listeners(ListenerForm::LATEST);
     let _ = compiler.update(state, &BTreeSet::new());
     last.insert(compiler).topics().iter().any(touches)
 }

@@ -157,7 +157,7 @@ impl<'a> Comparison<'a> {
     fn effect(&self, proxy: &ProxyId) -> Effect {
         let [old, new] = self.0.each_ref().map(|(state, shared)| {
             let mut compiler =
-                ProxyCompiler::new(Arc::clone(shared), proxy.clone()).with_listeners(ListenerForm::Tolerant);
+                ProxyCompiler::new(Arc::clone(shared), proxy.clone()).with_listeners(ListenerForm::LATEST);
             let _ = compiler.update(state, &BTreeSet::new());
             compiler
         });

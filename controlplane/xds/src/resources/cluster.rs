@@ -57,7 +57,7 @@ pub(super) fn local_app(app: &LocalApp) -> Resource {
     Resource::of(&local(&names::local_app(&app.port), app))
 }
 
-/// The cluster for the application behind an exposed path, with the name of the path's listener.
+/// The cluster for the application behind an exposed path.
 pub(super) fn exposed(name: &str, exposed: &ExposedPath) -> Resource {
     let (local, protocol) = (exposed.local.clone(), exposed.protocol);
     Resource::of(&self::local(

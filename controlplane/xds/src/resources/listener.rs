@@ -2,7 +2,7 @@
 
 use weft_mesh::address::Bind;
 use weft_mesh::names;
-use weft_mesh::plan::{ExposedPath, Inbound, Outbound, ServerNameListener};
+use weft_mesh::plan::{ExposedPort, Inbound, Outbound, ServerNameListener};
 use weft_mesh::settings::Settings;
 use weft_proto::any;
 use weft_proto::envoy::accesslog::AccessLog;
@@ -112,7 +112,7 @@ pub(super) fn outbound(outbound: &Outbound, trust_domain: &str, settings: &Setti
 }
 
 /// The listener of a path that clients without a certificate can call.
-pub(super) fn exposed(name: &str, exposed: &ExposedPath, settings: &Settings) -> Resource {
+pub(super) fn exposed(name: &str, exposed: &ExposedPort, settings: &Settings) -> Resource {
     let mut listener = Listener {
         traffic_direction: TrafficDirection::Inbound.into(),
         ..listener(name, &exposed.bind, false, filter::exposed(name, exposed, settings), None)

@@ -38,13 +38,9 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
         }
         Part::LocalApp(app) => Built::of([cluster::local_app(app)]),
         Part::Exposed(exposed) => {
-            let name = names::exposed_listener(&exposed.path, &exposed.bind);
-            let settings = mesh.listener_settings(view, exposed.form);
-            Built::of([
-                cluster::exposed(&name, exposed),
-                listener::exposed(&name, exposed, &settings),
-                route::exposed(&name, exposed),
-            ])
+            let (name, settings) = (exposed.name(), mesh.listener_settings(view, exposed.form));
+            let clusters = exposed.clusters().map(|(name, path)| cluster::exposed(&name, path));
+            Built::of(clusters.chain([listener::exposed(&name, exposed, &settings), route::exposed(&name, exposed)]))
         }
         Part::RateLimits(limits) => {
             Built::of([local_ratelimit::settings(local_ratelimit::NAME, limits, &mesh.scope().datacenter, domain)])

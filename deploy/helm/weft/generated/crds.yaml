@@ -1495,6 +1495,8 @@ spec:
                 properties:
                   sanitizeXForwardedClientCert:
                     type: boolean
+                  allowLongResponses:
+                    type: boolean
                   incoming:
                     type: object
                     properties:

@@ -4,12 +4,15 @@
 use std::collections::BTreeSet;
 
 use serde_json::Map;
-use weft_model::config_entry::{ApiGatewayListener, HttpRoute, HttpRouteMatch, HttpRouteRule, Kind, Protocol};
+use weft_model::config_entry::{
+    ApiGatewayListener, HttpRoute, HttpRouteMatch, HttpRouteRule, Kind, Protocol, Route, ServiceRouter,
+};
 
 use super::edge::Edge;
 use super::{RouteGroup, SharedHost, TokenRequirement, VirtualHost};
 use crate::Notice;
 use crate::defaults::Defaults;
+use crate::gateway::hosts;
 use crate::routing::http_route;
 
 /// The providers that routes name; see [`EdgeTokens::choices`](super::EdgeTokens::choices).
@@ -53,11 +56,20 @@ pub(super) fn plan<'r>(
 /// The routes of the `service-router` of a rule's only service. `None` if the rule has no such service.
 fn router_group(edge: &mut Edge<'_>, listener: &ApiGatewayListener, rule: &HttpRouteRule) -> Option<RouteGroup> {
     let [service] = &rule.services[..] else { return None };
-    edge.view.config_entry(Kind::ServiceRouter, &service.name)?;
+    let router = edge.view.document::<ServiceRouter>(&service.name)?;
+    let hosts = router.routes.iter().flat_map(named_hosts).collect();
     let mut group = edge.upstream(&service.name.as_str().into(), true, Map::new()).ok()?.routes();
     // The last route matches all requests, which would not reach the next rule.
     group.routes.pop();
-    Some(RouteGroup { tokens: TokenRequirement::of_rule(listener, rule), ..group })
+    Some(RouteGroup { tokens: TokenRequirement::of_rule(listener, rule), hosts, ..group })
+}
+
+/// The hosts that the route of a `service-router` matches.
+fn named_hosts(route: &Route) -> Vec<String> {
+    match route.criteria.as_ref().and_then(|criteria| criteria.http.as_ref()).filter(|http| !http.hosts.is_empty()) {
+        Some(http) => http.hosts.iter().filter_map(|host| hosts::parse(host).ok()).collect(),
+        None => vec![hosts::ANY.to_owned()],
+    }
 }
 
 /// The routes for one match of the rule at `position` in an `http-route`.
@@ -91,5 +103,6 @@ fn group(
         routes,
         clusters: upstreams.iter().flat_map(|(_, upstream)| upstream.routes().clusters).collect(),
         tokens: TokenRequirement::of_rule(listener, rule),
+        hosts: [hosts::ANY.to_owned()].into(),
     }
 }

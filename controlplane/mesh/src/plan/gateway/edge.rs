@@ -12,9 +12,10 @@ use weft_model::discovery_chain::Target;
 use weft_state::StateView;
 
 use super::addresses::distinct;
+use super::misdirected::{self, Tables};
 use super::{
     EdgeChain, EdgeHttp, EdgeListener, EdgeRoutes, EdgeTls, EdgeTraffic, Gateway, GatewayAddress, GatewayPart,
-    LeafRequest, RouteGroup, SecretRef, SharedHost, TlsBackendCluster, VirtualHost,
+    LeafRequest, ProxyHeader, RouteGroup, SecretRef, SharedHost, TlsBackendCluster, VirtualHost,
 };
 use crate::address::Bind;
 use crate::defaults::Defaults;
@@ -25,7 +26,7 @@ use crate::plan::{
     Cluster, ExtensionKind, ListenerForm, Listeners, Outbound, Part, Plan, RaisedLimits, RouteTable, outbound,
     telemetry,
 };
-use crate::routing::{Action, Criteria, PathCriterion, Respond, Route};
+use crate::routing::{Action, Criteria, DefaultTimeout, PathCriterion, Respond, Route};
 use crate::settings::TlsRules;
 use crate::{Mesh, Notice, effective};
 
@@ -41,8 +42,10 @@ pub(super) struct Edge<'a> {
     upstreams: BTreeMap<ServiceName, (Settings, Result<Upstream, String>)>,
     /// The hosts of the certificate from the mesh's CA; `None` if no listener uses it.
     certified: Option<BTreeSet<String>>,
+    /// The route tables, which become parts of the plan once all listeners are known.
+    tables: Tables,
     trusted_hops: u32,
-    has_proxy_protocol: bool,
+    proxy_header: ProxyHeader,
 }
 
 /// Keys of an upstream's `Config` map.
@@ -63,6 +66,7 @@ impl<'a> Edge<'a> {
             .small("xff_num_trusted_hops", &mut plan.notices)
             .unwrap_or_else(|| Defaults::of(view).are_consuls().into());
         let has_proxy_protocol = config.flag("proxy_protocol", &mut plan.notices).unwrap_or_default();
+        let proxy_header = if has_proxy_protocol { ProxyHeader::Required } else { ProxyHeader::Absent };
         let tracing = telemetry::add_tracing(plan, &config);
         let extensions = Extensions { outbound: gateway.filters.clone(), ..Extensions::default() };
         let listeners =
@@ -76,8 +80,9 @@ impl<'a> Edge<'a> {
             tls_backends: &[],
             upstreams: BTreeMap::new(),
             certified: None,
+            tables: Tables::new(),
             trusted_hops,
-            has_proxy_protocol,
+            proxy_header,
         }
     }
 
@@ -178,7 +183,8 @@ impl<'a> Edge<'a> {
     pub(super) fn complete(&self, host: VirtualHost) -> VirtualHost {
         let mut filters = self.listeners.extensions.outbound.http.iter();
         let has_shared_limit = filters.any(|filter| filter.kind == ExtensionKind::SharedLimit);
-        VirtualHost { has_shared_limit, is_for_own_proxy: self.listeners.form == ListenerForm::OwnProxy, ..host }
+        let is_for_own_proxy = self.listeners.form == ListenerForm::OwnProxy;
+        VirtualHost { has_shared_limit, is_for_own_proxy, default_timeout: DefaultTimeout::of(self.view), ..host }
     }
 
     /// Whether the service of one of these targets needs the case of header names.
@@ -202,12 +208,13 @@ impl<'a> Edge<'a> {
             logs: filters.logs.clone(),
             tracing: self.listeners.tracing.clone(),
         };
-        self.plan.add_gateway_part(GatewayPart::Routes(routes));
+        self.tables.insert(routes.name, routes.hosts);
         EdgeTraffic::Http(http)
     }
 
     /// Adds a listener on this port of each of the gateway's addresses. Their names begin with `prefix`.
     pub(super) fn listen(&mut self, prefix: &str, port: u16, chains: &[EdgeChain]) {
+        misdirected::add(chains, &mut self.tables);
         let addresses = self.gateway.addresses.iter().map(|address| GatewayAddress { port, ..address.clone() });
         for address in distinct(addresses.collect()) {
             self.add_listener(prefix, Bind::Tcp { ip: address.ip, port }, chains);
@@ -220,7 +227,7 @@ impl<'a> Edge<'a> {
             bind,
             chains: chains.to_vec(),
             form: self.listeners.form,
-            has_proxy_protocol: self.has_proxy_protocol,
+            proxy_header: self.proxy_header,
         };
         self.plan.add_gateway_part(GatewayPart::Listener(listener));
     }
@@ -235,8 +242,10 @@ impl<'a> Edge<'a> {
     /// of the config entry, a listener there answers `/ready`.
     pub(super) fn finish(mut self, ports: &BTreeSet<u16>) {
         self.plan.leaves.extend(self.certified.take().map(LeafRequest::Hosts));
-        // The health check calls no service, and passes no load balancer.
-        self.has_proxy_protocol = false;
+        // The health checks of a load balancer have its header, and those of agents and kubelets have none.
+        let is_optional = self.proxy_header == ProxyHeader::Required && self.listeners.form.has_optional_proxy_header();
+        self.proxy_header = if is_optional { ProxyHeader::Optional } else { ProxyHeader::Absent };
+        // A health check calls no service.
         self.listeners.extensions = Extensions::default();
         let of_bootstrap = Opaque::new("", [&self.gateway.config]).text("envoy_ready_bind_addr", &mut Vec::new());
         let of_bootstrap = of_bootstrap.and_then(|text| text.parse::<SocketAddr>().ok()).map(|address| address.port());
@@ -248,6 +257,9 @@ impl<'a> Edge<'a> {
             let chain = EdgeChain { server_names: Vec::new(), tls: None, traffic };
             self.add_listener("ready", bind, &[chain]);
         }
+        for (name, hosts) in self.tables {
+            self.plan.add_gateway_part(GatewayPart::Routes(EdgeRoutes { name, hosts }));
+        }
     }
 }
 
@@ -257,6 +269,7 @@ impl Upstream {
         let mut group = RouteGroup::without_clusters(Vec::new());
         if let Some(table) = &self.table {
             group.protocol = table.protocol;
+            group.hosts.insert(hosts::ANY.to_owned());
             group.routes.clone_from(&table.routing.routes);
             group.clusters =
                 table.routing.targets.keys().map(|target| (target.clone(), table.cluster(target))).collect();

@@ -12,6 +12,7 @@ mod edge;
 mod http_routes;
 mod ingress;
 mod mesh;
+mod misdirected;
 mod parts;
 mod terminating;
 mod token_requirement;
@@ -86,7 +87,7 @@ pub(super) fn add(
         ServiceKind::TerminatingGateway => terminating::add(plan, mesh, view, &gateway, withheld),
         ServiceKind::ApiGateway => api::add(plan, mesh, view, &gateway),
     }
-    super::exposed::add_to_gateway(plan, &gateway);
+    super::exposed::add_to_gateway(plan, view, &gateway);
 }
 
 impl Gateway<'_> {

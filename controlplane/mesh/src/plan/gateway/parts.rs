@@ -15,7 +15,7 @@ use crate::authz::Expr;
 use crate::plan::{
     Cluster, ClusterId, ConnectionFilter, ExtensionFilterRef, Inbound, ListenerForm, OtlpLog, Outbound, Tokens, Tracing,
 };
-use crate::routing::{Balance, HeaderEdits, Route};
+use crate::routing::{Balance, DefaultTimeout, HeaderEdits, Route};
 use crate::settings::TlsRules;
 
 /// A part of the configuration of an ingress, API or terminating gateway.
@@ -69,8 +69,15 @@ pub struct EdgeListener {
     pub bind: Bind,
     pub chains: Vec<EdgeChain>,
     pub form: ListenerForm,
-    /// Whether each connection has to begin with a header of the PROXY protocol.
-    pub has_proxy_protocol: bool,
+    pub proxy_header: ProxyHeader,
+}
+
+/// Whether connections begin with a header of the PROXY protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum ProxyHeader {
+    Absent,
+    Optional,
+    Required,
 }
 
 /// A filter chain of a listener for clients outside the mesh.
@@ -153,6 +160,7 @@ pub struct VirtualHost {
     /// Whether requests count for a limit that all instances of the gateway share.
     pub has_shared_limit: bool,
     pub is_for_own_proxy: bool,
+    pub default_timeout: DefaultTimeout,
     /// The routes in matching order.
     pub groups: Vec<RouteGroup>,
 }
@@ -165,6 +173,9 @@ pub struct RouteGroup {
     pub clusters: BTreeMap<Target, ClusterId>,
     /// The requirements that a request has to meet, all of them.
     pub tokens: Vec<TokenRequirement>,
+    /// The hosts that the routes are meant for, within the domains of their virtual host: `*`, unless they match hosts
+    /// themselves. Empty for the gateway's own answers.
+    pub(super) hosts: BTreeSet<String>,
 }
 
 /// The providers whose JWTs an API gateway verifies.
@@ -293,7 +304,7 @@ impl VirtualHost {
 impl RouteGroup {
     /// Routes that call no service.
     pub(super) fn without_clusters(routes: Vec<Route>) -> Self {
-        Self { protocol: Protocol::Http, routes, clusters: BTreeMap::new(), tokens: Vec::new() }
+        Self { protocol: Protocol::Http, routes, clusters: BTreeMap::new(), tokens: Vec::new(), hosts: BTreeSet::new() }
     }
 
     /// The providers whose JWTs the routes verify.

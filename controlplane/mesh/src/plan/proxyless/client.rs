@@ -55,7 +55,14 @@ pub(super) fn plan(
     // The names of the next upstream's clusters depend on these.
     plan.parts.extend(of_sidecar);
     let routing = Arc::new(routing);
-    let table = RouteTable { name, protocol: Protocol::Grpc, is_for_own_proxy: false, routing, customization };
+    let table = RouteTable {
+        name,
+        protocol: Protocol::Grpc,
+        is_for_own_proxy: false,
+        default_timeout: Default::default(),
+        routing,
+        customization,
+    };
     parts.push(ProxylessPart::Target(Arc::new(table)).into());
     parts
 }

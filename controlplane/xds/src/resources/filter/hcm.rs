@@ -1,7 +1,7 @@
 //! The HTTP connection manager of public listeners and of upstreams.
 
 use weft_mesh::authz::Authorization;
-use weft_mesh::plan::{EdgeHttp, ExposedPath, ExtensionKind, Inbound, ListenerForm, Outbound};
+use weft_mesh::plan::{EdgeHttp, ExposedPort, ExtensionKind, Inbound, ListenerForm, Outbound};
 use weft_mesh::settings::{EscapedSlashes, HttpRules, Settings, Underscores};
 use weft_model::config_entry::Protocol;
 use weft_proto::envoy::accesslog::AccessLog;
@@ -85,7 +85,7 @@ pub(super) fn outbound(spec: &Outbound, settings: &Settings) -> Any {
 
 /// The HTTP connection manager of the listener for an exposed path. Callers are strangers, so the headers with which they
 /// could control the proxy are removed.
-pub(super) fn exposed(name: &str, spec: &ExposedPath, settings: &Settings) -> Any {
+pub(super) fn exposed(name: &str, spec: &ExposedPort, settings: &Settings) -> Any {
     any(&HttpConnectionManager {
         stat_prefix: "exposed_path".to_owned(),
         early_header_mutation_extensions: vec![drop_headers(None)],
@@ -149,7 +149,7 @@ fn http1_options(listener: &Listener<'_>) -> Option<Http1ProtocolOptions> {
     let options = listener.keeps_header_case().then(|| http1_protocol_options(true));
     let (Listener::Inbound(Inbound { form, .. })
     | Listener::Outbound(Outbound { form, .. })
-    | Listener::Exposed(ExposedPath { form, .. })
+    | Listener::Exposed(ExposedPort { form, .. })
     | Listener::Edge(EdgeHttp { form, .. })) = listener;
     if form.is_tolerant() { Some(tolerant(options.unwrap_or_default())) } else { options }
 }

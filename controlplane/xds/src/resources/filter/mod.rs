@@ -17,11 +17,12 @@ pub(super) mod rbac;
 pub(super) mod router;
 pub(super) mod rule;
 mod tcp_proxy;
+mod websocket;
 
 use std::sync::Arc;
 
 use weft_mesh::authz::Authorization;
-use weft_mesh::plan::{EdgeHttp, ExposedPath, ExtensionFilterRef, Inbound, Outbound};
+use weft_mesh::plan::{EdgeHttp, ExposedPort, ExtensionFilterRef, Inbound, Outbound};
 use weft_mesh::settings::Settings;
 use weft_model::config_entry::Protocol;
 use weft_proto::Any;
@@ -37,7 +38,7 @@ use crate::set::Resource;
 enum Listener<'a> {
     Inbound(&'a Inbound),
     Outbound(&'a Outbound),
-    Exposed(&'a ExposedPath),
+    Exposed(&'a ExposedPort),
     /// A listener of an ingress or API gateway.
     Edge(&'a EdgeHttp),
 }
@@ -48,7 +49,7 @@ impl Listener<'_> {
         match self {
             Self::Inbound(spec) => spec.form.protocol(spec.protocol),
             Self::Outbound(spec) => spec.form.protocol(spec.protocol),
-            Self::Exposed(spec) => spec.protocol,
+            Self::Exposed(spec) => spec.first.protocol,
             // Without the bridge for gRPC, whose metrics would grow with each method name that a client invents.
             Self::Edge(_) => Protocol::Http2,
         }
@@ -106,7 +107,8 @@ pub(super) fn protects(filter: &HttpFilter) -> bool {
 }
 
 /// The HTTP filters after the extensions of the user, in order. The router must be the last filter.
-const AFTER_EXTENSIONS: [(&str, Configure); 4] = [
+const AFTER_EXTENSIONS: [(&str, Configure); 5] = [
+    (websocket::NAME, websocket::config),
     (fault::NAME, fault::config),
     (grpc_http1_bridge::NAME, grpc_http1_bridge::config),
     (grpc_stats::NAME, grpc_stats::config),
@@ -167,7 +169,7 @@ pub(super) fn split(legs: &[(Arc<Outbound>, u32)], trust_domain: &str, settings:
 }
 
 /// The network filters of the listener for an exposed path. Its route configuration has the same name.
-pub(super) fn exposed(name: &str, spec: &ExposedPath, settings: &Settings) -> Vec<Filter> {
+pub(super) fn exposed(name: &str, spec: &ExposedPort, settings: &Settings) -> Vec<Filter> {
     vec![network(hcm::NAME, hcm::exposed(name, spec, settings))]
 }
 

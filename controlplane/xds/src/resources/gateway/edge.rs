@@ -1,9 +1,10 @@
 //! Builds the listeners of ingress and API gateways.
 
-use weft_mesh::plan::{EdgeChain, EdgeListener, EdgeTraffic};
+use weft_mesh::plan::{EdgeChain, EdgeListener, EdgeTraffic, ListenerForm, ProxyHeader};
 use weft_mesh::settings::Settings;
+use weft_names::OPTIONAL_PROXY_HEADER;
 use weft_proto::any;
-use weft_proto::envoy::core::TrafficDirection;
+use weft_proto::envoy::core::{Metadata, TrafficDirection};
 use weft_proto::envoy::filter::listener::proxy_protocol::ProxyProtocol;
 use weft_proto::envoy::listener::{Filter, FilterChain, FilterChainMatch, Listener, ListenerFilter, listener_filter};
 
@@ -29,7 +30,7 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
             EdgeTraffic::Http(_) => false,
         };
         // weft's own proxy closes no connection when its listener changes.
-        if has_weights && spec.form != weft_mesh::plan::ListenerForm::OwnProxy {
+        if has_weights && spec.form != ListenerForm::OwnProxy {
             resources.extend(filter::separate(built, format!("{}/{}", spec.name, chain.server_names.join(","))));
         }
     }
@@ -37,12 +38,13 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
         name: spec.name.clone(),
         address: Some(bind_address(&spec.bind)),
         traffic_direction: TrafficDirection::Outbound.into(),
-        listener_filters: spec
-            .has_proxy_protocol
-            .then(proxy_protocol)
-            .into_iter()
-            .chain(has_server_names.then(tls_inspector))
-            .collect(),
+        listener_filters: proxy_protocol(spec).into_iter().chain(has_server_names.then(tls_inspector)).collect(),
+        metadata: (spec.proxy_header == ProxyHeader::Optional && spec.form == ListenerForm::OwnProxy).then(|| {
+            Metadata {
+                filter_metadata: [(OPTIONAL_PROXY_HEADER.to_owned(), Default::default())].into(),
+                ..Metadata::default()
+            }
+        }),
         filter_chains,
         access_log: access_log::of_listener(settings.access_log.as_ref()),
         ..Listener::default()
@@ -58,10 +60,12 @@ pub(super) fn filters(traffic: &EdgeTraffic, trust_domain: &str, settings: &Sett
     }
 }
 
-fn proxy_protocol() -> ListenerFilter {
-    ListenerFilter {
+fn proxy_protocol(spec: &EdgeListener) -> Option<ListenerFilter> {
+    let is_optional = spec.proxy_header == ProxyHeader::Optional && spec.form != ListenerForm::OwnProxy;
+    let config = ProxyProtocol { allow_requests_without_proxy_protocol: is_optional, ..ProxyProtocol::default() };
+    (spec.proxy_header != ProxyHeader::Absent).then(|| ListenerFilter {
         name: "envoy.filters.listener.proxy_protocol".to_owned(),
-        config_type: Some(listener_filter::ConfigType::TypedConfig(any(&ProxyProtocol::default()))),
+        config_type: Some(listener_filter::ConfigType::TypedConfig(any(&config))),
         ..ListenerFilter::default()
-    }
+    })
 }

@@ -83,7 +83,12 @@ fn virtual_host(host: &plan::VirtualHost, trust_domain: &str) -> VirtualHost {
 
 fn of_group(host: &plan::VirtualHost, group: &RouteGroup, trust_domain: &str) -> Vec<Route> {
     let name = |target: &Target| group.clusters.get(target).map(|id| id.name(trust_domain)).unwrap_or_default();
-    let clusters = Clusters { protocol: group.protocol, is_for_own_proxy: host.is_for_own_proxy, name: &name };
+    let clusters = Clusters {
+        protocol: group.protocol,
+        is_for_own_proxy: host.is_for_own_proxy,
+        default_timeout: host.default_timeout,
+        name: &name,
+    };
     let providers = Some(group.providers()).filter(|providers| !providers.is_empty());
     let verify = providers.map(|providers| (jwt_authn::NAME.to_owned(), jwt_authn::of_route(&providers)));
     let require = host.condition(group).map(|condition| (rbac::HTTP.to_owned(), rbac::of_route(&condition)));

@@ -1,8 +1,8 @@
 //! The action of a route: clusters, rewrites, header changes, timeouts, retries and hash policies.
 
 use weft_mesh::routing::{
-    self, Forward, HashPolicy, Hashed, HeaderEdits, Leg, Mirror, Redirect, RedirectPath, Retries, Rewrite,
-    Route as Spec,
+    self, DefaultTimeout, Forward, HashPolicy, Hashed, HeaderEdits, Leg, Mirror, Redirect, RedirectPath, Retries,
+    Rewrite, Route as Spec, Timeouts,
 };
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::Target;
@@ -24,7 +24,7 @@ use weft_proto::envoy::route::{
     DirectResponseAction, HedgePolicy, RedirectAction, RetryPolicy, Route, RouteAction, WeightedCluster,
 };
 
-use super::{criteria, deadlines, default_timeout};
+use super::{criteria, deadlines};
 use crate::resources::common::{boolean, millionths, millis, regex, uint};
 use crate::resources::filter::fault;
 
@@ -38,6 +38,7 @@ const RESELECT_MAX: i64 = 5;
 pub(in crate::resources) struct Clusters<'a> {
     pub(in crate::resources) protocol: Protocol,
     pub(in crate::resources) is_for_own_proxy: bool,
+    pub(in crate::resources) default_timeout: DefaultTimeout,
     /// Returns the name of a target's cluster.
     pub(in crate::resources) name: &'a dyn Fn(&Target) -> String,
 }
@@ -60,7 +61,7 @@ pub(in crate::resources) fn routes(spec: &Spec, to: &Clusters<'_>) -> Vec<Route>
     }
     let retry_policy = (!unsent.is_empty()).then(|| RetryPolicy {
         retry_on: unsent.join(","),
-        per_try_timeout: forward.timeouts.try_ms.map(millis),
+        per_try_timeout: to.default_timeout.for_route(forward, to.protocol).try_ms.map(millis),
         retriable_status_codes: Vec::new(),
         retriable_request_headers: Vec::new(),
         ..policy.clone()
@@ -123,19 +124,20 @@ fn forwarding(forward: &Forward, to: &Clusters<'_>) -> RouteAction {
         disable_shadow_host_suffix_append: true,
         ..RequestMirrorPolicy::default()
     };
+    let timeouts = to.default_timeout.for_route(forward, to.protocol);
     RouteAction {
         cluster_specifier: Some(clusters(forward, to)),
         prefix_rewrite,
         regex_rewrite,
         host_rewrite_specifier: host,
-        timeout: forward.timeouts.request_ms.map(millis).or_else(|| default_timeout(to.protocol)),
-        idle_timeout: forward.timeouts.idle_ms.map(millis),
-        max_stream_duration: deadlines(to.protocol, forward.timeouts.request_ms, to.is_for_own_proxy),
+        timeout: timeouts.request_ms.map(millis),
+        idle_timeout: timeouts.idle_ms.map(millis),
+        max_stream_duration: deadlines(to.protocol, timeouts.request_ms, to.is_for_own_proxy),
         retry_policy: forward
             .retries
             .as_ref()
-            .map(|retries| retry_policy(retries, forward, to.protocol))
-            .or_else(|| one_try(forward)),
+            .map(|retries| retry_policy(retries, timeouts, to.protocol))
+            .or_else(|| one_try(timeouts)),
         hedge_policy: forward
             .retries
             .as_ref()
@@ -215,12 +217,12 @@ pub(in crate::resources) fn added(edits: &HeaderEdits) -> Vec<HeaderValueOption>
 }
 
 /// Proxies have the timeout of a try only in a retry policy, so a route with this timeout alone gets one without retries.
-fn one_try(forward: &Forward) -> Option<RetryPolicy> {
-    let per_try_timeout = Some(millis(forward.timeouts.try_ms?));
+pub(super) fn one_try(timeouts: Timeouts) -> Option<RetryPolicy> {
+    let per_try_timeout = Some(millis(timeouts.try_ms?));
     Some(RetryPolicy { num_retries: Some(uint(0)), per_try_timeout, ..RetryPolicy::default() })
 }
 
-fn retry_policy(retries: &Retries, forward: &Forward, protocol: Protocol) -> RetryPolicy {
+fn retry_policy(retries: &Retries, timeouts: Timeouts, protocol: Protocol) -> RetryPolicy {
     let predicate = RetryHostPredicate {
         name: "envoy.retry_host_predicates.previous_hosts".to_owned(),
         config_type: Some(retry_host_predicate::ConfigType::TypedConfig(any(&PreviousHostsPredicate {}))),
@@ -234,7 +236,7 @@ fn retry_policy(retries: &Retries, forward: &Forward, protocol: Protocol) -> Ret
     RetryPolicy {
         retry_on: retries.on.join(","),
         num_retries: Some(uint(retries.count)),
-        per_try_timeout: retries.hedge_ms.or(forward.timeouts.try_ms).map(millis),
+        per_try_timeout: retries.hedge_ms.or(timeouts.try_ms).map(millis),
         retry_back_off: retries
             .back_off
             .map(|(base, max)| RetryBackOff { base_interval: Some(millis(base)), max_interval: Some(millis(max)) }),

@@ -4,15 +4,14 @@ pub(super) mod action;
 mod criteria;
 
 use weft_mesh::authz::Authorization;
-use weft_mesh::plan::{ExposedPath, ExtensionKind, Inbound, ListenerForm, RouteTable};
-use weft_mesh::routing::{Criteria, PathCriterion};
+use weft_mesh::plan::{ExposedPath, ExposedPort, ExtensionKind, Inbound, ListenerForm, RouteTable};
+use weft_mesh::routing::{Criteria, PathCriterion, Timeouts};
 use weft_mesh::settings::HttpRules;
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::Target;
 use weft_proto::envoy::route::route::Action;
 use weft_proto::envoy::route::route_action::{ClusterSpecifier, HostRewriteSpecifier, MaxStreamDuration};
 use weft_proto::envoy::route::{Route, RouteAction, RouteConfiguration, VirtualHost};
-use weft_proto::google::protobuf::Duration;
 
 use super::agent_log::RULE_HEADER;
 use super::common::{boolean, millis};
@@ -65,14 +64,20 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
     Resource::of(&RouteConfiguration { name: name.to_owned(), virtual_hosts: vec![host], ..Default::default() })
 }
 
-/// The route of an exposed path. Requests for other paths get status 404.
-pub(super) fn exposed(name: &str, exposed: &ExposedPath) -> Resource {
-    let action =
-        RouteAction { cluster_specifier: Some(ClusterSpecifier::Cluster(name.to_owned())), ..RouteAction::default() };
-    let criteria = Criteria { path: PathCriterion::Exact(exposed.path.clone()), ..Criteria::any() };
-    let route =
-        Route { r#match: Some(criteria::matching(&criteria)), action: Some(Action::Route(action)), ..Route::default() };
-    let hosts = vec![host(name, vec![route])];
+/// The routes of exposed paths. Requests for other paths get status 404.
+pub(super) fn exposed(name: &str, exposed: &ExposedPort) -> Resource {
+    let route = |(cluster, path): (String, &ExposedPath)| {
+        let timeouts = exposed.default_timeout.complete(Timeouts::default(), path.protocol);
+        let action = RouteAction {
+            cluster_specifier: Some(ClusterSpecifier::Cluster(cluster)),
+            timeout: timeouts.request_ms.map(millis),
+            retry_policy: action::one_try(timeouts),
+            ..RouteAction::default()
+        };
+        let criteria = Criteria { path: PathCriterion::Exact(path.path.clone()), ..Criteria::any() };
+        Route { r#match: Some(criteria::matching(&criteria)), action: Some(Action::Route(action)), ..Route::default() }
+    };
+    let hosts = vec![host(name, exposed.clusters().map(route).collect())];
     Resource::of(&RouteConfiguration { name: name.to_owned(), virtual_hosts: hosts, ..Default::default() })
 }
 
@@ -83,19 +88,18 @@ pub(super) fn outbound(table: &RouteTable, trust_domain: &str) -> Resource {
 
 /// The routes of an upstream. `name` returns the name of a target's cluster.
 pub(super) fn to_clusters(table: &RouteTable, name: impl Fn(&Target) -> String) -> Resource {
-    let clusters = action::Clusters { protocol: table.protocol, is_for_own_proxy: table.is_for_own_proxy, name: &name };
+    let clusters = action::Clusters {
+        protocol: table.protocol,
+        is_for_own_proxy: table.is_for_own_proxy,
+        default_timeout: table.default_timeout,
+        name: &name,
+    };
     let routes = table.routing.routes.iter().flat_map(|route| action::routes(route, &clusters)).collect();
     Resource::of(&RouteConfiguration {
         name: table.name.clone(),
         virtual_hosts: vec![host(&table.name, routes)],
         ..Default::default()
     })
-}
-
-/// The default timeout of a route for requests. Disables Envoy's default of 15 seconds for gRPC, where it would end
-/// streaming calls. gRPC calls have their own deadlines.
-fn default_timeout(protocol: Protocol) -> Option<Duration> {
-    (protocol == Protocol::Grpc).then(Duration::default)
 }
 
 /// The time limit of gRPC calls: that in the caller's header `grpc-timeout`, but at most `limit_ms`.

@@ -58,7 +58,7 @@ fn with(state: &State, entry: &Value) -> State {
 }
 
 fn compiled(shared: &Arc<SharedResources>, state: &State, proxy: &ProxyId) -> ProxyCompiler {
-    let mut compiler = ProxyCompiler::new(shared.clone(), proxy.clone()).with_listeners(ListenerForm::Tolerant);
+    let mut compiler = ProxyCompiler::new(shared.clone(), proxy.clone()).with_listeners(ListenerForm::LATEST);
     let _ = compiler.update(state, &BTreeSet::new());
     compiler
 }

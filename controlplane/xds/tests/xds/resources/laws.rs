@@ -364,8 +364,12 @@ fn config() -> impl Strategy<Value = ConfigEntry> {
         entry.config.insert("protocol".into(), protocol.into());
         entry
     });
-    let mesh = any::<bool>().prop_map(|drop| {
-        let http = weft_model::config_entry::HttpConfig { sanitize_x_forwarded_client_cert: drop, incoming: None };
+    let mesh = any::<(bool, Option<bool>)>().prop_map(|(drop, allow_long_responses)| {
+        let http = weft_model::config_entry::HttpConfig {
+            sanitize_x_forwarded_client_cert: drop,
+            allow_long_responses,
+            incoming: None,
+        };
         Mesh { http: Some(http), ..Mesh::default() }
     });
     prop_oneof![

@@ -2,11 +2,13 @@
 
 pub(crate) mod authority;
 mod datacenters;
+mod default_timeout;
 mod dry_run;
 mod gateway_routes;
 mod golden;
 mod growth;
 mod laws;
+mod misdirected;
 mod on_demand;
 mod own_proxy;
 mod render;

@@ -21,7 +21,7 @@ use weft_xds::set::ResourceType;
 use super::authority;
 use super::world::{shared, step};
 
-const FORMS: [ListenerForm; 2] = [ListenerForm::OwnProxy, ListenerForm::Tolerant];
+const FORMS: [ListenerForm; 2] = [ListenerForm::OwnProxy, ListenerForm::LATEST];
 
 #[test]
 fn a_change_wakes_a_proxy_only_if_it_concerns_an_asked_address() {

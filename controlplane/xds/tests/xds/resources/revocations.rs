@@ -41,7 +41,7 @@ fn effects(commands: Vec<Command>) -> Vec<(bool, bool)> {
     let state = step(&state, state.index() + 1, Command::DefaultPolicySet { policy: Deny, cas: None }).0;
     let mut state = step(&state, state.index() + 1, Command::Level(feature::LEVEL)).0;
     let proxy = ProxyId { node: "n1".into(), id: "api-sidecar-proxy".into() };
-    let mut compiler = ProxyCompiler::new(shared(Deny), proxy).with_listeners(ListenerForm::Tolerant);
+    let mut compiler = ProxyCompiler::new(shared(Deny), proxy).with_listeners(ListenerForm::LATEST);
     let _ = compiler.update(&state, &BTreeSet::new());
     let effect = |command| {
         let (callers, resources, changed) =

@@ -1,0 +1,58 @@
+//! The HTTP filter that completes the handshake of a WebSocket. Envoy translates between an upgrade of HTTP/1.1 and an
+//! extended CONNECT of HTTP/2, but adds neither the key nor its digest, which only HTTP/1.1 has.
+//!
+//! The script is a part of the listener, so a change of it needs a new [`ListenerForm`](weft_mesh::plan::ListenerForm).
+
+use weft_proto::any;
+use weft_proto::envoy::core::data_source::Specifier;
+use weft_proto::envoy::core::{DataSource, TypedExtensionConfig};
+use weft_proto::envoy::extension::match_action::SkipFilter;
+use weft_proto::envoy::extension::matching::ExtensionWithMatcher;
+use weft_proto::envoy::filter::http::lua::Lua;
+use weft_proto::envoy::matcher::HttpRequestHeaderMatchInput;
+use weft_proto::xds::r#type::matcher::v3::matcher::matcher_list::predicate::{
+    MatchType, SinglePredicate, single_predicate,
+};
+use weft_proto::xds::r#type::matcher::v3::matcher::matcher_list::{FieldMatcher, Predicate};
+use weft_proto::xds::r#type::matcher::v3::matcher::{MatcherList, MatcherType, OnMatch, on_match};
+use weft_proto::xds::r#type::matcher::v3::string_matcher::MatchPattern;
+use weft_proto::xds::r#type::matcher::v3::{Matcher, StringMatcher};
+
+use super::{FilterSettings, Listener};
+use crate::resources::transparent::extension;
+
+pub(super) const NAME: &str = "weft.websocket";
+
+/// The listeners of upstreams do without the filter: each would have an interpreter, and the called sidecar has one.
+pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
+    let form = match listener {
+        Listener::Inbound(spec) => spec.form,
+        Listener::Edge(spec) => spec.form,
+        Listener::Outbound(_) | Listener::Exposed(_) => return None,
+    };
+    form.has_websocket_filter().then(|| {
+        let script = Specifier::InlineString(include_str!("websocket.lua").to_owned());
+        let code = DataSource { specifier: Some(script), ..DataSource::default() };
+        let lua = any(&Lua { default_source_code: Some(code), stat_prefix: "websocket".to_owned(), ..Lua::default() });
+        FilterSettings::Fixed(any(&ExtensionWithMatcher {
+            xds_matcher: Some(skip_other_requests()),
+            extension_config: Some(TypedExtensionConfig { name: NAME.to_owned(), typed_config: Some(lua) }),
+            ..ExtensionWithMatcher::default()
+        }))
+    })
+}
+
+fn skip_other_requests() -> Matcher {
+    let predicate = |of| Predicate { match_type: Some(of) };
+    let value = StringMatcher { match_pattern: Some(MatchPattern::Exact("websocket".to_owned())), ignore_case: true };
+    let upgrades = predicate(MatchType::SinglePredicate(SinglePredicate {
+        input: Some(extension("upgrade", &HttpRequestHeaderMatchInput { header_name: "upgrade".to_owned() })),
+        matcher: Some(single_predicate::Matcher::ValueMatch(value)),
+    }));
+    let skip = Some(on_match::OnMatch::Action(extension("skip", &SkipFilter {})));
+    let matchers = vec![FieldMatcher {
+        predicate: Some(predicate(MatchType::NotMatcher(Box::new(upgrades)))),
+        on_match: Some(OnMatch { on_match: skip, ..OnMatch::default() }),
+    }];
+    Matcher { matcher_type: Some(MatcherType::MatcherList(MatcherList { matchers })), on_no_match: None }
+}
