@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use weft_mesh::plan::{self, GatewayPart, ListenerForm, SharedHost};
 use weft_mesh::request::Request;
 use weft_mesh::routing::{Action, MILLION, Outcome as Decided, RedirectPath, Rewrite, Route, Routing, decide};
-use weft_mesh::{Mesh, Scope};
-use weft_model::catalog::{Node, Service, settle_ports};
-use weft_model::config_entry::{ConfigEntry, Kind, Protocol};
-use weft_model::discovery_chain::Client;
+use weft_mesh::{Mesh, Part, ProxyId, Scope};
+use weft_model::catalog::{Node, Service, ServiceKind, settle_ports};
+use weft_model::config_entry::{ApiGatewayListener, ConfigEntry, Kind, Protocol};
+use weft_model::discovery_chain::{Client, digest};
 use weft_model::intention::DefaultPolicy;
 use weft_model::txn::CatalogVerb;
 use weft_model::{ConfigOp, Timestamp, TxnOp};
@@ -107,6 +108,32 @@ impl Planned {
     /// The routes of a service.
     pub(crate) fn routes(&self, service: &str) -> Vec<Route> {
         mesh().chain(&StateView::new(&self.state), &service.into()).value.requests.as_ref().unwrap().routes.clone()
+    }
+
+    /// The route table that a proxy of the gateway `edge` has for a listener.
+    pub(crate) fn virtual_hosts(&self, listener: &ApiGatewayListener) -> Option<Vec<SharedHost>> {
+        let service =
+            Service { id: "edge".into(), name: "edge".into(), kind: ServiceKind::ApiGateway, ..Service::default() };
+        let (verb, proxy) = (CatalogVerb::Set, ProxyId { node: "gateways".into(), id: service.id.clone() });
+        let node = Node { name: proxy.node.clone(), address: "10.0.0.1".into(), ..Node::default() }.into();
+        let operations =
+            [TxnOp::Node { verb, node }, TxnOp::Service { verb, node: proxy.node.clone(), service: service.into() }];
+        let state = self.state.with(&operations, Timestamp(0)).unwrap();
+        let plan = plan::plan(&mesh(), &StateView::new(&state), &proxy, ListenerForm::LATEST)?;
+        let name = match listener.connections() {
+            (port, "*") => port.to_string(),
+            (port, server_name) => format!("{port}_{}", digest(server_name)),
+        };
+        plan.parts.iter().find_map(|part| {
+            let Part::Gateway(part) = part else { return None };
+            if let GatewayPart::Routes(table) = &**part
+                && table.name == name
+            {
+                Some(table.hosts.clone())
+            } else {
+                None
+            }
+        })
     }
 
     /// The routes that a caller has for the cluster IP of a Service; `None` if its calls leave the mesh.

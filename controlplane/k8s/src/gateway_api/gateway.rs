@@ -319,15 +319,20 @@ fn listener_status(of_gateway: Conditions<'_>, listener: &Listener, unwritten: O
         Some(fault) => conditions.stated("Conflicted", true, fault.reason, &fault.message),
         None => conditions.stated("Conflicted", false, "NoConflicts", ""),
     };
+    let overlapping = listener.overlaps.as_ref().map(|other| {
+        let message = format!("the host name overlaps that of the listener {other}");
+        conditions.stated("OverlappingTLSConfig", true, "OverlappingHostnames", &message)
+    });
+    let usual = [
+        conditions.unless("Accepted", listener.refusal.as_ref().or(listener.conflict.as_ref())),
+        conditions.unless("ResolvedRefs", listener.unresolved.as_ref()),
+        conditions.unless("Programmed", unprogrammed.as_ref()),
+        conflicted,
+    ];
     json!({
         "name": listener.name,
         "attachedRoutes": listener.attached,
         "supportedKinds": listener.kinds.iter().map(|kind| json!({"group": GATEWAY_API, "kind": kind})).collect::<Vec<_>>(),
-        "conditions": [
-            conditions.unless("Accepted", listener.refusal.as_ref().or(listener.conflict.as_ref())),
-            conditions.unless("ResolvedRefs", listener.unresolved.as_ref()),
-            conditions.unless("Programmed", unprogrammed.as_ref()),
-            conflicted,
-        ],
+        "conditions": usual.into_iter().chain(overlapping).collect::<Vec<_>>(),
     })
 }

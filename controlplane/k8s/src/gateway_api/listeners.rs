@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::authorities::{self, Validation};
 use super::class::is_own;
+use super::hostnames::intersection;
 use super::route::Route;
 use super::{Reference, may_refer, tls_policy};
 use crate::bootstrap::{CERTIFICATE, PRIVATE_KEY};
@@ -50,6 +51,8 @@ pub(super) struct Listener {
     pub(super) refusal: Option<Fault>,
     pub(super) conflict: Option<Fault>,
     pub(super) unresolved: Option<Fault>,
+    /// Another listener of the port with TLS that has a host in common with this one.
+    pub(super) overlaps: Option<String>,
     /// The number of routes that are attached.
     pub(super) attached: usize,
 }
@@ -152,7 +155,11 @@ impl Listener {
         let given = items(&gateway.spec["listeners"]);
         given
             .iter()
-            .map(|one| Self { conflict: conflict(one, given), ..Self::read(cluster, gateway, certificates, one) })
+            .map(|one| Self {
+                conflict: conflict(one, given),
+                overlaps: overlap(one, given),
+                ..Self::read(cluster, gateway, certificates, one)
+            })
             .collect()
     }
 
@@ -211,6 +218,7 @@ impl Listener {
             refusal: refusal.or(client_roots.clone().err()),
             client_roots: client_roots.unwrap_or_default(),
             conflict: None,
+            overlaps: None,
             attached: 0,
         }
     }
@@ -261,10 +269,20 @@ fn route_kinds(protocol: &str) -> &'static [&'static str] {
     }
 }
 
+fn has_tls(listener: &Value) -> bool {
+    matches!(text(&listener["protocol"]), "HTTPS" | "TLS")
+}
+
+fn overlap(listener: &Value, all: &[Value]) -> Option<String> {
+    let mut others = all.iter().filter(|other| other["name"] != listener["name"] && other["port"] == listener["port"]);
+    let has_common = |other: &Value| intersection(text(&listener["hostname"]), text(&other["hostname"])).is_some();
+    let found = others.find(|other| has_tls(listener) && has_tls(other) && has_common(other));
+    found.map(|other| text(&other["name"]).to_owned())
+}
+
 fn conflict(listener: &Value, all: &[Value]) -> Option<Fault> {
     let port = &listener["port"];
     let is_supported = |one: &&Value| !route_kinds(text(&one["protocol"])).is_empty();
-    let has_tls = |one: &Value| matches!(text(&one["protocol"]), "HTTPS" | "TLS");
     let others =
         || all.iter().filter(is_supported).filter(|other| other["name"] != listener["name"] && other["port"] == *port);
     if !is_supported(&listener) {

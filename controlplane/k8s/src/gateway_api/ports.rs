@@ -51,8 +51,8 @@ impl Port<'_, '_> {
         }
     }
 
-    /// The HTTPS listeners of a port whose clients choose a listener by the server name. A request for the host of another
-    /// listener gets status 421, after which a browser opens a new connection.
+    /// The HTTPS listeners of a port whose clients choose a listener by the server name. The `api-gateway` answers a request
+    /// for the host of another listener with status 421.
     fn https(&mut self, all: &[Attached<'_>]) -> Result<Vec<Value>, String> {
         let own: Vec<_> =
             all.iter().copied().filter(|(it, _)| it.protocol == "HTTPS" && it.fault().is_none()).collect();
@@ -60,13 +60,14 @@ impl Port<'_, '_> {
             return Ok(Vec::new());
         }
         let hosts = || all.iter().map(|(listener, _)| listener.hostname.as_str());
-        let misdirected = self.routers("-misdirected", hosts().map(|host| answer(host, 421)).collect())?;
         let (mut listeners, mut of_all) = (Vec::new(), Vec::new());
         for (listener, routes) in own.iter().copied() {
             let name = &listener.hostname;
-            let narrower = hosts().filter(|host| host != name && covers(name, host)).map(|host| answer(host, 421));
-            let routers = self.routers(&suffix(name), narrower.chain(ordered((listener, routes))).collect())?;
-            listeners.push(self.http(name, &[listener], &[&routers[..], &misdirected].concat())?);
+            let narrower: Vec<_> = hosts().filter(|host| host != name && covers(name, host)).collect();
+            let mut routes = routes.clone();
+            routes.retain(|(_, host, _)| narrower.iter().all(|narrower| !covers(narrower, host)));
+            let routers = self.routers(&suffix(name), ordered((listener, &routes)).collect())?;
+            listeners.push(self.http(name, &[listener], &routers)?);
             of_all.extend(routers);
         }
         // Load balancers often send no server name.
@@ -175,11 +176,11 @@ fn ordered((listener, routes): Attached<'_>) -> impl Iterator<Item = Compiled> {
     let mut routes = if listener.fault().is_none() { routes.clone() } else { Vec::new() };
     routes.sort_by_key(|(rank, _, compiled)| (*rank, compiled.precedence));
     let routes = routes.into_iter().map(move |(_, host, compiled)| with_port(for_host(compiled, &host), listener));
-    routes.chain([answer(&listener.hostname, 404)])
+    routes.chain([not_found(&listener.hostname)])
 }
 
-fn answer(host: &str, status: u16) -> Compiled {
-    let route = respond(json!({"PathPrefix": "/"}), status);
+fn not_found(host: &str) -> Compiled {
+    let route = respond(json!({"PathPrefix": "/"}), 404);
     for_host(Compiled { precedence: Default::default(), route, protocol: None }, host)
 }
 

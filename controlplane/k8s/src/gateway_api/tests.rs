@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use weft_mesh::request::Request;
-use weft_model::config_entry::{ApiGateway, HttpRoute, Kind, TcpRoute};
+use weft_mesh::routing::{Action, Criteria, Respond, Route};
+use weft_model::config_entry::{ApiGateway, Kind, TcpRoute};
 use weft_state::StateView;
 
 use super::Certificates;
@@ -114,7 +115,8 @@ fn of_gateway(planned: &Planned, request: &Request, server_name: &str) -> Option
     let gateway = view.config_entry(Kind::ApiGateway, "edge")?.value;
     let listeners = gateway.document::<ApiGateway>()?.listeners.iter();
     let listeners = listeners.filter(|it| it.port.to_string() == port && covers(&it.tls.server_name, server_name));
-    let name = listeners.min_by_key(|it| specificity(&it.tls.server_name))?.name.replace("port-", "k8s_dc1_shop_edge_");
+    let listener = listeners.min_by_key(|it| specificity(&it.tls.server_name))?;
+    let name = listener.name.replace("port-", "k8s_dc1_shop_edge_");
     if let Some(entry) = view.config_entry(Kind::TcpRoute, &name) {
         let services = entry.value.document::<TcpRoute>()?.services.iter().map(|service| {
             let name = service.name.split(['_', '-']).find(|part| !["k8s", "dc1", "shop"].contains(part));
@@ -122,9 +124,15 @@ fn of_gateway(planned: &Planned, request: &Request, server_name: &str) -> Option
         });
         return Some(services.collect::<Vec<_>>().join(" "));
     }
-    let entry = view.config_entry(Kind::HttpRoute, &name)?.value;
-    let routers = entry.document::<HttpRoute>()?.rules.iter().map(|rule| planned.routes(&rule.services[0].name));
-    Some(outcomes(routers.flat_map(|routes| routes[..routes.len() - 1].to_vec()).collect(), request))
+    let (hosts, host) = (planned.virtual_hosts(listener)?, request.authority.split(':').next()?);
+    let domains = hosts.iter().flat_map(|it| it.domains.iter().map(move |domain| (domain, it)));
+    let (_, found) =
+        domains.filter(|(domain, _)| covers(domain, host)).min_by_key(|(domain, _)| specificity(domain))?;
+    let routes = found.groups.iter().flat_map(|group| group.routes.clone());
+    // Proxies answer 404 if no route matches.
+    let action = Action::Respond(Respond { status: 404, body: String::new(), headers: Vec::new() });
+    let unmatched = Route { name: String::new(), criteria: Criteria::any(), callers: Vec::new(), action };
+    Some(outcomes(routes.chain([unmatched]).collect(), request))
 }
 
 fn answer(planned: &Planned, line: &str) -> String {

@@ -18,12 +18,47 @@ requests:
   "GET www.a.test:443/ sni=www.a.test": web
   "GET www.a.test:443/ sni=x.a.test": 421
   "GET x.a.test:443/ sni=www.a.test": 421
+  "GET broken.a.test:443/ sni=x.a.test": 421
+  "GET x.b.test:443/ sni=x.a.test": 421
+  "GET other.example:443/ sni=x.a.test": 404
   "GET www.a.test:443/": web
+  "GET x.a.test:443/": web
   "GET :443/ sni=broken.a.test": closed
   "GET :443/ sni=y.b.test": cart*1
   "GET :443/ sni=x.b.test": mail*1
   "GET :443/ sni=far.b.test": closed
   "GET :443/ sni=c.test": closed
+---
+name: a host belongs to the most specific listener of its port
+objects:
+  - kind: Gateway
+    name: edge
+    spec:
+      listeners:
+        - {name: all, port: 443, protocol: HTTPS, tls: {certificateRefs: [{name: site}]}}
+        - {name: www, port: 443, protocol: HTTPS, hostname: www.a.test, tls: {certificateRefs: [{name: site}]}}
+        - {name: wide, port: 8443, protocol: HTTPS, hostname: "*.a.test", tls: {certificateRefs: [{name: site}]}}
+        - {name: apex, port: 8443, protocol: HTTPS, hostname: a.test, tls: {certificateRefs: [{name: site}]}}
+        - {name: shop, port: 8443, protocol: HTTPS, hostname: shop.a.test, tls: {certificateRefs: [{name: site}]}}
+  - {kind: HTTPRoute, name: wide, spec: {parentRefs: [{name: edge, sectionName: all}, {name: edge, sectionName: wide}], hostnames: [b.test, www.a.test, shop.a.test], rules: [{backendRefs: [{name: web, port: 80}]}]}}
+  - {kind: HTTPRoute, name: own, spec: {parentRefs: [{name: edge, sectionName: www}, {name: edge, sectionName: shop}], rules: [{backendRefs: [{name: cart, port: 80}]}]}}
+status:
+  edge: >-
+    ok; all(1) OverlappingTLSConfig=OverlappingHostnames; www(1) OverlappingTLSConfig=OverlappingHostnames;
+    wide(1) OverlappingTLSConfig=OverlappingHostnames; apex(0) ok; shop(1) OverlappingTLSConfig=OverlappingHostnames
+requests:
+  "GET b.test:443/ sni=b.test": web
+  "GET c.test:443/ sni=b.test": 404
+  "GET www.a.test:443/ sni=b.test": 421
+  "GET www.a.test:443/ sni=www.a.test": cart
+  "GET c.test:443/ sni=www.a.test": 421
+  "GET shop.a.test:8443/ sni=www.a.test": 421
+  "GET www.a.test:8443/ sni=shop.a.test": 421
+  "GET a.test:8443/ sni=shop.a.test": 421
+  "GET c.test:8443/ sni=shop.a.test": 404
+  "GET shop.a.test:8443/ sni=shop.a.test": cart
+  "GET shop.a.test:8443/": cart
+  "GET www.a.test:8443/": web
 ---
 name: the oldest TCPRoute gets the connections
 objects:
