@@ -65,7 +65,7 @@ dashboards: build ## test the alerts, and every query of the Grafana dashboards 
 	@$(ENV); $(DEPLOY_TESTS)/grafana/test.sh "$$CARGO_TARGET_DIR/debug/weft"
 
 ui: build ## test the web UI in Chromium; PICTURES=1 writes the manual's screenshots instead, 6 min
-	@scripts/setup.sh chromium $$(command -v npm >/dev/null || echo nodejs npm) $(if $(PICTURES),fonts-inter pngquant)
+	@scripts/setup.sh chromium openssl $$(command -v npm >/dev/null || echo nodejs npm) $(if $(PICTURES),fonts-inter pngquant)
 	@api/tests/ui/run.sh $(if $(PICTURES),pictures.js,$(SCRIPT))
 
 kubernetes: build ## test the chart and the controller with Kubernetes and real pods; FULL=1: 5,000 pods, two datacenters

@@ -9,14 +9,15 @@ export WEFT_NO_SKIP=1
 # The variables of the calling make would reach every stage.
 unset MAKEFLAGS
 
-stages=(clients release ui-endurance slow-tests measuring-tests gateways kubernetes conformance conformance-envoy
-    without-k8s upgrades jepsen wan-outage enforced recovery sim selftest fuzz fuzz-api)
+stages=(clients release ui-endurance real-servers slow-tests measuring-tests gateways kubernetes conformance
+    conformance-envoy without-k8s upgrades jepsen wan-outage enforced recovery sim selftest fuzz fuzz-api)
 
 run() {
     case $1 in
         clients | release | conformance | upgrades | jepsen | sim | selftest | fuzz | fuzz-api) make "$1" ;;
         conformance-envoy) make conformance PROXY=envoy ;;
         ui-endurance) make ui SCRIPT=endurance.js ;;
+        real-servers) scripts/setup.sh haproxy && WEFT_PYTHON=$(scripts/venv.sh websockets==17.4)/python make ui SCRIPT=real-servers.js ;;
         slow-tests) export_programs && ignored_tests 'not test(/(^|::)alone::/)' ;;
         measuring-tests) ignored_tests 'test(/(^|::)alone::/)' --no-capture ;;
         gateways) gateway_tests weft && gateway_tests envoy && gateway_tests swapped ;;

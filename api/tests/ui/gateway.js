@@ -1,61 +1,52 @@
-// Chromium as the client of an API gateway that runs weft's own proxy.
+// Chromium as the client of an API gateway, with weft's own proxy and with Envoy.
 import assert from 'node:assert/strict';
-import { createHash } from 'node:crypto';
-import { it } from 'node:test';
-import { browser } from './support/browser.js';
-import { eventually, freePort, startAgent, startGateway, startService } from './support/processes.js';
+import { after, before, it } from 'node:test';
+import { freePort, startAgent, startGateway, startService } from './support/processes.js';
+import { CERTIFICATE, assertEchoes, echoByWs, launchVisitor, statusAt, untilServed } from './support/sites.js';
 
-const PAGE = `<!doctype html><output></output><script>
-  const socket = new WebSocket('wss://' + location.host + '/echo');
-  socket.onopen = () => socket.send('hello');
-  socket.onmessage = ({ data }) => document.querySelector('output').append(data);
-  socket.onerror = () => document.querySelector('output').append('failed');
-</script>`;
+const PROXIES = ['proxy', 'envoy'];
 
-/** Accepts a WebSocket (RFC 6455), and returns its first message, which has fewer than 126 bytes. */
-function echo(request, socket) {
-  const key = `${request.headers['sec-websocket-key']}258EAFA5-E914-47DA-95CA-C5AB0DC85B11`;
-  socket.write('HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: websocket\r\n');
-  socket.write(`sec-websocket-accept: ${createHash('sha1').update(key).digest('base64')}\r\n\r\n`);
-  let frame = Buffer.alloc(0);
-  socket.unref().on('error', () => {});
-  socket.on('data', (bytes) => {
-    frame = Buffer.concat([frame, bytes]);
-    const text = frame.subarray(6).map((byte, at) => byte ^ frame[2 + (at % 4)]);
-    if (text.length && text.length === (frame[1] & 127)) socket.write(Buffer.from([0x81, text.length, ...text]));
-  });
-}
-
-async function startSite() {
-  const [agent, Port] = [await startAgent(), await freePort()];
-  const TLS = { Certificates: [{ Kind: 'builtin-ca', Name: 'localhost' }] };
-  for (const entry of [
-    { Kind: 'service-defaults', Name: 'chat', Protocol: 'http' },
-    { Kind: 'api-gateway', Name: 'edge', Listeners: [{ Name: 'https', Port, Protocol: 'http', TLS }] },
-    { Kind: 'http-route', Name: 'chat', Parents: [{ Name: 'edge' }], Rules: [{ Services: [{ Name: 'chat' }] }] },
-  ])
-    await agent.put('/v1/config', entry);
-  const respond = (response) => response.setHeader('content-type', 'text/html').end(PAGE);
-  await startService(agent, { name: 'chat', respond, upgrade: echo });
-  startGateway(agent, 'edge');
-  return `https://127.0.0.1:${Port}/`;
+/** A gateway whose two listeners share a port and a certificate. Returns the port. */
+async function startSites(agent, proxy) {
+  const [Port, Name] = [await freePort(), `edge-${proxy}`];
+  const listener = (Hostname, at) => {
+    const TLS = { ServerName: Hostname, Certificates: [{ Kind: CERTIFICATE.Kind, Name: CERTIFICATE.Name }] };
+    return { Name: `site-${at}`, Port, Protocol: 'http', Hostname, TLS };
+  };
+  const Rules = [{ Services: [{ Name: `chat-${proxy}` }] }];
+  await agent.put('/v1/config', { Kind: 'api-gateway', Name, Listeners: ['shop.test', '*.shop.test'].map(listener) });
+  await agent.put('/v1/config', { Kind: 'http-route', Name, Parents: [{ Name }], Rules });
+  const respond = (response, request) => response.setHeader('content-type', 'text/html').end(request.headers.host);
+  await startService(agent, { name: `chat-${proxy}`, proxy, respond, upgrade: echoByWs });
+  await startGateway(agent, Name, { proxy });
+  await untilServed(Port, 'shop.test');
+  await untilServed(Port, 'www.shop.test');
+  return Port;
 }
 
 export function gateway() {
-  it('serves a page and its WebSocket over HTTP/2', async (test) => {
-    const url = await startSite();
-    const context = await browser.newContext({ ignoreHTTPSErrors: true });
-    test.after(() => context.close());
-    context.setDefaultTimeout(60_000);
-    await eventually('the gateway reaches the service', async () => (await context.request.get(url)).ok());
-    const tab = await context.newPage();
-    const devtools = await context.newCDPSession(tab);
-    const handshake = new Promise((resolve) => devtools.once('Network.webSocketHandshakeResponseReceived', resolve));
-    await devtools.send('Network.enable');
-    await tab.goto(url);
-    assert.equal(await tab.evaluate(() => performance.getEntriesByType('navigation')[0].nextHopProtocol), 'h2');
-    assert.equal(await tab.innerText('output:not(:empty)'), 'hello');
-    // The handshake has the status 200 over HTTP/2 (RFC 8441), and 101 over HTTP/1.1.
-    assert.equal((await handshake).response.status, 200);
+  let visitor;
+  const ports = {};
+  before(async () => {
+    const agent = await startAgent();
+    await agent.put('/v1/config', { Kind: 'proxy-defaults', Name: 'global', Config: { protocol: 'http' } });
+    await agent.put('/v1/config', CERTIFICATE);
+    await Promise.all(PROXIES.map(async (proxy) => (ports[proxy] = await startSites(agent, proxy))));
+    visitor = await launchVisitor();
   });
+  after(() => visitor?.close());
+  for (const proxy of PROXIES) {
+    it(`${proxy}: a page opens a WebSocket to npm's ws over HTTP/2`, () =>
+      assertEchoes(visitor, `https://shop.test:${ports[proxy]}/`));
+
+    it(`${proxy}: the second site of a certificate opens after the first`, async () => {
+      const [tab, port] = [await visitor.newPage(), ports[proxy]];
+      for (const host of ['shop.test', 'www.shop.test', 'shop.test']) {
+        assert.equal((await tab.goto(`https://${host}:${port}/`, { timeout: 60_000 })).status(), 200, host);
+        assert.equal(await tab.innerText('body'), `${host}:${port}`);
+      }
+      assert.equal(await statusAt(port, 'www.shop.test', 'shop.test'), 421);
+      assert.equal(await statusAt(port, 'other.test', 'shop.test'), 404);
+    });
+  }
 }

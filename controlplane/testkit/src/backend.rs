@@ -185,14 +185,13 @@ async fn answer(
     let line =
         format!("{name} {} {}", request.method(), request.uri().path_and_query().map_or("", |path| path.as_str()));
     if request.headers().contains_key("upgrade") {
-        let name = name.to_string();
+        let (name, response) = (name.to_string(), crate::websocket::response(&request));
         tokio::spawn(async move {
             // A client may close the connection at any time.
             if let Ok(upgraded) = hyper::upgrade::on(request).await {
                 echo_lines(TokioIo::new(upgraded), name, seen).await;
             }
         });
-        let response = Response::builder().status(101).header("connection", "upgrade").header("upgrade", "websocket");
         return Ok(response.body(Full::default().boxed()).unwrap());
     }
     let user = request.headers().get("x-user").cloned();

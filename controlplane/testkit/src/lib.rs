@@ -47,6 +47,7 @@ mod streaming;
 mod tls;
 mod until;
 mod upstream;
+pub mod websocket;
 
 pub use self::http::{Api, Reply};
 pub use addresses::{Reservation, Subnet, free_port, reserve};

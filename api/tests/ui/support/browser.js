@@ -18,7 +18,9 @@ const FLAGS = [
 export const WIDE = { width: 1400, height: 900 };
 export const NARROW = { width: 375, height: 700 };
 
-export const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: FLAGS });
+export const launch = (...flags) =>
+  chromium.launch({ executablePath: process.env.CHROMIUM, args: [...FLAGS, ...flags] });
+export const browser = await launch();
 
 /**
  * Runs `use` with a tab. Afterwards, the context must have had no console error, no alert and no request elsewhere.

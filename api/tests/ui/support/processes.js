@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const { WEFT_BIN, WEFT_ENVOY, UI_DIR } = process.env;
-const folder = mkdtempSync(join(tmpdir(), 'weft-ui-'));
+export const folder = mkdtempSync(join(tmpdir(), 'weft-ui-'));
 const children = new Set();
 const servers = [];
 let hasStopped = false;
@@ -29,11 +29,11 @@ function kill(child) {
   if (children.delete(child)) process.kill(-child.pid, 'SIGKILL');
 }
 
-function start(args, env = {}) {
-  const child = spawn(WEFT_BIN, args.map(String), { detached: true, env: { PATH: process.env.PATH, ...env } });
+export function start(args, env = {}, program = WEFT_BIN) {
+  const child = spawn(program, args.map(String), { detached: true, env: { PATH: process.env.PATH, ...env } });
   let log = '';
   for (const output of [child.stdout, child.stderr]) output.on('data', (text) => (log = (log + text).slice(-2000)));
-  child.on('exit', () => children.delete(child) && console.error(`weft ${args.join(' ')} has exited:\n${log}`));
+  child.on('exit', () => children.delete(child) && console.error(`${program} ${args.join(' ')} has exited:\n${log}`));
   children.add(child);
   return child;
 }
@@ -131,14 +131,16 @@ async function startServer(number, { http, grpc, dns, server }, token, flags) {
  * Registers an HTTP service and starts it with a sidecar. Returns a function that calls one of its upstreams through
  * the sidecar, and gives the status of the response.
  */
-export async function startService(
-  agent,
-  { name, upstreams = [], proxy = 'proxy', respond = (response) => response.end(), upgrade, ...more },
-) {
-  const application = httpServer((_, response) => respond(response)).listen(0, '127.0.0.1');
+export async function startService(agent, { respond = (response) => response.end(), upgrade, ...service }) {
+  const application = httpServer((request, response) => respond(response, request)).listen(0, '127.0.0.1');
   if (upgrade) application.on('upgrade', upgrade);
   servers.push(application);
   await once(application, 'listening');
+  return startSidecar(agent, { port: application.address().port, ...service });
+}
+
+/** Like `startService`, for an application that listens on `port`. The returned function has the `ports` of upstreams. */
+export async function startSidecar(agent, { name, port, upstreams = [], proxy = 'proxy', ...more }) {
   const ports = new Map();
   for (const upstream of upstreams) ports.set(upstream, await freePort());
   const Upstreams = [...ports].map(([DestinationName, LocalBindPort]) => ({ DestinationName, LocalBindPort }));
@@ -150,38 +152,32 @@ export async function startService(
   };
   await agent.put('/v1/agent/service/register', {
     Name: name,
-    Port: application.address().port,
+    Port: port,
     Connect: { SidecarService },
     ...more,
   });
-  const own = proxy === 'envoy' ? ['--envoy-binary', WEFT_ENVOY, '--'] : ['--state-dir', ''];
-  start(
-    [
-      'connect',
-      proxy,
-      '--sidecar-for',
-      more.ID ?? name,
-      '--admin-bind',
-      `127.0.0.1:${await freePort()}`,
-      ...own,
-      '--concurrency',
-      1,
-    ],
-    agent.env,
-  );
-  return async (upstream, path = '/') => {
+  await startProxy(agent, proxy, ['--sidecar-for', more.ID ?? name]);
+  const call = async (upstream, path = '/') => {
     const response = await fetch(`http://127.0.0.1:${ports.get(upstream)}${path}`, {
       signal: AbortSignal.timeout(5000),
     });
     await response.arrayBuffer();
     return response.status;
   };
+  return Object.assign(call, { ports });
 }
 
-/** Registers an API gateway, and runs it with weft's own proxy. */
-export function startGateway(agent, name) {
-  const flags = ['--address', '127.0.0.1', '--admin-bind', '127.0.0.1:0', '--state-dir', '', '--concurrency', 1];
-  start(['connect', 'proxy', '--gateway', 'api', '--register', '--service', name, ...flags], agent.env);
+/** Registers and runs a gateway, and returns its registered port. `proxy` is the command: `proxy` or `envoy`. */
+export async function startGateway(agent, name, { kind = 'api', proxy = 'proxy' } = {}) {
+  const port = await freePort();
+  await startProxy(agent, proxy, ['--gateway', kind, '--register', '--service', name, '--address', `127.0.0.1:${port}`]);
+  return port;
+}
+
+export async function startProxy(agent, proxy, flags) {
+  const own = proxy === 'envoy' ? ['--envoy-binary', WEFT_ENVOY, '--'] : ['--state-dir', ''];
+  const admin = `127.0.0.1:${await freePort()}`;
+  start(['connect', proxy, ...flags, '--admin-bind', admin, ...own, '--concurrency', 1], agent.env);
 }
 
 /** Repeats `action` in the background until `stopAll`, for at most half an hour. Its failures are part of the load. */

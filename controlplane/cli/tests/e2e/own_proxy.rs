@@ -3,7 +3,9 @@
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use weft_testkit::{Http1, Line, Mesh, OwnProxy, Plan, Protocol, SECOND, grpc, http2_at_once, raw, until_ok};
+use weft_testkit::{
+    Http1, Line, Mesh, OwnProxy, Plan, Protocol, SECOND, grpc, http2_at_once, raw, until_ok, websocket,
+};
 
 const SIDES: [OwnProxy; 3] = [OwnProxy::Caller, OwnProxy::Callee, OwnProxy::Both];
 
@@ -65,15 +67,17 @@ async fn http1_requests_work_with_keep_alive_and_large_bodies() {
 
 /// Opens an HTTP connection to a sidecar's local port, and upgrades it to `websocket`. The backend then answers lines.
 pub(crate) async fn upgraded(port: u16) -> Result<TcpStream, String> {
-    const ASKED: &[u8] = b"GET /ws HTTP/1.1\r\nhost: api\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n";
+    let lines = websocket::HEADERS.map(|(name, value)| format!("{name}: {value}\r\n")).concat();
+    let asked = format!("GET /ws HTTP/1.1\r\nhost: api\r\n{lines}\r\n");
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await.map_err(|error| error.to_string())?;
-    stream.write_all(ASKED).await.map_err(|error| error.to_string())?;
+    stream.write_all(asked.as_bytes()).await.map_err(|error| error.to_string())?;
     let mut answer = Vec::new();
     while !answer.ends_with(b"\r\n\r\n") {
         answer.push(stream.read_u8().await.map_err(|error| format!("{error} after {answer:?}"))?);
     }
     let answer = String::from_utf8_lossy(&answer);
-    if answer.starts_with("HTTP/1.1 101") { Ok(stream) } else { Err(answer.into_owned()) }
+    let is_accepted = answer.starts_with("HTTP/1.1 101") && answer.matches(websocket::ACCEPT).count() == 1;
+    if is_accepted { Ok(stream) } else { Err(answer.into_owned()) }
 }
 
 /// Sends a line through an upgraded connection, and reads the backend's answer.

@@ -67,9 +67,9 @@ async fn answer(request: Request<Incoming>, waiting: Option<Arc<()>>) -> Result<
     let (action, number) = path[1..].split_once('/').unwrap_or((&path[1..], ""));
     let body = match action {
         "ws" => {
+            let response = weft_testkit::websocket::response(&request);
             tokio::spawn(async { echo(TokioIo::new(hyper::upgrade::on(request).await?)).await });
-            let response = Response::builder().status(101).header("connection", "upgrade");
-            return Ok(response.header("upgrade", "websocket").body(one_chunk(""))?);
+            return Ok(response.body(one_chunk(""))?);
         }
         "download" => one_chunk(bulk(number.parse()?)),
         "upload" => {

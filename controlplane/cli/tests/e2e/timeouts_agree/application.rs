@@ -119,8 +119,8 @@ async fn answer(request: Request<Incoming>, log: Log) -> Result<Response<Chunks>
         response = response.header("content-type", kind);
     }
     if action == "websocket" {
+        let response = weft_testkit::websocket::response(&request);
         tokio::spawn(async { echo(TokioIo::new(hyper::upgrade::on(request).await.unwrap()), serving).await });
-        let response = response.status(101).header("connection", "upgrade").header("upgrade", "websocket");
         return Ok(response.body(one_chunk(""))?);
     }
     request.into_body().collect().await?;

@@ -56,7 +56,7 @@ async fn request(connection: &mut HttpConnection, case: &Case) -> Result<Respons
     headers.extend(case.header.iter().map(|(name, value)| (*name, value.as_str())));
     match case.call {
         Call::Grpc => headers.extend([("content-type", "application/grpc"), ("te", "trailers")]),
-        Call::WebSocket => headers.extend([("connection", "upgrade"), ("upgrade", "websocket")]),
+        Call::WebSocket => headers.extend(weft_testkit::websocket::HEADERS),
         Call::Http(_) | Call::Tcp => {}
     }
     let body = match case.sends {
