@@ -177,6 +177,9 @@ fn stream(case: &Case<'_>, proxy: &Instance, is_needed: &dyn Fn(&str) -> bool) -
         let step = Step::failed("proxy-rejects", message, advice);
         return Some(Step { outcome: if is_cause { Outcome::Failed } else { Outcome::Unknown }, ..step });
     }
+    if let Some(step) = super::proxy::certificate_fault(&name, row) {
+        return Some(step);
+    }
     let advice = "Its process is suspended, overloaded or cut off from its agent. Let it continue, or restart it.";
     if row.state.is(SyncState::Waiting) {
         let step = Step::failed("proxy-stalled", format!("{name} has not acknowledged its configuration"), advice);

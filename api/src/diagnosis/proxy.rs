@@ -30,16 +30,28 @@ pub fn connection(proxy: &ProxyRow) -> Vec<Step> {
             ),
             format!("\"weft proxy config {id} --diff\" shows what the proxy has rejected."),
         ),
-        OpenEnum::Known(SyncState::Waiting) => Step::failed(
-            "proxy-stalled",
-            "Proxy has not acknowledged its newest configuration".to_owned(),
-            "Run this command again. If the state stays, the proxy's process is suspended or overloaded.",
-        ),
+        OpenEnum::Known(SyncState::Waiting) => certificate_fault("Proxy", proxy).unwrap_or_else(|| {
+            Step::failed(
+                "proxy-stalled",
+                "Proxy has not acknowledged its newest configuration".to_owned(),
+                "Run this command again. If the state stays, the proxy's process is suspended or overloaded.",
+            )
+        }),
         OpenEnum::Known(SyncState::InStep | SyncState::Away) | OpenEnum::Unknown(_) => {
             Step::passed("Proxy has 0 rejected configurations".to_owned())
         }
     };
     vec![Step::passed(format!("Proxy {id} is connected to the server {server}")), accepted]
+}
+
+/// The fault that a proxy's server has found in its certificates.
+pub(super) fn certificate_fault(name: &str, proxy: &ProxyRow) -> Option<Step> {
+    let message = format!("{name} waits for a certificate: {}", proxy.certificate_fault.as_ref()?);
+    Some(Step::failed(
+        "certificate",
+        message,
+        "Check the clocks of the servers, and look for errors of the CA in their logs.",
+    ))
 }
 
 /// Whether the certificates in the held secrets, and those that the admin API's `/certs` shows, are valid at `now`.

@@ -85,6 +85,9 @@ pub struct ProxyStream {
     /// Whether the proxy enforces the change of [`StreamsQuery::index`].
     pub in_force: bool,
     pub refusal: Option<ProxyRefusal>,
+    /// Why a certificate of the proxy cannot be used. Such a proxy is not in step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_fault: Option<String>,
     /// The stream's element of [`ProxyLedger::proxies`].
     pub record: Option<Value>,
 }

@@ -109,6 +109,7 @@ impl ProxyRow {
         self.state = stream.state.into();
         self.since = stream.since.map(rfc3339);
         self.refusal = stream.refusal.filter(|_| self.shows_refusal);
+        self.certificate_fault = stream.certificate_fault;
     }
 }
 

@@ -43,6 +43,9 @@ pub struct ProxyRow {
     pub since: Option<String>,
     pub in_force: bool,
     pub refusal: Option<ProxyRefusal>,
+    /// Why a certificate of the proxy cannot be used.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificate_fault: Option<String>,
     /// A refusal can quote resources, so it needs the permission for them.
     #[serde(skip)]
     pub(crate) shows_refusal: bool,

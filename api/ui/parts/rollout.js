@@ -61,5 +61,7 @@ export function proxyTable(proxies, options = {}) {
     textColumn('Server', (proxy) => proxy.Server || UNKNOWN),
   ];
   if (proxies.some((proxy) => proxy.Refusal)) columns.push({ name: 'Refused resource', cell: refusal, look: 'wrap' });
+  if (proxies.some((proxy) => proxy.CertificateFault))
+    columns.push({ name: 'Certificate', cell: (proxy) => proxy.CertificateFault, look: 'wrap' });
   return table('Proxies', columns, proxies, options);
 }

@@ -153,7 +153,8 @@ impl Acl {
     fn resolve_remote(&self, remote: &RemoteTokens, hash: SecretHash) -> Result<Bearer, UnknownToken> {
         let shared = &*self.shared;
         match remote.known(&hash) {
-            Some(Some(Known { accessor, rules })) => Ok(self.with_rules(accessor, rules)),
+            Some(Some(known)) if known.expires.is_some_and(|expires| expires <= now()) => Err(UnknownToken),
+            Some(Some(Known { accessor, rules, .. })) => Ok(self.with_rules(accessor, rules)),
             Some(None) if hash == shared.anonymous => Ok(anonymous(shared.fallback)),
             Some(None) => Err(UnknownToken),
             // No server was reachable: apply `acl.down_policy`.

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use uuid::Uuid;
+use weft_model::Timestamp;
 use weft_model::acl::{Rules, SecretHash};
 use weft_model::secret::Secret;
 use weft_settings::DownPolicy;
@@ -26,6 +27,9 @@ pub struct Known {
     pub accessor: Uuid,
     /// The rules of the token. If a part of them cannot be read, this is `None`, and the token grants nothing.
     pub rules: Option<Rules>,
+    /// The token's expiration time, which also ends the use of a cached answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires: Option<Timestamp>,
 }
 
 /// Lets a client agent resolve ACL tokens on the servers.
@@ -108,7 +112,8 @@ mod tests {
     impl TokenSource for Servers {
         fn resolve(&self, token: Secret) -> BoxFuture<'static, Result<Option<Known>, String>> {
             self.asked.fetch_add(1, Ordering::SeqCst);
-            let known = (token.reveal() == "good").then(|| Known { accessor: uuid::Uuid::nil(), rules: None });
+            let known =
+                (token.reveal() == "good").then(|| Known { accessor: uuid::Uuid::nil(), rules: None, expires: None });
             ready(if self.down.load(Ordering::SeqCst) { Err("down".to_owned()) } else { Ok(known) }).boxed()
         }
     }

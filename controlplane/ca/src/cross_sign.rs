@@ -46,7 +46,7 @@ pub fn cross_sign(
         true => refuse(&fault),
         false => refuse("the old root's private key has been deleted"),
     })?;
-    if !old_info.is_valid_at(params.now) {
+    if old_info.not_after < params.now {
         return Err(refuse("the old root has expired"));
     }
     let path_len = path_len(old_info.path_len, new_info.path_len)

@@ -75,7 +75,14 @@ pub(crate) fn inactive(root: &CaRoot) -> Result<CaRoot, CaError> {
     })
 }
 
-/// Whether a secondary needs a new intermediate: it has none of the primary's active root, or half of its life is over.
+/// Whether the certificate that signs leaves is not valid yet, as after the clock was set back.
+#[must_use]
+pub fn is_early(state: &CaState, now: Timestamp) -> bool {
+    state.active_root().is_some_and(|active| now < of_root(active).map_or(active.not_before, |info| info.not_before))
+}
+
+/// Whether a secondary needs a new intermediate: it has none of the primary's active root, half of its life is over, or it
+/// is not valid yet.
 #[must_use]
 pub fn is_wanted(own: &CaState, primary: &CaState, now: Timestamp) -> bool {
     let Some(wanted) = primary.active_root() else { return false };
@@ -83,6 +90,7 @@ pub fn is_wanted(own: &CaState, primary: &CaState, now: Timestamp) -> bool {
     // An intermediate expires with its root at the latest, so a new one may last no longer.
     let renewable = of_root(active).filter(|info| info.not_after < active.not_after);
     renewable.is_some_and(|info| now >= info.not_before.plus(info.not_after.since(info.not_before) / 2))
+        || (is_early(own, now) && active.not_before <= now)
 }
 
 /// Signs the intermediate of a secondary with a decrypted root of the primary. Returns PEM.

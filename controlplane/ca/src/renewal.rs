@@ -2,6 +2,7 @@
 //! with exponential back-off after failures. Each leaf has its own schedule, so a failing one does
 //! not delay the others.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use weft_backoff::Backoff;
@@ -12,6 +13,8 @@ use weft_model::ca::Leaf;
 /// together are not renewed together.
 const WINDOW: (f64, f64) = (0.5, 0.7);
 const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300)).with_jitter(0.5, 1.0);
+/// The retries for a leaf that is not valid, so that calls fail.
+const URGENT_RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(10)).with_jitter(0.5, 1.0);
 
 /// When the leaf should be renewed. `unit`, a random number in `0..1`, selects the point in the renewal window.
 #[must_use]
@@ -24,7 +27,9 @@ pub fn renew_at(leaf: &Leaf, unit: f64) -> Timestamp {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule {
     root_id: String,
-    valid_before: Timestamp,
+    validity: Range<Timestamp>,
+    /// When the wait for `due_at` has begun. An earlier time means that the clock was set back.
+    waits_since: Timestamp,
     due_at: Timestamp,
     failures: u32,
 }
@@ -35,7 +40,8 @@ impl Schedule {
     pub fn of(leaf: &Leaf, unit: f64) -> Self {
         Self {
             root_id: leaf.root_id.clone(),
-            valid_before: leaf.valid_before,
+            validity: leaf.valid_after..leaf.valid_before,
+            waits_since: leaf.valid_after,
             due_at: renew_at(leaf, unit),
             failures: 0,
         }
@@ -47,10 +53,10 @@ impl Schedule {
         &self.root_id
     }
 
-    /// Whether the leaf should be replaced now.
+    /// Whether the leaf should be replaced now. That includes a leaf that is not valid yet.
     #[must_use]
     pub fn is_due(&self, now: Timestamp) -> bool {
-        self.due_at <= now
+        !(self.waits_since..self.due_at).contains(&now)
     }
 
     /// The time of the next renewal attempt.
@@ -59,10 +65,11 @@ impl Schedule {
         self.due_at
     }
 
-    /// Whether the leaf has expired, so that new handshakes with it fail.
-    #[must_use]
-    pub fn is_expired(&self, now: Timestamp) -> bool {
-        self.valid_before < now
+    /// Ends the pause after a failed renewal, because the CA has changed and may be able to sign again.
+    pub fn note_ca_change(&mut self) {
+        if self.failures > 0 {
+            self.due_at = self.waits_since;
+        }
     }
 
     /// Records which CA root is active. A leaf signed by another root becomes due for renewal after `jitter` at the
@@ -77,7 +84,8 @@ impl Schedule {
     /// Records a failed renewal of the leaf and schedules the next one with back-off. `unit` is a random number in
     /// `0..1` for the jitter. The current leaf stays in use.
     pub fn note_failure(&mut self, now: Timestamp, unit: f64) {
-        self.due_at = now.plus(RETRY.pause_after(self.failures, unit));
+        let retry = if self.validity.contains(&now) { RETRY } else { URGENT_RETRY };
+        (self.waits_since, self.due_at) = (now, now.plus(retry.pause_after(self.failures, unit)));
         self.failures = self.failures.saturating_add(1);
     }
 }
@@ -122,7 +130,20 @@ mod tests {
         let due = start().plus(HOUR * 6 / 10);
         assert_eq!(schedule.due_at(), due);
         assert!(!schedule.is_due(due.minus(Duration::from_nanos(1))) && schedule.is_due(due));
-        assert!(!schedule.is_expired(start().plus(HOUR)) && schedule.is_expired(start().plus(HOUR * 2)));
+    }
+
+    #[test]
+    fn a_leaf_that_is_not_valid_is_due_and_retried_soon() {
+        for now in [start().minus(HOUR), start().plus(HOUR * 96)] {
+            let mut schedule = Schedule::of(&leaf(), 0.5);
+            schedule.note_ca_change();
+            assert!(schedule.is_due(now) && !schedule.is_due(start()));
+            (0..20).for_each(|_| schedule.note_failure(now, 1.0));
+            assert_eq!(schedule.due_at(), now.plus(Duration::from_secs(10)));
+            assert!(!schedule.is_due(now) && schedule.is_due(now.minus(HOUR)));
+            schedule.note_ca_change();
+            assert!(schedule.is_due(now));
+        }
     }
 
     #[test]

@@ -202,6 +202,21 @@ pub fn is_root_ageing(state: &CaState, now: Timestamp) -> Result<bool, CaError> 
     Ok(active.not_after.since(now) < tenth.max(retention(state)?))
 }
 
+/// Whether weft replaces its generated root now: the root [is ageing](is_root_ageing), or is not valid yet because the clock
+/// was set back. A time that misses the root's validity by half of its lifetime is taken for a wrong clock.
+///
+/// # Errors
+/// The stored configuration cannot be parsed.
+pub fn is_replacement_due(state: &CaState, now: Timestamp) -> Result<bool, CaError> {
+    if staged(state).is_some() || !replaces_itself(state) {
+        return Ok(false);
+    }
+    let active = state.active_root().ok_or(CaError::NoActiveRoot)?;
+    let missed_by = active.not_before.since(now).max(now.since(active.not_after));
+    let is_plausible = missed_by < active.not_after.since(active.not_before) / 2;
+    Ok(is_plausible && (now < active.not_before || is_root_ageing(state, now)?))
+}
+
 /// Whether the operator provided the current CA root, and so must replace it.
 #[must_use]
 pub fn has_operator_root(state: &CaState) -> bool {
@@ -285,8 +300,8 @@ pub(crate) fn add_successor(
         return Ok(with(config, roots));
     }
     // A promoted secondary has only an intermediate of the active root, which cannot sign another CA.
-    // An outside CA's certificate that has ended can only be replaced.
-    let has_ended = crate::outside::has_signed(active) && active.not_after <= inputs.now;
+    // A root that has ended can only be replaced.
+    let has_ended = active.not_after <= inputs.now;
     // The key of a root that Consul had from Vault is in Vault.
     let lacks_key = state.config.is_vault() && !crate::vault::can_sign(state);
     let can_cross_sign = crate::intermediate::of_root(active).is_none() && !has_ended && !lacks_key;

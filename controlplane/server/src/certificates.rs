@@ -16,6 +16,7 @@ use x509_parser::prelude::FromDer as _;
 
 use crate::listener_tls::TlsListeners;
 use weft_clock::now;
+use weft_clock_jumps::ClockJumps;
 use weft_net::pem_files;
 
 const DAY: i64 = 24 * 3600;
@@ -117,6 +118,7 @@ pub fn is_certificate_file(file: &Path) -> bool {
 /// contains the number of days left.
 pub(crate) async fn log_expiry(tls_listeners: TlsListeners, servers: Option<CertificateFiles>) {
     let (mut logged, mut short_lived) = (BTreeSet::new(), ShortLived::Always);
+    let mut clock = ClockJumps::subscribe();
     loop {
         let own = tls_listeners
             .iter()
@@ -133,7 +135,7 @@ pub(crate) async fn log_expiry(tls_listeners: TlsListeners, servers: Option<Cert
         let words: BTreeSet<_> = report.warnings.into_iter().chain(report.faults).collect();
         words.difference(&logged).for_each(|words| tracing::warn!("{words}"));
         (logged, short_lived) = (words, ShortLived::Late);
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        clock.sleep(CHECK_INTERVAL).await;
     }
 }
 

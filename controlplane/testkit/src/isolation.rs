@@ -47,7 +47,7 @@ pub fn in_own_network() -> bool {
     false
 }
 
-fn run_again(mut tests: Command) {
+pub(crate) fn run_again(mut tests: Command) {
     tests.args(["--exact", "--nocapture", "--include-ignored", &test_name()]).env(ISOLATED, "1");
     let ended = tests.output().unwrap();
     let stdout = String::from_utf8_lossy(&ended.stdout);

@@ -11,6 +11,7 @@
 //! | Envoy or weft's own proxy | [`Sidecar`] |
 //! | an application | [`Backend`] |
 //! | a network with a delay | [`Link`] |
+//! | processes whose wall clock jumps | [`Clock`] |
 //! | an xDS stream | [`AdsClient`] |
 //! | the Helm chart with its controller | [`kubernetes::Installation`] |
 //!
@@ -57,7 +58,7 @@ pub use backend::{Backend, Body, Failure, grpc_message};
 pub use background_calls::{BackgroundCalls, CallResults};
 pub use call::{Http1, Line, call_once, closing_tcp, exchange, grpc, grpc_with, http2_at_once, raw, tcp};
 pub use client::{Answer, Client};
-pub use clock::clock_offset;
+pub use clock::{Clock, clock_offset};
 pub use cluster::Cluster;
 pub use datacenter::{Datacenter, Federation};
 pub use isolation::{in_own_network, in_own_process, skip, test_name};

@@ -70,6 +70,11 @@ pub trait Subscription: Send + 'static {
 
     /// Returns a function for notices about settings that the latest resource set ignores or applies differently.
     fn notices(&self) -> Option<Notices>;
+
+    /// Returns a function that tells why the proxy's certificates cannot be used; `None` if the source issues none.
+    fn certificate_fault(&self) -> Option<CertificateFault> {
+        None
+    }
 }
 
 /// Tells until which Raft index a stream's last resource set is known to be current; see [`Subscription::freshness`].
@@ -88,6 +93,9 @@ pub struct Freshness {
 /// Returns notices about the settings that a stream's latest resource set ignores or applies differently. Can be called
 /// from any thread at any time.
 pub type Notices = Arc<dyn Fn() -> Vec<Notice> + Send + Sync>;
+
+/// Returns why a certificate of a stream's proxy cannot be used now. Can be called from any thread at any time.
+pub type CertificateFault = Arc<dyn Fn() -> Option<String> + Send + Sync>;
 
 /// The reason why the server refuses or ends an ADS stream.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

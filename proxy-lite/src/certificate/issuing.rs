@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 use weft_backoff::Backoff;
+use weft_clock_jumps::ClockJumps;
 use weft_proto::certificate::certificate_service_client::CertificateServiceClient;
 use weft_proto::certificate::{IssueRequest, IssueResponse};
 use weft_proto::envoy::core::Node;
@@ -73,6 +74,7 @@ type Asked = (NewKey, Streaming<IssueResponse>);
 impl Requester {
     async fn run(&mut self, first: Result<Asked, Status>, issued: mpsc::Sender<Credentials>) {
         let (mut asked, mut backoff) = (first, Backoff::new(RETRY_MIN, RETRY_MAX).with_jitter(0.5, 1.0));
+        let mut clock = ClockJumps::subscribe();
         loop {
             let begun = Instant::now();
             let ended = match asked {
@@ -89,7 +91,7 @@ impl Requester {
                 Err(why) => tracing::warn!("the request for a new certificate has failed: {why}"),
             }
             if ended.is_err() || begun.elapsed() < RETRY_MIN {
-                sleep(backoff.pause()).await;
+                clock.sleep(backoff.pause()).await;
             }
             asked = self.ask().await;
         }

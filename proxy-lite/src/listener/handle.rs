@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::assemble::ActiveListener;
 use crate::clock;
@@ -20,7 +20,7 @@ const PROTOCOL_GRACE: Duration = Duration::from_secs(2);
 #[derive(Clone)]
 pub(crate) struct ListenerHandle {
     inner: Rc<Inner>,
-    /// The time from which on the connection takes no new requests; `None`: no such limit.
+    /// The time from which on the connection takes no new requests, plus `Inner::skipped`; `None`: no such limit.
     until: Option<Instant>,
     /// How often the listener had been drained when the connection began.
     drains: u32,
@@ -37,6 +37,8 @@ struct Inner {
     is_closing: Cell<bool>,
     /// How often the listener was drained. Each drain asks the clients to disconnect that are connected at that time.
     drains: Cell<u32>,
+    /// The time that the system clock has skipped since the listener was opened.
+    skipped: Cell<Duration>,
     changed: Notify,
 }
 
@@ -47,6 +49,7 @@ impl ListenerHandle {
             former: RefCell::new(None),
             is_closing: Cell::new(false),
             drains: Cell::new(0),
+            skipped: Cell::default(),
             changed: Notify::new(),
         };
         Self { inner: Rc::new(inner), until: None, drains: 0, is_http: None }
@@ -126,13 +129,24 @@ impl ListenerHandle {
 
     /// A handle for a connection that takes new requests until the duration `time` has passed.
     pub(crate) fn lasting(&self, time: Duration) -> Self {
-        Self { until: Instant::now().checked_add(time), ..self.clone() }
+        Self { until: Instant::now().checked_add(time.saturating_add(self.inner.skipped.get())), ..self.clone() }
+    }
+
+    /// Lets the connections look at the ends of their grants and certificates again, after a jump of the system clock.
+    pub(crate) fn clock_jumped(&self, skipped: Duration) {
+        self.inner.skipped.set(self.inner.skipped.get().saturating_add(skipped));
+        self.inner.changed.notify_waiters();
+    }
+
+    /// The time from which on the connection takes no new requests.
+    fn limit(&self) -> Option<Instant> {
+        Some(self.until?.checked_sub(self.inner.skipped.get()).unwrap_or_else(clock::now))
     }
 
     /// Whether the client connection takes no new requests any more.
     pub(crate) fn is_over(&self) -> bool {
         let is_taken = self.inner.is_closing.get() || self.inner.live.borrow().is_none() || self.is_drained();
-        is_taken || self.until.is_some_and(|until| clock::now() >= until)
+        is_taken || self.limit().is_some_and(|limit| clock::now() >= limit)
     }
 
     fn is_drained(&self) -> bool {
@@ -155,21 +169,22 @@ impl ListenerHandle {
     /// Waits until the listener is removed or has another protocol, the process shuts down, or the connection has reached
     /// its time limit.
     pub(crate) async fn until_gone(&self) {
-        let taken = async {
-            while self.get().is_some() && !self.inner.is_closing.get() {
-                if self.is_outdated() {
-                    return Box::pin(sleep(PROTOCOL_GRACE)).await;
-                }
-                self.changed().await;
+        while self.get().is_some() && !self.inner.is_closing.get() {
+            if self.is_outdated() {
+                let end = Instant::now() + PROTOCOL_GRACE;
+                return Box::pin(sleep_until(self.limit().map_or(end, |limit| limit.min(end)))).await;
             }
-        };
-        match self.until {
-            Some(until) => drop(timeout_at(until, taken).await),
-            None => taken.await,
+            let Some(limit) = self.limit() else {
+                self.changed().await;
+                continue;
+            };
+            if timeout_at(limit, self.changed()).await.is_err() {
+                return;
+            }
         }
     }
 
-    /// Waits until the configuration of the listener changes, or its clients are asked to disconnect.
+    /// Waits until the configuration of the listener changes, its clients are asked to disconnect, or the clock jumps.
     pub(crate) async fn changed(&self) {
         self.inner.changed.notified().await;
     }

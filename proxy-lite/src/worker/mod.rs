@@ -24,6 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_local;
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
+use weft_clock_jumps::ClockJumps;
 
 use crate::clients::Clients;
 use crate::demand::Demand;
@@ -234,7 +235,7 @@ async fn run(mut messages: mpsc::Receiver<Message>, service: String, shared: Sha
     spawn_local(accept_internal(internal::connections(), shared.clone()));
     spawn_local(request::export_spans(service, Rc::clone(&shared.pools)));
     let mut listeners: HashMap<String, Listener> = HashMap::new();
-    let mut tidy = tokio::time::interval(TIDY_EVERY);
+    let (mut tidy, mut jumps) = (tokio::time::interval(TIDY_EVERY), ClockJumps::subscribe());
     loop {
         tokio::select! {
             message = messages.recv() => match message {
@@ -248,6 +249,7 @@ async fn run(mut messages: mpsc::Receiver<Message>, service: String, shared: Sha
                 Some(Message::Sockets(answer)) => drop(answer.send(copies(&listeners))),
                 None => break,
             },
+            skipped = jumps.next() => listeners.values().for_each(|listener| listener.current.clock_jumped(skipped)),
             _ = tidy.tick() => {
                 shared.pools.tidy();
                 buffer::tidy();

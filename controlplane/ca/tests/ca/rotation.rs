@@ -298,6 +298,12 @@ fn a_root_ages_in_the_last_tenth_of_its_life() {
     assert_eq!(rotation::is_root_ageing(&state, now()), Ok(false));
     assert_eq!(rotation::is_root_ageing(&state, now().plus(DAY * 3280)), Ok(false));
     assert_eq!(rotation::is_root_ageing(&state, now().plus(DAY * 3300)), Ok(true));
+    let is_due = |now| rotation::is_replacement_due(&state, now).unwrap();
+    assert_eq!(
+        [0, 3280, 3300, 3700, 9000].map(|days| is_due(now().plus(DAY * days))),
+        [false, false, true, true, false]
+    );
+    assert_eq!([4, 9000].map(|days| is_due(now().minus(DAY * days))), [true, false]);
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod bad_input;
 mod bad_registration;
 mod canaries;
 mod changes;
+mod clock_jumps;
 mod cors;
 mod cures;
 mod data_path;

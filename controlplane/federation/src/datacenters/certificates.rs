@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::timeout;
 use weft_api::host::Change;
 use weft_backoff::Backoff;
 use weft_ca::cross_sign::CrossSignParams;
@@ -12,6 +11,7 @@ use weft_ca::rotation::PlanInputs;
 use weft_ca::{CaError, CaKey, config, intermediate, seal};
 use weft_calls::Call;
 use weft_clock::now;
+use weft_clock_jumps::ClockJumps;
 use weft_model::ca::CaState;
 use weft_model::datacenter::FederationOp;
 use weft_model::replication::Feed;
@@ -39,7 +39,7 @@ impl Datacenters {
     pub(super) async fn keep_certificates(&self) {
         let (store, raft) = (&self.registry().store, &self.registry().raft);
         let mut changes = store.subscribe(BTreeSet::from([Topic::Ca, Topic::Replication, Topic::Datacenters]));
-        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
+        let (mut backoff, mut clock) = (Backoff::new(RETRY_MIN, RETRY_MAX), ClockJumps::subscribe());
         loop {
             let state = store.current();
             let Some(place) = state.place() else {
@@ -62,7 +62,10 @@ impl Datacenters {
                 (Ok(()), false) => LEADER_CHECK,
             };
             self.report("certificate authority", outcome.map_err(|error| format!("{error:#}")));
-            drop(timeout(pause, changes.changed()).await);
+            tokio::select! {
+            () = clock.sleep(pause) => {}
+            _ = changes.changed() => {}
+            }
         }
     }
 
@@ -104,6 +107,8 @@ impl Datacenters {
         let (public_key, no_token) = (key.public_key(), Secret::default());
         let signed = link.ask(INTERMEDIATE, &public_key, &no_token, SIGNING_MAX).await;
         let next = intermediate::install(own, roots, &key, &signed.map_err(anyhow::Error::msg)?)?;
+        let is_as_early = intermediate::is_early(own, now()) && intermediate::is_early(&next, now());
+        anyhow::ensure!(!is_as_early, "its certificates are not valid yet: compare the clocks of both datacenters");
         tracing::info!(%primary, "the primary datacenter has signed a new intermediate certificate");
         Ok(seal::state::seal(&self.0.parts.ca_seal_keys, own, next)?)
     }

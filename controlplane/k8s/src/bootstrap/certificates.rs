@@ -55,7 +55,7 @@ impl Authority {
         )
     }
 
-    /// Whether a certificate expires soon, has other names, or comes from another authority.
+    /// Whether a certificate expires soon or is not valid yet, has other names, or comes from another authority.
     pub(super) fn is_due(&self, certificate: &str, names: &[String]) -> bool {
         let is_current = || {
             let [leaf, root] = [certificate, &self.certificate].map(|pem| Some(parse_x509_pem(pem.as_bytes()).ok()?.1));
@@ -66,7 +66,8 @@ impl Authority {
                 leaf.subject_alternative_name().ok()??.value.general_names.iter().filter_map(name).collect();
             let wanted =
                 names.iter().map(|name| name.parse::<IpAddr>().map_or_else(|_| name.clone(), |ip| ip.to_string()));
-            Some(found == wanted.collect() && expiry(certificate)? > Timestamp::now() + DAY * RENEWAL_DAYS)
+            let has_begun = leaf.validity().not_before.timestamp() <= Timestamp::now().as_second();
+            Some(found == wanted.collect() && has_begun && expiry(certificate)? > Timestamp::now() + DAY * RENEWAL_DAYS)
         };
         is_current() != Some(true)
     }

@@ -33,6 +33,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
+use weft_clock_jumps::ClockJumps;
 use weft_raft::peer::{self, Tls};
 use weft_secret_file::Durability;
 use weft_settings::join_secret::JoinSecret;
@@ -260,9 +261,9 @@ impl PeerTls {
 
     /// Renews this agent's certificate before it expires, or reloads changed files. Open connections stay unchanged.
     pub async fn keep_fresh(self) {
-        let peer_tls = Arc::new(self);
+        let (peer_tls, mut clock) = (Arc::new(self), ClockJumps::subscribe());
         loop {
-            tokio::time::sleep(REFRESH).await;
+            clock.sleep(REFRESH).await;
             let refreshing = Arc::clone(&peer_tls);
             let refreshed = tokio::task::spawn_blocking(move || refreshing.refresh()).await;
             if let Err(error) = refreshed.unwrap_or_else(|error| Err(error.into())) {

@@ -2,6 +2,7 @@
 //! this agent manages. The agent tracks when such a leaf is due for renewal, but stores neither its key nor the
 //! certificate.
 
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use weft_api::host::AuthorityError;
@@ -25,6 +26,8 @@ const END: &str = "-----END CERTIFICATE-----";
 pub(crate) struct CsrResponse {
     /// The new leaf with its intermediates, in PEM. `None`: the requester's current leaf is still valid.
     pub(crate) chain: Option<String>,
+    /// The validity of the leaf that the requester has from now on.
+    pub(crate) validity: Range<Timestamp>,
     schedule: Schedule,
     leaves: Weak<Leaves>,
     roots: Subscription,
@@ -45,8 +48,9 @@ impl LocalAuthority {
     ) -> Result<CsrResponse, AuthorityError> {
         let leaves = &self.leaves;
         let roots = leaves.store.subscribe([Topic::Ca].into());
-        let answer = |chain, schedule| CsrResponse {
+        let answer = |chain, leaf: &Leaf, schedule| CsrResponse {
             chain,
+            validity: leaf.valid_after..leaf.valid_before,
             schedule,
             leaves: Arc::downgrade(leaves),
             roots,
@@ -58,16 +62,16 @@ impl LocalAuthority {
         let uri = identity.to_string();
         let checked = csr::check_key(request, Grant::of(identity));
         let checked = checked.map_err(|fault| invalid(format!("invalid CSR: {fault}")))?;
-        let kept = reusable_leaf(current, &uri, &ca, now()).map(|leaf| Schedule::of(&leaf, rand::random()));
-        if let Some(schedule) = kept.filter(|schedule| !schedule.is_due(now())) {
-            return Ok(answer(None, schedule));
+        let kept = reusable_leaf(current, &uri, &ca, now()).map(|leaf| (Schedule::of(&leaf, rand::random()), leaf));
+        if let Some((schedule, leaf)) = kept.filter(|(schedule, _)| !schedule.is_due(now())) {
+            return Ok(answer(None, &leaf, schedule));
         }
         let late =
             || tracing::debug!(%service, "a proxy's certificate is delayed by CSRMaxPerSecond or CSRMaxConcurrent");
         let _permit = leaves.rate_limiter.acquire(|| Some(leaves.csr_limit()), late).await;
         let holder = KeyHolder::Requester(checked);
         let issued = issue(leaves, service, holder).await?;
-        Ok(answer(Some(issued.leaf.cert_pem.clone()), Schedule::of(&issued.leaf, rand::random())))
+        Ok(answer(Some(issued.leaf.cert_pem.clone()), &issued.leaf, Schedule::of(&issued.leaf, rand::random())))
     }
 }
 

@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use weft_api::host::{AuthorityError, Change, RootDistribution, UnconfirmedReason};
 use weft_ca::{CaError, config, rotation, succession};
 use weft_clock::now;
+use weft_clock_jumps::ClockJumps;
 use weft_model::ca::CaState;
 use weft_model::catalog::Indexed;
 use weft_model::mutant::{self, Mutant};
@@ -58,6 +59,8 @@ impl FirstSeen {
             *seen =
                 Sighting { root_id: root_id.to_owned(), at: now(), index, lacking: BTreeSet::new(), lacking_at: now() };
         }
+        // After the clock was set back, the waits begin again instead of lasting until it has caught up.
+        (seen.at, seen.lacking_at) = (seen.at.min(now()), seen.lacking_at.min(now()));
         seen.clone()
     }
 }
@@ -75,7 +78,7 @@ impl LocalAuthority {
     /// On the leader, activates each staged root as soon as it may. Runs forever.
     pub async fn activate_staged_roots(self, raft: Arc<Raft>) {
         let mut changes = self.store.subscribe(BTreeSet::from([Topic::Ca]));
-        let mut warn_at = Instant::now();
+        let (mut warn_at, mut clock) = (Instant::now(), ClockJumps::subscribe());
         loop {
             let seen =
                 |ca: Indexed<CaState>| Some(self.first_seen.of(&rotation::staged(&ca.value)?.id, ca.modify_index));
@@ -85,7 +88,10 @@ impl LocalAuthority {
             if raft.leads() && Instant::now() >= warn_at && self.warn(attempt) {
                 warn_at = Instant::now() + WARN_EVERY;
             }
-            drop(timeout(if is_staged { PAUSE } else { WARN_EVERY }, changes.changed()).await);
+            tokio::select! {
+            () = clock.sleep(if is_staged { PAUSE } else { WARN_EVERY }) => {}
+            _ = changes.changed() => {}
+            }
         }
     }
 
@@ -197,6 +203,8 @@ fn judge(ca: &CaState, distribution: &RootDistribution, now: Timestamp, is_overd
         Verdict::Proven
     } else if now >= distribution.absent_count_until && only_absent_proxies {
         Verdict::Unproven(ABSENT_TOO_LONG)
+    } else if now < active.not_before && only_absent_proxies {
+        Verdict::Unproven("the root that signs is not valid yet")
     } else if is_overdue && !would_stop_calls {
         Verdict::Unproven("connect.ca_rotation_wait_max has passed")
     } else if succession::signs_until(active).since(now) < rotation::retention(ca)? {

@@ -7,12 +7,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::sleep;
 use weft_api::host::{AuthorityError, IssuedLeaf};
 use weft_backoff::Backoff;
 use weft_ca::csr::{self, CheckedCsr, Grant};
 use weft_ca::renewal::Schedule;
 use weft_ca::{CaError, CaKey, KeySpec};
+use weft_clock_jumps::ClockJumps;
 use weft_model::ca::{Leaf, PrivateKeyPem};
 use weft_model::{ServiceName, Topic};
 use weft_state::{StateView, Subscription};
@@ -51,7 +51,7 @@ impl LocalAuthority {
 impl Renewal {
     /// Ends when the last handle on the leaves is dropped.
     async fn run(&self, mut roots: Subscription) -> Option<()> {
-        let mut backoff = RETRY;
+        let (mut backoff, mut clock) = (RETRY, ClockJumps::subscribe());
         loop {
             let issued = self.issue(&*self.leaves.upgrade()?).await;
             match issued {
@@ -63,7 +63,10 @@ impl Renewal {
                 }
                 Err(error) => {
                     tracing::warn!(service = %self.service, %error, "cannot issue the certificate for a gateway's hosts");
-                    sleep(backoff.pause()).await;
+                    tokio::select! {
+                    () = clock.sleep(backoff.pause()) => {}
+                    _ = roots.changed() => {}
+                    }
                 }
             }
         }

@@ -5,7 +5,7 @@ use weft_ca::csr::{self, CheckedCsr, Grant};
 use weft_ca::leaf::{LeafParams, Signer};
 use weft_ca::seal::state::Decrypted;
 use weft_ca::seal::{self, Keyring};
-use weft_ca::{CaError, CaKey, config};
+use weft_ca::{CaError, CaKey, config, intermediate, succession};
 use weft_model::ca::{CaRoot, CaState, Leaf, PrivateKeyPem};
 use weft_model::{Command, Datacenter, Reply, ServiceName};
 use weft_names::SpiffeId;
@@ -54,7 +54,11 @@ fn open_root(ca: &CaState, keys: &Keyring) -> Result<Decrypted<CaRoot>, CaError>
     if ca.config.is_vault() && !weft_ca::vault::can_sign(ca) {
         return Err(CaError::Internal("Vault has not signed its certificate yet: see the leader's log".to_owned()));
     }
-    Ok(seal::state::open_root(keys, ca.active_root().ok_or(CaError::NoActiveRoot)?)?)
+    let active = ca.active_root().ok_or(CaError::NoActiveRoot)?;
+    if intermediate::is_early(ca, now()) || succession::signs_until(active) < now() {
+        return Err(CaError::RootNotValid { id: active.id.clone() });
+    }
+    Ok(seal::state::open_root(keys, active)?)
 }
 
 fn sign(

@@ -6,7 +6,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::sleep;
 use weft_api::host::{AuthorityError, IssuedLeaf};
 use weft_backoff::Backoff;
 use weft_ca::renewal::Schedule;
@@ -17,10 +16,8 @@ use super::issue::{KeyHolder, issue};
 use super::leaves::Leaves;
 use super::rate_limit::{Permit, RATE_LIMITED};
 use weft_clock::now;
+use weft_clock_jumps::ClockJumps;
 
-/// The longest sleep before the renewal schedule is checked again, because the system clock may be changed in the
-/// meantime.
-const SLEEP_MAX: Duration = Duration::from_secs(600);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
 
 /// Waits until a leaf is due for renewal: by its schedule, or because the active root has changed. `None`: the last
@@ -30,6 +27,7 @@ pub(super) async fn due(
     leaves: &Weak<Leaves>,
     roots: &mut Subscription,
 ) -> Option<Arc<Leaves>> {
+    let mut clock = ClockJumps::subscribe();
     loop {
         let leaves = leaves.upgrade()?;
         if let Some(ca) = StateView::new(&leaves.store.current()).ca()
@@ -43,10 +41,9 @@ pub(super) async fn due(
             return Some(leaves);
         }
         drop(leaves);
-        let pause = schedule.due_at().since(now()).min(SLEEP_MAX);
         tokio::select! {
-            () = sleep(pause) => {}
-            _ = roots.changed() => {}
+            () = clock.sleep(schedule.due_at().since(now())) => {}
+            _ = roots.changed() => schedule.note_ca_change(),
         }
     }
 }
@@ -57,6 +54,18 @@ pub(super) struct LeafState {
     pub(super) issued: Option<IssuedLeaf>,
     /// Why no leaf, or no newer one, could be issued.
     pub(super) failure: Option<AuthorityError>,
+}
+
+impl LeafState {
+    /// The leaf, unless it has expired or is not valid yet.
+    pub(super) fn valid(&self) -> Option<&IssuedLeaf> {
+        self.issued.as_ref().filter(|issued| (issued.leaf.valid_after..issued.leaf.valid_before).contains(&now()))
+    }
+
+    /// Whether a failure belongs in the log. A leaf that is not valid is retried too often to log each attempt.
+    fn is_news(&self, failure: &AuthorityError) -> bool {
+        self.issued.is_none() || self.valid().is_some() || self.failure.as_ref() != Some(failure)
+    }
 }
 
 /// The task that renews the leaf certificate of one service.
@@ -91,7 +100,7 @@ impl LeafRenewal {
             self.publish(issued);
             return Some(schedule);
         }
-        let mut backoff = RETRY;
+        let (mut backoff, mut clock) = (RETRY, ClockJumps::subscribe());
         loop {
             if let Some(schedule) = self.renew().await {
                 return Some(schedule);
@@ -99,7 +108,7 @@ impl LeafRenewal {
             // Stop issuing the leaf if the last handle on the leaves was dropped.
             drop(self.leaves.upgrade()?);
             tokio::select! {
-                () = sleep(backoff.pause()) => {}
+                () = clock.sleep(backoff.pause()) => {}
                 _ = roots.changed() => {}
             }
         }
@@ -140,7 +149,9 @@ impl LeafRenewal {
                 Some(schedule)
             }
             Err(failure) => {
-                tracing::warn!(service = %self.service, error = %failure, "cannot issue a new leaf certificate");
+                if self.leaf_state.borrow().is_news(&failure) {
+                    tracing::warn!(service = %self.service, error = %failure, "cannot issue a new leaf certificate");
+                }
                 self.leaf_state.send_modify(|leaf_state| leaf_state.failure = Some(failure));
                 None
             }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use weft_api::host::{AuthorityError, IssuedLeaf};
 use weft_ca::seal::Keyring;
@@ -24,6 +25,8 @@ const SPREAD_MAX: Duration = Duration::from_secs(30);
 /// After a root rotation, each leaf adds at most this much to the period over which renewals are spread, so that few
 /// leaves are renewed quickly.
 const SPREAD_EACH: Duration = Duration::from_millis(10);
+/// How long a request waits for the renewal of a leaf that is not valid.
+const RENEWAL_WAIT: Duration = Duration::from_secs(10);
 
 /// Watches the leaf certificate of a service.
 pub(crate) struct LeafWatch {
@@ -34,6 +37,11 @@ impl LeafWatch {
     /// The current leaf certificate of the service; `None` before the first one is issued.
     pub(crate) fn current(&mut self) -> Option<IssuedLeaf> {
         self.leaf_state.borrow_and_update().issued.clone()
+    }
+
+    /// Whether an attempt to issue the leaf has failed, and none has succeeded since.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.leaf_state.borrow().failure.is_some()
     }
 
     /// Waits until the leaf has changed since [`LeafWatch::current`]; forever once its renewal task has ended.
@@ -77,18 +85,16 @@ impl Leaves {
         Arc::new(Self { store, datacenter, disk, keys, rate_limiter, requested, managed })
     }
 
-    /// The current leaf certificate of a service, or why it could not be issued.
+    /// The current leaf certificate of a service, or why it could not be issued. Never one that is not valid.
     pub(super) async fn current(self: &Arc<Self>, service: ServiceName) -> Result<IssuedLeaf, AuthorityError> {
         let mut leaf_state = self.leaf_state(service)?;
-        let leaf_state = leaf_state
-            .wait_for(|leaf_state| leaf_state.issued.is_some() || leaf_state.failure.is_some())
-            .await
-            .map_err(|_| gone())?;
-        match (&leaf_state.issued, &leaf_state.failure) {
-            (Some(issued), _) => Ok(issued.clone()),
-            (None, Some(failure)) => Err(failure.clone()),
-            (None, None) => Err(gone()),
-        }
+        let is_begun = |leaf_state: &LeafState| leaf_state.issued.is_some() || leaf_state.failure.is_some();
+        drop(leaf_state.wait_for(is_begun).await.map_err(|_| gone())?);
+        let is_settled = |leaf_state: &LeafState| leaf_state.valid().is_some() || leaf_state.failure.is_some();
+        drop(timeout(RENEWAL_WAIT, leaf_state.wait_for(is_settled)).await);
+        let leaf_state = leaf_state.borrow();
+        let late = || AuthorityError::Unavailable("the certificate is not valid, and is being renewed".to_owned());
+        leaf_state.valid().cloned().ok_or_else(|| leaf_state.failure.clone().unwrap_or_else(late))
     }
 
     /// Waits for a leaf certificate of the service with a Raft index above `index`.

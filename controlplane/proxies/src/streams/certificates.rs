@@ -14,6 +14,7 @@ use weft_proto::certificate::certificate_service_server::{CertificateService, Ce
 use weft_proto::certificate::{IssueRequest, IssueResponse};
 
 use super::certificate_quota::Quota;
+use super::held_leaves::HeldLeaves;
 use super::{Authenticator, Shared};
 use crate::authority::CsrResponse;
 
@@ -31,8 +32,8 @@ pub struct Issuer {
 
 /// The next step of the response stream to a certificate request: issue a certificate, or wait until a new one is due.
 enum Step {
-    Issue { shared: Arc<Shared>, service: ServiceName, request: IssueRequest },
-    Wait { shared: Arc<Shared>, issued: CsrResponse },
+    Issue { shared: Arc<Shared>, service: ServiceName, request: IssueRequest, held: HeldLeaves },
+    Wait { shared: Arc<Shared>, issued: CsrResponse, _held: HeldLeaves },
 }
 
 pub(super) fn service(shared: Arc<Shared>) -> Certificates {
@@ -54,7 +55,8 @@ impl CertificateService for Issuer {
         if !self.quota.lock().take(&proxy, Instant::now()) {
             return Err(Status::resource_exhausted("this proxy has requested too many certificates; try again later"));
         }
-        let steps = stream::try_unfold(Step::Issue { shared, service, request }, Step::take);
+        let held = shared.own_leaves.of(&proxy);
+        let steps = stream::try_unfold(Step::Issue { shared, service, request, held }, Step::take);
         Ok(Response::new(steps.boxed()))
     }
 }
@@ -64,14 +66,15 @@ impl Step {
     /// another request.
     async fn take(self) -> Result<Option<(IssueResponse, Self)>, Status> {
         match self {
-            Self::Issue { shared, service, request } => {
+            Self::Issue { shared, service, request, held } => {
                 let IssueRequest { signing_request, current, .. } = request;
-                let mut issued =
-                    shared.authority.sign_csr(&service, &signing_request, &current).await.map_err(status)?;
+                let issued = shared.authority.sign_csr(&service, &signing_request, &current).await;
+                let mut issued = issued.inspect_err(|_| held.note_failure()).map_err(status)?;
+                held.set([issued.validity.clone()]);
                 let response = IssueResponse { certificate_chain: issued.chain.take().unwrap_or_default() };
-                Ok(Some((response, Self::Wait { shared, issued })))
+                Ok(Some((response, Self::Wait { shared, issued, _held: held })))
             }
-            Self::Wait { shared, mut issued } => tokio::select! {
+            Self::Wait { shared, mut issued, _held } => tokio::select! {
                 () = issued.due() => Ok(None),
                 () = shared.store.waits_ended() => Err(Status::unavailable("the server is shutting down")),
             },

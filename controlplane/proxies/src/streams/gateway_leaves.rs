@@ -13,6 +13,7 @@ use weft_state::State;
 use weft_xds::resources::{ProxyCompiler, Update};
 
 use super::Shared;
+use super::held_leaves::HeldLeaves;
 use crate::authority::LeafWatch;
 
 /// The further leaves of one xDS stream. Empty for a sidecar.
@@ -24,6 +25,7 @@ pub(super) struct GatewayLeaves {
     watched: BTreeMap<LeafRequest, (LeafWatch, u64)>,
     /// Why the gateway does not get the leaves of some linked services.
     refused: BTreeMap<ServiceName, String>,
+    pub(super) held: HeldLeaves,
 }
 
 impl GatewayLeaves {
@@ -42,7 +44,7 @@ impl GatewayLeaves {
             return Update::default();
         }
         if self.service != own {
-            *self = Self { service: own.clone(), ..Self::default() };
+            *self = Self { service: own.clone(), held: self.held.clone(), ..Self::default() };
         }
         let bearer = shared.acl.enabled().then(|| shared.acl.bearer(token, state).ok());
         let permit = |service: &ServiceName| {
@@ -76,12 +78,15 @@ impl GatewayLeaves {
             };
             self.watched.insert(request, watch);
         }
+        let mut validities = Vec::new();
         for (request, (watch, index)) in &mut self.watched {
-            if let Some(issued) = watch.current().filter(|issued| issued.index != *index) {
-                *index = issued.index;
+            let Some(issued) = watch.current() else { continue };
+            validities.push(issued.leaf.valid_after..issued.leaf.valid_before);
+            if std::mem::replace(index, issued.index) != issued.index {
                 compiler.set_requested_leaf(request, &issued.leaf);
             }
         }
+        self.held.set(validities);
         compiler.settle_leaves(state, self.refused.keys().cloned().collect::<BTreeSet<_>>())
     }
 

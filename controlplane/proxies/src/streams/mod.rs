@@ -18,6 +18,7 @@ mod certificate_quota;
 mod certificates;
 mod freshness;
 mod gateway_leaves;
+mod held_leaves;
 mod impact;
 mod ledger;
 mod notices;
@@ -59,6 +60,7 @@ use crate::authority::LocalAuthority;
 use crate::rollout::acknowledgements;
 use crate::rollout::deregistered::Deregistered;
 pub use certificates::Certificates;
+use held_leaves::OwnLeaves;
 pub use ledger::LedgerView;
 use notices::LoggedNotices;
 use stream::{KeyHolder, ProxyStream};
@@ -95,6 +97,7 @@ struct Shared {
     pool: pool::CompilePool,
     logged_notices: LoggedNotices,
     deregistered: Deregistered,
+    own_leaves: OwnLeaves,
     /// This agent's node.
     node: NodeName,
     /// A weak reference, because open xDS streams must not keep the Raft of a stopped server alive.
@@ -114,9 +117,20 @@ impl Proxies {
         let resources = SharedResources::new(mesh);
         let (logged_notices, node) = (LoggedNotices::default(), node.name.clone());
         let (deregistered, raft) = (Deregistered::default(), Arc::downgrade(raft));
-        let pool = pool::CompilePool::default();
-        let shared =
-            Shared { store, authority, probe_sidecars, acl, resources, pool, logged_notices, deregistered, node, raft };
+        let (pool, own_leaves) = (pool::CompilePool::default(), OwnLeaves::default());
+        let shared = Shared {
+            store,
+            authority,
+            probe_sidecars,
+            acl,
+            resources,
+            pool,
+            logged_notices,
+            deregistered,
+            own_leaves,
+            node,
+            raft,
+        };
         Self { shared: Arc::new(shared), taps: None }
     }
 

@@ -19,6 +19,7 @@ use weft_xds::source::{self, StreamRefused};
 use super::Shared;
 use super::freshness::Freshness;
 use super::gateway_leaves::GatewayLeaves;
+use super::held_leaves::HeldLeaves;
 use super::notices::Notices;
 use super::tap::Tap;
 use crate::authority::LeafWatch;
@@ -54,6 +55,7 @@ pub struct ProxyStream {
     leaf: Option<LeafWatch>,
     /// The service whose leaf is watched, and the index of the leaf that the compiler of xDS resources has.
     current_leaf: (ServiceName, u64),
+    held_leaf: HeldLeaves,
     gateway_leaves: GatewayLeaves,
     tap: Tap,
     /// Whether the session waits for the answer about the addresses that the proxy has asked for.
@@ -80,9 +82,9 @@ impl ProxyStream {
         (listeners, tap): (ListenerForm, Tap),
     ) -> Result<Self, StreamRefused> {
         let compiler = ProxyCompiler::new(Arc::clone(&shared.resources), proxy.clone()).with_listeners(listeners);
-        let (compiler, leaf) = match key_holder {
-            KeyHolder::Agent => (compiler, Some(watch_leaf(&shared, &service)?)),
-            KeyHolder::Proxy => (compiler.without_leaf(), None),
+        let (compiler, leaf, held_leaf) = match key_holder {
+            KeyHolder::Agent => (compiler, Some(watch_leaf(&shared, &service)?), HeldLeaves::default()),
+            KeyHolder::Proxy => (compiler.without_leaf(), None, shared.own_leaves.of(&proxy)),
         };
         Ok(Self {
             compiler,
@@ -91,6 +93,7 @@ impl ProxyStream {
             changed_topics: BTreeSet::new(),
             leaf,
             current_leaf: (service, 0),
+            held_leaf,
             gateway_leaves: GatewayLeaves::default(),
             tap,
             is_asked: false,
@@ -204,9 +207,15 @@ impl ProxyStream {
         match leaf.current().filter(|issued| issued.index != self.current_leaf.1) {
             Some(issued) => {
                 self.current_leaf.1 = issued.index;
+                self.held_leaf.set([issued.leaf.valid_after..issued.leaf.valid_before]);
                 Ok(self.compiler.set_leaf(&issued.leaf).resources)
             }
-            None => Ok(false),
+            None => {
+                if leaf.has_failed() {
+                    self.held_leaf.note_failure();
+                }
+                Ok(false)
+            }
         }
     }
 
@@ -275,6 +284,10 @@ impl source::Subscription for ProxyStream {
 
     fn notices(&self) -> Option<source::Notices> {
         Some(self.notices.reader())
+    }
+
+    fn certificate_fault(&self) -> Option<source::CertificateFault> {
+        Some(HeldLeaves::reader([self.held_leaf.clone(), self.gateway_leaves.held.clone()]))
     }
 }
 

@@ -24,6 +24,7 @@ pub(super) fn answer(ledger: &Ledger, query: StreamsQuery) -> Vec<ProxyStream> {
             since: since_ms.and_then(|ms| i64::try_from(ms).ok()).map(|ms| Timestamp(ms.saturating_mul(1_000_000))),
             in_force,
             refusal,
+            certificate_fault: record.certificate_fault.clone(),
             record: query.records.then(|| serde_json::json!(record)),
         }
     });
@@ -47,7 +48,7 @@ pub(super) fn sync_state(record: &ProxyRecord) -> (SyncState, Option<u64>, Optio
     }
     let unanswered = types().filter(|of_type| of_type.sent_version != of_type.acked_version);
     match unanswered.map(|of_type| of_type.sent_at_ms).min() {
-        None if !record.has_pending_changes() => {
+        None if !record.has_pending_changes() && record.certificate_fault.is_none() => {
             let last_ack = types().map(|of_type| of_type.acked_at_ms).fold(record.connected_at_ms, u64::max);
             (SyncState::InStep, Some(last_ack), None)
         }

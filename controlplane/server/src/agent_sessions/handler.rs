@@ -219,7 +219,7 @@ impl AgentHandler {
     /// The identity and rules of a token, if it exists.
     pub(super) fn resolve_token(&self, token: &Secret) -> Option<Known> {
         let grant = self.acl.grant(token, &self.store.current())?;
-        Some(Known { accessor: grant.accessor, rules: grant.rules })
+        Some(Known { accessor: grant.accessor, rules: grant.rules, expires: grant.expires })
     }
 
     fn require(&self, token: &Secret, state: &State, need: &Permission) -> Result<(), AgentError> {

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::timeout;
 use uuid::Uuid;
 use weft_model::acl::{AclOp, AclTable, Token};
 use weft_model::secret::Secret;
@@ -13,6 +12,7 @@ use weft_raft::{Raft, Role};
 use weft_state::{State, StateView, Store, secret_hash};
 
 use weft_clock::now;
+use weft_clock_jumps::ClockJumps;
 
 /// The interval for deleting expired tokens. Expired tokens are refused at once, but may be listed for this long.
 const EVERY: Duration = Duration::from_secs(5);
@@ -21,6 +21,7 @@ const EVERY: Duration = Duration::from_secs(5);
 /// server is the leader.
 pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>, initial: Option<Secret>) {
     let mut changes = store.subscribe(BTreeSet::from([Topic::Acl(AclTable::Tokens)]));
+    let mut clock = ClockJumps::subscribe();
     loop {
         if raft.status().role == Role::Leader
             && let Some(op) = plan(&store.current(), initial.as_ref())
@@ -28,7 +29,10 @@ pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>, initial: Option<Secr
         {
             tracing::warn!(%error, "cannot create the initial ACL tokens or delete expired ones, retrying");
         }
-        drop(timeout(EVERY, changes.changed()).await);
+        tokio::select! {
+        () = clock.sleep(EVERY) => {}
+        _ = changes.changed() => {}
+        }
     }
 }
 

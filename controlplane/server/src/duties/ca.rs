@@ -16,11 +16,10 @@ pub(super) fn seal_keys(state: &State, context: PlanContext<'_>) -> anyhow::Resu
     Ok(seal::state::reseal(context.keys, &ca.value)?.map(|next| update(&ca, next)))
 }
 
-/// Replaces a generated root before it expires. Operators replace their own roots.
+/// Replaces a generated root before it expires, or if it is not valid yet. Operators replace their own roots.
 pub(super) fn replace_ageing(state: &State, context: PlanContext<'_>) -> anyhow::Result<Option<Command>> {
     let Some(ca) = own_roots(state) else { return Ok(None) };
-    let is_staged = rotation::staged(&ca.value).is_some();
-    if is_staged || !rotation::replaces_itself(&ca.value) || !rotation::is_root_ageing(&ca.value, context.now)? {
+    if !rotation::is_replacement_due(&ca.value, context.now)? {
         return Ok(None);
     }
     let open = seal::state::open(context.keys, &ca.value);

@@ -9,6 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
+use weft_clock_jumps::ClockJumps;
 use weft_jwt::Key;
 use weft_model::config_entry::{FetchedKeys, JwtProvider, Kind, RemoteKeySet};
 use weft_model::feature::ENTRY_ADDITIONS;
@@ -40,8 +41,13 @@ struct Schedule {
 pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>) {
     let mut subscription = store.subscribe(BTreeSet::from([Topic::ConfigKind(Kind::JwtProvider)]));
     let mut schedules: BTreeMap<String, Schedule> = BTreeMap::new();
+    let mut clock = ClockJumps::subscribe();
     loop {
-        drop(timeout(LOOK_AGAIN, subscription.changed()).await);
+        tokio::select! {
+            _ = timeout(LOOK_AGAIN, subscription.changed()) => {}
+            // An issuer may have replaced its keys while the machine was suspended.
+            _ = clock.next() => schedules.clear(),
+        }
         let state = store.current();
         if raft.status().role != Role::Leader || state.level() < ENTRY_ADDITIONS {
             schedules.clear();

@@ -16,7 +16,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::timeout;
 use weft_api::pool::Queue;
 use weft_api::sealing;
 use weft_ca::seal::Keyring;
@@ -28,6 +27,7 @@ use weft_raft::{Raft, Role};
 use weft_state::{ProposeError, State, Store};
 
 use weft_clock::now;
+use weft_clock_jumps::ClockJumps;
 use weft_membership::formation::Formation;
 
 /// The longest pause between two rounds of the leader's duties.
@@ -84,9 +84,13 @@ pub(crate) async fn run(
 ) {
     let topics = [Topic::Ca, Topic::Acl(AclTable::Methods), Topic::ConfigKind(Kind::InlineCertificate), Topic::Queries];
     let mut subscription = store.subscribe(BTreeSet::from(topics));
+    let mut clock = ClockJumps::subscribe();
     loop {
         // A new round of duties starts after a change of data with secrets as well as after the timeout.
-        drop(timeout(ROUND_INTERVAL, subscription.changed()).await);
+        tokio::select! {
+        () = clock.sleep(ROUND_INTERVAL) => {}
+        _ = subscription.changed() => {}
+        }
         let state = store.current();
         if raft.status().role == Role::Leader {
             let level = formation.common_level(&raft);

@@ -41,30 +41,31 @@ impl Files {
         full || open.since.elapsed() >= self.settings.every
     }
 
-    /// Deletes the oldest log files beyond the configured number. Sorting by name is sorting by time, because all times
-    /// have the same number of digits.
+    /// Deletes the oldest log files beyond the configured number.
     fn prune(&self) -> io::Result<()> {
         let keep = match self.settings.kept {
             KeptFiles::All => return Ok(()),
             KeptFiles::Newest(count) => count,
         };
-        let mut files = Vec::new();
-        for entry in fs::read_dir(&self.directory)? {
-            let path = entry?.path();
-            if path.file_name().and_then(|name| name.to_str()).is_some_and(|name| self.is_ours(name)) {
-                files.push(path);
-            }
-        }
-        files.sort();
+        let files = list(&self.directory, &self.name)?;
         let stale = files.len().saturating_sub(keep);
-        files.iter().take(stale).try_for_each(fs::remove_file)
+        files.iter().take(stale).try_for_each(|(_, path)| fs::remove_file(path))
     }
+}
 
-    fn is_ours(&self, name: &str) -> bool {
-        let (before, behind) = &self.name;
-        let time = name.strip_prefix(before.as_str()).and_then(|rest| rest.strip_suffix(behind.as_str()));
-        time.and_then(|time| time.strip_prefix('-')).is_some_and(|time| time.bytes().all(|byte| byte.is_ascii_digit()))
+/// The log files with the times in their names, oldest first.
+fn list(directory: &Path, (before, behind): &(String, String)) -> io::Result<Vec<(u128, PathBuf)>> {
+    let time = |path: &Path| {
+        let time = path.file_name()?.to_str()?.strip_prefix(before.as_str())?.strip_suffix(behind.as_str())?;
+        time.strip_prefix('-').filter(|time| time.bytes().all(|byte| byte.is_ascii_digit()))?.parse().ok()
+    };
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        files.extend(time(&path).map(|time| (time, path)));
     }
+    files.sort();
+    Ok(files)
 }
 
 /// `tracing` writes each event with one call, so that rotation never splits a line.
@@ -100,8 +101,11 @@ fn parts(path: &Path) -> (PathBuf, (String, String)) {
     (directory.to_owned(), (text(path.file_stem()).unwrap_or_else(|| NAME.to_owned()), format!(".{ending}")))
 }
 
-fn create(directory: &Path, (before, behind): &(String, String)) -> io::Result<Open> {
-    let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_nanos();
+fn create(directory: &Path, name: &(String, String)) -> io::Result<Open> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_nanos();
+    // After the clock was set back, the new file must still be the last one that is deleted.
+    let newest = list(directory, name).unwrap_or_default().pop();
+    let (time, (before, behind)) = (newest.map_or(now, |(time, _)| now.max(time.saturating_add(1))), name);
     let path = directory.join(format!("{before}-{time}{behind}"));
     let file = OpenOptions::new().append(true).create(true).mode(0o640).open(path)?;
     Ok(Open { written: file.metadata()?.len(), file, since: Instant::now() })
@@ -116,6 +120,17 @@ mod tests {
 
     fn settings(path: PathBuf, bytes: Option<u64>, kept: KeptFiles) -> LogFile {
         LogFile { path, bytes, every: Duration::from_secs(3600), kept }
+    }
+
+    #[test]
+    fn a_file_from_before_the_clock_was_set_back_is_deleted_first() {
+        let dir = TempDir::new().unwrap();
+        fs::write(dir.path().join("a-9000000000000000000.log"), "early\n").unwrap();
+        let files = Files::open(&settings(dir.path().join("a.log"), Some(1), KeptFiles::Newest(1))).unwrap();
+        for line in ["one\n", "two\n"] {
+            (&files).write_all(line.as_bytes()).unwrap();
+        }
+        assert_eq!(texts(&dir), ["one\n", "two\n"]);
     }
 
     /// The contents of all log files, sorted by name.

@@ -122,7 +122,7 @@ impl RefusalTable {
         pair.counts.add(now);
         (pair.last, pair.revision) = (pair.last, pair.revision).max((refusal.time, refusal.revision));
         pair.unlogged += 1;
-        (now.since(pair.logged_at) >= LOG_PAUSE).then(|| {
+        (now.since(pair.logged_at).max(pair.logged_at.since(now)) >= LOG_PAUSE).then(|| {
             pair.logged_at = now;
             std::mem::take(&mut pair.unlogged)
         })

@@ -59,7 +59,7 @@ impl Steps {
         now: Timestamp,
     ) -> Result<StepCounts, String> {
         let key = (question.canary.clone(), question.since);
-        if !self.0.contains_key(&key) {
+        if self.0.get(&key).is_none_or(|step| step.is_ahead_of(now)) {
             self.0.retain(|(name, since), step| step.is_kept(now) && (*name != key.0 || *since > key.1));
             if self.0.len() >= 4 * RUNNING_MAX {
                 return Err("too many canaries are running".to_owned());
@@ -123,7 +123,12 @@ impl Steps {
 
 impl Step {
     fn is_kept(&self, now: Timestamp) -> bool {
-        now.since(self.asked) < KEPT
+        now.since(self.asked) < KEPT && !self.is_ahead_of(now)
+    }
+
+    /// Whether the clock was set back. No report would count for the step, so it has to begin again.
+    fn is_ahead_of(&self, now: Timestamp) -> bool {
+        self.asked.since(now) >= PERIOD
     }
 
     fn add(&mut self, (proxy, interval): (&ProxyId, Duration), samples: &Samples, now: Timestamp) {
@@ -215,6 +220,17 @@ mod tests {
             let times: Vec<_> = reporters.iter().map(|one| (one.covered.as_secs(), one.silence.as_secs())).collect();
             assert_eq!(times, [(0, 15), (5, 2)]);
         }
+    }
+
+    #[test]
+    fn a_step_counts_again_after_the_clock_was_set_back() {
+        let mut steps = Steps::default();
+        for second in [90_000, 0] {
+            steps.answer(&question(true), BeforeStep::default, at(second)).unwrap();
+        }
+        report(&mut steps, "web", 1, 5);
+        let counts = steps.answer(&question(true), BeforeStep::default, at(6)).unwrap();
+        assert_eq!((counts.windows.enforced.new.responses, counts.reporters[0].covered.as_secs()), (1, 5));
     }
 
     #[test]

@@ -162,7 +162,7 @@ impl OutcomeTable {
     }
 
     fn sweep(&mut self, now: Timestamp) {
-        if now.since(self.swept) < SWEEP_EVERY {
+        if now.since(self.swept).max(self.swept.since(now)) < SWEEP_EVERY {
             return;
         }
         self.swept = now;

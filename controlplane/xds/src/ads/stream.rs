@@ -77,7 +77,10 @@ impl<'a> Stream<'a> {
             } else {
                 session.with_clusters_first(asked.can_ask()).with_isolated_certificates()
             },
-            entry: shared.ledger.enter(number, identity, subscription.freshness(), subscription.notices()),
+            entry: shared
+                .ledger
+                .enter(number, identity, subscription.freshness(), subscription.notices())
+                .with_certificate_fault(subscription.certificate_fault()),
             asked,
             substitutes: Substitutes::default(),
             settled: PerType::default(),

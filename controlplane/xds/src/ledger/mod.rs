@@ -6,10 +6,10 @@ mod change;
 mod record;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use serde::Serialize;
 use tokio::sync::{Notify, oneshot};
 use weft_model::ServiceName;
@@ -20,7 +20,7 @@ pub use record::{Identity, NackRecord, ProxyRecord, TypeRecord, unix_ms};
 
 use crate::session::{Holding, Nack, Response, Session};
 use crate::set::{PerType, ResourceType};
-use crate::source::{Freshness, Notices};
+use crate::source::{CertificateFault, Freshness, Notices};
 
 /// The records of all open ADS streams. Clones share the records.
 #[derive(Clone, Default)]
@@ -65,6 +65,7 @@ struct Proxy {
     record: Mutex<ProxyRecord>,
     freshness: Option<Freshness>,
     notices: Option<Notices>,
+    certificate_fault: OnceLock<CertificateFault>,
     /// Notified when the proxy may enforce, or have refused, more changes than before.
     moved: Arc<Notify>,
     /// The requests for the stream's resources, which only its session knows; `None`: the stream has ended.
@@ -78,7 +79,15 @@ pub type Inspection = oneshot::Sender<Vec<Holding>>;
 impl Proxy {
     fn show(&self) -> ProxyRecord {
         let notices = self.notices.as_ref().map_or_else(Vec::new, |notices| notices());
-        ProxyRecord { notices, ..self.record.lock().clone() }
+        ProxyRecord { notices, ..self.current_record().clone() }
+    }
+
+    /// The record, with the fault that the proxy's certificates have at this time.
+    fn current_record(&self) -> MutexGuard<'_, ProxyRecord> {
+        let fault = self.certificate_fault.get().and_then(|fault| fault());
+        let mut record = self.record.lock();
+        record.certificate_fault = fault;
+        record
     }
 
     /// `None`: the stream has ended.
@@ -141,7 +150,8 @@ impl Ledger {
         let record = Mutex::new(ProxyRecord::new(stream, identity));
         let moved = freshness.as_ref().map(|freshness| Arc::clone(&freshness.moved)).unwrap_or_default();
         let (inspections, inspected) = (Mutex::new(Some(Vec::new())), Notify::new());
-        let proxy = Arc::new(Proxy { record, freshness, notices, moved, inspections, inspected });
+        let certificate_fault = OnceLock::new();
+        let proxy = Arc::new(Proxy { record, freshness, notices, certificate_fault, moved, inspections, inspected });
         self.shared.counts.streams.fetch_add(1, Ordering::Relaxed);
         self.shared.proxies.write().insert(stream, proxy.clone());
         self.shared.by_service.write().insert((None, stream));
@@ -201,7 +211,7 @@ impl Ledger {
 
     /// What `read` finds in the records of the connected proxies, which lack their notices here.
     pub fn records<T, All: FromIterator<T>>(&self, read: impl Fn(&ProxyRecord) -> Option<T>) -> All {
-        self.shared.proxies.read().values().filter_map(|proxy| read(&proxy.record.lock())).collect()
+        self.shared.proxies.read().values().filter_map(|proxy| read(&proxy.current_record())).collect()
     }
 
     /// Like [`Self::list`], but only the proxies that `is_wanted` selects.
@@ -296,6 +306,15 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Adds the function that tells why the proxy's certificates cannot be used.
+    #[must_use]
+    pub fn with_certificate_fault(self, fault: Option<CertificateFault>) -> Self {
+        if let Some(fault) = fault {
+            self.proxy.certificate_fault.get_or_init(|| fault);
+        }
+        self
+    }
+
     /// Waits for requests for the stream's resources. Cancel safe.
     pub async fn inspections(&self) -> Vec<Inspection> {
         self.proxy.inspected.notified().await;

@@ -54,6 +54,9 @@ pub struct ProxyRecord<P = Protocol> {
     pub types: BTreeMap<Cow<'static, str>, TypeRecord>,
     /// Settings of the proxy's configuration that are ignored or applied differently.
     pub notices: Vec<Notice>,
+    /// Why a certificate of the proxy cannot be used, for example because it has expired.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificate_fault: Option<String>,
     /// The changes to the proxy's resources that the proxy does not have yet.
     #[serde(skip)]
     pub(super) unsettled: UnsettledChanges,
@@ -116,6 +119,7 @@ impl ProxyRecord {
             offered_index: 0,
             types: BTreeMap::new(),
             notices: Vec::new(),
+            certificate_fault: None,
             unsettled: UnsettledChanges::default(),
         }
     }

@@ -15,6 +15,7 @@ use crate::client::{Client, HttpFlags, Json, Request, parse_value};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
 use crate::labels;
+use crate::output::printable;
 use crate::view::{View, ViewFlags};
 use crate::wait;
 
@@ -22,8 +23,9 @@ use crate::wait;
 ///
 /// A proxy has acknowledged all resources (the state "in step"), has not acknowledged them yet ("waiting"), has rejected
 /// some (NACK, "refused"), or is registered but connected to no server ("away"). A rejection is shown with the proxy's
-/// error message, and the proxy keeps its previous configuration. A notice names a setting that has no effect, or a
-/// different one than requested. Requests are sent only to proxies whose health is passing or warning.
+/// error message, and the proxy keeps its previous configuration. A proxy whose certificate is not valid is "waiting" too.
+/// A notice names a setting that has no effect, or a different one than requested. Requests are sent only to proxies whose
+/// health is passing or warning.
 ///
 /// With --all or --lagging, exit code 2 means that a proxy has not acknowledged its configuration; with --wait, a
 /// timeout. Without these flags, the list has the connected proxies, and --format json prints those of one server.
@@ -149,6 +151,11 @@ impl Proxies {
         view.json["Federation"] = raw;
         Ok(view)
     }
+}
+
+/// The paragraph about a proxy whose certificate cannot be used.
+fn waits_for_certificate(id: &str, fault: &str) -> String {
+    format!("{} waits for a certificate:\n  {}\n", printable(id), printable(fault))
 }
 
 /// Sends a request for the list of all registered proxies.

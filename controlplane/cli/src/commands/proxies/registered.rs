@@ -13,7 +13,7 @@ use crate::view::View;
 pub(super) fn view(Json { typed: mut all, raw: mut json }: Json<AllProxies>, only_lagging: bool) -> View {
     retain_rows(&mut all.proxies, &mut json["Proxies"], |proxy| !only_lagging || lags(proxy));
     let AllProxies { servers, revision, in_force, total, proxies, other_datacenters } = &all;
-    let refusals: String = proxies.iter().filter_map(refusal).collect();
+    let refusals: String = proxies.iter().flat_map(|proxy| [refusal(proxy), certificate(proxy)]).flatten().collect();
     let scope =
         labels::other_datacenters(other_datacenters).map(|names| format!(" of this datacenter. Not counted: {names}"));
     let count =
@@ -51,6 +51,10 @@ fn table(proxies: &[ProxyRow]) -> String {
         cells.map(|cell| if cell.is_empty() { "-".to_owned() } else { cell })
     });
     output::table_with_heading(heading, rows)
+}
+
+fn certificate(proxy: &ProxyRow) -> Option<String> {
+    Some(super::waits_for_certificate(proxy.id.as_str(), proxy.certificate_fault.as_ref()?))
 }
 
 fn refusal(proxy: &ProxyRow) -> Option<String> {

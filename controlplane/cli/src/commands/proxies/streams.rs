@@ -17,7 +17,12 @@ pub(super) fn listing(proxies: &[Stream], detailed: bool) -> String {
     if proxies.is_empty() {
         return "No proxy is connected.\n".to_owned();
     }
-    let below: String = proxies.iter().flat_map(refusals).chain(notices(proxies)).collect();
+    let below: String = proxies
+        .iter()
+        .flat_map(refusals)
+        .chain(proxies.iter().filter_map(certificate))
+        .chain(notices(proxies))
+        .collect();
     let gap = if below.is_empty() { "" } else { "\n" };
     format!("{}{gap}{below}", if detailed { details(proxies) } else { summary(proxies) })
 }
@@ -90,7 +95,8 @@ fn state(proxy: &Stream) -> String {
             .collect();
         (!names.is_empty()).then(|| format!("{}: {}", sync_state.word(), names.join(", ")))
     };
-    let worst: Vec<_> = [SyncState::Refused, SyncState::Waiting].into_iter().filter_map(named).collect();
+    let mut worst: Vec<_> = [SyncState::Refused, SyncState::Waiting].into_iter().filter_map(named).collect();
+    worst.extend(proxy.record.certificate_fault.as_ref().map(|_| "waiting: certificate".to_owned()));
     let state = if worst.is_empty() { SyncState::Acknowledged.word().to_owned() } else { worst.join("; ") };
     match own_notices(proxy).count() {
         0 => state,
@@ -131,6 +137,10 @@ fn refusals(proxy: &Stream) -> Vec<String> {
             format!("{} refused {name}{which}:\n  {}\n", text(&proxy.record.identity.node), text(&nack.message))
         })
         .collect()
+}
+
+fn certificate(proxy: &Stream) -> Option<String> {
+    Some(super::waits_for_certificate(&proxy.record.identity.node, proxy.record.certificate_fault.as_ref()?))
 }
 
 fn text(value: &str) -> String {

@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout_at};
+use weft_clock_jumps::ClockJumps;
 use weft_model::GoDuration;
 
 use super::save_to;
@@ -111,14 +112,20 @@ impl Agent {
                     eprintln!("{failure}");
                 }
             }
-            sleep(self.interval.0).await;
+            // The time for which the machine is suspended counts too.
+            let (mut due, mut clock) = (Instant::now() + self.interval.0, ClockJumps::subscribe());
+            while let Ok(skipped) = timeout_at(due, clock.next()).await {
+                due = due.checked_sub(skipped).unwrap_or_else(Instant::now);
+            }
         }
     }
 
     async fn save(&self, client: &Client) -> Result<(), Failure> {
         // The timestamp in the file name has a fixed length, so that the names sort by age.
         let now = UNIX_EPOCH.elapsed().map_or(0, |age| age.as_nanos());
-        let path = self.local_path.join(format!("{}-{now:020}{ENDING}", self.prefix));
+        // After the clock was set back, the new snapshot must still be the last one that is removed.
+        let time = self.saved().unwrap_or_default().pop().map_or(now, |(newest, _)| now.max(newest + 1));
+        let path = self.local_path.join(format!("{}-{time:020}{ENDING}", self.prefix));
         let meta = save_to(client, &path).await?;
         println!("Saved and verified snapshot to index {}: {}", meta.index, path.display());
         self.prune()
@@ -129,22 +136,28 @@ impl Agent {
         if self.retain == 0 {
             return Ok(());
         }
-        let folder = &self.local_path;
-        let entries = std::fs::read_dir(folder).map_err(|error| cannot("cannot read", folder, &error))?;
-        let mut ours: Vec<PathBuf> =
-            entries.filter_map(|entry| Some(entry.ok()?.path())).filter(|path| self.is_ours(path)).collect();
-        ours.sort();
+        let ours = self.saved()?;
         let old = ours.len().saturating_sub(self.retain);
-        for path in &ours[..old] {
+        for (_, path) in &ours[..old] {
             std::fs::remove_file(path).map_err(|error| cannot("cannot remove", path, &error))?;
         }
         Ok(())
     }
 
-    fn is_ours(&self, path: &Path) -> bool {
+    /// The snapshots with the times in their names, oldest first.
+    fn saved(&self) -> Result<Vec<(u128, PathBuf)>, Failure> {
+        let folder = &self.local_path;
+        let entries = std::fs::read_dir(folder).map_err(|error| cannot("cannot read", folder, &error))?;
+        let paths = entries.filter_map(|entry| Some(entry.ok()?.path()));
+        let mut ours: Vec<_> = paths.filter_map(|path| Some((self.time_of(&path)?, path))).collect();
+        ours.sort();
+        Ok(ours)
+    }
+
+    fn time_of(&self, path: &Path) -> Option<u128> {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         let number = name.strip_prefix(&format!("{}-", self.prefix)).and_then(|rest| rest.strip_suffix(ENDING));
-        number.is_some_and(|number| number.len() == 20 && number.bytes().all(|byte| byte.is_ascii_digit()))
+        number.filter(|number| number.len() == 20 && number.bytes().all(|byte| byte.is_ascii_digit()))?.parse().ok()
     }
 }
 

@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use weft_api::host::AuthorityError;
 use weft_backoff::Backoff;
+use weft_ca::intermediate;
 use weft_ca::vault::{self, Credentials};
 use weft_clock::now;
+use weft_clock_jumps::ClockJumps;
 use weft_model::Topic;
 use weft_model::ca::CaState;
 use weft_raft::Raft;
@@ -40,6 +42,7 @@ impl LocalAuthority {
     async fn keep_renewed(&self, subject: Subject, raft: &Raft) {
         let mut changes = self.store.subscribe(BTreeSet::from([Topic::Ca]));
         let (mut backoff, mut warn_at) = (Backoff::new(PAUSE_MIN, PAUSE_MAX), Instant::now());
+        let mut clock = ClockJumps::subscribe();
         loop {
             let Some(ca) = current_ca(&self.store).ok().map(|ca| ca.value).filter(|ca| ca.config.is_vault()) else {
                 changes.changed().await;
@@ -61,11 +64,16 @@ impl LocalAuthority {
                         tracing::warn!(%error, "cannot {task}, retrying");
                         warn_at = Instant::now() + WARN_EVERY;
                     }
-                    let signs = vault::can_sign(&ca) && ca.active_root().is_some_and(|root| root.not_after > now());
+                    let is_valid =
+                        ca.active_root().is_some_and(|root| (root.not_before..root.not_after).contains(&now()));
+                    let signs = vault::can_sign(&ca) && is_valid;
                     backoff.pause().min(if subject == Subject::Token || !signs { URGENT_RETRY_MAX } else { PAUSE_MAX })
                 }
             };
-            drop(timeout(pause.clamp(PAUSE_MIN, PAUSE_MAX), changes.changed()).await);
+            tokio::select! {
+            () = clock.sleep(pause.clamp(PAUSE_MIN, PAUSE_MAX)) => {}
+            _ = changes.changed() => {}
+            }
         }
     }
 
@@ -80,7 +88,9 @@ impl LocalAuthority {
     /// Returns the time until the next check.
     async fn renew_if_due(&self, ca: &CaState) -> Result<Duration, AuthorityError> {
         match vault::due_at(ca).map_err(|error| refused(&error))?.filter(|_| !self.store.current().is_secondary()) {
-            Some(due_at) if due_at <= now() => self.renew_from_vault(ca).await.map(|()| PAUSE_MIN),
+            Some(due_at) if due_at <= now() || intermediate::is_early(ca, now()) => {
+                self.renew_from_vault(ca).await.map(|()| PAUSE_MIN)
+            }
             Some(due_at) => Ok(due_at.since(now())),
             None => Ok(PAUSE_MAX),
         }

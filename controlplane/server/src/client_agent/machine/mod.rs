@@ -16,6 +16,7 @@ use weft_access::Acl;
 use weft_agent_link::connection::Servers;
 use weft_agent_link::message::{HeldTokens, RENEW, Renewal};
 use weft_api::access::AgentToken;
+use weft_clock_jumps::ClockJumps;
 use weft_membership::agent_tls::MachineTls;
 use weft_model::acl::is_service_identity;
 use weft_model::secret::Secret;
@@ -79,7 +80,7 @@ impl Machine {
 
     /// Runs forever.
     pub(super) async fn keep_fresh(mut self, servers: Servers) {
-        let mut connection = servers.connection_state();
+        let (mut connection, mut clock) = (servers.connection_state(), ClockJumps::subscribe());
         loop {
             if let Err(error) = self.tls.renew() {
                 tracing::error!("cannot renew this agent's certificate: {error:#}");
@@ -89,7 +90,10 @@ impl Machine {
             {
                 tracing::warn!("cannot renew this machine's credentials: {error:#}");
             }
-            drop(timeout(EVERY, connection.changed()).await);
+            tokio::select! {
+            () = clock.sleep(EVERY) => {}
+            _ = connection.changed() => {}
+            }
         }
     }
 

@@ -1,0 +1,80 @@
+//! When the leaves of a proxy are valid, so that the ledger does not call a proxy in step whose handshakes fail.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use weft_api::rfc3339;
+use weft_mesh::ProxyId;
+use weft_model::Timestamp;
+use weft_xds::source;
+
+/// What this server knows about some leaves of a proxy. Clones share the value.
+#[derive(Clone, Default)]
+pub(super) struct HeldLeaves(Arc<Mutex<Held>>);
+
+#[derive(Default)]
+enum Held {
+    #[default]
+    Unknown,
+    /// The first leaf could not be issued.
+    Lacking,
+    /// All leaves are valid during this time.
+    Valid(Range<Timestamp>),
+}
+
+impl HeldLeaves {
+    /// Replaces the leaves by those with these validities.
+    pub(super) fn set(&self, validities: impl IntoIterator<Item = Range<Timestamp>>) {
+        let common = validities.into_iter().reduce(|one, other| one.start.max(other.start)..one.end.min(other.end));
+        *self.0.lock() = common.map_or(Held::Unknown, Held::Valid);
+    }
+
+    /// Records that a leaf could not be issued. A proxy that has one keeps it.
+    pub(super) fn note_failure(&self) {
+        let mut held = self.0.lock();
+        if matches!(*held, Held::Unknown) {
+            *held = Held::Lacking;
+        }
+    }
+
+    /// A function for the ledger that returns the first fault of these leaves.
+    pub(super) fn reader(all: [Self; 2]) -> source::CertificateFault {
+        Arc::new(move || all.iter().find_map(|leaves| leaves.fault(weft_clock::now())))
+    }
+
+    fn fault(&self, now: Timestamp) -> Option<String> {
+        match &*self.0.lock() {
+            Held::Lacking => Some("its certificate could not be issued".to_owned()),
+            Held::Valid(time) if time.end <= now => Some(format!("its certificate expired at {}", rfc3339(time.end))),
+            Held::Valid(time) if now < time.start => {
+                Some(format!("its certificate is not valid before {}", rfc3339(time.start)))
+            }
+            Held::Unknown | Held::Valid(_) => None,
+        }
+    }
+}
+
+/// The leaves of the proxies with their own keys, which get them beside their xDS streams. An entry lasts for as long as
+/// its proxy has a stream of either kind.
+#[derive(Default)]
+pub(super) struct OwnLeaves(Mutex<HashMap<ProxyId, Weak<Mutex<Held>>>>);
+
+impl OwnLeaves {
+    pub(super) fn of(&self, proxy: &ProxyId) -> HeldLeaves {
+        let mut table = self.0.lock();
+        if let Some(held) = table.get(proxy).and_then(Weak::upgrade) {
+            return HeldLeaves(held);
+        }
+        if table.len() == table.capacity() {
+            table.retain(|_, held| held.strong_count() > 0);
+            // Room for as many again, so that the next search for ended entries is far away.
+            let kept = table.len();
+            table.reserve(kept);
+        }
+        let new = HeldLeaves::default();
+        table.insert(proxy.clone(), Arc::downgrade(&new.0));
+        new
+    }
+}
