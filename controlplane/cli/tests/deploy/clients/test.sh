@@ -83,7 +83,7 @@ build go elect ./elect
 python3 "$here/elect.py" "$weft" "$work/elect" "$(folder elect)"
 
 if [ -z "${QUICK:-}" ]; then
-    for program in vault vault-ca nomad; do "$here/programs/run.sh" "$program"; done
+    for program in vault vault-ca vault-client nomad; do "$here/programs/run.sh" "$program"; done
     for version in v1.32.1 v1.35.0; do "$here/programs/run.sh" go-suite "$version"; done
     build traefik traefik
     "$work/traefik" "$host:$port"

@@ -1,17 +1,24 @@
-//! Sends requests to Vault: with limits of time and size, without redirects, and without secrets in errors.
+//! Sends requests to Vault: with limits of time and size, without redirects, and without secrets in errors. Requests are
+//! repeated as by Vault's Go client.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use weft_ca::vault::{VaultSettings, secrets};
 use weft_model::secret::Secret;
 use weft_net::http_client::{self, Dialer, Failure, Options};
 use weft_net::tls::{self, Trust};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a request is repeated. The first pause is 1 to 1.5 seconds, and the second twice that.
+const REPEATS: u32 = 2;
+const PAUSE: Duration = Duration::from_secs(1);
+/// The longest `Retry-After` that is waited for.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
 const ANSWER_MAX_BYTES: usize = 256 << 10;
 const REASON_MAX_CHARS: usize = 300;
 
@@ -28,6 +35,19 @@ pub(super) struct RequestError {
     message: String,
 }
 
+/// Whether a request may be sent again although Vault may have carried it out.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Repeat {
+    Harmless,
+    Harmful,
+}
+
+struct Answer {
+    status: u16,
+    retry_after: Option<Duration>,
+    text: String,
+}
+
 impl From<RequestError> for String {
     fn from(error: RequestError) -> Self {
         error.message
@@ -36,29 +56,44 @@ impl From<RequestError> for String {
 
 impl Client<'_> {
     pub(super) async fn get(&self, path: &str) -> Result<String, RequestError> {
-        self.send("GET", path, &Value::Null).await
+        self.send("GET", path, &Value::Null, Repeat::Harmless).await
     }
 
     /// Returns the JSON of the answer; `null` if it has none.
     pub(super) async fn post(&self, path: &str, body: &Value) -> Result<Value, RequestError> {
-        Ok(serde_json::from_str(&self.send("POST", path, body).await?).unwrap_or_default())
+        Ok(serde_json::from_str(&self.send("POST", path, body, Repeat::Harmless).await?).unwrap_or_default())
     }
 
-    async fn send(&self, method: &str, path: &str, body: &Value) -> Result<String, RequestError> {
+    /// Sends a request that Vault must not carry out twice.
+    pub(super) async fn post_once(&self, path: &str, body: &Value) -> Result<(), RequestError> {
+        self.send("POST", path, body, Repeat::Harmful).await.map(drop)
+    }
+
+    async fn send(&self, method: &str, path: &str, body: &Value, repeat: Repeat) -> Result<String, RequestError> {
         let url = format!("{}/v1/{path}", self.settings.endpoint.address);
-        let (status, why) = match timeout(TIMEOUT, self.exchange(method, &url, body)).await {
-            Ok(Ok((200..300, text))) => return Ok(text),
-            Ok(Ok((status @ 300..400, _))) => {
+        let mut outcome = timeout(TIMEOUT, self.exchange(method, &url, body)).await;
+        for attempt in 1..=REPEATS {
+            let Some(pause) = outcome.as_ref().ok().and_then(|ended| pause_after(ended, repeat, attempt)) else {
+                break;
+            };
+            sleep(pause).await;
+            outcome = timeout(TIMEOUT, self.exchange(method, &url, body)).await;
+        }
+        let (status, why) = match outcome {
+            Ok(Ok(Answer { status: 200..300, text, .. })) => return Ok(text),
+            Ok(Ok(Answer { status: status @ 300..400, .. })) => {
                 (Some(status), format!("status {status}: redirects are not followed: set Address to the active node"))
             }
-            Ok(Ok((status, text))) => (Some(status), format!("status {status}: {}", self.reason(&text, body))),
+            Ok(Ok(Answer { status, text, .. })) => {
+                (Some(status), format!("status {status}: {}", self.reason(&text, body)))
+            }
             Ok(Err(error)) => (None, error.to_string()),
             Err(_) => (None, format!("no response within {} seconds", TIMEOUT.as_secs())),
         };
         Err(RequestError { status, message: format!("Vault: {method} {url}: {why}") })
     }
 
-    async fn exchange(&self, method: &str, url: &str, body: &Value) -> Result<(u16, String), Failure> {
+    async fn exchange(&self, method: &str, url: &str, body: &Value) -> Result<Answer, Failure> {
         let headers = [
             ("Accept", "*/*"),
             ("Content-Type", "application/json"),
@@ -73,11 +108,17 @@ impl Client<'_> {
         let request = http_client::request(method, &url.parse()?, &headers, body)?;
         let response = http_client::send(request, self.options()).await?;
         let status = response.status().as_u16();
-        let text = response.into_body().start(ANSWER_MAX_BYTES + 1).await;
-        if text.len() > ANSWER_MAX_BYTES {
-            return Err(format!("the response has more than {ANSWER_MAX_BYTES} bytes").into());
-        }
-        Ok((status, text))
+        let seconds = response.headers().get("retry-after").and_then(|value| value.to_str().ok()?.parse().ok());
+        // A response that breaks off is an error: an empty one would mean that a mount has no CA.
+        let bytes =
+            Limited::new(response.into_body(), ANSWER_MAX_BYTES).collect().await.map_err(|error| match error
+                .is::<LengthLimitError>(
+            ) {
+                true => format!("the response has more than {ANSWER_MAX_BYTES} bytes"),
+                false => format!("the response is incomplete: {error}"),
+            })?;
+        let text = String::from_utf8_lossy(&bytes.to_bytes()).into_owned();
+        Ok(Answer { status, retry_after: seconds.map(Duration::from_secs), text })
     }
 
     /// The files for TLS are read for each connection, so that they can be replaced at any time.
@@ -109,6 +150,20 @@ impl Client<'_> {
         let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
         line.chars().filter(|one| !one.is_control()).take(REASON_MAX_CHARS).collect()
     }
+}
+
+/// The pause before a request is repeated; `None` if its outcome is final.
+fn pause_after(outcome: &Result<Answer, Failure>, repeat: Repeat, attempt: u32) -> Option<Duration> {
+    let (status, retry_after) =
+        outcome.as_ref().map_or((None, None), |answer| (Some(answer.status), answer.retry_after));
+    let is_repeated = match status {
+        // A standby does not have the token yet, or a rate limit is reached. Vault has done nothing.
+        Some(412 | 429) => true,
+        None | Some(500 | 502..) => repeat == Repeat::Harmless,
+        Some(_) => false,
+    };
+    let pause = (PAUSE * attempt).mul_f64(rand::random_range(1.0..1.5));
+    is_repeated.then(|| pause.max(retry_after.unwrap_or_default().min(RETRY_AFTER_MAX)))
 }
 
 fn is_regular(path: &Path) -> bool {

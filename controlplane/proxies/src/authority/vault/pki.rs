@@ -73,11 +73,14 @@ impl Mount<'_> {
         match self.client.get(&self.at("ca/pem")).await {
             Ok(certificate) if !certificate.is_empty() => return Ok(certificate),
             Ok(_) => {}
-            Err(error) if error.status == Some(404) => {
+            // A PKI mount shows its CA to everybody. Where there is none, Vault checks the policy before it answers 404.
+            Err(error) if matches!(error.status, Some(403 | 404)) => {
                 let config = json!({ "max_lease_ttl": ttl });
                 let mount = json!({ "type": "pki", "description": "root CA of the service mesh", "config": config });
                 let mounted = self.client.post(&format!("sys/mounts/{}", self.path), &mount).await;
-                mounted.map_err(|error| format!("RootPKIPath: cannot create the mount: {}", String::from(error)))?;
+                mounted.map_err(|error| {
+                    format!("RootPKIPath: found no PKI mount, and cannot create the mount: {}", String::from(error))
+                })?;
             }
             Err(error) => return Err(error.into()),
         }
@@ -88,7 +91,7 @@ impl Mount<'_> {
             "key_bits": self.key_spec.bits(),
             "ttl": ttl,
         });
-        self.client.post(&self.at("root/generate/internal"), &root).await?;
+        self.client.post_once(&self.at("root/generate/internal"), &root).await?;
         tracing::info!(path = self.path, "created a root CA in Vault");
         Ok(self.client.get(&self.at("ca/pem")).await?)
     }

@@ -5,11 +5,14 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 use tokio::io::AsyncReadExt as _;
 use weft_ca::vault::{Login, Param, VaultSettings};
+use weft_clock::now;
 use weft_model::secret::Secret;
 
 use super::client::Client;
 
 const FILE_MAX_BYTES: u64 = 64 << 10;
+/// How long before its explicit maximum TTL a token is reported.
+const WARN_BEFORE: Duration = Duration::from_secs(7 * 24 * 3600);
 
 pub(super) async fn log_in(settings: &VaultSettings, login: &Login) -> Result<Secret, String> {
     let mut fields = Map::new();
@@ -30,11 +33,18 @@ pub(super) async fn log_out(settings: &VaultSettings, token: &Secret) {
     drop(client(settings, token).post("auth/token/revoke-self", &json!({})).await);
 }
 
-/// Extends the lease of a token, and returns its new duration; `None` if the token is not renewable.
+/// Extends the lease of a token, and returns its new duration; `None` if the token is not renewable. Warns if the token
+/// will expire.
 pub(super) async fn renew(settings: &VaultSettings, token: &Secret) -> Result<Option<Duration>, String> {
     let client = client(settings, token);
     let found: Value = serde_json::from_str(&client.get("auth/token/lookup-self").await?).unwrap_or_default();
     let seconds_left = found["data"]["ttl"].as_u64().ok_or("Vault: auth/token/lookup-self returned no ttl")?;
+    if let Some(uses_left) = found["data"]["num_uses"].as_u64().filter(|uses| *uses > 0) {
+        tracing::warn!(
+            uses_left,
+            "the token for Vault has a limited number of uses, and each request takes one: replace it"
+        );
+    }
     if found["data"]["renewable"] != true {
         if seconds_left > 0 {
             tracing::warn!(seconds_left, "the token for Vault is not renewable: replace it before it expires");
@@ -43,7 +53,24 @@ pub(super) async fn renew(settings: &VaultSettings, token: &Secret) -> Result<Op
     }
     let renewed = client.post("auth/token/renew-self", &json!({ "increment": found["data"]["creation_ttl"] })).await?;
     let lease = renewed["auth"]["lease_duration"].as_u64().ok_or("Vault: auth/token/renew-self returned no lease")?;
+    if let Some(seconds_left) = time_to_maximum(&found["data"], lease) {
+        tracing::warn!(seconds_left, "the token for Vault is near its maximum TTL: replace it before it expires");
+    } else if found["data"]["period"].is_null() && found["data"]["role"].is_null() {
+        // A lookup does not show the period of a token's role.
+        tracing::warn!("the token for Vault is not periodic, so it will expire: replace it by a periodic one");
+    }
     Ok(Some(Duration::from_secs(lease)))
+}
+
+/// The seconds until a token that was renewed for `lease` seconds reaches its maximum TTL, if that is near. Vault names only
+/// an explicit maximum. Any other shows in a lease that is shorter than the usual one.
+fn time_to_maximum(token: &Value, lease: u64) -> Option<u64> {
+    let number = |field: &str| token[field].as_u64().filter(|number| *number > 0);
+    if [number("creation_ttl"), number("period")].into_iter().flatten().min().is_some_and(|usual| lease < usual) {
+        return Some(lease);
+    }
+    let end = number("creation_time")?.saturating_add(number("explicit_max_ttl")?);
+    Some(end.saturating_sub(now().seconds().unsigned_abs())).filter(|left| *left < WARN_BEFORE.as_secs())
 }
 
 fn client<'a>(settings: &'a VaultSettings, token: &'a Secret) -> Client<'a> {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests weft with an unmodified program for Consul: run.sh terraform|vault|vault-ca|nomad|go-suite [VERSION OF THE SUITE [TEST...]]
+# Tests weft with an unmodified program for Consul: run.sh terraform|vault|vault-ca|vault-client|nomad|go-suite [VERSION OF THE SUITE [TEST...]]
 # The program finds weft as `consul`, and runs in namespaces whose only network is loopback. Nomad needs root.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -25,7 +25,7 @@ if [ "$1" = go-suite ]; then
     export PROGRAM=$WEFT_CACHE/go-suite-$2
     (build_suite "$PROGRAM" "$2")
 else
-    PROGRAM=$("$scripts/hashicorp.sh" "${1%-ca}")
+    PROGRAM=$("$scripts/hashicorp.sh" "${1%%-*}")
     export PROGRAM
 fi
 "$scripts/setup.sh" iproute2 openssl

@@ -64,7 +64,7 @@ def in_file(credentials: str) -> str:
 
 def with_token(calls: Calls) -> None:
     """From the built-in CA to a mount that weft creates. The token outlives its first lease."""
-    former, policies = active_root(), vault.policy("created", creates_mounts=True)
+    former, policies = active_root(), vault.consul_policy("created", creates_mounts=True)
     configure(RootPKIPath="created", Token=token, refused="permission denied")
     configure(RootPKIPath="mesh", Token=token, TLSServerName="other.test", refused="not valid for name")
     configure(RootPKIPath="mesh", Token=token, CAFile="tls/weft.crt", refused="invalid peer certificate")
@@ -155,7 +155,7 @@ def new_cluster_and_terraform() -> None:
 vault = Vault()
 vault.mount("company")
 vault.mount("mesh", below="company")
-company, token = root_of("company"), vault.token(vault.policy("mesh", creates_mounts=False))
+company, token = root_of("company"), vault.token(vault.manual_policy("mesh", creates_mount=False))
 vault.call("sys/auth/approle", type="approle")
 vault.call("auth/approle/role/weft", token_policies=["mesh"], token_no_default_policy=True, token_max_ttl="20s")
 approle = vault.call("auth/approle/role/weft/role-id") | {"secret_id": vault.call("auth/approle/role/weft/secret-id", ttl="1h")["secret_id"]}

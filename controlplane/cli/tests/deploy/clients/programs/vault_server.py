@@ -1,12 +1,15 @@
-"""A Vault for the CA: its listeners, its PKI mounts, and policies with the rights that Consul's users grant."""
+"""A Vault for the CA: its listeners, its PKI mounts, and the policies of weft's manual and of Consul's."""
 import json
+import re
+import urllib.error
 import urllib.request
 from pathlib import Path
 from typing import Any
 
-from common import certificate
+from common import HERE, certificate
 from tools import Program, until
 
+REPOSITORY = HERE.parents[5]
 TLS = {"Address": "https://127.0.0.1:8210", "CAFile": "tls/ca.crt", "TLSServerName": "vault.test",
        "CertFile": "tls/weft.crt", "KeyFile": "tls/weft.key"}
 ALL = ["create", "read", "update", "delete", "list"]
@@ -41,7 +44,7 @@ class Vault:
     def unseal(self) -> None:
         self.call("sys/unseal", key=self.keys["keys"][0])
 
-    def call(self, path: str, **body: Any) -> Any:
+    def call(self, path: str, /, **body: Any) -> Any:
         """Sends a POST request with the root token, or without a body a GET request."""
         data, headers = json.dumps(body).encode() if body else None, {"X-Vault-Token": self.keys["root_token"]}
         with urllib.request.urlopen(urllib.request.Request(f"http://127.0.0.1:8200/v1/{path}", data, headers), timeout=60) as response:
@@ -57,7 +60,16 @@ class Vault:
         chain = self.call(f"{below}/root/sign-intermediate", csr=csr, ttl="43800h")["ca_chain"]
         self.call(f"{path}/intermediate/set-signed", certificate="\n".join(chain))
 
-    def policy(self, root: str, *, creates_mounts: bool) -> list[str]:
+    def manual_policy(self, root: str, *, creates_mount: bool) -> list[str]:
+        """Writes the policies of the manual for another name of the mount."""
+        page = (REPOSITORY / "docs/book/vault-ca.md").read_text()
+        signing, creating = re.findall(r"<<'POLICY'\n(.*?)^POLICY$", page, re.DOTALL | re.MULTILINE)
+        policies = {root: signing} | ({f"{root}-setup": creating} if creates_mount else {})
+        for name, text in policies.items():
+            self.call(f"sys/policy/{name}", policy=text.replace("connect-root", root))
+        return list(policies)
+
+    def consul_policy(self, root: str, *, creates_mounts: bool) -> list[str]:
         """Writes the policy for Consul-managed or Vault-managed PKI paths."""
         rights = {"auth/token/renew-self": ["update"], "auth/token/lookup-self": ["read"], "inter/*": ALL}
         rights |= {f"sys/mounts/{path}": ALL if creates_mounts else ["read"] for path in [root, "inter"]}
@@ -67,3 +79,9 @@ class Vault:
 
     def token(self, policies: list[str], period: str = "1h") -> str:
         return self.call("auth/token/create", policies=policies, period=period, no_default_policy=True)["client_token"]
+
+    def knows(self, token: str) -> bool:
+        try:
+            return bool(self.call("auth/token/lookup", token=token))
+        except urllib.error.HTTPError:
+            return False
