@@ -32,6 +32,7 @@ export_programs() {
     scripts/setup.sh jq certbot pebble && { command -v go >/dev/null || scripts/setup.sh golang-go; } &&
         WEFT_RELEASED=$(scripts/released.sh) && WEFT_CONSUL=$(scripts/consul.sh) && WEFT_H2SPEC=$(scripts/h2spec.sh) &&
         WEFT_RELEASED_PROXY=$(WEFT_RELEASED='' scripts/released.sh f6b08cca) && WEFT_GRPC_INTEROP=$(scripts/grpc-interop.sh) &&
+        WEFT_OCICNI=$(scripts/ocicni.sh) && export WEFT_OCICNI &&
         export WEFT_RELEASED WEFT_RELEASED_PROXY WEFT_CONSUL WEFT_H2SPEC WEFT_GRPC_INTEROP
 }
 

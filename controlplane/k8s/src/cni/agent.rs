@@ -26,8 +26,6 @@ use crate::report::{Reporter, Retries};
 
 /// The pause between two looks at the network configuration, and between two searches for waiting pods.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The time in which the runtime reads a changed configuration, and ends the operations that use the former one.
-const RELOAD_TIME: Duration = Duration::from_secs(3);
 const MESSAGE_BYTES_MAX: u64 = 8192;
 
 /// Writes the rules for these flags of `weft connect redirect-traffic` in the network namespace of the calling thread,
@@ -74,21 +72,19 @@ impl Pod {
 }
 
 impl Agent {
-    /// Runs until `stop` completes, and then removes the plugin from the node.
+    /// Runs until `stop` completes, and then removes the plugin from the network configuration, and its binary from the node.
     ///
     /// # Errors
     /// The directories of the node cannot be written.
     pub async fn run(&self, kubernetes: Kubernetes, stop: impl Future<Output = ()>) -> io::Result<()> {
         // An agent that was killed has left the files of its version.
-        self.uninstall().await?;
+        self.uninstall()?;
         let outcome = tokio::select! { outcome = self.serve(kubernetes) => outcome, () = stop => Ok(()) };
-        outcome.and(self.uninstall().await)
+        outcome.and(self.uninstall())
     }
 
-    async fn uninstall(&self) -> io::Result<()> {
-        if self.remove_from_configs()? {
-            sleep(RELOAD_TIME).await;
-        }
+    fn uninstall(&self) -> io::Result<()> {
+        self.remove_from_configs()?;
         self.remove_files()
     }
 

@@ -1,5 +1,5 @@
-//! The plugin's files on a node. The network configuration names the plugin only while all of them exist, because a
-//! missing plugin stops every new pod. All functions block.
+//! The plugin's files on a node. A runtime that cannot run a plugin can neither create nor delete pods. So the plugin is a
+//! script that needs no other file, and is never removed. All functions block.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Permissions};
@@ -8,8 +8,10 @@ use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::Agent;
+use serde_json::json;
+
 use super::network_config::NetworkConfig;
+use super::{Agent, VERSIONS};
 
 impl Agent {
     /// The directory with the binary, its libraries and the agent's socket.
@@ -17,34 +19,34 @@ impl Agent {
         self.bin_dir.join(format!("{}.d", self.name))
     }
 
-    /// Copies this binary with its loader and its libraries, which the node may lack, and writes the script that runs it.
+    /// Writes the script, and then copies this binary with its loader and its libraries, which the node may lack.
     pub(super) fn copy_files(&self) -> io::Result<()> {
         let (dir, maps) = (self.own_dir(), fs::read_to_string("/proc/self/maps")?);
-        DirBuilder::new().mode(0o700).create(&dir)?;
-        let copy = |from: &str, name: &str| {
-            fs::copy(from, dir.join(name)).and_then(|_| File::open(dir.join(name))?.sync_all())
-        };
-        copy("/proc/self/exe", "weft")?;
-        let mut command = vec!["./weft".to_owned()];
         let mapped: BTreeSet<_> = maps.lines().filter_map(|line| line.split_whitespace().nth(5)).collect();
-        for path in mapped {
-            let Some((_, name)) = path.rsplit_once('/').filter(|(_, name)| name.contains(".so")) else { continue };
-            copy(path, name)?;
-            if name.starts_with("ld-") {
-                command.splice(..0, [format!("./{name}"), "--library-path".to_owned(), ".".to_owned()]);
-            }
+        let named = mapped.into_iter().filter_map(|path| Some((path, path.rsplit_once('/')?.1)));
+        let libraries: Vec<_> = named.filter(|(_, name)| name.contains(".so")).collect();
+        let loader = libraries.iter().find(|(_, name)| name.starts_with("ld-"));
+        let command =
+            loader.map_or_else(|| "./weft".to_owned(), |(_, name)| format!("./{name} --library-path . ./weft"));
+        replace(&self.bin_dir.join(&self.name), &script(&command), Permissions::from_mode(0o755))?;
+        // After a power failure, no configuration may name a script that is lost.
+        File::open(&self.bin_dir)?.sync_all()?;
+        DirBuilder::new().mode(0o700).create(&dir)?;
+        for (path, name) in libraries.into_iter().chain([("/proc/self/exe", "weft")]) {
+            fs::copy(path, dir.join(name)).and_then(|_| File::open(dir.join(name))?.sync_all())?;
         }
-        let tried = Command::new(dir.join(&command[0])).args(&command[1..]).arg("--help").current_dir(&dir).output()?;
+        let words: Vec<_> = command.split(' ').collect();
+        let tried = Command::new(dir.join(words[0])).args(&words[1..]).arg("--help").current_dir(&dir).output()?;
         if !tried.status.success() {
             return Err(io::Error::other(format!("the copy does not run: {}", String::from_utf8_lossy(&tried.stderr))));
         }
-        let script = format!("#!/bin/sh\ncd \"$0.d\" && exec {} k8s cni plugin\n", command.join(" "));
-        replace(&self.bin_dir.join(&self.name), &script, Permissions::from_mode(0o755))
+        Ok(())
     }
 
+    /// Removes all files but the script.
     pub(super) fn remove_files(&self) -> io::Result<()> {
-        let removed = [fs::remove_file(self.bin_dir.join(&self.name)), fs::remove_dir_all(self.own_dir())];
-        removed.into_iter().filter_map(Result::err).find(|it| it.kind() != ErrorKind::NotFound).map_or(Ok(()), Err)
+        fs::remove_dir_all(self.own_dir())
+            .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
     }
 
     /// Adds the plugin to the configuration that the runtime uses, unless it is there.
@@ -61,17 +63,15 @@ impl Agent {
         config.with(&self.name).map_or(Ok(()), |content| rewrite(&path, &content))
     }
 
-    /// Removes the plugin from all configurations. Returns whether one had it.
-    pub(super) fn remove_from_configs(&self) -> io::Result<bool> {
-        let mut was_there = false;
+    /// Removes the plugin from all configurations.
+    pub(super) fn remove_from_configs(&self) -> io::Result<()> {
         for path in self.config_files()? {
             let content = fs::read_to_string(&path).unwrap_or_default();
             if let Some(content) = NetworkConfig::parse(&content).ok().and_then(|config| config.without(&self.name)) {
                 rewrite(&path, &content)?;
-                was_there = true;
             }
         }
-        Ok(was_there)
+        Ok(())
     }
 
     /// Runtimes use the first of these files.
@@ -80,6 +80,11 @@ impl Agent {
             |path: &PathBuf| path.extension().is_some_and(|it| it == "conflist" || it == "conf" || it == "json");
         Ok(fs::read_dir(&self.net_dir)?.flatten().map(|entry| entry.path()).filter(is_config).collect())
     }
+}
+
+/// The plugin. `command` runs weft in the directory of the copied files.
+fn script(command: &str) -> String {
+    include_str!("plugin.sh").replace("@VERSIONS@", &json!(VERSIONS).to_string()).replace("@COMMAND@", command)
 }
 
 fn rewrite(path: &Path, content: &str) -> io::Result<()> {

@@ -4,7 +4,8 @@ use weft_testkit::kubernetes::{apply, sh, try_sh, until_prints};
 
 use super::{Diagnosis, VALUES, add_to_mesh, denied, intentions, probes, until_answers};
 
-const FILES_OF_NODE: &str = "cd /run/cluster; stat -c '%n %a' cni/* cni-bin/*; cat cni/*";
+/// The files of the node without the plugin's script, which stays.
+const FILES_OF_NODE: &str = "cd /run/cluster; stat -c '%n %a' cni/* cni-bin/* | grep -v '/weft-cni '; cat cni/*";
 const AGENT_LOG: &str = "kubectl -n weft logs daemonset/weft-cni";
 
 /// The fields of a container that the level `restricted` demands.
@@ -43,6 +44,7 @@ async fn pods_without_privileges_are_redirected() {
     check_names_a_controller_without_pods().await;
     sh("helm -n weft uninstall weft").await;
     until_answers(FILES_OF_NODE, &files).await;
+    sh("test -x /run/cluster/cni-bin/weft-cni").await;
     run_outside_the_mesh("last").await;
 }
 
