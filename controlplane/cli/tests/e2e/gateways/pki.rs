@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
+use futures::future::join_all;
 use rustls::crypto::aws_lc_rs::{default_provider, sign::any_supported_type};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig};
@@ -218,7 +219,7 @@ async fn server_names_with_a_port_and_unknown_protocols_get_a_handshake(proxy: P
     };
     until_ok("the gateway answers", 5 * SECOND, async || get(open, "").await).await;
     let (with_port, long) = ("-servername shop.test:8443", "x".repeat(250));
-    for (port, flags) in [
+    let clients = [
         (open, "-alpn spdy/3,acme".to_owned()),
         (open, "-alpn http/1.0 -tls1_2".to_owned()),
         (open, with_port.to_owned()),
@@ -228,8 +229,8 @@ async fn server_names_with_a_port_and_unknown_protocols_get_a_handshake(proxy: P
         (open, format!("{with_port} -max_send_frag 512 -alpn a{long},b{long}")),
         (staff, format!("{with_port} -cert ann.pem -key ann.key")),
         (staff, format!("{with_port} -cert ann.pem -key ann.key -tls1_2")),
-    ] {
-        get(port, &flags).await.expect(&flags);
-    }
+    ];
+    // Envoy waits for a second before it closes a connection.
+    join_all(clients.iter().map(async |(port, flags)| get(*port, flags).await.expect(flags))).await;
     get(staff, with_port).await.unwrap_err();
 }
