@@ -2,65 +2,116 @@
 
 use std::collections::BTreeMap;
 
+use uuid::Uuid;
 use weft_model::acl::{AclOp, AuthMethod, BindingRule};
+use weft_model::names::namespace::DEFAULT;
+use weft_state::StateView;
 
-use super::acl::LostNames;
+use super::acl::{Linked, Links, default_first};
+use super::namespace::{acl_name, check_template};
 use super::packed::Packed;
 use super::{Import, document, records};
 use crate::v1::acl::binding;
 use crate::wire::snapshot::Treatment::{Lost, Taken};
 
+const METHOD: &str = "ACL auth method";
 const RULE: &str = "ACL binding rule";
 
 impl Import<'_> {
-    pub(super) fn auth_methods(&mut self, lost: &LostNames) {
+    pub(super) fn auth_methods(&mut self, known: &Links) {
         let owner = |record: &Packed, field: &str| [field, "Namespace", "Partition"].map(|field| record.text(field));
         let mut rules = BTreeMap::<_, Vec<_>>::new();
         for record in self.records.take(records::BINDING_RULE) {
             rules.entry(owner(&record, "AuthMethod")).or_default().push(record);
         }
-        for record in self.records.take(records::AUTH_METHOD) {
+        for record in default_first(self.records.take(records::AUTH_METHOD)) {
             let (key, before) = (owner(&record, "Name"), self.state.clone());
-            let result = self.add_method(&record, rules.get(&key).map_or(&[], Vec::as_slice), lost);
-            if self.report("ACL auth method", &record.text("Name"), result) {
+            let result = self.add_method(&record, rules.get(&key).map_or(&[], Vec::as_slice), known);
+            if self.report(METHOD, &document::full_name(&record, "Name"), result) {
+                self.note_renamed(METHOD, &record);
                 rules.remove(&key).iter().flatten().for_each(|_| self.note(Taken, RULE, "", ""));
             } else {
                 self.state = before;
             }
         }
         for rule in rules.values().flatten() {
-            let reason = format!("the auth method {:?} is lost", rule.text("AuthMethod"));
+            let reason = format!("the auth method {:?} is lost", document::full_name(rule, "AuthMethod"));
             self.note(Lost, RULE, &rule.text("ID"), &reason);
         }
     }
 
-    fn add_method(&mut self, record: &Packed, rules: &[Packed], lost: &LostNames) -> Result<(), String> {
-        let mut fields = document::of(record)?;
+    fn add_method(&mut self, record: &Packed, rules: &[Packed], known: &Links) -> Result<(), String> {
+        let (own, mut fields) = document::in_namespace(record)?;
         fields.remove("Type");
-        let mut method = AuthMethod { kind: record.text("Type"), ..document::decode(fields)? };
+        let name = acl_name(own, &record.text("Name"));
+        if StateView::new(&self.state).auth_method(&name).is_some() {
+            return Err(format!("another auth method has the name {name:?}"));
+        }
+        let mut method = AuthMethod { name, kind: record.text("Type"), ..document::decode(fields)? };
         method.validate(self.state.level())?;
         if let Some(access) = self.target.access {
             method = access.check_method(method, &self.state)?;
         }
         self.apply_acl(AclOp::MethodSet(Box::new(method.clone())))?;
         rules.iter().try_for_each(|rule| {
-            self.add_rule(rule, &method, lost).map_err(|why| format!("binding rule {}: {why}", rule.text("ID")))
+            self.add_rule(rule, &method, known).map_err(|why| format!("binding rule {}: {why}", rule.text("ID")))
         })
     }
 
-    fn add_rule(&mut self, record: &Packed, method: &AuthMethod, lost: &LostNames) -> Result<(), String> {
-        let mut fields = document::of(record)?;
+    fn add_rule(&mut self, record: &Packed, method: &AuthMethod, known: &Links) -> Result<(), String> {
+        let (own, mut fields) = document::in_namespace(record)?;
         fields.remove("BindVars");
         let bind_vars = Some(record.get("BindVars").text("Name")).filter(|name| !name.is_empty());
-        let rule = BindingRule { bind_vars, ..document::decode(fields)? };
-        if let Some(name) = lost.values().find(|name| may_bind(&rule, name)) {
-            return Err(format!("may bind {name:?}, which is lost"));
+        let rule = BindingRule { auth_method: method.name.clone(), bind_vars, ..document::decode(fields)? };
+        let rule = within(own, rule)?;
+        for linked in known.by_id.values().filter(|linked| may_bind(&rule, &linked.name)) {
+            let Linked { name, namespace, is_lost } = linked;
+            // The names of Kubernetes have no underscore, so they cannot add the prefix of a namespace.
+            let is_out_of_reach = own == DEFAULT && method.kind == "kubernetes" && !rule.bind_name.contains('_');
+            if namespace == own && *is_lost {
+                return Err(format!("may bind {name:?}, which is lost"));
+            } else if namespace != own && !is_lost && !is_out_of_reach {
+                return Err(format!("may bind {name:?}, which is outside its namespace"));
+            }
         }
         if let Some(access) = self.target.access {
             binding::check(&rule, &access.variables(method))?;
         }
-        self.apply_acl(AclOp::RuleSet { rule: Box::new(rule), create: true })
+        let defaults = self.default_rules(&rule, own, known)?;
+        let add = |rule| self.apply_acl(AclOp::RuleSet { rule: Box::new(rule), create: true });
+        std::iter::once(rule).chain(defaults).try_for_each(add)
     }
+
+    /// The rules that give the default links of a namespace to the logins that a rule selects.
+    fn default_rules(&self, rule: &BindingRule, own: &str, known: &Links) -> Result<Vec<BindingRule>, String> {
+        let ([policies, roles], view) = (self.default_links(own, known)?, StateView::new(&self.state));
+        let policies = policies.iter().filter_map(|link| Some(("policy", view.policy(link.id)?.value.name.clone())));
+        let roles = roles.iter().filter_map(|link| Some(("role", view.role(link.id)?.value.name.clone())));
+        let bind = |(bind_type, bind_name): (&str, String)| BindingRule {
+            id: Uuid::new_v4(),
+            description: format!("A default of the namespace {own}"),
+            bind_type: bind_type.to_owned(),
+            bind_name,
+            bind_vars: None,
+            ..rule.clone()
+        };
+        Ok(policies.chain(roles).map(bind).collect())
+    }
+}
+
+/// The rule with the names that the objects of its namespace have in weft.
+fn within(own: &str, mut rule: BindingRule) -> Result<BindingRule, String> {
+    match rule.bind_type.as_str() {
+        _ if own == DEFAULT => {}
+        "service" => rule.bind_name = format!("{own}/{}", rule.bind_name),
+        "role" | "policy" => rule.bind_name = acl_name(own, &rule.bind_name),
+        "templated-policy" => {
+            check_template(&rule.bind_name)?;
+            rule.bind_vars = rule.bind_vars.map(|name| format!("{own}/{name}"));
+        }
+        other => return Err(format!("only the namespace \"default\" can have the BindType {other:?}")),
+    }
+    Ok(rule)
 }
 
 fn may_bind(rule: &BindingRule, name: &str) -> bool {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use weft_model::Command;
 use weft_model::health::SERF_HEALTH;
+use weft_model::names::namespace;
 use weft_model::registration::Registration;
 
 use super::packed::Packed;
@@ -22,6 +23,7 @@ impl Import<'_> {
         datacenters.iter().for_each(|name| self.compare_datacenter(name));
         for record in records {
             let (kind, name) = subject(&record);
+            self.has_namespaces |= !namespace::is_default(&record.get("Service").text("Namespace"));
             if !record.get("PeerName").is_zero() {
                 self.note(LeftOut, kind, &name, "a copy from a cluster peer");
             } else if agents.contains(&record.text("Node")) {
@@ -47,7 +49,7 @@ impl Import<'_> {
 
     fn registration(&self, record: &Packed) -> Result<Registration, String> {
         let mut request = document::of(record)?;
-        document::check_tenancy(record.get("Check"))?;
+        document::check_partition(record.get("Check"))?;
         if let Some(service) = request.get_mut("Service").and_then(|service| service.as_object_mut())
             && !service.contains_key("Kind")
         {
@@ -75,7 +77,7 @@ fn subject(record: &Packed) -> (&'static str, String) {
     let (node, service, check) = (record.text("Node"), record.get("Service"), record.get("Check"));
     match (service.is_zero(), check.is_zero()) {
         (true, true) => ("node", node),
-        (true, false) => ("check", format!("{node}/{}", check.text("CheckID"))),
-        (false, _) => ("service instance", format!("{node}/{}", service.text("ID"))),
+        (true, false) => ("check", format!("{node}/{}", document::full_name(check, "CheckID"))),
+        (false, _) => ("service instance", format!("{node}/{}", document::full_name(service, "ID"))),
     }
 }

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::Value;
 use weft_mesh::{restrictions, settings_without_effect};
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, Kind, Mesh};
+use weft_model::names::{WILDCARD, namespace};
 use weft_model::{Command, ConfigOp, Reply, TxnOp};
 use weft_state::StateView;
 
@@ -19,13 +21,14 @@ impl Import<'_> {
         for record in self.records.take(records::CONFIG_ENTRY) {
             // Without its kind and name, nothing could replace the intentions of an entry.
             let (kind, entry) = unpack(&record).map_err(|why| format!("cannot read a config entry: {why}"))?;
-            let name = entry.text("Name");
+            let name = document::full_name(&entry, "Name");
             if kind == BOUND {
                 self.note(LeftOut, &kind, &name, "weft computes the entry");
-            } else if let Err(reason) = document::check_tenancy(&entry) {
+            } else if let Err(reason) = document::namespace(&entry) {
                 self.note(Lost, &kind, &name, &reason);
             } else {
-                documents.insert((kind, name), document::of(&entry));
+                self.has_namespaces |= !namespace::is_default(&entry.text("Namespace"));
+                documents.insert((kind, name), with_namespace(&entry));
             }
         }
         for (name, document) in self.legacy_intentions() {
@@ -70,6 +73,7 @@ impl Import<'_> {
         }
         for entry in &entries {
             self.note(Taken, entry.kind().as_str(), "", "");
+            self.note_wider_denials(entry);
             for notice in settings_without_effect(entry) {
                 self.note(Changed, entry.kind().as_str(), entry.name(), &notice.reason);
             }
@@ -92,6 +96,19 @@ fn unpack(record: &Packed) -> Result<(String, Packed), String> {
     // `proxy-defaults` is encoded once more.
     let entry = if let Packed::Bytes(bytes) = &entry { Packed::read(&mut bytes.as_slice())? } else { entry };
     Ok((kind, entry))
+}
+
+fn with_namespace(entry: &Packed) -> Result<Document, String> {
+    let (own, mut document) = document::in_namespace(entry)?;
+    document.extend((own != namespace::DEFAULT).then(|| ("Namespace".to_owned(), own.into())));
+    // As in Consul, a source in the entry for all namespaces is in `default` unless it names another one.
+    if own == WILDCARD {
+        let sources = document.get_mut("Sources").and_then(Value::as_array_mut).into_iter().flatten();
+        for source in sources.filter_map(Value::as_object_mut) {
+            source.entry("Namespace").or_insert(namespace::DEFAULT.into());
+        }
+    }
+    Ok(document)
 }
 
 fn decode(kind: &str, mut document: Document) -> Result<ConfigEntry, String> {

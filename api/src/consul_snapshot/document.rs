@@ -7,6 +7,8 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use weft_model::Timestamp;
 use weft_model::decode::{self, Flavor};
+use weft_model::names::WILDCARD;
+use weft_model::names::namespace::{self, DEFAULT};
 
 use super::packed::Packed;
 
@@ -51,20 +53,59 @@ const TIMES: [&str; 10] = [
     "UpdatedAt",
 ];
 const COMPUTED: [&str; 4] = ["CreateIndex", "Hash", "LocallyRegisteredAsSidecar", "ModifyIndex"];
-const TENANCY: [&str; 2] = ["Namespace", "Partition"];
 
-/// The fields of a record that are set.
+/// The fields that are set in a record without a namespace.
 pub(super) fn of(record: &Packed) -> Result<Document, String> {
-    check_tenancy(record)?;
-    if let Packed::Map(fields) = record { set_fields(fields) } else { Err("the record is not a map".to_owned()) }
+    match namespace(record)? {
+        DEFAULT => Ok(in_namespace(record)?.1),
+        other => Err(format!("Namespace is {other:?}, but weft has no namespaces for this data")),
+    }
 }
 
-/// Refuses an object of Consul Enterprise that would replace its namesake in the default namespace.
-pub(super) fn check_tenancy(record: &Packed) -> Result<(), String> {
-    match TENANCY.iter().find(|field| !matches!(record.get(field).bytes(), b"" | b"default")) {
-        Some(field) => Err(format!("{field} is {:?}, but weft has only \"default\"", record.text(field))),
-        None => Ok(()),
+/// The namespace of a record, and its other fields that are set.
+pub(super) fn in_namespace(record: &Packed) -> Result<(&str, Document), String> {
+    let Packed::Map(fields) = record else { return Err("the record is not a map".to_owned()) };
+    let (own, mut document) = (namespace(record)?, set_fields(fields)?);
+    document.shift_remove("Namespace");
+    // In another namespace, a reference without this field would inherit that one.
+    if own == DEFAULT {
+        document.iter_mut().for_each(|(name, value)| drop_default(name, value));
     }
+    Ok((own, document))
+}
+
+fn drop_default(name: &str, value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|item| drop_default(name, item)),
+        Value::Object(fields) if !VERBATIM.contains(&name) => {
+            fields.retain(|name, value| name != "Namespace" || *value != DEFAULT);
+            fields.iter_mut().for_each(|(name, value)| drop_default(name, value));
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Object(_) => {}
+    }
+}
+
+/// The namespace of a record in the default partition. Only the intentions for all destinations have `*`.
+pub(super) fn namespace(record: &Packed) -> Result<&str, String> {
+    check_partition(record)?;
+    let own = if record.get("Namespace").is_zero() { DEFAULT } else { text(record.get("Namespace"))? };
+    if own != WILDCARD || record.text("Name") != WILDCARD {
+        namespace::check(own).map_err(|why| format!("Namespace: {why}"))?;
+    }
+    Ok(own)
+}
+
+/// Refuses an object that would replace its namesake in the default partition.
+pub(super) fn check_partition(record: &Packed) -> Result<(), String> {
+    match record.get("Partition").bytes() {
+        b"" | b"default" => Ok(()),
+        _ => Err(format!("Partition is {:?}, but weft has only \"default\"", record.text("Partition"))),
+    }
+}
+
+/// The name or ID in a field, after the namespace of the record unless that is `default`.
+pub(super) fn full_name(record: &Packed, field: &str) -> String {
+    namespace::join(&record.text("Namespace"), &record.text(field))
 }
 
 pub(super) fn decode<T: DeserializeOwned>(document: Document) -> Result<T, String> {
@@ -81,7 +122,7 @@ fn set_fields(fields: &[(Packed, Packed)]) -> Result<Document, String> {
     for (key, value) in fields {
         let name = text(key)?;
         let is_unset = value.is_zero() && !ZERO_IS_SET.contains(&name);
-        if is_unset || COMPUTED.contains(&name) || (TENANCY.contains(&name) && value.bytes() == b"default") {
+        if is_unset || COMPUTED.contains(&name) || (name == "Partition" && value.bytes() == b"default") {
             continue;
         }
         let converted = if TIMES.contains(&name) {

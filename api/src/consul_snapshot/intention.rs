@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use weft_model::Command;
-use weft_model::config_entry::{Kind, ServiceIntentions, Source};
+use weft_model::config_entry::{ConfigEntry, Kind, ServiceIntentions, Source};
 use weft_model::intention::{Action, DefaultPolicy};
-use weft_model::names::WILDCARD;
+use weft_model::names::{ALL, WILDCARD, namespace};
 use weft_state::StateView;
 
 use super::document::{self, Document};
@@ -19,8 +19,7 @@ const INTENTION: &str = "intention";
 const DEFAULT_POLICY: &str = "default intention policy";
 
 /// The fields of an intention of Consul 1.8 that have other names in a source of `service-intentions`.
-const RENAMED: [(&str, &str); 6] = [
-    ("SourceName", "Name"),
+const RENAMED: [(&str, &str); 5] = [
     ("SourceType", "Type"),
     ("ID", "LegacyID"),
     ("Meta", "LegacyMeta"),
@@ -28,25 +27,34 @@ const RENAMED: [(&str, &str); 6] = [
     ("UpdatedAt", "LegacyUpdateTime"),
 ];
 /// Consul stores `DefaultAddr` and `DefaultPort`, and never uses them.
-const NOT_OF_SOURCE: [&str; 5] = ["SourceNS", "DestinationNS", "DestinationName", "DefaultAddr", "DefaultPort"];
+const NOT_OF_SOURCE: [&str; 6] =
+    ["SourceName", "SourceNS", "DestinationNS", "DestinationName", "DefaultAddr", "DefaultPort"];
 
 impl Import<'_> {
     /// The intentions of Consul 1.8 as `service-intentions`, by destination.
     pub(super) fn legacy_intentions(&mut self) -> Vec<(String, Result<Document, String>)> {
         let mut records: Vec<_> = self.records.take(records::INTENTION).collect();
         records.sort_by_key(|record| Reverse(record.number("Precedence")));
+        let is_plain = |own: &str| namespace::is_default(own) || own == WILDCARD;
+        let namespaces = |record: &Packed| [record.text("SourceNS"), record.text("DestinationNS")];
+        self.has_namespaces |= records.iter().flat_map(namespaces).any(|own| !is_plain(&own));
         let (mut sources, mut seen) = (BTreeMap::<String, Vec<_>>::new(), BTreeSet::new());
         for record in records {
-            let (from, to) = (record.text("SourceName"), record.text("DestinationName"));
-            let namespaces = [record.text("SourceNS"), record.text("DestinationNS")];
-            let name = format!("{}/{from} => {}/{to}", namespaces[0], namespaces[1]);
-            if namespaces.iter().any(|namespace| !matches!(namespace.as_str(), "" | "default" | WILDCARD)) {
-                self.note(Lost, INTENTION, &name, "only the namespace \"default\" is imported");
-            } else if seen.insert((from, to.clone())) {
-                if namespaces.iter().any(|namespace| namespace == WILDCARD) {
+            let (from, to, mut own) = (record.text("SourceName"), record.text("DestinationName"), namespaces(&record));
+            let name = format!("{}/{from} => {}/{to}", own[0], own[1]);
+            // Consul's free edition accepts the wildcard too. The cluster shall not begin to use namespaces because of it.
+            let is_narrowed = !self.has_namespaces && own.iter().any(|own| own == WILDCARD);
+            if is_narrowed {
+                own = Default::default();
+            }
+            let (from, to) = (namespace::join(&own[0], &from), namespace::join(&own[1], &to));
+            if let Some(why) = own.iter().filter(|own| !is_plain(own)).find_map(|own| namespace::check(own).err()) {
+                self.note(Lost, INTENTION, &name, &format!("namespace: {why}"));
+            } else if seen.insert((from.clone(), to.clone())) {
+                if is_narrowed {
                     self.note(Changed, INTENTION, &name, "the namespace * becomes default, with a higher precedence");
                 }
-                sources.entry(to).or_default().push(source(&record));
+                sources.entry(to).or_default().push(source(&record, from));
             } else {
                 self.note(LeftOut, INTENTION, &name, "an intention for the same services has a higher precedence");
             }
@@ -61,12 +69,27 @@ impl Import<'_> {
     /// Replaces lost intentions, so that no wildcard and no default admits a caller whom they have denied.
     pub(super) fn deny_all_callers(&mut self, destination: &str) -> Result<(), String> {
         let description = "Replaces intentions that could not be taken from Consul".to_owned();
-        let all = Source { name: WILDCARD.into(), action: Some(Action::Deny), description, ..Source::default() };
+        let name = if self.has_namespaces { ALL } else { WILDCARD }.into();
+        let all = Source { name, action: Some(Action::Deny), description, ..Source::default() };
         let mut entry = ServiceIntentions { name: destination.into(), sources: vec![all], ..Default::default() };
         entry.normalize();
         let reason = "one intention that denies all callers replaces the lost ones";
         self.note(Changed, Kind::ServiceIntentions.as_str(), destination, reason);
         self.apply(Command::ConfigUpsert { entry: Box::new(entry.into()), cas: None }).map(drop)
+    }
+
+    /// Reports the intentions of `default` whose wildcard restricts other namespaces too.
+    pub(super) fn note_wider_denials(&mut self, entry: &ConfigEntry) {
+        let Some(intentions) = entry.document::<ServiceIntentions>().filter(|_| self.has_namespaces) else { return };
+        let is_wider = |source: &Source| {
+            (source.name == WILDCARD || intentions.name == WILDCARD)
+                && (source.action != Some(Action::Allow) || intentions.jwt.is_some())
+        };
+        if intentions.sources.iter().any(is_wider) {
+            let reason =
+                "a restriction with the wildcard of default also denies in the namespaces without one of their own";
+            self.note(Changed, Kind::ServiceIntentions.as_str(), entry.name(), reason);
+        }
     }
 
     pub(super) fn default_policy(&mut self) -> Result<(), String> {
@@ -89,9 +112,10 @@ impl Import<'_> {
     fn intentions_need_default(&self) -> bool {
         let entries = StateView::new(&self.state).config_entries(Kind::ServiceIntentions);
         let (mut covers_all, mut has_permissions) = (false, false);
+        let all = if self.has_namespaces { ALL } else { WILDCARD };
         for entry in entries.iter().filter_map(|entry| entry.value.document::<ServiceIntentions>()) {
             for source in &entry.sources {
-                covers_all |= entry.name == WILDCARD && source.name == WILDCARD && source.peer.is_empty();
+                covers_all |= entry.name == all && source.name == all && source.peer.is_empty();
                 // A request that matches no permission gets the default policy, not the next intention.
                 has_permissions |= !source.permissions.is_empty();
             }
@@ -101,10 +125,10 @@ impl Import<'_> {
     }
 }
 
-fn source(record: &Packed) -> Result<Value, String> {
+fn source(record: &Packed, name: String) -> Result<Value, String> {
     let fields = document::of(record)?.into_iter().filter(|(field, _)| !NOT_OF_SOURCE.contains(&field.as_str()));
     let renamed = |field: String| RENAMED.iter().find(|(old, _)| *old == field).map_or(field, |(_, new)| (*new).into());
-    Ok(fields.map(|(field, value)| (renamed(field), value)).collect())
+    Ok(fields.map(|(field, value)| (renamed(field), value)).chain([("Name".to_owned(), name.into())]).collect())
 }
 
 /// Gives the ID, `Meta` and times of each intention their stored form. The decoder drops them from writes of clients.

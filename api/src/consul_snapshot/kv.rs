@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use weft_model::names::namespace::DEFAULT;
 use weft_model::{Command, KvOp};
 
 use super::packed::Packed;
@@ -20,7 +21,7 @@ impl Import<'_> {
             }
         }
         for record in self.records.take(records::KEY) {
-            let (name, session) = (record.text("Key"), record.text("Session"));
+            let (name, session) = (document::full_name(&record, "Key"), record.text("Session"));
             if !session.is_empty() && deleting.contains(&session) {
                 self.note(LeftOut, KEY, &name, "the key ends with its session");
                 continue;
@@ -34,7 +35,12 @@ impl Import<'_> {
 }
 
 fn set(record: &Packed) -> Result<KvOp, String> {
-    document::check_tenancy(record)?;
+    // Under any other name, the tokens of `default` could read the key.
+    if document::namespace(record)? != DEFAULT {
+        return Err(
+            "keys have no namespaces in weft: export them from Consul, and import them below a prefix".to_owned()
+        );
+    }
     let key = document::text(record.get("Key")).map_err(|why| format!("Key: {why}"))?;
     if key.is_empty() {
         return Err("Key: is empty".to_owned());

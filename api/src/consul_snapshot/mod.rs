@@ -16,8 +16,10 @@ mod config_entry;
 mod document;
 mod intention;
 mod kv;
+mod namespace;
 mod other;
 mod packed;
+mod protobuf;
 mod records;
 mod token;
 
@@ -88,7 +90,8 @@ pub fn convert(state: &[u8], target: &Target<'_>) -> Result<(State, Report), Str
     if target.keys.is_empty() {
         sealing::allow_clear_text(target.present).map_err(|error| error.to_string())?;
     }
-    let mut import = Import { target, records: Records::split(state)?, state: State::default(), rows: BTreeMap::new() };
+    let records = Records::split(state)?;
+    let mut import = Import { target, records, state: State::default(), has_namespaces: false, rows: BTreeMap::new() };
     import.apply(Command::Level(LEVEL))?;
     import.ca()?;
     import.catalog();
@@ -106,6 +109,8 @@ struct Import<'a> {
     /// The records that no step has read yet.
     records: Records<'a>,
     state: State,
+    /// Whether an instance, a config entry or an intention of the snapshot is outside `default`.
+    has_namespaces: bool,
     /// The number and the names of the objects, by their treatment, their kind and the reason.
     rows: BTreeMap<(Treatment, String, String), (usize, Vec<String>)>,
 }

@@ -5,7 +5,7 @@ use weft_model::prepared_query::PreparedQuery;
 use weft_model::{Command, Reply};
 
 use super::packed::Packed;
-use super::{Import, document, records};
+use super::{Import, document, protobuf, records};
 use crate::wire::snapshot::Treatment::{self, LeftOut, Lost};
 
 const QUERY: &str = "prepared query";
@@ -34,12 +34,12 @@ impl Import<'_> {
             {
                 let service = record.get("Service").get("ServiceName");
                 let result = self.assign(service, addresses);
-                self.report("manual virtual IPs", &service.text("Name"), result);
+                self.report("manual virtual IPs", &document::full_name(service, "Name"), result);
             }
         }
         for record in self.records.take(records::PEERING) {
-            let name = String::from_utf8_lossy(peer_name(record.bytes()).unwrap_or_default());
-            self.note(Lost, "cluster peering", &name, "weft peers only with weft: establish the peering again");
+            let name = protobuf::text(record.bytes(), 2).unwrap_or_default();
+            self.note(Lost, "cluster peering", name, "weft peers only with weft: establish the peering again");
         }
         for (number, count) in self.records.remaining() {
             let (treatment, kind, reason) = not_taken(number);
@@ -49,27 +49,28 @@ impl Import<'_> {
     }
 
     fn add_query(&mut self, record: &Packed) -> Result<Reply, String> {
-        let query: PreparedQuery = document::decode(document::of(record)?)?;
+        let (mut fields, wanted) = (document::of(record)?, record.get("Service"));
+        document::namespace(wanted)?;
+        if let Some(service) = fields.get_mut("Service").and_then(|service| service.as_object_mut()) {
+            service.shift_remove("Namespace");
+            service.insert("Service".to_owned(), document::full_name(wanted, "Service").into());
+        }
+        let query: PreparedQuery = document::decode(fields)?;
         query.validate()?;
         self.apply(Command::QueryCreate(Box::new(query)))
     }
 
     fn assign(&mut self, service: &Packed, addresses: &[Packed]) -> Result<(), String> {
-        document::check_tenancy(service)?;
+        document::namespace(service)?;
         let addresses = addresses.iter().map(|address| document::text(address).ok()?.parse().ok());
         let addresses = addresses.collect::<Option<_>>().ok_or("ManualIPs: expected IP addresses")?;
-        let reply = self.apply(Command::VirtualIpsAssign { service: service.text("Name").into(), addresses })?;
+        let service = document::full_name(service, "Name").into();
+        let reply = self.apply(Command::VirtualIpsAssign { service, addresses })?;
         if reply == Reply::Assigned(None) {
             return Err("the service is not in weft's mesh yet: assign the addresses again then".to_owned());
         }
         Ok(())
     }
-}
-
-/// A peering is a protobuf message that begins with a UUID and a short name.
-fn peer_name(message: &[u8]) -> Option<&[u8]> {
-    let [0x12, length @ ..0x80, rest @ ..] = message.strip_prefix(&[0x0a, 36])?.get(36..)? else { return None };
-    rest.get(..usize::from(*length))
 }
 
 /// The treatment of a type of record, its name, and the reason.
@@ -81,7 +82,7 @@ fn not_taken(number: u8) -> (Treatment, Option<&'static str>, &'static str) {
         38 | 40 => (LeftOut, Some("roots or secrets of a peering"), "a new peering exchanges them"),
         4 => (Lost, Some("ACL of Consul before 1.4"), "save the snapshot with Consul 1.8 or later"),
         42 => (Lost, Some("resource of Consul's v2 API"), "weft has no such API, and a resource may restrict access"),
-        64.. => (Lost, None, "weft does not read the records of Consul Enterprise, which may restrict access"),
+        64.. => (Lost, None, "weft does not read this type of Consul Enterprise, which may restrict access"),
         _ => (Lost, None, "weft does not know this type, which may restrict access"),
     }
 }

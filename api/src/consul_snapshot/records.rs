@@ -23,6 +23,8 @@ pub(super) const BINDING_RULE: u8 = 25;
 pub(super) const AUTH_METHOD: u8 = 27;
 pub(super) const VIRTUAL_IP: u8 = 32;
 pub(super) const PEERING: u8 = 35;
+pub(super) const NAMESPACE: u8 = 65;
+pub(super) const PARTITION: u8 = 69;
 
 /// The records by their type. They stay encoded until they are used, because a decoded record is many times larger.
 pub(super) struct Records<'a>(BTreeMap<u8, Vec<&'a [u8]>>);

@@ -3,10 +3,12 @@
 use uuid::Uuid;
 use weft_model::acl::{AccessLevel, AclOp, Identities, Link, Policy, Rules, Token, TokenForm};
 use weft_model::intention::DefaultPolicy;
+use weft_model::names::namespace::DEFAULT;
 use weft_model::secret::Secret;
 use weft_state::{State, StateView, secret_hash};
 
-use super::acl::{LostNames, id};
+use super::acl::{Links, id};
+use super::namespace::{acl_name, identities_in};
 use super::packed::Packed;
 use super::{Import, document, records};
 use crate::sealing;
@@ -17,7 +19,7 @@ use crate::wire::snapshot::Treatment::{Changed, LeftOut, Lost};
 const TOKEN: &str = "ACL token";
 
 impl Import<'_> {
-    pub(super) fn tokens(&mut self, lost: &LostNames) -> Result<(), String> {
+    pub(super) fn tokens(&mut self, known: &Links) -> Result<(), String> {
         let mut records = self.records.take(records::TOKEN).peekable();
         let has_tokens = records.peek().is_some();
         if !has_tokens && StateView::new(self.target.present).tokens().is_empty() {
@@ -28,14 +30,19 @@ impl Import<'_> {
             self.compare_acl_settings();
         }
         for record in records {
-            let (name, token) = (record.text("AccessorID"), self.token(&record, lost));
+            let (name, token) = (record.text("AccessorID"), self.token(&record, known));
             if token.as_ref().is_ok_and(|token| token.is_expired(self.target.now)) {
                 self.note(LeftOut, TOKEN, &name, "the token has expired");
                 continue;
             }
             let result = token.and_then(|token| self.with_legacy_rights(token, &record));
+            let result = result.and_then(|token| self.with_default_links(token, &record, known));
             let result = result.and_then(|token| self.add_token(token));
-            self.report(TOKEN, &name, result);
+            if self.report(TOKEN, &name, result) && document::namespace(&record) != Ok(DEFAULT) {
+                let reason =
+                    "the token keeps the rights in its namespace, but its requests have to name that namespace";
+                self.note(Changed, TOKEN, &name, reason);
+            }
         }
         self.keep_management();
         Ok(())
@@ -78,8 +85,8 @@ impl Import<'_> {
         self.apply_acl(AclOp::TokenDelete(Uuid::nil()))
     }
 
-    fn token(&self, record: &Packed, lost: &LostNames) -> Result<Token, String> {
-        let mut fields = document::of(record)?;
+    fn token(&self, record: &Packed, known: &Links) -> Result<Token, String> {
+        let (own, mut fields) = document::in_namespace(record)?;
         let created = document::take_time(&mut fields, "CreateTime").unwrap_or(self.target.now);
         let expires = document::take_time(&mut fields, "ExpirationTime");
         fields.remove("Type");
@@ -88,17 +95,26 @@ impl Import<'_> {
         if secret.is_empty() {
             return Err("SecretID: is empty".to_owned());
         }
+        if own != DEFAULT && (!record.get("Rules").is_zero() || record.text("Type") == "management") {
+            return Err("only the namespace \"default\" can have legacy tokens".to_owned());
+        }
+        known.check_within(own, body.policies.iter().chain(&body.roles))?;
+        let identities = identities(body.service_identities, body.node_identities, body.templated_policies);
+        let of_method = record.text("AuthMethodNamespace");
         let mut token = Token {
             // Only a legacy token can lack an accessor ID.
             accessor: if body.accessor_id.is_empty() { Uuid::new_v4() } else { id(record, "AccessorID")? },
             secret: secret_hash(&secret),
             sealed_secret: String::new(),
             description: body.description,
-            policies: self.links(&body.policies, lost)?,
-            roles: self.links(&body.roles, lost)?,
-            identities: identities(body.service_identities, body.node_identities, body.templated_policies),
+            policies: self.links(&body.policies, known)?,
+            roles: self.links(&body.roles, known)?,
+            identities: identities_in(own, identities)?,
             local: body.local,
-            auth_method: body.auth_method,
+            auth_method: match body.auth_method.as_str() {
+                "" => String::new(),
+                name => acl_name(if of_method.is_empty() { own } else { &of_method }, name),
+            },
             expires,
             created,
         };
@@ -131,6 +147,15 @@ impl Import<'_> {
         };
         if let Some(reason) = reason {
             self.note(Changed, TOKEN, &record.text("AccessorID"), reason);
+        }
+        Ok(token)
+    }
+
+    fn with_default_links(&self, mut token: Token, record: &Packed, known: &Links) -> Result<Token, String> {
+        let defaults = self.default_links(document::namespace(record)?, known)?;
+        for (links, mut more) in [&mut token.policies, &mut token.roles].into_iter().zip(defaults) {
+            more.retain(|link| !links.contains(link));
+            links.append(&mut more);
         }
         Ok(token)
     }

@@ -8,7 +8,9 @@ use weft_ca::rotation::{self, PlanInputs};
 use weft_ca::seal::Keyring;
 use weft_ca::seal::field::Field;
 use weft_ca::{CaKey, config, seal};
-use weft_model::acl::{AclOp, Link, Policy, Token};
+use weft_model::acl::{
+    AccessLevel, AclOp, Authorizer, Fallback, GlobalResource, Link, NamedResource, Permission, Policy, Rules, Token,
+};
 use weft_model::ca::CaState;
 use weft_model::config_entry::Kind;
 use weft_model::intention::DefaultPolicy;
@@ -30,6 +32,8 @@ const CONFIG_ENTRY: u8 = 22;
 const ROLE: u8 = 23;
 const BINDING_RULE: u8 = 25;
 const AUTH_METHOD: u8 = 27;
+const NAMESPACE: u8 = 65;
+const PARTITION: u8 = 69;
 
 const NOW: Timestamp = Timestamp(1_800_000_000_000_000_000);
 
@@ -46,7 +50,10 @@ fn keys_keep_their_bytes_and_lose_their_locks() {
     let stored = view.kv("a").unwrap().value;
     assert_eq!((&stored.value[..], stored.flags, view.kv_count()), (&[0xff, 0][..], u64::MAX, 2));
     assert_eq!(lines(&report, Treatment::Changed)[0], "key (lock): the lock is released");
-    assert_eq!(lines(&report, Treatment::Lost), [r#"key (a): Namespace is "team", but weft has only "default""#]);
+    assert_eq!(
+        lines(&report, Treatment::Lost),
+        ["key (team/a): keys have no namespaces in weft: export them from Consul, and import them below a prefix"]
+    );
 }
 
 #[test]
@@ -189,6 +196,112 @@ fn whatever_needs_a_lost_policy_is_lost() {
     ]);
     let view = StateView::new(&state);
     assert_eq!((lost(&report).len(), view.tokens().len(), view.auth_methods().len()), (5, 1, 1), "{report:?}");
+}
+
+#[test]
+fn instances_entries_and_intentions_keep_their_namespaces() {
+    let instance = |own: &str, partition: &str| {
+        let tenancy = json!({"Namespace": own, "Partition": partition});
+        let (mut service, mut check) = (tenancy.clone(), tenancy);
+        (service["ID"], service["Service"]) = ("db".into(), "db".into());
+        (check["CheckID"], check["ServiceID"]) = ("c".into(), "db".into());
+        [("Service", service), ("Check", check)].map(|(field, value)| {
+            record(REGISTRATION, json!({"Node": "ext", "Namespace": "default", "Partition": partition, field: value}))
+        })
+    };
+    let sources = json!([
+        {"Name": "web", "Namespace": "default", "Partition": "default", "Action": "allow"},
+        {"Name": "api", "Namespace": "red", "Action": "allow"},
+    ]);
+    let query = json!({"ID": id(1), "Name": "q", "Service": {"Service": "db", "Namespace": "red"}});
+    let mut records = [instance("default", "default"), instance("red", "default"), instance("blue", "other")].concat();
+    records.extend([
+        entry("service-intentions", json!({"Name": "db", "Namespace": "red", "Sources": sources})),
+        entry("service-intentions", json!({"Name": "db", "Namespace": "blue", "Sources": sources, "Later": true})),
+        entry("service-intentions", json!({"Name": "*", "Namespace": "*", "Sources": [{"Name": "*", "Action": "allow"}]})),
+        entry("service-resolver", json!({"Name": "db", "Namespace": "red", "Redirect": {"Namespace": "default"}})),
+        record(INTENTION, json!({"SourceNS": "*", "SourceName": "*", "DestinationNS": "red", "DestinationName": "old", "Action": "deny"})),
+        record(QUERY, query),
+        // These two are as in a snapshot of Consul Enterprise 1.19.
+        record(NAMESPACE, raw(b"\n\x07default\x12\x19Builtin Default Namespace0\n8\n")),
+        record(PARTITION, raw(b"\n\x07default\x12\x19Builtin Default Partition \t(\t")),
+    ]);
+    let (state, report) = converted(&records);
+    assert_eq!(lost(&report), ["check (ext/blue/c)", "service instance (ext/blue/db)", "service-intentions (blue/db)"]);
+    let view = StateView::new(&state);
+    for (name, check) in [("db", "c"), ("red/db", "red/c")] {
+        assert_eq!(view.check(&"ext".into(), &check.into()).unwrap().value.service_name, name);
+    }
+    for (kind, name, part) in [
+        (Kind::ServiceIntentions, "red/db", r#""Name":"web","Action":"allow""#),
+        (Kind::ServiceIntentions, "red/db", r#""Name":"red/api","Action":"allow""#),
+        (Kind::ServiceIntentions, "blue/db", r#""Name":"*/*","Action":"deny""#),
+        (Kind::ServiceIntentions, "red/old", r#""Name":"*/*","Action":"deny""#),
+        (Kind::ServiceIntentions, "*/*", r#""Name":"*","Action":"allow""#),
+        (Kind::ServiceResolver, "red/db", r#""Service":"db""#),
+    ] {
+        assert!(stored(&state, kind, name).contains(part), "{}", stored(&state, kind, name));
+    }
+    assert!(state.uses_namespaces() && String::from_utf8_lossy(&state.encode()).contains("red/db"));
+}
+
+#[test]
+fn acls_of_a_namespace_allow_nothing_outside_it() {
+    let all = r#"acl = "write" key_prefix "" { policy = "write" } node_prefix "" { policy = "write" }
+        service_prefix "" { policy = "write" } identity_prefix "" { policy = "write" }"#;
+    let closed = r#"partition "default" { namespace_prefix "" { acl = "write" service "vault" { policy = "deny" } } }"#;
+    let message =
+        |number: u8, content: &[u8]| [&[(number << 3) | 2, u8::try_from(content.len()).unwrap()], content].concat();
+    let defaults = message(3, &message(1, &message(1, id(2).as_bytes())));
+    let token = |number, mut fields: Value| {
+        (fields["AccessorID"], fields["SecretID"], fields["Namespace"]) =
+            (id(number).into(), id(number).into(), "red".into());
+        record(TOKEN, fields)
+    };
+    let rule = |number, own: &str, method: &str, kind: &str| {
+        let fields = json!({"ID": id(number), "Namespace": own, "AuthMethod": method, "BindType": kind, "BindName": "${value.name}"});
+        record(BINDING_RULE, fields)
+    };
+    let (state, report) = converted(&[
+        record(NAMESPACE, raw(&[message(1, b"red"), defaults].concat())),
+        record(POLICY, json!({"ID": id(1), "Name": "p", "Namespace": "red", "Rules": all})),
+        record(POLICY, json!({"ID": id(2), "Name": "p", "Namespace": "default", "Rules": closed})),
+        record(
+            ROLE,
+            json!({"ID": id(3), "Name": "r", "Namespace": "red", "ServiceIdentities": [{"ServiceName": "web"}]}),
+        ),
+        token(4, json!({"Policies": [{"ID": id(1)}], "Roles": [{"ID": id(3)}]})),
+        token(5, json!({"Policies": [{"ID": Policy::MANAGEMENT}]})),
+        token(6, json!({"TemplatedPolicies": [{"TemplateName": "builtin/nomad-server"}]})),
+        record(AUTH_METHOD, json!({"Name": "m", "Namespace": "red", "Type": "jwt"})),
+        rule(7, "red", "m", "service"),
+        // A login could name the role of the namespace.
+        record(AUTH_METHOD, json!({"Name": "m", "Namespace": "default", "Type": "jwt"})),
+        rule(8, "default", "m", "role"),
+    ]);
+    let tokens = [5, 6].map(|number| format!("ACL token ({})", id(number)));
+    let others = ["ACL auth method (m)".to_owned(), format!("ACL binding rule ({})", id(8))];
+    assert_eq!(lost(&report), [others, tokens].concat());
+
+    let view = StateView::new(&state);
+    let (token, mut rules) = (view.token(id(4).parse().unwrap()).unwrap().value, Rules::default());
+    assert_eq!(view.role(token.roles[0].id).unwrap().value.identities.services[0].service, "red/web");
+    let policies = Vec::from_iter(token.policies.iter().map(|link| view.policy(link.id).unwrap().value));
+    assert_eq!([&policies[0].name, &policies[1].name], ["red_p", "p"]);
+    policies.iter().for_each(|policy| rules.merge(&Rules::parse(&policy.rules).unwrap()));
+    let authorizer = Authorizer::new(rules, Fallback::Deny);
+    let may = |resource, name: &str, wanted| authorizer.allows(&Permission::Named(resource, name.into(), wanted));
+    assert!(
+        may(NamedResource::Service, "red/db", AccessLevel::Write) && may(NamedResource::Node, "n", AccessLevel::Read)
+    );
+    for name in ["db", "blue/db", "blue/vault"] {
+        assert!(!may(NamedResource::Service, name, AccessLevel::Read), "{name}");
+    }
+    assert!(!may(NamedResource::Key, "a", AccessLevel::Read) && !may(NamedResource::Node, "n", AccessLevel::Write));
+    assert!(!authorizer.allows(&Permission::Global(GlobalResource::Acl, AccessLevel::Read)));
+    let mut bound = Vec::from_iter(view.binding_rules().iter().map(|rule| rule.value.bind_name.clone()));
+    bound.sort();
+    assert_eq!(bound, ["p", "red/${value.name}"]);
 }
 
 #[test]

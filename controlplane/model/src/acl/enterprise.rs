@@ -1,0 +1,107 @@
+//! Converts the rules of a policy of Consul Enterprise, where keys, sessions and ACL objects have namespaces too. The result
+//! never allows more: a rule that weft would apply beyond its namespace is dropped.
+
+use serde_json::{Map, Value};
+
+use super::access_level::RulePolicy;
+use super::resource::NamedResource::{Node, Service};
+use super::rules::{Rule, Rules, labels};
+use crate::faults::Faults;
+use crate::hcl;
+use crate::names::namespace::DEFAULT;
+
+type Block = Map<String, Value>;
+
+/// The converted rules of a policy.
+#[derive(Default)]
+pub struct EnterpriseRules {
+    pub rules: Rules,
+    /// Whether a rule was dropped or weakened.
+    pub is_reduced: bool,
+}
+
+impl EnterpriseRules {
+    /// Parses the rules of a policy in a namespace.
+    ///
+    /// # Errors
+    /// The text is invalid, or has rules whose meaning weft cannot keep.
+    pub fn parse(text: &str, namespace: &str) -> Result<Self, String> {
+        let document = hcl::parse(text).map_err(|error| error.to_string())?.value;
+        let document = document.as_object().ok_or("expected an object with ACL rules")?;
+        let mut converted = Self::default();
+        match namespace {
+            DEFAULT => converted.add_partition(document)?,
+            _ => converted.add_namespace(namespace, false, document)?,
+        }
+        Ok(converted)
+    }
+
+    fn add_partition(&mut self, document: &Block) -> Result<(), String> {
+        for (keyword, value) in document {
+            let (key, mut blocks) = (keyword.to_ascii_lowercase(), Vec::new());
+            if !matches!(key.as_str(), "partition" | "namespace" | "namespace_prefix") {
+                self.rules.merge(&read(&Block::from_iter([(keyword.clone(), value.clone())]))?);
+                continue;
+            }
+            labels(keyword, value, &mut blocks).map_err(|fault| format!("{key}: {fault}"))?;
+            for (_, label, block) in blocks {
+                let block = block.as_object().ok_or_else(|| format!("{key}: {label:?}: must be a block"))?;
+                let added = match key.as_str() {
+                    "partition" if label == DEFAULT => self.add_partition(block),
+                    "partition" => {
+                        self.is_reduced = true;
+                        Ok(())
+                    }
+                    _ => self.add_namespace(label, key == "namespace_prefix", block),
+                };
+                added.map_err(|fault| format!("{key}: {label:?}: {fault}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_namespace(&mut self, label: &str, is_prefix: bool, block: &Block) -> Result<(), String> {
+        let mut block = block.clone();
+        block.retain(|key, policy| !key.eq_ignore_ascii_case("policy") || *policy == "deny");
+        // These rules are about the resources of Consul's v2 API, which weft does not have.
+        block.retain(|key, _| !matches!(key.as_str(), "identity" | "identity_prefix"));
+        let inner = read(&block)?;
+        if inner.has_namespaces() {
+            return Err("a namespace cannot have rules for other namespaces".to_owned());
+        }
+        let has_default = if is_prefix { DEFAULT.starts_with(label) } else { label == DEFAULT };
+        let mut services = Rules::default();
+        for (rules, for_prefix) in [(&inner.exact, false), (&inner.prefix, true)] {
+            for ((resource, name), rule) in rules {
+                if *resource == Service {
+                    services.set(Service, name, for_prefix, *rule);
+                }
+                if has_default {
+                    self.rules.set(*resource, name, for_prefix, *rule);
+                } else if *resource == Node {
+                    // From a namespace, nodes can only be read.
+                    let policy = if rule.policy == RulePolicy::Write { RulePolicy::Read } else { rule.policy };
+                    self.is_reduced |= policy != rule.policy;
+                    self.rules.set(Node, name, for_prefix, Rule { policy, ..*rule });
+                } else {
+                    self.is_reduced |= *resource != Service;
+                }
+            }
+        }
+        for (resource, policy) in &inner.plain {
+            match has_default && *policy == RulePolicy::Deny {
+                true => self.rules.set_plain(*resource, *policy),
+                false => self.is_reduced = true,
+            }
+        }
+        let blocks = if is_prefix { &mut self.rules.namespace_prefixes } else { &mut self.rules.namespaces };
+        blocks.entry(label.to_owned()).or_default().merge(&services);
+        Ok(())
+    }
+}
+
+fn read(block: &Block) -> Result<Rules, String> {
+    let (mut rules, mut faults) = (Rules::default(), Faults::default());
+    rules.read(block, &mut faults);
+    faults.into_result().map(|()| rules).map_err(|faults| faults.to_string())
+}
