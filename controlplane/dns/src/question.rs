@@ -60,7 +60,36 @@ pub(crate) fn parse_name_in(name: &Name, settings: &Settings, datacenter: &str) 
     let depth = usize::from(name.num_labels() - domain.num_labels());
     let labels: Vec<_> = name.iter().take(depth).map(String::from_utf8_lossy).collect();
     let labels: Vec<&str> = labels.iter().map(|label| &**label).collect();
-    if labels.is_empty() { ParsedName::Apex } else { with_namespace(labels, datacenter) }
+    if labels.is_empty() {
+        return ParsedName::Apex;
+    }
+    with_namespace(labelled(labels, settings.prefer_namespace), datacenter)
+}
+
+/// The labels that say what the label before them names.
+const MARKS: [&str; 5] = ["ns", "ap", "dc", "peer", "sg"];
+
+/// Rewrites the other forms of Consul Enterprise after a label such as `service`: `NAMESPACE.DATACENTER`, a namespace alone
+/// if that is preferred to a datacenter, and `PEER.peer` before other marks.
+fn labelled(mut labels: Vec<&str>, prefer_namespace: bool) -> Vec<&str> {
+    let is_among = |label: &str, words: &[&str]| words.iter().any(|word| is(label, word));
+    let kind = labels.iter().rposition(|label| is_among(label, &KINDS));
+    let by_protocol = matches!(labels[..], [service, tag, ..] if service.starts_with('_') && tag.starts_with('_'));
+    let Some(at) = kind.or(by_protocol.then_some(1)).filter(|at| !is_among(labels[*at], &["addr", "query"])) else {
+        return labels;
+    };
+    let is_of_service = !is(labels[at], "node");
+    match labels[at + 1..] {
+        [_] if prefer_namespace && is_of_service => labels.push("ns"),
+        [_, place] if !is_among(place, &MARKS) => labels.insert(at + 2, "ns"),
+        _ => {
+            let suffix = &mut labels[at + 1..];
+            if let Some(pair) = suffix.chunks_exact(2).position(|pair| is(pair[1], "peer")) {
+                suffix[2 * pair..].rotate_left(2);
+            }
+        }
+    }
+    labels
 }
 
 /// Parses the labels below the domain. `NAMESPACE.ns` may follow a label such as `service`, and services get their full names.

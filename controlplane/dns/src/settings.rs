@@ -36,6 +36,9 @@ pub struct Settings {
     pub a_record_limit: usize,
     /// Whether shortened DNS answers are marked as truncated, so that clients repeat the request over TCP.
     pub enable_truncate: bool,
+    /// Whether a single label after `service` is a namespace, and not a datacenter.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub prefer_namespace: bool,
     /// Whether DNS responses contain names without compression.
     pub disable_compression: bool,
     /// Whether DNS answers that contain a node also contain its metadata.
@@ -74,6 +77,7 @@ impl Settings {
             udp_answer_limit: 3,
             a_record_limit: 0,
             enable_truncate: false,
+            prefer_namespace: false,
             disable_compression: false,
             has_wan_addresses: false,
             node_meta_txt: true,

@@ -207,6 +207,46 @@ fn names_are_parsed_as_in_consul() {
     }
 }
 
+#[test]
+fn each_form_with_a_namespace_stands_for_that_namespace() {
+    let parse = |name: &str, prefer_namespace| {
+        parse_name(&Name::from_ascii(format!("{name}.consul.")).unwrap(), &Settings { prefer_namespace, ..settings() })
+    };
+    let service = |tag: Option<&str>| ParsedName::Service { name: "red/shop".into(), tag: tag.map(str::to_owned) };
+    let kinds = [
+        ("shop.service", service(None)),
+        ("v2.shop.service", service(Some("v2"))),
+        ("_shop._tcp", service(None)),
+        ("_shop._v2.service", ParsedName::Protocol { name: "red/shop".into(), tag: "v2".into() }),
+        ("shop.connect", ParsedName::Connect("red/shop".into())),
+        ("shop.virtual", ParsedName::Virtual("red/shop".into())),
+        ("shop.ingress", ParsedName::Ingress("red/shop".into())),
+    ];
+    for (kind, wanted) in kinds {
+        for place in
+            ["red.dc1", "RED.DC1", "red.ns", "red.ns.dc1", "red.ns.default.ap.dc1.dc", "dc1.dc.default.ap.red.ns"]
+        {
+            assert_eq!(parse(&format!("{kind}.{place}"), false), wanted, "{kind}.{place}");
+        }
+        assert_eq!(parse(&format!("{kind}.red"), true), wanted, "{kind}");
+        assert_eq!(parse(&format!("{kind}.default.dc1"), false), parse(kind, false), "{kind}");
+        for place in ["red.ns.east.peer.default.ap", "east.peer.red.ns"] {
+            assert_eq!(
+                parse(&format!("{kind}.{place}"), false),
+                ParsedName::Peer("east".into(), wanted.clone().into())
+            );
+        }
+    }
+    let origins = vec![Origin::Peer("east".into()), Origin::Datacenter("east".into())];
+    assert_eq!(parse("shop.virtual.red.east", false), ParsedName::ImportedVirtual("red/shop".into(), origins));
+    for name in
+        ["shop.service.red", "shop.service.red.dc2", "shop.service.r_d.dc1", "n1.node.red.dc1", "q.query.red.dc1"]
+    {
+        assert_eq!(parse(name, false), ParsedName::Unknown, "{name}");
+    }
+    assert_eq!(parse("n1.node.dc1", true), ParsedName::Node("n1".into()));
+}
+
 #[tokio::test]
 async fn a_named_port_selects_the_instances_that_have_it() {
     let mut several = registration(&row("api-1", "api", "10.0.0.2", CheckStatus::Passing));
@@ -378,6 +418,17 @@ async fn the_domain_has_ns_records_and_addresses_have_ptr_records() {
     assert_eq!(texts(&ask(&catalog(), "1.0.0.10.in-addr.arpa.", RecordType::PTR).await), ["n1.node.dc1.consul."]);
     assert_eq!(texts(&ask(&catalog(), "2.0.0.10.in-addr.arpa.", RecordType::PTR).await), ["web.service.dc1.consul."]);
     assert_eq!(texts(&ask(&catalog(), "0a000009.addr.dc1.consul.", RecordType::A).await), ["10.0.0.9"]);
+}
+
+#[tokio::test]
+async fn the_ptr_record_of_a_service_has_its_namespace() {
+    let mut shop = registration(&row("red/shop", "red/shop", "10.0.0.2", CheckStatus::Passing));
+    shop.services[0].service.namespace = "red".into();
+    let handler =
+        handler_over(State::default().after(Command::Register(Box::new(shop)), Timestamp(0)).state, settings());
+    let name = "shop.service.red.dc1.consul.";
+    assert_eq!(texts(&ask(&handler, "2.0.0.10.in-addr.arpa.", RecordType::PTR).await), [name]);
+    assert_eq!(texts(&ask(&handler, name, RecordType::A).await), ["10.0.0.2"]);
 }
 
 #[tokio::test]

@@ -148,6 +148,7 @@ const KEYS: &[(&str, Read)] = &[
     ("dns_config.max_stale", |draft, value| set(&mut draft.dns.max_stale, read::duration(value))),
     ("dns_config.node_ttl", |draft, value| set(&mut draft.dns.node_ttl, dns::ttl(value))),
     ("dns_config.only_passing", |draft, value| set(&mut draft.dns.only_passing, read::boolean(value))),
+    ("dns_config.prefer_namespace", |draft, value| set(&mut draft.dns.prefer_namespace, read::boolean(value))),
     ("dns_config.recursor_strategy", |draft, value| set(&mut draft.dns.recursor_order, dns::order(value))),
     ("dns_config.recursor_timeout", |draft, value| set(&mut draft.dns.recursor_timeout, read::duration(value))),
     ("dns_config.service_ttl", |draft, value| read::into(&mut draft.dns.service_ttl, dns::ttls(value))),

@@ -76,7 +76,6 @@ const ROWS: &[Row] = &[
     ("disable_http_unprintable_char_filter", yes, Note("has no effect: paths may contain any character except NUL")),
     ("disable_remote_exec", yes, Note("has no effect: there is no remote execution")),
     ("disable_update_check", any, Accept),
-    ("dns_config.prefer_namespace", empty, Refusal(ENTERPRISE)),
     ("enable_acl_replication", any, Accept),
     ("enable_central_service_config", yes, Note("has no effect: config entries always apply to every instance")),
     ("enable_debug", empty, Note("has no effect: there are no profiles; `weft debug` collects other diagnostics")),

@@ -57,8 +57,11 @@ impl Question<'_> {
             let mut instances: Vec<_> = self.view.instances_at(address).collect();
             instances.retain(|found| self.readable.instance(found));
             instances.dedup_by(|one, other| one.service.value.name == other.service.value.name);
-            let services = instances.iter().map(|found| found.service.value.name.as_str());
-            names.extend(services.filter_map(|service| self.named(service, "service")));
+            let services = instances.iter().map(|found| &found.service.value);
+            names.extend(services.filter_map(|service| match service.namespace.as_str() {
+                "" => self.named(service.name.as_str(), "service"),
+                namespace => self.named(service.name.local(), &format!("service.{namespace}")),
+            }));
         }
         let missing = names.is_empty();
         let wanted = names.into_iter().filter(|_| wants(self.kind, RecordType::PTR));
