@@ -27,7 +27,10 @@ pub(crate) fn behind(call: &Call, view: &StateView<'_>) -> Outcome {
         }
         let mut short = summary(service.as_str(), datacenter, &instances);
         let address = |(host, port): (Option<String>, u16)| {
-            let host = host.unwrap_or_else(|| format!("{service}.ingress.{datacenter}.{domain}"));
+            let host = host.unwrap_or_else(|| match service.is_in_default() {
+                true => format!("{service}.ingress.{datacenter}.{domain}"),
+                false => format!("{}.ingress.{}.ns.{datacenter}.dc.{domain}", service.local(), service.namespace()),
+            });
             format!("{host}:{port}")
         };
         short.gateway_config.addresses = ports.into_iter().map(address).collect();

@@ -9,6 +9,45 @@ use weft_testkit::{
 use super::{Client, Service, containing, mesh_root, until_healthy};
 use crate::refusals::until_counted;
 
+with_both_proxies!(a_host_with_a_namespace_never_reaches_default);
+async fn a_host_with_a_namespace_never_reaches_default(proxy: ProxyKind, sidecars: ProxyKind) {
+    let scratch = Scratch::new();
+    let agent = Agent::dev(&scratch).await;
+    let mut running = Vec::new();
+    // The last namespace has the name of the datacenter.
+    for name in ["shop", "red/shop", "dc1/shop"] {
+        running.push(Service::behind(sidecars, &scratch, &agent, name, "http").await);
+    }
+    let [ready, port, single, secure] = std::array::from_fn(|_| free_port());
+    let all = json!([{ "Name": "*" }, { "Name": "*", "Namespace": "red" }, { "Name": "*", "Namespace": "dc1" }]);
+    let listeners = json!([
+        { "Port": port, "Protocol": "http", "Services": all },
+        { "Port": single, "Protocol": "http", "Services": [{ "Name": "shop" }] },
+        { "Port": secure, "Protocol": "http", "TLS": { "Enabled": true }, "Services": all },
+    ]);
+    agent.write_config(&json!({ "Kind": "ingress-gateway", "Name": "edge", "Listeners": listeners })).await;
+    let _gateway = proxy.gateway(&scratch, &agent, "ingress", "edge", ready, &[]).await;
+    let root = mesh_root(&agent).await;
+    let certified = "red.dc1.consul red.consul red.ns.consul red.ns.dc1.dc.consul red.ns.default.ap.dc1.dc.consul";
+    for (port, ca, wanted, places) in [
+        (port, None, "\nred/shop GET", "RED.dc1.consul red.test dc1.dc.red.ns.consul default.ap.red.ns.consul"),
+        (secure, Some(root.as_str()), "\nred/shop GET", certified),
+        (port, None, "\ndc1/shop GET", "dc1.dc1.consul dc1.ns.consul"),
+        (port, None, "\nshop GET", "consul DC1.consul dc1.dc.consul default.dc1.consul default.ns.consul example.test"),
+        (
+            port,
+            None,
+            "404",
+            "blue.dc1.consul Blue.consul blue.ns.consul dc1.dc.blue.ns.consul. blue.ns.test blue.dc2.consul",
+        ),
+        (single, None, "404", "red.dc1.consul"),
+    ] {
+        for place in places.split(' ') {
+            Client { port, host: &format!("shop.ingress.{place}"), ca }.expect("/", "", wanted).await;
+        }
+    }
+}
+
 with_both_proxies!(an_ingress_gateway_exposes_services_by_port_and_host);
 async fn an_ingress_gateway_exposes_services_by_port_and_host(proxy: ProxyKind, sidecars: ProxyKind) {
     let scratch = Scratch::new();

@@ -7,11 +7,12 @@ use weft_model::ServiceName;
 use weft_model::config_entry::{
     GatewaySds, GatewayTls, IngressGateway, IngressLimits, IngressListener, IngressService, TlsDirection,
 };
-use weft_model::names::{WILDCARD, namespace};
+use weft_model::names::{ALL, namespace};
 use weft_state::StateView;
 
 use super::edge::{self, Edge};
-use super::{EdgeChain, EdgeTls, EdgeTraffic, Gateway, SecretRef, VirtualHost};
+use super::ingress_names::DnsNames;
+use super::{EdgeChain, EdgeTls, EdgeTraffic, Gateway, RouteGroup, SecretRef, VirtualHost};
 use crate::Mesh;
 use crate::defaults::Defaults;
 use crate::gateway::{check_protocol, hosts};
@@ -28,6 +29,7 @@ const HOSTS_SHOWN: usize = 16;
 struct Listener<'a> {
     entry: &'a IngressGateway,
     spec: &'a IngressListener,
+    names: &'a DnsNames,
     about: String,
     /// The hosts that belong to a service already.
     taken: BTreeSet<String>,
@@ -37,9 +39,10 @@ struct Listener<'a> {
 pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &Gateway<'_>) {
     let entry = gateway.entry::<IngressGateway>(plan, mesh, view);
     let mut edge = Edge::new(plan, mesh, view, gateway);
+    let names = DnsNames::of(&edge);
     for spec in &entry.listeners {
         let about = format!("listener on port {} of {}", spec.port, gateway.service.id);
-        let mut listener = Listener { entry: &entry, spec, about, taken: BTreeSet::new() };
+        let mut listener = Listener { entry: &entry, spec, names: &names, about, taken: BTreeSet::new() };
         if spec.protocol == "tcp" {
             listener.add_tcp(&mut edge);
         } else {
@@ -122,11 +125,7 @@ impl Listener<'_> {
             // There is nothing to choose from, so clients need no particular Host header.
             domains.push(hosts::ANY.to_owned());
         } else if written.is_empty() && hosts::is_name(name.local()) {
-            let (local, datacenter) = (name.local().to_ascii_lowercase(), &edge.mesh.scope().datacenter);
-            domains.push(format!("{}.*", dns_labels(&local, name.as_str())));
-            domains.extend(
-                (!name.is_in_default()).then(|| format!("{local}.ingress.{datacenter}.dc.{}.ns.*", name.namespace())),
-            );
+            domains.extend(self.names.hosts(name.as_str()));
         }
         domains.retain(|domain| self.taken.insert(domain.clone()));
         let request_headers = header_edits(service.request_headers.as_slice(), &mut ignored);
@@ -135,7 +134,12 @@ impl Listener<'_> {
         if domains.is_empty() {
             return Err("the service has no valid host that no other service has: set Hosts".to_owned());
         }
-        let groups = vec![edge.upstream(name, true, self.limits(name.as_str(), service))?.routes()];
+        let mut groups = vec![edge.upstream(name, true, self.limits(name.as_str(), service))?.routes()];
+        // An upgraded cluster keeps its hosts until it uses namespaces.
+        if written.is_empty() && name.is_in_default() && edge.view.any_caller() == ALL {
+            let unknown = Route { criteria: self.names.outside_default(), ..self.not_found() };
+            groups.insert(0, RouteGroup::without_clusters(vec![unknown]));
+        }
         Ok(VirtualHost {
             name: name.to_string(),
             domains,
@@ -175,15 +179,8 @@ impl Listener<'_> {
         let certificate = match self.sds() {
             Some(sds) => SecretRef { name: sds.cert_resource.clone(), server: Some(sds.cluster_name.clone()) },
             None if self.blocks().any(|tls| tls.enabled) => {
-                let datacenter = edge.mesh.scope().datacenter.as_str();
-                let domains = edge.mesh.scope().dns_domains.iter().map(String::as_str).chain(["consul"]);
-                let services = edge.view.ingress_services(self.spec).into_keys().filter(|name| !name.is_in_default());
-                let of_namespaces: BTreeSet<_> = services.map(|name| dns_labels(WILDCARD, name.as_str())).collect();
-                let mut of_dns = Vec::new();
-                for domain in domains {
-                    of_dns.extend([format!("*.ingress.{domain}"), format!("*.ingress.{datacenter}.{domain}")]);
-                    of_dns.extend(of_namespaces.iter().map(|labels| format!("{labels}.{domain}")));
-                }
+                let services = edge.view.ingress_services(self.spec);
+                let of_dns = self.names.certified(&services.keys().map(ServiceName::namespace).collect());
                 let written = self.spec.services.iter().flat_map(|service| service.hosts.iter().flatten());
                 edge.builtin_certificate(of_dns.iter().chain(written).filter_map(|host| hosts::parse(host).ok()))
             }

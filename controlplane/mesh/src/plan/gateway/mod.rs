@@ -11,6 +11,7 @@ mod api_host;
 mod edge;
 mod http_routes;
 mod ingress;
+mod ingress_names;
 mod mesh;
 mod misdirected;
 mod parts;
