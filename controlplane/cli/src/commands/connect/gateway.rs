@@ -69,8 +69,16 @@ impl GatewayFlags {
         central: bool,
     ) -> Result<ResolvedProxy, Failure> {
         let Some(kind) = self.kind()? else { return proxy.resolve(env, central).await };
-        let client = proxy.client(env)?.with_service_tokens().await?;
-        let id = self.select(&client, kind, proxy.gateway_id(env)?).await?;
+        let mut client = proxy.client(env)?.with_service_tokens().await?;
+        if non_empty(&self.service)
+            .is_some_and(|name| name.contains('/') && client.qualify(name) != client.full_name(name))
+        {
+            client = client.without_namespace();
+        }
+        let mut id = self.select(&client, kind, proxy.gateway_id(env)?).await?;
+        if !self.register {
+            (client, id) = lookup::locate(client, proxy.node_name(env), &id).await?;
+        }
         let resolved = proxy.resolve_id(env, client, &id, central).await?;
         if resolved.kind != kind {
             let (found, expected) = (resolved.kind.as_str(), kind.as_str());
@@ -151,6 +159,7 @@ impl GatewayFlags {
     /// The service name and the ID with which the gateway is registered. `id` is the ID that the user gave.
     fn name_and_id(&self, kind: ServiceKind, id: Option<&str>) -> (&str, String) {
         let name = non_empty(&self.service).unwrap_or(kind.as_str());
+        let name = name.strip_prefix("default/").unwrap_or(name);
         (name, namespace::join(namespace::split(name).0, id.unwrap_or(name)))
     }
 

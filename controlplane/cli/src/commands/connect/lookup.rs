@@ -16,6 +16,23 @@ use crate::failure::{Context, Failure};
 /// The service instances of an agent, by ID.
 pub(super) type Services = BTreeMap<String, AgentService<'static>>;
 
+/// The client and the ID with which to find an instance. An ID may begin with a namespace, also with `default` or another
+/// one than the client's, unless an instance in the client's namespace has exactly that ID.
+pub(super) async fn locate(client: Client, node: Option<&str>, id: &str) -> Result<(Client, String), Failure> {
+    let (literal, full) = (client.full_name(id), client.qualify(id));
+    if literal == full {
+        return Ok((client, id.to_owned()));
+    }
+    let is_literal = if let Some(node) = node {
+        on_node(&client, node, &literal).await?.is_some()
+    } else {
+        let services = client.get("/v1/agent/services").read::<Services>().await;
+        let services = services.context(format!("Failed looking up {id}"))?;
+        services.contains_key(&literal) || !sidecars(&services, &literal).is_empty()
+    };
+    Ok(if is_literal { (client, id.to_owned()) } else { (client.without_namespace(), full) })
+}
+
 /// Finds the ID of a service instance's sidecar. More than one sidecar is an error.
 pub(super) async fn sidecar_of(client: &Client, service: &str) -> Result<String, Failure> {
     let doing = format!("Failed looking up sidecar proxy info for {service}");
@@ -46,7 +63,7 @@ fn sidecars(services: &Services, service: &str) -> Vec<String> {
 /// Finds the ID of the agent's only gateway of this kind, or of the only one with the service name `name`.
 pub(super) async fn gateway(client: &Client, kind: ServiceKind, name: Option<&str>) -> Result<String, Failure> {
     let fits = |one: &AgentService<'_>| {
-        one.kind.is(kind) && name.is_none_or(|name| one.service.as_str() == client.full_name(name))
+        one.kind.is(kind) && name.is_none_or(|name| one.service.as_str() == client.qualify(name))
     };
     let kind = kind.as_str();
     let services: Services =
@@ -88,7 +105,9 @@ pub(super) async fn proxy(
 ) -> Result<(ServiceKind, Proxy), Failure> {
     let id = &*client.full_name(id);
     let found = match node {
-        Some(node) => on_node(client, node, id).await?,
+        Some(node) => on_node(client, node, id).await?.ok_or_else(|| {
+            Failure::new(format!("the node {node} has no service with the ID {id} that the token may read"))
+        })?,
         None => {
             let found = client.get(format!("/v1/agent/service/{}", encode_segment(id))).read().await;
             found.context("failed fetch proxy config from local agent")?
@@ -115,12 +134,11 @@ pub(super) async fn proxy(
 }
 
 /// The registration of a service instance on a node of the catalog.
-async fn on_node(client: &Client, node: &str, id: &str) -> Result<AgentService<'static>, Failure> {
+async fn on_node(client: &Client, node: &str, id: &str) -> Result<Option<AgentService<'static>>, Failure> {
     let request = client.get(format!("/v1/catalog/node-services/{}", encode_segment(node)));
     let found = node_services(request.param("filter", &format!("ID == {}", Value::from(id)))).await;
     let found = found.context(format!("cannot read the services of the node {node}"))?;
-    let missing = || Failure::new(format!("the node {node} has no service with the ID {id} that the token may read"));
-    found.into_iter().next().ok_or_else(missing)
+    Ok(found.into_iter().next())
 }
 
 /// Sends a request to `/v1/catalog/node-services`, and returns the service instances.

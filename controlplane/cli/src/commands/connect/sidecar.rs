@@ -80,7 +80,7 @@ impl SidecarFlags {
         Ok(weft_names::namespace::join(self.http.namespace(env), id))
     }
 
-    fn node_name<'a>(&'a self, env: &'a Env) -> Option<&'a str> {
+    pub(super) fn node_name<'a>(&'a self, env: &'a Env) -> Option<&'a str> {
         non_empty(&self.node_name).or_else(|| env.plain("CONNECT_NODE_NAME"))
     }
 
@@ -127,12 +127,16 @@ impl SidecarFlags {
     /// Queries the agent for the proxy's registration; with `central`, also for the config entry proxy-defaults.
     pub(super) async fn resolve(&self, env: &Env, central: bool) -> Result<ResolvedProxy, Failure> {
         let client = self.http.client(env)?.with_service_tokens().await?;
-        let id = match self.selector(env)? {
-            ProxySelector::Proxy(id) => id.to_owned(),
+        let (client, id) = match self.selector(env)? {
+            ProxySelector::Proxy(id) => lookup::locate(client, self.node_name(env), id).await?,
             ProxySelector::SidecarOf(_) if self.node_name(env).is_some() => {
                 return Err(Failure::new("--node-name needs --proxy-id instead of --sidecar-for"));
             }
-            ProxySelector::SidecarOf(service) => lookup::sidecar_of(&client, service).await?,
+            ProxySelector::SidecarOf(service) => {
+                let (client, service) = lookup::locate(client, None, service).await?;
+                let id = lookup::sidecar_of(&client, &service).await?;
+                (client, id)
+            }
         };
         self.resolve_id(env, client, &id, central).await
     }
