@@ -268,9 +268,10 @@ async fn run(
     let accept = Accept::of(&head.headers);
     let body = Bytes::new();
     let collected = Arc::clone(&notices);
+    let rest = scope.qualify_path(route, &host, rest);
     let mut call = Call {
         host: as_of::host(host, route, &query),
-        rest: scope.qualify_path(route, rest),
+        rest,
         query: scope.qualify_query(route, query),
         scope,
         may_move,

@@ -118,6 +118,8 @@ pub struct AgentInfo {
     pub reveals_secrets: bool,
     /// `consul_compatibility`: where a released answer of weft differs from Consul's, the agent gives Consul's.
     pub is_consul: bool,
+    /// `consul_enterprise_compatibility`: the agent tells clients that it has namespaces, as Consul Enterprise does.
+    pub is_enterprise: bool,
     /// The keys of `connect.ca_seal_key_file`.
     pub sealing_keys: Keyring,
     /// The Consul release that the agent reports as its version.

@@ -51,11 +51,21 @@ const OF_CATALOG: [&str; 9] = [
 const OF_POLICY: [&str; 4] =
     ["/v1/connect/intentions", "/v1/discovery-chain/", "/v1/exported-services", "/v1/imported-services"];
 
+/// Likewise for those that return ACL objects.
+const OF_ACLS: [&str; 5] =
+    ["/v1/acl/auth-method", "/v1/acl/binding-rule", "/v1/acl/polic", "/v1/acl/role", "/v1/acl/token"];
+
 /// How the response to one request is converted.
 pub(crate) struct Conversion {
     path: &'static str,
     /// Whether the request names another namespace than `default`, or all.
     is_asked: bool,
+    /// Whether full names are split.
+    splits: bool,
+    /// Whether the request names the namespace `default`, and the partition. Its rows then name them too, because Terraform
+    /// replaces a resource whose namespace or partition it does not read back.
+    names_default: bool,
+    names_partition: bool,
     own: String,
     state: Arc<State>,
 }
@@ -65,12 +75,17 @@ impl Conversion {
     pub(crate) fn of(call: &Call) -> Option<Self> {
         let (path, is_asked) = (call.path, !namespace::is_default(&call.scope.given));
         let is_below = |all: &[&str]| all.iter().any(|begin| path.starts_with(begin));
-        let applies = path.starts_with("/v1/config/")
+        let splits = path.starts_with("/v1/config/")
             || (is_asked && is_below(&OF_CATALOG))
             || (is_below(&OF_POLICY) && (is_asked || call.host.store.current().uses_namespaces()));
+        let (names_default, names_partition) = (call.scope.given == DEFAULT, call.scope.names_partition);
+        let applies = splits || ((names_default || names_partition) && (is_below(&OF_CATALOG) || is_below(&OF_ACLS)));
         (applies && !call.scope.has_full_names).then(|| Self {
             path,
             is_asked,
+            splits,
+            names_default,
+            names_partition,
             own: call.scope.name().to_owned(),
             state: call.host.store.current(),
         })
@@ -89,9 +104,50 @@ impl Conversion {
     pub(crate) fn rows(&self, value: &mut Value) {
         match value {
             Value::Array(rows) => rows.iter_mut().for_each(|row| self.rows(row)),
-            _ if self.path.starts_with("/v1/config/") => to_consul_form(value, self.is_asked),
-            Value::Object(row) => self.object(row, "", DEFAULT),
+            _ if self.path.starts_with("/v1/config/") => {
+                to_consul_form(value, self.is_asked);
+                let name = value["Name"].as_str().unwrap_or_default().to_owned();
+                value.as_object_mut().into_iter().for_each(|entry| self.label(entry, Some(&name)));
+            }
+            Value::Object(row) if self.path.starts_with("/v1/acl/") => self.label(row, Some("")),
+            Value::Object(row) => {
+                if self.splits {
+                    self.object(row, "", DEFAULT);
+                }
+                if self.names_default || self.names_partition {
+                    self.label_catalog(value);
+                }
+            }
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+        }
+    }
+
+    /// Labels the instances, checks and nodes in a value.
+    fn label_catalog(&self, value: &mut Value) {
+        match value {
+            Value::Array(items) => items.iter_mut().for_each(|item| self.label_catalog(item)),
+            Value::Object(object) => {
+                let text = |field: &str| object.get(field).and_then(Value::as_str).map(str::to_owned);
+                let name = text("Service").or_else(|| text("ServiceName"));
+                if name.is_some() || text("Node").is_some() {
+                    self.label(object, name.as_deref());
+                }
+                let is_plain = |key: &str| !OPAQUE.contains(&key) && !key.ends_with("TaggedAddresses");
+                object.iter_mut().filter(|(key, _)| is_plain(key)).for_each(|(_, inner)| self.label_catalog(inner));
+            }
+            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+        }
+    }
+
+    /// Adds the `default` that the request has named. An object without a `name` has no namespace.
+    fn label(&self, object: &mut Map<String, Value>, name: Option<&str>) {
+        let is_in_default = name.is_some_and(|name| namespace::split(name).0 == DEFAULT || self.state.is_literal(name));
+        for (field, is_named) in
+            [("Namespace", self.names_default && is_in_default), ("Partition", self.names_partition)]
+        {
+            if is_named {
+                object.entry(field).or_insert(DEFAULT.into());
+            }
         }
     }
 

@@ -9,14 +9,16 @@ use weft_model::feature::NAMESPACES;
 use weft_model::health::Check;
 use weft_model::names::namespace::FULL_NAMES;
 use weft_model::names::{WILDCARD, namespace};
-use weft_state::State;
+use weft_state::{State, StateView};
 
 use crate::error::ApiError;
+use crate::host::Host;
 use crate::query::Query;
 use crate::route::{Route, Verb};
 
 /// Paths of endpoints that have no namespaces in Consul either. They ignore the namespace and partition of a request.
-const WITHOUT: [&str; 5] = ["/v1/catalog/nodes", "/v1/coordinate/", "/v1/event/", "/v1/operator/", "/v1/status/"];
+const WITHOUT: [&str; 6] =
+    ["/v1/catalog/nodes", "/v1/coordinate/", "/v1/event/", "/v1/namespaces", "/v1/operator/", "/v1/status/"];
 
 /// Paths of endpoints that have namespaces only in Consul. They refuse one, because tenants would share their data.
 const GLOBAL: [&str; 3] = ["/v1/acl/", "/v1/kv/", "/v1/session/"];
@@ -41,6 +43,7 @@ pub(crate) fn applies_to(route: &Route) -> bool {
 pub(crate) struct Scope {
     /// Empty if the request names none; `*` for all.
     given: String,
+    names_partition: bool,
     has_full_names: bool,
 }
 
@@ -49,12 +52,13 @@ impl Scope {
         if WITHOUT.iter().any(|begin| route.path.starts_with(begin)) {
             return Ok(Self::default());
         }
-        let read = |parameter: &str, header: &str, check: &dyn Fn(&str) -> Result<(), String>| {
+        let takes_wildcard = |key| route.verb == Verb::Get || (key == "ns" && route.path.starts_with("/v1/config"));
+        let read = |parameter: &'static str, header: &str, check: &dyn Fn(&str) -> Result<(), String>| {
             let of_header =
                 headers.get(header).map(|name| String::from_utf8_lossy(name.as_bytes())).unwrap_or_default();
             let given = [("query parameter", parameter, query.text(parameter)), ("header", header, &of_header)];
             for (place, key, name) in given {
-                if !namespace::is_default(name) && (name != WILDCARD || route.verb != Verb::Get) {
+                if !namespace::is_default(name) && (name != WILDCARD || !takes_wildcard(parameter)) {
                     check(name).map_err(|why| ApiError::bad_request(format!("Invalid {place}: {key:?} - {why}")))?;
                 }
             }
@@ -68,13 +72,32 @@ impl Scope {
                 false => namespace::check(name),
             }
         })?;
-        read("partition", "X-Consul-Partition", &|_| Err("Partitions are a Consul Enterprise feature".to_owned()))?;
-        Ok(Self { given, has_full_names: headers.get(FULL_NAMES.0).is_some_and(|form| form == FULL_NAMES.1) })
+        let refuse = |_: &str| Err("Partitions are a Consul Enterprise feature".to_owned());
+        let names_partition = read("partition", "X-Consul-Partition", &refuse)? == namespace::DEFAULT;
+        let has_full_names = headers.get(FULL_NAMES.0).is_some_and(|form| form == FULL_NAMES.1);
+        Ok(Self { given, names_partition, has_full_names })
+    }
+
+    pub(crate) const fn has_full_names(&self) -> bool {
+        self.has_full_names
+    }
+
+    /// Like [`Self::name`], for a config entry: `*` is the namespace of the intentions for all destinations.
+    pub(crate) fn of_entries(&self) -> &str {
+        &self.given
     }
 
     /// The namespace of the names that have none; empty for `default`.
     pub(crate) fn name(&self) -> &str {
         if matches!(self.given.as_str(), WILDCARD | namespace::DEFAULT) { "" } else { &self.given }
+    }
+
+    /// Refuses a write with the namespace `*`, unless it is one of the entry for all services.
+    pub(crate) fn check_written(&self, name: &str) -> Result<(), ApiError> {
+        match self.given == WILDCARD && name != namespace::ALL {
+            true => Err(ApiError::bad_request("Invalid namespace: only the config entry \"*\" can be in \"*\"")),
+            false => Ok(()),
+        }
     }
 
     /// The namespace in a field of the body, or else that of the request.
@@ -109,20 +132,35 @@ impl Scope {
     }
 
     /// The rest of a request's path with the full name or ID.
-    pub(crate) fn qualify_path(&self, route: &Route, rest: String) -> String {
+    pub(crate) fn qualify_path(&self, route: &Route, host: &Host, rest: String) -> String {
         let ends_with = |ends: [&str; 2]| ends.iter().any(|end| route.path.ends_with(end));
+        let (is_name, is_id) = (ends_with(["{service}", "{gateway}"]), ends_with(["{service_id}", "{check_id}"]));
+        if let Some(local) = self.in_default(&rest).filter(|_| is_name || is_id)
+            && !is_registered(host, &namespace::join(self.name(), &rest))
+        {
+            return local.to_owned();
+        }
         match (self.name(), rest.split_once('/')) {
             (_, Some((kind, name))) if route.path == "/v1/config/{kind}/{name}" => match Kind::parse(kind) {
                 Some(known) if !known.has_namespaces() => rest,
                 _ if self.given == WILDCARD && name == WILDCARD => format!("{kind}/{}", namespace::ALL),
+                Some(known) if self.name().is_empty() && known.is_of_service() => {
+                    let is_stored = StateView::new(&host.store.current()).config_entry(known, name).is_some();
+                    format!("{kind}/{}", self.in_default(name).filter(|_| !is_stored).unwrap_or(name))
+                }
                 _ if self.name().is_empty() => rest,
                 _ => format!("{kind}/{}", namespace::qualify(self.name(), name)),
             },
             ("", _) => rest,
-            (own, _) if ends_with(["{service}", "{gateway}"]) => namespace::qualify(own, &rest),
-            (own, _) if ends_with(["{service_id}", "{check_id}"]) => namespace::join(own, &rest),
+            (own, _) if is_name => namespace::qualify(own, &rest),
+            (own, _) if is_id => namespace::join(own, &rest),
             _ => rest,
         }
+    }
+
+    /// The name or ID for which a client with full names has written `default/NAME`.
+    fn in_default<'a>(&self, full: &'a str) -> Option<&'a str> {
+        full.strip_prefix("default/").filter(|local| self.has_full_names && !local.is_empty() && !local.contains('/'))
     }
 
     /// The parameters of a request with full names.
@@ -136,4 +174,13 @@ impl Scope {
         }
         query
     }
+}
+
+/// Whether a service has exactly this name, or an instance or check of the agent this ID.
+fn is_registered(host: &Host, text: &str) -> bool {
+    let (state, node) = (host.store.current(), &host.agent.node.name);
+    let view = StateView::new(&state);
+    view.service(node, &text.into()).is_some()
+        || view.check(node, &text.into()).is_some()
+        || !view.instances(&text.into()).is_empty()
 }

@@ -7,7 +7,7 @@ use crate::limits::BodyLimit;
 use crate::route::Access::{CatalogWrite, NodeRead, Open, ServiceRead};
 use crate::route::Verb::Put;
 use crate::route::{Route, Scans};
-use crate::v1::{catalog, status};
+use crate::v1::{catalog, namespaces, status};
 
 pub(super) const ROUTES: &[Route] = &[
     Route::local_act(Put, "/v1/catalog/register", CatalogWrite, task!(catalog::register))
@@ -35,6 +35,11 @@ pub(super) const ROUTES: &[Route] = &[
         .cacheable()
         .shared()
         .about("List all service names with their tags"),
+    Route::read("/v1/namespaces", ServiceRead, namespaces::list)
+        .scans_all(Rows::Mesh)
+        .answers("Namespaces")
+        .statuses(&[404])
+        .about("List the namespaces that have services or config entries"),
     Route::read("/v1/catalog/service/{service}", ServiceRead, catalog::service)
         .scans(Scans::Service)
         .params(&[TAG, NEAR, NODE_META, FILTER, PEER, MERGE])

@@ -10,9 +10,10 @@ use weft_model::acl::AccessLevel;
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::{
     ConfigEntry, ENTERPRISE_KINDS, InlineCertificate, Kind, MESH_NAME, ServiceDefaults, ServiceIntentions,
-    ServiceResolver, namespaces,
+    ServiceResolver, Spelling, namespaces,
 };
 use weft_model::decode::DecodeError;
+use weft_model::feature::SPELLINGS;
 use weft_state::StateView;
 
 use super::api_gateway::{self, BOUND};
@@ -35,9 +36,17 @@ pub(crate) const NO_STORED_KEY: &str =
 /// Creates or replaces a config entry. The error lists all faults of the document.
 pub(crate) async fn put(call: Call) -> Outcome {
     let cas = cas(&call)?;
-    let entry = decode(&call, crate::grants::with_end(&call, call.json(DECODE_FAILED)?)?, |error| {
-        body::place(error, &call.body)
-    })?;
+    let mut document = crate::grants::with_end(&call, call.json(DECODE_FAILED)?)?;
+    // Terraform names the namespace in both places. Other clients read references with all that they inherit.
+    let keeps_omissions = document["Namespace"].as_str().unwrap_or_default() == call.scope.of_entries();
+    namespaces::set_default(&mut document, call.scope.of_entries());
+    let is_recorded = !call.scope.has_full_names() && call.host.store.current().level() >= SPELLINGS;
+    let spelling = is_recorded.then(|| Spelling::of(document.clone(), keeps_omissions));
+    let mut entry = decode(&call, document, |error| body::place(error, &call.body))?;
+    call.scope.check_written(entry.name())?;
+    if let Some(spelling) = spelling {
+        entry = spelling.record(entry);
+    }
     if let Some(need) = entry.kind().permission(entry.name(), AccessLevel::Write) {
         call.require_now(&need)?;
     }
@@ -233,6 +242,7 @@ pub(crate) async fn delete(call: Call) -> Outcome {
         return Err(computed());
     }
     let kind = kind(kind_name).map_err(ApiError::bad_request)?;
+    call.scope.check_written(name)?;
     let cas = cas(&call)?;
     let state = call.host.store.current();
     ask(&call, &StateView::new(&state), kind, name, AccessLevel::Write)?;

@@ -28,6 +28,7 @@ pub mod kv;
 pub mod links;
 pub mod lint;
 pub(crate) mod machines;
+pub(crate) mod namespaces;
 pub mod nodes;
 pub mod operator;
 mod overwritten;

@@ -117,6 +117,9 @@ pub const CANARIES: u32 = VERSION_0_2;
 /// The feature level of version 0.3.0.
 const VERSION_0_3: u32 = 12;
 
+/// The feature level from which config entries and upstreams record which defaults their writer has left out.
+pub const SPELLINGS: u32 = VERSION_0_3;
+
 /// The feature level from which the `mesh` entry may choose the default timeout. In a cluster that was created with it or a
 /// later one, that timeout ends when the response begins.
 pub const LONG_RESPONSES: u32 = VERSION_0_3;
@@ -237,6 +240,7 @@ pub const FEATURES: &[Feature] = &[
     },
     Feature { level: GRANTS, name: "grants", is_written_by: uses_grants },
     Feature { level: CANARIES, name: "canaries", is_written_by: |command| names_kind(command, Kind::Canary) },
+    Feature { level: SPELLINGS, name: "the spelling of references and upstreams", is_written_by: writes_untyped },
     Feature {
         level: LONG_RESPONSES,
         name: "long responses",
@@ -329,6 +333,14 @@ fn names_kind(command: &Command, kind: Kind) -> bool {
         || matches!(command, Command::Txn(ops) if ops.iter().any(names))
         || matches!(command, Command::ConfigDelete { kind: named, .. } if *named == kind)
         || matches!(command, Command::Federation(op) if is_copy(op))
+}
+
+/// Whether a command registers an upstream that the catalog shows without its type.
+fn writes_untyped(command: &Command) -> bool {
+    let has_one = |service: &Service| service.proxy.iter().flat_map(|proxy| &proxy.upstreams).any(|it| it.untyped);
+    let writes = |op: &TxnOp| matches!(op, TxnOp::Service { service, .. } if has_one(service));
+    matches!(command, Command::Register(one) if one.services.iter().any(|one| has_one(&one.service)))
+        || matches!(command, Command::Txn(ops) if ops.iter().any(writes))
 }
 
 /// Whether a service instance has several ports, or fields that came with them.

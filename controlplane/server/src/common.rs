@@ -203,6 +203,7 @@ fn describe(config: &Config, node: &Node, addresses: &Addresses) -> AgentInfo {
         service_token_dir: config.machine.as_ref().map(|machine| machine.service_token_dir.clone()),
         reveals_secrets: config.acl.reveals_secrets,
         is_consul: config.is_consul,
+        is_enterprise: config.is_enterprise,
         sealing_keys: config.ca_seal_keys.clone(),
         version: CONSUL_VERSION.to_owned(),
         weft_version: VERSION.to_owned(),

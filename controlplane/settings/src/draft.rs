@@ -34,6 +34,7 @@ pub(super) struct Draft {
     /// it is logged.
     pub(super) remark: Option<&'static str>,
     pub(super) is_consul: bool,
+    pub(super) is_enterprise: bool,
     pub(super) dev: Option<bool>,
     pub(super) server: Option<bool>,
     pub(super) bootstrap: Option<bool>,

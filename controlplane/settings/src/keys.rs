@@ -124,6 +124,7 @@ const KEYS: &[(&str, Read)] = &[
         read::into(&mut draft.wan_federation_by_gateways, read::boolean(value))
     }),
     ("consul_compatibility", |draft, value| read::into(&mut draft.is_consul, read::boolean(value))),
+    ("consul_enterprise_compatibility", |draft, value| read::into(&mut draft.is_enterprise, read::boolean(value))),
     ("data_dir", |draft, value| set(&mut draft.data_dir, read::text(value).map(Into::into))),
     ("datacenter", |draft, value| set(&mut draft.datacenter, read::text(value))),
     ("default_intention_policy", |draft, value| set(&mut draft.default_intention_policy, read::policy(value))),

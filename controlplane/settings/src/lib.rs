@@ -78,6 +78,8 @@ pub struct Config {
     pub server: bool,
     /// `consul_compatibility`: where a released answer of weft differs from Consul's, the agent gives Consul's.
     pub is_consul: bool,
+    /// `consul_enterprise_compatibility`: the agent tells clients that it has namespaces, as Consul Enterprise does.
+    pub is_enterprise: bool,
     /// The data directory; `None` only with `dev`.
     pub data_dir: Option<PathBuf>,
     pub node: NodeConfig,

@@ -77,6 +77,7 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
         dev,
         server,
         is_consul: draft.is_consul,
+        is_enterprise: draft.is_enterprise,
         data_dir: draft.data_dir.clone().filter(|_| !dev),
         node: NodeConfig {
             name,
@@ -343,12 +344,18 @@ fn cluster_id(draft: &mut Draft, faults: &mut Faults) -> Option<Uuid> {
 
 fn ca_config(draft: &Draft, faults: &mut Faults) -> Option<CaConfig> {
     let default = ca::default_config();
-    let config = CaConfig {
+    let mut config = CaConfig {
         provider: draft.ca_provider.clone().unwrap_or(default.provider),
-        config: draft.ca_config.clone().unwrap_or(default.config),
+        config: draft.ca_config.clone().unwrap_or_else(|| default.config.clone()),
         force_without_cross_signing: false,
     };
     match ca::check(&config) {
+        // Consul completes the configuration in its files, and stores one from the API as it is.
+        Ok(checked) if draft.is_consul => {
+            let is_missing = |key: &String| key.ends_with("TTL") && !checked.config.config.contains_key(key);
+            config.config.extend(default.config.into_iter().filter(|(key, _)| is_missing(key)));
+            Some(config)
+        }
         Ok(_) => Some(config),
         Err(error) => {
             let is_unknown = matches!(error, CaError::UnknownProvider(_));

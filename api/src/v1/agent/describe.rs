@@ -30,7 +30,7 @@ pub(crate) fn itself(call: &Call, view: &StateView<'_>) -> Outcome {
             node_id: node.id.clone(),
             revision: agent.revision.clone(),
             server: call.host.server.is_some(),
-            version: agent.version.clone(),
+            version: format!("{}{}", agent.version, if agent.is_enterprise { "+ent" } else { "" }),
             weft_version: agent.weft_version.clone(),
             build_date: BUILD_DATE,
         },

@@ -6,10 +6,12 @@ use serde::Deserialize;
 use serde_json::Value;
 use weft_mesh::restrictions;
 use weft_model::catalog::{
-    Locality, Meta, Node, Proxy, Service, ServiceAddress, ServiceKind, ServicePort, Weights, settle_ports,
+    Locality, Meta, Node, Proxy, Service, ServiceAddress, ServiceKind, ServicePort, Weights, is_same_setting,
+    settle_ports,
 };
 use weft_model::command::Target;
 use weft_model::faults::Faults;
+use weft_model::feature::SPELLINGS;
 use weft_model::health::{Check, CheckDefinition, CheckStatus};
 use weft_model::names::namespace;
 use weft_model::registration::{ConnectBody, Registration, ServiceDefinition, ServiceRegistration};
@@ -129,6 +131,9 @@ pub(crate) async fn register(call: Call) -> Outcome {
     let mut request: RegisterRequest = call.decode()?;
     request.namespace = call.scope.or_field(&request.namespace)?;
     call.check_datacenter(&request.datacenter)?;
+    if let Some(service) = request.service.as_mut().filter(|_| call.host.agent.is_consul) {
+        service.keep_untyped(&call, &call.json("Request decode failed")?, &["Service"]);
+    }
     let registration = request.into_registration(call.host.agent.node.datacenter.clone())?;
     let command = Command::Register(Box::new(registration.clone()));
     authorize::write(&call, &command)?;
@@ -225,6 +230,22 @@ pub(crate) fn check_node_id(id: &str) -> Result<(), ApiError> {
 }
 
 impl ServiceBody {
+    /// Marks the upstreams that have no `DestinationType` in the request, where this instance is at `path`. Consul's agents
+    /// fill that field in, and its catalog does not.
+    pub(crate) fn keep_untyped(&mut self, call: &Call, request: &Value, path: &[&str]) {
+        fn field<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
+            object.as_object()?.iter().rev().find(|(key, _)| is_same_setting(key, name)).map(|(_, value)| value)
+        }
+        if call.host.store.current().level() < SPELLINGS {
+            return;
+        }
+        let written = path.iter().chain(&["Proxy", "Upstreams"]).try_fold(request, |value, name| field(value, name));
+        let upstreams = self.proxy.iter_mut().flat_map(|proxy| &mut proxy.upstreams);
+        for (upstream, written) in upstreams.zip(written.and_then(Value::as_array).into_iter().flatten()) {
+            upstream.untyped = field(written, "DestinationType").and_then(Value::as_str).is_none_or(str::is_empty);
+        }
+    }
+
     /// Converts only the ID and name of the service, for operations that need no other fields.
     pub(crate) fn named(self) -> Service {
         let id = if self.id.is_empty() { self.service.as_str().into() } else { self.id.into() };

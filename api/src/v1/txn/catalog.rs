@@ -42,7 +42,7 @@ struct NodeBody {
 pub(super) struct ServiceRequest {
     verb: String,
     node: NodeName,
-    service: ServiceBody,
+    pub(super) service: ServiceBody,
 }
 
 #[derive(Debug, Default, Deserialize)]

@@ -73,7 +73,11 @@ pub(super) fn ops(call: &Call) -> Result<Vec<Op>, ApiError> {
     let mut ops = Vec::with_capacity(items.len());
     let mut ops_max = CONFIG_OPS_MAX;
     for item in items {
-        let request: OpRequest = body::decode_value(item, PARSE_FAILED)?;
+        let written = call.host.agent.is_consul.then(|| item.clone());
+        let mut request: OpRequest = body::decode_value(item, PARSE_FAILED)?;
+        if let Some((op, written)) = request.service.as_mut().zip(written) {
+            op.service.keep_untyped(call, &written, &["Service", "Service"]);
+        }
         let kinds = [request.kv.is_some(), request.node.is_some(), request.service.is_some(), request.check.is_some()];
         if kinds.iter().filter(|given| **given).count() > 1 {
             return Err(refused("an operation must have only one of KV, Node, Service and Check"));

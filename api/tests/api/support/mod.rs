@@ -218,6 +218,7 @@ fn info(default_policy: DefaultPolicy) -> AgentInfo {
         reveals_certificate_keys: false,
         reveals_secrets: false,
         is_consul: false,
+        is_enterprise: false,
         sealing_keys: weft_ca::seal::Keyring::default(),
         version: "1.8.7".into(),
         weft_version: "0.1.0".into(),

@@ -141,6 +141,102 @@ async fn consuls_clients_read_back_what_they_wrote() {
 }
 
 #[tokio::test]
+async fn commands_take_the_full_names_of_default() {
+    let scratch = Scratch::new();
+    let agent = Agent::dev(&scratch).await;
+    for (id, name) in [("shop", "shop"), ("cart", "cart"), ("default/cart", "literal")] {
+        agent.register(&callee(name, id, 8080, free_port())).await;
+    }
+    agent.put("/v1/agent/service/register?ns=red", &callee("shop", "shop", 8081, free_port())).await;
+    agent.register(&json!({"Kind": "ingress-gateway", "Name": "edge", "Port": free_port()})).await;
+    agent.write_config(&json!({"Kind": "service-defaults", "Name": "shop", "Protocol": "http"})).await;
+    let address = agent.address();
+    for (command, wanted) in [
+        ("connect envoy --bootstrap --sidecar-for default/shop", r#""shop-sidecar-proxy""#),
+        ("connect envoy --bootstrap --sidecar-for default/shop --namespace red", r#""shop-sidecar-proxy""#),
+        ("connect envoy --bootstrap --sidecar-for red/shop --namespace blue", r#""red/shop-sidecar-proxy""#),
+        ("connect envoy --bootstrap --proxy-id default/shop-sidecar-proxy", r#""shop-sidecar-proxy""#),
+        ("connect envoy --bootstrap --sidecar-for default/cart", r#""default/cart-sidecar-proxy""#),
+        ("connect envoy --bootstrap --gateway ingress --service default/edge --namespace red", r#""edge""#),
+        ("config read --kind service-defaults --name default/shop", "http"),
+        ("watch --type service --service default/shop", "8080"),
+        ("maint --enable --service default/shop", "enabled"),
+        ("services deregister --id default/shop --namespace red", "Deregistered"),
+    ] {
+        let done = run(&Vec::from_iter(command.split(' ').chain(["--http-addr", &address]))).await;
+        assert!(done.code == 0 && done.stdout.contains(wanted), "{command}: {}{}", done.stdout, done.stderr);
+    }
+    assert_eq!(agent.get("/v1/catalog/service/shop").await, json!([]));
+    assert_eq!(agent.get("/v1/catalog/service/shop?ns=red").await[0]["ServicePort"], 8081);
+}
+
+#[tokio::test]
+async fn a_write_like_terraforms_is_read_back_as_it_was_spelled() {
+    let scratch = Scratch::new();
+    let agent = Agent::dev(&scratch).await;
+    let targets = json!([
+        {"Service": "a"},
+        {"Service": "b", "Namespace": "default", "Partition": "default"},
+        {"Service": "c", "Namespace": "red"},
+        {"Namespace": "blue"},
+    ]);
+    for own in ["default", "red"] {
+        let failover = json!({"*": {"Targets": targets}});
+        let entry = json!({"Kind": "service-resolver", "Name": "web", "Namespace": own, "Failover": failover});
+        agent.put(&format!("/v1/config?ns={own}"), &entry).await;
+        let read = agent.get(&format!("/v1/config/service-resolver/web?ns={own}")).await;
+        assert_eq!([&read["Namespace"], &read["Failover"], &read["Meta"]], [&json!(own), &failover, &Value::Null]);
+    }
+    assert_eq!(agent.get("/v1/config/service-resolver/web").await.get("Namespace"), None);
+    assert_eq!(agent.get("/v1/catalog/service/consul?ns=default").await[0]["Namespace"], "default");
+    assert_eq!(agent.get("/v1/namespaces").await, json!([{"Name": "default"}, {"Name": "red"}]));
+}
+
+#[tokio::test]
+async fn a_write_for_all_namespaces_reaches_no_entry_of_default() {
+    let scratch = Scratch::new();
+    let agent = Agent::dev(&scratch).await;
+    let entry = json!({"Kind": "service-defaults", "Name": "shop"});
+    assert_eq!(agent.send("PUT", "/v1/config?ns=*", entry.to_string()).await.status, 400);
+    agent.write_config(&entry).await;
+    assert_eq!(agent.send("DELETE", "/v1/config/service-defaults/shop?ns=*", "").await.status, 400);
+    assert_eq!(agent.get("/v1/config/service-defaults/shop").await["Name"], "shop");
+}
+
+#[tokio::test]
+async fn with_consul_compatibility_defaults_are_read_as_in_consul() {
+    for is_consul in [false, true] {
+        let scratch = Scratch::new();
+        let settings =
+            format!("consul_compatibility = {is_consul} connect {{ ca_config {{ leaf_cert_ttl = \"24h\" }} }}");
+        let agent = Agent::dev_with(&scratch, &["--hcl", &settings]).await;
+        let upstreams = json!([
+            {"DestinationName": "a", "LocalBindPort": 1},
+            {"DestinationName": "b", "LocalBindPort": 2, "DestinationType": "service"},
+        ]);
+        let proxy = json!({"DestinationServiceName": "web", "Upstreams": upstreams});
+        let service = |name| json!({"Kind": "connect-proxy", "Service": name, "Port": 80, "Proxy": proxy});
+        agent
+            .put("/v1/catalog/register", &json!({"Node": "ext", "Address": "127.0.0.9", "Service": service("p")}))
+            .await;
+        agent.put("/v1/txn", &json!([{"Service": {"Verb": "set", "Node": "ext", "Service": service("q")}}])).await;
+        for name in ["p", "q"] {
+            let read = &agent.get(&format!("/v1/catalog/service/{name}")).await[0]["ServiceProxy"]["Upstreams"];
+            let types = [0, 1].map(|at| read[at]["DestinationType"].as_str());
+            assert_eq!(types, [(!is_consul).then_some("service"), Some("service")], "{name}");
+        }
+
+        let config = async || agent.get("/v1/connect/ca/configuration").await["Config"].take();
+        let partial = json!({"LeafCertTTL": "24h"});
+        let whole = json!({"LeafCertTTL": "24h", "IntermediateCertTTL": "8760h", "RootCertTTL": "87600h"});
+        assert_eq!(config().await, if is_consul { whole } else { partial.clone() });
+        // Terraform replaces a configuration that it does not read back.
+        agent.put("/v1/connect/ca/configuration", &json!({"Provider": "consul", "Config": partial})).await;
+        assert_eq!(config().await, partial);
+    }
+}
+
+#[tokio::test]
 async fn a_token_of_default_takes_no_name_of_a_namespace() {
     let scratch = Scratch::new();
     let acl =

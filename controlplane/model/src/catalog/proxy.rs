@@ -117,6 +117,9 @@ pub enum DestinationType {
 #[serde(rename_all = "PascalCase", default)]
 pub struct Upstream {
     pub destination_type: DestinationType,
+    /// Whether the catalog shows no `DestinationType`, because the registration has named none.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub untyped: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub destination_namespace: String,
     #[serde(skip_serializing_if = "String::is_empty")]

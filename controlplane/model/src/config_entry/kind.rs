@@ -127,6 +127,12 @@ macro_rules! kinds {
                 if matches!(self, Self::Mesh(_)) { MESH_NAME } else { written }
             }
 
+            pub(super) fn meta_mut(&mut self) -> &mut Meta {
+                match self {
+                    $(Self::$document(document) => &mut document.meta,)+
+                }
+            }
+
             /// The metadata that the user gave the config entry.
             #[must_use]
             pub fn meta(&self) -> &Meta {

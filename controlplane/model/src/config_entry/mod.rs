@@ -32,6 +32,7 @@ mod service_resolver;
 mod service_router;
 mod service_splitter;
 mod shared;
+mod spelling;
 mod tcp_route;
 mod terminating_gateway;
 mod tls_backend;
@@ -91,6 +92,7 @@ pub use service_router::{
 };
 pub(crate) use service_splitter::percent;
 pub use service_splitter::{ServiceSplitter, Split, Sticky, StickyCookie};
+pub use spelling::Spelling;
 pub use tcp_route::{TcpRoute, TcpRouteService};
 pub use terminating_gateway::{LinkedService, TerminatingGateway};
 pub use tls_backend::TlsBackend;

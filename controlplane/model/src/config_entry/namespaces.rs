@@ -3,19 +3,19 @@
 
 use serde_json::{Map, Value};
 
-use super::Kind;
+use super::{Kind, spelling};
 use crate::catalog::is_same_setting;
 use crate::names::{WILDCARD, namespace};
 
-const NAMESPACE: &str = "Namespace";
+pub(super) const NAMESPACE: &str = "Namespace";
 
-type Object = Map<String, Value>;
+pub(super) type Object = Map<String, Value>;
 
 /// A field that names services or entries: the path of its object, in which `*` is any key of a map, and its own key.
-struct Reference(&'static str, &'static str, Form);
+pub(super) struct Reference(pub(super) &'static str, pub(super) &'static str, pub(super) Form);
 
 #[derive(Clone, Copy, PartialEq)]
-enum Form {
+pub(super) enum Form {
     /// A service, with a field `Namespace` in Consul.
     Service,
     /// Another config entry, with a field `Namespace` in Consul. In `default`, its name may have a slash.
@@ -149,6 +149,12 @@ pub fn to_consul_form(document: &mut Value, splits_name: bool) {
         separate(object, reference, own);
         Ok(())
     }));
+    spelling::restore(kind, document, own);
+}
+
+/// The namespace of a reference that names none. In the entry for all namespaces, only the wildcard can inherit `*`.
+pub(super) fn inherited<'a>(own: &'a str, name: &str) -> &'a str {
+    if own == WILDCARD && name != WILDCARD { namespace::DEFAULT } else { own }
 }
 
 /// `entry` has the field `Namespace` and the full name of the entry.
@@ -158,7 +164,7 @@ fn qualify(object: &mut Object, Reference(path, key, form): &Reference, entry: (
     if given != WILDCARD || name != WILDCARD {
         namespace::check(&given).map_err(fault)?;
     }
-    let within = if given.is_empty() { entry.0 } else { &given };
+    let within = if given.is_empty() { inherited(entry.0, &name) } else { &given };
     if namespace::is_default(&given)
         && namespace::is_default(entry.0)
         && (*form == Entry || (name.is_empty() && *form == Service && !entry.1.contains('/')))
@@ -208,7 +214,11 @@ fn separate(object: &mut Object, Reference(_, key, form): &Reference, own: &str)
 type Visited = Result<(), String>;
 
 /// Calls `act` for each object of a document that can have a reference.
-fn each(kind: Kind, document: &mut Value, act: &mut dyn FnMut(&mut Object, &Reference) -> Visited) -> Visited {
+pub(super) fn each(
+    kind: Kind,
+    document: &mut Value,
+    act: &mut dyn FnMut(&mut Object, &Reference) -> Visited,
+) -> Visited {
     references(kind).iter().try_for_each(|one| visit(document, one.0, &mut |object| act(object, one)))?;
     let Some(extensions) = document.as_object_mut().and_then(|object| field(object, "EnvoyExtensions")) else {
         return Ok(());
@@ -241,7 +251,7 @@ fn names<'a>(object: &'a mut Object, key: &str) -> impl Iterator<Item = &'a mut 
     field(object, key).into_iter().flat_map(items)
 }
 
-fn text(object: &mut Object, key: &str) -> String {
+pub(super) fn text(object: &mut Object, key: &str) -> String {
     field(object, key).map(|value| scalar(value)).unwrap_or_default()
 }
 
@@ -254,7 +264,7 @@ fn scalar(value: &Value) -> String {
     }
 }
 
-fn set(object: &mut Object, key: &str, text: &str) {
+pub(super) fn set(object: &mut Object, key: &str, text: &str) {
     match field(object, key) {
         Some(value) => *value = text.into(),
         None => drop(object.insert(key.to_owned(), text.into())),

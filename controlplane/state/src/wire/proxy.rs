@@ -87,7 +87,10 @@ impl Upstreams<'_> {
 impl Serialize for Upstreams<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.1 {
-            Viewer::Agent => serializer.collect_seq(self.0),
+            Viewer::Agent => serializer.collect_seq(self.0.iter().map(|upstream| match upstream.untyped {
+                true => Cow::Owned(Upstream { untyped: false, ..upstream.clone() }),
+                false => Cow::Borrowed(upstream),
+            })),
             Viewer::Catalog => serializer.collect_seq(self.0.iter().map(CatalogUpstream::from)),
         }
     }
@@ -96,7 +99,8 @@ impl Serialize for Upstreams<'_> {
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct CatalogUpstream<'a> {
-    destination_type: DestinationType,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    destination_type: Option<DestinationType>,
     #[serde(skip_serializing_if = "str::is_empty")]
     destination_namespace: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -122,7 +126,8 @@ struct CatalogUpstream<'a> {
 impl<'a> From<&'a Upstream> for CatalogUpstream<'a> {
     fn from(upstream: &'a Upstream) -> Self {
         Self {
-            destination_type: upstream.destination_type,
+            destination_type: Some(upstream.destination_type)
+                .filter(|it| !upstream.untyped || *it != DestinationType::Service),
             destination_namespace: &upstream.destination_namespace,
             destination_partition: &upstream.destination_partition,
             destination_peer: &upstream.destination_peer,

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Tests unmodified Consul clients against an agent: test.sh [HOST PORT]. Without an address, the script starts an agent
-# and stops it at the end. It exits at the first error.
-# QUICK=1 skips what takes minutes: Vault, Nomad, the test suites of the Go client, traefik and Patroni.
+# and stops it at the end; another agent needs consul_enterprise_compatibility.
+# The script exits at the first error.
+# QUICK=1 skips what takes minutes: Vault, Nomad, Terraform with namespaces, the Go client's tests, traefik and Patroni.
 # Requires python3, node with npm, and go. The clients are installed from their registries in fixed versions, once,
 # into $WEFT_CACHE.
 set -euo pipefail
@@ -21,7 +22,7 @@ trap end EXIT
 host=${1:-127.0.0.1} port=${2:-18500}
 if [ $# -eq 0 ]; then
     "$weft" agent --dev --http-port "$port" --grpc-port 18502 --dns-port 18600 \
-        --server-port 18300 >"$work/agent.log" 2>&1 &
+        --server-port 18300 --hcl 'consul_enterprise_compatibility = true' >"$work/agent.log" 2>&1 &
     agent=$!
     tries=0
     until python3 -c "import socket; socket.create_connection(('$host', $port), 1)" 2>/dev/null; do

@@ -1,5 +1,6 @@
-"""Terraform with Consul's provider: apply, an empty plan, update, import and destroy, for the resources of main.tf."""
+"""Terraform with Consul's provider: apply, an empty plan, update, import and destroy, for the resources of the .tf files."""
 import json
+import os
 import shutil
 from pathlib import Path
 
@@ -17,12 +18,14 @@ def terraform(*arguments, version="2"):
 
 def import_id(resource):
     values = resource["values"]
-    if resource["type"] == "consul_config_entry":
-        return f"{values['kind']}/{values['name']}"
-    return values["name" if resource["type"].startswith(("consul_config_entry_", "consul_node")) else "id"]
+    if not resource["type"].startswith("consul_config_entry"):
+        return values["name" if resource["type"] == "consul_node" else "id"]
+    place = [values["partition"] or "", values["namespace"]] if values["namespace"] else []
+    return "/".join([*place, *([values["kind"]] if "kind" in values else []), values["name"]])
 
 
-shutil.copy(HERE / "main.tf", ".")
+for file in ["main.tf"] if os.environ.get("QUICK") else ["main.tf", "namespaces.tf"]:
+    shutil.copy(HERE / file, ".")
 certificate("rsa", "-addext", "subjectAltName=DNS:rsa.test")
 run("openssl", "pkey", "-in", "rsa.key", "-pubout", "-out", "pub.pem")
 Path("seal.key").touch(0o600)
@@ -37,13 +40,15 @@ with server('acl { reveal_secrets = true } connect { ca_seal_key_file = "seal.ke
     until("the peering is active", lambda: api("peering/west")["State"] == "ACTIVE")
 
     resources = [one for one in json.loads(terraform("show", "-json"))["values"]["root_module"]["resources"] if one["mode"] == "managed"]
-    imported = [one for one in resources if one["type"] not in NOT_IMPORTED]
+    # The provider imports the namespace or partition "default" as none, whatever the server answers.
+    imported = [one for one in resources if one["type"] not in NOT_IMPORTED
+                and "default" not in (one["values"].get("namespace"), one["values"].get("partition"))]
     terraform("state", "rm", *(one["address"] for one in imported))
     Path("import.tf").write_text("".join(f'import {{\nto = {one["address"]}\nid = "{import_id(one)}"\n}}\n' for one in imported))
     applied = terraform("apply", "-auto-approve")
     assert f"{len(imported)} imported, 0 added, 0 changed, 0 destroyed" in applied, applied
 
     terraform("destroy", "-auto-approve")
-    for path in ["config/service-defaults", "connect/intentions", "acl/roles", "acl/auth-methods", "query", "catalog/service/ext"]:
+    for path in ["config/service-defaults?ns=*", "connect/intentions?ns=*", "acl/roles", "acl/auth-methods", "query", "catalog/service/ext"]:
         assert api(path) == [], path
 print(f"Terraform: {len(resources)} resources of {len({one['type'] for one in resources})} types passed, {len(imported)} of them imported")

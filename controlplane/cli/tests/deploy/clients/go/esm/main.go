@@ -132,6 +132,53 @@ func runCheck(client *api.Client) string {
 	return status
 }
 
+// Finds the checks of a namespace in both ways: up to version 0.9, consul-esm asks for each namespace of the list; since
+// then, it asks for all at once if the agent's version has "+ent".
+func checkInNamespace(client *api.Client) {
+	_, err := client.Catalog().Register(&api.CatalogRegistration{
+		Node: external, SkipNodeUpdate: true, Service: &api.AgentService{ID: "esm-web1", Service: "esm-web", Namespace: "red"},
+		Checks: api.HealthChecks{{Node: external, CheckID: check, Name: "red", ServiceID: "esm-web1"}},
+	}, nil)
+	expect.Done("register a service in a namespace", err)
+	namespaces, _, err := client.Namespaces().List(nil)
+	expect.Done("list the namespaces", err)
+	var listed []string
+	for _, one := range namespaces {
+		listed = append(listed, one.Name)
+	}
+	self, err := client.Agent().Self()
+	expect.Done("self", err)
+	wildcard := ""
+	if strings.Contains(fmt.Sprint(self["Config"]["Version"]), "+ent") {
+		wildcard = "*"
+	}
+	for status, asked := range map[string][]string{api.HealthPassing: listed, api.HealthWarning: {wildcard}} {
+		var found api.HealthChecks
+		for _, namespace := range asked {
+			more, _, err := client.Health().State(api.HealthAny, &api.QueryOptions{
+				NodeMeta: map[string]string{"external-node": "true"}, Namespace: namespace,
+			})
+			expect.Done("checks", err)
+			found = append(found, more...)
+		}
+		isWanted := func(one *api.HealthCheck) bool { return one.CheckID == check && one.Name == "red" }
+		place := slices.IndexFunc(found, isWanted)
+		expect.Same(fmt.Sprint("the check is found in ", asked), place >= 0, true)
+		current, _, err := client.Health().Node(external, &api.QueryOptions{Namespace: found[place].Namespace})
+		expect.Done("read the check again", err)
+		next := *current[slices.IndexFunc(current, isWanted)]
+		next.Status = status
+		ok, _, _, err := client.Txn().Txn(api.TxnOps{{Check: &api.CheckTxnOp{Verb: api.CheckCAS, Check: next}}}, nil)
+		expect.Done("write the result", err)
+		expect.Same("write the result", ok, true)
+		for namespace, wanted := range map[string]string{"red": status, "default": api.HealthCritical} {
+			checks, _, err := client.Health().Checks("esm-web", &api.QueryOptions{Namespace: namespace})
+			expect.Done("health", err)
+			expect.Same("health in "+namespace, checks.AggregatedStatus(), wanted)
+		}
+	}
+}
+
 // Writes the results of a ping: the node's health check, the time of its first failure, and its network coordinate.
 func reportPing(client *api.Client) {
 	key := path + "probes/" + external
@@ -181,6 +228,7 @@ func main() {
 	expect.Same("check of a running service", runCheck(client), api.HealthPassing)
 	expect.Done("stop the external node", node.Close())
 	expect.Same("check of a stopped service", runCheck(client), api.HealthCritical)
+	checkInNamespace(client)
 	reportPing(client)
 	expect.Done("release the leader lock", unlock())
 	expect.Done("deregister the monitor", client.Agent().ServiceDeregisterOpts(id, &api.QueryOptions{}))

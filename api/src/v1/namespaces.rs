@@ -1,0 +1,41 @@
+//! `/v1/namespaces`: the namespaces that have instances or config entries.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use weft_model::acl::AccessLevel;
+use weft_model::config_entry::KINDS;
+use weft_model::feature::NAMESPACES;
+use weft_model::names::namespace::{self, DEFAULT};
+use weft_state::StateView;
+
+use crate::access;
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
+use crate::error::ApiError;
+
+/// Lists `default`, and the namespaces in which the token may read something.
+pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
+    let (state, acl_filter) = (view.state(), call.acl_filter(view.state())?);
+    // Clients tell Consul's editions apart by this status, so an upgrade must not change it.
+    if state.first_level() <= NAMESPACES && !call.host.agent.is_enterprise {
+        return Err(ApiError::not_found("this cluster lists its namespaces only with consul_enterprise_compatibility"));
+    }
+    let mut names = BTreeSet::from([DEFAULT.to_owned()]);
+    let mut add = |name: &str, need| {
+        let own = namespace::split(name).0;
+        if namespace::is_valid(own) && !names.contains(own) && !state.is_literal(name) && acl_filter.shows(&need) {
+            names.insert(own.to_owned());
+        }
+    };
+    for name in view.services(|_| true).into_keys() {
+        add(name.as_str(), access::service(name.as_str(), AccessLevel::Read));
+    }
+    for kind in KINDS.iter().map(|row| row.kind).filter(|kind| kind.is_of_service()) {
+        for entry in view.config_entries(kind) {
+            let name = entry.value.name();
+            kind.permission(name, AccessLevel::Read).into_iter().for_each(|need| add(name, need));
+        }
+    }
+    Ok(Answer::json(names.into_iter().map(|name| json!({ "Name": name })).collect::<Value>()))
+}
