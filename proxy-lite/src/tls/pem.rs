@@ -84,8 +84,9 @@ pub(super) fn encode(label: &str, der: &[u8]) -> String {
     format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
 }
 
-/// The text of a file without a byte order mark and without indentation, after which other readers find no block.
+/// The text of a file in which each block begins a line, because readers skip any other. Such a block follows a byte order
+/// mark, indentation, or a block without a final line break to which `cat` has appended it.
 pub(crate) fn normalize(bytes: &[u8]) -> Vec<u8> {
-    let lines = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).split(|byte| *byte == b'\n');
-    Vec::from_iter(lines.map(<[u8]>::trim_ascii)).join(&b'\n')
+    let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "").replace("----------BEGIN ", "-----\n-----BEGIN ");
+    Vec::from_iter(text.split('\n').map(str::trim)).join("\n").into_bytes()
 }
