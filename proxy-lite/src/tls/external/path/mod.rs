@@ -161,9 +161,11 @@ impl<'a> Certificate<'a> {
 
     /// Whether the authority key identifier, if there is one, allows this issuer.
     fn names_key_of(&self, issuer: &Certificate<'_>) -> bool {
-        let is_other = |id: &[u8]| {
-            issuer.extensions().any(|it| matches!(it, ParsedExtension::SubjectKeyIdentifier(own) if own.0 != id))
-        };
+        // Found once, because a stranger can send certificates with thousands of extensions.
+        let own = issuer.extensions().find_map(|extension| {
+            if let ParsedExtension::SubjectKeyIdentifier(own) = extension { Some(own.0) } else { None }
+        });
+        let is_other = |id: &[u8]| own.is_some_and(|own| own != id);
         !self.extensions().any(|extension| {
             matches!(extension, ParsedExtension::AuthorityKeyIdentifier(named)
                 if named.key_identifier.as_ref().is_some_and(|id| is_other(id.0))
