@@ -25,6 +25,9 @@ impl Runner {
 
     pub(super) fn deregister_critical(&mut self, id: &CheckId) {
         let Some(check) = self.stored(id).filter(|check| check.status == CheckStatus::Critical) else { return };
+        if self.writes.has_recovered(id) {
+            return self.schedule_deregistration(&check);
+        }
         let service = &check.service_id;
         tracing::info!(check = %id, %service, "deregistering the service: its check was critical for too long");
         self.writes.deregister(check.service_id.clone());

@@ -208,7 +208,7 @@ impl Runner {
             return;
         }
         let Some(status) = streak.add(result.status, probe.thresholds) else { return };
-        let same_status = check.status == status;
+        let same_status = check.status == status && !(status == CheckStatus::Critical && self.writes.has_recovered(id));
         let recent = written.is_some_and(|written| written.elapsed() < self.settings.output_every);
         if same_status && recent {
             return;
@@ -228,6 +228,9 @@ impl Runner {
             && self
                 .stored(&check)
                 .is_some_and(|stored| stored.status == result.status && stored.output == result.output);
+        if unchanged {
+            self.writes.settle(&check);
+        }
         match (unchanged, reply) {
             // Sending the reply fails if the client has disconnected.
             (true, Some(reply)) => drop(reply.send(Ok(()))),

@@ -345,6 +345,30 @@ async fn a_service_that_stays_critical_is_deregistered_and_one_that_recovers_is_
 }
 
 #[tokio::test]
+async fn a_service_that_recovers_while_writes_fail_is_not_deregistered() {
+    let rig = Rig::start();
+    let mut check = ttl("w", "web", 1500);
+    check.definition.deregister_critical_service_after = millis(1);
+    rig.register("web", vec![check]).await;
+    let (store, mut proposals) = Store::new(State::clone(&rig.store.current()));
+    let (checks, mut runner) = Checks::new(NODE.into(), store, CheckSettings::default());
+    runner.deregister_min = Duration::from_millis(100);
+    let _runner = tokio::spawn(runner.run());
+    let started = Instant::now();
+    let refusing = async {
+        while let Some(proposal) = proposals.recv().await {
+            if matches!(proposal.command, Command::Deregister { .. }) {
+                break;
+            }
+            drop(proposal.reply.send(Err(weft_state::ProposeError::NoLeader)));
+        }
+    };
+    let (beat, ()) = tokio::join!(checks.heartbeat("w".into(), CheckStatus::Passing, String::new()), refusing);
+    assert!(beat.is_err());
+    assert!(started.elapsed() >= Duration::from_millis(1500), "deregistered before the heartbeat had expired");
+}
+
+#[tokio::test]
 async fn script_checks_run_only_if_their_source_is_allowed() {
     let script = |id: &str, from_file| {
         let script_args = ["sh", "-c", "echo hello; exit 1"].map(str::to_owned).to_vec();

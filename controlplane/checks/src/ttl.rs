@@ -34,6 +34,9 @@ impl Runner {
         const EXPIRED: &str = "TTL expired";
         let Some(check) = self.stored(id) else { return };
         let is_ttl = matches!(Method::of(&check, &self.settings), Some(Method::Ttl(_)));
+        if is_ttl {
+            self.writes.settle(id);
+        }
         if !is_ttl || (check.status == CheckStatus::Critical && check.output.starts_with(EXPIRED)) {
             return;
         }

@@ -1,6 +1,6 @@
 //! Pending writes of check results: proposed in the order of the runner's decisions, completed in any order.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use futures::StreamExt;
@@ -9,6 +9,7 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::oneshot;
 use weft_api::host::HeartbeatError;
 use weft_model::command::Target;
+use weft_model::health::CheckStatus;
 use weft_model::{ApplyError, CheckId, Command, NodeName, ServiceId};
 use weft_state::{ProposeError, Store};
 
@@ -23,6 +24,8 @@ pub(super) struct Writes {
     // `FuturesUnordered` polls new futures in the order of insertion, so the Raft log has the same order.
     pending: FuturesUnordered<BoxFuture<'static, Written>>,
     checks: HashMap<CheckId, usize>,
+    /// The checks whose last result is not critical and may not be in the state.
+    recovered: HashSet<CheckId>,
 }
 
 struct Written {
@@ -41,7 +44,7 @@ pub(super) enum WriteStatus {
 
 impl Writes {
     pub(super) fn new(node: NodeName, store: Arc<Store>) -> Self {
-        Self { node, store, pending: FuturesUnordered::new(), checks: HashMap::new() }
+        Self { node, store, pending: FuturesUnordered::new(), checks: HashMap::new(), recovered: HashSet::new() }
     }
 
     /// Whether a write of this health check's result is pending.
@@ -49,7 +52,21 @@ impl Writes {
         self.checks.contains_key(check)
     }
 
+    /// Whether the check has recovered, although the state may say otherwise because writes fail.
+    pub(super) fn has_recovered(&self, check: &CheckId) -> bool {
+        self.recovered.contains(check)
+    }
+
+    /// Notes that the check's last result is critical, or is in the state.
+    pub(super) fn settle(&mut self, check: &CheckId) {
+        self.recovered.remove(check);
+    }
+
     pub(super) fn update(&mut self, check: CheckId, result: CheckResult, reply: Option<Reply>) {
+        match result.status {
+            CheckStatus::Critical => self.settle(&check),
+            CheckStatus::Passing | CheckStatus::Warning => self.recovered.extend([check.clone()]),
+        }
         *self.checks.entry(check.clone()).or_default() += 1;
         let CheckResult { status, output } = result;
         let command = Command::UpdateCheck { node: self.node.clone(), check: check.clone(), status, output };
@@ -78,6 +95,9 @@ impl Writes {
             *count -= 1;
             if *count == 0 {
                 self.checks.remove(check);
+                if matches!(written.result, Ok(()) | Err(ProposeError::Refused(_))) {
+                    self.settle(check);
+                }
             }
         }
         written.settle()
