@@ -60,11 +60,13 @@ impl StateDir {
     /// Blocks.
     ///
     /// # Errors
-    /// The file cannot be written. It is removed, because its former content is outdated.
+    /// The file cannot be written. It is removed if its former content is outdated. An unchanged file stays, so that a
+    /// full disk does not cost the proxy its certificate.
     pub fn write(&self, name: &str, owner: &str, content: Vec<u8>) -> io::Result<()> {
         let path = self.path.join(name);
-        let written = replace(&path, &Saved { at: Timestamp::now(), content }.encode(owner), Durability::Replaceable);
-        if written.is_err() {
+        let saved = Saved { at: Timestamp::now(), content };
+        let written = replace(&path, &saved.encode(owner), Durability::Replaceable);
+        if written.is_err() && !matches!(self.read(name, owner), Ok(Some(former)) if former.content == saved.content) {
             remove(&path)?;
         }
         written

@@ -21,6 +21,9 @@ use crate::xds::{Session, node_name};
 /// How long a change waits for others, so that they are written together.
 const WRITE_EVERY: Duration = Duration::from_secs(1);
 
+/// The pause before a failed write is repeated, unless the state changes earlier.
+const WRITE_AGAIN: Duration = Duration::from_secs(5);
+
 /// How long the proxy waits for a write to the state directory.
 const FLUSH_MAX: Duration = Duration::from_secs(2);
 
@@ -117,12 +120,17 @@ impl StateStore {
     /// Schedules a write.
     pub(crate) fn changed(&mut self) {
         if self.dir.is_some() {
-            self.due.get_or_insert_with(|| Instant::now() + WRITE_EVERY);
+            let soon = Instant::now() + WRITE_EVERY;
+            self.due = Some(self.due.map_or(soon, |due| due.min(soon)));
         }
     }
 
     /// Waits until a write to the state directory is due. Cancel safe.
     pub(crate) async fn due(&mut self) {
+        if self.due.is_none() && self.dir.is_some() {
+            self.written().await;
+            self.due = self.has_failed.load(Ordering::Relaxed).then(|| Instant::now() + WRITE_AGAIN);
+        }
         let Some(due) = self.due else { return std::future::pending().await };
         sleep_until(due).await;
         self.written().await;

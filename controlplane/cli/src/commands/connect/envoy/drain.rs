@@ -49,7 +49,10 @@ impl Drain {
     pub(super) fn start(&self) -> io::Result<String> {
         self.is_pending().ok_or_else(|| io::Error::other("/proc does not show pending signals"))?;
         let mut child = Command::new(std::env::current_exe()?);
-        child.args(["connect", "envoy"]).env(VARIABLE, serde_json::to_string(self)?).stdin(tempfile::tempfile()?);
+        child
+            .args(["connect", "envoy"])
+            .env(VARIABLE, serde_json::to_string(self)?)
+            .stdin(super::start::memory_file()?);
         let blocked = block_signal(Signal::TERM.as_raw());
         if let Some(error) = blocked.err().filter(|error| !matches!(error, Error::SignalAlreadyBlocked(_))) {
             return Err(io::Error::other(error.to_string()));

@@ -65,10 +65,15 @@ pub(super) fn replace_process(
 }
 
 fn inheritable(bootstrap: &str) -> io::Result<File> {
-    let mut file = tempfile::tempfile()?;
+    let mut file = memory_file()?;
     file.write_all(bootstrap.as_bytes())?;
     file.rewind()?;
     Ok(file)
+}
+
+/// A file without a name that takes no space on a disk.
+pub(super) fn memory_file() -> io::Result<File> {
+    Ok(rustix::fs::memfd_create("weft", rustix::fs::MemfdFlags::CLOEXEC)?.into())
 }
 
 /// Envoy's arguments: those of the user, and defaults for what the user did not set.

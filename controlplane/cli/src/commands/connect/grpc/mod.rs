@@ -56,7 +56,10 @@ pub(crate) struct Grpc {
 
 impl Grpc {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal());
+        let log = tracing_subscriber::fmt()
+            .log_internal_errors(false)
+            .with_writer(std::io::stderr)
+            .with_ansi(std::io::stderr().is_terminal());
         // This fails only if another tracing subscriber is already installed, which then gets the log.
         let _ = log.try_init();
         let id = self.sidecar.requested_id(env).map_err(|_| Failure::new("Give --service or --proxy-id"))?;
