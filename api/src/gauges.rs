@@ -40,14 +40,18 @@ fn members(host: &Host) -> Vec<Gauge> {
 }
 
 fn raft(stats: &RaftStats) -> Vec<Gauge> {
-    vec![
+    let mut gauges = vec![
         Gauge::new("server.isLeader", vec![], u64::from(stats.is_leader)),
         Gauge::new("raft.applied_index", vec![], stats.applied_index),
         Gauge::new("raft.commit_index", vec![], stats.commit_index),
         Gauge::new("raft.last_index", vec![], stats.last_log_index),
         Gauge::new("raft.term", vec![], stats.term),
         Gauge::count("raft.peers", vec![], stats.voters),
-    ]
+        Gauge::new("raft.disk.low", vec![], u64::from(stats.is_disk_low)),
+        Gauge::new("raft.disk.full", vec![], u64::from(stats.is_disk_full)),
+    ];
+    gauges.extend(stats.disk_available_bytes.map(|bytes| Gauge::new("raft.disk.available_bytes", vec![], bytes)));
+    gauges
 }
 
 fn of_state(state: &Arc<State>, datacenter: &str) -> Vec<Gauge> {

@@ -14,6 +14,18 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The servers of the job {{ $labels.job }} have no leader, so writes fail."
+      - alert: WeftDiskLow
+        expr: 'max by (job, instance) (consul_raft_disk_low{job!=""}) > 0'
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of the server {{ $labels.instance }} is low on space. Free some, or enlarge the disk."
+      - alert: WeftDiskFull
+        expr: 'max by (job, instance) (consul_raft_disk_full{job!=""}) > 0'
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of the server {{ $labels.instance }} is full, so the server stores no writes."
       - alert: WeftProxiesNotInStep
         expr: 'sum by (job, instance) (consul_xds_server_proxies{job!="", state="waiting"}) > 0'
         for: 5m

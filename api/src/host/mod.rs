@@ -371,6 +371,11 @@ pub struct RaftStats {
     pub last_log_index: u64,
     pub term: u64,
     pub voters: usize,
+    /// The free space for the data directory, if its file system reports it.
+    pub disk_available_bytes: Option<u64>,
+    /// Whether that disk is low on space or full.
+    pub is_disk_low: bool,
+    pub is_disk_full: bool,
 }
 
 /// The error if no leader confirmed the read index in time.
@@ -498,6 +503,9 @@ pub struct ServerHealth {
     pub read_replica: bool,
     /// The time of the last change of `healthy`.
     pub stable_since: Timestamp,
+    /// `low` or `full`, if the disk of the server's data directory lacks space.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk: Option<String>,
 }
 
 /// An error of a cluster operation, such as joining or removing a server.

@@ -91,6 +91,8 @@ struct HealthRow {
     healthy: bool,
     voter: bool,
     stable_since: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    disk: Option<String>,
 }
 
 impl From<AutopilotHealth> for HealthAnswer {
@@ -108,6 +110,7 @@ impl From<AutopilotHealth> for HealthAnswer {
             last_index: server.last_index,
             healthy: server.healthy,
             voter: server.voter,
+            disk: server.disk,
         };
         Self {
             healthy: health.healthy,
@@ -162,6 +165,9 @@ pub struct StateRow {
     #[serde(skip_deserializing)]
     meta: BTreeMap<String, String>,
     pub node_type: Cow<'static, str>,
+    /// `low` or `full`, if the disk of the server's data directory lacks space.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk: Option<String>,
 }
 
 impl From<AutopilotHealth> for StateAnswer {
@@ -202,6 +208,7 @@ fn state_row(server: &ServerHealth) -> StateRow {
         }
         .into(),
         meta: BTreeMap::new(),
+        disk: server.disk.clone(),
         node_type: if server.read_replica { "read-replica" } else { "voter" }.into(),
     }
 }

@@ -8,6 +8,7 @@ use openraft::async_runtime::WatchReceiver;
 use crate::core::Core;
 use crate::member::Server;
 use crate::membership::since_last_answer;
+use crate::space::DiskState;
 use crate::status::Status;
 use crate::types::Metrics;
 
@@ -22,10 +23,11 @@ pub struct Member {
     pub recorded_address: String,
     pub voter: bool,
     pub leader: bool,
-    /// The time since the server last answered the leader. Known only on the leader.
+    /// The time since the server last answered the leader, or reported its full disk. Known only on the leader.
     pub last_contact: Option<Duration>,
     /// The index up to which the server's log is known to match the leader's. Known only on the leader.
     pub matched: Option<u64>,
+    pub disk: DiskState,
 }
 
 /// The cluster and its members as this server sees them. All fields are from the same moment, except the end of the
@@ -67,7 +69,7 @@ pub struct LeaderContact {
 pub(crate) fn read(core: &Core) -> ClusterState {
     let metrics = core.raft.metrics();
     let metrics = metrics.borrow_watched();
-    let status = Status::new(&metrics, &core.progress, &core.peers);
+    let status = Status::new(&metrics, core);
     let (last, purged) = core.storage().map_or((None, None), |storage| storage.log.ends());
     let last = last.max(purged).max(metrics.snapshot);
     let members = &metrics.membership_config;
@@ -88,16 +90,20 @@ pub(crate) fn read(core: &Core) -> ClusterState {
 }
 
 fn member(core: &Core, metrics: &Metrics, id: u64, server: &Server) -> Member {
-    let here = id == core.id && metrics.state.is_leader();
+    let leader = core.leader_id(metrics);
+    let here = id == core.id && leader == Some(id);
+    let reported = core.reports.of(id).filter(|(disk, _)| *disk == DiskState::Full && leader == Some(core.id));
+    let silence = since_last_answer(metrics, id).into_iter().chain(reported.map(|(_, age)| age)).min();
     let matched = metrics.replication.as_ref().and_then(|replication| *replication.get(&id)?);
     Member {
         id,
         server: Server { address: core.peers.address(id, &server.address).address, ..server.clone() },
         recorded_address: server.address.clone(),
         voter: metrics.membership_config.voter_ids().any(|voter| voter == id),
-        leader: metrics.current_leader == Some(id),
-        last_contact: if here { Some(Duration::ZERO) } else { since_last_answer(metrics, id) },
+        leader: leader == Some(id),
+        last_contact: if here { Some(Duration::ZERO) } else { silence },
         matched: if here { metrics.last_log_index } else { matched.map(|matched| matched.index) },
+        disk: core.disk_of(id),
     }
 }
 
@@ -110,14 +116,16 @@ pub(crate) fn leader_contact(core: &Core) -> LeaderContact {
     let metrics = core.raft.metrics();
     let metrics = metrics.borrow_watched();
     let longest = core.config.election_timeout * 2;
-    let leads = metrics.state.is_leader();
+    let leader = core.leader_id(&metrics);
+    let leads = metrics.state.is_leader() && leader == Some(core.id);
     let silence = match (&metrics.last_quorum_acked, leads) {
         (_, true) if alone => Duration::ZERO,
         (Some(acked), true) => acked.elapsed(),
         (None, true) => longest,
         (_, false) => core.last_contact.elapsed(),
     };
-    let known_leader = metrics.current_leader.is_some() && silence < longest;
+    let silence = core.reports.since_current().map_or(silence, |since| since.min(silence));
+    let known_leader = leader.is_some() && silence < longest;
     let last_contact = if leads && known_leader { Duration::ZERO } else { silence };
-    LeaderContact { leader: metrics.current_leader, known_leader, last_contact }
+    LeaderContact { leader, known_leader, last_contact }
 }

@@ -1,5 +1,6 @@
 //! The state shared by the parts of a running Raft server.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -13,15 +14,17 @@ use weft_state::Store;
 
 use crate::config::Config;
 use crate::forward::Forward;
+use crate::full_disk::Reports;
 use crate::last_contact::LastContact;
 use crate::log_store::LogStore;
 use crate::peers::Peers;
 use crate::progress::Progress;
 use crate::snapshot::SnapshotStore;
+use crate::space::DiskState;
 use crate::state_hash::Hashes;
 use crate::state_machine::StateMachine;
 use crate::transport::PeerAddress;
-use crate::types::{LogId, Metrics, Types};
+use crate::types::{LogId, Metrics, StoredMembership, Types};
 
 /// Answers a call from a server of the cluster. A call has a name and a body; see
 /// [`Raft::on_leader_call`](crate::Raft::on_leader_call) and [`Raft::on_call`](crate::Raft::on_call).
@@ -41,6 +44,9 @@ pub(crate) struct Core {
     pub(crate) store: Arc<Store>,
     pub(crate) hashes: Arc<Hashes>,
     pub(crate) last_contact: LastContact,
+    pub(crate) reports: Reports,
+    /// The term of the vote that was on the disk when this server started.
+    pub(crate) term_at_start: Option<u64>,
     /// The term in which this server leads, and the time at which it became leader.
     pub(crate) leading_since: Mutex<Option<(u64, Instant)>>,
     pub(crate) forward: Forward,
@@ -85,15 +91,55 @@ impl Core {
     }
 
     pub(crate) fn leader(&self) -> Leader {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        match metrics.current_leader {
+        let (term, known) = {
+            let metrics = self.raft.server_metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.vote.leader_id.term, metrics.current_leader)
+        };
+        match self.reports.leader(term, known, self.progress.space.state()) {
             None => Leader::Unknown,
             Some(id) if id == self.id => Leader::Local,
-            Some(id) => match metrics.membership_config.get_node(&id) {
-                Some(server) => Leader::Remote(self.peers.address(id, &server.address)),
-                None => Leader::Unknown,
-            },
+            Some(id) => self.address_of(id).map_or(Leader::Unknown, Leader::Remote),
+        }
+    }
+
+    /// The leader's id, given openraft's metrics.
+    pub(crate) fn leader_id(&self, metrics: &Metrics) -> Option<u64> {
+        self.reports.leader(metrics.current_term, metrics.current_leader, self.progress.space.state())
+    }
+
+    pub(crate) fn term(&self) -> u64 {
+        self.raft.server_metrics().borrow_watched().vote.leader_id.term
+    }
+
+    /// The newest membership that this server knows: that of its log, or on a full disk that of its state.
+    fn membership(&self) -> Arc<StoredMembership> {
+        let logged = Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config);
+        let applied = self.progress.published().membership;
+        if applied.log_id() > logged.log_id() { applied } else { logged }
+    }
+
+    /// The ids of all members, and of this server.
+    pub(crate) fn member_ids(&self) -> Vec<u64> {
+        let ids: BTreeSet<u64> = self.membership().nodes().map(|(id, _)| *id).chain([self.id]).collect();
+        ids.into_iter().collect()
+    }
+
+    pub(crate) fn address_of(&self, id: u64) -> Option<PeerAddress> {
+        let address = |members: &StoredMembership| Some(self.peers.address(id, &members.get_node(&id)?.address));
+        let logged = address(&self.raft.server_metrics().borrow_watched().membership_config);
+        logged.or_else(|| address(&self.progress.published().membership))
+    }
+
+    pub(crate) fn is_only_voter(&self) -> bool {
+        self.membership().voter_ids().eq([self.id])
+    }
+
+    /// The state of a member's disk. A disk counts as having space unless its server reports otherwise.
+    pub(crate) fn disk_of(&self, id: u64) -> DiskState {
+        match id == self.id {
+            true => self.progress.space.state(),
+            false => self.reports.of(id).map_or(DiskState::Ok, |(state, _)| state),
         }
     }
 

@@ -47,6 +47,8 @@ pub(crate) async fn watch(core: Arc<Core>) {
                 };
                 match running {
                     Err(Fatal::Stopped) => return,
+                    // A shutdown fails the writes that wait for space.
+                    Err(_) if core.progress.space.is_closed() && core.progress.space.is_full() => return,
                     Err(fatal) => abort_process("continue running raft", &fatal),
                     Ok(()) if changed.is_err() => lost().await,
                     Ok(()) => {}

@@ -9,6 +9,7 @@
 
 mod batch;
 mod directory;
+mod file_system;
 
 use std::fmt::Debug;
 use std::io::{self, Write};
@@ -22,6 +23,7 @@ use crate::error::StartError;
 
 pub use batch::{RecordBatch, RecordChange};
 pub(crate) use directory::Directory;
+pub(crate) use file_system::FileSystem;
 
 /// The storage of a server.
 pub trait Disk: Send + Sync + 'static {
@@ -36,6 +38,9 @@ pub trait Disk: Send + Sync + 'static {
 
     /// Raft snapshots.
     fn snapshots(&self) -> Arc<dyn Files>;
+
+    /// The space on this disk. The handle does not keep the disk in use.
+    fn volume(&self) -> Arc<dyn Volume>;
 
     /// Whether the data on this disk must survive a restart of the server.
     fn is_durable(&self) -> bool;
@@ -83,6 +88,49 @@ pub trait Records: Send + Sync + 'static {
 
     /// The duration of the next sync on a simulated disk.
     fn latency(&self) -> Duration;
+
+    /// The space on the disk that the removal of all entries would free, roughly.
+    fn purgeable_bytes(&self) -> io::Result<u64> {
+        Ok(0)
+    }
+
+    /// Fails if the records are open for reading only, for lack of space.
+    fn check_writable(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Recovers from a write, flush or sync that has [found no space](is_no_space), as a restart would. Each batch since
+    /// the last successful sync is then there as a whole or not at all, and must be written again.
+    ///
+    /// # Errors
+    /// The disk failed, or still has no space. Without space the records stay readable.
+    fn reopen(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The space on a server's disk.
+pub trait Volume: Send + Sync + 'static {
+    /// What the file system reports, if anything. It does not show the quotas of users and groups.
+    fn usage(&self) -> Option<Usage>;
+
+    /// Writes and syncs this many bytes in a few new files, and removes them.
+    fn probe(&self, bytes: u64) -> io::Result<()>;
+}
+
+/// The size and the free space of a file system.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Usage {
+    pub total_bytes: u64,
+    pub available_bytes: u64,
+    /// The number of free inodes; `None` if the file system has no limit.
+    pub available_files: Option<u64>,
+}
+
+/// Whether an operation has failed because the disk has no free bytes or inodes, or because a quota is used up.
+#[must_use]
+pub fn is_no_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// One directory of a server's disk, whose files are always written as a whole.

@@ -3,7 +3,7 @@
 //! After a failed write or sync the contents of the disk are unknown: the kernel may have dropped
 //! the pages and will report success next time. Only a restart, which reads back what is on the
 //! disk, is safe. The process aborts instead of exiting, because exit would run destructors that
-//! wait for the same broken disk.
+//! wait for the same broken disk. A lack of space is no such failure: see [`crate::space`].
 
 use std::fmt::Display;
 

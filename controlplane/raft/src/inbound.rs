@@ -55,6 +55,7 @@ impl Inbound for PeerHandler {
         async move {
             let core = core?;
             refuse_removed(&core, from.id)?;
+            refuse_without_space(&core, method)?;
             match method {
                 Method::Vote => encode_response(core.raft.vote(vote_request(&core, &body)?).await),
                 Method::PreVote => encode_response(core.raft.pre_vote(vote_request(&core, &body)?).await),
@@ -82,6 +83,7 @@ impl Inbound for PeerHandler {
         async move {
             let core = core?;
             refuse_removed(&core, from.id)?;
+            refuse_without_space(&core, method)?;
             match method {
                 Method::Append => Ok(append::serve(core, from.id, frames)),
                 Method::Propose => Ok(propose::serve(core, frames)),
@@ -111,6 +113,14 @@ fn vote_request(core: &Core, body: &[u8]) -> Result<VoteRequest<Types>, CallRefu
     let request = decode_request(body)?;
     core.progress.check_candidate(&request).map_err(CallRefused)?;
     Ok(request)
+}
+
+/// A server with a full disk takes no part in elections and replication, which need it to store votes and entries.
+fn refuse_without_space(core: &Core, method: Method) -> Result<(), CallRefused> {
+    if method.is_consensus() && !core.progress.space.admit(0) {
+        return Err(CallRefused("the server's disk is full".to_owned()));
+    }
+    Ok(())
 }
 
 fn decode_request<T: DeserializeOwned>(body: &[u8]) -> Result<T, CallRefused> {

@@ -76,7 +76,8 @@ async fn on_stream_end(core: Arc<Core>, from: u64) {
     for _ in 0..ATTEMPTS {
         release_lease(&core, &lost_leader.vote, from).await;
         sleep(pause).await;
-        if has_successor(&core, &lost_leader.vote) || core.raft.trigger().elect(true).await.is_err() {
+        let is_unfit = core.progress.space.is_full();
+        if is_unfit || has_successor(&core, &lost_leader.vote) || core.raft.trigger().elect(true).await.is_err() {
             return;
         }
         pause = ELECTION_STAGGER * lost_leader.voters;

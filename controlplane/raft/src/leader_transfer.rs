@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
-use crate::core::Core;
+use crate::core::{Core, Leader};
 use crate::membership::{ChangeError, display_name, metrics, refused, since_last_answer};
+use crate::space::DiskState;
 
 /// A leader does not remove itself: it transfers the leadership, and the new leader makes the change.
 pub(crate) async fn transfer_away(core: &Core, id: u64) -> Result<(), ChangeError> {
@@ -25,7 +25,7 @@ pub(crate) async fn transfer(core: &Core, to: Option<u64>) -> Result<(), ChangeE
     core.raft.trigger().transfer_leader(to).await.map_err(|fatal| ChangeError::Unknown(fatal.to_string()))?;
     let until = Instant::now() + core.config.handover();
     while Instant::now() < until {
-        if core.raft.server_metrics().borrow_watched().current_leader.is_some_and(|leader| leader != core.id) {
+        if matches!(core.leader(), Leader::Remote(_)) {
             return Ok(());
         }
         sleep(Duration::from_millis(5)).await;
@@ -43,6 +43,7 @@ async fn successor(core: &Core, to: Option<u64>) -> Result<u64, ChangeError> {
         let voters: Vec<u64> = metrics.membership_config.voter_ids().collect();
         let fit = |id: &u64| {
             *id != core.id
+                && core.disk_of(*id) != DiskState::Full
                 && since_last_answer(&metrics, *id).is_some_and(|elapsed| elapsed < core.config.election_timeout)
         };
         let matched = |id: &u64| metrics.replication.as_ref().and_then(|replication| *replication.get(id)?);
@@ -51,6 +52,9 @@ async fn successor(core: &Core, to: Option<u64>) -> Result<u64, ChangeError> {
                 return Err(refused(format!("{} is not a voter", display_name(&metrics, id))));
             }
             Some(id) if fit(&id) => return Ok(id),
+            Some(id) if core.disk_of(id) == DiskState::Full => {
+                return Err(refused(format!("the disk of {} is full", display_name(&metrics, id))));
+            }
             Some(id) => refused(format!("{} does not answer", display_name(&metrics, id))),
             None => match voters.into_iter().filter(fit).max_by_key(matched) {
                 Some(id) => return Ok(id),

@@ -22,6 +22,7 @@ mod error;
 mod fatal;
 mod forward;
 mod forward_result;
+mod full_disk;
 mod inbound;
 mod last_contact;
 mod leader_calls;
@@ -42,6 +43,7 @@ mod request;
 mod runtime;
 mod simulation;
 mod snapshot;
+mod space;
 mod state_hash;
 mod state_machine;
 mod status;
@@ -64,6 +66,7 @@ pub use raft::Raft;
 pub use simulation::SimulatedAbort;
 #[cfg(any(test, feature = "testing"))]
 pub use simulation::{Simulation, simulate};
+pub use space::DiskState;
 pub use status::{Role, Status};
 pub use transport::{
     CallRefused, Caller, FrameStream, Inbound, Method, NoTransport, PeerAddress, Transport, TransportError,

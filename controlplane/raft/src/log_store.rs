@@ -16,6 +16,7 @@ mod offline;
 mod queue;
 mod reader;
 mod recover;
+mod reopening;
 mod torn_writes;
 mod watermark;
 mod write_group;
@@ -30,22 +31,24 @@ use std::sync::Arc;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend};
 use parking_lot::Mutex;
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{OwnedMutexGuard, oneshot};
 
 use crate::blocking::blocking;
-use crate::disk::{Disk, Records};
+use crate::disk::{Disk, Records, is_no_space};
 use crate::error::StartError;
 use crate::progress::Progress;
+use crate::space::DiskState;
 use crate::types::{Entry, LogId, Types, Vote};
 use cache::LogCache;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use codec::decode_entry;
-pub(crate) use db::{Db, Durability};
+pub(crate) use db::Durability;
 #[cfg(test)]
 pub(crate) use offline::replayed;
 pub(crate) use offline::{ends, entry_record, log_membership, purged_record, skip_entry, vote_record};
 use queue::Queue;
 pub(crate) use recover::{Recovered, log_id_text};
+pub(crate) use reopening::ReopeningDb;
 use watermark::{Mark, Watermark};
 use write_group::DelayedWrites;
 use writer::{Job, Writer};
@@ -81,6 +84,10 @@ impl LogStore {
         if durable {
             watermark.begin().map_err(StartError::io(&path))?;
         }
+        progress.space.attach(disk.volume());
+        if records.check_writable().is_err() {
+            progress.space.mark_full(0);
+        }
         let cache = Arc::new(Mutex::new(LogCache::new(recovered)));
         let writer = |jobs| Writer {
             records: Arc::clone(&records),
@@ -104,13 +111,28 @@ impl LogStore {
 
     /// Rewrites the files of the log without the purged entries.
     pub(crate) async fn compact(&self) -> io::Result<()> {
+        if self.inner.progress.space.is_full() {
+            // The last purge may still wait for space.
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         let records = Arc::clone(&self.inner.records);
         blocking(move || records.compact()).await
+    }
+
+    /// See [`Records::purgeable_bytes`]. Blocks.
+    pub(crate) fn purgeable_bytes(&self) -> io::Result<u64> {
+        self.inner.records.purgeable_bytes()
     }
 
     /// The last log entry that is on the disk.
     pub(crate) fn last_durable(&self) -> Option<LogId> {
         self.inner.cache.lock().last_durable()
+    }
+
+    /// The vote and the last log entry that are on the disk, at one moment.
+    pub(crate) fn durable(&self) -> (Option<Vote>, Option<LogId>) {
+        let cache = self.inner.cache.lock();
+        (cache.vote, cache.last_durable())
     }
 
     /// The last log entry that is known to be committed.
@@ -119,26 +141,36 @@ impl LogStore {
     }
 
     /// Saves the watermark: how far the log reaches. A later start uses the watermark to notice that the end
-    /// of the log is missing.
+    /// of the log is missing. On a full disk the former watermark stays, which is a lower bound too.
     pub(crate) async fn save_watermark(&self) -> io::Result<()> {
         if !self.inner.durable {
             return Ok(());
         }
-        let watermark = Arc::clone(&self.inner.watermark).lock_owned().await;
-        let mark = {
-            let cache = self.inner.cache.lock();
-            Mark::new(cache.vote, cache.last_durable())
+        let mut watermark = tokio::select! {
+            biased;
+            () = self.inner.progress.space.wait_for(|state| state == DiskState::Full) => return Ok(()),
+            watermark = Arc::clone(&self.inner.watermark).lock_owned() => watermark,
         };
-        let watermark = change(watermark, move |watermark| watermark.raise(mark)).await?;
-        if watermark.former_end().is_none() && self.inner.progress.set_former_log_end(None).is_some() {
-            tracing::info!("the raft log is complete again");
+        let (vote, last) = self.durable();
+        let raising = move || watermark.raise(Mark::new(vote, last)).map(|()| watermark.former_end());
+        match blocking(raising).await {
+            Ok(None) if self.inner.progress.set_former_log_end(None).is_some() => {
+                tracing::info!("the raft log is complete again");
+            }
+            Ok(_) => {}
+            Err(error) if is_no_space(&error) => self.inner.progress.space.mark_full(0),
+            Err(error) => return Err(error),
         }
         Ok(())
     }
 
     /// Completes the queued writes to the log and ends its writer. The database closes with the last handle.
     pub(crate) async fn close(self) -> io::Result<()> {
-        self.inner.queue.complete(Job::Stop).await?;
+        match self.inner.queue.complete(Job::Stop).await {
+            // The writer has given up writes that found no space. None of them was acknowledged.
+            Err(_) if self.inner.progress.space.is_full() => {}
+            stopped => stopped?,
+        }
         self.save_watermark().await?;
         blocking(move || {
             drop(self);
@@ -146,14 +178,25 @@ impl LogStore {
         })
         .await
     }
-}
 
-/// Changes the log's watermark on a thread that may block.
-async fn change(
-    mut watermark: OwnedMutexGuard<Watermark>,
-    change: impl FnOnce(&mut Watermark) -> io::Result<()> + Send + 'static,
-) -> io::Result<OwnedMutexGuard<Watermark>> {
-    blocking(move || change(&mut watermark).map(|()| watermark)).await
+    /// Waits until a purge is durable, unless the disk is full: openraft also purges when it starts, and answers nothing
+    /// while it waits. A raft snapshot has the purged entries, and later writes queue behind the purge.
+    async fn write_purge(&self, upto: LogId) -> io::Result<()> {
+        // A purge beyond the end of the log raises the next watermark, which must not reach the disk first.
+        let watermark: Option<OwnedMutexGuard<Watermark>> = match Some(upto) > self.last_durable() {
+            true => Some(Arc::clone(&self.inner.watermark).lock_owned().await),
+            false => None,
+        };
+        let (done, mut written) = oneshot::channel();
+        self.inner.queue.submit(Job::Purge { upto, done }).await?;
+        tokio::select! {
+            biased;
+            written = &mut written => return written.map_err(|_| queue::stopped()),
+            () = self.inner.progress.space.wait_for(|state| state == DiskState::Full) => {}
+        }
+        tokio::spawn(async move { drop((written.await, watermark)) });
+        Ok(())
+    }
 }
 
 impl RaftLogStorage<Types> for LogStore {
@@ -206,7 +249,9 @@ impl RaftLogStorage<Types> for LogStore {
         // The watermark is lowered before the log is truncated, because a crash in between must not look like
         // data loss. The guard prevents a new watermark until the log is truncated.
         let watermark = Arc::clone(&self.inner.watermark).lock_owned().await;
-        let _watermark = change(watermark, move |watermark| watermark.lower(last)).await?;
+        let watermark = Arc::new(Mutex::new(watermark));
+        let lowered = Arc::clone(&watermark);
+        self.inner.progress.space.retry(0, move || lowered.lock().lower(last)).await?;
         let _removal = self.inner.removal.write().await;
         self.inner.queue.complete(|done| Job::Truncate { after: last, done }).await?;
         self.inner.cache.lock().truncate_after(last);
@@ -215,7 +260,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let _removal = self.inner.removal.write().await;
-        self.inner.queue.complete(|done| Job::Purge { upto, done }).await?;
+        self.write_purge(upto).await?;
         self.inner.cache.lock().purge(upto);
         Ok(())
     }

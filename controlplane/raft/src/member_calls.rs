@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::async_runtime::WatchReceiver;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use crate::core::Core;
+use crate::full_disk::{mirror, survey};
 use crate::leader_calls::Call;
-use crate::transport::{CallRefused, Method, PeerAddress, TransportError};
+use crate::transport::{CallRefused, Method, TransportError};
 use crate::wire;
 
 /// Sends a call to a member of the cluster, without retries. A call to this server itself does not use the transport.
@@ -19,24 +21,36 @@ pub(crate) async fn ask(core: &Core, member: u64, call: Call, deadline: Duration
             Err(_) => Err(TransportError::Unknown(format!("no answer within {deadline:?}"))),
         };
     }
-    let Some(to) = address(core, member) else {
+    let Some(to) = core.address_of(member) else {
         return Err(TransportError::Unreachable(format!("server {member} is not in the cluster")));
     };
     let body = wire::encode(&call).map_err(|error| TransportError::Unreachable(error.to_string()))?;
     core.peers.call(to, Method::Ask, body, deadline).await
 }
 
+/// Sends one of this crate's own calls to a member. `None` if the member gives no answer, as older versions do.
+pub(crate) async fn ask_for<Q: Serialize + Sync, A: DeserializeOwned>(
+    core: &Core,
+    member: u64,
+    name: &str,
+    question: &Q,
+    deadline: Duration,
+) -> Option<A> {
+    let call = Call { name: name.to_owned(), body: wire::encode(question).ok()? };
+    let answer = ask(core, member, call, deadline).await;
+    wire::decode(&answer.inspect_err(|error| tracing::trace!(member, name, %error, "a call has failed")).ok()?).ok()
+}
+
 /// Handles a call of another member, or of this one.
 pub(crate) async fn serve(core: &Core, call: Call) -> Result<Bytes, CallRefused> {
+    let refused = |error: std::io::Error| CallRefused(error.to_string());
+    match call.name.as_str() {
+        survey::NAME => return survey::serve(core, &call.body).await.map_err(refused),
+        mirror::NAME => return mirror::serve(core, &call.body).await.map_err(refused),
+        _ => {}
+    }
     match core.member_handler.get() {
         Some(handler) => handler(call.name, call.body).await.map_err(CallRefused),
         None => Err(CallRefused("this server is still starting and accepts no calls yet".to_owned())),
     }
-}
-
-fn address(core: &Core, member: u64) -> Option<PeerAddress> {
-    let metrics = core.raft.server_metrics();
-    let metrics = metrics.borrow_watched();
-    let server = metrics.membership_config.get_node(&member)?;
-    Some(core.peers.address(member, &server.address))
 }

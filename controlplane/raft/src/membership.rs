@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use weft_model::Command;
 
 use crate::core::{Core, Leader};
+use crate::full_disk;
 use crate::leader_transfer::{transfer, transfer_away};
 use crate::member::Server;
 use crate::types::{Metrics, Types};
@@ -58,6 +59,13 @@ pub(crate) async fn serve(core: &Core, body: &[u8]) -> Result<(), ChangeError> {
     let Ok(_membership_lock) = timeout(QUEUE_MAX, core.membership_lock.lock()).await else {
         return Err(refused("another membership change is in progress; try again when it has finished".to_owned()));
     };
+    if let Some(why) = full_disk::full_voters(core).filter(|_| full_disk::is_blocked(core)) {
+        return Err(refused(why));
+    }
+    // A leader with a full disk is handing the leadership over.
+    if core.progress.space.is_full() && !matches!(change, Change::Transfer(_)) {
+        return Err(ChangeError::NotLeader);
+    }
     match &change {
         Change::AddLearner(_, server) => tracing::info!("{server} joins the cluster"),
         Change::Promote(_) | Change::Remove(_) | Change::SetServer(..) | Change::Transfer(_) => {

@@ -1,4 +1,4 @@
-//! Counters of the Raft log and the state machine, which are ahead of openraft's metrics.
+//! What the Raft log and the state machine have done so far, which is ahead of openraft's metrics.
 //!
 //! openraft updates its metrics after it has answered a write, so a caller would not find its own entry in
 //! them.
@@ -9,12 +9,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use openraft::raft::VoteRequest;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use weft_state::{Changes, State, Store};
 
-use crate::types::{LogId, Types};
+use crate::space::Space;
+use crate::types::{LogId, StoredMembership, Types};
 
 #[derive(Default)]
 pub(crate) struct Progress {
+    pub(crate) space: Arc<Space>,
+    published: Mutex<Published>,
     applied: watch::Sender<u64>,
+    applied_from_log: AtomicU64,
     syncs: AtomicU64,
     snapshot_transfers: AtomicUsize,
     snapshot_requested: AtomicBool,
@@ -22,12 +27,43 @@ pub(crate) struct Progress {
     former_log_end: Mutex<Option<LogId>>,
 }
 
+/// The position in the log of the state that readers see.
+#[derive(Clone, Default)]
+pub(crate) struct Published {
+    pub(crate) applied: Option<LogId>,
+    pub(crate) membership: Arc<StoredMembership>,
+}
+
+impl Published {
+    pub(crate) fn next_index(&self) -> u64 {
+        self.applied.map_or(0, |applied| applied.index + 1)
+    }
+}
+
 /// Counts a raft snapshot as being sent until this value is dropped.
 pub(crate) struct SnapshotTransfer(Arc<Progress>);
 
 impl Progress {
-    pub(crate) fn set_applied(&self, index: u64) {
-        self.applied.send_replace(index);
+    /// Makes a state visible to readers, unless they see a later one: after a full disk, the state machine is behind the
+    /// [mirror](crate::full_disk::mirror). `changes` may begin before the visible state.
+    pub(crate) fn publish(&self, store: &Store, position: Published, state: Arc<State>, changes: &Changes) {
+        // The former state is freed after the lock is released.
+        let _former = store.current();
+        let mut published = self.published.lock();
+        if position.next_index() >= published.next_index() {
+            store.publish(state, changes);
+            self.applied.send_replace(position.applied.map_or(0, |applied| applied.index));
+            *published = position;
+        }
+    }
+
+    pub(crate) fn published(&self) -> Published {
+        self.published.lock().clone()
+    }
+
+    pub(crate) fn published_with_state(&self, store: &Store) -> (Published, Arc<State>) {
+        let published = self.published.lock();
+        (published.clone(), store.current())
     }
 
     /// Waits until the log entry at `index` has been applied. Cannot fail, because the sender lives as long as `self`.
@@ -78,7 +114,16 @@ impl Progress {
         self.syncs.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The index of the last applied log entry.
+    pub(crate) fn set_applied_from_log(&self, index: u64) {
+        self.applied_from_log.store(index, Ordering::Relaxed);
+    }
+
+    /// The index of the last entry that the state machine has applied from this server's own log.
+    pub(crate) fn applied_from_log(&self) -> u64 {
+        self.applied_from_log.load(Ordering::Relaxed)
+    }
+
+    /// The index of the last log entry that the visible state includes.
     pub(crate) fn applied(&self) -> u64 {
         *self.applied.borrow()
     }

@@ -26,6 +26,7 @@ use crate::core_watch::watch;
 use crate::disk;
 use crate::error::{LeaderError, ReadError, StartError};
 use crate::forward::Forward;
+use crate::full_disk::{self, Reports, mirror, quorum_read, shorten};
 use crate::inbound::PeerHandler;
 use crate::last_contact::LastContact;
 use crate::leader_calls::{self, Call};
@@ -37,6 +38,7 @@ use crate::peers::Peers;
 use crate::progress::Progress;
 use crate::proposer;
 use crate::read_index::ReadIndex;
+use crate::space::DiskState;
 use crate::status::Status;
 use crate::storage::{self, OpenedStorage};
 use crate::transport::{Inbound, Transport, TransportError};
@@ -69,12 +71,13 @@ struct Running {
     _watch: AbortOnDropHandle<()>,
     _rounds: AbortOnDropHandle<()>,
     _verifier: AbortOnDropHandle<()>,
+    _disk: [AbortOnDropHandle<()>; 3],
 }
 
 impl Raft {
     /// Opens the data directory and starts a Raft server on it. On return, the store has at least everything that was
     /// known to be committed. A server that is the only voter leads and has applied its whole log. A server without a
-    /// cluster waits until it founds one or is added to one.
+    /// cluster waits until it founds one or is added to one. A server starts on a full disk too, unless it is new.
     ///
     /// # Errors
     /// The directory belongs to another server or program, or lacks data that was acknowledged.
@@ -110,7 +113,10 @@ impl Raft {
         let network = NetworkFactory { peers: Arc::clone(&peers), progress: Arc::clone(&progress) };
         let built = RaftHandle::build(config.node_id, openraft_config, network, log.clone(), machine);
         let raft = built.await.map_err(failed)?;
+        // An election could make openraft's core wait for space, before it has answered the question below.
+        raft.runtime_config().elect(false);
         raft.run();
+        let term_at_start = log.durable().0.map(|vote| vote.leader_id.term);
         let core = Arc::new(Core {
             id: config.node_id,
             raft,
@@ -120,6 +126,8 @@ impl Raft {
             store,
             hashes,
             last_contact: LastContact::new(),
+            reports: Reports::default(),
+            term_at_start,
             leading_since: parking_lot::Mutex::default(),
             forward: Forward::default(),
             config,
@@ -130,14 +138,22 @@ impl Raft {
             membership_lock: Arc::default(),
         });
         let watch = AbortOnDropHandle::new(tokio::spawn(watch(Arc::clone(&core))));
-        if is_alone(&core).await? {
+        let is_alone = is_alone(&core).await?;
+        let disk = [
+            tokio::spawn(full_disk::run(Arc::clone(&core))),
+            tokio::spawn(mirror::run(Arc::clone(&core))),
+            tokio::spawn(shorten::run(Arc::clone(&core))),
+        ];
+        let disk = disk.map(AbortOnDropHandle::new);
+        if is_alone {
             recover(&core).await?;
         }
         let (reads, rounds) = ReadIndex::new();
         let rounds = AbortOnDropHandle::new(tokio::spawn(rounds.run(Arc::clone(&core))));
         let proposer = AbortOnDropHandle::new(tokio::spawn(proposer::run(Arc::clone(&core), proposals)));
         let verifier = AbortOnDropHandle::new(tokio::spawn(verify::run(Arc::clone(&core), core.config.verify_every)));
-        let running = Running { dir_released, proposer, _watch: watch, _rounds: rounds, _verifier: verifier };
+        let running =
+            Running { dir_released, proposer, _watch: watch, _rounds: rounds, _verifier: verifier, _disk: disk };
         Ok(Self { core, reads: Arc::new(reads), running: Mutex::new(Some(running)) })
     }
 
@@ -283,21 +299,40 @@ impl Raft {
 
     #[must_use]
     pub fn status(&self) -> Status {
-        Status::new(&self.core.raft.metrics().borrow_watched(), &self.core.progress, &self.core.peers)
+        Status::new(&self.core.raft.metrics().borrow_watched(), &self.core)
+    }
+
+    /// The free bytes on the disk of the data directory, if its file system reports them.
+    #[must_use]
+    pub fn available_bytes(&self) -> Option<u64> {
+        self.core.progress.space.usage().map(|usage| usage.available_bytes)
+    }
+
+    /// Waits until the state of this server's disk satisfies `fits`.
+    pub async fn wait_for_disk(&self, fits: impl Fn(DiskState) -> bool) {
+        self.core.progress.space.wait_for(fits).await;
+    }
+
+    /// Records that a write of the caller to the data directory has found no space.
+    pub fn report_full_disk(&self) {
+        self.core.progress.space.mark_full(0);
     }
 
     /// Writes a raft snapshot that covers at least all log entries applied so far, and waits until it is durable.
     ///
     /// # Errors
-    /// Raft is stopping.
+    /// The disk lacks space, or Raft is stopping.
     pub async fn trigger_snapshot(&self) -> Result<(), StartError> {
-        let applied = self.core.progress.applied();
+        let applied = self.core.progress.applied_from_log();
         loop {
             self.core.progress.request_snapshot();
             self.core.raft.trigger().snapshot().await.map_err(failed)?;
             let wait = self.core.raft.wait(Some(SNAPSHOT_RETRY));
             match wait.metrics(move |metrics| written_index(metrics) >= applied, "a raft snapshot").await {
                 Ok(_) => return Ok(()),
+                Err(WaitError::Timeout(..)) if self.core.progress.space.is_full() => {
+                    return Err(failed("the disk has no space for a raft snapshot"));
+                }
                 // openraft does not begin a raft snapshot while another one is being written.
                 Err(WaitError::Timeout(..)) => {}
                 Err(error @ WaitError::ShuttingDown) => return Err(failed(error)),
@@ -347,6 +382,7 @@ impl Raft {
         if timeout(DRAIN_MAX, running.proposer).await.is_err() {
             tracing::warn!("some proposals were not answered before the shutdown; their outcome is unknown");
         }
+        self.core.progress.space.close();
         if let Err(error) = self.core.raft.shutdown().await {
             tracing::error!(%error, "raft did not shut down cleanly");
         }
@@ -368,6 +404,7 @@ impl Drop for Raft {
     /// Other servers may hold streams that this server serves. These streams end with openraft's core.
     fn drop(&mut self) {
         self.core.stop.cancel();
+        self.core.progress.space.close();
         self.core.hashes.release();
         self.core.storage.lock().take();
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
@@ -384,9 +421,17 @@ async fn is_alone(core: &Core) -> Result<bool, StartError> {
     alone.await.map_err(failed)
 }
 
+/// Waits until the only voter has applied its whole log. On a full disk it cannot elect itself, and need not.
 async fn recover(core: &Core) -> Result<(), StartError> {
     let recovered = core.raft.wait(Some(RECOVERY_MAX));
-    recovered.metrics(leads_with_all_applied, "the whole log applied").await.map(drop).map_err(failed)
+    tokio::select! {
+        biased;
+        led = recovered.metrics(leads_with_all_applied, "the whole log applied") => led.map(drop).map_err(failed),
+        () = core.progress.space.wait_for(|state| state == DiskState::Full) => {
+            full_disk::observe_leader(core).await;
+            quorum_read::read_index(core).await.map(drop).ok_or_else(|| failed("the disk is full"))
+        }
+    }
 }
 
 /// Asks the leader for a membership change.

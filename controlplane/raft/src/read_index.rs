@@ -17,6 +17,7 @@ use weft_model::mutant::{Mutant, active};
 
 use crate::core::{Core, Leader};
 use crate::error::ReadError;
+use crate::full_disk::{self, quorum_read};
 use crate::transport::Method;
 use crate::wire;
 
@@ -95,7 +96,16 @@ impl ReadIndexLoop {
             return Ok(core.progress.applied());
         }
         let give_up = Instant::now() + core.config.leader_timeout;
+        let mut has_failed = false;
         while Instant::now() < give_up {
+            // Servers with full disks answer no heartbeats and give no votes, but they still know their logs.
+            if full_disk::is_blocked(core) || has_failed && full_disk::full_voters(core).is_some() {
+                if let Some(index) = quorum_read::read_index(core).await {
+                    return Ok(index);
+                }
+                sleep(RETRY).await;
+            }
+            has_failed = true;
             match core.leader() {
                 Leader::Local => {
                     if let Some(index) = confirm_leadership(core).await {

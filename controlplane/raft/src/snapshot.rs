@@ -13,9 +13,10 @@ mod tests;
 use std::io;
 
 use bytes::Bytes;
+use weft_state::State;
 
 use crate::disk::{FileReader, read_all, read_range};
-use crate::types::Types;
+use crate::types::{SnapshotMeta, Types};
 
 pub(crate) use policy::is_snapshot_due;
 pub(crate) use store::{LogBounds, SnapshotStore};
@@ -33,6 +34,11 @@ impl SnapshotFile {
         Self(file)
     }
 
+    /// The file of a raft snapshot that was not written.
+    pub(crate) fn empty() -> Self {
+        Self(Box::new(Empty))
+    }
+
     pub(crate) fn length(&self) -> io::Result<u64> {
         self.0.length()
     }
@@ -42,8 +48,26 @@ impl SnapshotFile {
         read_range(&*self.0, offset, length).map(Bytes::from)
     }
 
-    /// Reads the whole raft snapshot. Blocks.
-    fn read(self) -> io::Result<Vec<u8>> {
-        read_all(&*self.0)
+    /// Reads and verifies a raft snapshot from the leader, and returns its state and its bytes. Blocks.
+    pub(crate) fn decode(self, expected: &SnapshotMeta) -> io::Result<(State, Vec<u8>)> {
+        let bytes = read_all(&*self.0)?;
+        let (meta, state) = format::decode(&bytes).map_err(io::Error::other)?;
+        if meta != *expected {
+            return Err(io::Error::other(format!("expected the raft snapshot {expected}, received {meta}")));
+        }
+        Ok((state, bytes))
+    }
+}
+
+#[derive(Debug)]
+struct Empty;
+
+impl FileReader for Empty {
+    fn length(&self) -> io::Result<u64> {
+        Ok(0)
+    }
+
+    fn read_at(&self, _: &mut [u8], _: u64) -> io::Result<usize> {
+        Ok(0)
     }
 }

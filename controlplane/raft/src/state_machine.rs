@@ -17,11 +17,13 @@ use weft_model::failpoint;
 use weft_model::feature::LEVEL;
 use weft_model::mutant::{Mutant, active};
 use weft_model::{Command, Envelope};
-use weft_state::{Changes, State, Store, apply, rows};
+use weft_state::{Applied, Changes, State, Store, apply, rows};
 
 use crate::blocking::{blocking, in_place};
-use crate::progress::Progress;
+use crate::disk::is_no_space;
+use crate::progress::{Progress, Published};
 use crate::snapshot::{Snapshot, SnapshotFile, SnapshotStore, is_snapshot_due};
+use crate::space::Space;
 use crate::state_hash::Hashes;
 use crate::types::{ApplyResult, Entry, LogId, SnapshotMeta, StoredMembership, Types};
 
@@ -35,7 +37,7 @@ pub(crate) struct StateMachine {
     snapshots: Arc<SnapshotStore>,
     state: Arc<State>,
     applied: Option<LogId>,
-    membership: StoredMembership,
+    membership: Arc<StoredMembership>,
     progress: Arc<Progress>,
     hashes: Arc<Hashes>,
 }
@@ -55,7 +57,7 @@ impl StateMachine {
             snapshots,
             state: Arc::new(state),
             applied: meta.last_log_id,
-            membership: meta.last_membership,
+            membership: Arc::new(meta.last_membership),
             progress,
             hashes,
         };
@@ -68,23 +70,15 @@ impl StateMachine {
             EntryPayload::Blank => None,
             EntryPayload::Membership(membership) => {
                 failpoint::hit("apply.membership");
-                self.membership = StoredMembership::new(Some(entry.log_id), membership);
+                self.membership = Arc::new(StoredMembership::new(Some(entry.log_id), membership));
                 None
             }
             EntryPayload::Normal(request) => {
                 let (index, envelope) = (entry.log_id.index, request.envelope()?);
                 let outcome = match matches!(envelope.command, Command::RestoreCommit { .. }) {
-                    true => in_place(|| apply(&self.state, index, &envelope)),
-                    false => apply(&self.state, index, &envelope),
+                    true => in_place(|| apply_command(&self.state, index, &envelope))?,
+                    false => apply_command(&self.state, index, &envelope)?,
                 };
-                let level = outcome.state.level();
-                if level > LEVEL {
-                    let why = format!(
-                        "the cluster has feature level {level}, but this version of weft supports only {LEVEL}: \
-                         upgrade this server"
-                    );
-                    return Err(io::Error::other(why));
-                }
                 self.state = Arc::new(outcome.state);
                 self.check(index, &envelope.command);
                 if outcome.reply.is_ok() {
@@ -115,8 +109,9 @@ impl StateMachine {
     }
 
     fn show(&self, changes: &Changes) {
-        self.store.publish(Arc::clone(&self.state), changes);
-        self.progress.set_applied(self.applied.map_or(0, |applied| applied.index));
+        self.progress.set_applied_from_log(self.applied.map_or(0, |applied| applied.index));
+        let position = Published { applied: self.applied, membership: Arc::clone(&self.membership) };
+        self.progress.publish(&self.store, position, Arc::clone(&self.state), changes);
     }
 
     /// Makes the new state visible to readers first, and then answers the proposers.
@@ -134,7 +129,7 @@ impl RaftStateMachine<Types> for StateMachine {
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        Ok((self.applied, self.membership.clone()))
+        Ok((self.applied, (*self.membership).clone()))
     }
 
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
@@ -169,23 +164,26 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        let meta = SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() };
-        Builder { meta, state: Arc::clone(&self.state), snapshots: Arc::clone(&self.snapshots) }
+        let meta = SnapshotMeta { last_log_id: self.applied, last_membership: (*self.membership).clone() };
+        Builder {
+            meta,
+            state: Arc::clone(&self.state),
+            snapshots: Arc::clone(&self.snapshots),
+            space: Arc::clone(&self.progress.space),
+        }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, file: SnapshotFile) -> io::Result<()> {
         let (snapshots, wanted) = (Arc::clone(&self.snapshots), meta.clone());
-        let before = Arc::clone(&self.state);
-        let installing = move || {
-            let state = snapshots.install(&wanted, file)?;
-            let changes = state.changes_since(&before);
-            Ok((state, changes))
-        };
-        let (state, changes) = blocking(installing).await?;
+        let checked = meta.clone();
+        let (state, bytes) = blocking(move || file.decode(&checked)).await?;
+        self.progress.space.retry(bytes.len() as u64, move || snapshots.install(&wanted, &bytes)).await?;
+        let before = self.store.current();
+        let (changes, state) = blocking(move || Ok((state.changes_since(&before), state))).await?;
         failpoint::hit("snapshot.switch");
         let before = std::mem::replace(&mut self.state, Arc::new(state));
         self.applied = meta.last_log_id;
-        self.membership = meta.last_membership.clone();
+        self.membership = Arc::new(meta.last_membership.clone());
         self.show(&changes);
         // Dropping the previous state takes a while if it is large, so this happens on a thread that may block.
         blocking(move || {
@@ -200,6 +198,18 @@ impl RaftStateMachine<Types> for StateMachine {
         let current = blocking(move || snapshots.current()).await?;
         Ok(current.map(|(meta, snapshot)| Snapshot { meta, snapshot }))
     }
+}
+
+/// Applies a committed command. Fails if the command raises the feature level above that of this version.
+pub(crate) fn apply_command(state: &State, index: u64, envelope: &Envelope) -> io::Result<Applied> {
+    let outcome = apply(state, index, envelope);
+    let level = outcome.state.level();
+    if level > LEVEL {
+        return Err(io::Error::other(format!(
+            "the cluster has feature level {level}, but this version of weft supports only {LEVEL}: upgrade this server"
+        )));
+    }
+    Ok(outcome)
 }
 
 /// Writes a line to the audit log if the log entry has an author. After a restart, the entries since the last raft
@@ -222,6 +232,7 @@ pub(crate) struct Builder {
     meta: SnapshotMeta,
     state: Arc<State>,
     snapshots: Arc<SnapshotStore>,
+    space: Arc<Space>,
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {
@@ -229,12 +240,21 @@ impl RaftSnapshotBuilder<Types> for Builder {
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let (meta, state, snapshots) = (self.meta.clone(), Arc::clone(&self.state), Arc::clone(&self.snapshots));
-        let snapshot = if active(Mutant::PurgeBeforeSnapshotSync) {
-            save_late(meta, state, snapshots).await?
+        let space = Arc::clone(&self.space);
+        let saved = if active(Mutant::PurgeBeforeSnapshotSync) {
+            save_late(meta, state, snapshots).await
         } else {
-            blocking(move || snapshots.save(&meta, &state)).await?
+            blocking(move || snapshots.save(&meta, &state, &space)).await
         };
-        Ok(Snapshot { meta: self.meta.clone(), snapshot })
+        match saved {
+            Ok(snapshot) => Ok(Snapshot { meta: self.meta.clone(), snapshot }),
+            // An error would end openraft. It ignores a raft snapshot that covers no entry, and asks again later.
+            Err(error) if is_no_space(&error) => {
+                tracing::warn!(%error, "the disk has no space for a raft snapshot, so the log cannot be shortened");
+                Ok(Snapshot { meta: SnapshotMeta::default(), snapshot: SnapshotFile::empty() })
+            }
+            Err(error) => Err(error),
+        }
     }
 }
 
@@ -243,7 +263,7 @@ async fn save_late(meta: SnapshotMeta, state: Arc<State>, snapshots: Arc<Snapsho
     let (later, held, snapshot_store) = (meta.clone(), Arc::clone(&state), Arc::clone(&snapshots));
     tokio::spawn(async move {
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
-        blocking(move || snapshot_store.save(&later, &held)).await.map(drop)
+        blocking(move || snapshot_store.save(&later, &held, &Space::default())).await.map(drop)
     });
     blocking(move || snapshots.unsaved(&meta, &state)).await
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use openraft::{RaftMetrics, ServerState};
 
+use crate::core::Core;
 use crate::member::Server;
-use crate::peers::Peers;
-use crate::progress::Progress;
+use crate::space::DiskState;
 use crate::types::{LogId, Types};
 
 /// The role of a server in Raft.
@@ -28,6 +28,7 @@ pub struct Status {
     /// The last entry in the log, committed or not.
     pub last_log_index: u64,
     pub commit_index: u64,
+    /// The last entry applied from this server's own log. With a full disk, the state can be ahead of it.
     pub applied_index: u64,
     /// The last entry that the newest raft snapshot covers; 0 when there is none.
     pub last_snapshot_index: u64,
@@ -39,11 +40,14 @@ pub struct Status {
     pub members: BTreeMap<u64, Server>,
     /// The number of times that the log has been synced since the start.
     pub log_syncs: u64,
+    /// Whether the disk of the data directory has space.
+    pub disk: DiskState,
 }
 
 impl Status {
-    pub(crate) fn new(metrics: &RaftMetrics<Types>, progress: &Progress, peers: &Peers) -> Self {
-        let applied_index = progress.applied().max(index(metrics.last_applied));
+    pub(crate) fn new(metrics: &RaftMetrics<Types>, core: &Core) -> Self {
+        let (progress, peers, leader) = (&core.progress, &core.peers, core.leader_id(metrics));
+        let applied_index = progress.applied_from_log().max(index(metrics.last_applied));
         let commit_index = index(metrics.local_committed).max(applied_index);
         let mut members: BTreeMap<u64, Server> = BTreeMap::new();
         for (id, server) in metrics.membership_config.nodes() {
@@ -51,17 +55,24 @@ impl Status {
             members.insert(*id, Server { address, ..server.clone() });
         }
         Self {
-            role: role(metrics.state),
+            role: match role(metrics.state) {
+                Role::Leader if leader != metrics.current_leader => Role::Follower,
+                Role::Follower | Role::Candidate if leader == Some(core.id) && leader != metrics.current_leader => {
+                    Role::Leader
+                }
+                role @ (Role::Leader | Role::Candidate | Role::Follower | Role::Learner | Role::ShutDown) => role,
+            },
             term: metrics.current_term,
             last_log_index: metrics.last_log_index.unwrap_or(0).max(commit_index),
             commit_index,
             applied_index,
             last_snapshot_index: index(metrics.snapshot),
             purged_index: index(metrics.purged),
-            leader: metrics.current_leader,
-            leader_address: metrics.current_leader.and_then(|id| members.get(&id)).map(|server| server.address.clone()),
+            leader,
+            leader_address: leader.and_then(|id| members.get(&id)).map(|server| server.address.clone()),
             members,
             log_syncs: progress.syncs(),
+            disk: progress.space.state(),
         }
     }
 }

@@ -54,6 +54,15 @@ impl Method {
         Self::Hello,
     ];
 
+    /// Whether the method belongs to elections or log replication.
+    #[must_use]
+    pub const fn is_consensus(self) -> bool {
+        match self {
+            Self::Append | Self::Snapshot | Self::Vote | Self::PreVote | Self::TransferLeader => true,
+            Self::Propose | Self::ReadIndex | Self::Leader | Self::Ask | Self::Hello => false,
+        }
+    }
+
     /// The name of the request's method on the wire.
     #[must_use]
     pub fn name(self) -> &'static str {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 use serde::{Deserialize, Serialize};
@@ -13,11 +14,16 @@ use weft_model::intention::DefaultPolicy;
 use weft_model::names::namespace;
 use weft_model::registration::{CheckBody, Registration, ServiceDefinition};
 use weft_model::{CheckId, Command, ServiceId};
+use weft_raft::disk::is_no_space;
 use weft_secret_file::Durability;
 use weft_settings::Definitions;
-use weft_state::StateView;
+use weft_state::{ProposeError, StateView};
 
+use crate::client_agent::DISK_FULL;
 use crate::common::Common;
+
+/// The pause between two attempts to register on a full disk.
+const RETRY: Duration = Duration::from_secs(1);
 
 /// The services and checks that the configuration files defined at the last registration, without those registered over
 /// the API.
@@ -68,6 +74,26 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
             weft_secret_file::replace(&path, &bytes, Durability::Synced).with_context(|| path.display().to_string())
         }
         Some(_) | None => Ok(()),
+    }
+}
+
+/// Registers a client agent's definitions when it starts. Returns false if its disk has no space for their changes.
+pub(crate) async fn try_register(common: &Common) -> anyhow::Result<bool> {
+    let Err(error) = register(common, None).await else { return Ok(true) };
+    let is_refused = matches!(error.downcast_ref(), Some(ProposeError::Unavailable(why)) if why.starts_with(DISK_FULL));
+    if is_refused || error.downcast_ref().is_some_and(is_no_space) { Ok(false) } else { Err(error) }
+}
+
+/// Registers a client agent's definitions as soon as its disk has space for them.
+pub(crate) async fn register_later(common: Common) {
+    tracing::warn!("the disk is full: changed services and checks of the configuration wait until there is space");
+    loop {
+        tokio::time::sleep(RETRY).await;
+        match try_register(&common).await {
+            Ok(true) => return,
+            Ok(false) => {}
+            Err(error) => return tracing::error!("cannot register the definitions of the configuration: {error:#}"),
+        }
     }
 }
 

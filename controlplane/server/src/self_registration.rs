@@ -11,6 +11,7 @@ use weft_membership::node::{self, SERVER_SERVICE};
 use weft_model::health::SERF_HEALTH;
 use weft_model::{Author, Command, Topic};
 use weft_proxies::authority;
+use weft_raft::DiskState;
 use weft_state::StateView;
 
 use crate::cluster::LocalCluster;
@@ -92,6 +93,7 @@ impl SelfRegistration {
         while let Err(error) = self.begin().await {
             tracing::warn!("cannot register this server in the catalog, retrying: {error:#}");
             sleep(RETRY).await;
+            self.cluster.raft.wait_for_disk(|disk| disk != DiskState::Full).await;
         }
         self.keep().await;
     }

@@ -86,7 +86,10 @@ impl Cluster {
     /// violation.
     pub(crate) async fn start(&self, id: u64) {
         let disk_state = &self.disks[&id];
-        disk_state.lock().full = false;
+        // A first start needs space.
+        if !disk_state.lock().has_started() {
+            disk_state.lock().full = false;
+        }
         match Server::start(id, &self.plan, &self.net, disk_state).await {
             Ok(server) => drop(self.running.lock().insert(id, server)),
             Err(error) => {

@@ -51,7 +51,7 @@ impl Nemesis {
         if self.cluster.plan.installs_snapshots {
             return self.make_servers_lag().await;
         }
-        match self.rng.random_range(0..15) {
+        match self.rng.random_range(0..16) {
             0 | 1 => self.partition(),
             2 => self.isolate_leader(),
             3 => self.cut_one_way(),
@@ -63,6 +63,7 @@ impl Nemesis {
             11 => self.crash_leader(),
             12 => self.transfer().await,
             13 => self.depose_leader().await,
+            14 => self.fill_disks(),
             _ => self.change_conditions(),
         }
     }
@@ -133,6 +134,7 @@ impl Nemesis {
     fn heal(&mut self) {
         self.note("heal".to_owned());
         self.cluster.net.set_cut(BTreeSet::new());
+        self.cluster.disks.values().for_each(|disk| disk.lock().full = false);
     }
 
     fn crash_random(&mut self, crash: Crash) {
@@ -207,6 +209,14 @@ impl Nemesis {
         self.note(format!("server {id}: {fault}"));
     }
 
+    /// Fills most disks, usually those of a quorum, until the next healing.
+    fn fill_disks(&mut self) {
+        let mut full = self.ids();
+        full.retain(|_| self.rng.random_bool(0.7));
+        self.note(format!("disks of {full:?} are full"));
+        full.iter().for_each(|id| self.cluster.disks[id].lock().full = true);
+    }
+
     async fn transfer(&mut self) {
         let Some(server) = self.cluster.any(&mut self.rng) else { return };
         self.note(format!("server {} asks for another leader", server.id));
@@ -229,7 +239,6 @@ impl Nemesis {
         for disk in self.cluster.disks.values() {
             let mut disk = disk.lock();
             disk.fail_sync = false;
-            disk.full = false;
             disk.sync_ms_max = crate::disk::HEALTHY_SYNC_MS_MAX;
         }
         self.cluster.handle_aborts();

@@ -22,8 +22,8 @@ pub(super) enum DiskFault {
     SyncHang,
     /// Syncs are slow.
     Slow,
-    /// The disk is full for some time. The server must stop acknowledging writes, and no acknowledged write may be
-    /// lost.
+    /// The disk is full for some time. The server must keep running and recover by itself, and no acknowledged write
+    /// may be lost.
     Full,
 }
 
@@ -81,8 +81,6 @@ async fn with_sync_fault(run: &mut FaultRun, name: &str, what: &str, syncs: Sync
 async fn full(run: &mut FaultRun, name: &str) -> Result<()> {
     let cluster = run.context.cluster.clone();
     let disk = cluster.disk(name)?;
-    // A server whose disk is full may exit, or wait until there is space again.
-    cluster.expect_exit(name, "its disk is full");
     run.begin("disk full", &[name.to_owned()]);
     let seen = if disk.has_power() {
         let path = disk.path().to_owned();
@@ -97,14 +95,7 @@ async fn full(run: &mut FaultRun, name: &str) -> Result<()> {
         shim.full(false)?;
         json!({"writes_refused": shim.seen()?.refused - before})
     };
-    let ended = !cluster.runs(name);
-    // The server may also exit shortly after its disk has space again. It must work when it is started then.
-    if run.await_end(name, Duration::from_millis(500)).await {
-        cluster.start(name)?;
-    }
-    run.await_up(name, START_TIMEOUT).await;
-    cluster.forbid_exit(name);
     let record_effect = seen.as_object().is_some_and(|seen| seen.values().any(|count| count.as_u64() > Some(0)));
-    run.record_effect_if(record_effect, json!({"seen": seen, "ended": ended}));
+    run.record_effect_if(record_effect, json!({"seen": seen}));
     Ok(())
 }

@@ -559,6 +559,7 @@ impl ServerCluster for Members {
             voter: true,
             read_replica: false,
             stable_since: Timestamp(1_700_000_000_000_000_000),
+            disk: None,
         };
         async move { Ok(AutopilotHealth { healthy: server.healthy, failure_tolerance: 0, servers: vec![server] }) }
             .boxed()

@@ -7,6 +7,7 @@ mod canaries;
 mod edges;
 mod federation;
 mod forming;
+mod full_disk;
 mod invariants;
 mod join_secret;
 mod leaving;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use weft_api::host::{AutopilotHealth, MemberStatus, ServerHealth};
 use weft_model::autopilot::AutopilotConfig;
 use weft_model::{NodeName, Timestamp};
-use weft_raft::Member;
+use weft_raft::{DiskState, Member};
 
 /// A server that has not answered for this long has failed.
 pub(super) const FAILED_AFTER: Duration = Duration::from_secs(5);
@@ -86,7 +86,8 @@ impl HealthHistory {
             let silence = member.last_contact.unwrap_or_else(|| self.age(snapshot.now));
             let alive = silence < FAILED_AFTER;
             let trails = member.matched.is_none_or(|matched| matched + settings.max_trailing_logs < snapshot.last_log);
-            let healthy = alive && silence <= settings.last_contact_threshold.0 && !trails;
+            let healthy =
+                alive && silence <= settings.last_contact_threshold.0 && !trails && member.disk != DiskState::Full;
             let state = self.servers.entry(member.id).or_insert_with(|| ServerState {
                 healthy,
                 stable: snapshot.now,
@@ -139,6 +140,7 @@ impl HealthHistory {
             voter: member.voter,
             read_replica: member.server.read_replica,
             stable_since: state.stable_wall,
+            disk: (member.disk != DiskState::Ok).then(|| member.disk.as_str().to_owned()),
         })
     }
 }

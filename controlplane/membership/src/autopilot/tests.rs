@@ -20,6 +20,7 @@ fn member(id: u64, voter: bool) -> Member {
         recorded_address: String::new(),
         voter,
         leader: id == 1,
+        disk: weft_raft::DiskState::Ok,
         last_contact: Some(Duration::ZERO),
         matched: Some(100),
     }

@@ -8,11 +8,13 @@ use std::path::Path;
 use anyhow::{Context, bail};
 
 use super::data_dir_check;
-use super::identity::{Identity, IdentityFile};
+use super::identity::{Identity, IdentityFile, lacks_space};
 
 /// The locked data directory and this server's identity.
 pub struct Opened {
     pub identity: Identity,
+    /// The identity on the disk. On a full disk it lacks the count of this start.
+    pub(super) saved: Identity,
     pub(super) identity_file: IdentityFile,
     _lock: Option<File>,
 }
@@ -34,14 +36,19 @@ pub fn open(data_dir: Option<&Path>, datacenter: &str, rejoin: Rejoin) -> anyhow
     let identity_file = IdentityFile::new(data_dir);
     data_dir.map(data_dir_check::check).transpose()?;
     let lock = data_dir.map(|dir| data_dir_check::lock(dir, "server.lock")).transpose()?;
-    let mut identity = match (identity_file.load()?, data_dir) {
+    let loaded = identity_file.load()?;
+    let mut identity = match (loaded.clone(), data_dir) {
         (Some(identity), Some(dir)) => check(identity, dir, datacenter, rejoin)?,
         (Some(identity), None) => identity,
         (None, dir) => Identity::new(dir.and_then(former_id).unwrap_or_else(draw), datacenter),
     };
     identity.count += 1;
-    identity_file.save(&identity)?;
-    Ok(Opened { identity, identity_file, _lock: lock })
+    let saved = match (identity_file.save(&identity), loaded.filter(|loaded| loaded.raft_id == identity.raft_id)) {
+        (Ok(()), _) => identity.clone(),
+        (Err(error), Some(loaded)) if lacks_space(&error) => loaded,
+        (Err(error), _) => return Err(error),
+    };
+    Ok(Opened { identity, saved, identity_file, _lock: lock })
 }
 
 fn check(identity: Identity, dir: &Path, datacenter: &str, rejoin: Rejoin) -> anyhow::Result<Identity> {
@@ -128,7 +135,7 @@ mod tests {
     #[test]
     fn only_a_refused_directory_is_emptied() {
         let dir = tempfile::tempdir().unwrap();
-        let Opened { identity, identity_file, _lock } = open(Some(dir.path()), "dc1", Rejoin::AsNew).unwrap();
+        let Opened { identity, identity_file, _lock, .. } = open(Some(dir.path()), "dc1", Rejoin::AsNew).unwrap();
         fs::create_dir_all(dir.path().join("raft")).unwrap();
         drop(_lock);
         assert_eq!(open(Some(dir.path()), "dc1", Rejoin::AsNew).unwrap().identity.raft_id, identity.raft_id);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, interval};
+use tokio::time::{Instant, interval, timeout_at};
 use weft_raft::peer::PeerIdentity;
 use weft_raft::{Method, PeerAddress, Raft, Server, Transport, TransportError};
 
@@ -16,7 +16,7 @@ use super::JOIN;
 use super::feature_level::{self, Builds};
 use super::fence::Participation;
 use super::hello::{Answer, Asked, Hello, Outcome, Question, Verdict};
-use super::identity::{Identity, IdentityFile};
+use super::identity::{Identity, IdentityFile, lacks_space};
 use super::machine::{Action, Machine, Now, RaftMember, RaftView};
 use super::retry_join::Schedule;
 
@@ -26,6 +26,8 @@ const TICK: Duration = Duration::from_millis(100);
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 /// The time limit for the leader to add a server.
 const JOIN_MAX: Duration = Duration::from_secs(15);
+/// The pause between two attempts to save the identity on a full disk.
+const SAVE_AGAIN: Duration = Duration::from_millis(250);
 /// The least time between two equal warnings about cluster formation.
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -133,14 +135,16 @@ impl Driver {
             }
             Input::Join { address, reply } => self.ask(address, Question::Invite, Some(reply)),
             Input::Departing(departing) => self.machine.departing = departing,
-            Input::Left(reply) => {
-                self.machine.identity.left = true;
-                let saved = self.save().await;
-                // Sending the reply fails if the caller no longer waits for it.
-                drop(reply.send(saved));
-            }
+            Input::Left(reply) => self.record_left(reply).await,
         }
         Ok(())
+    }
+
+    /// A server leaves also if its disk is full. At its next start the cluster then refuses it as a removed one.
+    async fn record_left(&mut self, reply: oneshot::Sender<anyhow::Result<()>>) {
+        self.machine.identity.left = true;
+        // Sending the reply fails if the caller no longer waits for it.
+        drop(reply.send(self.try_save().await.map(drop)));
     }
 
     /// Sends the answer to another server's request. Accepted requests to join first go to the leader.
@@ -161,7 +165,12 @@ impl Driver {
     /// Saves this server's identity, then performs the actions that the state machine of cluster formation has
     /// returned.
     async fn perform(&mut self, actions: Vec<Action>) -> anyhow::Result<()> {
-        self.save().await?;
+        if actions.iter().any(|action| matches!(action, Action::Stop(_))) {
+            // The other servers repeat a refusal that is not saved.
+            self.try_save().await?;
+        } else {
+            self.save().await?;
+        }
         for action in actions {
             match action {
                 Action::Ask { address, question } => self.ask(address, question, None),
@@ -182,17 +191,49 @@ impl Driver {
         Ok(())
     }
 
+    /// Saves the identity. On a full disk it waits for space, and this server neither sends nor answers hellos meanwhile:
+    /// a count that is not on the disk would be used again at the next start, which marks a copied data directory.
     async fn save(&mut self) -> anyhow::Result<()> {
+        // The requests run into their time limit. A refusal could stop their senders.
+        let mut unanswered: Vec<oneshot::Sender<Answer>> = Vec::new();
+        while !self.try_save().await? {
+            let again_at = Instant::now() + SAVE_AGAIN;
+            while let Ok(input) = timeout_at(again_at, self.inputs.recv()).await {
+                unanswered.retain(|reply| !reply.is_closed());
+                match input.ok_or_else(|| anyhow::anyhow!("this server is stopping"))? {
+                    Input::Asked(_, reply) => unanswered.push(reply),
+                    Input::Answered { .. } => {}
+                    Input::Join { reply, .. } => drop(reply.send(Err("this server's disk is full".to_owned()))),
+                    Input::Departing(departing) => self.machine.departing = departing,
+                    Input::Left(reply) => self.record_left(reply).await,
+                }
+            }
+        }
+        if !unanswered.is_empty() {
+            self.asking.spawn(async move {
+                tokio::time::sleep(ANSWER_MAX).await;
+                drop(unanswered);
+            });
+        }
+        Ok(())
+    }
+
+    /// Saves the identity if it has changed. Returns false if the disk has no space for it.
+    async fn try_save(&mut self) -> anyhow::Result<bool> {
         if self.saved != self.machine.identity {
             let (identity_file, identity) = (self.identity_file.clone(), self.machine.identity.clone());
-            self.saved =
-                tokio::task::spawn_blocking(move || identity_file.save(&identity).map(|()| identity)).await??;
+            match tokio::task::spawn_blocking(move || identity_file.save(&identity).map(|()| identity)).await? {
+                Ok(identity) => self.saved = identity,
+                Err(error) if lacks_space(&error) => self.raft.report_full_disk(),
+                Err(error) => return Err(error),
+            }
         }
-        let participation =
-            Participation { open: self.machine.is_open(), cluster: self.saved.cluster_or_pledge().map(str::to_owned) };
+        let is_saved = self.saved == self.machine.identity;
+        let open = if is_saved { self.machine.is_open() } else { self.participation.borrow().open };
+        let participation = Participation { open, cluster: self.saved.cluster_or_pledge().map(str::to_owned) };
         self.peer_identity.set_cluster(participation.cluster.as_deref().unwrap_or_default());
         self.participation.send_if_modified(|shown| std::mem::replace(shown, participation) != *shown);
-        Ok(())
+        Ok(is_saved)
     }
 
     /// Sends a request to the server at `address`. `reply` tells an operator whether that server has accepted this one.

@@ -51,7 +51,16 @@ mod tests {
     fn member(id: u64) -> Member {
         let server = Server { name: format!("n{id}"), address: format!("h{id}:8300"), ..Server::default() };
         let recorded_address = server.address.clone();
-        Member { id, server, recorded_address, voter: true, leader: false, last_contact: None, matched: None }
+        Member {
+            id,
+            server,
+            recorded_address,
+            voter: true,
+            leader: false,
+            last_contact: None,
+            matched: None,
+            disk: weft_raft::DiskState::Ok,
+        }
     }
 
     #[test]

@@ -29,14 +29,6 @@ pub(super) struct Participation {
     pub(super) cluster: Option<String>,
 }
 
-/// Whether an RPC method belongs to elections or log replication.
-fn is_guarded(method: Method) -> bool {
-    match method {
-        Method::Append | Method::Snapshot | Method::Vote | Method::PreVote | Method::TransferLeader => true,
-        Method::Propose | Method::ReadIndex | Method::Leader | Method::Ask | Method::Hello => false,
-    }
-}
-
 /// Filters Raft's calls to its peers.
 pub(super) struct OutboundFence {
     pub(super) transport: Arc<dyn Transport>,
@@ -45,7 +37,7 @@ pub(super) struct OutboundFence {
 
 impl OutboundFence {
     fn refuse(&self, method: Method) -> Result<(), TransportError> {
-        if is_guarded(method) && !self.participation.borrow().open {
+        if method.is_consensus() && !self.participation.borrow().open {
             return Err(TransportError::Unreachable(
                 "waiting for a majority to confirm that this data directory is current".to_owned(),
             ));
@@ -114,7 +106,7 @@ impl InboundFence {
             }
             None => return Err(CallRefused("this server belongs to no cluster yet".to_owned())),
         }
-        if is_guarded(method) && !participation.open {
+        if method.is_consensus() && !participation.open {
             let why = "this server waits for a majority to confirm that its data directory is current";
             return Err(CallRefused(why.to_owned()));
         }

@@ -63,6 +63,11 @@ impl Identity {
     }
 }
 
+/// Whether a write has failed because the disk is full.
+pub(super) fn lacks_space(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(weft_raft::disk::is_no_space)
+}
+
 /// The file with this server's identity. Without a data directory, nothing is saved.
 #[derive(Clone, Debug)]
 pub(crate) struct IdentityFile {

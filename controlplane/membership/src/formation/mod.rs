@@ -106,7 +106,7 @@ impl Bootstrap {
         let (status, shown) = watch::channel(FormationStatus::default());
         let driver = Driver {
             machine,
-            saved: opened.identity,
+            saved: opened.saved,
             identity_file: opened.identity_file,
             raft: Arc::clone(&raft),
             transport,

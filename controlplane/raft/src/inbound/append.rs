@@ -36,6 +36,8 @@ pub(super) fn serve(core: Arc<Core>, from: u64, frames: FrameStream) -> BoxStrea
     let open = Arc::new(Mutex::new(VecDeque::new()));
     let (opening, append_lock) = (Arc::clone(&open), Arc::clone(&core.append_lock));
     let leader_watch = LeaderWatch::new(Arc::clone(&core), from);
+    let space = Arc::clone(&core.progress.space);
+    let frames = frames.take_while(move |_| std::future::ready(!space.is_full()));
     let requests = frames.scan(leader_watch, move |_, frame| {
         let (opening, append_lock, received_at) = (Arc::clone(&opening), Arc::clone(&append_lock), Instant::now());
         async move {

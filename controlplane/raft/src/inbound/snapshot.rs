@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::blocking::blocking;
 use crate::core::Core;
-use crate::disk::FileWriter;
+use crate::disk::{FileReader, FileWriter, is_no_space};
 use crate::network::Header;
 use crate::snapshot::{Snapshot, SnapshotFile};
 use crate::transport::{CallRefused, FrameStream};
@@ -51,6 +51,20 @@ pub(super) fn serve(
 async fn receive(core: &Core, mut frames: FrameStream) -> io::Result<Bytes> {
     let header: Header = wire::decode(&next(&mut frames).await?)?;
     core.last_contact.record(tokio::time::Instant::now());
+    let space = &core.progress.space;
+    if !space.admit(header.length) {
+        return Err(io::Error::other(format!("the disk has no space for its {} bytes", header.length)));
+    }
+    let received = spool(core, &header, frames).await;
+    if received.as_ref().is_err_and(is_no_space) {
+        space.mark_full(header.length);
+    }
+    let snapshot = Snapshot { meta: header.meta, snapshot: SnapshotFile::received(received?) };
+    wire::encode(&install(core, header.vote, snapshot).await?)
+}
+
+/// Writes the pieces of a raft snapshot into a temporary file.
+async fn spool(core: &Core, header: &Header, mut frames: FrameStream) -> io::Result<Box<dyn FileReader>> {
     let stopped = || io::Error::other("this server is stopping");
     let snapshot_store = core.storage().ok_or_else(stopped)?.snapshots;
     let mut file = blocking(move || snapshot_store.create_temporary()).await?;
@@ -64,9 +78,7 @@ async fn receive(core: &Core, mut frames: FrameStream) -> io::Result<Bytes> {
     if length != header.length {
         return Err(io::Error::other(format!("expected {} bytes, received {length}", header.length)));
     }
-    let received = blocking(move || file.into_reader()).await?;
-    let snapshot = Snapshot { meta: header.meta, snapshot: SnapshotFile::received(received) };
-    wire::encode(&install(core, header.vote, snapshot).await?)
+    blocking(move || file.into_reader()).await
 }
 
 /// Gives a raft snapshot to openraft while no other message from a leader is in progress, and waits until it

@@ -30,7 +30,7 @@ const WRITE_BUFFER: usize = 4 << 20;
 const BLOCK_CACHE: usize = 4 << 20;
 
 /// The total size of RocksDB's write-ahead logs above which RocksDB writes tables so that it can delete old logs.
-const WAL_MAX: u64 = 64 << 20;
+const WAL_MAX: u64 = 16 << 20;
 
 /// Whether an acknowledged write to the Raft log has to survive a power cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +39,13 @@ pub(crate) enum Durability {
     Synced,
     /// Writes are not synced, because the server keeps no data after it ends.
     Volatile,
+}
+
+/// What the database is opened for. RocksDB writes when it opens, unless it is opened for reading only.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    Write,
+    Read,
 }
 
 /// The open RocksDB database of the Raft log, and its data directory.
@@ -51,7 +58,7 @@ pub(crate) struct Db {
 }
 
 impl Db {
-    pub(crate) fn open(dir: Arc<DataDir>, durability: Durability) -> Result<Self, StartError> {
+    pub(crate) fn open(dir: Arc<DataDir>, durability: Durability, access: Access) -> Result<Self, StartError> {
         let path = dir.log();
         let is_known = dir.metadata().join(watermark::NAME).exists();
         if is_known && !active(Mutant::OpenDamagedLog) {
@@ -61,7 +68,10 @@ impl Db {
         let open = || {
             let names = [DEFAULT_COLUMN_FAMILY_NAME, META, LOGS];
             let families = names.map(|name| ColumnFamilyDescriptor::new(name, family.clone()));
-            DB::open_cf_descriptors(&options(!is_known), &path, families)
+            match access {
+                Access::Write => DB::open_cf_descriptors(&options(!is_known), &path, families),
+                Access::Read => DB::open_cf_descriptors_read_only(&options(false), &path, families, false),
+            }
         };
         let rocks = match open() {
             Err(error)
@@ -73,6 +83,9 @@ impl Db {
             opened => opened,
         };
         let rocks = rocks.map_err(|error| open_error(&path, error))?;
+        if access == Access::Read {
+            sync_write_ahead_logs(&path).map_err(StartError::io(&path))?;
+        }
         // Makes the name of the new write-ahead log durable before anything in it is acknowledged.
         sync_dir(&path).and_then(|()| sync_parent(&path)).map_err(StartError::io(&path))?;
         Ok(Self { rocks, durability, path, _dir: dir })
@@ -219,6 +232,8 @@ fn options(create: bool) -> Options {
     });
     options.set_track_and_verify_wals_in_manifest(!active(Mutant::OpenDamagedLog));
     options.set_max_total_wal_size(WAL_MAX);
+    // RocksDB's default takes 4 MB of the disk for a file that stays small.
+    options.set_manifest_preallocation_size(64 << 10);
     options.set_max_open_files(256);
     options.set_log_level(LogLevel::Warn);
     options.set_keep_log_file_num(4);
@@ -256,6 +271,17 @@ fn refuse_missing(path: &Path) -> Result<(), StartError> {
     Ok(())
 }
 
+/// Makes the records durable that a killed process has written but not synced, as opening for writing does.
+fn sync_write_ahead_logs(path: &Path) -> io::Result<()> {
+    for file in fs::read_dir(path)? {
+        let file = file?.path();
+        if file.extension().is_some_and(|extension| extension == "log") {
+            fs::File::open(file)?.sync_all()?;
+        }
+    }
+    Ok(())
+}
+
 fn open_error(path: &Path, error: rocksdb::Error) -> StartError {
     if error.kind() == ErrorKind::IOError {
         return StartError::io(path)(io_error(error));
@@ -263,6 +289,9 @@ fn open_error(path: &Path, error: rocksdb::Error) -> StartError {
     StartError::damaged(path, error.into_string())
 }
 
+/// RocksDB's C interface gives the operating system's error only as text.
 fn io_error(error: rocksdb::Error) -> io::Error {
-    io::Error::other(error.into_string())
+    let text = error.into_string();
+    let is_no_space = text.contains("No space left on device") || text.contains("Disk quota exceeded");
+    io::Error::new(if is_no_space { io::ErrorKind::StorageFull } else { io::ErrorKind::Other }, text)
 }

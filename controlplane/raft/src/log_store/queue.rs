@@ -3,6 +3,7 @@
 use std::io;
 use std::thread::{self, JoinHandle};
 
+use futures::executor::block_on;
 use tokio::sync::{mpsc, oneshot};
 
 use super::writer::{Done, Job, Writer};
@@ -25,10 +26,10 @@ impl Queue {
         let (jobs, receiver) = mpsc::channel(LENGTH);
         let writer = writer(receiver);
         if simulation::active() {
-            tokio::spawn(writer.run_simulated());
+            tokio::spawn(writer.run());
             return Ok(Self { jobs, thread: None });
         }
-        let thread = thread::Builder::new().name("raft-log".to_owned()).spawn(move || writer.run())?;
+        let thread = thread::Builder::new().name("raft-log".to_owned()).spawn(move || block_on(writer.run()))?;
         Ok(Self { jobs, thread: Some(thread) })
     }
 
@@ -55,6 +56,6 @@ impl Drop for Queue {
     }
 }
 
-fn stopped() -> io::Error {
+pub(super) fn stopped() -> io::Error {
     io::Error::other("the log is closed")
 }

@@ -37,6 +37,8 @@ pub(super) struct Watermark {
     files: Arc<dyn Files>,
     /// The last saved watermark of the log; `None` before the server's first start.
     mark: Option<Mark>,
+    /// Whether the last attempt to replace the file has failed, so that the file may have either content.
+    has_failed: bool,
 }
 
 impl Watermark {
@@ -49,7 +51,7 @@ impl Watermark {
             }
             None => None,
         };
-        Ok(Self { files, mark })
+        Ok(Self { files, mark, has_failed: false })
     }
 
     /// Refuses a log or a vote that is older than the watermark.
@@ -109,9 +111,10 @@ impl Watermark {
 
     /// Replaces the log's watermark, durably.
     fn set(&mut self, mark: Mark) -> io::Result<()> {
-        if self.mark != Some(mark) {
+        if self.mark != Some(mark) || self.has_failed {
+            self.has_failed = true;
             write_file(&*self.files, NAME, print(mark).as_bytes())?;
-            self.mark = Some(mark);
+            (self.mark, self.has_failed) = (Some(mark), false);
         }
         Ok(())
     }

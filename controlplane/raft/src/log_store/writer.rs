@@ -1,10 +1,12 @@
 //! The only writer of the Raft log. It writes and syncs in the order of the calls.
 //!
 //! Jobs that arrive during a sync share the next batch and the next sync. Jobs complete in order, after the
-//! sync that covers them.
+//! sync that covers them. A batch that finds no space is written and synced again when there is some, and completes only
+//! then.
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
@@ -13,14 +15,19 @@ use weft_model::failpoint;
 
 use super::cache::LogCache;
 use super::write_group::{Ack, DelayedWrites, WriteGroup};
-use crate::disk::Records;
+use crate::disk::{Records, is_no_space};
 use crate::fatal::abort_process;
 use crate::progress::Progress;
+use crate::simulation;
+use crate::space::LOOK_EVERY;
 use crate::types::{Entry, LogId, Types, Vote};
 
 /// The size in bytes above which a batch of writes to the log takes no further jobs, so that its jobs do not wait
 /// without limit.
 const BATCH_BYTES_MAX: usize = 8 << 20;
+
+/// The longest pause between two attempts to write on a disk that seems to have space, in units of [`LOOK_EVERY`].
+const PAUSES_MAX: u32 = 16;
 
 /// Signals that the changes of a job are durable in the log.
 pub(super) type Done = oneshot::Sender<()>;
@@ -45,24 +52,27 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Writes the log until [`Job::Stop`] arrives or the last handle to the log is dropped.
-    pub(super) fn run(mut self) {
-        while let Some(first) = self.jobs.blocking_recv() {
-            let group = self.write_group(first);
-            let stop = group.stop;
-            self.complete_group(group);
-            if stop {
-                return;
-            }
+    /// Writes the log until [`Job::Stop`] arrives or the last handle to the log is dropped. Blocks, except in a
+    /// simulation.
+    pub(super) async fn run(mut self) {
+        if let Err(error) = self.records.check_writable()
+            && !self.write_again(&WriteGroup::default(), error).await
+        {
+            return;
         }
-    }
-
-    /// Writes the log as `run` does, but in a task, for a simulated disk with simulated time.
-    pub(super) async fn run_simulated(mut self) {
         while let Some(first) = self.jobs.recv().await {
-            let group = self.write_group(first);
+            let group = self.collect_group(first).unwrap_or_else(|error| abort_process("encode a log entry", &error));
+            let written = self.records.write(group.batch.clone());
+            failpoint::hit("log.written");
+            if simulation::active() {
+                pause(self.records.latency()).await;
+            }
+            if let Err(error) = written.and_then(|()| self.sync_group(&group))
+                && !self.write_again(&group, error).await
+            {
+                return;
+            }
             let stop = group.stop;
-            tokio::time::sleep(self.records.latency()).await;
             self.complete_group(group);
             if stop {
                 return;
@@ -70,13 +80,30 @@ impl Writer {
         }
     }
 
-    /// Writes the queued changes of the log as one group, without a sync.
-    fn write_group(&mut self, first: Job) -> WriteGroup {
-        let mut group = self.collect_group(first).unwrap_or_else(|error| abort_process("encode a log entry", &error));
-        let batch = std::mem::take(&mut group.batch);
-        self.records.write(batch).unwrap_or_else(|error| abort_process("write the raft log", &error));
-        failpoint::hit("log.written");
-        group
+    /// Makes a group durable after an error, as soon as there is space. Returns false if the server stops first. A
+    /// failed sync is never just repeated, because the kernel may have dropped the data and would then report success.
+    async fn write_again(&self, group: &WriteGroup, mut error: io::Error) -> bool {
+        let space = &self.progress.space;
+        let (mut stall, mut pauses) = (None, 1);
+        loop {
+            if is_no_space(&error) && space.has_room() {
+                let written = self.records.reopen().and_then(|()| self.records.write(group.batch.clone()));
+                match written.and_then(|()| self.sync_group(group)) {
+                    Ok(()) => return true,
+                    Err(next) => (error, pauses) = (next, PAUSES_MAX.min(pauses * 2)),
+                }
+            }
+            if !is_no_space(&error) {
+                abort_process("write the raft log", &error);
+            }
+            stall.get_or_insert_with(|| space.stall(group.batch.bytes() as u64, &error));
+            for _ in 0..pauses {
+                if space.is_closed() || self.jobs.is_closed() {
+                    return false;
+                }
+                pause(LOOK_EVERY).await;
+            }
+        }
     }
 
     fn collect_group(&mut self, first: Job) -> io::Result<WriteGroup> {
@@ -91,9 +118,8 @@ impl Writer {
         Ok(group)
     }
 
-    /// Syncs a group of writes to the log, and then completes their jobs.
+    /// Completes the jobs of a group that is durable.
     fn complete_group(&self, group: WriteGroup) {
-        self.sync_group(&group).unwrap_or_else(|error| abort_process("write the raft log", &error));
         failpoint::hit("log.synced");
         if let Some(last) = group.last {
             self.cache.lock().set_durable(last);
@@ -116,6 +142,12 @@ impl Writer {
         }
         self.records.sync()?;
         self.progress.count_sync();
+        self.progress.space.admit(0);
         Ok(())
     }
+}
+
+/// Pauses the writer's thread, or in a simulation its task.
+async fn pause(time: Duration) {
+    if simulation::active() { tokio::time::sleep(time).await } else { std::thread::sleep(time) }
 }

@@ -9,6 +9,7 @@ use weft_state::apply;
 
 use crate::core::Core;
 use crate::forward_result::ForwardResult;
+use crate::full_disk;
 use crate::request::Request;
 use crate::types::Types;
 
@@ -18,19 +19,31 @@ type Results = futures::stream::BoxStream<'static, Result<WriteResult<Types>, Fa
 /// commands continue when this value is dropped.
 pub(crate) struct PendingResults {
     count: usize,
-    results: Result<Results, String>,
+    results: Outcomes,
     /// Mutant M3 only.
     early: Vec<ForwardResult>,
 }
 
+enum Outcomes {
+    Pending(Results),
+    /// openraft has ended, for this reason.
+    Stopped(String),
+    /// This server, or a quorum, has no space for the commands.
+    NoSpace,
+}
+
 /// Gives commands to openraft for the log, in the order of the calls.
 pub(crate) async fn append(core: &Core, requests: Vec<Request>) -> PendingResults {
+    let bytes = requests.iter().map(|request| request.encoded().len() as u64).sum();
+    if !core.progress.space.admit(bytes) || full_disk::is_blocked(core) {
+        return PendingResults { count: requests.len(), results: Outcomes::NoSpace, early: Vec::new() };
+    }
     let early = if active(Mutant::AckWriteBeforeCommit) { guessed(core, &requests) } else { Vec::new() };
     let count = requests.len();
     // Fused: when Raft ends, the stream ends before it has returned all results, and would panic if it were
     // polled again.
     let results = core.raft.client_write_many(requests).await.map(|results| results.fuse().boxed());
-    let results = results.map_err(|fatal| fatal.to_string());
+    let results = results.map_or_else(|fatal| Outcomes::Stopped(fatal.to_string()), Outcomes::Pending);
     PendingResults { count, results, early }
 }
 
@@ -41,11 +54,12 @@ impl PendingResults {
             return early;
         }
         match &mut self.results {
-            Ok(results) => match timeout_at(deadline, results.next()).await {
+            Outcomes::Pending(results) => match timeout_at(deadline, results.next()).await {
                 Ok(result) => ForwardResult::new(result),
                 Err(_) => ForwardResult::Unknown("timed out waiting for the log".to_owned()),
             },
-            Err(stopped) => ForwardResult::Unknown(stopped.clone()),
+            Outcomes::Stopped(why) => ForwardResult::Unknown(why.clone()),
+            Outcomes::NoSpace => ForwardResult::NotAppended,
         }
     }
 

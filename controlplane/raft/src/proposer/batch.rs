@@ -17,6 +17,7 @@ use super::request_ids::{RequestIdAllocator, RequestIds};
 use crate::core::{Core, Leader};
 use crate::forward::Forwarded;
 use crate::forward_result::ForwardResult;
+use crate::full_disk;
 use crate::request::Request;
 use crate::transport::TransportError;
 
@@ -83,6 +84,7 @@ impl ProposalBatch {
     pub(super) async fn send(self, core: &Core) -> SentBatch {
         let requests = || self.writes.iter().map(|write| write.request.clone()).collect();
         let to = match core.leader() {
+            _ if full_disk::is_blocked(core) => Recipient::NoLeader,
             Leader::Local => Recipient::Local(append(core, requests()).await),
             Leader::Remote(address) => {
                 let outcomes = core.forward.send(&core.peers, &address, requests());
@@ -200,8 +202,8 @@ async fn forwarded(
     outcomes
 }
 
-/// Refuses the writes that have waited too long, and returns the others. The error tells whether the write
-/// may have been applied.
+/// Refuses the writes that have waited too long, or all if no quorum has space for them, and returns the others. The
+/// error tells whether the write may have been applied.
 fn refuse_expired(writes: Vec<PendingWrite>, leader: &Leader, waited: Duration, core: &Core) -> Vec<PendingWrite> {
     let (maybe_appended, certain): (Vec<_>, Vec<_>) = writes.into_iter().partition(|write| write.maybe_appended);
     let mut again = Vec::new();
@@ -210,13 +212,23 @@ fn refuse_expired(writes: Vec<PendingWrite>, leader: &Leader, waited: Duration, 
         waited >= core.config.propose_timeout || without_leader && waited >= core.config.leader_timeout
     };
     for (writes, maybe_appended) in [(maybe_appended, true), (certain, false)] {
-        if too_long(maybe_appended) {
-            refuse(writes, |write| if write.maybe_appended { ProposeError::TimedOut } else { ProposeError::NoLeader });
+        if too_long(maybe_appended) || full_disk::is_blocked(core) {
+            let error = failure(full_disk::full_voters(core), maybe_appended);
+            refuse(writes, |_| error.clone());
         } else {
             again.extend(writes);
         }
     }
     again
+}
+
+fn failure(full_voters: Option<String>, maybe_appended: bool) -> ProposeError {
+    match (full_voters, maybe_appended) {
+        (Some(why), true) => ProposeError::Unavailable(format!("{why}: the write may still be applied later")),
+        (Some(why), false) => ProposeError::Unavailable(format!("{why}: the write was refused")),
+        (None, true) => ProposeError::TimedOut,
+        (None, false) => ProposeError::NoLeader,
+    }
 }
 
 fn refuse(writes: Vec<PendingWrite>, error: impl Fn(&PendingWrite) -> ProposeError) {

@@ -1,6 +1,6 @@
 //! Stores raft snapshots: writes them, chooses the one to start from, and removes old ones.
 
-use std::io::{self, BufWriter};
+use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -11,8 +11,9 @@ use weft_state::State;
 
 use super::SnapshotFile;
 use super::format::{self, ReadError};
-use crate::disk::{FileWriter, Files, read_file};
+use crate::disk::{FileWriter, Files, is_no_space, read_file};
 use crate::error::StartError;
+use crate::space::Space;
 use crate::types::{LogId, SnapshotMeta};
 
 /// The number of raft snapshots that are kept: the newest and one spare.
@@ -59,21 +60,29 @@ impl SnapshotStore {
         for (name, why) in &damaged {
             tracing::warn!(file = name, why, "renamed a damaged raft snapshot; an older one and the log replace it");
             let aside = snapshot_store.files.rename(name, &format!("{name}.damaged"));
-            aside.map_err(StartError::io(&snapshot_store.path(name)))?;
+            // Without space for the new name, the next start finds the damage again.
+            if !aside.as_ref().is_err_and(is_no_space) {
+                aside.map_err(StartError::io(&snapshot_store.path(name)))?;
+            }
         }
         Ok((snapshot_store, found))
     }
 
-    /// Writes `state` as a raft snapshot. Blocks.
-    pub(crate) fn save(&self, meta: &SnapshotMeta, state: &State) -> io::Result<SnapshotFile> {
+    /// Writes `state` as a raft snapshot, unless that takes the space that the log needs. Blocks.
+    pub(crate) fn save(&self, meta: &SnapshotMeta, state: &State, space: &Space) -> io::Result<SnapshotFile> {
         failpoint::hit("snapshot.build");
         if active(Mutant::UnsyncedSnapshot) {
             return self.save_half_safe(meta, state);
         }
         let mut writer = self.files.create(&name(meta.last_log_id))?;
-        let mut buffered = BufWriter::with_capacity(PIECE, &mut *writer);
-        format::write(meta, state, &mut buffered)?;
-        buffered.into_inner().map_err(io::IntoInnerError::into_error)?;
+        let mut buffered =
+            BufWriter::with_capacity(PIECE, SparingWriter { file: &mut *writer, space, has_no_space: false });
+        let written = format::write(meta, state, &mut buffered).and_then(|()| buffered.flush());
+        // The encoder hides the kind of an error.
+        if buffered.into_parts().0.has_no_space {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        written?;
         self.commit(meta, writer)
     }
 
@@ -85,21 +94,14 @@ impl SnapshotStore {
     }
 
     /// Stores a raft snapshot that was received from the leader. Blocks.
-    pub(crate) fn install(&self, meta: &SnapshotMeta, file: SnapshotFile) -> io::Result<State> {
+    pub(crate) fn install(&self, meta: &SnapshotMeta, bytes: &[u8]) -> io::Result<()> {
         failpoint::hit("snapshot.install");
-        let bytes = file.read()?;
-        let (written, state) = format::decode(&bytes).map_err(io::Error::other)?;
-        if written != *meta {
-            return Err(io::Error::other(format!("expected the raft snapshot {meta}, received {written}")));
-        }
         if active(Mutant::UnsyncedSnapshot) {
-            self.commit(meta, self.half_safe(meta, &bytes)?)?;
-            return Ok(state);
+            return self.commit(meta, self.half_safe(meta, bytes)?).map(drop);
         }
         let mut writer = self.files.create(&name(meta.last_log_id))?;
-        writer.write_all(&bytes)?;
-        self.commit(meta, writer)?;
-        Ok(state)
+        writer.write_all(bytes)?;
+        self.commit(meta, writer).map(drop)
     }
 
     /// Mutant M7 only: saves a raft snapshot of which only the metadata is durable.
@@ -213,6 +215,28 @@ impl SnapshotStore {
             }
         };
         Err(StartError::damaged(&path, why))
+    }
+}
+
+/// Writes to a file, and fails before the disk is full.
+struct SparingWriter<'a> {
+    file: &'a mut dyn FileWriter,
+    space: &'a Space,
+    has_no_space: bool,
+}
+
+impl Write for SparingWriter<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = match self.space.can_spare(bytes.len() as u64) {
+            true => self.file.write(bytes),
+            false => Err(io::ErrorKind::StorageFull.into()),
+        };
+        self.has_no_space |= written.as_ref().is_err_and(is_no_space);
+        written
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
     }
 }
 

@@ -39,7 +39,7 @@ fn folder(indexes: &[u64]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = SnapshotStore::open(files(dir.path()).unwrap(), LogBounds { purged: None, last: None }).unwrap();
     for &index in indexes {
-        store.save(&meta(index), &state(index)).unwrap();
+        store.save(&meta(index), &state(index), &crate::space::Space::default()).unwrap();
     }
     dir
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 use crate::data_dir::DataDir;
-use crate::disk::{Directory, Disk, Files, Records};
+use crate::disk::{Directory, Disk, FileSystem, Files, Records, Volume};
 use crate::error::StartError;
-use crate::log_store::{Db, Durability};
+use crate::log_store::{Durability, ReopeningDb};
 
 pub(crate) struct RealDisk {
     dir: Arc<DataDir>,
@@ -26,7 +26,7 @@ impl RealDisk {
 
 impl Disk for RealDisk {
     fn records(&self) -> Result<Arc<dyn Records>, StartError> {
-        Ok(Arc::new(Db::open(Arc::clone(&self.dir), self.durability)?))
+        Ok(Arc::new(ReopeningDb::open(Arc::clone(&self.dir), self.durability)?))
     }
 
     fn metadata(&self) -> Arc<dyn Files> {
@@ -39,6 +39,10 @@ impl Disk for RealDisk {
             tracing::warn!(%error, "cannot remove unfinished raft snapshots");
         }
         Arc::new(directory)
+    }
+
+    fn volume(&self) -> Arc<dyn Volume> {
+        Arc::new(FileSystem(self.dir.log()))
     }
 
     fn is_durable(&self) -> bool {

@@ -65,6 +65,7 @@ impl ClusterMember {
         let data_dir = config.data_dir.as_deref();
         let node = Arc::new(node::describe(config, node::id(&config.node, data_dir)?, crate::full_version()));
         let peer_identity = Arc::new(PeerIdentity::new(raft_id, config.node.datacenter.as_str()));
+        peer_identity.set_cluster(opened.identity.cluster.as_deref().unwrap_or_default());
         let for_tls = config.clone();
         let link = spawn_blocking(move || agent_tls::server_tls(&for_tls, raft_id, is_alone)).await??;
         let transport: Arc<dyn Transport> = Arc::new(GrpcTransport::new(link.tls(), Arc::clone(&peer_identity)));

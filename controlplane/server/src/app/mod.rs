@@ -22,6 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 use weft_api::host::Reload;
 use weft_model::catalog::Node;
 use weft_proxies::streams::Proxies;
+use weft_raft::DiskState;
 use weft_settings::Config;
 use weft_state::Store;
 use weft_xds::ads::Ads;
@@ -63,7 +64,7 @@ struct Server {
 
 impl Agent {
     /// Starts an agent, which accepts requests when this returns. A single server then also has a leader, a CA root and
-    /// its catalog registration. With other servers, these follow once the cluster is formed; until then requests fail
+    /// its catalog registration, unless its disk is full. With other servers, these follow once the cluster is formed; until then requests fail
     /// with "No cluster leader". A client agent may not have connected to a server yet.
     ///
     /// # Errors
@@ -152,9 +153,18 @@ impl Server {
 
         let Components { common, host, rest, ads, grpc: routes, runner, reloader, runtime, .. } = components;
         let registration = SelfRegistration { common: common.clone(), cluster: member.cluster.clone(), server_port };
-        if is_alone(config) {
-            first_writes(config, &registration).await?;
-        }
+        let raft = &member.cluster.raft;
+        // On a full disk the background tasks make these writes later.
+        let is_registered = is_alone(config)
+            && tokio::select! {
+                biased;
+                () = raft.wait_for_disk(|disk| disk == DiskState::Full) => false,
+                written = first_writes(config, &registration) => match written {
+                    Err(_) if raft.status().disk == DiskState::Full => false,
+                    written => written.map(|()| true)?,
+                },
+            };
+        let registration = if is_registered { registration.keep().boxed() } else { registration.run().boxed() };
         tasks.start(tasks::after_registration(config, &member, &host, registration, runner, reloader));
 
         let (stop, handle) = (common.stop.clone(), runtime.handle.clone());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use weft_api::Host;
 use weft_checks::Runner;
 use weft_membership::autopilot::Autopilot;
@@ -11,11 +11,10 @@ use weft_proxies::authority;
 use weft_settings::Config;
 use weft_telemetry::span_export;
 
-use super::cluster_member::{ClusterMember, is_alone};
+use super::cluster_member::ClusterMember;
 use super::components::Components;
 use crate::common::push_metrics;
 use crate::reload::Reloader;
-use crate::self_registration::SelfRegistration;
 use crate::tasks::{Task, always, optional, when};
 use crate::{bootstrap_entries, clear_text, duties};
 
@@ -38,13 +37,12 @@ pub(super) fn after_registration(
     config: &Config,
     member: &ClusterMember,
     host: &Host,
-    registration: SelfRegistration,
+    registration: BoxFuture<'static, ()>,
     runner: Runner,
     reloader: Reloader,
 ) -> Vec<Task> {
     let (store, raft) = (|| Arc::clone(&member.cluster.store), || Arc::clone(&member.cluster.raft));
     let (keys, policy) = (|| config.ca_seal_keys.clone(), config.default_policy);
-    let registration = if is_alone(config) { registration.keep().boxed() } else { registration.run().boxed() };
     let autopilot = Autopilot {
         store: store(),
         raft: raft(),

@@ -75,7 +75,7 @@ impl ClientAgent {
         let common = Common { local_checks, ..common };
         let (reloads, reloader) = Reloader::new(common.clone());
         let host = common.host(&addresses, common::mesh(config, &node), Arc::new(cluster.clone()), reloads);
-        definitions::register(&common, None).await.context("definitions")?;
+        let is_registered = definitions::try_register(&common).await.context("definitions")?;
 
         let others = RemoteNodeHealth { servers: servers.clone(), tokens: tokens.clone(), acl: acl.clone() };
         let coordinates = coordinates::run(cluster.clone(), node.name.clone());
@@ -83,6 +83,7 @@ impl ClientAgent {
         let sync = StateSyncer { store, node, servers: servers.clone(), tokens, acl: acl.clone(), output_every };
         tasks.start([
             always("health checks", runner.with_remote_health(Arc::new(others)).run()),
+            when(!is_registered, "definitions", definitions::register_later(common.clone())),
             always("reloads", reloader.run()),
             always("heartbeats", while_staying(departure.clone(), heartbeat::run(servers.clone()))),
             when(config.tells_coordinates, "coordinates", while_staying(departure.clone(), coordinates)),

@@ -2,6 +2,7 @@
 //! saves them to disk, then publishes the new state, then answers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,12 +22,16 @@ use weft_state::{Committed, Proposal, ProposeError, State, StateView, Store, app
 
 use super::registration_files::{Key, RegistrationFiles, SavedRegistration};
 use weft_clock::now;
+use weft_raft::disk::is_no_space;
 use weft_secret_file::Durability;
 
 /// Changed check outputs are saved to disk this long after the first change, together with later ones. A changed status
 /// is saved at once: a restarted agent begins with the saved status, and an outdated one could make a healthy service
 /// unavailable.
 const RESULTS_AFTER: Duration = Duration::from_secs(1);
+
+/// The beginning of the error of a write for which a client agent's disk has no space.
+pub(crate) const DISK_FULL: &str = "the disk of this agent is full";
 
 /// The most writes to a client agent's local state that are saved to disk together.
 const BATCH_MAX: usize = 256;
@@ -91,9 +96,11 @@ pub(super) struct LocalStateWriter {
     tokens: Tokens,
     state: Arc<State>,
     sequence: u64,
-    /// Registrations with check results that are not saved yet, and when to save them.
+    /// Registrations whose files lack check results or are left from a failed write, and when to save them.
     results: BTreeSet<Key>,
     due: Option<Instant>,
+    /// Whether the last attempt to write files has failed. Only the first of such failures is logged.
+    has_failed: bool,
 }
 
 impl LocalStateWriter {
@@ -124,7 +131,7 @@ impl LocalStateWriter {
         let state = store.current();
         let (shown, node) = (Arc::clone(&store), node.name.clone());
         let (results, due) = (BTreeSet::new(), None);
-        Ok((shown, Self { store, proposals, node, folder, tokens, state, sequence, results, due }))
+        Ok((shown, Self { store, proposals, node, folder, tokens, state, sequence, results, due, has_failed: false }))
     }
 
     /// Applies writes to the local state for as long as the agent runs. Dropping this task loses only check results
@@ -163,7 +170,6 @@ impl LocalStateWriter {
             waiting.push((reply, self.sequence, outcome.reply, Arc::clone(&self.state), outcome.changed));
         }
         if let Err(error) = self.write(changed, Durability::Synced).await {
-            tracing::error!(%error, "cannot save the registered services and checks");
             self.state = before;
             return waiting.into_iter().for_each(|(reply, ..)| answer(reply, Err(error.clone())));
         }
@@ -189,10 +195,10 @@ impl LocalStateWriter {
         for key in changes.keys() {
             self.results.remove(key);
         }
-        let folder = self.folder.clone();
+        let (folder, keys): (_, Vec<Key>) = (self.folder.clone(), changes.keys().cloned().collect());
         let written = spawn_blocking(move || folder.save(&changes, durability).map(|()| changes)).await;
-        let lost = |why: String| ProposeError::Unavailable(format!("cannot write to the data directory: {why}"));
-        let changes = written.map_err(|error| lost(error.to_string()))?.map_err(|error| lost(error.to_string()))?;
+        let changes = written.map_err(io::Error::other).flatten().map_err(|error| self.retry_later(keys, &error))?;
+        self.has_failed = false;
         // Forget the tokens of deregistered services and checks: a later registration with the same ID must not inherit
         // them.
         changes.into_iter().filter(|(_, kept)| kept.is_none()).for_each(|(key, _)| self.tokens.forget(&key));
@@ -202,9 +208,24 @@ impl LocalStateWriter {
     async fn write_results(&mut self) {
         self.due = None;
         let results = std::mem::take(&mut self.results);
-        if let Err(error) = self.write(results, Durability::Replaceable).await {
-            tracing::warn!(%error, "cannot save check results");
+        // A file that a refused write has changed or removed is restored as durably as it was written.
+        let durability = if self.has_failed { Durability::Synced } else { Durability::Replaceable };
+        // A failure is logged, and the write is repeated.
+        drop(self.write(results, durability).await);
+    }
+
+    /// Handles a failed write of these files, some of which may have been replaced: they are written again later, from
+    /// the state at that time.
+    fn retry_later(&mut self, keys: Vec<Key>, error: &io::Error) -> ProposeError {
+        if !std::mem::replace(&mut self.has_failed, true) {
+            tracing::error!(%error, "cannot save the registered services and checks");
         }
+        self.results.extend(keys);
+        self.due.get_or_insert(Instant::now() + RESULTS_AFTER);
+        ProposeError::Unavailable(match is_no_space(error) {
+            true => format!("{DISK_FULL}: the write was refused"),
+            false => format!("cannot write to the data directory: {error}"),
+        })
     }
 }
 

@@ -24,3 +24,4 @@ mod state_syncer;
 mod xds;
 
 pub(crate) use app::ClientAgent;
+pub(crate) use local_state::DISK_FULL;

@@ -122,7 +122,9 @@ impl RegistrationFiles {
         durability: Durability,
     ) -> io::Result<()> {
         let Some(folder) = &self.0 else { return Ok(()) };
-        for (key, kept) in changes {
+        // Files are removed last, so that a batch for which there is no space deletes no registration.
+        let (written, removed): (Vec<_>, Vec<_>) = changes.iter().partition(|(_, kept)| kept.is_some());
+        for (key, kept) in written.into_iter().chain(removed) {
             let path = folder.join(key.file());
             match kept {
                 Some(kept) => replace(&path, &serde_json::to_vec(kept)?, durability)?,

@@ -126,7 +126,7 @@ impl Cluster for LocalCluster {
 
 impl ServerCluster for LocalCluster {
     fn raft_stats(&self) -> RaftStats {
-        stats::numbers(&self.raft.cluster_state())
+        stats::numbers(&self.raft.cluster_state(), self.raft.available_bytes())
     }
 
     fn raft_configuration(&self, from: ReadFrom) -> BoxFuture<'_, Result<RaftConfiguration, ClusterError>> {

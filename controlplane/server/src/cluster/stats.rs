@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use weft_api::host::RaftStats;
 use weft_model::{CONSUL_VERSION, NodeName};
-use weft_raft::{ClusterState, Role, Status};
+use weft_raft::{ClusterState, DiskState, Role, Status};
 use weft_state::StateView;
 
 use crate::{REVISION, VERSION};
@@ -62,7 +62,7 @@ fn consul(status: &Status, expect: u32, (level, below): (u32, Vec<String>)) -> S
 }
 
 /// The values of Raft, such as the term, that are published as metrics.
-pub(super) fn numbers(cluster: &ClusterState) -> RaftStats {
+pub(super) fn numbers(cluster: &ClusterState, disk_available_bytes: Option<u64>) -> RaftStats {
     let status = &cluster.status;
     RaftStats {
         is_leader: status.role == Role::Leader,
@@ -71,6 +71,9 @@ pub(super) fn numbers(cluster: &ClusterState) -> RaftStats {
         last_log_index: status.last_log_index,
         term: status.term,
         voters: cluster.members.iter().filter(|member| member.voter).count(),
+        disk_available_bytes,
+        is_disk_low: status.disk != DiskState::Ok,
+        is_disk_full: status.disk == DiskState::Full,
     }
 }
 
@@ -86,6 +89,7 @@ fn raft(cluster: &ClusterState) -> Section {
     section([
         ("applied_index", status.applied_index.to_string()),
         ("commit_index", status.commit_index.to_string()),
+        ("disk", status.disk.as_str().to_owned()),
         ("last_log_index", status.last_log_index.to_string()),
         ("last_snapshot_index", status.last_snapshot_index.to_string()),
         ("latest_configuration_index", cluster.config_index.to_string()),

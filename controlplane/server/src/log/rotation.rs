@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 
+use weft_raft::disk::is_no_space;
 use weft_settings::{KeptFiles, LogFile};
 
 /// The file name if `log_file` is a directory.
@@ -19,7 +20,8 @@ pub(super) struct Files {
     directory: PathBuf,
     /// The parts of a log file's name before and after the time.
     name: (String, String),
-    open: Mutex<Open>,
+    /// `None` until the disk has had space for a file.
+    open: Mutex<Option<Open>>,
 }
 
 struct Open {
@@ -32,7 +34,10 @@ impl Files {
     /// Opens the first log file.
     pub(super) fn open(settings: &LogFile) -> io::Result<Self> {
         let (directory, name) = parts(&settings.path);
-        let open = Mutex::new(create(&directory, &name)?);
+        let open = match create(&directory, &name) {
+            Err(error) if is_no_space(&error) => Mutex::new(None),
+            created => Mutex::new(Some(created?)),
+        };
         Ok(Self { settings: settings.clone(), directory, name, open })
     }
 
@@ -72,7 +77,11 @@ fn list(directory: &Path, (before, behind): &(String, String)) -> io::Result<Vec
 impl Write for &Files {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let mut open = self.open.lock();
-        if self.is_full(&open) {
+        let open = match &mut *open {
+            Some(open) => open,
+            none @ None => none.insert(create(&self.directory, &self.name)?),
+        };
+        if self.is_full(open) {
             // If no new file can be created, continue with the old one.
             match self.prune().and_then(|()| create(&self.directory, &self.name)) {
                 Ok(next) => *open = next,
@@ -86,7 +95,7 @@ impl Write for &Files {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.open.lock().file.flush()
+        self.open.lock().as_mut().map_or(Ok(()), |open| open.file.flush())
     }
 }
 

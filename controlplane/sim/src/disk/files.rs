@@ -81,7 +81,7 @@ struct SimFileWriter {
 
 impl Write for SimFileWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.files.with(DiskState::check_space)?;
+        self.files.with(|disk_state| disk_state.check_space())?;
         self.bytes.extend_from_slice(bytes);
         Ok(bytes.len())
     }

@@ -9,13 +9,14 @@ mod files;
 mod records;
 mod state;
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use weft_raft::StartError;
-use weft_raft::disk::{Disk, Files, Records};
+use weft_raft::disk::{Disk, Files, Records, Usage, Volume};
 
 use files::SimFiles;
 use records::SimRecords;
@@ -44,6 +45,17 @@ impl SimDisk {
     }
 }
 
+/// Like a quota, a simulated disk shows that it is full only by failing writes.
+impl Volume for SimDisk {
+    fn usage(&self) -> Option<Usage> {
+        None
+    }
+
+    fn probe(&self, _: u64) -> io::Result<()> {
+        self.disk_state.lock().check_space()
+    }
+}
+
 impl Disk for SimDisk {
     fn records(&self) -> Result<Arc<dyn Records>, StartError> {
         Ok(Arc::new(SimRecords::new(Arc::clone(&self.disk_state), self.boot)))
@@ -55,6 +67,10 @@ impl Disk for SimDisk {
 
     fn snapshots(&self) -> Arc<dyn Files> {
         self.files(Area::Snapshots, "snapshots")
+    }
+
+    fn volume(&self) -> Arc<dyn Volume> {
+        Arc::new(Self { disk_state: Arc::clone(&self.disk_state), boot: self.boot })
     }
 
     fn is_durable(&self) -> bool {

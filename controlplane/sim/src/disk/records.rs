@@ -62,4 +62,8 @@ impl Records for SimRecords {
     fn latency(&self) -> Duration {
         self.disk_state.lock().latency()
     }
+
+    fn reopen(&self) -> io::Result<()> {
+        self.with(DiskState::reopen)
+    }
 }

@@ -157,12 +157,16 @@ impl DiskState {
         Err(io::Error::other(format!("simulated: server {} has crashed", self.server)))
     }
 
+    /// Whether a server has created its files on this disk.
+    pub(crate) fn has_started(&self) -> bool {
+        self.files.keys().any(|(area, _)| *area == Area::Metadata)
+    }
+
     /// Fails when the disk is full.
-    pub(super) fn check_space(&mut self) -> io::Result<()> {
+    pub(super) fn check_space(&self) -> io::Result<()> {
         if !self.full {
             return Ok(());
         }
-        self.failed = true;
         Err(io::Error::new(
             io::ErrorKind::StorageFull,
             format!("simulated: the disk of server {} is full", self.server),
@@ -174,6 +178,13 @@ impl DiskState {
         self.check_space().inspect_err(|_| self.log_failed = true)?;
         self.visible.apply(&batch);
         self.tail.push(batch);
+        Ok(())
+    }
+
+    /// Allows writes to the log again after a lack of space, but not after a failed sync.
+    pub(super) fn reopen(&mut self) -> io::Result<()> {
+        self.check_space()?;
+        self.log_failed = self.failed;
         Ok(())
     }
 
@@ -251,10 +262,13 @@ mod tests {
         disk_state.boot();
         disk_state.full = true;
         disk_state.check_space().unwrap_err();
-        assert!(disk_state.has_failed());
         disk_state.write(batch()).unwrap_err();
+        assert!(!disk_state.has_failed(), "a full disk does not end its server");
         assert_eq!(disk_state.writes_after_failure, 0);
         disk_state.full = false;
+        disk_state.write(batch()).unwrap();
+        assert_eq!(disk_state.writes_after_failure, 1);
+        disk_state.reopen().unwrap();
         disk_state.write(batch()).unwrap();
         assert_eq!(disk_state.writes_after_failure, 1);
     }

@@ -43,6 +43,26 @@ tests:
 
   - interval: 1m
     input_series:
+      - { series: 'consul_raft_disk_low{job="weft", instance="a"}', values: 1x5 }
+      - { series: 'consul_raft_disk_full{job="weft", instance="a"}', values: 0 0 0 1x2 }
+      - { series: 'consul_raft_disk_low{job="weft", instance="b"}', values: 0x5 }
+      - { series: 'consul_raft_disk_full{job="weft", instance="b"}', values: 0x5 }
+    alert_rule_test:
+      - { eval_time: 30s, alertname: WeftDiskLow }
+      - { eval_time: 2m, alertname: WeftDiskFull }
+      - eval_time: 2m
+        alertname: WeftDiskLow
+        exp_alerts:
+          - exp_labels: { severity: warning, job: weft, instance: a }
+            exp_annotations: { summary: "The disk of the server a is low on space. Free some, or enlarge the disk." }
+      - eval_time: 4m
+        alertname: WeftDiskFull
+        exp_alerts:
+          - exp_labels: { severity: critical, job: weft, instance: a }
+            exp_annotations: { summary: "The disk of the server a is full, so the server stores no writes." }
+
+  - interval: 1m
+    input_series:
       - { series: 'consul_xds_server_proxies{job="weft", instance="a", state="waiting"}', values: 1x10 }
       - { series: 'consul_xds_server_proxies{job="weft", instance="a", state="refused"}', values: 0x10 }
       - { series: 'consul_xds_server_proxies{job="weft", instance="b", state="waiting"}', values: 3 3 0 2 0 0 1 1 0 0 0 }

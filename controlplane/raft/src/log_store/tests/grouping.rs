@@ -29,7 +29,7 @@ async fn queued_appends_share_one_sync() {
         durable: true,
         delayed: DelayedWrites::default(),
     };
-    let thread = std::thread::spawn(move || writer.run());
+    let thread = std::thread::spawn(move || futures::executor::block_on(writer.run()));
     for wait in waits {
         wait.await.unwrap().unwrap();
     }

@@ -13,9 +13,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::disk;
 use crate::data_dir::DataDir;
-use crate::disk::{Disk, Files, Records};
+use crate::disk::{Disk, Files, Records, Volume};
 use crate::error::StartError;
-use crate::log_store::{Db, Durability, LogStore, codec};
+use crate::log_store::db::{Access, Db};
+use crate::log_store::{Durability, LogStore, codec};
 use crate::request::Request;
 use crate::storage::RealDisk;
 use crate::testing::log_id;
@@ -70,6 +71,10 @@ impl Disk for TinyTables {
         self.0.snapshots()
     }
 
+    fn volume(&self) -> Arc<dyn Volume> {
+        self.0.volume()
+    }
+
     fn is_durable(&self) -> bool {
         true
     }
@@ -81,7 +86,7 @@ impl Disk for TinyTables {
 
 fn open(dir: &Path) -> (LogStore, Arc<Db>) {
     let dir = Arc::new(DataDir::open(dir, 1).unwrap());
-    let db = Arc::new(Db::open(Arc::clone(&dir), Durability::Synced).unwrap());
+    let db = Arc::new(Db::open(Arc::clone(&dir), Durability::Synced, Access::Write).unwrap());
     db.use_tiny_tables();
     let disk = TinyTables(RealDisk::new(dir, Durability::Synced), Arc::clone(&db));
     (LogStore::open(&disk, Arc::default()).unwrap(), db)

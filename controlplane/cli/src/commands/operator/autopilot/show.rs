@@ -36,7 +36,15 @@ pub(super) fn health(state: &StateAnswer) -> String {
             server.last_index.to_string(),
         ]
     });
-    output::table_with_heading(heading, rows)
+    let mut text = output::table_with_heading(heading, rows);
+    for server in state.servers.values() {
+        if let Some(disk) = &server.disk {
+            let disk = if disk == "low" { "low on space" } else { disk };
+            // Writing into a String does not fail.
+            let _ = writeln!(text, "Warning: the disk of server {} is {disk}", server.name);
+        }
+    }
+    text
 }
 
 pub(super) fn state(state: &StateAnswer) -> String {
@@ -68,7 +76,10 @@ pub(super) fn state(state: &StateAnswer) -> String {
             ("Last Contact", output::time(&server.last_contact)),
             ("Last Term", server.last_term.to_string()),
             ("Last Index", server.last_index.to_string()),
-        ] {
+        ]
+        .into_iter()
+        .chain(server.disk.clone().map(|disk| ("Disk", disk)))
+        {
             let _ = writeln!(text, "      {:<17}{value}", format!("{name}:"));
         }
     }

@@ -1,0 +1,137 @@
+//! Linearizable reads while full disks keep the servers from electing or confirming a leader.
+//!
+//! Every acknowledged write is on the disks of a quorum. So a committed state is current if the logs of a quorum end
+//! within it. If the answers leave open whether the last entries are committed, the read is refused.
+
+use std::collections::BTreeSet;
+
+use futures::StreamExt;
+use tokio::time::Instant;
+
+use super::mirror;
+use super::survey::{self, Position};
+use crate::core::Core;
+use crate::types::LogId;
+
+/// The entry up to which a state must be applied to be current.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ReadPoint {
+    pub(super) last: LogId,
+    /// The last entry that a server knows to be committed. Later ones are committed because a quorum has them, which
+    /// holds only up to a change of the voters.
+    pub(super) known: Option<LogId>,
+}
+
+impl ReadPoint {
+    fn known(last: LogId) -> Self {
+        Self { last, known: Some(last) }
+    }
+}
+
+/// Brings this server's state up to everything that was committed before the call, and returns its log index.
+pub(crate) async fn read_index(core: &Core) -> Option<u64> {
+    let asked_at = Instant::now();
+    if core.is_only_voter() {
+        // Every entry on the disk of the only voter is committed, whether it leads or not.
+        let last = core.storage()?.log.last_durable()?;
+        mirror::catch_up(core, ReadPoint::known(last)).await?;
+    } else {
+        loop {
+            let members = core.progress.published().membership;
+            mirror::catch_up(core, find_point(core, members.get_joint_config()).await?).await?;
+            // A quorum of former voters does not know what the later ones have committed.
+            if core.progress.published().membership.log_id() == members.log_id() {
+                break;
+            }
+        }
+    }
+    core.reports.record_current(asked_at);
+    Some(core.progress.applied())
+}
+
+/// Asks all servers, and returns as soon as their answers suffice.
+async fn find_point(core: &Core, voters: &[BTreeSet<u64>]) -> Option<ReadPoint> {
+    let (mut answers, mut positions) = (survey::ask_all(core), Vec::new());
+    loop {
+        positions.push(answers.next().await?);
+        if let Some(point) = decide(voters, &positions) {
+            // A former leader that reads here must not go on to renew sessions as the leader.
+            let (term, leader) = survey::leader(&positions);
+            if term > core.term() {
+                core.reports.observe(term, leader);
+            }
+            return Some(point);
+        }
+    }
+}
+
+/// Whether a majority of each set of voters satisfies `fits`. There are two sets during a membership change.
+pub(super) fn is_quorum(voters: &[BTreeSet<u64>], fits: impl Fn(u64) -> bool) -> bool {
+    !voters.is_empty() && voters.iter().all(|set| set.iter().filter(|id| fits(**id)).count() * 2 > set.len())
+}
+
+fn decide(voters: &[BTreeSet<u64>], positions: &[Position]) -> Option<ReadPoint> {
+    let quorum = |fits: &dyn Fn(&Position) -> bool| {
+        is_quorum(voters, |id| positions.iter().any(|position| position.id == id && fits(position)))
+    };
+    // Raft's read index: no quorum has moved on to a later term than the leader's.
+    let mut commits = positions.iter().filter_map(|position| position.leads_at);
+    if let Some(commit) = commits.find(|commit| quorum(&|position| position.term() <= commit.leader_id.term)) {
+        return Some(ReadPoint::known(commit));
+    }
+    // Raft's rule of commitment: a quorum has stored the entry in the entry's own term. The leader of that term must
+    // have ended, because it may not know of the commit, and would confirm an earlier state to the next reader.
+    let is_committed = |entry: &LogId| {
+        let term = entry.leader_id.term;
+        let has_ended = |it: &Position| it.term() == term && it.elected() == Some(it.id) && it.is_term_inherited;
+        positions.iter().any(has_ended) && quorum(&|position| position.term() == term && position.last >= Some(*entry))
+    };
+    let known = positions.iter().filter_map(|position| position.applied).max();
+    let last = positions.iter().filter_map(|position| position.last).filter(is_committed).max().max(known)?;
+    quorum(&|position| position.last.is_none_or(|end| end.index <= last.index)).then_some(ReadPoint { last, known })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::log_id;
+    use crate::types::Vote;
+
+    /// A server in term 2, whose leader is server 1.
+    fn at(id: u64, last: u64, applied: u64) -> Position {
+        let (last, applied) = (Some(log_id(2, last)), Some(log_id(2, applied)));
+        Position { id, vote: Some(Vote::new_committed(2, 1)), last, applied, ..Position::default() }
+    }
+
+    fn index(positions: &[Position]) -> Option<u64> {
+        decide(&[BTreeSet::from([1, 2, 3])], positions).map(|point| point.last.index)
+    }
+
+    #[test]
+    fn a_state_is_current_if_the_logs_of_a_quorum_end_within_it() {
+        assert_eq!(index(&[at(2, 9, 9)]), None);
+        assert_eq!(index(&[at(2, 9, 9), at(4, 9, 9)]), None, "a learner does not count");
+        assert_eq!(index(&[at(2, 9, 9), at(3, 7, 5)]), Some(9));
+        assert_eq!(index(&[at(2, 10, 9), at(3, 9, 9)]), None, "server 1 may have acknowledged entry 10");
+        assert_eq!(index(&[at(2, 10, 9), at(3, 9, 9), at(1, 9, 9)]), Some(9));
+        let joint = [BTreeSet::from([1, 2, 3]), BTreeSet::from([3, 4, 5])];
+        assert_eq!(decide(&joint, &[at(2, 9, 9), at(3, 9, 9)]), None);
+    }
+
+    #[test]
+    fn a_leader_counts_until_a_quorum_is_in_a_later_term() {
+        let leader = Position { leads_at: Some(log_id(2, 9)), ..at(1, 10, 8) };
+        assert_eq!(index(&[leader.clone(), at(2, 10, 8)]), Some(9));
+        assert_eq!(index(&[leader, Position { vote: Some(Vote::new(3, 3)), ..at(2, 10, 8) }]), None);
+    }
+
+    #[test]
+    fn an_entry_on_a_quorum_counts_only_in_its_term_and_after_its_leader_has_ended() {
+        let restarted = Position { is_term_inherited: true, ..at(1, 11, 8) };
+        assert_eq!(index(&[restarted.clone(), at(2, 10, 8), at(3, 9, 8)]), Some(10));
+        assert_eq!(index(&[at(1, 11, 8), at(2, 10, 8), at(3, 9, 8)]), None);
+        assert_eq!(index(&[restarted.clone(), at(2, 10, 8)]), None, "server 3 may have entry 11");
+        let later = Position { vote: Some(Vote::new(3, 3)), ..at(2, 11, 8) };
+        assert_eq!(index(&[restarted, later]), None);
+    }
+}

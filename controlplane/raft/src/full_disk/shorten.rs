@@ -1,0 +1,64 @@
+//! Shortens the log while the disk lacks space.
+//!
+//! The log is otherwise limited by its number of entries, so large values that are written again and again can fill a
+//! disk although the state is small. A raft snapshot replaces these entries, if it fits.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use tokio::time::timeout;
+
+use crate::blocking::blocking;
+use crate::core::{Core, Storage};
+use crate::space::DiskState;
+
+/// A smaller log is left alone: RocksDB frees only whole files, and lagging servers would need a raft snapshot.
+const BYTES_MIN: u64 = 8 << 20;
+
+/// The number of entries below the raft snapshot that stay in the log, for servers that lag by moments.
+const ENTRIES_KEPT: u64 = 16;
+
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// Runs until the server stops.
+pub(crate) async fn run(core: Arc<Core>) {
+    let space = &core.progress.space;
+    // The smallest size of the log since a raft snapshot was last requested, and the state of the disk at that request.
+    let (mut smallest, mut requested_in) = (0, DiskState::Ok);
+    let mut purged = 0;
+    loop {
+        space.wait_for(|state| state != DiskState::Ok).await;
+        let Some(storage) = core.storage() else { return };
+        let state = space.state();
+        let (bytes, snapshot_bytes) = blocking(move || sizes(&storage)).await.unwrap_or_default();
+        smallest = bytes.min(smallest);
+        // A raft snapshot must not cost more than it frees, and one that does not fit is tried again only rarely.
+        let has_grown = bytes - smallest >= BYTES_MIN.max(snapshot_bytes).max(smallest / 8);
+        let is_large = bytes >= BYTES_MIN.max(snapshot_bytes);
+        // Errors mean that Raft has ended.
+        if has_grown || is_large && state == DiskState::Full && requested_in != state {
+            (smallest, requested_in) = (bytes, state);
+            core.progress.request_snapshot();
+            drop(core.raft.trigger().snapshot().await);
+        }
+        let covered = core.raft.metrics().borrow_watched().snapshot.map_or(0, |last| last.index);
+        let upto = covered.saturating_sub(ENTRIES_KEPT);
+        if is_large && upto > purged {
+            tracing::info!(upto, bytes, "purging the Raft log early, because the disk lacks space");
+            purged = upto;
+            drop(core.raft.trigger().purge_log(upto).await);
+        }
+        drop(timeout(LOOK_EVERY, space.wait_for(|now| now != state)).await);
+        if space.state() == DiskState::Ok {
+            (smallest, requested_in) = (0, DiskState::Ok);
+        }
+    }
+}
+
+/// The bytes that a purge of the whole log would free, and the size of the newest raft snapshot. Blocks.
+fn sizes(storage: &Storage) -> io::Result<(u64, u64)> {
+    let snapshot_bytes = storage.snapshots.current()?.map_or(Ok(0), |(_, file)| file.length())?;
+    Ok((storage.log.purgeable_bytes()?, snapshot_bytes))
+}
