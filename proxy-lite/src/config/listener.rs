@@ -51,8 +51,8 @@ pub(crate) struct Listener {
 pub(crate) struct Admission {
     /// Each connection begins with a header of the PROXY protocol.
     pub(crate) has_proxy_protocol: bool,
-    /// A connection may also begin without that header.
-    pub(crate) is_proxy_header_optional: bool,
+    /// A connection may begin with that header, or without it.
+    pub(crate) accepts_proxy_header: bool,
     /// The clients are other proxies, so that one address stands for many callers.
     pub(crate) is_behind_proxies: bool,
     /// The number of open connections that the filter chain may have.
@@ -196,7 +196,7 @@ impl Listener {
             external_tls: tls.external,
             admission: Admission {
                 has_proxy_protocol: inspectors(wire).len() < wire.listener_filters.len(),
-                is_proxy_header_optional: wire
+                accepts_proxy_header: wire
                     .metadata
                     .as_ref()
                     .is_some_and(|metadata| metadata.filter_metadata.contains_key(OPTIONAL_PROXY_HEADER)),

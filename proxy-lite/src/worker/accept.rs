@@ -162,11 +162,11 @@ async fn find_chain(
 async fn serve_direct(mut new: NewConnection, current: ListenerHandle, shared: Shared) {
     let Some((admission, stats)) = current.get().map(|live| (live.admission, Arc::clone(&live.stats))) else { return };
     let served = async {
-        if admission.has_proxy_protocol {
+        if admission.has_proxy_protocol || admission.accepts_proxy_header {
             let balancer = admit(&shared, new.remote, AddressOf::LoadBalancer)?;
             let reading = timeout_at(new.deadline, first_bytes::proxy_header(&mut new.stream));
             let header = unless_evicted(balancer.as_deref(), pin!(reading)).await?.map_err(|_| InspectionTimeout)?;
-            if header.is_none() && !admission.is_proxy_header_optional {
+            if header.is_none() && admission.has_proxy_protocol {
                 return Err(InvalidProxyHeader);
             }
             if let Some((remote, local)) = header.and_then(|header| header.ends) {

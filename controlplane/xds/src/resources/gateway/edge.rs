@@ -61,7 +61,11 @@ pub(super) fn filters(traffic: &EdgeTraffic, trust_domain: &str, settings: &Sett
 }
 
 fn proxy_protocol(spec: &EdgeListener) -> Option<ListenerFilter> {
-    let is_optional = spec.proxy_header == ProxyHeader::Optional && spec.form != ListenerForm::OwnProxy;
+    let is_optional = spec.proxy_header == ProxyHeader::Optional;
+    // The listener's metadata takes the place of the filter, with which an older version would demand the header.
+    if is_optional && spec.form == ListenerForm::OwnProxy {
+        return None;
+    }
     let config = ProxyProtocol { allow_requests_without_proxy_protocol: is_optional, ..ProxyProtocol::default() };
     (spec.proxy_header != ProxyHeader::Absent).then(|| ListenerFilter {
         name: "envoy.filters.listener.proxy_protocol".to_owned(),

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use weft_mesh::plan::ListenerForm;
+use weft_proto::Message as _;
+use weft_proto::envoy::listener::Listener;
 use weft_xds::resources::ProxyCompiler;
 use weft_xds::set::ResourceType;
 
@@ -46,4 +48,17 @@ fn the_own_proxy_knows_every_field_in_the_resources_of_sidecars_and_gateways() {
     }
     assert!(checked > 200, "{checked}");
     assert!(faults.is_empty(), "{faults:#?}");
+}
+
+/// Version 0.2.0 ignores metadata, and with a listener filter it would close the connections of a kubelet's health checks.
+#[test]
+fn only_metadata_announces_an_optional_proxy_header() {
+    let case = Case::parse(include_str!("../../golden/handshaking-listeners/case.json"));
+    let mut compiler =
+        ProxyCompiler::new(case.shared(), case.proxy_ids().remove(0)).with_listeners(ListenerForm::OwnProxy);
+    let _ = compiler.update(&case.state(authority::fixed()), &BTreeSet::new());
+    let ready = compiler.compiled().get(ResourceType::Listener, "ready:0.0.0.0:8443").unwrap();
+    let ready = Listener::decode(ready.body().clone()).unwrap();
+    assert!(ready.listener_filters.is_empty());
+    assert!(ready.metadata.unwrap().filter_metadata.contains_key(weft_names::OPTIONAL_PROXY_HEADER));
 }
