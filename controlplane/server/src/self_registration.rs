@@ -93,7 +93,8 @@ impl SelfRegistration {
         while let Err(error) = self.begin().await {
             tracing::warn!("cannot register this server in the catalog, retrying: {error:#}");
             sleep(RETRY).await;
-            self.cluster.raft.wait_for_disk(|disk| disk != DiskState::Full).await;
+            // The other servers may accept the writes while this disk is full.
+            drop(timeout(CHECK_INTERVAL, self.cluster.raft.wait_for_disk(|disk| disk != DiskState::Full)).await);
         }
         self.keep().await;
     }
