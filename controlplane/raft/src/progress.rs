@@ -46,15 +46,22 @@ pub(crate) struct SnapshotTransfer(Arc<Progress>);
 impl Progress {
     /// Makes a state visible to readers, unless they see a later one: after a full disk, the state machine is behind the
     /// [mirror](crate::full_disk::mirror). `changes` may begin before the visible state.
-    pub(crate) fn publish(&self, store: &Store, position: Published, state: Arc<State>, changes: &Changes) {
-        // The former state is freed after the lock is released.
-        let _former = store.current();
+    /// Returns the state that was published before.
+    pub(crate) fn publish(
+        &self,
+        store: &Store,
+        position: Published,
+        state: Arc<State>,
+        changes: &Changes,
+    ) -> Arc<State> {
         let mut published = self.published.lock();
+        let former = store.current();
         if position.next_index() >= published.next_index() {
             store.publish(state, changes);
             self.applied.send_replace(position.applied.map_or(0, |applied| applied.index));
             *published = position;
         }
+        former
     }
 
     pub(crate) fn published(&self) -> Published {

@@ -108,10 +108,10 @@ impl StateMachine {
         is_snapshot_due(since, rows(&self.state))
     }
 
-    fn show(&self, changes: &Changes) {
+    fn show(&self, changes: &Changes) -> Arc<State> {
         self.progress.set_applied_from_log(self.applied.map_or(0, |applied| applied.index));
         let position = Published { applied: self.applied, membership: Arc::clone(&self.membership) };
-        self.progress.publish(&self.store, position, Arc::clone(&self.state), changes);
+        self.progress.publish(&self.store, position, Arc::clone(&self.state), changes)
     }
 
     /// Makes the new state visible to readers first, and then answers the proposers.
@@ -178,16 +178,21 @@ impl RaftStateMachine<Types> for StateMachine {
         let checked = meta.clone();
         let (state, bytes) = blocking(move || file.decode(&checked)).await?;
         self.progress.space.retry(bytes.len() as u64, move || snapshots.install(&wanted, &bytes)).await?;
-        let before = self.store.current();
-        let (changes, state) = blocking(move || Ok((state.changes_since(&before), state))).await?;
+        let compared = self.store.current();
+        let (changes, state, compared) =
+            blocking(move || Ok((state.changes_since(&compared), state, compared))).await?;
         failpoint::hit("snapshot.switch");
         let before = std::mem::replace(&mut self.state, Arc::new(state));
         self.applied = meta.last_log_id;
         self.membership = Arc::new(meta.last_membership.clone());
-        self.show(&changes);
+        let replaced = self.show(&changes);
+        // On a full disk, the mirror may have published another state meanwhile.
+        if !Arc::ptr_eq(&replaced, &compared) {
+            self.show(&self.state.changes_since(&replaced));
+        }
         // Dropping the previous state takes a while if it is large, so this happens on a thread that may block.
         blocking(move || {
-            drop(before);
+            drop((before, compared, replaced));
             Ok(())
         })
         .await

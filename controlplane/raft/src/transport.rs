@@ -157,6 +157,11 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Whether the server's address certainly refuses connections. `false` when the transport cannot tell.
     fn refuses_connections(&self, server: PeerAddress) -> BoxFuture<'static, bool>;
+
+    /// Whether this server is kept out of elections and replication, because its data directory may be an older copy.
+    fn is_fenced(&self) -> bool {
+        false
+    }
 }
 
 /// Answers the requests of other servers.

@@ -75,6 +75,10 @@ impl Transport for OutboundFence {
     fn refuses_connections(&self, server: PeerAddress) -> BoxFuture<'static, bool> {
         self.transport.refuses_connections(server)
     }
+
+    fn is_fenced(&self) -> bool {
+        !self.participation.borrow().open
+    }
 }
 
 /// Filters the calls of other servers to Raft. Until Raft has started, it answers only hellos.

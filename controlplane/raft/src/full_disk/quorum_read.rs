@@ -74,9 +74,15 @@ fn decide(voters: &[BTreeSet<u64>], positions: &[Position]) -> Option<ReadPoint>
     let quorum = |fits: &dyn Fn(&Position) -> bool| {
         is_quorum(voters, |id| positions.iter().any(|position| position.id == id && fits(position)))
     };
+    // That a server has nothing newer proves nothing if it may be an older copy, unless all voters agree.
+    let is_newest = |fits: &dyn Fn(&Position) -> bool| {
+        let has_answered = |id: &u64| positions.iter().any(|position| position.id == *id && fits(position));
+        quorum(&|position| !position.is_fenced && fits(position))
+            || (quorum(fits) && voters.iter().flatten().all(has_answered))
+    };
     // Raft's read index: no quorum has moved on to a later term than the leader's.
     let mut commits = positions.iter().filter_map(|position| position.leads_at);
-    if let Some(commit) = commits.find(|commit| quorum(&|position| position.term() <= commit.leader_id.term)) {
+    if let Some(commit) = commits.find(|commit| is_newest(&|position| position.term() <= commit.leader_id.term)) {
         return Some(ReadPoint::known(commit));
     }
     // Raft's rule of commitment: a quorum has stored the entry in the entry's own term. The leader of that term must
@@ -88,7 +94,7 @@ fn decide(voters: &[BTreeSet<u64>], positions: &[Position]) -> Option<ReadPoint>
     };
     let known = positions.iter().filter_map(|position| position.applied).max();
     let last = positions.iter().filter_map(|position| position.last).filter(is_committed).max().max(known)?;
-    quorum(&|position| position.last.is_none_or(|end| end.index <= last.index)).then_some(ReadPoint { last, known })
+    is_newest(&|position| position.last.is_none_or(|end| end.index <= last.index)).then_some(ReadPoint { last, known })
 }
 
 #[cfg(test)]
@@ -116,6 +122,14 @@ mod tests {
         assert_eq!(index(&[at(2, 10, 9), at(3, 9, 9), at(1, 9, 9)]), Some(9));
         let joint = [BTreeSet::from([1, 2, 3]), BTreeSet::from([3, 4, 5])];
         assert_eq!(decide(&joint, &[at(2, 9, 9), at(3, 9, 9)]), None);
+    }
+
+    #[test]
+    fn a_server_that_may_be_an_older_copy_counts_only_if_all_answer() {
+        let fenced = |id| Position { is_fenced: true, ..at(id, 9, 9) };
+        assert_eq!(index(&[fenced(2), at(3, 9, 9)]), None, "servers 1 and 2 may have acknowledged entry 10");
+        assert_eq!(index(&[fenced(2), at(3, 9, 9), at(1, 10, 9)]), None);
+        assert_eq!(index(&[fenced(1), fenced(2), fenced(3)]), Some(9));
     }
 
     #[test]

@@ -32,6 +32,8 @@ struct Report {
 pub(super) struct Position {
     pub(super) id: u64,
     pub(super) disk: DiskState,
+    /// Whether the server's data directory may be an older copy, which has forgotten votes and entries.
+    pub(super) is_fenced: bool,
     /// The vote on the server's disk.
     pub(super) vote: Option<Vote>,
     /// Whether the server has started with the term of that vote. It cannot lead in this term then.
@@ -75,6 +77,7 @@ pub(crate) async fn serve(core: &Core, body: &[u8]) -> io::Result<Bytes> {
     wire::encode(&Position {
         id: core.id,
         disk: core.progress.space.state(),
+        is_fenced: core.peers.transport.is_fenced(),
         vote,
         is_term_inherited: vote.map(|vote| vote.leader_id.term) == core.term_at_start,
         last: last.max(core.progress.former_log_end()),
