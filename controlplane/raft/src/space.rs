@@ -13,6 +13,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -20,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::blocking::blocking;
 use crate::disk::{Usage, Volume, is_no_space};
+use crate::fatal::abort_process;
 
 /// The limits of the reserve, which is 1/32 of the disk between them.
 const RESERVE_MIN: u64 = 1 << 20;
@@ -167,8 +169,16 @@ impl Space {
     pub(crate) fn has_room(&self) -> bool {
         let (bytes, usage) = (self.shortage.lock().bytes, self.usage());
         let probed = usage.map_or(RESERVE_MIN, reserve).min(PROBE_MAX) + bytes;
-        usage.is_none_or(|usage| has(usage, 2, bytes))
-            && self.volume.get().is_none_or(|volume| volume.probe(probed).is_ok())
+        if usage.is_some_and(|usage| !has(usage, 2, bytes)) {
+            return false;
+        }
+        match self.volume.get().map_or(Ok(()), |volume| volume.probe(probed)) {
+            // A broken disk must not pass for a full one, which the server would wait for.
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::IO) => {
+                abort_process("write to the data directory", &error)
+            }
+            probed => probed.is_ok(),
+        }
     }
 
     /// Ends the state [`DiskState::Full`], if no operation waits and the disk has room. Blocks.
