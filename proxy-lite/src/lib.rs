@@ -51,6 +51,7 @@ pub use clients::ClientLimits;
 pub use config::check_resource;
 pub use control_plane::ControlPlane;
 pub use hot_restart::Predecessor;
+pub use http2::AuthorityRewriter;
 pub use refresh::{ReportedFaults, WatchedSecret};
 pub use run::{Settings, raise_file_limit, run};
 pub use state::{Saved, StateDir};

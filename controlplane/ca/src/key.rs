@@ -10,6 +10,7 @@ use rustls_pki_types::pem::SectionKind;
 use weft_model::ca::PrivateKeyPem;
 use zeroize::Zeroize;
 
+use crate::der::{self, INTEGER, OCTET_STRING, SEQUENCE};
 use crate::error::CaError;
 use crate::pem;
 use crate::seal;
@@ -97,6 +98,21 @@ impl CaKey {
         &self.pem
     }
 
+    /// The private key in PEM, as `PRIVATE KEY`.
+    ///
+    /// # Errors
+    /// When the cryptographic library fails.
+    pub fn pkcs8_pem(&self) -> Result<PrivateKeyPem, String> {
+        let (keys, spki) = (pem::decode_all(&self.pem.0)?, self.public_key());
+        let ((_, inner), (algorithm, _)) =
+            keys.first().zip(der::read_public_key(&spki)).ok_or("not a usable private key")?;
+        let (version, key) = (der::element(INTEGER, &[0]), der::element(OCTET_STRING, inner));
+        Ok(PrivateKeyPem(pem::encode(
+            "PRIVATE KEY",
+            &der::sequence(&[&version, &der::element(SEQUENCE, algorithm), &key]),
+        )))
+    }
+
     /// The public key as SubjectPublicKeyInfo.
     #[must_use]
     pub fn public_key(&self) -> Vec<u8> {
@@ -121,6 +137,7 @@ mod tests {
             let again = CaKey::from_pem(key.private_pem()).unwrap();
             assert_eq!((again.spec(), again.public_key()), (spec, key.public_key()));
             assert_eq!(again.private_pem(), key.private_pem());
+            assert_pkcs8(&key);
         }
     }
 
@@ -130,6 +147,13 @@ mod tests {
         assert!(key.private_pem().0.starts_with("-----BEGIN RSA PRIVATE KEY-----\n"));
         let again = CaKey::from_pem(key.private_pem()).unwrap();
         assert_eq!((again.spec(), again.public_key()), (KeySpec::Rsa2048, key.public_key()));
+        assert_pkcs8(&key);
+    }
+
+    fn assert_pkcs8(key: &CaKey) {
+        let pkcs8 = key.pkcs8_pem().unwrap();
+        assert!(pkcs8.0.starts_with("-----BEGIN PRIVATE KEY-----\n"));
+        assert_eq!(CaKey::from_pem(&pkcs8).unwrap().private_pem(), key.private_pem());
     }
 
     #[test]

@@ -7,6 +7,7 @@
 //!          conn::Connection: the task that reads and writes the socket. It sends the output of all streams together
 //! ```
 
+mod authority;
 mod frame;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) mod fuzz;
@@ -23,6 +24,7 @@ mod table;
 #[allow(clippy::unwrap_used)]
 mod tests;
 
+pub use authority::AuthorityRewriter;
 pub(crate) use session::{Keepalive, Liveness, PREFACE, Session};
 pub(crate) use stream::Stream;
 

@@ -15,6 +15,11 @@ pub(crate) fn is_grpc_metadata(name: &str) -> bool {
     !is_reserved && !name.ends_with("-bin")
 }
 
+/// grpc-java takes a header with other characters in its name as absent.
+fn is_metadata_key(name: &str) -> bool {
+    name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.'))
+}
+
 impl Authorization {
     /// The rules for a gRPC server of `service`. They allow no call that these rules refuse.
     #[must_use]
@@ -48,7 +53,7 @@ impl Expr {
             Self::Not(part) => return part.for_grpc(!if_unknown, unknown).not(),
             Self::Header { name, text } if name == ":method" => return Self::Always(text.matches(b"POST")),
             Self::Header { name, .. } | Self::HeaderPresent(name)
-                if !is_grpc_metadata(name) && name != ":authority" =>
+                if !(is_grpc_metadata(name) && is_metadata_key(name)) && name != ":authority" =>
             {
                 format!("the header {name}")
             }

@@ -299,6 +299,13 @@ impl UpstreamPolicy {
     }
 }
 
+impl Cluster {
+    /// Whether another cluster gets the requests when all endpoints of this one are ejected.
+    pub(super) const fn has_failover(&self) -> bool {
+        self.id.is_member && self.panic_percent == PANIC_PERCENT_WITH_FAILOVER
+    }
+}
+
 impl Limits {
     pub(super) fn read(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Self {
         let limits = config.section("limits");

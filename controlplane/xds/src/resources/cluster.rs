@@ -279,7 +279,9 @@ pub(super) fn aggregate(spec: &AggregateCluster, trust_domain: &str) -> Resource
     let name = spec.id.name(trust_domain);
     Resource::of(&Cluster {
         alt_stat_name: format!("{name}."),
-        cluster_discovery_type: Some(members(spec, trust_domain)),
+        cluster_discovery_type: Some(aggregate_of(
+            spec.members.iter().map(|member| member.name(trust_domain)).collect(),
+        )),
         lb_policy: LbPolicy::ClusterProvided.into(),
         // Envoy counts the retries of requests here, and all else at the members.
         circuit_breakers: Some(circuit_breakers(&Limits::default(), spec.retry_budget)),
@@ -290,8 +292,8 @@ pub(super) fn aggregate(spec: &AggregateCluster, trust_domain: &str) -> Resource
     })
 }
 
-pub(super) fn members(spec: &AggregateCluster, trust_domain: &str) -> ClusterDiscoveryType {
-    let members = ClusterConfig { clusters: spec.members.iter().map(|member| member.name(trust_domain)).collect() };
+pub(super) fn aggregate_of(clusters: Vec<String>) -> ClusterDiscoveryType {
+    let members = ClusterConfig { clusters };
     let kind = CustomClusterType { name: "envoy.clusters.aggregate".to_owned(), typed_config: Some(any(&members)) };
     ClusterDiscoveryType::ClusterType(kind)
 }

@@ -7,6 +7,8 @@ use std::path::Path;
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::UnixStream;
 use tonic::Streaming;
 use weft_proto::envoy::core::Node;
 use weft_proto::envoy::discovery::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
@@ -16,6 +18,9 @@ use weft_testkit::{Agent, SECOND, Scratch, free_port, until};
 use weft_xds::set::ResourceType;
 
 use super::{ROOT, assert_enforced, connect_grpc, until_state, weft};
+
+/// The type of an HTTP/2 frame.
+const HEADERS: u8 = 1;
 
 /// The xDS stream of a gRPC server that subscribes to its routes.
 struct Server {
@@ -51,6 +56,16 @@ impl Server {
     }
 }
 
+/// An agent with an instance of `api`, whose sidecar has this port.
+async fn agent_with_api(scratch: &Scratch, port: u16) -> Agent {
+    let agent = Agent::dev(scratch).await;
+    agent.write_config(&json!({"Kind": "service-defaults", "Name": "api", "Protocol": "grpc"})).await;
+    agent
+        .register(&json!({"Name": "api", "Port": free_port(), "Address": "127.0.0.1", "Connect": {"SidecarService": {"Port": port}}}))
+        .await;
+    agent
+}
+
 async fn assert_not_enforced(agent: &Agent, source: &str) {
     let output = weft(agent, &format!("intention create --deny {source} api --wait --timeout 500ms")).await;
     let text = output.stdout + &output.stderr;
@@ -76,11 +91,7 @@ async fn a_cut_is_refused_until_the_server_ends(agent: &Agent, mut server: Serve
 #[tokio::test]
 async fn a_change_is_enforced_only_when_the_grpc_server_has_it() {
     let (scratch, port) = (Scratch::new(), free_port());
-    let agent = Agent::dev(&scratch).await;
-    agent.write_config(&json!({"Kind": "service-defaults", "Name": "api", "Protocol": "grpc"})).await;
-    agent
-        .register(&json!({"Name": "api", "Port": free_port(), "Address": "127.0.0.1", "Connect": {"SidecarService": {"Port": port}}}))
-        .await;
+    let agent = agent_with_api(&scratch, port).await;
     let (mut command, dir) = connect_grpc(&scratch, &agent, "api", ROOT).await;
     assert!(fs::read_to_string(dir.join("leaf.pem")).unwrap().contains("PRIVATE KEY"));
     assert_enforced(&agent, "intention create --deny before-the-server api").await;
@@ -104,4 +115,59 @@ async fn a_change_is_enforced_only_when_the_grpc_server_has_it() {
     command.restart();
     until_state(&agent, "waiting").await;
     assert_not_enforced(&agent, "after-a-restart").await;
+}
+
+/// Opens an xDS stream as grpc-java does, with the socket's path as the authority. Returns the type of the first frame of
+/// the answer.
+async fn request_like_java(connection: &mut UnixStream, path: &str) -> u8 {
+    let frame = |kind: u8, flags: u8, stream: u8, payload: &[u8]| {
+        [&u32::try_from(payload.len()).unwrap().to_be_bytes()[1..], &[kind, flags, 0, 0, 0, stream], payload].concat()
+    };
+    let method = "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources";
+    let mut block = Vec::new();
+    for (name, value) in [(":authority", path), (":path", method), (":method", "POST"), (":scheme", "http")] {
+        block.push(0);
+        for text in [name, value] {
+            block.push(u8::try_from(text.len()).unwrap());
+            block.extend(text.bytes());
+        }
+    }
+    let start = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(), frame(4, 0, 0, &[]), frame(HEADERS, 5, 1, &block)];
+    connection.write_all(&start.concat()).await.unwrap();
+    loop {
+        let mut head = [0; 9];
+        connection.read_exact(&mut head).await.unwrap();
+        if head[8] == 1 {
+            return head[3];
+        }
+        connection.read_exact(&mut vec![0; head[2].into()]).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn an_instance_is_not_in_step_while_its_program_cannot_use_the_socket_or_the_certificate() {
+    let (scratch, port) = (Scratch::new(), free_port());
+    let agent = agent_with_api(&scratch, port).await;
+    let (_command, dir) = connect_grpc(&scratch, &agent, "api", ROOT).await;
+    let bootstrap: Value = serde_json::from_slice(&fs::read(dir.join("bootstrap.json")).unwrap()).unwrap();
+    let file =
+        |key: &str| fs::read_to_string(bootstrap["certificate_providers"]["weft"]["config"][key].as_str().unwrap());
+    // grpc-java reads no other forms.
+    assert!(file("private_key_file").unwrap().starts_with("-----BEGIN PRIVATE KEY-----"));
+    assert!(!file("certificate_file").unwrap().contains("KEY-----"));
+    until_state(&agent, "in-step").await;
+
+    let mut connection = UnixStream::connect(dir.join("xds@localhost")).await.unwrap();
+    until_state(&agent, "waiting").await;
+    assert_eq!(request_like_java(&mut connection, "/run/web/xds@localhost").await, HEADERS);
+    until_state(&agent, "in-step").await;
+
+    let mut server = Server::connect(&dir, port).await;
+    server.answer(None).await;
+    let listener = tokio::net::TcpListener::bind(("127.0.0.1", port)).await.unwrap();
+    let without_tls = tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+    let is_shown = async || weft(&agent, "proxies").await.stdout.contains("does not present the current certificate");
+    until("the server is named", 6 * SECOND, is_shown).await;
+    without_tls.abort();
+    until_state(&agent, "in-step").await;
 }

@@ -1,4 +1,4 @@
-//! gRPC's released libraries for Go and Python, as clients and as servers. The servers listen on all addresses, so each test
+//! gRPC's released libraries for Go, Python and Java, as clients and as servers. The servers listen on all addresses, so each test
 //! has a network of its own.
 
 use std::cell::Cell;
@@ -16,11 +16,11 @@ const PERMISSION_DENIED: &str = "7 ";
 const UNAVAILABLE: &str = "14 ";
 
 /// Runs a test with a client `web` and two instances of `api`: once for each library in each role.
-async fn with_both_libraries(test: impl AsyncFn(&mut Mesh, &mut Program, &mut [Program; 2])) {
+async fn with_each_library(test: impl AsyncFn(&mut Mesh, &mut Program, &mut [Program; 2])) {
     if !in_own_network() {
         return;
     }
-    for (client, server) in [(Kind::Go, Kind::Python), (Kind::Python, Kind::Go)] {
+    for (client, server) in [(Kind::Java, Kind::Go), (Kind::Python, Kind::Java), (Kind::Go, Kind::Python)] {
         eprintln!("{client:?} calls {server:?}");
         let mut mesh = Mesh::start().await;
         let mut api = [mesh.add(server, ("api", "v1"), &[]).await, mesh.add(client, ("api", "v2"), &[]).await];
@@ -64,8 +64,8 @@ async fn libraries_and_sidecars_call_each_other_through_a_root_rotation() {
     if !in_own_network() {
         return;
     }
-    let (mesh, names, mut all) = (Mesh::start().await, ["go", "python", "envoy", "own"], Vec::new());
-    for (kind, name) in [Kind::Go, Kind::Python, Kind::Envoy, Kind::Own].into_iter().zip(names) {
+    let (mesh, names, mut all) = (Mesh::start().await, ["go", "python", "java_1", "envoy", "own"], Vec::new());
+    for (kind, name) in [Kind::Go, Kind::Python, Kind::Java, Kind::Envoy, Kind::Own].into_iter().zip(names) {
         all.push(mesh.add(kind, (name, name), &names).await);
     }
     let pairs = || all.iter().flat_map(|from| names.map(|to| (from, to)));
@@ -83,14 +83,19 @@ async fn libraries_and_sidecars_call_each_other_through_a_root_rotation() {
     }
     let rotations = async {
         for _ in 0..2 {
-            let before: Vec<_> = all[..2].iter().map(|program| (program, mesh.leaf(program))).collect();
+            let before: Vec<_> = all[..3].iter().map(|program| (program, mesh.leaf(program))).collect();
             let config = json!({"PrivateKey": KeyPair::generate().unwrap().serialize_pem()});
             mesh.put("/v1/connect/ca/configuration", json!({"Provider": "consul", "Config": config})).await;
             until("the leaves are new", 40 * SECOND, async || before.iter().all(|(it, leaf)| mesh.leaf(it) != *leaf))
                 .await;
+            for program in &all[..3] {
+                let what = format!("{} presents its new leaf", program.id);
+                until(&what, 4 * SECOND, async || mesh.presents_leaf(program).await).await;
+            }
         }
         let renewed = Instant::now();
-        until("gRPC has read the files", 4 * SECOND, async || renewed.elapsed() > 3 * SECOND).await;
+        until("clients have read the files", 4 * SECOND, async || renewed.elapsed() > 3 * SECOND).await;
+        until_state(&mesh.agent, "in-step").await;
     };
     during(rotations, async || {
         for (from, to) in pairs() {
@@ -104,7 +109,7 @@ async fn libraries_and_sidecars_call_each_other_through_a_root_rotation() {
 #[tokio::test]
 #[ignore = "needs gRPC's libraries: make nightly"]
 async fn no_call_of_a_grpc_client_fails_in_a_canary() {
-    with_both_libraries(async |mesh, web, _| {
+    with_each_library(async |mesh, web, _| {
         let steps = async {
             for (percent, expected) in [(10, 5..=90), (50, 130..=270), (100, 400..=400), (0, 0..=0), (100, 400..=400)] {
                 let splits = [("v1", 100 - percent), ("v2", percent)].into_iter().filter(|(_, weight)| *weight > 0);
@@ -128,7 +133,7 @@ async fn no_call_of_a_grpc_client_fails_in_a_canary() {
 #[tokio::test]
 #[ignore = "needs gRPC's libraries: make nightly"]
 async fn grpc_clients_obey_routes_timeouts_retries_and_failover() {
-    with_both_libraries(async |mesh, web, api| {
+    with_each_library(async |mesh, web, api| {
         let route = |method: &str, to: Value| {
             json!({"Match": {"HTTP": {"GRPC": {"Service": "test.Test", "Method": method}}}, "Destination": to})
         };
@@ -136,6 +141,11 @@ async fn grpc_clients_obey_routes_timeouts_retries_and_failover() {
         let routes = [
             to_v2(json!({"Header": [{"Name": "x-canary", "Exact": "yes"}], "Methods": ["POST"], "Hosts": ["api"]})),
             to_v2(json!({"PathSegments": "/test.Test/New"})),
+            to_v2(json!({"PathExact": "/test.Test/Old"})),
+            to_v2(json!({"PathExact": "/test.Test/Any", "CaseInsensitive": true})),
+            to_v2(json!({"Header": [{"Name": "x-in", "Range": {"Start": 1, "End": 5}}]})),
+            to_v2(json!({"Header": [{"Name": "x-out", "Range": {"Start": 1, "End": 5}, "Invert": true}]})),
+            route("Year", json!({"RequestTimeout": "8760h"})),
             route("Slow", json!({"RequestTimeout": "200ms"})),
             route("Flaky", json!({"NumRetries": 2, "RetryOn": ["unavailable"]})),
             route("Fault", json!({"Fault": {"Abort": {"Status": 403}}})),
@@ -149,6 +159,15 @@ async fn grpc_clients_obey_routes_timeouts_retries_and_failover() {
             ("Who x-canary=yes", "v2"),
             ("New", "v2"),
             ("Newer", "v1"),
+            ("Old", "v2"),
+            ("old", "v1"),
+            ("aNY", "v2"),
+            ("Who x-in=4", "v2"),
+            ("Who x-in=5", "v1"),
+            ("Who x-in=05", "v1"),
+            ("Who x-out=4", "v1"),
+            ("Who x-out=5", "v2"),
+            ("Year", "v1"),
             ("Flaky", "v1"),
             ("OtherFlaky", UNAVAILABLE),
             ("Fault", PERMISSION_DENIED),
@@ -156,12 +175,20 @@ async fn grpc_clients_obey_routes_timeouts_retries_and_failover() {
         ] {
             web.expect("api", call, answer).await;
         }
+        web.process.restart();
+        web.expect("api", "Idle", UNAVAILABLE).await;
+        web.expect("api", "Who", "v1").await;
         mesh.write(entry("mesh", json!({"TLS": {"Outgoing": {"TLSMinVersion": "TLSv1_3"}}}))).await;
         web.expect("api", "Who", UNAVAILABLE).await;
         mesh.write(entry("mesh", json!({}))).await;
         let hash = json!({"Policy": "maglev", "HashPolicies": [{"Field": "header", "FieldValue": "x-user"}]});
         mesh.write(resolver(json!({"LoadBalancer": hash}))).await;
         web.expect("api", "Who x-user=ann", "v1").await;
+
+        for (status, answer) in [("critical", UNAVAILABLE), ("passing", "v1")] {
+            mesh.put("/v1/agent/check/update/service:v1-sidecar-proxy", json!({"Status": status})).await;
+            web.until("api", answer).await;
+        }
 
         let _standby = mesh.add(Kind::Own, ("standby", "standby"), &[]).await;
         let failover = async {
@@ -184,7 +211,7 @@ async fn grpc_clients_obey_routes_timeouts_retries_and_failover() {
 #[tokio::test]
 #[ignore = "needs gRPC's libraries: make nightly"]
 async fn grpc_servers_enforce_a_restriction_or_refuse_the_call() {
-    with_both_libraries(async |mesh, web, _| {
+    with_each_library(async |mesh, web, _| {
         let keys = json!({"Remote": {"URI": "https://127.0.0.1:1/keys"}});
         mesh.write(entry("jwt-provider", json!({"JSONWebKeySet": keys}))).await;
         let permissions = json!([
@@ -195,23 +222,24 @@ async fn grpc_servers_enforce_a_restriction_or_refuse_the_call() {
             {"Action": "deny", "HTTP": {"PathExact": "/test.Test/Host", "Header": [{"Name": "host", "Exact": "api"}]}},
             {"Action": "deny", "HTTP": {"PathExact": "/test.Test/Agent", "Header": [{"Name": "user-agent", "Prefix": "grpc"}]}},
             {"Action": "deny", "HTTP": {"PathExact": "/test.Test/Own", "Header": [{"Name": "grpc-x", "Present": true}]}},
+            {"Action": "deny", "HTTP": {"PathExact": "/test.Test/Odd", "Header": [{"Name": "x~y", "Present": true}]}},
             {"Action": "allow", "HTTP": {"PathExact": "/test.Test/Token"}, "JWT": {"Providers": [{"Name": "api"}]}},
             {"Action": "deny", "HTTP": {"PathRegex": ".*/Token"}},
         ]);
         mesh.write(entry("service-intentions", json!({"Sources": [{"Name": "web", "Permissions": permissions}]}))).await;
         web.expect("api", "Who x-role=user x-team=blue", "v1").await;
-        for method in ["AdminWho", "Host", "Agent", "Own", "Token", "../Who"] {
+        for method in ["AdminWho", "Host", "Agent", "Own", "Odd", "Token", "../Who"] {
             web.expect("api", method, PERMISSION_DENIED).await;
         }
         for headers in ["x-role=a-GUEST", "x-team=blue x-team=red", "x-debug=", "x-forwarded-client-cert=x"] {
             web.expect("api", &format!("Who {headers}"), PERMISSION_DENIED).await;
         }
-assert_enforced(&mesh.agent, "grant web api --for 10s --path-prefix /test.Test/Who").await;
-web.expect("api", "Who x-team=red", "v1").await;
-web.expect("api", "AdminWho", PERMISSION_DENIED).await;
-until("the grant ends", 30 * SECOND, async || weft(&mesh.agent, "grant list").await.stdout.contains("no grants")).await;
-assert_enforced(&mesh.agent, "intention create --deny cron api").await;
-web.expect("api", "Who x-team=red", PERMISSION_DENIED).await;
+        assert_enforced(&mesh.agent, "grant web api --for 10s --path-prefix /test.Test/Who").await;
+        web.expect("api", "Who x-team=red", "v1").await;
+        web.expect("api", "AdminWho", PERMISSION_DENIED).await;
+        until("the grant ends", 30 * SECOND, async || weft(&mesh.agent, "grant list").await.stdout.contains("no grants")).await;
+        assert_enforced(&mesh.agent, "intention create --deny cron api").await;
+        web.expect("api", "Who x-team=red", PERMISSION_DENIED).await;
         for (kind, fields) in [
             ("service-defaults", json!({"RateLimits": {"InstanceLevel": {"RequestsPerSecond": 1000}}})),
             ("service-defaults", json!({"ExtAuthz": {"Service": "web"}})),
@@ -235,7 +263,7 @@ web.expect("api", "Who x-team=red", PERMISSION_DENIED).await;
 #[tokio::test]
 #[ignore = "needs gRPC's libraries: make nightly"]
 async fn grpc_programs_survive_restarts_and_count_only_while_they_answer() {
-    with_both_libraries(async |mesh, web, api| {
+    with_each_library(async |mesh, web, api| {
         api[0].process.signal("STOP");
         assert_eq!(weft(&mesh.agent, "intention create --deny web api --wait --timeout 2s").await.code, 2);
         api[0].process.signal("CONT");

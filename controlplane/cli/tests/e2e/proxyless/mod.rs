@@ -1,6 +1,7 @@
 //! gRPC without a sidecar: `weft connect grpc` with a scripted xDS client, and with gRPC's released libraries.
 
 mod acknowledgements;
+mod balancing;
 mod libraries;
 mod programs;
 

@@ -5,9 +5,13 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
 
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
+use weft_net::tls::{self, Trust};
 use weft_testkit::{Agent, Process, SECOND, Scratch, Sidecar, binary, free_port, repository, until, until_ok};
 
 use super::{ROOT, assert_enforced, connect_grpc};
@@ -17,6 +21,9 @@ use super::{ROOT, assert_enforced, connect_grpc};
 pub(super) enum Kind {
     Go,
     Python,
+    Java,
+    /// It multiplies the weights of a locality and an endpoint, as all libraries did before gRFC A113.
+    JavaBeforeA113,
     Envoy,
     Own,
 }
@@ -31,6 +38,7 @@ pub(super) struct Program {
     pub(super) process: Process,
     /// `weft connect grpc`, or the sidecar.
     pub(super) companion: Process,
+    public: u16,
     control: u16,
     /// What the program dials for each upstream.
     targets: BTreeMap<String, String>,
@@ -65,14 +73,33 @@ impl Mesh {
         std::fs::read_to_string(self.scratch.path().join(&program.id).join("leaf.pem")).unwrap()
     }
 
+    /// Whether the server of a program without a sidecar presents the certificate of its leaf file.
+    pub(super) async fn presents_leaf(&self, program: &Program) -> bool {
+        let file = self.scratch.path().join(&program.id).join("leaf.pem");
+        let config = tls::config(Trust::Anyone, Some((&file, &file))).unwrap();
+        let connection = TcpStream::connect(("127.0.0.1", program.public)).await.unwrap();
+        let stream = tls::connect(connection, config, "localhost", "h2").await.unwrap();
+        stream.get_ref().1.peer_certificates().unwrap()[0] == CertificateDer::from_pem_file(file).unwrap()
+    }
+
     /// Registers and starts an instance, with a token for its service only.
-    pub(super) async fn add(&self, kind: Kind, (service, id): (&str, &str), upstreams: &[&str]) -> Program {
+    pub(super) async fn add(&self, kind: Kind, names: (&str, &str), upstreams: &[&str]) -> Program {
+        self.add_weighted(kind, names, upstreams, 1).await
+    }
+
+    pub(super) async fn add_weighted(
+        &self,
+        kind: Kind,
+        (service, id): (&str, &str),
+        upstreams: &[&str],
+        weight: u32,
+    ) -> Program {
         let (public, control, has_sidecar) = (free_port(), free_port(), matches!(kind, Kind::Envoy | Kind::Own));
         let (port, binds): (_, Vec<_>) = (free_port(), upstreams.iter().map(|it| (*it, free_port())).collect());
         let listed: Value =
             binds.iter().map(|(name, port)| json!({"DestinationName": name, "LocalBindPort": port})).collect();
-        let sidecar =
-            json!({"Port": public, "Proxy": {"Upstreams": listed}, "Check": {"TTL": "1h", "Status": "passing"}});
+        let (check, weights) = (json!({"TTL": "1h", "Status": "passing"}), json!({"Passing": weight, "Warning": 1}));
+        let sidecar = json!({"Port": public, "Proxy": {"Upstreams": listed}, "Check": check, "Weights": weights});
         let instance =
             json!({"Name": service, "ID": id, "Port": port, "Tags": [id], "Connect": {"SidecarService": sidecar}});
         self.put("/v1/agent/service/register", instance).await;
@@ -84,7 +111,9 @@ impl Mesh {
         let companion = match kind {
             Kind::Envoy => Sidecar::envoy(&binary(), dir, id, &flags).process,
             Kind::Own => Sidecar::own(dir, id, free_port(), &[&flags[..], &["--state-dir", ""]].concat()).process,
-            Kind::Go | Kind::Python => {
+            Kind::Go | Kind::Python | Kind::Java | Kind::JavaBeforeA113 => {
+                // An earlier instance with this ID has left its files.
+                let _ = std::fs::remove_dir_all(dir.join(id));
                 let (process, files) = connect_grpc(&self.scratch, &self.agent, id, token).await;
                 command.env("GRPC_XDS_BOOTSTRAP", files.join("bootstrap.json"));
                 process
@@ -100,18 +129,26 @@ impl Mesh {
             until("the server listens", 5 * SECOND, async || TcpStream::connect(("127.0.0.1", port)).await.is_ok())
                 .await;
         }
-        Program { id: id.to_owned(), process, companion, control, targets }
+        Program { id: id.to_owned(), process, companion, public, control, targets }
     }
 }
 
 fn command(kind: Kind) -> Command {
     let programs = PathBuf::from(std::env::var_os("WEFT_GRPC_INTEROP").expect("WEFT_GRPC_INTEROP"));
-    if kind != Kind::Python {
-        return Command::new(programs.join("proxyless"));
+    match kind {
+        Kind::Go | Kind::Envoy | Kind::Own => Command::new(programs.join("proxyless")),
+        Kind::Python => {
+            let mut python = Command::new(programs.join("python/bin/python"));
+            python.arg(repository().join("controlplane/cli/tests/deploy/clients/grpc/proxyless/main.py"));
+            python
+        }
+        Kind::Java | Kind::JavaBeforeA113 => {
+            let (mut java, classes) = (Command::new("java"), programs.join("java"));
+            java.envs((kind == Kind::JavaBeforeA113).then_some(("GRPC_EXPERIMENTAL_PF_WEIGHTED_SHUFFLING", "false")));
+            java.args(["-XX:TieredStopAtLevel=1", "-classpath", &format!("{0}:{0}/*", classes.display()), "Main"]);
+            java
+        }
     }
-    let mut python = Command::new(programs.join("python/bin/python"));
-    python.arg(repository().join("controlplane/cli/tests/deploy/clients/grpc/proxyless/main.py"));
-    python
 }
 
 impl Program {
@@ -124,7 +161,10 @@ impl Program {
             .write_all(format!("{channel} {} /test.Test/{call}\n", self.targets[upstream]).as_bytes())
             .await
             .unwrap();
-        control.read_to_string(&mut answer).await.unwrap();
+        timeout(60 * SECOND, control.read_to_string(&mut answer))
+            .await
+            .expect("the call ends at its deadline")
+            .unwrap();
         answer
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use weft_model::catalog::Upstream;
 use weft_model::config_entry::Protocol;
+use weft_model::discovery_chain::Target;
 use weft_state::StateView;
 
 use super::{
@@ -14,14 +15,18 @@ use crate::address::Bind;
 use crate::opaque::Opaque;
 use crate::plan::inbound::CONNECT_TIMEOUT_MS;
 use crate::plan::{
-    Cluster, ConnectionPool, Limits, Listeners, Part, Plan, RetryBudget, RouteTable, about_upstream, extensions,
-    outbound,
+    Cluster, ConnectionPool, Limits, Listeners, OutlierDetection, Part, Plan, RetryBudget, RouteTable, about_upstream,
+    extensions, outbound,
 };
-use crate::routing::{Criteria, Routing};
+use crate::routing::{Balance, Criteria, Routing};
 use crate::{Mesh, Notice, names};
 
 /// The time after which gRPC gives up an attempt to connect.
 const GRPC_CONNECT_TIMEOUT_MS: u64 = 20_000;
+
+/// gRPC has no panic threshold, and counts statuses such as `NOT_FOUND` as failures (gRFC A50). It ejects only among five or
+/// more endpoints, and while less than this percentage is ejected. So at least 40 % are left.
+const EJECTION_PERCENT_MAX: u32 = 50;
 
 /// The parts of an upstream. If it cannot be called, its only route refuses all calls: without a listener, a new client
 /// would wait for 15 seconds.
@@ -47,7 +52,8 @@ pub(super) fn plan(
             };
             customization.clone_from(&table.customization);
         } else if let Part::Aggregate(aggregate) = part {
-            parts.push(ProxylessPart::Aggregate(Arc::clone(aggregate)).into());
+            let balance = balance(&of_sidecar, &aggregate.id.target);
+            parts.push(ProxylessPart::Aggregate(Arc::clone(aggregate), balance).into());
         } else if let Part::Cluster(spec) = part {
             parts.extend(cluster(spec, &about, &mut plan.notices).map(Part::from));
         }
@@ -65,6 +71,14 @@ pub(super) fn plan(
     };
     parts.push(ProxylessPart::Target(Arc::new(table)).into());
     parts
+}
+
+/// The load balancing of a target's cluster among these parts.
+fn balance(parts: &[Part], target: &Target) -> Balance {
+    let mut clusters = parts.iter().filter_map(|part| if let Part::Cluster(spec) = part { Some(spec) } else { None });
+    clusters
+        .find(|spec| spec.id.target == *target)
+        .map_or(Balance::RoundRobin { slow_start: None }, |spec| spec.balance)
 }
 
 /// The parts that a sidecar has for the upstream, or why gRPC must not call it.
@@ -118,6 +132,10 @@ fn cluster(spec: &Arc<Cluster>, about: &str, notices: &mut Vec<Notice>) -> [Prox
     ];
     // For targets in other datacenters, weft sets these itself.
     notices.extend(without_effect(about, ignored).filter(|_| spec.pings.is_none()));
-    let endpoints = if is_at_peer { ProxylessPart::NoEndpoints } else { ProxylessPart::Endpoints };
-    [ProxylessPart::Cluster(Arc::clone(spec)), endpoints(spec.id.clone())]
+    let (id, is_ring) = (spec.id.clone(), matches!(spec.balance, Balance::RingHash { .. } | Balance::Maglev));
+    let endpoints = if is_at_peer { ProxylessPart::NoEndpoints(id) } else { ProxylessPart::Endpoints { id, is_ring } };
+    let most = if spec.has_failover() { 100 } else { EJECTION_PERCENT_MAX };
+    let max_ejection_percent = Some(spec.outliers.max_ejection_percent.unwrap_or(most).min(most));
+    let outliers = OutlierDetection { max_ejection_percent, ..spec.outliers };
+    [ProxylessPart::Cluster(Arc::new(Cluster { outliers, ..Cluster::clone(spec) })), endpoints]
 }

@@ -15,6 +15,7 @@ use weft_state::StateView;
 
 use super::filters::Filters;
 use super::{AggregateCluster, Cluster, ClusterId, ListenerForm, Part, Plan, RouteTable, sidecar};
+use crate::routing::Balance;
 use crate::settings::{TlsRules, TlsVersion};
 use crate::{Mesh, Notice, effective, no_effect};
 
@@ -31,8 +32,13 @@ pub enum ProxylessPart {
     /// The upstream that a program dials as `xds:///NAME`, with its routes.
     Target(Arc<RouteTable>),
     Cluster(Arc<Cluster>),
-    Aggregate(Arc<AggregateCluster>),
-    Endpoints(ClusterId),
+    /// A target with failover, and the load balancing of its first member.
+    Aggregate(Arc<AggregateCluster>, Balance),
+    Endpoints {
+        id: ClusterId,
+        /// Whether the cluster balances by a hash.
+        is_ring: bool,
+    },
     /// The endpoints of a cluster that gRPC cannot call.
     NoEndpoints(ClusterId),
 }

@@ -11,11 +11,17 @@ use crate::authz::is_grpc_metadata;
 use crate::plan::RouteTable;
 use crate::routing::{
     Action, Criteria, Forward, Hashed, HeaderCriterion, HeaderEdits, Leg, Matcher, PathCriterion, Respond, Retries,
-    Route,
+    Route, Timeouts,
 };
+use crate::text::Text;
 
 /// The method of all gRPC calls.
 const POST: &str = "POST";
+
+/// grpc-java fails all calls of a route whose timeout has more than seven digits of seconds.
+const TIMEOUT_MS_MAX: u64 = 9_999_999_000;
+/// grpc-java counts attempts in a signed integer.
+const RETRIES_MAX: u32 = i32::MAX.unsigned_abs() - 1;
 
 pub(super) fn of(table: &RouteTable, about: &str, notices: &mut Vec<Notice>) -> Vec<Route> {
     table.routing.routes.iter().filter_map(|spec| route(spec, table, about, notices)).collect()
@@ -75,7 +81,7 @@ fn criteria(spec: &Criteria, authority: &str) -> Option<(Criteria, bool)> {
             Some((_, value)) if header.matcher.fits(value.as_bytes()) == header.invert => return None,
             Some(_) => {}
             // A client adds its user agent after it has chosen the route.
-            None if is_grpc_metadata(&header.name) && header.name != "user-agent" => headers.push(header.clone()),
+            None if is_grpc_metadata(&header.name) && header.name != "user-agent" => headers.extend(portable(header)),
             None => is_wider = true,
         }
     }
@@ -88,10 +94,28 @@ fn criteria(spec: &Criteria, authority: &str) -> Option<(Criteria, bool)> {
     Some((Criteria { path, ignore_case: spec.ignore_case, headers, share: spec.share, ..Criteria::any() }, is_wider))
 }
 
+/// Conditions that all libraries read as `header`. grpc-java includes the end of a range, and the others do not. So a second
+/// condition decides about the number on which they disagree.
+fn portable(header: &HeaderCriterion) -> Vec<HeaderCriterion> {
+    let Matcher::Range { start, end } = header.matcher else { return vec![header.clone()] };
+    let end = if header.invert { end.saturating_sub(1).max(start) } else { end };
+    let sign = match end.signum() {
+        1 => "[+]?",
+        -1 => "-",
+        _ => "[+-]?",
+    };
+    let number = Matcher::Text(Text::regex(format!("{sign}0*{}", end.unsigned_abs())));
+    vec![
+        HeaderCriterion { matcher: Matcher::Range { start, end }, ..header.clone() },
+        HeaderCriterion { matcher: number, invert: true, ..header.clone() },
+    ]
+}
+
 fn forward(spec: &Forward, protocol: Protocol) -> Forward {
     Forward {
         legs: spec.legs.iter().map(|leg| Leg { response_headers: HeaderEdits::default(), ..leg.clone() }).collect(),
         response_headers: HeaderEdits::default(),
+        timeouts: Timeouts { request_ms: spec.timeouts.request_ms.map(|ms| ms.min(TIMEOUT_MS_MAX)), ..spec.timeouts },
         retries: spec.retries.as_ref().and_then(|it| retries(it, protocol)),
         hash: spec.hash.iter().filter(|policy| matches!(policy.hashed, Hashed::Header(_))).cloned().collect(),
         is_sticky: false,
@@ -112,6 +136,7 @@ fn retries(spec: &Retries, protocol: Protocol) -> Option<Retries> {
     let repeats = spec.methods.iter().any(|it| it == POST) || (spec.methods.is_empty() && protocol == Protocol::Grpc);
     (repeats && !on.is_empty()).then(|| Retries {
         on: on.into_iter().collect(),
+        count: spec.count.min(RETRIES_MAX),
         status_codes: Vec::new(),
         methods: Vec::new(),
         hedge_ms: None,

@@ -1,6 +1,7 @@
 //! The listeners, routes, clusters and endpoints of gRPC clients (gRFC A27, A29 and A37).
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use weft_mesh::Notice;
 use weft_mesh::endpoints::Endpoints;
@@ -8,16 +9,18 @@ use weft_mesh::plan::{self, AggregateCluster, ClusterId, RouteTable};
 use weft_mesh::routing::Balance;
 use weft_names::{server_name, spiffe};
 use weft_proto::any;
-use weft_proto::envoy::cluster::Cluster;
-use weft_proto::envoy::cluster::cluster::{ClusterDiscoveryType, DiscoveryType, EdsClusterConfig};
+use weft_proto::envoy::cluster::cluster::{ClusterDiscoveryType, DiscoveryType, EdsClusterConfig, LbConfig, LbPolicy};
+use weft_proto::envoy::cluster::{Cluster, OutlierDetection};
 use weft_proto::envoy::core::{Locality, TransportSocket};
 use weft_proto::envoy::endpoint::{ClusterLoadAssignment, LocalityLbEndpoints};
 use weft_proto::envoy::extension::tls::UpstreamTlsContext;
 use weft_proto::envoy::filter::http::fault::HttpFault;
 use weft_proto::envoy::listener::{ApiListener, Listener};
+use weft_proto::envoy::route::NonForwardingAction;
+use weft_proto::envoy::route::route::Action;
 
 use super::{manager, mutual_tls};
-use crate::resources::common::{ads, exact, uint};
+use crate::resources::common::{ads, boolean, exact, uint};
 use crate::resources::filter::fault;
 use crate::resources::{Built, cluster, endpoint, route, tls};
 use crate::set::Resource;
@@ -32,11 +35,18 @@ pub(super) fn listener(name: &str) -> Resource {
 }
 
 pub(super) fn routes(table: &RouteTable, domain: &str) -> Resource {
-    route::to_clusters(table, |target| {
-        let has_failover = table.routing.targets.get(target).is_some_and(|to| !to.failover.is_empty());
-        let id = table.cluster(target);
-        if has_failover { aggregate_name(&id, domain) } else { id.name(domain) }
-    })
+    let mut routes = route::to_clusters(table, |target| aggregate_name(&table.cluster(target), domain));
+    for route in routes.virtual_hosts.iter_mut().flat_map(|host| &mut host.routes) {
+        if let Some(criteria) = &mut route.r#match {
+            // grpc-java reads the missing field as false.
+            criteria.case_sensitive.get_or_insert(boolean(true));
+        }
+        // grpc-java rejects a table with a direct response (gRFC A36).
+        if matches!(route.action, Some(Action::DirectResponse(_))) {
+            route.action = Some(Action::NonForwardingAction(NonForwardingAction {}));
+        }
+    }
+    Resource::of(&routes)
 }
 
 /// gRPC's C core 1.86 crashes if a cluster becomes an aggregate and keeps its name.
@@ -44,33 +54,75 @@ fn aggregate_name(id: &ClusterId, domain: &str) -> String {
     format!("failover~{}", id.name(domain))
 }
 
-pub(super) fn cluster(spec: &plan::Cluster, domain: &str) -> Resource {
-    // All libraries have these two policies, and reject a cluster with one that they lack.
-    let (lb_policy, lb_config) = cluster::balancer(match spec.balance {
-        Balance::RingHash { .. } => spec.balance,
+/// The name of the cluster with the same endpoints that ejects none.
+fn panic_name(id: &ClusterId, domain: &str) -> String {
+    format!("panic~{}", id.name(domain))
+}
+
+/// The clusters of a target. gRPC has no panic threshold, and no limit of ejections helps when the other endpoints leave. So
+/// each route leads to an aggregate, whose last members have the endpoints again, without outlier detection.
+pub(super) fn clusters(spec: &plan::Cluster, domain: &str) -> Vec<Resource> {
+    let ejecting = cluster(spec, domain);
+    let panic = Cluster { name: panic_name(&spec.id, domain), outlier_detection: None, ..ejecting.clone() };
+    // grpc-go takes the load balancing from the aggregate.
+    let aggregate = (!spec.id.is_member).then(|| Cluster {
+        name: aggregate_name(&spec.id, domain),
+        cluster_discovery_type: Some(members(std::slice::from_ref(&spec.id), domain)),
+        eds_cluster_config: None,
+        circuit_breakers: None,
+        ..panic.clone()
+    });
+    [ejecting, panic].iter().chain(&aggregate).map(Resource::of).collect()
+}
+
+fn members(ids: &[ClusterId], domain: &str) -> ClusterDiscoveryType {
+    cluster::aggregate_of(
+        ids.iter().map(|id| id.name(domain)).chain(ids.iter().map(|id| panic_name(id, domain))).collect(),
+    )
+}
+
+/// All libraries have these two policies, and reject a cluster with one that they lack.
+fn balancer(balance: Balance) -> (LbPolicy, Option<LbConfig>) {
+    cluster::balancer(match balance {
+        Balance::RingHash { .. } => balance,
         Balance::Maglev => Balance::RingHash { min_size: None, max_size: None },
         Balance::LeastRequest { .. } | Balance::RoundRobin { .. } | Balance::Random => {
             Balance::RoundRobin { slow_start: None }
         }
-    });
+    })
+}
+
+fn cluster(spec: &plan::Cluster, domain: &str) -> Cluster {
+    let (lb_policy, lb_config) = balancer(spec.balance);
     let sni = server_name::for_tls(&spec.id.target.sni(domain));
-    Resource::of(&Cluster {
+    Cluster {
         name: spec.id.name(domain),
         cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::Eds.into())),
         eds_cluster_config: Some(EdsClusterConfig { eds_config: Some(ads()), ..EdsClusterConfig::default() }),
         lb_policy: lb_policy.into(),
         lb_config,
         circuit_breakers: Some(cluster::circuit_breakers(&spec.limits, spec.retry_budget)),
-        outlier_detection: Some(cluster::outlier_detection(&spec.outliers)),
+        outlier_detection: outlier_detection(&spec.outliers),
         transport_socket: (!spec.id.target.is_plain()).then(|| verifying(std::slice::from_ref(&spec.id), sni, domain)),
         ..Cluster::default()
-    })
+    }
 }
 
-pub(super) fn aggregate(spec: &AggregateCluster, domain: &str) -> Resource {
+/// `None` if no endpoint may be ejected: gRPC's C core ejects the first one whatever the limit is.
+fn outlier_detection(spec: &plan::OutlierDetection) -> Option<OutlierDetection> {
+    let mut detection = cluster::outlier_detection(spec);
+    // grpc-java reads the missing field as 100.
+    detection.enforcing_failure_percentage.get_or_insert(uint(0));
+    (spec.max_ejection_percent != Some(0)).then_some(detection)
+}
+
+pub(super) fn aggregate(spec: &AggregateCluster, balance: Balance, domain: &str) -> Resource {
+    let (lb_policy, lb_config) = balancer(balance);
     Resource::of(&Cluster {
         name: aggregate_name(&spec.id, domain),
-        cluster_discovery_type: Some(cluster::members(spec, domain)),
+        cluster_discovery_type: Some(members(&spec.members, domain)),
+        lb_policy: lb_policy.into(),
+        lb_config,
         // A library that takes the TLS settings from here, and not from the members, must not call without TLS.
         transport_socket: Some(verifying(&spec.members, String::new(), domain)),
         ..Cluster::default()
@@ -86,24 +138,35 @@ fn verifying(clusters: &[ClusterId], sni: String, domain: &str) -> TransportSock
     tls::socket(any(&UpstreamTlsContext { common_tls_context, sni, ..UpstreamTlsContext::default() }))
 }
 
-pub(super) fn endpoints(id: &ClusterId, domain: &str, all: &Endpoints) -> Built {
+/// Divides the endpoints of one priority into localities.
+type Localities = fn(LocalityLbEndpoints) -> Vec<LocalityLbEndpoints>;
+
+pub(super) fn endpoints(id: &ClusterId, domain: &str, all: &Endpoints, localities: Localities) -> Built {
     let mut usable = Endpoints { list: all.list.clone(), ..Endpoints::default() };
     // gRPC rejects a resource that has an address twice.
     usable.list.dedup_by_key(|endpoint| (endpoint.ip, endpoint.port));
     let ClusterLoadAssignment { cluster_name, endpoints, .. } = endpoint::with_names(id, &id.name(domain), &usable);
-    let endpoints = endpoints.into_iter().flat_map(by_weight).collect();
+    let endpoints: Vec<_> = endpoints.into_iter().flat_map(localities).collect();
+    // grpc-go confuses the members of an aggregate that share a resource.
+    let assignments = [cluster_name, panic_name(id, domain)].map(|cluster_name| {
+        Resource::of(&ClusterLoadAssignment { cluster_name, endpoints: endpoints.clone(), ..Default::default() })
+    });
     let skipped = all.names.iter().map(|named| {
         let reason = format!("gRPC without a sidecar does not call {}: register an IP address", named.host);
         Notice::new(format!("instances of {}", id.target.service), reason)
     });
-    Built {
-        notices: all.notices.iter().cloned().chain(skipped).collect(),
-        ..Built::of([Resource::of(&ClusterLoadAssignment { cluster_name, endpoints, ..Default::default() })])
-    }
+    Built { notices: all.notices.iter().cloned().chain(skipped).collect(), ..Built::of(assignments) }
+}
+
+/// The endpoints of the cluster `name`, with only this address.
+#[must_use]
+pub fn only_endpoint(name: &str, address: SocketAddr) -> Resource {
+    let all = endpoint::single(name, address);
+    Resource::of(&ClusterLoadAssignment { endpoints: all.endpoints.into_iter().flat_map(by_weight).collect(), ..all })
 }
 
 /// gRPC's round robin obeys only the weights of localities. So the endpoints with equal weights form a locality.
-fn by_weight(group: LocalityLbEndpoints) -> impl Iterator<Item = LocalityLbEndpoints> {
+pub(super) fn by_weight(group: LocalityLbEndpoints) -> Vec<LocalityLbEndpoints> {
     let (mut localities, priority) = (BTreeMap::<u32, (u32, Vec<_>)>::new(), group.priority);
     for mut endpoint in group.lb_endpoints {
         let weight = endpoint.load_balancing_weight.take().map_or(1, |weight| weight.value);
@@ -111,11 +174,19 @@ fn by_weight(group: LocalityLbEndpoints) -> impl Iterator<Item = LocalityLbEndpo
         *sum = sum.saturating_add(weight);
         members.push(endpoint);
     }
-    localities.into_iter().map(move |(weight, (sum, lb_endpoints))| LocalityLbEndpoints {
+    let of_weight = |(weight, (sum, lb_endpoints)): (u32, (u32, Vec<_>))| LocalityLbEndpoints {
         locality: Some(Locality { sub_zone: format!("priority-{priority}-weight-{weight}"), ..Locality::default() }),
         load_balancing_weight: Some(uint(sum)),
         lb_endpoints,
         priority,
         ..LocalityLbEndpoints::default()
-    })
+    };
+    localities.into_iter().map(of_weight).collect()
+}
+
+/// In a ring, some libraries multiply the weights of an endpoint and its locality (gRFC A42), and others their shares (gRFC
+/// A113). With one locality, both give the weights of the endpoints.
+pub(super) fn in_ring(group: LocalityLbEndpoints) -> Vec<LocalityLbEndpoints> {
+    let locality = Some(Locality { sub_zone: format!("priority-{}", group.priority), ..Locality::default() });
+    vec![LocalityLbEndpoints { locality, load_balancing_weight: Some(uint(1)), ..group }]
 }

@@ -24,6 +24,7 @@ use super::Built;
 use super::common::ads;
 use super::filter::router;
 
+pub use client::only_endpoint;
 pub use server::server_name;
 pub use summary::Summary;
 
@@ -34,12 +35,13 @@ pub(super) fn build(mesh: &Mesh, view: &StateView<'_>, part: &ProxylessPart, dom
     match part {
         ProxylessPart::Servers { servers, cut } => server::build(mesh, view, servers, *cut),
         ProxylessPart::Target(table) => Built::of([client::listener(&table.name), client::routes(table, domain)]),
-        ProxylessPart::Cluster(spec) => Built::of([client::cluster(spec, domain)]),
-        ProxylessPart::Aggregate(spec) => Built::of([client::aggregate(spec, domain)]),
-        ProxylessPart::Endpoints(id) => {
-            client::endpoints(id, domain, &mesh.endpoints_through(view, &id.target, id.gateway).value)
+        ProxylessPart::Cluster(spec) => Built::of(client::clusters(spec, domain)),
+        ProxylessPart::Aggregate(spec, balance) => Built::of([client::aggregate(spec, *balance, domain)]),
+        ProxylessPart::Endpoints { id, is_ring } => {
+            let endpoints = mesh.endpoints_through(view, &id.target, id.gateway);
+            client::endpoints(id, domain, &endpoints.value, if *is_ring { client::in_ring } else { client::by_weight })
         }
-        ProxylessPart::NoEndpoints(id) => client::endpoints(id, domain, &Endpoints::default()),
+        ProxylessPart::NoEndpoints(id) => client::endpoints(id, domain, &Endpoints::default(), client::by_weight),
     }
 }
 

@@ -83,11 +83,11 @@ pub(super) fn exposed(name: &str, exposed: &ExposedPort) -> Resource {
 
 /// The routes of an upstream.
 pub(super) fn outbound(table: &RouteTable, trust_domain: &str) -> Resource {
-    to_clusters(table, |target| table.cluster(target).name(trust_domain))
+    Resource::of(&to_clusters(table, |target| table.cluster(target).name(trust_domain)))
 }
 
 /// The routes of an upstream. `name` returns the name of a target's cluster.
-pub(super) fn to_clusters(table: &RouteTable, name: impl Fn(&Target) -> String) -> Resource {
+pub(super) fn to_clusters(table: &RouteTable, name: impl Fn(&Target) -> String) -> RouteConfiguration {
     let clusters = action::Clusters {
         protocol: table.protocol,
         is_for_own_proxy: table.is_for_own_proxy,
@@ -95,11 +95,11 @@ pub(super) fn to_clusters(table: &RouteTable, name: impl Fn(&Target) -> String) 
         name: &name,
     };
     let routes = table.routing.routes.iter().flat_map(|route| action::routes(route, &clusters)).collect();
-    Resource::of(&RouteConfiguration {
+    RouteConfiguration {
         name: table.name.clone(),
         virtual_hosts: vec![host(&table.name, routes)],
         ..Default::default()
-    })
+    }
 }
 
 /// The time limit of gRPC calls: that in the caller's header `grpc-timeout`, but at most `limit_ms`.

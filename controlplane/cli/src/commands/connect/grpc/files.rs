@@ -6,7 +6,9 @@ use std::{fs, io};
 
 use serde_json::json;
 use tokio::net::UnixListener;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
+use weft_ca::CaKey;
+use weft_model::ca::PrivateKeyPem;
 use weft_proto::Message as _;
 use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::core::{DataSource, Node};
@@ -16,12 +18,12 @@ use weft_secret_file::Durability;
 use weft_xds::resources::proxyless::{CERTIFICATE_PROVIDER, server_name};
 use weft_xds::set::{ResourceSet, ResourceType};
 
+use super::certificates::Certificates;
 use crate::client::encode_segment;
 
 const BOOTSTRAP: &str = "bootstrap.json";
-/// gRPC's C core sends the percent-encoded path as `:authority`, in which the crate `h2` accepts `%` only before an `@`.
 const SOCKET: &str = "xds@localhost";
-/// The certificate and its key are in one file, so that they are replaced together.
+/// The certificate with its key, and the roots, for programs that have read the bootstrap file of version 0.2.
 const LEAF: &str = "leaf.pem";
 const ROOTS: &str = "roots.pem";
 /// The number of the programs' xDS streams, for the next process.
@@ -47,6 +49,10 @@ impl Files {
         Ok(Self { dir, roots_read_at: Instant::now() + left.unwrap_or_default() })
     }
 
+    pub(super) fn dir(&self) -> &Path {
+        self.dir.path()
+    }
+
     pub(super) fn listen(&self) -> io::Result<UnixListener> {
         weft_secret_file::remove(&self.path(SOCKET))?;
         UnixListener::bind(self.path(SOCKET))
@@ -54,8 +60,9 @@ impl Files {
 
     /// Writes gRPC's bootstrap file, and returns its path.
     pub(super) fn write_bootstrap(&self, node: &Node) -> io::Result<PathBuf> {
-        let [socket, leaf, roots] = [SOCKET, LEAF, ROOTS].map(|name| self.path(name).display().to_string());
-        let socket = socket.split('/').map(encode_segment).collect::<Vec<_>>().join("/");
+        let [chain, key, roots] = Certificates::paths(self.dir()).map(|path| path.display().to_string());
+        let socket =
+            self.path(SOCKET).display().to_string().split('/').map(encode_segment).collect::<Vec<_>>().join("/");
         let bootstrap = json!({
             "node": { "id": node.id, "cluster": node.cluster },
             "xds_servers": [{
@@ -67,8 +74,8 @@ impl Files {
             "certificate_providers": { CERTIFICATE_PROVIDER: {
                 "plugin_name": "file_watcher",
                 "config": {
-                    "certificate_file": leaf,
-                    "private_key_file": leaf,
+                    "certificate_file": chain,
+                    "private_key_file": key,
                     "ca_certificate_file": roots,
                     "refresh_interval": format!("{}s", REFRESH.as_secs()),
                 },
@@ -81,16 +88,30 @@ impl Files {
 
     /// Writes the leaf and the roots among the resources.
     pub(super) fn write_certificates(&mut self, set: &ResourceSet) -> io::Result<()> {
+        let former = Certificates::read(self.dir());
+        let mut new = former.clone();
         for resource in set.iter(ResourceType::Secret) {
             let secret = Secret::decode(resource.body().clone())?.r#type;
             if let Some(secret::Type::TlsCertificate(leaf)) = secret {
-                self.update(LEAF, &(pem(leaf.certificate_chain)? + &pem(leaf.private_key)?))?;
-            } else if let Some(secret::Type::ValidationContext(roots)) = secret
-                && self.update(ROOTS, &pem(roots.trusted_ca)?)?
-            {
-                self.roots_read_at = Instant::now() + 3 * REFRESH;
+                let (chain, key) = (pem(leaf.certificate_chain)?, pem(leaf.private_key)?);
+                self.update(LEAF, &format!("{chain}{key}"))?;
+                let key = CaKey::from_pem(&PrivateKeyPem(key)).and_then(|key| key.pkcs8_pem());
+                (new.chain, new.key) = (chain, key.map_err(io::Error::other)?.0);
+            } else if let Some(secret::Type::ValidationContext(roots)) = secret {
+                new.roots = pem(roots.trusted_ca)?;
+                if self.update(ROOTS, &new.roots)? {
+                    self.roots_read_at = Instant::now() + 3 * REFRESH;
+                }
             }
         }
+        if new == former {
+            return Ok(());
+        }
+        new.write(self.dir())?;
+        if new.roots != former.roots && !former.roots.is_empty() {
+            self.roots_read_at = Instant::now() + 3 * REFRESH;
+        }
+        tokio::spawn(touch_after_one_read(self.dir().to_owned()));
         Ok(())
     }
 
@@ -121,6 +142,13 @@ impl Files {
 
     fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
+    }
+}
+
+async fn touch_after_one_read(dir: PathBuf) {
+    sleep(REFRESH * 5 / 4).await;
+    if let Err(error) = Certificates::touch(&dir) {
+        tracing::warn!("cannot write to the state directory: {error}");
     }
 }
 

@@ -6,7 +6,11 @@
 //! ```
 
 mod cache;
+mod certificates;
+mod connection;
 mod files;
+mod java;
+mod probes;
 mod programs;
 mod relay;
 
@@ -72,10 +76,12 @@ impl Grpc {
         let files = Files::open(&path).context(&unusable)?;
         let (socket, programs) = (files.listen().context(&unusable)?, Programs::new(files.former_streams()));
         let control_plane = proxy::control_plane_connection(&resolved, env)?;
+        let dir = files.dir().to_owned();
         let relay = Relay::new(node(&resolved), files, programs.clone());
         tokio::select! {
             _ = stop_signal()? => {}
             () = relay.run(&control_plane) => {}
+            never = probes::run(&programs, &dir) => match never {},
             served = programs.serve(socket) => served.context("cannot serve xDS")?,
         }
         Ok(DONE)

@@ -2,6 +2,7 @@
 //! and one for each target that it dials.
 
 use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,6 +11,7 @@ use std::time::Duration;
 use tokio::net::{TcpStream, UnixListener};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::service::InterceptorLayer;
 use weft_mesh::plan::Asked;
 use weft_model::ServiceName;
 use weft_xds::ads::{Ads, Config};
@@ -19,15 +21,30 @@ use weft_xds::session::Offer;
 use weft_xds::set::{ResourceSet, ResourceType};
 use weft_xds::source::{Freshness, Notices, Opening, ResourceSource, StreamRefused, Subscription};
 
+use super::connection::{Unused, UnusedConnections};
+use super::java;
+
 /// gRPC's longest pause between two attempts to connect, with its jitter.
 const RECONNECT_MAX: Duration = Duration::from_secs(150);
 /// A program that hangs keeps its stream, because it still has its former rules.
 const ANSWER_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+/// How long a program gets to ask for the resources that an accepted one refers to. It does not have to ask for all.
+const FOLLOW_MAX: Duration = Duration::from_secs(10);
+const FOLLOW_PAUSE: Duration = Duration::from_millis(10);
 const PROBE_PAUSE: Duration = Duration::from_millis(250);
 const PROBE_MAX: Duration = Duration::from_secs(1);
 
 /// The resources that a program has rejected: their type, and the program's message.
 pub(super) type Rejections = BTreeSet<(ResourceType, String)>;
+
+/// The lasting faults that probes have found.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Faults {
+    /// Whether a program may run without a stream.
+    pub(super) lacks_stream: bool,
+    /// The address of a server that does not present the current certificate.
+    pub(super) without_certificate: Option<SocketAddr>,
+}
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -35,6 +52,8 @@ pub(super) struct Programs {
     /// The index counts the offers; 0: there is none yet.
     offer: watch::Sender<Offer>,
     ledger: Ledger,
+    unused: UnusedConnections,
+    faults: watch::Sender<Faults>,
     /// The number of streams of the former process, until as many have connected or `expected_until` has passed.
     expected: Arc<AtomicUsize>,
     expected_until: Instant,
@@ -45,6 +64,8 @@ impl Programs {
         Self {
             offer: watch::Sender::default(),
             ledger: Ledger::default(),
+            unused: UnusedConnections::default(),
+            faults: watch::Sender::default(),
             expected: Arc::new(former_streams.into()),
             expected_until: Instant::now() + RECONNECT_MAX,
         }
@@ -57,11 +78,30 @@ impl Programs {
             send_timeout: ANSWER_MAX,
             ..Config::default()
         };
+        let unused = self.unused.clone();
         let connections = futures::stream::poll_fn(move |context| {
-            socket.poll_accept(context).map(|accepted| Some(accepted.map(|(connection, _)| connection)))
+            socket.poll_accept(context).map(|accepted| Some(accepted.map(|(connection, _)| unused.accept(connection))))
+        });
+        let note_use = InterceptorLayer::new(|request: tonic::Request<()>| {
+            if let Some(unused) = request.extensions().get::<Unused>() {
+                unused.end();
+            }
+            Ok(request)
         });
         let ads = Ads::new(self.clone(), self.ledger.clone(), config);
-        tonic::transport::Server::builder().serve_with_incoming(ads, connections).await
+        tonic::transport::Server::builder().layer(note_use).serve_with_incoming(ads, connections).await
+    }
+
+    pub(super) fn summary(&self) -> Summary {
+        Summary::of(&self.offer.borrow().set).unwrap_or_default()
+    }
+
+    pub(super) fn faults(&self) -> Faults {
+        *self.faults.borrow()
+    }
+
+    pub(super) fn set_faults(&self, faults: Faults) {
+        self.faults.send_replace(faults);
     }
 
     pub(super) fn has_offer(&self) -> bool {
@@ -80,8 +120,29 @@ impl Programs {
         self.offer.send_modify(|offer| *offer = Offer { index: offer.index + 1, set });
     }
 
-    /// Waits until each connected program has accepted or rejected all resources so far.
+    /// Waits until each connected program has accepted or rejected all resources so far. gRPC acknowledges routes at once,
+    /// but keeps the former ones until it has asked for their clusters and endpoints, and has received them (gRFC A74).
     pub(super) async fn answered(&self) {
+        self.decided().await;
+        let deadline = Instant::now() + FOLLOW_MAX;
+        while self.lack_referenced().await && Instant::now() < deadline {
+            sleep(FOLLOW_PAUSE).await;
+        }
+    }
+
+    /// Whether a stream has accepted a resource, but not yet one that it refers to.
+    async fn lack_referenced(&self) -> bool {
+        let streams = self.ledger.all_holdings().await;
+        let offer = self.offer.borrow();
+        streams.iter().any(|(_, all)| {
+            let answered = all.iter().filter(|it| it.held.is_some() || it.is_rejected);
+            let answered: BTreeSet<_> = answered.map(|it| (it.of, &*it.name)).collect();
+            let mut referenced = all.iter().filter_map(|it| it.acked.as_ref()).flat_map(|it| it.refs());
+            referenced.any(|to| offer.set.get(to.of, &to.name).is_some() && !answered.contains(&(to.of, &*to.name)))
+        })
+    }
+
+    async fn decided(&self) {
         let index = self.offer.borrow().index;
         let all = PolicyChange { index, services: None, touches: &|_| true, builds_on: &|_| false };
         self.ledger.wait_policy_decided(all).await;
@@ -96,7 +157,14 @@ impl Programs {
             };
             record.refusal().map(|_| ResourceType::all().filter_map(of_type).collect())
         });
-        by_stream.into_iter().flatten().collect()
+        let of_probe = self.faults().without_certificate.map(|address| {
+            let cure = "give it xDS credentials and access to the state directory";
+            (
+                ResourceType::Secret,
+                format!("the gRPC server at {address} does not present the current certificate: {cure}"),
+            )
+        });
+        by_stream.into_iter().flatten().chain(of_probe).collect()
     }
 
     /// The number of streams, including those of the former process that may still connect.
@@ -144,6 +212,9 @@ impl Programs {
         if self.streams() > self.connected() {
             return Some("not all programs have connected again since the restart of this command".to_owned());
         }
+        if self.unused.exist() {
+            return Some("a program has connected to the xDS socket, but has sent no valid request".to_owned());
+        }
         for address in summary.servers.keys() {
             if self.servers([address]).await.is_empty() && self.may_listen(*address).await {
                 return Some(format!("the program that listens on {address} has not asked for its rules over xDS"));
@@ -154,14 +225,21 @@ impl Programs {
 
     /// Whether a program may be listening in the place of the sidecar's listener at `address`.
     async fn may_listen(&self, address: SocketAddr) -> bool {
+        self.connect(address).await.err().is_none_or(|error| error.kind() == ErrorKind::TimedOut)
+    }
+
+    /// Connects to the program that listens in the place of the sidecar's listener at `address`.
+    pub(super) async fn connect(&self, address: SocketAddr) -> io::Result<TcpStream> {
         let probe = |to: SocketAddr| timeout(PROBE_MAX, TcpStream::connect(to));
-        if !matches!(probe(address).await, Ok(Err(_))) {
-            return true;
-        }
+        let refusal = match probe(address).await? {
+            Ok(connection) => return Ok(connection),
+            Err(refusal) => refusal,
+        };
         // A connection to the unspecified address misses a server that listens only on the address of the instance. That
         // one may be behind NAT, so a timeout says nothing.
-        let Some(own) = self.instance_address(address.port()) else { return false };
-        address.ip().is_unspecified() && matches!(probe(own).await, Ok(Ok(_)))
+        let own = self.instance_address(address.port()).filter(|_| address.ip().is_unspecified());
+        let Some(own) = own else { return Err(refusal) };
+        probe(own).await.unwrap_or(Err(refusal))
     }
 
     fn instance_address(&self, port: u16) -> Option<SocketAddr> {
@@ -176,25 +254,32 @@ impl Programs {
 impl ResourceSource for Programs {
     type Subscription = Offers;
 
-    async fn open(&self, _: Opening) -> Result<Offers, StreamRefused> {
+    async fn open(&self, opening: Opening) -> Result<Offers, StreamRefused> {
         let mut offers = self.offer.subscribe();
         if self.has_offer() {
             offers.mark_changed();
         }
-        Ok(Offers(offers))
+        Ok(Offers { offers, is_for_java: java::is_library_of(&opening.node) })
     }
 }
 
-pub(super) struct Offers(watch::Receiver<Offer>);
+pub(super) struct Offers {
+    offers: watch::Receiver<Offer>,
+    is_for_java: bool,
+}
 
 impl Subscription for Offers {
     async fn changed(&mut self) -> Result<Offer, StreamRefused> {
-        self.0.changed().await.map_err(|_| StreamRefused::Unavailable("the command is ending".to_owned()))?;
-        Ok(self.0.borrow_and_update().clone())
+        self.offers.changed().await.map_err(|_| StreamRefused::Unavailable("the command is ending".to_owned()))?;
+        let mut offer = self.offers.borrow_and_update().clone();
+        if self.is_for_java {
+            java::adapt(&mut offer.set);
+        }
+        Ok(offer)
     }
 
     fn ask(&mut self, _: Asked) {
-        self.0.mark_changed();
+        self.offers.mark_changed();
     }
 
     fn node_name(&self) -> String {

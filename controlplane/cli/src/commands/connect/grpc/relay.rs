@@ -35,6 +35,8 @@ pub(super) struct Relay {
     backoff: Backoff,
     /// The programs' rejections when the current stream began.
     rejections: Rejections,
+    /// Whether a program lacked a stream at the last review.
+    lacked_stream: bool,
     /// The streams of the servers that were running at the last cut.
     uncut: BTreeSet<u64>,
     /// The index of the last cut that no longer waits for a server to end.
@@ -43,8 +45,18 @@ pub(super) struct Relay {
 
 impl Relay {
     pub(super) fn new(node: Node, files: Files, programs: Programs) -> Self {
-        let (cache, rejections, uncut) = Default::default();
-        Self { settled_cut: files.settled_cut(), node, files, programs, cache, backoff: RECONNECT, rejections, uncut }
+        let (cache, rejections, lacked_stream, uncut) = Default::default();
+        Self {
+            settled_cut: files.settled_cut(),
+            node,
+            files,
+            programs,
+            cache,
+            backoff: RECONNECT,
+            rejections,
+            lacked_stream,
+            uncut,
+        }
     }
 
     /// Follows the agent forever. Without it, programs keep and get the last configuration.
@@ -182,13 +194,16 @@ impl Relay {
     }
 
     /// A program may reject a resource long after its ACK, when it first dials a target, and a rejection ends with its program.
+    /// A program may also start without a stream.
     async fn are_answers_outdated(&mut self) -> bool {
         if let Some(summary) = Summary::of(&self.cache.set).filter(|summary| summary.cut != self.settled_cut)
             && self.settle_cut(&summary).await
         {
             return true;
         }
-        self.programs.rejections() != self.rejections
+        // The next stream does not acknowledge the summary until that program has a stream.
+        let lacked_stream = std::mem::replace(&mut self.lacked_stream, self.programs.faults().lacks_stream);
+        (self.lacked_stream && !lacked_stream) || self.programs.rejections() != self.rejections
     }
 
     fn save_progress(&self) {

@@ -1,7 +1,8 @@
 // A gRPC server and client for the tests of gRPC without a sidecar: proxyless NAME ADDRESS CONTROL_PORT
 //
 // The server listens on ADDRESS, with xDS if GRPC_XDS_BOOTSTRAP is set, and answers each method with NAME. A method that ends
-// with Slow never answers, and one that ends with Flaky fails every second time.
+// with Slow never answers, one that ends with Flaky fails every second time, and one that ends with Missing fails with
+// NOT_FOUND.
 //
 // Each connection to CONTROL_PORT sends one line, "kept|new TARGET METHOD [HEADER=VALUE...]", for a call on the target's kept
 // channel or on a new one. It receives the answer, or the number of the status code and the message.
@@ -72,6 +73,9 @@ func answer(_ any, stream grpc.ServerStream) error {
 	}
 	if strings.HasSuffix(method, "Flaky") && flakyCalls.Add(1)%2 == 1 {
 		return status.Error(codes.Unavailable, "flaky")
+	}
+	if strings.HasSuffix(method, "Missing") {
+		return status.Error(codes.NotFound, os.Args[1])
 	}
 	return stream.SendMsg(wrapperspb.String(os.Args[1]))
 }

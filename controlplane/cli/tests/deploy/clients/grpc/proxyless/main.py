@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import grpc
 
 FLAKY_CALLS = itertools.count(1)
+CHANNELS = itertools.count()
 
 
 class AllMethods(grpc.GenericRpcHandler):
@@ -23,14 +24,16 @@ def answer(method: str, _request: bytes, context: grpc.ServicerContext) -> bytes
         ended.wait()
     if method.endswith("Flaky") and next(FLAKY_CALLS) % 2 == 1:
         context.abort(grpc.StatusCode.UNAVAILABLE, "flaky")
+    if method.endswith("Missing"):
+        context.abort(grpc.StatusCode.NOT_FOUND, sys.argv[1])
     name = sys.argv[1].encode()
     # A google.protobuf.StringValue.
     return bytes([0x0A, len(name)]) + name
 
 
 def dial(target: str) -> grpc.Channel:
-    # Without this option, a new channel would use the connections of the others.
-    return grpc.secure_channel(target, grpc.xds_channel_credentials(), [("grpc.use_local_subchannel_pool", 1)])
+    # Channels with equal options share their connections. With grpc.use_local_subchannel_pool, grpcio 1.86 can abort.
+    return grpc.secure_channel(target, grpc.xds_channel_credentials(), [("test.channel", next(CHANNELS))])
 
 
 def call(channel: grpc.Channel, method: str, headers: list[str]) -> bytes:

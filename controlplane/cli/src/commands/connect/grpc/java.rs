@@ -1,0 +1,37 @@
+//! The changes to resources that keep grpc-java (1.83 to 1.86) away from its faults. No IO.
+
+use std::net::Ipv4Addr;
+
+use weft_proto::Message as _;
+use weft_proto::envoy::cluster::Cluster;
+use weft_proto::envoy::core::Node;
+use weft_proto::envoy::endpoint::ClusterLoadAssignment;
+use weft_xds::resources::proxyless::only_endpoint;
+use weft_xds::set::{Resource, ResourceSet, ResourceType};
+
+pub(super) fn is_library_of(node: &Node) -> bool {
+    node.user_agent_name == "gRPC Java"
+}
+
+pub(super) fn adapt(set: &mut ResourceSet) {
+    let clusters = set.iter(ResourceType::Cluster).filter_map(|it| without_default_ejection(it));
+    let endpoints = set.iter(ResourceType::ClusterLoadAssignment).filter_map(|it| not_empty(it));
+    for resource in clusters.chain(endpoints).collect::<Vec<_>>() {
+        set.insert(resource);
+    }
+}
+
+/// With outlier detection, a call that begins while an endpoint is removed may never end, not even at its deadline. So only
+/// the clusters with a `FailurePercent` keep it.
+fn without_default_ejection(resource: &Resource) -> Option<Resource> {
+    let mut cluster = Cluster::decode(resource.body().clone()).ok()?;
+    cluster.outlier_detection.take_if(|detection| detection.failure_percentage_threshold.is_none())?;
+    Some(Resource::of(&cluster))
+}
+
+/// grpc-java takes an empty list as an error, after which it goes on calling the former endpoints and does not fail over. So
+/// it gets an endpoint with port 0, at which nothing can listen.
+fn not_empty(resource: &Resource) -> Option<Resource> {
+    let is_empty = ClusterLoadAssignment::decode(resource.body().clone()).ok()?.endpoints.is_empty();
+    is_empty.then(|| only_endpoint(resource.name(), (Ipv4Addr::LOCALHOST, 0).into()))
+}
