@@ -18,6 +18,8 @@ pub struct EnterpriseRules {
     pub rules: Rules,
     /// Whether a rule was dropped or weakened.
     pub is_reduced: bool,
+    /// The rules that `default` gets from blocks `namespace_prefix`, except for services.
+    wider: Rules,
 }
 
 impl EnterpriseRules {
@@ -33,7 +35,21 @@ impl EnterpriseRules {
             DEFAULT => converted.add_partition(document)?,
             _ => converted.add_namespace(namespace, false, document)?,
         }
+        converted.add_wider();
         Ok(converted)
+    }
+
+    /// The own rules of `default` take precedence over what a block `namespace_prefix` allows.
+    fn add_wider(&mut self) {
+        let (own, wider) = (self.rules.clone(), std::mem::take(&mut self.wider));
+        for (rules, for_prefix) in [(&wider.exact, false), (&wider.prefix, true)] {
+            for ((resource, name), rule) in rules {
+                let covering = if for_prefix { own.of_prefix(*resource, name) } else { own.of(*resource, name) };
+                if rule.policy == RulePolicy::Deny || covering.is_none() {
+                    self.rules.set(*resource, name, for_prefix, *rule);
+                }
+            }
+        }
     }
 
     fn add_partition(&mut self, document: &Block) -> Result<(), String> {
@@ -76,7 +92,9 @@ impl EnterpriseRules {
                 if *resource == Service {
                     services.set(Service, name, for_prefix, *rule);
                 }
-                if has_default {
+                if has_default && is_prefix && *resource != Service {
+                    self.wider.set(*resource, name, for_prefix, *rule);
+                } else if has_default {
                     self.rules.set(*resource, name, for_prefix, *rule);
                 } else if *resource == Node {
                     // From a namespace, nodes can only be read.
@@ -104,4 +122,29 @@ fn read(block: &Block) -> Result<Rules, String> {
     let (mut rules, mut faults) = (Rules::default(), Faults::default());
     rules.read(block, &mut faults);
     faults.into_result().map(|()| rules).map_err(|faults| faults.to_string())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::acl::AccessLevel::Write;
+    use crate::acl::{Authorizer, Fallback, NamedResource, Permission};
+
+    #[test]
+    fn a_block_for_all_namespaces_does_not_widen_the_rules_for_keys() {
+        let text = r#"partition "default" {
+            key_prefix "" { policy = "read" }
+            namespace_prefix "" {
+                key_prefix "" { policy = "write" }
+                node_prefix "" { policy = "write" }
+                service "web" { policy = "write" }
+            }
+        }"#;
+        let stored = EnterpriseRules::parse(text, DEFAULT).unwrap().rules.to_string();
+        let token = Authorizer::new(Rules::parse(&stored).unwrap(), Fallback::Deny);
+        let needs = [(NamedResource::Key, "a"), (Service, "red/web"), (Service, "web"), (Node, "n")];
+        let allowed = needs.map(|(resource, name)| token.allows(&Permission::Named(resource, name.into(), Write)));
+        assert_eq!(allowed, [false, true, true, true]);
+    }
 }
