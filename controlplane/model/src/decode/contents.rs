@@ -123,9 +123,9 @@ fn is_zero(value: &Value) -> bool {
 
 /// The known field name that is most similar to an unknown key.
 fn similar(folded: &str, known: &'static [&'static str]) -> Option<&'static str> {
-    /// A field that only stored data has. Spelling hints never suggest it, because clients cannot set it.
-    const INTERNAL: &str = "Legacy";
-    let names: Vec<_> = known.iter().filter(|name| **name != INTERNAL).map(|name| (fold(name), *name)).collect();
+    /// The fields that only stored data has. Spelling hints never suggest them.
+    const INTERNAL: [&str; 2] = ["Legacy", "Untyped"];
+    let names: Vec<_> = known.iter().filter(|name| !INTERNAL.contains(*name)).map(|name| (fold(name), *name)).collect();
     let found = spelling_hint(folded, names.iter().map(|(folded, _)| folded.as_str()))?;
     names.iter().find(|(folded, _)| folded == found).map(|(_, name)| *name)
 }
