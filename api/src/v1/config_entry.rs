@@ -83,7 +83,10 @@ pub(super) fn decode_for(
     namespaces::set_default(&mut document, target.namespace);
     let entry = ConfigEntry::decode(document).map_err(|error| refuse(format!("{error}{}", place(&error))))?;
     refuse_legacy(&entry).map_err(refuse)?;
-    let entry = completed(target, entry, &legacy_ids);
+    let mut entry = completed(target, entry, &legacy_ids);
+    if let Some(stored) = StateView::new(&target.state).config_entry(entry.kind(), entry.name()) {
+        entry = Spelling::keep(entry, &stored.value);
+    }
     if entry.document::<InlineCertificate>().is_some_and(|sent| sent.private_key.reveal() == HIDDEN_KEY) {
         return Err(ApiError::failed(NO_STORED_KEY));
     }

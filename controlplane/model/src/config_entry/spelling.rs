@@ -74,6 +74,15 @@ impl Spelling {
         }
         entry
     }
+
+    /// Gives an entry the spelling of the stored one if that is their only difference, so that its write changes nothing.
+    #[must_use]
+    pub fn keep(entry: ConfigEntry, stored: &ConfigEntry) -> ConfigEntry {
+        let Some(digits) = stored.meta().get(KEY) else { return entry };
+        let mut spelled = entry.clone();
+        spelled.meta_mut().insert(KEY.to_owned(), digits.clone());
+        if spelled == *stored { spelled } else { entry }
+    }
 }
 
 /// Applies the recorded spelling to a document in Consul's form, whose references inherit the namespace `own`.
@@ -125,4 +134,25 @@ fn map<T>(kind: Kind, document: &mut Value, mut act: impl FnMut(&mut Object, &Re
         Ok(())
     }));
     results
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_an_unchanged_entry_keeps_the_stored_spelling() {
+        let document = |action: &str| {
+            let source = json!({"Name": "web", "Namespace": "default", "Action": action});
+            json!({"Kind": "service-intentions", "Name": "db", "Sources": [source]})
+        };
+        let [same, other] = ["allow", "deny"].map(|action| ConfigEntry::decode(document(action)).unwrap());
+        let stored = Spelling::of(document("allow"), false).record(same.clone());
+        assert_ne!(same, stored);
+        assert_eq!(Spelling::keep(same, &stored), stored);
+        assert_eq!(Spelling::keep(other.clone(), &stored), other);
+    }
 }
