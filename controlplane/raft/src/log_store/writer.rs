@@ -148,6 +148,7 @@ impl Writer {
 }
 
 /// Pauses the writer's thread, or in a simulation its task.
+#[allow(clippy::disallowed_methods, reason = "the writer has a thread of its own")]
 async fn pause(time: Duration) {
     if simulation::active() { tokio::time::sleep(time).await } else { std::thread::sleep(time) }
 }

@@ -189,6 +189,7 @@ async fn nothing_acknowledged_is_lost_while_another_program_takes_the_last_byte(
     }
     let (mut cluster, disks) = servers(3, "size=120m", "raft_snapshot_threshold = 50").await;
     let is_over = Arc::new(AtomicBool::new(false));
+    #[allow(clippy::disallowed_methods, reason = "each rival has a thread of its own")]
     let rival = |disk: &super::Disk| {
         let (ballast, is_over) = (disk.ballast(), Arc::clone(&is_over));
         std::thread::spawn(move || {

@@ -12,6 +12,7 @@ use weft_proxy_lite::AuthorityRewriter;
 
 /// Counts the open connections on which no request has arrived. Cheap to clone.
 #[derive(Clone, Default)]
+#[allow(clippy::redundant_allocation, reason = "only the inner `Arc` counts connections")]
 pub(super) struct UnusedConnections(Arc<Arc<()>>);
 
 /// The share of one connection in [`UnusedConnections`], until its first request.
