@@ -19,8 +19,10 @@ use weft_secret_file::Durability;
 use weft_settings::Definitions;
 use weft_state::{ProposeError, StateView};
 
-use crate::client_agent::DISK_FULL;
 use crate::common::Common;
+
+/// The beginning of the error of a write for which a client agent's disk has no space.
+pub(crate) const DISK_FULL: &str = "the disk of this agent is full";
 
 /// The pause between two attempts to register on a full disk.
 const RETRY: Duration = Duration::from_secs(1);

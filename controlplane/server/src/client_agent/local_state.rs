@@ -30,9 +30,6 @@ use weft_secret_file::Durability;
 /// unavailable.
 const RESULTS_AFTER: Duration = Duration::from_secs(1);
 
-/// The beginning of the error of a write for which a client agent's disk has no space.
-pub(crate) const DISK_FULL: &str = "the disk of this agent is full";
-
 /// The most writes to a client agent's local state that are saved to disk together.
 const BATCH_MAX: usize = 256;
 
@@ -223,7 +220,7 @@ impl LocalStateWriter {
         self.results.extend(keys);
         self.due.get_or_insert(Instant::now() + RESULTS_AFTER);
         ProposeError::Unavailable(match is_no_space(error) {
-            true => format!("{DISK_FULL}: the write was refused"),
+            true => format!("{}: the write was refused", crate::definitions::DISK_FULL),
             false => format!("cannot write to the data directory: {error}"),
         })
     }

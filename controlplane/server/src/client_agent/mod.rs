@@ -24,4 +24,3 @@ mod state_syncer;
 mod xds;
 
 pub(crate) use app::ClientAgent;
-pub(crate) use local_state::DISK_FULL;
