@@ -178,7 +178,8 @@ mod tests {
     #[test]
     fn only_new_clusters_have_the_higher_default_rate() {
         let mut stored = config::default_config();
-        let rates = |stored: &CaConfig| [0, 10].map(|level| CsrLimit::in_cluster(stored, level).unwrap());
+        let rates =
+            |stored: &CaConfig| [0, LARGE_MESH_DEFAULTS].map(|level| CsrLimit::in_cluster(stored, level).unwrap());
         assert_eq!(rates(&stored), [50.0, 2500.0].map(CsrLimit::PerSecond));
         stored.config.insert("CSRMaxPerSecond".into(), 50.into());
         assert_eq!(rates(&stored), [CsrLimit::PerSecond(50.0); 2]);
