@@ -51,6 +51,9 @@ const OF_CATALOG: [&str; 9] = [
 const OF_POLICY: [&str; 4] =
     ["/v1/connect/intentions", "/v1/discovery-chain/", "/v1/exported-services", "/v1/imported-services"];
 
+/// Likewise for those that list the services of a gateway, which may be in any namespace.
+const OF_GATEWAYS: [&str; 2] = ["/v1/catalog/gateway-services/", "/v1/internal/ui/gateway-services-nodes/"];
+
 /// Likewise for those that return ACL objects.
 const OF_ACLS: [&str; 5] =
     ["/v1/acl/auth-method", "/v1/acl/binding-rule", "/v1/acl/polic", "/v1/acl/role", "/v1/acl/token"];
@@ -75,10 +78,11 @@ impl Conversion {
     pub(crate) fn of(call: &Call) -> Option<Self> {
         let (path, is_asked) = (call.path, !namespace::is_default(&call.scope.given));
         let is_below = |all: &[&str]| all.iter().any(|begin| path.starts_with(begin));
+        let (names_default, names_partition) = (call.scope.given == DEFAULT, call.scope.names_partition);
         let splits = path.starts_with("/v1/config/")
             || (is_asked && is_below(&OF_CATALOG))
+            || (names_default && is_below(&OF_GATEWAYS))
             || (is_below(&OF_POLICY) && (is_asked || call.host.store.current().uses_namespaces()));
-        let (names_default, names_partition) = (call.scope.given == DEFAULT, call.scope.names_partition);
         let applies = splits || ((names_default || names_partition) && (is_below(&OF_CATALOG) || is_below(&OF_ACLS)));
         (applies && !call.scope.has_full_names).then(|| Self {
             path,

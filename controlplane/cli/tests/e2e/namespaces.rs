@@ -237,6 +237,18 @@ async fn with_consul_compatibility_defaults_are_read_as_in_consul() {
 }
 
 #[tokio::test]
+async fn a_gateway_of_default_lists_a_service_with_its_namespace() {
+    let scratch = Scratch::new();
+    let agent = Agent::dev_with(&scratch, &[]).await;
+    let listener = json!({"Port": 8080, "Protocol": "tcp", "Services": [{"Name": "web", "Namespace": "red"}]});
+    agent.put("/v1/config", &json!({"Kind": "ingress-gateway", "Name": "front", "Listeners": [listener]})).await;
+    let service =
+        async |query| agent.get(&format!("/v1/catalog/gateway-services/front{query}")).await[0]["Service"].take();
+    assert_eq!(service("?ns=default").await, json!({"Name": "web", "Namespace": "red"}));
+    assert_eq!(service("").await, json!({"Name": "red/web"}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_token_of_default_takes_no_name_of_a_namespace() {
     let scratch = Scratch::new();
     let acl =
