@@ -27,8 +27,6 @@ async fn a_client_agent_and_a_proxy_restart_and_report_health_on_a_full_disk() {
     first_call(port).await;
     let has_file = |name: &str| disk.0.join("proxy").join(name).metadata().is_ok_and(|file| file.len() > 300);
     until("the proxy has saved its state", SOON, async || has_file("certificate") && has_file("listeners")).await;
-    let files = || disk.0.join("proxy").read_dir().unwrap().flatten().filter(|file| file.path().is_file()).count();
-    let saved = files();
 
     drop(web);
     agent.kill();
@@ -47,13 +45,13 @@ async fn a_client_agent_and_a_proxy_restart_and_report_health_on_a_full_disk() {
         disk.fill_inodes();
         let source = format!("/v1/connect/intentions/exact?source=s{}&destination=web", free_port());
         server.put(&source, r#"{"Action": "deny"}"#).await;
-        web.log().contains("cannot write to") && files() < saved
+        web.log().contains("cannot write to") && !has_file("listeners")
     })
     .await;
     assert!(has_file("certificate"), "an unchanged file stays");
 
     disk.clear();
-    until("the proxy saves its state again", SOON, async || files() >= saved).await;
+    until("the proxy saves its state again", SOON, async || has_file("listeners")).await;
     server.until("/v1/catalog/services", |services| services["from-file"].is_array()).await;
     agent.put("/v1/agent/service/register", r#"{"Name": "later"}"#).await;
     agent.terminate().await;

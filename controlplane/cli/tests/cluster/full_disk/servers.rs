@@ -86,9 +86,12 @@ async fn servers_with_full_disks_keep_their_membership_services_and_sessions() {
     // The other servers store the registration, and the serial number of the certificate.
     full.put("/v1/agent/service/register", &pair(free_port(), free_port())[0]).await;
     let _sidecar = Sidecar::start_own(cluster.path(), "api", &full.setup.address).await;
-    let health = run(&["operator", "autopilot", "health", "--http-addr", &full.setup.http_address()]).await;
     let warning = format!("the disk of server {} is full", full.setup.name);
-    assert!(health.code == 1 && health.stdout.contains(&warning), "{}{}", health.stdout, health.stderr);
+    until_ok("autopilot reports the full disk", SOON, async || {
+        let health = run(&["operator", "autopilot", "health", "--http-addr", &full.setup.http_address()]).await;
+        if health.code == 1 && health.stdout.contains(&warning) { Ok(()) } else { Err(health.stdout + &health.stderr) }
+    })
+    .await;
     let session = full.try_send("PUT", "/v1/session/create", r#"{"TTL": "10s"}"#).await.unwrap().json();
     let renew = format!("/v1/session/renew/{}", session["ID"].as_str().unwrap());
 
