@@ -6,15 +6,26 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use weft_model::{Command, KvOp, Reply};
+use weft_raft::DiskState;
 use weft_state::State;
 
 use crate::cluster::Cluster;
 
 const LEADER_MAX: Duration = Duration::from_secs(10);
+/// The time in which a server measures its disk again, and in which its last report to the others expires.
+const SPACE_MAX: Duration = Duration::from_secs(6);
 const EQUAL_MAX: Duration = Duration::from_secs(30);
 
 /// Returns the final state, which all servers have reached; `None` when they have not.
 pub(crate) async fn check(cluster: &Cluster) -> Option<Arc<State>> {
+    // A leader stays while the disks of a majority are full, so its existence does not show that they have recovered.
+    let until = Instant::now() + SPACE_MAX;
+    while knows_a_full_disk(cluster) && Instant::now() < until {
+        sleep(Duration::from_millis(50)).await;
+    }
+    if knows_a_full_disk(cluster) {
+        cluster.violated("I14", format!("a disk counts as full {SPACE_MAX:?} after it has got space"));
+    }
     if !cluster.has_leader_within(LEADER_MAX).await {
         cluster.violated("I16", format!("no leader {LEADER_MAX:?} after all faults have ended"));
         return None;
@@ -58,4 +69,9 @@ pub(crate) async fn last_serial(cluster: &Cluster) -> Option<u64> {
             None
         }
     }
+}
+
+fn knows_a_full_disk(cluster: &Cluster) -> bool {
+    let mut members = cluster.servers().into_iter().flat_map(|server| server.raft.cluster_state().members);
+    members.any(|member| member.disk == DiskState::Full)
 }
