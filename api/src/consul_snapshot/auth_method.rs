@@ -78,6 +78,16 @@ impl Import<'_> {
             binding::check(&rule, &access.variables(method))?;
         }
         let defaults = self.default_rules(&rule, own, known)?;
+        // Consul refuses a login that binds nothing. Here the rules for the defaults would admit it.
+        let view = StateView::new(&self.state);
+        let always_binds = match rule.bind_type.as_str() {
+            "role" => view.roles().iter().any(|role| role.value.name == rule.bind_name),
+            "policy" => view.policies().iter().any(|policy| policy.value.name == rule.bind_name),
+            _ => true,
+        };
+        if !always_binds && !defaults.is_empty() {
+            return Err("may bind nothing, and such a login would get the defaults of its namespace".to_owned());
+        }
         let add = |rule| self.apply_acl(AclOp::RuleSet { rule: Box::new(rule), create: true });
         std::iter::once(rule).chain(defaults).try_for_each(add)
     }

@@ -278,10 +278,16 @@ fn acls_of_a_namespace_allow_nothing_outside_it() {
         // A login could name the role of the namespace.
         record(AUTH_METHOD, json!({"Name": "m", "Namespace": "default", "Type": "jwt"})),
         rule(8, "default", "m", "role"),
+        // A login could name no role, and would get the default policy.
+        record(AUTH_METHOD, json!({"Name": "n", "Namespace": "red", "Type": "jwt"})),
+        rule(9, "red", "n", "role"),
     ]);
     let tokens = [5, 6].map(|number| format!("ACL token ({})", id(number)));
-    let others = ["ACL auth method (m)".to_owned(), format!("ACL binding rule ({})", id(8))];
-    assert_eq!(lost(&report), [others, tokens].concat());
+    let [eight, nine] = [8, 9].map(|number| format!("ACL binding rule ({})", id(number)));
+    let others = ["ACL auth method (m)".to_owned(), "ACL auth method (red/n)".to_owned(), eight, nine];
+    let mut found = lost(&report);
+    found.sort();
+    assert_eq!(found, [&others[..], &tokens].concat());
 
     let view = StateView::new(&state);
     let (token, mut rules) = (view.token(id(4).parse().unwrap()).unwrap().value, Rules::default());
