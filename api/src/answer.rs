@@ -1,6 +1,6 @@
 //! The response of a handler. JSON bodies are encoded late: only if the response is sent, and in the requested layout.
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use axum::body::Body;
 use axum::response::Response;
@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use http::header::{AGE, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{HeaderMap, StatusCode};
 use serde::Serialize;
-use serde_json::ser::PrettyFormatter;
+use weft_codec::{Encode, json};
 
 use crate::error::{ApiError, shortened};
 use crate::host::Contact;
@@ -41,7 +41,7 @@ pub(crate) struct Answer {
 
 enum Content {
     Empty,
-    Json(Box<dyn Render>),
+    Json(Box<dyn Encode + Send>),
     Ready(HeaderValue, Bytes),
     Stream(HeaderValue, Body),
     /// The whole response of another datacenter.
@@ -168,7 +168,7 @@ impl Answer {
     #[must_use]
     pub(crate) fn rendered(self, layout: Layout) -> Self {
         let Content::Json(value) = &self.content else { return self };
-        match value.render(layout) {
+        match render(&**value, layout) {
             Ok(bytes) => Self { content: Content::Ready(JSON, bytes.into()), ..self },
             Err(_) => self,
         }
@@ -204,7 +204,7 @@ impl Answer {
         let body = match self.content {
             Content::Empty => None,
             Content::Ready(content_type, bytes) => Some((content_type, bytes)),
-            Content::Json(value) => Some((JSON, value.render(layout).ok()?.into())),
+            Content::Json(value) => Some((JSON, render(&*value, layout).ok()?.into())),
             Content::Stream(..) | Content::Forwarded(_) | Content::Later(_) => return None,
         };
         Some(EncodedAnswer { status: self.status, headers: self.headers, body })
@@ -218,7 +218,7 @@ impl Answer {
             Content::Stream(content_type, body) => (Some(content_type), body),
             Content::Forwarded(response) => return *response,
             Content::Later(_) => return ApiError::failed("internal error: the response is not complete").into(),
-            Content::Json(value) => match value.render(layout) {
+            Content::Json(value) => match render(&*value, layout) {
                 Ok(bytes) => (Some(JSON), Body::from(bytes)),
                 Err(error) => {
                     return ApiError::failed(format!("failed to encode the response as JSON: {error}")).into();
@@ -270,22 +270,11 @@ impl From<ApiError> for Response {
     }
 }
 
-/// A value that can be encoded as JSON, compact or indented.
-trait Render: Send {
-    fn render(&self, layout: Layout) -> io::Result<Vec<u8>>;
-}
-
-impl<T: Serialize + Send> Render for T {
-    fn render(&self, layout: Layout) -> io::Result<Vec<u8>> {
-        let mut bytes = Vec::with_capacity(256);
-        match layout {
-            Layout::Compact => serde_json::to_writer(&mut bytes, self)?,
-            Layout::Pretty => {
-                let formatter = PrettyFormatter::with_indent(b"    ");
-                self.serialize(&mut serde_json::Serializer::with_formatter(&mut bytes, formatter))?;
-                bytes.push(b'\n');
-            }
-        }
-        Ok(bytes)
+fn render(value: &dyn Encode, layout: Layout) -> Result<Vec<u8>, weft_codec::Error> {
+    let mut bytes = json::to_vec(value)?;
+    if layout == Layout::Pretty {
+        bytes = json::indented(&bytes, 4);
+        bytes.push(b'\n');
     }
+    Ok(bytes)
 }

@@ -17,7 +17,7 @@ pub(crate) struct RowFilter(pub(crate) Filter, pub(crate) Option<Conversion>);
 pub(crate) fn retain<T>(
     filter: Option<&RowFilter>,
     elements: &mut Vec<T>,
-    row: impl Fn(&T) -> serde_json::Result<Value>,
+    row: impl Fn(&T) -> Result<Value, weft_codec::Error>,
 ) {
     if let Some(RowFilter(filter, conversion)) = filter {
         elements.retain(|element| {

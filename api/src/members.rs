@@ -50,7 +50,7 @@ pub(crate) async fn ask_chosen<T: DeserializeOwned>(
     let (status, body) = read.map_err(|_| format!("no answer within {ANSWER_MAX:?}"))??;
     let text = || String::from_utf8_lossy(&body).trim().chars().take(ERROR_MAX).collect::<String>();
     match status {
-        StatusCode::OK => serde_json::from_slice(&body).map_err(|error| error.to_string()),
+        StatusCode::OK => weft_codec::json::from_slice(&body).map_err(|error| error.to_string()),
         StatusCode::NOT_FOUND => Err("its servers run an older version".to_owned()),
         StatusCode::FORBIDDEN => Err(format!("it refuses the token: {}", text())),
         _ => Err(text()),

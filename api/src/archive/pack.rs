@@ -33,7 +33,7 @@ pub fn pack(out: impl Write, meta: Meta, state: &(impl Content + ?Sized), key: O
     let mut counted = Summing::new(io::sink());
     state.write_to(&mut counted)?;
     let size = if key.is_some() { sealed_size(counted.count) } else { counted.count };
-    let meta = serde_json::to_vec(&Meta { size, sealed: key.is_some(), ..meta })?;
+    let meta = weft_codec::json::to_vec(&Meta { size, sealed: key.is_some(), ..meta })?;
     let seconds = std::time::UNIX_EPOCH.elapsed().map_or(0, |age| age.as_secs());
 
     // The state is mostly text, on which gzip's fastest level achieves most of the possible compression.

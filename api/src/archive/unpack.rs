@@ -48,7 +48,8 @@ pub fn unpack(input: impl Read, mut state: impl Write, state_max: u64) -> Result
     let listed = String::from_utf8(listed.ok_or_else(|| missing(SUMS))?);
     let listed = listed.map_err(|_| Damage::Sum(format!("{SUMS:?} is not UTF-8")))?;
     Sums { meta: sums::of(&meta_bytes), state: state_sum }.check(&listed)?;
-    let meta: Meta = serde_json::from_slice(&meta_bytes).map_err(|error| Damage::Form(format!("{META}: {error}")))?;
+    let meta: Meta =
+        weft_codec::json::from_slice(&meta_bytes).map_err(|error| Damage::Form(format!("{META}: {error}")))?;
     if meta.version != Meta::VERSION {
         return Err(Damage::Form(format!("unsupported snapshot version {}", meta.version)));
     }

@@ -1,14 +1,11 @@
 //! MessagePack values as Consul writes them: text and bytes share one type, and the keys of a map can be maps.
 
-use std::fmt;
-use std::io::Read as _;
-
-use rmp_serde::decode::Error;
-use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Number;
+use weft_codec::msgpack::Reader;
+use weft_codec::{Hint, Source as _, Token};
 
 /// The largest record, in bytes. Consul's default limit for a write is 512 KiB.
-const RECORD_MAX_BYTES: u64 = 16 << 20;
+const RECORD_MAX_BYTES: usize = 16 << 20;
 const DEPTH_MAX: usize = 48;
 
 /// A decoded value. It has no debug output, because it may contain secrets.
@@ -24,20 +21,15 @@ pub(super) enum Packed {
 impl Packed {
     /// Reads one value from the beginning of `input`, and advances `input`.
     pub(super) fn read(input: &mut &[u8]) -> Result<Self, String> {
-        let mut limited = input.take(RECORD_MAX_BYTES);
-        let mut decoder = rmp_serde::Deserializer::new(&mut limited);
-        decoder.set_max_depth(DEPTH_MAX + 1);
-        Self::deserialize(&mut decoder).map_err(|error| {
-            if matches!(error, Error::DepthLimitExceeded) {
-                format!("it is nested deeper than {DEPTH_MAX} levels")
-            } else if limited.limit() == 0 {
-                format!("it is larger than {RECORD_MAX_BYTES} bytes")
-            } else if matches!(error, Error::InvalidMarkerRead(_) | Error::InvalidDataRead(_)) {
-                "it is incomplete".to_owned()
-            } else {
-                format!("it is not Consul's MessagePack: {error}")
-            }
-        })
+        let limited = &input[..input.len().min(RECORD_MAX_BYTES)];
+        let mut reader = Reader::new(limited);
+        let packed = value(&mut reader, 0).map_err(|why| match reader.is_incomplete() {
+            true if limited.len() < input.len() => format!("it is larger than {RECORD_MAX_BYTES} bytes"),
+            true => "it is incomplete".to_owned(),
+            false => why,
+        })?;
+        *input = &input[limited.len() - reader.rest().len()..];
+        Ok(packed)
     }
 
     /// A field of a map; `Nil` if there is none.
@@ -73,63 +65,46 @@ impl Packed {
     }
 }
 
-impl<'de> Deserialize<'de> for Packed {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(AnyValue)
-    }
+/// Reads a value that is inside of `depth` lists and maps.
+fn value(reader: &mut Reader<'_>, depth: usize) -> Result<Packed, String> {
+    let foreign = |error: weft_codec::Error| format!("it is not Consul's MessagePack: {error}");
+    let packed = match reader.read(Hint::Any(&"a value")).map_err(foreign)? {
+        Token::Null | Token::Follows => return Ok(Packed::Nil),
+        Token::Bool(value) => return Ok(Packed::Bool(value)),
+        Token::Unsigned(number) => return Ok(Packed::Number(number.into())),
+        Token::Signed(number) => return Ok(Packed::Number(number.into())),
+        // The shortest text of the number is what the user has written: 33.33, not 33.33000183.
+        Token::F32(number) => return float(number.to_string().parse().unwrap_or(f64::NAN)),
+        Token::F64(number) => return float(number),
+        Token::Str(text) => return Ok(Packed::Bytes(text.into())),
+        Token::Bytes(bytes) => return Ok(Packed::Bytes(bytes.into())),
+        Token::List(_) | Token::Map(_) if depth == DEPTH_MAX => {
+            return Err(format!("it is nested deeper than {DEPTH_MAX} levels"));
+        }
+        Token::List(_) => {
+            let mut items = Vec::new();
+            while reader.advance().map_err(foreign)? {
+                items.push(value(reader, depth + 1)?);
+            }
+            Packed::List(items)
+        }
+        Token::Map(_) => {
+            let mut fields = Vec::new();
+            while reader.advance().map_err(foreign)? {
+                fields.push((value(reader, depth + 1)?, value(reader, depth + 1)?));
+            }
+            Packed::Map(fields)
+        }
+    };
+    reader.close().map_err(foreign)?;
+    Ok(packed)
 }
 
-struct AnyValue;
-
-impl<'de> Visitor<'de> for AnyValue {
-    type Value = Packed;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a value without an extension type")
+fn float(number: f64) -> Result<Packed, String> {
+    // Go keeps the whole numbers of a `Config` map as floats, and prints them without a fraction.
+    if number.fract() == 0.0 && number.abs() < 9e15 {
+        return Ok(Packed::Number((number as i64).into()));
     }
-
-    fn visit_unit<E>(self) -> Result<Packed, E> {
-        Ok(Packed::Nil)
-    }
-
-    fn visit_bool<E>(self, value: bool) -> Result<Packed, E> {
-        Ok(Packed::Bool(value))
-    }
-
-    fn visit_i64<E>(self, value: i64) -> Result<Packed, E> {
-        Ok(Packed::Number(value.into()))
-    }
-
-    fn visit_u64<E>(self, value: u64) -> Result<Packed, E> {
-        Ok(Packed::Number(value.into()))
-    }
-
-    fn visit_f32<E: de::Error>(self, value: f32) -> Result<Packed, E> {
-        // The shortest text of the number is what the user has written: 33.33, not 33.33000183.
-        self.visit_f64(value.to_string().parse().map_err(E::custom)?)
-    }
-
-    fn visit_f64<E: de::Error>(self, value: f64) -> Result<Packed, E> {
-        // Go keeps the whole numbers of a `Config` map as floats, and prints them without a fraction.
-        if value.fract() == 0.0 && value.abs() < 9e15 {
-            return self.visit_i64(value as i64);
-        }
-        Number::from_f64(value).map(Packed::Number).ok_or_else(|| E::custom("a number is not finite"))
-    }
-
-    fn visit_str<E: de::Error>(self, text: &str) -> Result<Packed, E> {
-        self.visit_bytes(text.as_bytes())
-    }
-
-    fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Packed, E> {
-        Ok(Packed::Bytes(bytes.to_vec()))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Packed, A::Error> {
-        std::iter::from_fn(|| items.next_element().transpose()).collect::<Result<_, _>>().map(Packed::List)
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Packed, A::Error> {
-        std::iter::from_fn(|| fields.next_entry().transpose()).collect::<Result<_, _>>().map(Packed::Map)
-    }
+    let finite = Number::from_f64(number).map(Packed::Number);
+    finite.ok_or_else(|| "it is not Consul's MessagePack: a number is not finite".to_owned())
 }

@@ -30,7 +30,8 @@ pub(crate) async fn fire(call: Call) -> Outcome {
         time: 0,
     };
     validate(&event).map_err(ApiError::failed)?;
-    let row = serde_json::to_value(EventRow::from(&event)).map_err(|error| ApiError::failed(error.to_string()))?;
+    let row =
+        weft_codec::json::to_value(&EventRow::from(&event)).map_err(|error| ApiError::failed(error.to_string()))?;
     call.propose(Command::EventFire(Box::new(event))).await?;
     Ok(Answer::json(row))
 }

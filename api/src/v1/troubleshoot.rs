@@ -206,7 +206,7 @@ impl Inquiry {
             now: weft_clock::now(),
             waited: self.begun.elapsed(),
             proxies: streams.proxies,
-            resources: resources.and_then(|held| serde_json::from_value(json!(held.ok()?)).ok()),
+            resources: resources.and_then(|held| weft_codec::json::from_value(&json!(held.ok()?)).ok()),
             outcomes: ProxyOutcomes::merge(outcomes.concat()),
             refusals,
             remote: remote.into_iter().zip(answers).collect(),

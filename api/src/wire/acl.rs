@@ -137,7 +137,7 @@ fn links(links: Vec<Link>) -> Vec<LinkBody> {
 
 /// An opaque hash of an ACL object's content.
 fn hash(value: &impl Serialize) -> String {
-    STANDARD.encode(Sha256::digest(serde_json::to_vec(value).unwrap_or_default()))
+    STANDARD.encode(Sha256::digest(weft_codec::json::to_vec(value).unwrap_or_default()))
 }
 
 /// A policy.

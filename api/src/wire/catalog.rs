@@ -95,8 +95,8 @@ impl<'a> From<&'a Instance> for CatalogRow<'a> {
 row_list!(pub(crate) CatalogRows of Instance as CatalogRow);
 
 /// The JSON of a service instance, on which filter expressions are evaluated.
-pub(crate) fn catalog_value(instance: &Instance) -> serde_json::Result<Value> {
-    serde_json::to_value(CatalogRow::from(instance))
+pub(crate) fn catalog_value(instance: &Instance) -> Result<Value, weft_codec::Error> {
+    weft_codec::json::to_value(&CatalogRow::from(instance))
 }
 
 /// A node with its service instances, as a map by ID or as a list.

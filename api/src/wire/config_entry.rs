@@ -75,15 +75,15 @@ impl Serialize for Entry {
         if self.reveals_key && matches!(row.document, Document::InlineCertificate(_)) {
             row.document = Document::AsWritten(&self.stored.value);
         }
-        let mut document = serde_json::to_value(row).map_err(serde::ser::Error::custom)?;
+        let mut document = weft_codec::json::to_value(&row).map_err(serde::ser::Error::custom)?;
         go_types::convert_entry(self.stored.value.kind(), &mut document);
         document.serialize(serializer)
     }
 }
 
 /// The JSON of a config entry, on which filter expressions are evaluated.
-pub(crate) fn entry_value(entry: &Indexed<ConfigEntry>) -> serde_json::Result<serde_json::Value> {
-    serde_json::to_value(EntryRow::from(entry))
+pub(crate) fn entry_value(entry: &Indexed<ConfigEntry>) -> Result<serde_json::Value, weft_codec::Error> {
+    weft_codec::json::to_value(&EntryRow::from(entry))
 }
 
 #[derive(Default, Serialize, Deserialize)]

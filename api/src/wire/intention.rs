@@ -109,14 +109,14 @@ impl Serialize for One {
 fn hash(intention: &Intention) -> String {
     let Intention { source, destination, rule, description, .. } = intention;
     // Encoding plain data cannot fail.
-    let mut content = serde_json::to_vec(&(source, destination, rule, description)).unwrap_or_default();
+    let mut content = weft_codec::json::to_vec(&(source, destination, rule, description)).unwrap_or_default();
     content.extend(intention.source_peer.bytes());
     BASE64_STANDARD.encode(stable_hash(&content).to_be_bytes())
 }
 
 /// The JSON of an intention, on which filter expressions are evaluated.
-pub(crate) fn intention_value(intention: &Intention) -> serde_json::Result<Value> {
-    serde_json::to_value(IntentionRow::from(intention))
+pub(crate) fn intention_value(intention: &Intention) -> Result<Value, weft_codec::Error> {
+    weft_codec::json::to_value(&IntentionRow::from(intention))
 }
 
 /// The response of `/v1/connect/intentions/check`.

@@ -142,7 +142,7 @@ pub(crate) struct OfPeer<T>(pub(crate) String, pub(crate) T);
 
 impl<T: Serialize> Serialize for OfPeer<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut value = serde_json::to_value(&self.1).map_err(serde::ser::Error::custom)?;
+        let mut value = weft_codec::json::to_value(&self.1).map_err(serde::ser::Error::custom)?;
         mark(&mut value, &self.0);
         value.serialize(serializer)
     }

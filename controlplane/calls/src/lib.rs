@@ -79,11 +79,11 @@ pub trait Message: Sized + Send + Sync + 'static {
 
 impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> Message for T {
     fn encode(&self) -> Result<Bytes, String> {
-        serde_json::to_vec(self).map(Bytes::from).map_err(|error| error.to_string())
+        weft_codec::json::to_vec(self).map(Bytes::from).map_err(|error| error.to_string())
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
-        serde_json::from_slice(bytes).map_err(|error| error.to_string())
+        weft_codec::json::from_slice(bytes).map_err(|error| error.to_string())
     }
 }
 

@@ -101,7 +101,7 @@ impl Http {
     pub(crate) async fn send<T: DeserializeOwned>(&self, request: Request<'_>) -> Result<T, Error> {
         let body = self.exchange(request).await?;
         let body = if body.is_empty() { &b"null"[..] } else { &body };
-        serde_json::from_slice(body).map_err(|error| Error::Invalid(format!("{}: {error}", request.name())))
+        weft_codec::json::from_slice(body).map_err(|error| Error::Invalid(format!("{}: {error}", request.name())))
     }
 
     async fn exchange(&self, request: Request<'_>) -> Result<Bytes, Error> {

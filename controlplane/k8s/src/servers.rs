@@ -82,7 +82,7 @@ impl Servers {
             Ok(results) => Ok(Ok(results)),
             Err(error) => match &error {
                 Error::Status { status: StatusCode::CONFLICT, text, .. } => {
-                    serde_json::from_str(text).map(|failed: Failed| Err(failed.errors)).map_err(|_| error.clone())
+                    weft_codec::json::from_str(text).map(|failed: Failed| Err(failed.errors)).map_err(|_| error.clone())
                 }
                 Error::Status { .. } | Error::Unreachable(_) | Error::Invalid(_) => Err(error),
             },

@@ -180,7 +180,7 @@ impl Settings {
     /// # Errors
     /// The text is not what this version of the chart writes.
     pub fn parse(text: &str) -> Result<Self, Error> {
-        serde_json::from_str(text)
+        weft_codec::json::from_str(text)
             .map_err(|error| Error::Invalid(format!("{error}; the chart and the image must have the same version")))
     }
 

@@ -16,7 +16,7 @@ pub(crate) fn of_entry(entry: &ConfigEntry) -> Vec<String> {
 
 /// The reasons of the notices about a permission of an intention.
 pub(crate) fn of_permission(http: &HttpPermission, rules: PathRules) -> Vec<String> {
-    let mut reasons = asterisks(&serde_json::to_value(http).unwrap_or_default());
+    let mut reasons = asterisks(&weft_codec::json::to_value(http).unwrap_or_default());
     // The last segment of a prefix can go on: `/.` matches `/.git`.
     for (field, path, rest) in [("PathExact", &http.path_exact, ""), ("PathPrefix", &http.path_prefix, "x")] {
         let sample = format!("{path}{rest}");

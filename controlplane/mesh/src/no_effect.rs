@@ -170,7 +170,7 @@ fn unlisted(about: &str, document: &impl Serialize, effective: &[&str], notices:
 /// and all items of a list.
 fn set_fields(document: &impl Serialize, listed: &[&str]) -> Vec<String> {
     let mut found = Vec::new();
-    if let Ok(document) = serde_json::to_value(document) {
+    if let Ok(document) = weft_codec::json::to_value(document) {
         walk(&document, "", "", listed, &mut found);
     }
     found

@@ -78,7 +78,7 @@ impl<'a> Opaque<'a> {
     /// Reads a duration setting, in milliseconds. The value is a duration string as in Go, or a number of nanoseconds.
     pub(crate) fn duration_ms(&self, key: &str, notices: &mut Vec<Notice>) -> Option<u64> {
         self.read(key, notices, "a duration like \"10s\"", |value| {
-            let duration: GoDuration = serde_json::from_value(value.clone()).ok()?;
+            let duration: GoDuration = weft_codec::json::from_value(&value.clone()).ok()?;
             u64::try_from(duration.0.as_millis()).ok()
         })
     }

@@ -20,6 +20,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
+use weft_codec::msgpack;
 
 use crate::forward_result::ForwardResult;
 use crate::peers::Peers;
@@ -169,13 +170,11 @@ pub(crate) fn decode_batch(mut frame: Bytes) -> io::Result<(u64, Vec<Request>)> 
 }
 
 pub(crate) fn encode_results(number: u64, outcomes: &[ForwardResult]) -> io::Result<Bytes> {
-    let mut frame = number.to_be_bytes().to_vec();
-    rmp_serde::encode::write_named(&mut frame, outcomes).map_err(io::Error::other)?;
-    Ok(frame.into())
+    Ok(msgpack::append(number.to_be_bytes().to_vec(), &outcomes)?.into())
 }
 
 fn decode_results(mut frame: Bytes) -> io::Result<(u64, Vec<ForwardResult>)> {
     let number = frame.try_get_u64().map_err(wire::short)?;
-    let outcomes = rmp_serde::from_slice(&frame).map_err(|error| wire::invalid(error.to_string()))?;
+    let outcomes = msgpack::from_slice(&frame).map_err(|error| wire::invalid(error.to_string()))?;
     Ok((number, outcomes))
 }

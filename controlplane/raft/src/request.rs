@@ -111,13 +111,13 @@ mod tests {
         let encoded = Request::new(plain.clone()).unwrap().encoded().to_vec();
         let golden = b"\x01\x84\xa2id\x82\xa6origin\x01\xa8sequence\x07\xa7settled\x06\xa2at\x05\xa7command\xa4Mark";
         assert_eq!(encoded, golden);
-        assert_eq!(encoded[1..], rmp_serde::to_vec_named(&former).unwrap());
+        assert_eq!(encoded[1..], weft_codec::msgpack::to_vec(&former).unwrap());
         assert_eq!(decoded(encoded).unwrap(), plain);
 
         let author = Author { accessor: "3f0c".to_owned(), name: "deploy".to_owned() };
         let signed = Envelope { author: Some(author), note: "ticket 12".to_owned(), ..plain };
         let encoded = Request::new(signed.clone()).unwrap().encoded().to_vec();
-        assert_eq!(rmp_serde::from_slice::<WithoutAuthor>(&encoded[1..]).unwrap(), former);
+        assert_eq!(weft_codec::msgpack::from_slice::<WithoutAuthor>(&encoded[1..]).unwrap(), former);
         assert_eq!(decoded(encoded).unwrap(), signed);
     }
 
@@ -130,7 +130,8 @@ mod tests {
             command: &'static str,
         }
         let mut later = vec![FORMAT];
-        later.extend(rmp_serde::to_vec_named(&Later { id: uuid::Uuid::nil(), at: 1, command: "Levitate" }).unwrap());
+        later
+            .extend(weft_codec::msgpack::to_vec(&Later { id: uuid::Uuid::nil(), at: 1, command: "Levitate" }).unwrap());
         assert!(decoded(later).unwrap_err().contains("Levitate"));
         assert_eq!(decoded(vec![9, 1, 2]).unwrap_err(), "expected command format 1, found 9");
         assert_eq!(decoded(vec![]).unwrap_err(), "the command is empty");

@@ -14,8 +14,8 @@ use std::io;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use weft_codec::{Encode, msgpack};
 
 use crate::request::Request;
 use crate::types::{Entry, LeaderId, LogId, Payload, Types, Vote};
@@ -31,15 +31,13 @@ const MEMBERSHIP: u8 = 2;
 /// it refused.
 pub(crate) type AppendResponse = Result<Option<LogId>, StreamAppendError<Types>>;
 
-pub(crate) fn encode(message: &impl Serialize) -> io::Result<Bytes> {
-    let mut bytes = vec![NAMED];
-    rmp_serde::encode::write_named(&mut bytes, message).map_err(io::Error::other)?;
-    Ok(bytes.into())
+pub(crate) fn encode(message: &dyn Encode) -> io::Result<Bytes> {
+    Ok(msgpack::append(vec![NAMED], message)?.into())
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     match bytes.split_first() {
-        Some((&NAMED, body)) => rmp_serde::from_slice(body).map_err(|error| invalid(error.to_string())),
+        Some((&NAMED, body)) => msgpack::from_slice(body).map_err(|error| invalid(error.to_string())),
         Some((format, _)) => Err(invalid(format!("expected message format {NAMED}, found {format}"))),
         None => Err(invalid("the message is empty".to_owned())),
     }
@@ -163,7 +161,7 @@ fn put_entry(frame: &mut BytesMut, entry: &Entry) -> io::Result<()> {
         }
         EntryPayload::Membership(membership) => {
             frame.put_u8(MEMBERSHIP);
-            put_bytes(frame, &rmp_serde::to_vec_named(membership).map_err(io::Error::other)?);
+            put_bytes(frame, &msgpack::to_vec(membership)?);
         }
     }
     Ok(())
@@ -178,7 +176,7 @@ fn get_entry(frame: &mut Bytes) -> io::Result<Entry> {
         BLANK => Payload::Blank,
         NORMAL => Payload::Normal(Request::from_encoded(bytes)),
         MEMBERSHIP => Payload::Membership(
-            rmp_serde::from_slice(&bytes).map_err(|error| invalid(format!("membership in entry {index}: {error}")))?,
+            msgpack::from_slice(&bytes).map_err(|error| invalid(format!("membership in entry {index}: {error}")))?,
         ),
         kind => return Err(invalid(format!("entry {index} has the unknown kind {kind}"))),
     };

@@ -72,7 +72,7 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
     }
     match path {
         Some(path) if named != kept => {
-            let bytes = serde_json::to_vec(&named)?;
+            let bytes = weft_codec::json::to_vec(&named)?;
             weft_secret_file::replace(&path, &bytes, Durability::Synced).with_context(|| path.display().to_string())
         }
         Some(_) | None => Ok(()),
@@ -153,5 +153,5 @@ fn removed(former: &Named, named: &Named) -> Vec<Target> {
 }
 
 fn read(path: &Path) -> Option<Named> {
-    serde_json::from_slice(&std::fs::read(path).ok()?).ok()
+    weft_codec::json::from_slice(&std::fs::read(path).ok()?).ok()
 }

@@ -80,14 +80,14 @@ pub fn check_token_path(path: &str) -> Result<(), String> {
 }
 
 fn encode(prefix: &str, token: &impl Serialize) -> String {
-    format!("{prefix}{}", URL_SAFE_NO_PAD.encode(serde_json::to_vec(token).expect("a token is plain data")))
+    format!("{prefix}{}", URL_SAFE_NO_PAD.encode(weft_codec::json::to_vec(token).expect("a token is plain data")))
 }
 
 /// Parses the text of a token. White space, such as line breaks from a mail program, is ignored.
 fn decode<T: DeserializeOwned>(prefix: &str, text: &str) -> Result<T, &'static str> {
     let text: String = text.split_whitespace().collect();
     let encoded = text.strip_prefix(prefix).ok_or("is not a join token")?;
-    let token = URL_SAFE_NO_PAD.decode(encoded).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    let token = URL_SAFE_NO_PAD.decode(encoded).ok().and_then(|bytes| weft_codec::json::from_slice(&bytes).ok());
     token.ok_or("holds an incomplete join token")
 }
 

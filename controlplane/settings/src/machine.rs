@@ -64,7 +64,7 @@ impl Credentials {
     pub fn read(file: &Path) -> std::io::Result<Option<Self>> {
         let damaged = |_| std::io::Error::other("is damaged: delete it, and join with a new token");
         match std::fs::read(file) {
-            Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(damaged),
+            Ok(bytes) => weft_codec::json::from_slice(&bytes).map(Some).map_err(damaged),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
         }

@@ -55,8 +55,8 @@ impl Log {
         let index = self.state.index() + 1;
         let id = RequestId { origin: 1, sequence: index };
         let envelope = Envelope::new(id, index.saturating_sub(64), Timestamp(0), command);
-        let bytes = rmp_serde::to_vec_named(&envelope).expect("plain data");
-        let envelope: Envelope = rmp_serde::from_slice(&bytes).expect("just written");
+        let bytes = weft_codec::msgpack::to_vec(&envelope).expect("plain data");
+        let envelope: Envelope = weft_codec::msgpack::from_slice(&bytes).expect("just written");
         let applied = apply(&self.state, index, &envelope);
         applied.reply.expect("accepted");
         self.state = applied.state;

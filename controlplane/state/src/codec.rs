@@ -1,9 +1,9 @@
 //! Encodes the replicated [`State`] for raft snapshots: a format version, then MessagePack with field names, so that
 //! later versions can add fields.
 
-use std::fmt;
-use std::io::{self, BufWriter};
+use std::{fmt, io};
 
+use weft_codec::msgpack;
 use weft_model::feature::LEVEL;
 use weft_model::mutant::{self, Mutant};
 use weft_model::names::sharing;
@@ -12,9 +12,6 @@ use crate::requests::Requests;
 use crate::state::State;
 
 const FORMAT: u8 = 1;
-
-/// MessagePack is written in pieces of a few bytes. They are buffered, because hashing them one by one would be slow.
-const BUFFER_BYTES: usize = 64 << 10;
 
 /// The reason why bytes cannot be decoded as a replicated state.
 #[derive(Debug)]
@@ -74,7 +71,7 @@ impl State {
             state = &without_requests;
         }
         out.write_all(&[FORMAT])?;
-        write_buffered(out, state)
+        msgpack::write(out, state)
     }
 
     /// Decodes a replicated state that [`State::encode`] has encoded.
@@ -86,7 +83,7 @@ impl State {
         if *format != FORMAT {
             return Err(DecodeError::Format(*format));
         }
-        let read = sharing(|| rmp_serde::from_slice::<Self>(body));
+        let read = sharing(|| msgpack::from_slice::<Self>(body));
         let mut state = read.map_err(|error| DecodeError::Damaged(error.to_string()))?;
         if state.level > LEVEL {
             return Err(DecodeError::Level(state.level));
@@ -94,11 +91,4 @@ impl State {
         state.derive();
         Ok(state)
     }
-}
-
-/// Writes the state or one of its tables. All callers share one writer type, because the encoder is compiled for each.
-pub(crate) fn write_buffered(out: &mut dyn io::Write, value: &impl serde::Serialize) -> io::Result<()> {
-    let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
-    rmp_serde::encode::write_named(&mut out, value).map_err(io::Error::other)?;
-    out.into_inner().map(drop).map_err(io::IntoInnerError::into_error)
 }

@@ -1,9 +1,9 @@
 //! The hash of the replicated state. Servers that have applied the same log entries have equal hashes.
 
 use sha2::{Digest, Sha256};
+use weft_codec::msgpack;
 use weft_model::mutant::{self, Mutant};
 
-use crate::codec::write_buffered;
 use crate::requests::Requests;
 use crate::state::State;
 
@@ -21,7 +21,7 @@ impl State {
         let state = Self { requests, ..self.clone() };
         let mut hasher = Sha256::new();
         // Serializing plain data into a hash cannot fail.
-        write_buffered(&mut hasher, &state).expect("a state is plain data");
+        msgpack::write(&mut hasher, &state).expect("a state is plain data");
         hasher.finalize().into()
     }
 }

@@ -1,10 +1,10 @@
-//! Commands and the frames of replication streams as MessagePack with field names. They contain the same large types as
-//! the state, so their encoders and decoders are here, where that code is compiled once.
+//! Commands and the frames of replication streams as MessagePack with field names.
 
 use std::io;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use weft_codec::msgpack;
 use weft_model::Envelope;
 use weft_model::replication::{Change, Row};
 
@@ -22,8 +22,7 @@ pub enum Frame {
 impl Frame {
     /// Encodes the frame after its length of four bytes.
     pub fn encode(&self) -> Bytes {
-        let mut bytes = vec![0; 4];
-        rmp_serde::encode::write_named(&mut bytes, self).expect("a frame is plain data");
+        let mut bytes = msgpack::append(vec![0; 4], self).expect("a frame is plain data");
         let length = u32::try_from(bytes.len() - 4).unwrap_or(u32::MAX);
         bytes[..4].copy_from_slice(&length.to_be_bytes());
         bytes.into()
@@ -31,31 +30,24 @@ impl Frame {
 
     /// Decodes the bytes that follow the length of a frame.
     pub fn decode(bytes: &[u8]) -> io::Result<Self> {
-        rmp_serde::from_slice(bytes).map_err(io::Error::other)
+        msgpack::from_slice(bytes).map_err(io::Error::other)
     }
 }
 
 pub fn encode_command(envelope: &Envelope) -> io::Result<Vec<u8>> {
-    encode(envelope)
+    Ok(msgpack::to_vec(envelope)?)
 }
 
 pub fn decode_command(bytes: &[u8]) -> io::Result<Envelope> {
-    rmp_serde::from_slice(bytes).map_err(io::Error::other)
+    msgpack::from_slice(bytes).map_err(io::Error::other)
 }
 
 /// The size of an encoded change in bytes.
 pub fn change_size(change: &Change) -> usize {
-    encode(change).map_or(0, |bytes| bytes.len())
+    msgpack::to_vec(change).map_or(0, |bytes| bytes.len())
 }
 
 /// The size of an encoded row in bytes.
 pub fn row_size(row: &Row) -> io::Result<usize> {
-    encode(row).map(|bytes| bytes.len())
-}
-
-/// Unlike `rmp_serde::to_vec_named`, which has a writer of its own, this shares its code with [`Frame::encode`].
-fn encode(value: &impl Serialize) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    rmp_serde::encode::write_named(&mut bytes, value).map_err(io::Error::other)?;
-    Ok(bytes)
+    Ok(msgpack::to_vec(row)?.len())
 }

@@ -1,6 +1,5 @@
 //! The number of rows and the size in bytes of each table in the replicated state.
 
-use crate::codec::write_buffered;
 use crate::state::State;
 
 /// The number of rows and the size of one table in the replicated state.
@@ -56,7 +55,7 @@ pub fn rows(state: &State) -> usize {
 fn table(name: &'static str, count: usize, rows: &impl serde::Serialize) -> Table {
     let mut counter = Counter(0);
     // Serializing plain data into a byte counter cannot fail.
-    write_buffered(&mut counter, rows).expect("a table is plain data");
+    weft_codec::msgpack::write(&mut counter, rows).expect("a table is plain data");
     Table { name, count, size: counter.0 }
 }
 

@@ -72,7 +72,7 @@ fn refused(call: &Call, method: &str, error: LoginError) -> ApiError {
 
 fn description(meta: &BTreeMap<String, String>) -> String {
     const PLAIN: &str = "token created via login";
-    match serde_json::to_string(meta) {
+    match weft_codec::json::to_string(meta) {
         Ok(meta) if meta != "{}" => format!("{PLAIN}: {meta}"),
         Ok(_) | Err(_) => PLAIN.to_owned(),
     }

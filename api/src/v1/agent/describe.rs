@@ -67,7 +67,7 @@ fn stats(call: &Call) -> BTreeMap<String, BTreeMap<String, String>> {
 /// The agent's network coordinate; the origin until one is measured.
 fn coordinate(call: &Call, view: &StateView<'_>) -> Result<Value, ApiError> {
     let place = view.coordinate(call.own_node()).map(|place| place.coord).unwrap_or_default();
-    serde_json::to_value(CoordinateRow::from(&place)).map_err(|error| ApiError::failed(error.to_string()))
+    weft_codec::json::to_value(&CoordinateRow::from(&place)).map_err(|error| ApiError::failed(error.to_string()))
 }
 
 /// The agent's configuration values that API clients read. None is secret.

@@ -37,7 +37,7 @@ pub(crate) fn members(call: &Call, view: &StateView<'_>) -> Outcome {
     for member in members.iter_mut().filter(|_| is_wan) {
         member.name = format!("{}.{}", member.name, member.tags.get("dc").map_or("", String::as_str));
     }
-    retain(filter.as_ref(), &mut members, |member| serde_json::to_value(member));
+    retain(filter.as_ref(), &mut members, |member| weft_codec::json::to_value(member));
     Ok(Answer::json(members))
 }
 

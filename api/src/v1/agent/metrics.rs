@@ -46,7 +46,7 @@ pub(crate) async fn stream(call: Call) -> Outcome {
 async fn line(host: &Host) -> Bytes {
     let report = host.metrics.all.report(&host.agent.telemetry, gauges(host).await);
     // Encoding plain data cannot fail.
-    let mut line = serde_json::to_vec(&report).unwrap_or_default();
+    let mut line = weft_codec::json::to_vec(&report).unwrap_or_default();
     line.push(b'\n');
     line.into()
 }

@@ -92,7 +92,7 @@ pub(crate) async fn patch_service(call: Call) -> Outcome {
         return Err(refuse(format!("expected the agent of the node {node:?}, but this is {}", call.own_node())));
     }
     let patch: Patch =
-        serde_json::from_value(call.json("Request decode failed")?).map_err(|why| refuse(why.to_string()))?;
+        weft_codec::json::from_value(&call.json("Request decode failed")?).map_err(|why| refuse(why.to_string()))?;
     let document = agent_service_value(&service).unwrap_or_default();
     let mut document = patch.apply(&document, &["ID", "Service", "Name", "Namespace"]).map_err(refuse)?;
     document["Name"] = document.as_object_mut().and_then(|fields| fields.shift_remove("Service")).into();

@@ -16,7 +16,7 @@ pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> Outcome {
     let filter = call.filter(&NODE_DUMP)?;
     let acl_filter = call.acl_filter(view.state())?;
     let mut dumps: Vec<_> = view.nodes().into_iter().filter_map(|node| dump(&acl_filter, view, node)).collect();
-    retain(filter.as_ref(), &mut dumps, |dump| serde_json::to_value(dump));
+    retain(filter.as_ref(), &mut dumps, |dump| weft_codec::json::to_value(dump));
     Ok(Answer::json(dumps))
 }
 

@@ -63,7 +63,7 @@ pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outc
     if services.is_empty() {
         return Ok(Answer::json(Value::Null));
     }
-    if !serde_json::to_vec(&services).is_ok_and(|json| json.len() <= BYTES_MAX) {
+    if !weft_codec::json::to_vec(&services).is_ok_and(|json| json.len() <= BYTES_MAX) {
         return Err(ApiError::bad_request("the intentions of the trial's services exceed 1 MiB: try a smaller change"));
     }
     let since = weft_clock::now();

@@ -48,8 +48,8 @@ pub(super) async fn of(source: &KeySource) -> Result<Signers, LoginError> {
         KeySource::Discovery { url, ca } => {
             let issuer = url.trim_end_matches('/');
             let text = fetch::get(&format!("{issuer}/.well-known/openid-configuration"), ca).await.map_err(failed)?;
-            let document: Discovery =
-                serde_json::from_slice(&text).map_err(|error| failed(format!("error reading {issuer}: {error}")))?;
+            let document: Discovery = weft_codec::json::from_slice(&text)
+                .map_err(|error| failed(format!("error reading {issuer}: {error}")))?;
             if !is_same_issuer(&document.issuer, issuer) {
                 return Err(failed(format!(
                     "the discovery document of {issuer} has another issuer: {:?}",

@@ -1,6 +1,4 @@
 //! Reads the JSON of responses into the types with which the API has written it.
-//!
-//! Every type is parsed from a slice, so that the binary has one parser for each type.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -17,7 +15,9 @@ pub(crate) struct Json<T> {
 
 /// Parses the body of a response. `null`, which is also Go's empty list, gives the default value.
 pub(crate) fn parse<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, ClientError> {
-    serde_json::from_slice(body).map(Option::unwrap_or_default).map_err(|error| ClientError::NotJson(error.to_string()))
+    weft_codec::json::from_slice(body)
+        .map(Option::unwrap_or_default)
+        .map_err(|error| ClientError::NotJson(error.to_string()))
 }
 
 /// Like [`parse`], for a response or a part of one that is JSON already.

@@ -125,7 +125,7 @@ impl Semaphore {
         for entry in answer.read::<Vec<KvRow<'_>>>()? {
             if entry.key == list {
                 seen.listed_at = entry.modify_index;
-                seen.listed = serde_json::from_slice(&entry.value).ok();
+                seen.listed = weft_codec::json::from_slice(&entry.value).ok();
             } else {
                 seen.alive.extend(entry.session.map(|session| session.to_string()));
             }
@@ -134,7 +134,7 @@ impl Semaphore {
     }
 
     async fn write_holders(&self, holders: &Holders, at: u64) -> Result<bool, ClientError> {
-        let value = serde_json::to_vec(holders).map_err(|error| ClientError::NotJson(error.to_string()))?;
+        let value = weft_codec::json::to_vec(holders).map_err(|error| ClientError::NotJson(error.to_string()))?;
         let request = self.client.put(path(&self.list())).bytes(value).param("cas", &at.to_string());
         Ok(request.param("flags", &FLAGS.to_string()).send().await?.is_true())
     }

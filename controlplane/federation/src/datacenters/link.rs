@@ -164,7 +164,7 @@ impl Link {
         question: &impl Serialize,
     ) -> Result<(Body, Arc<Connection>), String> {
         let connection = self.servers.connection_if_reachable().await.map_err(|error| error.to_string())?;
-        let body = serde_json::to_vec(question).map_err(|error| error.to_string())?;
+        let body = weft_codec::json::to_vec(question).map_err(|error| error.to_string())?;
         let request = Request::post(format!("https://server{path}")).body(Body::from(body));
         let request = request.map_err(|error| error.to_string())?;
         let response = connection.send(request).await.map_err(|error| error.to_string())?;

@@ -60,7 +60,7 @@ impl PeeringToken {
             establishment_secret: self.secret.clone(),
             remote: Remote { partition: "default".to_owned(), datacenter: self.datacenter.to_string() },
         };
-        STANDARD.encode(serde_json::to_vec(&encoded).expect("a token is plain data"))
+        STANDARD.encode(weft_codec::json::to_vec(&encoded).expect("a token is plain data"))
     }
 
     /// Parses the text of a token. White space, such as line breaks from a mail program, is ignored.
@@ -69,7 +69,7 @@ impl PeeringToken {
     /// The text is not a complete token. The error does not repeat the secret.
     pub(super) fn decode(text: &str) -> Result<Self, String> {
         let bytes = STANDARD.decode(text.split_whitespace().collect::<String>()).ok();
-        let encoded: Encoded = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).ok_or(
+        let encoded: Encoded = bytes.and_then(|bytes| weft_codec::json::from_slice(&bytes).ok()).ok_or(
             "failed to decode token: expected the whole output of `weft peering generate-token`, which is JSON in base64",
         )?;
         let roots = encoded.ca.filter(|all| !all.is_empty()).ok_or("peering token CA value is invalid")?;

@@ -183,6 +183,6 @@ impl<'a> Installation<'a> {
     /// `None` if no controller has written a report.
     async fn report(&self) -> Result<Option<Report>, Error> {
         let found = unless(StatusCode::NOT_FOUND, self.read(&CONFIG_MAP, CONFIG_MAP_SUFFIX).await)?;
-        Ok(found.and_then(|found| serde_json::from_str(text(&found.data[CONFIG_MAP_KEY])).ok()))
+        Ok(found.and_then(|found| weft_codec::json::from_str(text(&found.data[CONFIG_MAP_KEY])).ok()))
     }
 }

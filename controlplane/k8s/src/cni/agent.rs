@@ -170,7 +170,7 @@ impl Agent {
 async fn read_message(plugin: &mut UnixStream) -> Option<NewPod> {
     let mut message = Vec::new();
     timeout(TIMEOUT, plugin.take(MESSAGE_BYTES_MAX).read_to_end(&mut message)).await.ok()?.ok()?;
-    serde_json::from_slice(&message).ok()
+    weft_codec::json::from_slice(&message).ok()
 }
 
 /// Moves this thread into a network namespace. Returns false for that of the node, in which the agent runs.

@@ -58,7 +58,7 @@ async fn tell_agent(invocation: &Invocation<'_>) -> io::Result<()> {
     let Some((namespace, name)) = argument("K8S_POD_NAMESPACE=").zip(argument("K8S_POD_NAME=")) else { return Ok(()) };
     let pod = NewPod { namespace, name, uid: argument("K8S_POD_UID="), netns: invocation.netns.into() };
     let mut agent = UnixStream::connect(SOCKET).await?;
-    agent.write_all(&serde_json::to_vec(&pod)?).await?;
+    agent.write_all(&weft_codec::json::to_vec(&pod)?).await?;
     agent.shutdown().await?;
     agent.read(&mut [0]).await.map(drop)
 }

@@ -113,7 +113,10 @@ impl<'a> Entries<'a> {
             ConfigEntry::decode((*document).clone())
                 .is_ok_and(|it| it.document().is_some_and(|it| wanted.has_settings_of(it)))
         };
-        stored.filter(is_wanted).and_then(|it| serde_json::from_value(it["Status"].clone()).ok()).unwrap_or_default()
+        stored
+            .filter(is_wanted)
+            .and_then(|it| weft_codec::json::from_value(&it["Status"].clone()).ok())
+            .unwrap_or_default()
     }
 
     /// Keeps those stored entries of a resource for which `stays` holds.

@@ -246,7 +246,7 @@ impl Listener {
     /// Whether the listener allows the kind and the namespace of a route.
     pub(super) fn allows(&self, cluster: &Cluster, gateway: &Object, route: &Route) -> bool {
         let is_selected = || {
-            let selector = serde_json::from_value(self.namespaces["selector"].clone()).ok()?;
+            let selector = weft_codec::json::from_value(&self.namespaces["selector"].clone()).ok()?;
             Some(selects(&selector, cluster.namespace(route.object.namespace())?.labels()))
         };
         self.kinds.contains(&route.resource.kind)

@@ -141,7 +141,7 @@ async fn read_all(context: &Context) -> Result<Claims, Error> {
     let rows = context.servers.get::<Vec<Row>>(&format!("/v1/kv/{}?recurse", prefix(&context.settings))).await;
     let decode = |Row { key, value }| {
         let bytes = STANDARD.decode(value.unwrap_or_default()).unwrap_or_default();
-        let record = serde_json::from_slice(&bytes).map(|record: Record| (record.name, record.claims));
+        let record = weft_codec::json::from_slice(&bytes).map(|record: Record| (record.name, record.claims));
         record.map_err(|error| Error::Invalid(format!("the key {key:?} is invalid ({error}): delete it")))
     };
     unless(StatusCode::NOT_FOUND, rows)?.into_iter().flatten().map(decode).collect()

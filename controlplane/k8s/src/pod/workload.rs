@@ -136,7 +136,7 @@ impl Workload {
                 annotations::PORT
             ));
         }
-        let probes = annotations.text(annotations::EXPOSED_PATHS).map_or(Ok(Vec::new()), serde_json::from_str);
+        let probes = annotations.text(annotations::EXPOSED_PATHS).map_or(Ok(Vec::new()), weft_codec::json::from_str);
         let metrics_port = annotations.number(annotations::METRICS_PORT, "a port")?.map_or(METRICS_PORT, NonZero::get);
         let fallback_name = pod.label("app.kubernetes.io/name").or_else(|| pod.label("app"));
         let gateway =

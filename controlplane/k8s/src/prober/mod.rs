@@ -63,7 +63,7 @@ pub(crate) enum Scheme {
 /// # Errors
 /// The value is invalid, or a port cannot be opened.
 pub async fn start(probes: &str) -> io::Result<JoinSet<()>> {
-    let (probes, mut tasks) = (serde_json::from_str::<Vec<Probe>>(probes)?, JoinSet::new());
+    let (probes, mut tasks) = (weft_codec::json::from_str::<Vec<Probe>>(probes)?, JoinSet::new());
     for port in probes.iter().map(|probe| probe.listener_port).collect::<BTreeSet<_>>() {
         let own = probes.iter().filter(|probe| probe.listener_port == port).cloned().collect();
         tasks.spawn(serve(TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?, own));

@@ -67,7 +67,7 @@ pub async fn log_in(url: &str, ca: &str, bearer_token: Secret) -> Result<Result<
 pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Value, Refusal> {
     // The error of the decoder could quote the token.
     let login: Login =
-        serde_json::from_slice(body).map_err(|_| (StatusCode::BAD_REQUEST, "expected bearerToken".to_owned()))?;
+        weft_codec::json::from_slice(body).map_err(|_| (StatusCode::BAD_REQUEST, "expected bearerToken".to_owned()))?;
     let unavailable = |error: Error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string());
     let (pod, uid) = identify(context, &login.bearer_token)
         .await

@@ -163,7 +163,7 @@ impl Server {
         let body = read(body, limit).await?;
         let _request = if path == "/login" { &self.logins } else { &self.reviews }.acquire().await;
         let review = || {
-            serde_json::from_slice(&body)
+            weft_codec::json::from_slice(&body)
                 .map_err(|error| (StatusCode::BAD_REQUEST, format!("expected an AdmissionReview: {error}")))
         };
         match path {

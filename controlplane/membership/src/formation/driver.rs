@@ -308,11 +308,11 @@ impl Driver {
 }
 
 async fn ask(transport: &dyn Transport, address: &str, asked: &Asked) -> Result<Answer, TransportError> {
-    let body = serde_json::to_vec(asked).map_err(|error| TransportError::Unreachable(error.to_string()))?;
+    let body = weft_codec::json::to_vec(asked).map_err(|error| TransportError::Unreachable(error.to_string()))?;
     let to = PeerAddress { id: 0, address: address.to_owned() };
     let deadline = if asked.question == Question::Join { JOIN_MAX } else { ANSWER_MAX };
     let answer = transport.call(to, Method::Hello, body.into(), deadline).await?;
-    serde_json::from_slice(&answer)
+    weft_codec::json::from_slice(&answer)
         .map_err(|error| TransportError::Unknown(format!("cannot parse the answer: {error}")))
 }
 

@@ -84,7 +84,7 @@ impl IdentityFile {
         let Some(path) = &self.path else { return Ok(None) };
         match std::fs::read(path) {
             Ok(bytes) => {
-                let identity = serde_json::from_slice(&bytes);
+                let identity = weft_codec::json::from_slice(&bytes);
                 identity.map(Some).with_context(|| {
                     format!(
                         "{} is damaged: restore the whole data directory from a backup, or empty it to join as a new \
@@ -101,7 +101,7 @@ impl IdentityFile {
     /// Saves the identity and syncs it to disk. Blocks.
     pub(crate) fn save(&self, identity: &Identity) -> anyhow::Result<()> {
         let Some(path) = &self.path else { return Ok(()) };
-        let bytes = serde_json::to_vec_pretty(identity)?;
+        let bytes = weft_codec::json::indented(&weft_codec::json::to_vec(identity)?, 2);
         weft_secret_file::replace(path, &bytes, Durability::Synced).with_context(|| path.display().to_string())
     }
 }

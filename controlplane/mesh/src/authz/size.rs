@@ -54,5 +54,5 @@ fn of_rules(permissions: &[Permission], sizes: &[usize], listed: Action) -> usiz
 }
 
 fn json_bytes(value: &impl Serialize) -> usize {
-    serde_json::to_vec(value).map_or(0, |json| json.len())
+    weft_codec::json::to_vec(value).map_or(0, |json| json.len())
 }

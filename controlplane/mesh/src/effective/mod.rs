@@ -171,7 +171,7 @@ fn fill_rest(proxy: &mut Proxy, own: &ServiceDefaults, proxy_defaults: &ProxyDef
     }
     if proxy.access_logs.is_none() {
         // Serializing plain data cannot fail.
-        proxy.access_logs = proxy_defaults.access_logs.as_ref().and_then(|logs| serde_json::to_value(logs).ok());
+        proxy.access_logs = proxy_defaults.access_logs.as_ref().and_then(|logs| weft_codec::json::to_value(logs).ok());
     }
     // The extensions of a registration replace those of config entries, except the ones that no call may pass without.
     let registered = &proxy.envoy_extensions;

@@ -118,17 +118,17 @@ fn settings_of(settings: &UpstreamDefaults) -> Map<String, Value> {
         ("envoy_cluster_json", text(&settings.envoy_cluster_json)),
         ("protocol", text(&settings.protocol)),
         ("connect_timeout_ms", (settings.connect_timeout_ms > 0).then(|| settings.connect_timeout_ms.into())),
-        ("limits", settings.limits.as_ref().and_then(|limits| serde_json::to_value(limits).ok())),
+        ("limits", settings.limits.as_ref().and_then(|limits| weft_codec::json::to_value(limits).ok())),
         (
             "passive_health_check",
-            settings.passive_health_check.as_ref().and_then(|check| serde_json::to_value(check).ok()),
+            settings.passive_health_check.as_ref().and_then(|check| weft_codec::json::to_value(check).ok()),
         ),
         (
             "active_health_check",
-            settings.active_health_check.as_ref().and_then(|check| serde_json::to_value(check).ok()),
+            settings.active_health_check.as_ref().and_then(|check| weft_codec::json::to_value(check).ok()),
         ),
-        ("retry_budget", settings.retry_budget.as_ref().and_then(|budget| serde_json::to_value(budget).ok())),
-        ("pool", settings.pool.as_ref().and_then(|pool| serde_json::to_value(pool).ok())),
+        ("retry_budget", settings.retry_budget.as_ref().and_then(|budget| weft_codec::json::to_value(budget).ok())),
+        ("pool", settings.pool.as_ref().and_then(|pool| weft_codec::json::to_value(pool).ok())),
         ("balance_outbound_connections", text(&settings.balance_outbound_connections)),
     ];
     all.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()

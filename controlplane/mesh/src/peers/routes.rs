@@ -58,8 +58,8 @@ impl Routes {
             return Err(format!("they have more than {} KiB", SIZE_MAX >> 10));
         }
         let value: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
-        let routes = Self::deserialize(&value).map_err(|error| error.to_string())?;
-        if serde_json::to_value(&routes).ok() != Some(value) {
+        let routes = weft_codec::json::from_value::<Self>(&value).map_err(|error| error.to_string())?;
+        if weft_codec::json::to_value(&routes).ok() != Some(value) {
             return Err("they have fields that this version of weft does not know".to_owned());
         }
         let targets = routes.targets();
@@ -77,7 +77,7 @@ impl Routes {
     }
 
     pub(super) fn encode(&self) -> String {
-        serde_json::to_string(self).unwrap_or_default()
+        weft_codec::json::to_string(self).unwrap_or_default()
     }
 
     /// The routes that send all calls to one target.

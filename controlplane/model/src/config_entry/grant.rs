@@ -157,7 +157,7 @@ impl Entry for Grant {
         if self.reason.len() > REASON_BYTES_MAX || self.reason.contains(char::is_control) {
             faults.add("Reason", format!("must be one line of at most {REASON_BYTES_MAX} bytes"));
         }
-        let bytes = serde_json::to_vec(&(&self.from, &self.to, &self.permissions)).map_or(0, |json| json.len());
+        let bytes = weft_codec::json::to_vec(&(&self.from, &self.to, &self.permissions)).map_or(0, |json| json.len());
         if self.permissions.len() > PERMISSIONS_MAX || bytes > BYTES_MAX {
             let limit =
                 format!("must have at most {PERMISSIONS_MAX} items, and with From and To at most {BYTES_MAX} bytes");

@@ -1,102 +1,87 @@
-//! Lets serde read the items of lists and the fields of objects in a decoded document.
+//! The items of lists and the fields of objects in a decoded document.
 
-use serde::de::value::StrDeserializer;
-use serde::de::{DeserializeSeed, MapAccess, SeqAccess};
 use serde_json::{Map, Value};
+use weft_codec::Token;
 
-use super::lenient::Lenient;
-use super::place::Place;
-use super::{DecodeError, Flavor, fold, spelling_hint};
+use super::place::{Place, Step};
+use super::{Flavor, fold, spelling_hint};
 
-/// The items of a list in a document, as serde reads them.
-pub(super) struct Items<'a> {
-    items: std::iter::Enumerate<std::vec::IntoIter<Value>>,
-    place: Place<'a>,
+/// What is left of a list or an object.
+pub(super) enum Contents<'a> {
+    Items(std::iter::Enumerate<std::slice::Iter<'a, Value>>),
+    Fields(std::vec::IntoIter<Part<'a>>),
 }
 
-impl<'a> Items<'a> {
-    pub(super) fn new(items: Vec<Value>, place: Place<'a>) -> Self {
-        Self { items: items.into_iter().enumerate(), place }
-    }
-
-    fn next_item(&mut self) -> Option<Lenient<'_>> {
-        let (position, value) = self.items.next()?;
-        Some(Lenient { value, place: self.place.item(position) })
-    }
-}
-
-impl<'de> SeqAccess<'de> for Items<'_> {
-    type Error = DecodeError;
-
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, DecodeError> {
-        let Some(item) = self.next_item() else { return Ok(None) };
-        seed.deserialize(item).map(Some)
-    }
-}
-
-/// The fields of an object in a document, as serde reads them.
-pub(super) struct Fields<'a> {
-    fields: std::vec::IntoIter<Field>,
-    /// The field whose key serde read last.
-    current: Option<Field>,
-    place: Place<'a>,
-}
-
-struct Field {
+/// An item or a field.
+pub(super) struct Part<'a> {
     /// The field name that the Rust type expects.
-    name: String,
-    /// The key as written in the document.
-    written: String,
-    value: Value,
+    pub(super) name: Option<&'a str>,
+    /// The position, or the key as written in the document.
+    pub(super) step: Step<&'a str>,
+    pub(super) value: &'a Value,
 }
 
-impl<'a> Fields<'a> {
+impl<'a> Contents<'a> {
+    pub(super) fn of_list(items: &'a [Value]) -> Self {
+        Self::Items(items.iter().enumerate())
+    }
+
     /// The entries of a map, whose keys serde gets unchanged.
-    pub(super) fn opaque(fields: Map<String, Value>, place: Place<'a>) -> Self {
-        let fields = fields.into_iter().map(|(key, value)| Field { name: key.clone(), written: key, value });
-        Self { fields: fields.collect::<Vec<_>>().into_iter(), current: None, place }
+    pub(super) fn of_map(fields: &'a Map<String, Value>) -> Self {
+        let fields = fields.iter().map(|(key, value)| Part { name: Some(key), step: Step::Field(key), value });
+        Self::Fields(fields.collect::<Vec<_>>().into_iter())
     }
 
     /// The fields of an object that is decoded into a struct. Keys are matched with `known`, and unknown ones are
     /// reported. Fields with `null` are skipped. If a field occurs in two spellings, the last one wins, as in Go.
-    pub(super) fn of_struct(fields: Map<String, Value>, known: &'static [&'static str], place: Place<'a>) -> Self {
-        let mut matched: Vec<Field> = Vec::with_capacity(fields.len());
+    pub(super) fn of_struct(
+        fields: &'a Map<String, Value>,
+        known: &'static [&'static str],
+        place: &mut Place<'a>,
+    ) -> Self {
+        let mut matched: Vec<Part<'a>> = Vec::with_capacity(fields.len());
         for (written, value) in fields {
-            let folded = fold(&written);
-            let is_same = |name: &&&str| {
+            let folded = fold(written);
+            let is_same = |name: &&str| {
                 name.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase()).eq(folded.bytes())
             };
-            let Some(name) = known.iter().find(is_same) else {
+            let name = known.iter().copied().find(is_same);
+            if name.is_none() {
                 if place.has_most_faults() {
                     continue;
                 }
                 let hint = similar(&folded, known);
-                if place.flavor == Flavor::File || !is_ignored(&folded, &value, hint.is_some()) {
-                    place.note_unknown(&written, hint);
+                if place.flavor == Flavor::File || !is_ignored(&folded, value, hint.is_some()) {
+                    place.note_unknown(written, hint);
                 }
                 continue;
-            };
-            if let Some(earlier) = matched.iter().position(|earlier| earlier.name == *name) {
+            }
+            if let Some(earlier) = matched.iter().position(|earlier| earlier.name == name) {
                 matched.remove(earlier);
                 if !value.is_null() {
-                    place.note_twice(&written);
+                    place.note_twice(written);
                 }
             }
             if !value.is_null() {
-                matched.push(Field { name: (*name).to_owned(), written, value });
+                matched.push(Part { name, step: Step::Field(written), value });
             }
         }
-        Self { fields: matched.into_iter(), current: None, place }
+        Self::Fields(matched.into_iter())
     }
 
-    fn next_name(&mut self) -> Option<&str> {
-        self.current = self.fields.next();
-        self.current.as_ref().map(|field| field.name.as_str())
+    /// The token that opens the list or the object.
+    pub(super) fn token(&self) -> Token<'static> {
+        match self {
+            Self::Items(items) => Token::List(Some(items.len())),
+            Self::Fields(fields) => Token::Map(Some(fields.len())),
+        }
     }
 
-    fn current_value(&mut self) -> Result<Lenient<'_>, DecodeError> {
-        let field = self.current.as_mut().ok_or_else(|| DecodeError::new("a map value was read before its key"))?;
-        Ok(Lenient { value: field.value.take(), place: self.place.field(&field.written) })
+    pub(super) fn next(&mut self) -> Option<Part<'a>> {
+        match self {
+            Self::Items(items) => items.next().map(|(at, value)| Part { name: None, step: Step::Item(at), value }),
+            Self::Fields(fields) => fields.next(),
+        }
     }
 }
 
@@ -128,17 +113,4 @@ fn similar(folded: &str, known: &'static [&'static str]) -> Option<&'static str>
     let names: Vec<_> = known.iter().filter(|name| !INTERNAL.contains(*name)).map(|name| (fold(name), *name)).collect();
     let found = spelling_hint(folded, names.iter().map(|(folded, _)| folded.as_str()))?;
     names.iter().find(|(folded, _)| folded == found).map(|(_, name)| *name)
-}
-
-impl<'de> MapAccess<'de> for Fields<'_> {
-    type Error = DecodeError;
-
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, DecodeError> {
-        let Some(name) = self.next_name() else { return Ok(None) };
-        seed.deserialize(StrDeserializer::<DecodeError>::new(name)).map(Some)
-    }
-
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, DecodeError> {
-        seed.deserialize(self.current_value()?)
-    }
 }

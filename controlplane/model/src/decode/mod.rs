@@ -3,7 +3,7 @@
 //! content, and the path of each value of a wrong type.
 //!
 //! ```text
-//! bytes -> text -> hcl::parse or JSON -> serde_json::Value -> Lenient (a Deserializer) -> the type's Deserialize
+//! bytes -> text -> hcl::parse or JSON -> serde_json::Value -> Lenient (a Source) -> the type's Deserialize
 //! ```
 
 mod certificates;
@@ -16,18 +16,18 @@ mod spelling_hint;
 mod text;
 mod weak;
 
-use std::cell::RefCell;
 use std::fmt;
 
-use serde::de::{self, DeserializeOwned};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
+use weft_codec::Source;
 
 use crate::faults::{Fault, Faults};
 pub use certificates::other_than_pem;
 use lenient::Lenient;
 pub use mismatch::unknown as unknown_key;
 use mismatch::{Mismatch, What};
-use place::{Notes, Path, Place};
+use place::Notes;
 pub use spelling_hint::spelling_hint;
 pub use text::{TextError, pem, text};
 pub use weak::{boolean, text as text_of_number, whole_number};
@@ -49,8 +49,6 @@ pub enum Flavor {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecodeError {
     misfits: Vec<Mismatch>,
-    /// Whether the errors already contain the paths of the faulty values.
-    placed: bool,
     flavor: Flavor,
 }
 
@@ -59,21 +57,7 @@ impl DecodeError {
     #[must_use]
     pub fn new(text: impl Into<String>) -> Self {
         let said = Mismatch { steps: Vec::new(), path: String::new(), what: What::Said(text.into()) };
-        Self { misfits: vec![said], placed: true, flavor: Flavor::Body }
-    }
-
-    /// A decoding error of the value at a path.
-    fn about(place: &Place<'_>, what: What) -> Self {
-        Self { misfits: vec![place.misfit(what)], placed: true, flavor: place.flavor }
-    }
-
-    /// Adds the path of the faulty value, unless the decoding error already has one.
-    fn at(mut self, place: &Place<'_>) -> Self {
-        if !self.placed {
-            self.misfits = self.misfits.into_iter().map(|misfit| place.misfit(misfit.what)).collect();
-            (self.placed, self.flavor) = (true, place.flavor);
-        }
-        self
+        Self { misfits: vec![said], flavor: Flavor::Body }
     }
 
     /// All decoding errors for the author of the document, each with the path of its field.
@@ -115,14 +99,6 @@ impl fmt::Display for DecodeError {
 
 impl std::error::Error for DecodeError {}
 
-impl de::Error for DecodeError {
-    /// An error from the Rust type into which a value is decoded. The deserializer adds the value's path later.
-    fn custom<T: fmt::Display>(message: T) -> Self {
-        let refused = Mismatch { steps: Vec::new(), path: String::new(), what: What::Refused(message.to_string()) };
-        Self { misfits: vec![refused], placed: false, flavor: Flavor::Body }
-    }
-}
-
 /// Decodes `document` into a `T`.
 ///
 /// # Errors
@@ -147,20 +123,15 @@ pub fn from_file<T: DeserializeOwned>(document: &mut Value) -> Result<T, DecodeE
 }
 
 /// Decodes a value and keeps the result. It hides the type, so that the functions that call it are compiled once.
-type Decoder<'a> = dyn FnMut(Lenient<'_>) -> Result<(), DecodeError> + 'a;
+type Decoder<'a> = dyn FnMut(&mut dyn Source) -> Result<(), weft_codec::Error> + 'a;
 
 fn with_notes<T: DeserializeOwned>(document: Value, flavor: Flavor) -> Result<(T, Notes), DecodeError> {
     let mut decoded = None;
-    let mut decoder = |value: Lenient<'_>| T::deserialize(value).map(|found| decoded = Some(found));
-    let notes = all_faults(document, flavor, &mut decoder)?;
+    let notes = all_faults(document, flavor, &mut |source| {
+        decoded = Some(weft_codec::decode(source)?);
+        Ok(())
+    })?;
     Ok((decoded.expect("a document without faults has been decoded"), notes))
-}
-
-fn decode_once(document: Value, flavor: Flavor, decoder: &mut Decoder<'_>) -> (Result<(), DecodeError>, Notes) {
-    let notes = RefCell::default();
-    let place = Place { path: Path::Root, notes: &notes, flavor };
-    let outcome = decoder(Lenient { value: document, place });
-    (outcome, notes.into_inner())
 }
 
 /// Collects all decoding errors of a document. Serde stops at the first one, so this function removes the faulty field
@@ -168,29 +139,25 @@ fn decode_once(document: Value, flavor: Flavor, decoder: &mut Decoder<'_>) -> (R
 fn all_faults(mut document: Value, flavor: Flavor, decoder: &mut Decoder<'_>) -> Result<Notes, DecodeError> {
     /// The number of decoding errors after which the search for more stops.
     const FAULTS_MAX: usize = 32;
-    if flavor == Flavor::Body {
-        let (outcome, notes) = decode_once(document, flavor, decoder);
-        return if notes.keys.is_empty() { outcome.map(|()| notes) } else { Err(notes.into_error(flavor)) };
-    }
     let mut found: Vec<Mismatch> = Vec::new();
     loop {
-        let (outcome, notes) = decode_once(document.clone(), flavor, decoder);
-        let fault = match outcome {
-            Ok(()) if found.is_empty() && notes.keys.is_empty() => return Ok(notes),
-            Ok(()) => {
-                found.splice(0..0, notes.keys);
-                break;
+        let mut source = Lenient::new(&document, flavor);
+        let fault = decoder(&mut source).err().map(|error| source.explain(&error));
+        let notes = source.into_notes();
+        match fault {
+            None if found.is_empty() && notes.keys.is_empty() => return Ok(notes),
+            Some(fault) if flavor != Flavor::Body || notes.keys.is_empty() => {
+                let goes_on = flavor != Flavor::Body && place::clear(&mut document, &fault.steps);
+                found.push(fault);
+                if goes_on && found.len() < FAULTS_MAX {
+                    continue;
+                }
             }
-            Err(fault) => fault,
-        };
-        let taken = fault.misfits.first().is_some_and(|misfit| place::clear(&mut document, &misfit.steps));
-        found.extend(fault.misfits);
-        if !taken || found.len() >= FAULTS_MAX {
-            found.splice(0..0, notes.keys);
-            break;
+            Some(_) | None => {}
         }
+        found.splice(0..0, notes.keys);
+        return Err(DecodeError { misfits: found, flavor });
     }
-    Err(DecodeError { misfits: found, placed: true, flavor })
 }
 
 /// Removes case and underscores, so that different spellings of a key become equal.

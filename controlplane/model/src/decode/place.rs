@@ -1,26 +1,15 @@
 //! The paths of values in a document.
 
-use std::cell::RefCell;
-use std::fmt;
-
 use serde_json::Value;
 
 use super::mismatch::{Mismatch, What};
-use super::{DecodeError, Flavor, fold};
+use super::{Flavor, fold};
 use crate::faults::DISPLAYED_MAX;
 
-/// The path of a value during decoding: a linked list on the stack, which needs no allocation.
-#[derive(Clone, Copy)]
-pub(super) enum Path<'a> {
-    Root,
-    Field(&'a Path<'a>, &'a str),
-    Item(&'a Path<'a>, usize),
-}
-
 /// One step of the path to a value: a field name or a position in a list.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Step {
-    Field(String),
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step<Name = String> {
+    Field(Name),
     Item(usize),
 }
 
@@ -33,97 +22,79 @@ pub(super) struct Notes {
     pub(super) meant: Vec<(Vec<Step>, Value)>,
 }
 
-impl Notes {
-    pub(super) fn into_error(self, flavor: Flavor) -> DecodeError {
-        DecodeError { misfits: self.keys, placed: true, flavor }
-    }
-}
-
 /// The path of a value in a document, with the findings so far and the kind of the document.
-#[derive(Clone, Copy)]
 pub(super) struct Place<'a> {
-    pub(super) path: Path<'a>,
-    pub(super) notes: &'a RefCell<Notes>,
+    path: Vec<Step<&'a str>>,
+    pub(super) notes: Notes,
     pub(super) flavor: Flavor,
 }
 
-impl Place<'_> {
-    pub(super) fn field<'b>(&'b self, name: &'b str) -> Place<'b> {
-        Place { path: Path::Field(&self.path, name), notes: self.notes, flavor: self.flavor }
+impl<'a> Place<'a> {
+    pub(super) fn new(flavor: Flavor) -> Self {
+        Self { path: Vec::new(), notes: Notes::default(), flavor }
     }
 
-    pub(super) fn item(&self, position: usize) -> Place<'_> {
-        Place { path: Path::Item(&self.path, position), notes: self.notes, flavor: self.flavor }
+    pub(super) fn push(&mut self, step: Step<&'a str>) {
+        self.path.push(step);
     }
 
-    /// The path of the value as a list of steps.
-    pub(super) fn steps(&self) -> Vec<Step> {
-        let (mut steps, mut path) = (Vec::new(), &self.path);
-        loop {
-            let (parent, step) = match path {
-                Path::Root => break,
-                Path::Field(parent, name) => (parent, Step::Field((*name).to_owned())),
-                Path::Item(parent, position) => (parent, Step::Item(*position)),
-            };
-            steps.push(step);
-            path = parent;
-        }
-        steps.reverse();
-        steps
+    /// Goes back to the value whose path has this many steps.
+    pub(super) fn truncate(&mut self, steps: usize) {
+        self.path.truncate(steps);
+    }
+
+    fn steps(&self) -> Vec<Step> {
+        let owned = |step: &Step<&str>| match *step {
+            Step::Field(name) => Step::Field(name.to_owned()),
+            Step::Item(position) => Step::Item(position),
+        };
+        self.path.iter().map(owned).collect()
     }
 
     /// A decoding error of the value at this path.
     pub(super) fn misfit(&self, what: What) -> Mismatch {
-        Mismatch { steps: self.steps(), path: self.to_string(), what }
+        let written = |(depth, step): (usize, &Step<&str>)| match *step {
+            Step::Field(name) if depth == 0 => name.to_owned(),
+            Step::Field(name) => format!(".{name}"),
+            Step::Item(position) => format!("[{position}]"),
+        };
+        Mismatch { steps: self.steps(), path: self.path.iter().enumerate().map(written).collect(), what }
     }
 
     /// Whether the document has so many faulty keys that an error would list no further one.
     pub(super) fn has_most_faults(&self) -> bool {
-        self.notes.borrow().keys.len() >= DISPLAYED_MAX
+        self.notes.keys.len() >= DISPLAYED_MAX
+    }
+
+    fn note_key(&mut self, key: &'a str, what: What) {
+        self.path.push(Step::Field(key));
+        self.notes.keys.push(self.misfit(what));
+        self.path.pop();
     }
 
     /// Notes an unknown key in the document.
-    pub(super) fn note_unknown(&self, key: &str, spelling_hint: Option<&'static str>) {
-        let misfit = self.field(key).misfit(What::Unknown { spelling_hint });
-        self.notes.borrow_mut().keys.push(misfit);
+    pub(super) fn note_unknown(&mut self, key: &'a str, spelling_hint: Option<&'static str>) {
+        self.note_key(key, What::Unknown { spelling_hint });
     }
 
     /// Notes a key that was set before in another spelling. The last one wins, as in Go. In a config entry it is
     /// an error: whoever reviews the entry could read `deny` where `allow` applies.
-    pub(super) fn note_twice(&self, key: &str) {
+    pub(super) fn note_twice(&mut self, key: &'a str) {
         if self.flavor == Flavor::ConfigEntry && !self.has_most_faults() {
-            let misfit = self.field(key).misfit(What::Refused("is set twice".to_owned()));
-            self.notes.borrow_mut().keys.push(misfit);
+            self.note_key(key, What::Refused("is set twice".to_owned()));
         }
     }
 
     /// Whether the field at this path contains a name or id, whose surrounding white space is removed.
     pub(super) fn is_name(&self) -> bool {
-        let Path::Field(_, written) = self.path else { return false };
+        let Some(Step::Field(written)) = self.path.last() else { return false };
         let field = fold(written);
         field.ends_with("name") || field.ends_with("serviceid") || field == "id"
     }
 
     /// Notes that the value at this path was converted to `value`.
-    pub(super) fn note_meant(&self, value: &Value) {
-        self.notes.borrow_mut().meant.push((self.steps(), value.clone()));
-    }
-}
-
-impl fmt::Display for Path<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Root => Ok(()),
-            Self::Field(Path::Root, name) => f.write_str(name),
-            Self::Field(parent, name) => write!(f, "{parent}.{name}"),
-            Self::Item(parent, position) => write!(f, "{parent}[{position}]"),
-        }
-    }
-}
-
-impl fmt::Display for Place<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.path.fmt(f)
+    pub(super) fn note_meant(&mut self, value: &Value) {
+        self.notes.meant.push((self.steps(), value.clone()));
     }
 }
 

@@ -43,7 +43,7 @@ impl LeafFiles {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.path)?;
         let stored = Stored { leaf: (*issued.leaf).clone(), index: issued.index, create_index: issued.create_index };
         let path = self.file(&issued.leaf.service);
-        weft_secret_file::replace(&path, &serde_json::to_vec(&stored)?, Durability::Replaceable)
+        weft_secret_file::replace(&path, &weft_codec::json::to_vec(&stored)?, Durability::Replaceable)
     }
 
     /// Removes the saved leaf certificate of a service. Blocks.
@@ -59,7 +59,7 @@ impl LeafFiles {
         ca: &CaState,
         now: Timestamp,
     ) -> Option<IssuedLeaf> {
-        let stored: Stored = serde_json::from_slice(&fs::read(self.file(service)).ok()?).ok()?;
+        let stored: Stored = weft_codec::json::from_slice(&fs::read(self.file(service)).ok()?).ok()?;
         let expected = identity(ca, datacenter, service).ok()?.to_string();
         let leaf = stored.leaf;
         let usable = leaf.service == *service

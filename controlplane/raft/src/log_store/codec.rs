@@ -12,8 +12,8 @@ use std::io;
 
 use bytes::Bytes;
 use openraft::EntryPayload;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use weft_codec::{Encode, msgpack};
 
 use crate::request::Request;
 use crate::types::{Entry, LeaderId, LogId, Payload};
@@ -39,9 +39,7 @@ pub(crate) fn encode_entry(entry: &Entry) -> io::Result<Vec<u8>> {
     match &entry.payload {
         EntryPayload::Blank => {}
         EntryPayload::Normal(request) => buffer.extend_from_slice(request.encoded()),
-        EntryPayload::Membership(membership) => {
-            rmp_serde::encode::write_named(&mut buffer, membership).map_err(io::Error::other)?;
-        }
+        EntryPayload::Membership(membership) => buffer = msgpack::append(buffer, membership)?,
     }
     Ok(buffer)
 }
@@ -52,7 +50,7 @@ pub(crate) fn decode_entry(index: u64, value: &[u8]) -> io::Result<Entry> {
         BLANK => Payload::Blank,
         NORMAL => Payload::Normal(Request::from_encoded(Bytes::copy_from_slice(&value[HEADER..]))),
         MEMBERSHIP => Payload::Membership(
-            rmp_serde::from_slice(&value[HEADER..])
+            msgpack::from_slice(&value[HEADER..])
                 .map_err(|error| invalid(format!("membership in entry {}: {error}", log_id.index)))?,
         ),
         kind => return Err(invalid(format!("entry {} has the unknown kind {kind}", log_id.index))),
@@ -79,16 +77,14 @@ fn header(index: u64, value: &[u8]) -> io::Result<(LogId, u8)> {
     Ok((LogId::new(LeaderId::new(u64::from_be_bytes(*term)), index), kind))
 }
 
-pub(crate) fn encode_record(record: &impl Serialize) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![VERSION];
-    rmp_serde::encode::write_named(&mut bytes, record).map_err(io::Error::other)?;
-    Ok(bytes)
+pub(crate) fn encode_record(record: &dyn Encode) -> io::Result<Vec<u8>> {
+    Ok(msgpack::append(vec![VERSION], record)?)
 }
 
 pub(crate) fn decode_record<T: DeserializeOwned>(name: &str, bytes: &[u8]) -> io::Result<T> {
     match bytes.split_first() {
         Some((&VERSION, body)) => {
-            rmp_serde::from_slice(body).map_err(|error| invalid(format!("record {name:?}: {error}")))
+            msgpack::from_slice(body).map_err(|error| invalid(format!("record {name:?}: {error}")))
         }
         Some((version, _)) => Err(invalid(format!("record {name:?} has format {version}, expected {VERSION}"))),
         None => Err(invalid(format!("record {name:?} is empty"))),
@@ -116,7 +112,7 @@ mod tests {
             let entry = Entry { log_id: log_id(7, 300), payload };
             let back = round(&entry).unwrap();
             assert_eq!(back.log_id, entry.log_id);
-            let serialized = |entry: &Entry| rmp_serde::to_vec(&entry.payload).unwrap();
+            let serialized = |entry: &Entry| msgpack::to_vec(&entry.payload).unwrap();
             assert_eq!(serialized(&back), serialized(&entry));
         }
     }

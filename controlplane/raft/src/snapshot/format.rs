@@ -9,6 +9,7 @@
 use std::io::{self, Write};
 
 use sha2::{Digest, Sha256};
+use weft_codec::msgpack;
 use weft_model::mutant::{Mutant, active};
 use weft_state::{DecodeError, State};
 
@@ -29,7 +30,7 @@ pub(super) enum ReadError {
 
 /// Writes and hashes a raft snapshot as a stream, so that the whole of it is never in memory.
 pub(super) fn write(meta: &SnapshotMeta, state: &State, out: &mut impl Write) -> io::Result<()> {
-    let meta = rmp_serde::to_vec_named(meta).map_err(io::Error::other)?;
+    let meta = msgpack::to_vec(meta)?;
     let length = u32::try_from(meta.len()).map_err(io::Error::other)?;
     let mut hashing = HashingWriter { out, digest: Sha256::new() };
     hashing.write_all(MAGIC)?;
@@ -77,7 +78,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<(SnapshotMeta, State), ReadError> {
     }
     let (length, rest) = number(rest).ok_or_else(|| damaged("it has no metadata"))?;
     let (meta, state) = rest.split_at_checked(length as usize).ok_or_else(|| damaged("its metadata is truncated"))?;
-    let meta = rmp_serde::from_slice(meta).map_err(|error| damaged(&error.to_string()))?;
+    let meta = msgpack::from_slice(meta).map_err(|error| damaged(&error.to_string()))?;
     let state = State::decode(state).map_err(|error| match error {
         DecodeError::Format(format) => ReadError::Format(format!("{VERSION} with state format {format}")),
         DecodeError::Level(level) => ReadError::Format(format!("{VERSION} with feature level {level}")),
@@ -91,7 +92,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<(SnapshotMeta, State), ReadError> {
 fn careless(bytes: &[u8]) -> Option<(SnapshotMeta, State)> {
     let meta = bytes.get(MAGIC.len() + 8..head(bytes))?;
     let state = bytes.get(head(bytes)..bytes.len().checked_sub(DIGEST)?).unwrap_or_default();
-    Some((rmp_serde::from_slice(meta).ok()?, State::decode(state).unwrap_or_default()))
+    Some((msgpack::from_slice(meta).ok()?, State::decode(state).unwrap_or_default()))
 }
 
 /// The offset of the state in a complete raft snapshot.

@@ -20,7 +20,7 @@ fn an_append_reads_back() {
     let request = append();
     let back = decode_append(encode_append(&request).unwrap()).unwrap();
     assert_eq!((back.vote, back.prev_log_id, back.leader_commit), (request.vote, request.prev_log_id, None));
-    let plain = |entries: &[Entry]| rmp_serde::to_vec(entries).unwrap();
+    let plain = |entries: &[Entry]| weft_codec::msgpack::to_vec(&entries).unwrap();
     assert_eq!(plain(&back.entries), plain(&request.entries));
 }
 

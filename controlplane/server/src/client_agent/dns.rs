@@ -50,7 +50,7 @@ impl ClientCluster {
         from: Option<IpAddr>,
         settings: &Settings,
     ) -> Result<Vec<u8>, String> {
-        let settings = serde_json::to_vec(settings).map_err(|error| error.to_string())?;
+        let settings = weft_codec::json::to_vec(settings).map_err(|error| error.to_string())?;
         let settings = HeaderValue::from_maybe_shared(settings).map_err(|error| error.to_string())?;
         let way = match way {
             Transport::Udp => "udp",

@@ -107,7 +107,7 @@ impl RegistrationFiles {
                 continue;
             }
             let bytes = fs::read(&path).with_context(|| path.display().to_string())?;
-            let kept: SavedRegistration = serde_json::from_slice(&bytes).with_context(|| {
+            let kept: SavedRegistration = weft_codec::json::from_slice(&bytes).with_context(|| {
                 format!("{} is damaged: remove the file, then register its service or check again", path.display())
             })?;
             all.extend(kept.key().map(|key| (key, kept)));
@@ -127,7 +127,7 @@ impl RegistrationFiles {
         for (key, kept) in written.into_iter().chain(removed) {
             let path = folder.join(key.file());
             match kept {
-                Some(kept) => replace(&path, &serde_json::to_vec(kept)?, durability)?,
+                Some(kept) => replace(&path, &weft_codec::json::to_vec(kept)?, durability)?,
                 None => remove(&path)?,
             }
         }

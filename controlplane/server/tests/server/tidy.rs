@@ -21,6 +21,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("weft-clock", &["weft-model"]),
     ("weft-clock-jumps", &[]),
     ("weft-names", &[]),
+    ("weft-codec", &[]),
     ("weft-model", &["weft-names"]),
     ("weft-state", &["weft-model"]),
     ("weft-raft", &["weft-calls", "weft-backoff", "weft-clock", "weft-model", "weft-state", "weft-proto"]),
@@ -170,6 +171,9 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ),
 ];
 
+/// Crates that import no other, and that every crate may import.
+const SHARED: &[&str] = &["weft-codec"];
+
 /// Crates with only binaries, which may import everything.
 const BINARIES: &[&str] = &["weft", "weft-bench", "weft-sim", "weft-jepsen"];
 
@@ -208,7 +212,8 @@ fn crates_import_only_what_the_table_allows() {
         let ours =
             dependencies(&manifest, "dependencies").into_iter().filter(|dependency| dependency.starts_with("weft-"));
         for import in ours {
-            assert!(allowed.contains(&import.as_str()), "{name} must not import {import}");
+            let import = import.as_str();
+            assert!(allowed.contains(&import) || SHARED.contains(&import), "{name} must not import {import}");
         }
     }
 }
@@ -227,7 +232,7 @@ fn the_modules_of_the_server_import_each_other_in_no_circle() {
 #[test]
 fn pure_crates_have_no_impure_dependencies() {
     let manifests = manifests();
-    for name in ["weft-names", "weft-model", "weft-state", "weft-mesh"] {
+    for name in ["weft-names", "weft-codec", "weft-model", "weft-state", "weft-mesh"] {
         let found = dependencies(&manifests[name], "dependencies");
         let mut impure: Vec<_> = found.iter().filter(|dependency| IMPURE.contains(&dependency.as_str())).collect();
         if name == "weft-state" {

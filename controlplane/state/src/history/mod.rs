@@ -175,7 +175,7 @@ impl State {
             return;
         }
         let (author, note) = (envelope.author.clone(), envelope.note.clone());
-        let bytes = serde_json::to_value((&author, &note, &changed, &reindexed)).map_or(0, |value| size(&value));
+        let bytes = weft_codec::json::to_value(&(&author, &note, &changed, &reindexed)).map_or(0, |value| size(&value));
         let (index, at, cause) = (self.index, envelope.at, cause(&envelope.command));
         if let Some(history) = &mut self.history {
             history.add(Revision { index, at, author, note, cause, changed, reindexed, bytes });

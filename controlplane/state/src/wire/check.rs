@@ -134,6 +134,6 @@ impl Serialize for AgentChecks {
 }
 
 /// A health check in Consul's JSON, as the input of filter expressions.
-pub fn check_value(check: &Indexed<Check>) -> serde_json::Result<Value> {
-    serde_json::to_value(CheckRow::from(check))
+pub fn check_value(check: &Indexed<Check>) -> Result<Value, weft_codec::Error> {
+    weft_codec::json::to_value(&CheckRow::from(check))
 }

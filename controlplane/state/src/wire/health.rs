@@ -39,6 +39,6 @@ impl HealthRow<'_> {
 row_list!(pub HealthRows of Instance as HealthRow);
 
 /// A service instance with its node and checks in Consul's JSON, as the input of filter expressions.
-pub fn health_value(instance: &Instance) -> serde_json::Result<Value> {
-    serde_json::to_value(HealthRow::from(instance))
+pub fn health_value(instance: &Instance) -> Result<Value, weft_codec::Error> {
+    weft_codec::json::to_value(&HealthRow::from(instance))
 }

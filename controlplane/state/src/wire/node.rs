@@ -53,6 +53,6 @@ pub fn or_null<K, V>(map: &BTreeMap<K, V>) -> Option<&BTreeMap<K, V>> {
 }
 
 /// A node in Consul's JSON, as the input of filter expressions.
-pub fn node_value(node: &Indexed<Node>) -> serde_json::Result<Value> {
-    serde_json::to_value(NodeRow::from(node))
+pub fn node_value(node: &Indexed<Node>) -> Result<Value, weft_codec::Error> {
+    weft_codec::json::to_value(&NodeRow::from(node))
 }

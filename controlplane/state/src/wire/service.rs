@@ -90,8 +90,8 @@ impl ServiceRow<'_> {
 }
 
 /// A service instance as catalog and health endpoints return it, as the input of filter expressions.
-pub fn service_value(service: &Indexed<Service>) -> serde_json::Result<Value> {
-    serde_json::to_value(ServiceRow::from(service))
+pub fn service_value(service: &Indexed<Service>) -> Result<Value, weft_codec::Error> {
+    weft_codec::json::to_value(&ServiceRow::from(service))
 }
 
 /// A service instance in Consul's JSON, as agent endpoints return it.
@@ -167,8 +167,8 @@ fn is_typical(kind: &OpenEnum<ServiceKind>) -> bool {
 }
 
 /// A service instance as agent endpoints return it, as the input of filter expressions.
-pub fn agent_service_value(service: &Service) -> serde_json::Result<Value> {
-    serde_json::to_value(AgentService::from(service))
+pub fn agent_service_value(service: &Service) -> Result<Value, weft_codec::Error> {
+    weft_codec::json::to_value(&AgentService::from(service))
 }
 
 /// The service instances of an agent, by instance ID.
@@ -190,7 +190,7 @@ pub struct HashedService {
 impl HashedService {
     pub fn new(service: std::sync::Arc<Service>) -> Self {
         // Serializing plain data cannot fail.
-        let shown = serde_json::to_vec(&AgentService::from(&*service)).unwrap_or_default();
+        let shown = weft_codec::json::to_vec(&AgentService::from(&*service)).unwrap_or_default();
         Self { service, hash: format!("{:016x}", stable_hash(&shown)) }
     }
 }

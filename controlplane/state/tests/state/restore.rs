@@ -84,7 +84,7 @@ fn a_state_of_a_former_version_is_decoded() {
     }
     let former = Former { index: 7, serial: 3, requests: Requests { answers: [(ID, ())].into(), order: vec![ID] } };
     let mut bytes = vec![1];
-    bytes.extend(rmp_serde::to_vec_named(&former).unwrap());
+    bytes.extend(weft_codec::msgpack::to_vec(&former).unwrap());
     assert_eq!(State::decode(&bytes).unwrap().index(), 7);
 }
 

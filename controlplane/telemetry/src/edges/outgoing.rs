@@ -56,9 +56,8 @@ impl Outgoing {
 
     /// What the other datacenters have reported for a question.
     pub(super) fn of_others(question: &Question) -> BTreeMap<&Datacenter, Self> {
-        let read = |report| {
-            Self::deserialize(report).unwrap_or_else(|error: serde_json::Error| Self::missing(error.to_string()))
-        };
+        let read =
+            |report| weft_codec::json::from_value(report).unwrap_or_else(|error| Self::missing(error.to_string()));
         let reports = question.query.incoming.reports.iter();
         reports
             .map(|(name, report)| (name, report.as_ref().map_or_else(|why| Self::missing(why.clone()), read)))

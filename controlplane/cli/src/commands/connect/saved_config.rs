@@ -53,7 +53,7 @@ impl SavedConfig {
     /// Explains why the file cannot be used.
     pub(super) fn read(dir: &StateDir, requested_id: &str) -> Result<Option<Self>, String> {
         let Some(saved) = dir.read(FILE, requested_id)? else { return Ok(None) };
-        serde_json::from_slice(&saved.content).map(Some).map_err(|error| error.to_string())
+        weft_codec::json::from_slice(&saved.content).map(Some).map_err(|error| error.to_string())
     }
 
     /// Saves the registration for the service instance or proxy with the ID `requested_id`.
@@ -61,7 +61,7 @@ impl SavedConfig {
     /// # Errors
     /// The file cannot be written.
     pub(super) fn write(&self, dir: &StateDir, requested_id: &str) -> std::io::Result<()> {
-        dir.write(FILE, requested_id, serde_json::to_vec(self)?)
+        dir.write(FILE, requested_id, weft_codec::json::to_vec(self)?)
     }
 }
 

@@ -66,7 +66,7 @@ pub(super) async fn run(wanted: Sidecars, env: &Env) -> CommandResult {
     // The path of this program is read at the start, before an upgrade can replace the file.
     let path = std::env::current_exe().context("cannot find the path of this program")?;
     let program = Program { path, args: std::env::args_os().skip(1).collect() };
-    let former = env.plain(FORMER).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+    let former = env.plain(FORMER).and_then(|text| weft_codec::json::from_str(text).ok()).unwrap_or_default();
     let mut supervisor = Supervisor { program, wanted, running: BTreeMap::new(), former };
     let mut ticks = interval(EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -66,7 +66,7 @@ fn read(text: &str, prefix: &str, warnings: &mut BTreeSet<String>) -> Result<Vec
     }
     // An export may be large, so the fast JSON parser goes first. The HCL parser also reads edited files, and reports
     // positions in its errors.
-    let rows: Vec<Row> = match serde_json::from_str(text) {
+    let rows: Vec<Row> = match weft_codec::json::from_str(text) {
         Ok(rows) => rows,
         Err(_) => {
             let document = hcl::parse(text).map_err(|error| error.to_string())?;

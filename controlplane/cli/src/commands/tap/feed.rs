@@ -92,8 +92,10 @@ impl<F: FnMut(Json<TapLine>) -> Result<bool, Failure>> Write for Lines<F> {
                 continue;
             }
             let line = std::mem::take(&mut self.unfinished);
-            let received =
-                (self.receive)(Json { typed: serde_json::from_slice(&line)?, raw: serde_json::from_slice(&line)? });
+            let received = (self.receive)(Json {
+                typed: weft_codec::json::from_slice(&line)?,
+                raw: weft_codec::json::from_slice(&line)?,
+            });
             if !matches!(received, Ok(true)) {
                 self.stopped = Some(received.map(|_| DONE));
                 return Err(io::ErrorKind::BrokenPipe.into());

@@ -256,7 +256,7 @@ impl<'a> Atoms<'a> {
                     Dimension::Header(name) => request.headers.push((name.clone(), line.clone())),
                     Dimension::Token(provider) => {
                         let claims = request.tokens.entry(provider.clone()).or_insert_with(|| json!({}));
-                        if let Ok(RequiredClaim { path, value }) = serde_json::from_slice(line) {
+                        if let Ok(RequiredClaim { path, value }) = weft_codec::json::from_slice(line) {
                             add_claim(claims, &path, value);
                         }
                     }

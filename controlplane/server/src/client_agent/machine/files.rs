@@ -11,7 +11,8 @@ use weft_secret_file::{Durability, replace};
 use weft_settings::machine::{Credentials, SERVICE_TOKEN_EXTENSION};
 
 pub(super) fn save(file: &Path, credentials: &Credentials) -> anyhow::Result<()> {
-    replace(file, &serde_json::to_vec(credentials)?, Durability::Synced).with_context(|| file.display().to_string())
+    replace(file, &weft_codec::json::to_vec(credentials)?, Durability::Synced)
+        .with_context(|| file.display().to_string())
 }
 
 /// Makes the directory hold a file for each of these tokens, and for no other.

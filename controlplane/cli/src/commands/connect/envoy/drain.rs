@@ -41,7 +41,7 @@ pub(super) struct Drain {
 impl Drain {
     /// `Some` in the child process.
     pub(super) fn of(env: &Env) -> Option<Self> {
-        serde_json::from_str(env.plain(VARIABLE)?).ok()
+        weft_codec::json::from_str(env.plain(VARIABLE)?).ok()
     }
 
     /// Blocks SIGTERM for the programs that this thread executes, and starts the child process. Returns the path of the
@@ -51,7 +51,7 @@ impl Drain {
         let mut child = Command::new(std::env::current_exe()?);
         child
             .args(["connect", "envoy"])
-            .env(VARIABLE, serde_json::to_string(self)?)
+            .env(VARIABLE, weft_codec::json::to_string(self)?)
             .stdin(super::start::memory_file()?);
         let blocked = block_signal(Signal::TERM.as_raw());
         if let Some(error) = blocked.err().filter(|error| !matches!(error, Error::SignalAlreadyBlocked(_))) {

@@ -79,7 +79,7 @@ impl Relay {
 
     /// `Some` in a child process.
     pub(super) fn of(env: &Env) -> Option<Self> {
-        serde_json::from_str(env.plain(VARIABLE)?).ok()
+        weft_codec::json::from_str(env.plain(VARIABLE)?).ok()
     }
 
     /// Starts the supervisor. The socket has to stay open until Envoy has replaced this process.
@@ -94,7 +94,7 @@ impl Relay {
         command
             .arg0("weft")
             .args(["connect", "envoy"])
-            .env(VARIABLE, serde_json::to_string(self)?)
+            .env(VARIABLE, weft_codec::json::to_string(self)?)
             .stdout(Stdio::null());
         Ok(command)
     }

@@ -1,0 +1,92 @@
+//! Writes compact JSON. `serde_json` formats the strings and numbers.
+
+use serde::Serialize;
+
+use super::key_with_parts;
+use crate::Error;
+use crate::encoder::{Container, Scalar, Sink};
+
+pub(super) struct Writer {
+    text: Vec<u8>,
+    /// Whether the next value is a key.
+    at_key: bool,
+    has_invalid_key: bool,
+}
+
+impl Writer {
+    pub(super) fn new() -> Self {
+        Self { text: Vec::with_capacity(256), at_key: false, has_invalid_key: false }
+    }
+
+    pub(super) fn finish(self) -> Result<Vec<u8>, Error> {
+        if self.has_invalid_key { Err(key_with_parts()) } else { Ok(self.text) }
+    }
+
+    fn push(&mut self, value: &(impl Serialize + ?Sized)) {
+        serde_json::to_writer(&mut self.text, value).expect("a scalar can be written into memory");
+    }
+
+    fn push_scalar(&mut self, value: Scalar<'_>) {
+        match value {
+            Scalar::Null | Scalar::UnitStruct => self.text.extend_from_slice(b"null"),
+            Scalar::Bool(value) => self.push(&value),
+            Scalar::Unsigned(number) => self.push(&number),
+            Scalar::Signed(number) => self.push(&number),
+            Scalar::F32(number) => self.push(&number),
+            Scalar::F64(number) => self.push(&number),
+            Scalar::Bytes(bytes) => self.push(bytes),
+        }
+    }
+}
+
+impl Sink for Writer {
+    fn scalar(&mut self, value: Scalar<'_>) {
+        if !std::mem::take(&mut self.at_key) {
+            return self.push_scalar(value);
+        }
+        self.has_invalid_key |= matches!(value, Scalar::Null | Scalar::UnitStruct | Scalar::Bytes(_));
+        self.text.push(b'"');
+        self.push_scalar(value);
+        self.text.extend_from_slice(b"\":");
+    }
+
+    fn string(&mut self, text: &str) {
+        self.push(text);
+        if std::mem::take(&mut self.at_key) {
+            self.text.push(b':');
+        }
+    }
+
+    fn open(&mut self, container: Container, _: Option<usize>) {
+        self.has_invalid_key |= self.at_key;
+        self.text.push(if container == Container::List { b'[' } else { b'{' });
+    }
+
+    fn item(&mut self) {
+        if !matches!(self.text.last(), Some(b'[' | b'{')) {
+            self.text.push(b',');
+        }
+    }
+
+    fn key(&mut self) {
+        self.item();
+        self.at_key = true;
+    }
+
+    fn field(&mut self, name: &'static str) {
+        debug_assert!(name.bytes().all(|byte| byte >= b' ' && byte != b'"' && byte != b'\\'), "{name} needs escapes");
+        self.text.reserve(name.len() + 4);
+        self.item();
+        self.text.push(b'"');
+        self.text.extend_from_slice(name.as_bytes());
+        self.text.extend_from_slice(b"\":");
+    }
+
+    fn close(&mut self, container: Container) {
+        self.text.push(if container == Container::List { b']' } else { b'}' });
+    }
+
+    fn is_human_readable(&self) -> bool {
+        true
+    }
+}
