@@ -8,6 +8,7 @@ use futures::future::join_all;
 use http::{HeaderValue, Request, StatusCode};
 use serde::de::DeserializeOwned;
 use weft_model::Datacenter;
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::access::BearerName;
@@ -22,7 +23,7 @@ const ERROR_MAX: usize = 300;
 pub(crate) async fn ask_all<T: DeserializeOwned>(call: &Call, path: &str) -> BTreeMap<Datacenter, Result<T, String>> {
     let members = call.host.store.current().other_members();
     let answers = join_all(members.iter().map(|name| ask(call, name, path))).await;
-    members.into_iter().zip(answers).collect()
+    members.into_iter().zip(answers).collect_ordered()
 }
 
 /// Reads a path with its query in one datacenter. The error is a text for users.

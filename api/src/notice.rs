@@ -18,6 +18,7 @@ use weft_model::catalog::{Service, ServiceKind};
 use weft_model::config_entry::{Invariant, Kind};
 use weft_model::txn::{CatalogVerb, ConfigOp, TxnOp};
 use weft_model::{Command, NodeName, Reply, ServiceName};
+use weft_ordered::CollectOrdered as _;
 use weft_state::{Rows, State, StateView};
 
 use crate::access;
@@ -141,7 +142,8 @@ impl Notices {
             let Written::Entry { kind: kind @ Kind::Invariant, name } = written else { continue };
             let entry = view.config_entry(*kind, name);
             let assertions = entry.iter().filter_map(|entry| entry.value.document()).flat_map(Invariant::assertions);
-            let unknown: BTreeSet<_> = assertions.flat_map(|one| unknown_names(&view, one.calls, &may_see)).collect();
+            let unknown: BTreeSet<_> =
+                assertions.flat_map(|one| unknown_names(&view, one.calls, &may_see)).collect_ordered();
             self.0.lock().extend(unknown);
         }
     }

@@ -9,6 +9,7 @@ use weft_mesh::{Mesh, Scope, restrictions};
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, KINDS};
 use weft_model::intention::DefaultPolicy;
 use weft_model::{Command, ConfigOp, Datacenter, TxnError, TxnOp, feature};
+use weft_ordered::CollectOrdered as _;
 use weft_state::{State, StateView};
 
 use crate::candidate::{self, Target};
@@ -75,7 +76,7 @@ impl Offline {
         all.map(|one| {
             (format!("{}/{}", one.value.kind().as_str(), one.value.name()), entry_value(&one).unwrap_or_default())
         })
-        .collect()
+        .collect_ordered()
     }
 
     /// The answer to a dry run, without proxies and authors.

@@ -7,6 +7,7 @@ use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME};
 use weft_model::discovery_chain::Target;
 use weft_model::{ServiceName, Topic};
 use weft_names::cluster_name::{ClusterName, Prefix};
+use weft_ordered::IndirectSort as _;
 use weft_state::Instance;
 
 use super::{Case, Observations, routes};
@@ -135,7 +136,7 @@ impl<'a> Case<'a> {
             series(self, &self.callers(), |_, name| without_prefixes(name).is_some_and(|name| names.contains(&name)));
         // A cluster with older calls than another one of its proxy has been replaced.
         let age = |one: &Series<'_>| one.cluster.samples.first().map_or(Duration::MAX, |sample| sample.age);
-        all.sort_by_key(age);
+        all.indirect_sort_by_key(age);
         let mut newest = std::collections::BTreeMap::new();
         all.retain(|one| *newest.entry(super::id(&one.proxy)).or_insert_with(|| age(one)) == age(one));
         let has_requests =

@@ -30,6 +30,7 @@ use weft_model::catalog::ServiceKind;
 use weft_model::decode::spelling_hint;
 use weft_model::discovery_chain::Target;
 use weft_model::{ServiceName, Timestamp};
+use weft_ordered::CollectOrdered as _;
 use weft_state::{Instance, StateView};
 
 use crate::access;
@@ -196,7 +197,7 @@ impl<'a> Case<'a> {
     /// The service in the mesh of which an unknown name is a misspelling.
     fn meant(&self, name: &str) -> Option<String> {
         let all = self.view.registered_services().filter_map(|service| service.proxy_identity());
-        let names: BTreeSet<_> = all.collect();
+        let names: BTreeSet<_> = all.collect_ordered();
         let (name, readable) = (ServiceName::from(name), names.into_iter().filter(|known| self.reads(known)));
         let near = readable.filter(|known| known.namespace() == name.namespace()).map(ServiceName::local);
         let hint = spelling_hint(name.local(), near).filter(|_| self.is_unknown(&name))?;

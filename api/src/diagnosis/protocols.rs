@@ -6,6 +6,7 @@ use weft_model::catalog::setting;
 use weft_model::config_entry::{Kind, Protocol};
 use weft_model::discovery_chain::{Target, protocol};
 use weft_model::intention::Rule;
+use weft_ordered::CollectOrdered as _;
 use weft_state::Instance;
 
 use super::cure::{Document, Field};
@@ -117,7 +118,7 @@ fn needs_http(case: &Case<'_>, Target { service, .. }: &Target) -> bool {
 pub(super) fn mismatch(case: &Case<'_>, target: &Target) -> Option<Step> {
     let (callers, sidecars) = (case.callers(), case.sidecars(target));
     let theirs: std::collections::BTreeMap<_, _> =
-        sidecars.iter().map(|one| (of_sidecar(case, target, Some(one)), one)).collect();
+        sidecars.iter().map(|one| (of_sidecar(case, target, Some(one)), one)).collect_ordered();
     callers.iter().filter(|one| case.sees(one)).find_map(|caller| {
         let registered = case.upstream(caller).and_then(|(at, _)| {
             Some(in_config(&effective::proxy(case.view, &caller.service.value).upstreams.get(at)?.config))

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 use weft_model::{NodeName, ServiceName, Timestamp};
+use weft_ordered::IndirectSort as _;
 
 use super::{EdgeQuery, ServersAsked};
 
@@ -51,8 +52,8 @@ impl Refusals {
             }
         }
         merged.pairs = pairs.into_values().collect();
-        merged.pairs.sort_by_key(|pair| Reverse(pair.last));
-        merged.recent.sort_by_key(|refusal| Reverse(refusal.time));
+        merged.pairs.indirect_sort_by_key(|pair| Reverse(pair.last));
+        merged.recent.indirect_sort_by_key(|refusal| Reverse(refusal.time));
         merged.recent.truncate(Self::RECENT_MAX);
         merged
     }

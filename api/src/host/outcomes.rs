@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weft_model::{NodeName, ServiceId};
+use weft_ordered::IndirectSort as _;
 
 /// Asks a server what some proxies have reported to it.
 pub const OUTCOMES: weft_calls::Call<OutcomesQuery, Vec<ProxyOutcomes>> = weft_calls::Call::new("outcomes");
@@ -77,7 +78,7 @@ impl ProxyOutcomes {
     /// Joins the answers of all servers: an Envoy can send each report to another one.
     #[must_use]
     pub fn merge(mut all: Vec<Self>) -> Vec<Self> {
-        all.sort_by_key(|proxy| proxy.age);
+        all.indirect_sort_by_key(|proxy| proxy.age);
         let mut merged: Vec<Self> = Vec::new();
         for proxy in all {
             match merged.iter_mut().find(|known| known.node == proxy.node && known.id == proxy.id) {
@@ -94,7 +95,7 @@ impl ProxyOutcomes {
         };
         known.reached = known.reached.max(cluster.reached);
         known.samples.extend(cluster.samples);
-        known.samples.sort_by_key(|sample| sample.age);
+        known.samples.indirect_sort_by_key(|sample| sample.age);
         known.samples.truncate(2);
         if let [newest, former] = known.samples.as_mut_slice() {
             newest.since = newest.since.max(former.until);

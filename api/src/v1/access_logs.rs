@@ -12,6 +12,7 @@ use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
+use weft_ordered::CollectOrdered as _;
 
 use super::edges;
 use crate::access::{self, AclFilter};
@@ -55,7 +56,7 @@ async fn elsewhere(call: &Call, query: &RefusalQuery) -> Result<RefusalsAnswer, 
         return Ok(all);
     }
     let known = call.host.server()?.edges.summary(query.clone()).await.edges;
-    let known: BTreeSet<_> = known.iter().map(|edge| (&edge.datacenter, Some(&edge.from), &edge.to)).collect();
+    let known: BTreeSet<_> = known.iter().map(|edge| (&edge.datacenter, Some(&edge.from), &edge.to)).collect_ordered();
     called.retain(|name| known.iter().any(|(datacenter, ..)| *datacenter == name));
     let path = format!("/v1/weft/refusals?local&{}", edges::parameters(query).encode());
     let answers = join_all(called.iter().map(|name| members::ask::<RefusalsAnswer>(call, name, &path))).await;

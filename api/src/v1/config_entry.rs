@@ -14,6 +14,7 @@ use weft_model::config_entry::{
 };
 use weft_model::decode::DecodeError;
 use weft_model::feature::SPELLINGS;
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::api_gateway::{self, BOUND};
@@ -79,7 +80,7 @@ pub(super) fn decode_for(
     };
     refuse_unwritable(fields)?;
     let sources = document["Sources"].as_array().into_iter().flatten();
-    let legacy_ids = sources.filter_map(|source| source["LegacyID"].as_str().map(str::to_owned)).collect();
+    let legacy_ids = sources.filter_map(|source| source["LegacyID"].as_str().map(str::to_owned)).collect_ordered();
     namespaces::set_default(&mut document, target.namespace);
     let entry = ConfigEntry::decode(document).map_err(|error| refuse(format!("{error}{}", place(&error))))?;
     refuse_legacy(&entry).map_err(refuse)?;

@@ -9,6 +9,7 @@ use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::{Assertion, AssertionMode, Calls, Invariant, Kind};
 use weft_model::intention::{DefaultPolicy, HeaderPermission};
 use weft_model::{Faults, ServiceName};
+use weft_ordered::CollectOrdered as _;
 use weft_state::{State, StateView};
 
 use crate::access;
@@ -97,7 +98,7 @@ pub(super) fn note_unknown_names<'a>(
 ) -> Result<(), ApiError> {
     let (view, acl_filter) = (StateView::new(state), call.acl_filter(state)?);
     let may_see = |name: &ServiceName| acl_filter.allows(&access::service(name.as_str(), AccessLevel::Read));
-    let notices: BTreeSet<_> = all.flat_map(|calls| unknown_names(&view, calls, &may_see)).collect();
+    let notices: BTreeSet<_> = all.flat_map(|calls| unknown_names(&view, calls, &may_see)).collect_ordered();
     notices.into_iter().for_each(|notice| call.notices.note(notice));
     Ok(())
 }

@@ -11,6 +11,7 @@ use weft_model::config_entry::{Kind, ServiceIntentions};
 use weft_model::discovery_chain::Overrides;
 use weft_model::names::WILDCARD;
 use weft_model::{Datacenter, ServiceName, Topic};
+use weft_ordered::CollectOrdered as _;
 use weft_state::history::{Revision, Setting, Subject};
 use weft_state::{Instance, State, StateView};
 
@@ -77,7 +78,8 @@ pub(super) fn in_force(
     instances.retain(|instance| instance.service.value.proxy_identity().is_some());
     let id = |instance: &Instance| (instance.node.value.name.clone(), instance.service.value.id.clone());
     // `None` until a server reports a stream. Of two streams, the worse one counts.
-    let mut proxies: BTreeMap<_, Option<bool>> = instances.iter().map(|instance| (id(instance), None)).collect();
+    let mut proxies: BTreeMap<_, Option<bool>> =
+        instances.iter().map(|instance| (id(instance), None)).collect_ordered();
     let (server, service) = (Arc::clone(server), service.clone());
     async move {
         let (servers, streams) = server.proxies.streams(StreamsQuery { index, records: false }).await;

@@ -18,6 +18,7 @@ use weft_mesh::plan::{self, ListenerForm, PlannedUpstream};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::catalog::Service;
 use weft_model::{NodeName, ServiceName};
+use weft_ordered::CollectOrdered as _;
 use weft_state::{State, StateView};
 
 use super::health::worst;
@@ -152,7 +153,7 @@ pub(super) async fn resources_of(call: &Call, proxy: &ProxyId, full: bool) -> Re
 /// Corrects the upstreams of a gRPC program without a sidecar, whose listeners have the names of the upstreams.
 fn name_grpc_listeners(upstreams: &mut [UpstreamRow], resources: &[Value]) {
     let listeners = resources.iter().filter(|row| row["Type"] == "lds");
-    let names: BTreeSet<&str> = listeners.filter_map(|row| row["Name"].as_str()).collect();
+    let names: BTreeSet<&str> = listeners.filter_map(|row| row["Name"].as_str()).collect_ordered();
     for row in upstreams.iter_mut().filter(|row| names.contains(row.id.as_str())) {
         row.listener.clone_from(&row.id);
     }
@@ -161,8 +162,8 @@ fn name_grpc_listeners(upstreams: &mut [UpstreamRow], resources: &[Value]) {
 /// Corrects the upstreams whose resources are not among those of a proxy that asks for its destinations.
 fn mark_requested(call: &Call, proxy: &ProxyId, upstreams: &mut [UpstreamRow], resources: &[Value]) {
     let offered = resources.iter().filter(|row| !row["Sent"].is_null());
-    let names: BTreeSet<&str> = offered.filter_map(|row| row["Name"].as_str()).collect();
-    let asked = names.iter().copied().filter_map(weft_names::on_demand::address).collect();
+    let names: BTreeSet<&str> = offered.filter_map(|row| row["Name"].as_str()).collect_ordered();
+    let asked = names.iter().copied().filter_map(weft_names::on_demand::address).collect_ordered();
     let (state, mesh) = (call.host.store.current(), &call.host.mesh);
     let view = StateView::new(&state);
     let plan = plan::plan_without(mesh, &view, proxy, ListenerForm::default(), &BTreeSet::new(), Some(&asked));
@@ -212,6 +213,6 @@ fn upstreams(call: &Call, proxy: &ProxyId, full: bool) -> Result<ProxyResources<
         ips,
         not_requested: false,
     };
-    let omitted_upstreams = plan.omitted.into_iter().map(|(id, notice)| (id, notice.reason)).collect();
+    let omitted_upstreams = plan.omitted.into_iter().map(|(id, notice)| (id, notice.reason)).collect_ordered();
     Ok(ProxyResources { upstreams: upstreams.map(row).collect(), omitted_upstreams, ..ProxyResources::default() })
 }

@@ -15,6 +15,7 @@ use weft_mesh::{Mesh, ProxyId};
 use weft_model::GoDuration;
 use weft_model::acl::AccessLevel;
 use weft_model::discovery_chain::Target;
+use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::{State, StateView};
 
 use super::access_logs::REFUSALS;
@@ -169,11 +170,7 @@ impl Inquiry {
             let sidecars =
                 case.targets().into_iter().flat_map(|target| case.sidecars(target)).map(|one| diagnosis::id(&one));
             let remote = case.targets().into_iter().filter(|to| to.peer.is_empty() && !case.is_local(to)).cloned();
-            (
-                BTreeSet::from_iter(case.callers().iter().map(diagnosis::id)),
-                BTreeSet::from_iter(sidecars),
-                Vec::from_iter(remote),
-            )
+            (btree_set(case.callers().iter().map(diagnosis::id)), btree_set(sidecars), Vec::from_iter(remote))
         })?;
         let answers = join_all(remote.iter().map(|target| self.ask_datacenter(way, target))).await;
         let streams = proxies::all(call, Arc::clone(&way.state), 0, false).await?;
@@ -186,7 +183,7 @@ impl Inquiry {
             connected.extend((callers.contains(&id) || sidecars.contains(&id)).then_some((id.node, id.id)));
         }
         let names = way.explanation.legs().flat_map(|leg| &leg.targets).map(|(target, _)| target.service.local());
-        let clusters = BTreeSet::from_iter(names.chain(["local_app"])).into_iter().map(str::to_owned).collect();
+        let clusters = btree_set(names.chain(["local_app"])).into_iter().map(str::to_owned).collect();
         let query = OutcomesQuery { proxies: connected, clusters };
         let from = Some(asked.from.clone());
         let refused = RefusalQuery {
@@ -210,7 +207,7 @@ impl Inquiry {
             outcomes: ProxyOutcomes::merge(outcomes.concat()),
             refusals,
             remote: remote.into_iter().zip(answers).collect(),
-            unreported: servers.unreported.into_iter().chain(streams.servers.unreported).collect(),
+            unreported: servers.unreported.into_iter().chain(streams.servers.unreported).collect_ordered(),
         };
         Ok((seen, query))
     }
@@ -233,7 +230,7 @@ impl Inquiry {
             let waited = begun.elapsed();
             let (answers, _) = self.call.host.server()?.all.ask(OUTCOMES, &query, ANSWER_MAX).await.split();
             let fresh: BTreeSet<_> =
-                answers.into_iter().flatten().filter(|it| it.age < waited).map(|it| (it.node, it.id)).collect();
+                answers.into_iter().flatten().filter(|it| it.age < waited).map(|it| (it.node, it.id)).collect_ordered();
             query.proxies.retain(|proxy| !fresh.contains(proxy));
         }
         Ok(())

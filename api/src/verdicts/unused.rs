@@ -7,6 +7,7 @@ use weft_model::acl::{AccessLevel::Read, Permission};
 use weft_model::config_entry::{Kind, ServiceIntentions};
 use weft_model::intention::{Action, Rule};
 use weft_model::names::namespace;
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::access;
@@ -46,7 +47,7 @@ pub(crate) fn intentions(
         return Err(reason);
     }
     let reporting = summary.services.iter().filter_map(|one| Some((&one.name, one.reporting_since?)));
-    let reporting: BTreeMap<_, _> = reporting.filter(|(_, since)| is_whole(*since)).collect();
+    let reporting: BTreeMap<_, _> = reporting.filter(|(_, since)| is_whole(*since)).collect_ordered();
     let (mut used, mut last_calls) = (BTreeSet::new(), BTreeMap::new());
     for edge in &summary.edges {
         let last_call: &mut Option<Timestamp> = last_calls.entry((&edge.from, &edge.to)).or_default();

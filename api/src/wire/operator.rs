@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use weft_model::GoDuration;
 use weft_model::autopilot::AutopilotConfig;
 use weft_model::catalog::Indexed;
+use weft_ordered::CollectOrdered as _;
 
 use super::{QueryMeta, or_default, rfc3339};
 use crate::host::{AutopilotHealth, RaftConfiguration, RaftServer, ServerHealth};
@@ -183,7 +184,7 @@ impl From<AutopilotHealth> for StateAnswer {
             leader: ids(|server| server.leader).pop().unwrap_or_default(),
             voters: ids(|server| server.voter),
             read_replicas: ids(|server| server.read_replica),
-            servers: health.servers.iter().map(|server| (server.id.clone(), state_row(server))).collect(),
+            servers: health.servers.iter().map(|server| (server.id.clone(), state_row(server))).collect_ordered(),
         }
     }
 }

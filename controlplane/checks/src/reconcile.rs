@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 use weft_model::health::{Check, CheckStatus};
 use weft_model::{CheckId, Topic};
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::alias::{self, AliasTarget};
@@ -36,7 +37,7 @@ impl Runner {
         let older = std::mem::replace(&mut self.seen, Arc::clone(&state));
         self.passes += 1;
         let mut affected = std::mem::take(&mut self.unsettled);
-        let mut moved: BTreeSet<AliasTarget> = state.changed_instances(&older).cloned().collect();
+        let mut moved: BTreeSet<AliasTarget> = state.changed_instances(&older).cloned().collect_ordered();
         for change in state.check_changes(&older) {
             for check in change.before.iter().chain(&change.after) {
                 moved.insert((check.value.node.clone(), check.value.service_id.clone()));
@@ -53,7 +54,7 @@ impl Runner {
         affected.extend(moved.iter().flat_map(|moved| self.aliases.affected_by(moved)).cloned());
         self.evaluate(&StateView::new(&state), affected);
         let nodes = self.aliases.nodes().chain([&self.node]);
-        nodes.cloned().map(Topic::Node).collect()
+        nodes.cloned().map(Topic::Node).collect_ordered()
     }
 
     fn update_check(&mut self, check: Arc<Check>) {

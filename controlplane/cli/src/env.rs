@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use weft_model::go_text::boolean;
+use weft_ordered::CollectOrdered as _;
 
 use crate::failure::Failure;
 
@@ -24,7 +25,7 @@ impl Env {
         let variables =
             std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
         let is_consul = std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("consul"));
-        Self { variables: variables.collect(), is_consul }
+        Self { variables: variables.collect_ordered(), is_consul }
     }
 
     /// The value of `WEFT_<name>` or `CONSUL_<name>`. An empty variable counts as not set.

@@ -10,6 +10,7 @@ use weft_model::config_entry::{
 };
 use weft_model::discovery_chain::leading_to;
 use weft_model::names::{WILDCARD, namespace};
+use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 use weft_state::history::Subject;
 use weft_state::{State, StateView};
 
@@ -73,9 +74,11 @@ impl<'a> Affected<'a> {
         }
         let chains: Vec<_> =
             found.views.iter().flat_map(|view| CHAIN_KINDS.map(|kind| view.config_entries(kind))).collect();
-        let named = found.services.iter().map(ToString::to_string).collect();
-        found.services =
-            leading_to(named, chains.iter().flatten().map(|it| &*it.value)).into_iter().map(Into::into).collect();
+        let named = found.services.iter().map(ToString::to_string).collect_ordered();
+        found.services = leading_to(named, chains.iter().flatten().map(|it| &*it.value))
+            .into_iter()
+            .map(Into::into)
+            .collect_ordered();
         found.is_general |= found.services.iter().any(ServiceName::is_wildcard);
         found
     }
@@ -125,7 +128,7 @@ impl<'a> Affected<'a> {
         let all_have_filters = self.has_upstreams && general.is_some_and(|all| !all.envoy_extensions.is_empty());
         let is_transparent = general.is_some_and(|all| all.mode == ProxyMode::Transparent);
         let with_defaults = |keep: &dyn Fn(&ServiceDefaults) -> bool| -> BTreeSet<&str> {
-            view.documents::<ServiceDefaults>().filter(|own| keep(own)).map(|own| own.name.as_str()).collect()
+            view.documents::<ServiceDefaults>().filter(|own| keep(own)).map(|own| own.name.as_str()).collect_ordered()
         };
         let (with_filters, transparent) =
             (with_defaults(&|own| self.has_filters(own)), with_defaults(&|own| own.mode == ProxyMode::Transparent));
@@ -169,7 +172,7 @@ impl<'a> Affected<'a> {
     }
 
     fn candidates(&self, mut groups: Vec<Vec<Replica<'a>>>) -> Candidates<'a> {
-        groups.sort_by_cached_key(|group| {
+        groups.indirect_sort_by_key(|group| {
             let sidecar = group[0].sidecar();
             (!self.written.contains(group[0].service), !sidecar.is_some_and(|it| self.is_caller(it)), sidecar.is_some())
         });
@@ -177,7 +180,7 @@ impl<'a> Affected<'a> {
         let mut callers: Vec<_> = groups.iter().map(|group| group[0]).collect();
         callers.retain(|proxy| self.views.iter().any(|view| effective::is_transparent(view, proxy.registration)));
         for view in self.views.iter().filter(|_| !callers.is_empty()) {
-            sample.add(view, &view.mesh_destinations_among(self.services.iter().collect()), &callers);
+            sample.add(view, &view.mesh_destinations_among(self.services.iter().collect_ordered()), &callers);
         }
         if self.services.len() <= COMPLETE_MAX {
             sample.common.extend(self.services.iter().cloned());
@@ -218,7 +221,8 @@ impl<'a> Affected<'a> {
         let (view, any, mut named) = (&self.views[0], ServiceName::from(WILDCARD), BTreeSet::<ServiceName>::new());
         for view in &self.views {
             let router = Router::new(view);
-            let names: BTreeSet<_> = self.services.iter().chain([&any]).flat_map(ServiceName::with_wildcards).collect();
+            let names: BTreeSet<_> =
+                self.services.iter().chain([&any]).flat_map(ServiceName::with_wildcards).collect_ordered();
             named.extend(names.iter().flat_map(|name| named_callers(view, &router, name)));
         }
         let (mut single, mut joined) = (Vec::new(), Vec::<((Option<Locality>, _), &Proxy, Vec<Replica<'a>>)>::new());

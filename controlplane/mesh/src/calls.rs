@@ -8,6 +8,7 @@ use weft_model::discovery_chain::Target;
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::WILDCARD;
 use weft_model::{Datacenter, ServiceName};
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::delivery::CHAIN_KINDS;
@@ -75,7 +76,7 @@ pub fn declared(mesh: &Mesh, view: &StateView<'_>) -> Vec<DeclaredCall> {
         is_upstream.insert((grant.from.clone(), grant.to.clone(), here.clone(), String::new()), false);
     }
     let chains = CHAIN_KINDS.map(|kind| view.config_entries(kind));
-    let routed: BTreeSet<_> = chains.iter().flatten().map(|entry| entry.value.name()).collect();
+    let routed: BTreeSet<_> = chains.iter().flatten().map(|entry| entry.value.name()).collect_ordered();
     for (from, upstream) in upstreams(mesh, view) {
         let is_routed = upstream.peer.is_empty() && routed.contains(upstream.service.as_str());
         for Target { service, datacenter, peer, .. } in
@@ -99,7 +100,7 @@ pub fn of_peers(mesh: &Mesh, view: &StateView<'_>) -> Vec<(String, ServiceName, 
     let mut all = Vec::new();
     for peer in view.peers().into_keys() {
         let served = crate::peers::served_targets(view, &mesh.scope().datacenter, &peer);
-        for to in served.into_iter().map(|target| target.service).collect::<BTreeSet<_>>() {
+        for to in served.into_iter().map(|target| target.service).collect_ordered::<BTreeSet<_>>() {
             let enforced: Vec<_> = view.intentions_to(&to).into_iter().filter(Intention::is_enforced).collect();
             let intentions = authz::intentions_of_peer(&enforced, &peer).into_iter();
             let rules = intentions.map(|one| (one.source, one.rule != Rule::Action(Action::Deny)));

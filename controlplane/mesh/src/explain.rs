@@ -23,6 +23,7 @@ use weft_model::discovery_chain::Target;
 use weft_model::intention::{self, Intention};
 use weft_model::replication::Origin;
 use weft_model::{Datacenter, ServiceName};
+use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
 
 use crate::authz::{self, ListedRule, Terms};
@@ -218,8 +219,8 @@ pub fn answer(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> Expl
     let stands_for_other = |Leg { call: RoutedCall { target, .. }, remote, .. }: &Leg| {
         !target.peer.is_empty() || (target.service != *to && remote.contains_key(target))
     };
-    let ends: BTreeSet<_> = routes.iter().flat_map(|all| legs(all)).map(stands_for_other).collect();
-    let has_rules = call.at_peer.is_none() && ends != BTreeSet::from([true]);
+    let ends: BTreeSet<_> = routes.iter().flat_map(|all| legs(all)).map(stands_for_other).collect_ordered();
+    let has_rules = call.at_peer.is_none() && ends != btree_set([true]);
     Explanation {
         decision: decision.filter(|_| obstacle.is_none()),
         obstacle,
@@ -454,8 +455,8 @@ impl<'a> Explainer<'a> {
     fn new(mesh: &Mesh, view: &StateView<'_>, question: Question<'a>, table: &'a Table, call: &Call) -> Self {
         let Question { from, peer, to, request, arrivals, .. } = question;
         let local = &mesh.scope().datacenter;
-        let targets: BTreeSet<&Target> = table.routing.all_targets().collect();
-        let services: BTreeSet<_> = targets.iter().map(|target| (&target.service, &target.port)).collect();
+        let targets: BTreeSet<&Target> = table.routing.all_targets().collect_ordered();
+        let services: BTreeSet<_> = targets.iter().map(|target| (&target.service, &target.port)).collect_ordered();
         // A gateway has the routes of many services, of which only those for the called one are explained.
         let deliveries = table.listener.as_ref().map(|_| table.deliveries(from, to));
         let is_called = |(service, _): &(&ServiceName, &String)| {
@@ -466,7 +467,7 @@ impl<'a> Explainer<'a> {
             let filters = Filters::of(mesh, view, service, port, guard.terms);
             ((service.clone(), port.clone()), (guard, filters))
         };
-        let guards = services.into_iter().filter(is_called).map(guarded).collect();
+        let guards = services.into_iter().filter(is_called).map(guarded).collect_ordered();
         let reach = |target: &Target| {
             let mode = GatewayMode::of(view, local, target, call.gateway);
             // The datacenter of a peer's target means nothing here.
@@ -476,10 +477,11 @@ impl<'a> Explainer<'a> {
             let lacks_gateway = endpoints::lacks_gateway(mesh, view, target, mode).filter(is_named);
             (target.clone(), Reach { mode, lacks_gateway, outage: Outage::on_way(mesh, view, target, mode) })
         };
-        let remote = targets.iter().copied().filter(|target| origin(target, local).is_some()).map(reach).collect();
+        let remote =
+            targets.iter().copied().filter(|target| origin(target, local).is_some()).map(reach).collect_ordered();
         let here = targets.iter().copied().filter(|target| origin(target, local).is_none());
         let terminated =
-            here.filter_map(|target| Some((target.clone(), endpoints::terminated(view, target)?))).collect();
+            here.filter_map(|target| Some((target.clone(), endpoints::terminated(view, target)?))).collect_ordered();
         let sidecars = view.connect_instances(from).into_iter().map(|instance| Service::clone(&instance.service.value));
         let callers = sidecars.chain([Service { name: from.clone(), ..Service::default() }]);
         let has_outbound_filter = table.listener.is_none()
@@ -493,7 +495,7 @@ impl<'a> Explainer<'a> {
                     && EnvoyExtension::read(&item).ok().is_none_or(decides)
             });
         let counts =
-            targets.into_iter().map(|target| (target.clone(), endpoints::count(view, local, target))).collect();
+            targets.into_iter().map(|target| (target.clone(), endpoints::count(view, local, target))).collect_ordered();
         let mut request = request.cloned();
         let before_routes = request.as_mut().and_then(|request| obstacles::at_caller(mesh, view, from, table, request));
         Self {
@@ -607,8 +609,10 @@ impl<'a> Explainer<'a> {
         let failover = destination.into_iter().flat_map(|destination| &destination.failover).map(|(target, _)| target);
         let counted = |target: &Target| (target.clone(), self.counts.get(target).copied().unwrap_or_default());
         let mut targets: Vec<_> = std::iter::once(&leg.target).chain(failover).map(counted).collect();
-        let remote: BTreeMap<Target, Reach> =
-            targets.iter().filter_map(|(target, _)| Some((target.clone(), self.remote.get(target)?.clone()))).collect();
+        let remote: BTreeMap<Target, Reach> = targets
+            .iter()
+            .filter_map(|(target, _)| Some((target.clone(), self.remote.get(target)?.clone())))
+            .collect_ordered();
         let is_reached = |target| remote.get(target).is_none_or(|reach: &Reach| reach.outage.is_none());
         let taken = targets.iter().position(|(target, count)| count.healthy > 0 && is_reached(target)).unwrap_or(0);
         let (target, count) = &mut targets[taken];

@@ -6,6 +6,7 @@ use std::fmt;
 use weft_model::ServiceName;
 use weft_model::catalog::{Service, ServiceKind};
 use weft_model::config_entry::ServiceDefaults;
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::ports::Basis;
@@ -37,7 +38,7 @@ pub(crate) fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> B
         }
     }
     let exposed = paths.into_iter().filter(|path| path.listener_port != 0).map(|path| Opening::Exposed(path.path));
-    exposed.chain(plan::is_permissive(view, service, &mut Vec::new()).then_some(Opening::Permissive)).collect()
+    exposed.chain(plan::is_permissive(view, service, &mut Vec::new()).then_some(Opening::Permissive)).collect_ordered()
 }
 
 /// The services whose config entries may give them other openings than `*` has.

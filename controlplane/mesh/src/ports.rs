@@ -7,6 +7,7 @@ use weft_model::ServiceName;
 use weft_model::catalog::{ServiceKind, setting};
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::protocol;
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::effective;
@@ -67,7 +68,7 @@ impl Ports {
 
     /// The different protocols on a port; one unless the registrations of sidecars disagree.
     pub(crate) fn protocols(&self, port: &str) -> BTreeSet<Protocol> {
-        self.of_sidecars(port).iter().copied().collect()
+        self.of_sidecars(port).iter().copied().collect_ordered()
     }
 
     pub(crate) fn has_http(&self) -> bool {

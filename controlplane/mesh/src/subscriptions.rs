@@ -6,6 +6,7 @@ use weft_model::catalog::{DestinationType, ServiceKind, Upstream};
 use weft_model::config_entry::Kind;
 use weft_model::names::WILDCARD;
 use weft_model::{Datacenter, ServiceName};
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::{Mesh, effective, plan, queries};
@@ -21,7 +22,7 @@ pub fn subscriptions(mesh: &Mesh, view: &StateView<'_>) -> BTreeMap<Datacenter, 
     let local = &mesh.scope().datacenter;
     let kinds = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
     let entries = kinds.into_iter().flat_map(|kind| view.config_entries(kind));
-    let mut chains: BTreeSet<_> = entries.map(|entry| (ServiceName::from(entry.value.name()), local)).collect();
+    let mut chains: BTreeSet<_> = entries.map(|entry| (ServiceName::from(entry.value.name()), local)).collect_ordered();
     let is_far = |upstream: &&Upstream| {
         let is_service = upstream.destination_type == DestinationType::Service && upstream.destination_peer.is_empty();
         is_service && !upstream.datacenter.is_empty() && upstream.datacenter != *local
@@ -70,7 +71,8 @@ fn of_transparent_proxies(mesh: &Mesh, view: &StateView<'_>) -> Vec<ServiceName>
     // The list of the entries below stands for the topics of all their intentions.
     let untracked = StateView::untracked(view.state());
     let is_called = |to: &ServiceName| {
-        let named: BTreeSet<_> = untracked.enforced_intentions_to(to).into_iter().map(|one| one.source).collect();
+        let named: BTreeSet<_> =
+            untracked.enforced_intentions_to(to).into_iter().map(|one| one.source).collect_ordered();
         let other = by_namespace.values().filter_map(|all| all.iter().copied().find(|from| !named.contains(*from)));
         named
             .iter()

@@ -9,6 +9,7 @@ use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::{ALL, WILDCARD};
 use weft_model::trial::{Trial, TrialService};
 use weft_model::{ServiceName, Topic};
+use weft_ordered::CollectOrdered as _;
 use weft_state::{ROUTE_TOPICS, State, StateView};
 
 use crate::authz::{self, Terms};
@@ -24,7 +25,8 @@ use crate::{effective, openings, prove};
 pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, TrialService>, String> {
     let (before, after) = (StateView::new(before), StateView::new(after));
     let registered = before.registered_services();
-    let names: BTreeSet<_> = registered.flat_map(|one| one.proxy_identity().into_iter().chain([&one.name])).collect();
+    let names: BTreeSet<_> =
+        registered.flat_map(|one| one.proxy_identity().into_iter().chain([&one.name])).collect_ordered();
     let has_other_default = before.default_policy() != after.default_policy();
     let mut services = BTreeMap::new();
     for name in names {
@@ -105,7 +107,7 @@ pub fn unjudged(
             break;
         }
     }
-    let names: BTreeSet<_> = views[0].registered_services().filter_map(|one| one.mesh_destination()).collect();
+    let names: BTreeSet<_> = views[0].registered_services().filter_map(|one| one.mesh_destination()).collect_ordered();
     for name in names {
         let shown = if shows(name) { name.as_str() } else { "a service that the token may not read" };
         let [was, is] = views.each_ref().map(|view| openings::of(view, name, Basis::Registrations));
@@ -135,7 +137,7 @@ fn redirects_to_nowhere(view: &StateView<'_>) -> BTreeSet<String> {
     let is_lost = |resolver: &&ServiceResolver| {
         resolver.redirect.as_ref().is_some_and(|to| delivery::is_unknown(view, &to.datacenter.as_str().into()))
     };
-    resolvers.filter(is_lost).map(|resolver| resolver.name.clone()).collect()
+    resolvers.filter(is_lost).map(|resolver| resolver.name.clone()).collect_ordered()
 }
 
 /// A service in a trial, with what tells whether its calls are all judged.
@@ -179,7 +181,7 @@ pub fn coverage(view: &StateView<'_>, trial: &Trial, default: DefaultPolicy) -> 
             .filter(|one| !one.is_implied() || view.state().uses_namespaces())
             .map(|one| one.source.clone())
             .chain([WILDCARD.into()])
-            .collect();
+            .collect_ordered();
         let peers = crate::peers::consumers(view, name);
         let of_peers = peers.iter().map(|peer| [&was, &tried].map(|all| authz::intentions_of_peer(all, peer)));
         let of_peers: Vec<_> = of_peers.collect();
@@ -188,7 +190,7 @@ pub fn coverage(view: &StateView<'_>, trial: &Trial, default: DefaultPolicy) -> 
         let callers = |is_http: bool| {
             let ends = has_tcp.then(|| ends_at(name)).into_iter().flatten();
             let speaks = |port: &str| ports.protocols(port).iter().any(|protocol| protocol.is_http() == is_http);
-            ends.filter(|end| speaks(&end.port)).map(|end| end.from.clone()).collect()
+            ends.filter(|end| speaks(&end.port)).map(|end| end.from.clone()).collect_ordered()
         };
         let loses = |from: &ServiceName| {
             authz::check(view, from, name, default) && !would_connect(view, trial, (from, name), default)
@@ -206,7 +208,7 @@ pub fn coverage(view: &StateView<'_>, trial: &Trial, default: DefaultPolicy) -> 
         };
         (name.clone(), coverage)
     };
-    trial.services.keys().map(of_service).collect()
+    trial.services.keys().map(of_service).collect_ordered()
 }
 
 /// Whether a caller of a grant may lose access that would have outlasted the grant. A caller that the grant names, and that

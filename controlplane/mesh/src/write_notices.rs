@@ -1,14 +1,13 @@
 //! Notices for the response to a write in the REST API: settings in the written object that proxies ignore or replace.
 //! The configuration of proxies does not depend on this module; the plan of each proxy reports its own notices.
 
-use std::collections::BTreeSet;
-
 use weft_model::catalog::{DestinationType, Node, Service, ServiceKind};
 use weft_model::config_entry::{Kind, Protocol, ServiceDefaults};
 use weft_model::discovery_chain::protocol;
 use weft_model::intention::Rule;
 use weft_model::registration::listeners::{self, ByPlace, Listener};
 use weft_model::{NodeName, ServiceId, ServiceName};
+use weft_ordered::btree_set;
 use weft_state::StateView;
 
 use crate::authz::{self, Terms};
@@ -98,7 +97,7 @@ fn instance(
         }
         None => of_settings(mesh, view, node, &service),
     };
-    let (ports, others) = (BTreeSet::from_iter(listeners::possible_ports(&service)), view.node_services(node));
+    let (ports, others) = (btree_set(listeners::possible_ports(&service)), view.node_services(node));
     let near = others
         .iter()
         .map(|other| &*other.value)

@@ -9,6 +9,7 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 use weft_membership::agent_tls;
 use weft_model::Timestamp;
+use weft_ordered::CollectOrdered as _;
 use weft_settings::{CertificateFiles, Config, TlsSettings};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
@@ -124,7 +125,7 @@ pub(crate) async fn log_expiry(tls_listeners: TlsListeners, servers: Option<Cert
             .iter()
             .map(|listener| listener.certificate())
             .chain(servers.iter().map(|files| files.cert.clone()));
-        let own: BTreeSet<_> = own.collect();
+        let own: BTreeSet<_> = own.collect_ordered();
         let look = move || {
             let mut report = Report::default();
             own.iter().for_each(|file| report.check_validity(file, short_lived));
@@ -132,7 +133,7 @@ pub(crate) async fn log_expiry(tls_listeners: TlsListeners, servers: Option<Cert
         };
         // A panic while the certificates are inspected must not prevent the next inspection.
         let report = tokio::task::spawn_blocking(look).await.unwrap_or_default();
-        let words: BTreeSet<_> = report.warnings.into_iter().chain(report.faults).collect();
+        let words: BTreeSet<_> = report.warnings.into_iter().chain(report.faults).collect_ordered();
         words.difference(&logged).for_each(|words| tracing::warn!("{words}"));
         (logged, short_lived) = (words, ShortLived::Late);
         clock.sleep(CHECK_INTERVAL).await;

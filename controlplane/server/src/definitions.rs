@@ -14,6 +14,7 @@ use weft_model::intention::DefaultPolicy;
 use weft_model::names::namespace;
 use weft_model::registration::{CheckBody, Registration, ServiceDefinition};
 use weft_model::{CheckId, Command, ServiceId};
+use weft_ordered::CollectOrdered as _;
 use weft_raft::disk::is_no_space;
 use weft_secret_file::Durability;
 use weft_settings::Definitions;
@@ -122,8 +123,8 @@ impl Named {
     fn by(definitions: &Definitions, node: &Node) -> Self {
         let checks = definitions.checks.iter().flat_map(|check| of_check(check, node).checks);
         Self {
-            services: definitions.services.iter().map(ServiceDefinition::service_id).collect(),
-            checks: checks.map(|check| check.id).collect(),
+            services: definitions.services.iter().map(ServiceDefinition::service_id).collect_ordered(),
+            checks: checks.map(|check| check.id).collect_ordered(),
         }
     }
 

@@ -8,6 +8,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::Value;
 use weft_api::{HttpConfig, Network, RequestLimits, Ui};
 use weft_model::{Faults, Session};
+use weft_ordered::CollectOrdered as _;
 
 use super::read;
 use super::ui::{self, UiDraft};
@@ -94,7 +95,7 @@ fn above_zero(time: Option<Duration>) -> Option<Duration> {
 
 /// Path prefixes.
 pub(super) fn paths(value: &Value) -> Result<Vec<String>, String> {
-    let paths: BTreeSet<String> = read::texts(value)?.into_iter().collect();
+    let paths: BTreeSet<String> = read::texts(value)?.into_iter().collect_ordered();
     match paths.iter().find(|path| !path.starts_with('/')) {
         Some(path) => Err(format!("{path:?} is not a path: it must begin with /")),
         None => Ok(paths.into_iter().collect()),

@@ -8,13 +8,14 @@ use anyhow::Context as _;
 use serde_json::{Map, Value};
 use weft_api::access::AgentToken;
 use weft_model::secret::Secret;
+use weft_ordered::CollectOrdered as _;
 use weft_secret_file::Durability;
 
 pub const FILE: &str = "acl-tokens.json";
 
 /// The kinds of agent tokens that are saved in this data directory.
 pub(super) fn kinds(data_dir: &Path) -> BTreeSet<AgentToken> {
-    read(&data_dir.join(FILE)).unwrap_or_default().into_keys().collect()
+    read(&data_dir.join(FILE)).unwrap_or_default().into_keys().collect_ordered()
 }
 
 const NAMES: [(AgentToken, &str); 6] = [
@@ -39,7 +40,7 @@ pub fn read(path: &Path) -> anyhow::Result<BTreeMap<AgentToken, Secret>> {
     let kept: Map<String, Value> = serde_json::from_str(&text)
         .map_err(|_| anyhow::anyhow!("{} is damaged: delete it and set the agent tokens again", path.display()))?;
     let known = NAMES.into_iter().filter_map(|(kind, name)| Some((kind, kept.get(name)?.as_str()?.into())));
-    Ok(known.collect())
+    Ok(known.collect_ordered())
 }
 
 /// Writes the agent tokens to their file atomically, with access for the file's owner only.

@@ -14,6 +14,7 @@ use weft_model::acl::{
 use weft_model::catalog::Indexed;
 use weft_model::secret::Secret;
 use weft_model::{NodeName, Timestamp};
+use weft_ordered::CollectOrdered as _;
 
 use crate::state::State;
 
@@ -89,7 +90,7 @@ impl State {
             .map(|link| link.id)
             .chain([*accessor])
             .map(Topic::AclObject)
-            .collect()
+            .collect_ordered()
     }
 
     /// Whether the first management token is still to be created in this datacenter.

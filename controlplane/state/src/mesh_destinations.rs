@@ -10,6 +10,7 @@ use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use weft_model::catalog::{EXCLUDED_PORTS_META, Node, REDIRECTED_PORTS_META, Service};
 use weft_model::{NodeName, ServiceId, ServiceName, Topic, TransparentTopic};
+use weft_ordered::{CollectOrdered as _, IndirectSort as _, btree_map};
 
 use crate::diff::differences;
 use crate::state::State;
@@ -60,8 +61,8 @@ impl Sidecar {
         let exposed = service.proxy.as_ref()?.expose.paths.iter().map(|path| path.listener_port);
         let listed = |key: &str| Some(service.meta.get(key)?.split(',').filter_map(|port| port.parse().ok()));
         let redirection = listed(REDIRECTED_PORTS_META).map(|redirected| Redirection {
-            redirected: redirected.collect(),
-            excluded: listed(EXCLUDED_PORTS_META).into_iter().flatten().chain(exposed).collect(),
+            redirected: redirected.collect_ordered(),
+            excluded: listed(EXCLUDED_PORTS_META).into_iter().flatten().chain(exposed).collect_ordered(),
         });
         let (address, ports) = (Self::address(node, service)?, view.sidecar_ports(&node.name, service));
         Some(Self { address, ports, is_dialed_directly: is_dialed_directly(service), redirection })
@@ -162,7 +163,7 @@ impl StateView<'_> {
     #[must_use]
     pub fn mesh_destinations(&self) -> Vec<MeshDestination> {
         self.mesh_destinations_among(
-            self.state.virtual_ips.by_name.keys().chain(self.state.chosen_ips.keys()).collect(),
+            self.state.virtual_ips.by_name.keys().chain(self.state.chosen_ips.keys()).collect_ordered(),
         )
     }
 
@@ -200,7 +201,7 @@ impl StateView<'_> {
     #[must_use]
     pub fn mesh_networks(&self) -> BTreeSet<u8> {
         self.note(Topic::Transparent(TransparentTopic::Networks));
-        self.state.transparent_indexes.networks.keys().copied().chain(NET.to_be_bytes()[0]..=u8::MAX).collect()
+        self.state.transparent_indexes.networks.keys().copied().chain(NET.to_be_bytes()[0]..=u8::MAX).collect_ordered()
     }
 
     /// The sidecars whose applications have this address, sorted by their services.
@@ -220,7 +221,7 @@ impl StateView<'_> {
                 Sidecar::of(self, &nodes.get(node)?.value, &service.value)?,
             ))
         }));
-        found.sort_by(|one, other| one.0.cmp(&other.0));
+        found.indirect_sort_by(|one, other| one.0.cmp(&other.0));
         found
     }
 
@@ -228,7 +229,7 @@ impl StateView<'_> {
     #[must_use]
     pub fn sidecar_ports(&self, node: &NodeName, sidecar: &Service) -> BTreeMap<u16, u16> {
         let Some(proxy) = &sidecar.proxy else { return BTreeMap::new() };
-        let mut ports = BTreeMap::from([(proxy.local_service_port, sidecar.port)]);
+        let mut ports = btree_map([(proxy.local_service_port, sidecar.port)]);
         if sidecar.ports.len() > 1 {
             self.note(Topic::Service(proxy.destination_service_name.clone()));
             let application = self.state.services.get(&(node.clone(), proxy.destination_service_id.clone()));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use weft_ordered::CollectOrdered as _;
 use weft_proto::envoy::core::Node;
 
 use super::view::ProxyView;
@@ -52,7 +53,7 @@ pub(super) fn dump(node: &Node, view: &ProxyView, include_eds: bool) -> Value {
 
 /// Sorts by name.
 fn sorted<T>(all: &ByName<T>) -> BTreeMap<&String, &Arc<T>> {
-    all.iter().collect()
+    all.iter().collect_ordered()
 }
 
 fn part(kind: &str, field: &str, value: Value) -> Value {

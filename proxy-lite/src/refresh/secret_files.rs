@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use weft_ordered::CollectOrdered as _;
+
 use super::watched_secret::{INLINE, WatchedSecret};
 use crate::config::Resources;
 use crate::decode::Fault;
@@ -39,7 +41,10 @@ impl WatchedFiles {
 
     /// Why secrets cannot be used, by name.
     pub(crate) fn faults(&self) -> BTreeMap<String, Fault> {
-        self.0.iter().filter_map(|(name, (secret, _))| Some((name.clone(), secret.fault()?.to_owned()))).collect()
+        self.0
+            .iter()
+            .filter_map(|(name, (secret, _))| Some((name.clone(), secret.fault()?.to_owned())))
+            .collect_ordered()
     }
 }
 

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use weft_ordered::CollectOrdered as _;
+
 use super::count::{Active, Responses, add, read};
 use super::metrics::{Scope, Value};
 use super::otlp::Totals;
@@ -215,7 +217,7 @@ impl ClusterStats {
                 .chain(refusals)
                 .chain(events)
                 .chain(connections)
-                .collect(),
+                .collect_ordered(),
             buckets: times.buckets,
             sum_us: times.sum_us,
             open: read(&self.active_connections),

@@ -25,6 +25,7 @@ use tokio::task::spawn_local;
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 use weft_clock_jumps::ClockJumps;
+use weft_ordered::CollectOrdered as _;
 
 use crate::clients::Clients;
 use crate::demand::Demand;
@@ -184,10 +185,10 @@ impl Threads {
             let spread = Spread::among(sockets.len());
             (name, sockets.into_iter().zip(spread).collect())
         };
-        let mut opened: BTreeMap<String, Vec<_>> = opened.into_iter().map(with_spread).collect();
+        let mut opened: BTreeMap<String, Vec<_>> = opened.into_iter().map(with_spread).collect_ordered();
         self.send_all(|done| {
             let own = opened.iter_mut().filter_map(|(name, sockets)| Some((name.clone(), sockets.pop()?)));
-            Message::Update(Update { config: Arc::clone(config), opened: own.collect(), done })
+            Message::Update(Update { config: Arc::clone(config), opened: own.collect_ordered(), done })
         })
         .await;
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 use weft_model::acl::{Identities, Policy, Template, TemplatedPolicy};
 use weft_model::catalog::Indexed;
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::answer::{Answer, Outcome};
@@ -17,7 +18,8 @@ const NAME_SCHEMA: &str = r#"{"type":"object","properties":{"name":{"type":"stri
 
 /// Lists the templated ACL policies by name.
 pub(crate) fn list(_: &Call, _: &StateView<'_>) -> Outcome {
-    let rows: BTreeMap<_, _> = Template::ALL.into_iter().map(|template| (template.as_str(), row(template))).collect();
+    let rows: BTreeMap<_, _> =
+        Template::ALL.into_iter().map(|template| (template.as_str(), row(template))).collect_ordered();
     Ok(Answer::json(rows))
 }
 

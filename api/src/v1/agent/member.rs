@@ -6,6 +6,7 @@ use weft_model::acl::AccessLevel;
 use weft_model::catalog::Node;
 use weft_model::datacenter::FederationOp;
 use weft_model::{Datacenter, NodeName};
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::local::SERVERS;
@@ -62,7 +63,7 @@ fn servers_elsewhere(call: &Call, links: &BTreeMap<Datacenter, DatacenterLink>, 
                 name: server.name.clone(),
                 address: host.trim_matches(['[', ']']).to_owned(),
                 port: port.parse().unwrap_or(0),
-                tags: tags.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+                tags: tags.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect_ordered(),
                 status: if is_reachable { MemberStatus::Alive } else { MemberStatus::Failed },
             }));
         }
@@ -84,7 +85,7 @@ fn describe(call: &Call) -> Member {
             name: name.clone(),
             address: call.caller.map(|address| address.to_string()).unwrap_or_default(),
             port: 0,
-            tags: tags.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+            tags: tags.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect_ordered(),
             status: MemberStatus::Alive,
         });
     }
@@ -106,7 +107,7 @@ fn describe(call: &Call) -> Member {
         name: node.name.clone(),
         address: node.address.clone(),
         port,
-        tags: tags.into_iter().map(|(key, value)| (key.to_owned(), value)).collect::<BTreeMap<_, _>>(),
+        tags: tags.into_iter().map(|(key, value)| (key.to_owned(), value)).collect_ordered::<BTreeMap<_, _>>(),
         status: MemberStatus::Alive,
     })
 }

@@ -4,6 +4,7 @@ use serde_json::json;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Indexed, Node};
 use weft_model::{NodeName, ServiceName};
+use weft_ordered::CollectOrdered as _;
 use weft_state::{Instance, StateView};
 
 use crate::access;
@@ -42,7 +43,7 @@ pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
             let mut instances = catalog.instances(name);
             instances.retain(|instance| node_fits(call, &instance.node.value));
             retain(Some(&filter), &mut instances, catalog_value);
-            *tags = instances.iter().flat_map(|instance| instance.service.value.tags.iter().cloned()).collect();
+            *tags = instances.iter().flat_map(|instance| instance.service.value.tags.iter().cloned()).collect_ordered();
             !instances.is_empty()
         });
     }

@@ -8,6 +8,7 @@ use weft_mesh::calls::{self, Rulings};
 use weft_model::catalog::ServiceKind;
 use weft_model::intention::Action;
 use weft_model::{Datacenter, ServiceName};
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::call::Call;
@@ -25,7 +26,7 @@ impl KnownCalls {
         let (state, mesh) = (call.host.store.current(), &*call.host.mesh);
         let (view, own) = (StateView::new(&state), &mesh.scope().datacenter);
         let gateways = view.instances_of(ServiceKind::MeshGateway);
-        let mut all: BTreeMap<_, _> = declared(mesh, &view).into_iter().map(|ends| (ends, None)).collect();
+        let mut all: BTreeMap<_, _> = declared(mesh, &view).into_iter().map(|ends| (ends, None)).collect_ordered();
         for edge in summary.edges {
             // A mesh gateway forwards the calls of others.
             if edge.last_call.is_some() && gateways.iter().all(|gateway| gateway.service.value.name != edge.from) {
@@ -88,7 +89,7 @@ pub(super) fn declared(mesh: &Mesh, view: &StateView<'_>) -> BTreeSet<(CallEnd, 
         let (to, from) = ends(own, to, (from, Datacenter::default(), peer));
         (from, to)
     });
-    upstreams.chain(of_peers).collect()
+    upstreams.chain(of_peers).collect_ordered()
 }
 
 /// A service of this datacenter, and one anywhere.

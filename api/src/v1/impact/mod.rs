@@ -12,6 +12,7 @@ use weft_ca::{rotation, succession};
 use weft_mesh::calls::Rulings;
 use weft_model::Datacenter;
 use weft_model::datacenter::FederationOp;
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::datacenters::{known_name, refused};
@@ -86,7 +87,7 @@ pub(crate) async fn join(call: Call) -> Outcome {
             let has_own_entry = rulings.of(&from, &to).intention.is_some_and(|(_, destination)| destination == to);
             ((from, to), imports && has_own_entry)
         });
-        pairs.collect()
+        pairs.collect_ordered()
     };
     let mut failure = None;
     for ((from, to), is_allowed) in &mut is_allowed {

@@ -7,6 +7,7 @@ use weft_mesh::calls::Rulings;
 use weft_model::catalog::ServiceKind;
 use weft_model::intention::Action;
 use weft_model::names::WILDCARD;
+use weft_ordered::CollectOrdered as _;
 use weft_state::{State, StateView};
 
 use super::known::declared;
@@ -59,7 +60,7 @@ fn addresses(view: &StateView<'_>, of: &CallEnd) -> BTreeSet<(String, String, u1
     let instances = view.connect_instances(&of.service).into_iter();
     instances
         .map(|one| (one.node.value.address.clone(), one.service.value.address.clone(), one.service.value.port))
-        .collect()
+        .collect_ordered()
 }
 
 /// The effects of a restore that an operator has to know.

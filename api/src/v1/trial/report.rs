@@ -10,6 +10,7 @@ use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 use weft_model::intention::DefaultPolicy;
 use weft_model::trial::Trial;
+use weft_ordered::CollectOrdered as _;
 use weft_state::{State, StateView};
 
 use super::TRIAL_COUNTS;
@@ -132,7 +133,7 @@ pub(super) async fn report(
 }
 
 fn in_mesh<'a>(view: &'a StateView<'a>) -> BTreeSet<&'a ServiceName> {
-    view.registered_services().filter_map(|one| one.mesh_destination()).collect()
+    view.registered_services().filter_map(|one| one.mesh_destination()).collect_ordered()
 }
 
 /// As for refusals, the paths of requests need `service:write`.
@@ -226,9 +227,9 @@ impl<'a> TcpPorts<'a> {
         for edge in summary.edges.iter().filter(|edge| edge.datacenter.is_empty() && edge.peer.is_empty()) {
             edges.entry(&edge.to).or_default().push(edge);
         }
-        let reporting = summary.services.iter().map(|service| (&service.name, service.reporting)).collect();
+        let reporting = summary.services.iter().map(|service| (&service.name, service.reporting)).collect_ordered();
         let gateways = view.instances_of(weft_model::catalog::ServiceKind::MeshGateway);
-        let mesh_gateways = gateways.iter().map(|gateway| gateway.service.value.name.clone()).collect();
+        let mesh_gateways = gateways.iter().map(|gateway| gateway.service.value.name.clone()).collect_ordered();
         Self { view, default, trial, edges, reporting, mesh_gateways }
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use weft_api::wire::explain::{By, ExplanationRow, InForce, LegRow, RouteRow, RuleRow, TargetRow, UpstreamRow};
 use weft_model::GoDuration;
 use weft_model::intention::Action;
+use weft_ordered::CollectOrdered as _;
 
 use crate::changes::{self, AsOfFlag};
 use crate::client::{HttpFlags, Request};
@@ -117,7 +118,7 @@ impl Explain {
     fn listing(&self, result: Line, explanation: &ExplanationRow) -> String {
         let mut lines = vec![result];
         let outages = legs(explanation).filter_map(|leg| leg.outage.as_ref());
-        for (reason, advice) in outages.map(|one| (&one.reason, &one.advice)).collect::<BTreeSet<_>>() {
+        for (reason, advice) in outages.map(|one| (&one.reason, &one.advice)).collect_ordered::<BTreeSet<_>>() {
             lines.extend((explanation.fails.as_ref() != Some(reason)).then(|| ("outage", printable(reason))));
             lines.push(("advice", printable(advice)));
         }
@@ -228,7 +229,7 @@ fn in_force(explanation: &ExplanationRow) -> BTreeSet<String> {
         (None, Some(_)) => format!("not known for {}", placed(target)),
         (None, None) => counted(here, None),
     });
-    let mut texts: BTreeSet<_> = texts.collect();
+    let mut texts: BTreeSet<_> = texts.collect_ordered();
     if texts.is_empty() && explanation.unknown.is_none() {
         texts.insert(counted(here, None));
     }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use serde_json::json;
 use weft_api::wire::acl::TokenRow;
 use weft_api::wire::acl_body::LoginRequest;
+use weft_ordered::CollectOrdered as _;
 use weft_secret_file::Durability;
 
 use crate::client::HttpFlags;
@@ -51,7 +52,7 @@ impl Login {
             return Err(Failure::new(format!("No bearer token found in {}", self.bearer_token_file.display())));
         }
         let meta = self.meta.iter().map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-        let meta = meta.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let meta = meta.map(|(key, value)| (key.to_owned(), value.to_owned())).collect_ordered();
         let client = self.http.client(env)?;
         let body = json!(LoginRequest {
             auth_method: self.method.clone(),

@@ -3,6 +3,7 @@
 use serde_json::json;
 use weft_api::wire::datacenters::JoinTokenAnswer;
 use weft_api::wire::machine::{MachineRow, MachineTokenRequest};
+use weft_ordered::CollectOrdered as _;
 
 use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
@@ -83,7 +84,7 @@ impl Token {
         let body = MachineTokenRequest {
             node: self.node.clone(),
             services: self.service.clone(),
-            gateways: self.gateway.iter().cloned().collect(),
+            gateways: self.gateway.iter().cloned().collect_ordered(),
             ttl: self.ttl.clone(),
             replace: self.replace,
         };

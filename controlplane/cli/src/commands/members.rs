@@ -2,6 +2,7 @@
 
 use regex::Regex;
 use weft_api::wire::agent::Member;
+use weft_ordered::IndirectSort as _;
 
 use crate::client::HttpFlags;
 use crate::env::Env;
@@ -40,7 +41,7 @@ impl Members {
         let request = request.param_if("wan", self.wan.then_some("1"));
         let mut members: Vec<Member> = request.read().await.context("Error retrieving members")?;
         members.retain(|member| wanted.is_match(status(member)));
-        members.sort_by(|one, other| one.name.cmp(&other.name));
+        members.indirect_sort_by(|one, other| one.name.cmp(&other.name));
         if members.is_empty() {
             return Ok(NO_ANSWER);
         }

@@ -7,6 +7,7 @@ use serde_json::Value;
 use weft_api::policy_document::{self, DEFAULT_POLICY};
 use weft_model::Faults;
 use weft_model::config_entry::namespaces;
+use weft_ordered::IndirectSort as _;
 
 use crate::document::{Document, entries};
 use crate::failure::{Context, Failure, plain_io};
@@ -137,7 +138,7 @@ fn find(folder: &Path, found: &mut Found) -> Result<(), Failure> {
     let listed = std::fs::read_dir(folder).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let mut listed = listed.context(format!("cannot read {}", folder.display()))?;
     listed.retain(|one| !one.file_name().as_encoded_bytes().starts_with(b"."));
-    listed.sort_by_key(std::fs::DirEntry::file_name);
+    listed.indirect_sort_by_key(std::fs::DirEntry::file_name);
     for one in listed {
         let path = one.path();
         if path.is_dir() {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use weft_api::wire::config_entry::{EntryRow, Intentions};
 use weft_model::config_entry::{ConfigEntry, KINDS};
+use weft_ordered::CollectOrdered as _;
 
 use crate::client::{Client, ClientError, parse_value};
 use crate::failure::{Context, Failure};
@@ -60,5 +61,5 @@ pub(crate) fn intention_ids(entry: &Value) -> BTreeMap<(String, String), String>
     let sources = parse_value::<Intentions<'_>>(entry).unwrap_or_default().sources.into_iter();
     sources
         .filter_map(|one| Some(((one.peer.to_string(), one.name.to_string()), one.legacy_id?.into_owned())))
-        .collect()
+        .collect_ordered()
 }

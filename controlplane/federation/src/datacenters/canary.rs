@@ -8,6 +8,7 @@ use weft_api::canary::{StepQuestion, observe_here};
 use weft_calls::{AllServers, Call};
 use weft_mesh::canary::Observation;
 use weft_model::Datacenter;
+use weft_ordered::CollectOrdered as _;
 
 use super::Datacenters;
 
@@ -23,7 +24,7 @@ impl Datacenters {
     ) -> BTreeMap<Datacenter, Result<Observation, String>> {
         let members = self.registry().store.current().other_members();
         let answers = join_all(members.iter().map(|name| self.observe_member(name, step))).await;
-        members.into_iter().zip(answers).collect()
+        members.into_iter().zip(answers).collect_ordered()
     }
 
     async fn observe_member(&self, name: &Datacenter, step: &StepQuestion) -> Result<Observation, String> {

@@ -1,6 +1,5 @@
 //! Who outside the primary trusts a staged root: the proxies of the secondaries, and the cluster peers of all datacenters.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -11,6 +10,7 @@ use weft_clock::now;
 use weft_model::ca::CaState;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, Topic};
+use weft_ordered::btree_set;
 use weft_state::StateView;
 
 use super::answer::UNSUPPORTED;
@@ -57,7 +57,7 @@ impl Datacenters {
     /// Waits until the proxies of this secondary trust a root of the primary. Returns whether all do.
     pub(super) async fn root_rollout(&self, root_id: &str) -> bool {
         let store = &self.registry().store;
-        let mut changes = store.subscribe(BTreeSet::from([Topic::Ca, Topic::Replication]));
+        let mut changes = store.subscribe(btree_set([Topic::Ca, Topic::Replication]));
         let has_root = |ca: &CaState| ca.roots.iter().any(|root| root.id == root_id);
         let copied = async {
             loop {

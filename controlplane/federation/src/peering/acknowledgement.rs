@@ -11,6 +11,7 @@ use weft_api::host::Change;
 use weft_backoff::Backoff;
 use weft_ca::cert::CertificateInfo;
 use weft_model::Topic;
+use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::{StateView, Store};
 
 use crate::datacenters::{LocalRollouts, RETRY_MIN};
@@ -33,12 +34,13 @@ impl TrustedRoots {
 }
 
 async fn run(store: Arc<Store>, rollouts: Arc<dyn LocalRollouts>, peer: String, ids: watch::Sender<BTreeSet<String>>) {
-    let mut changes = store.subscribe(BTreeSet::from([Topic::Peerings]));
+    let mut changes = store.subscribe(btree_set([Topic::Peerings]));
     let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
     loop {
         let Some(row) = StateView::new(&store.current()).peering(&peer) else { return };
         let roots = row.value.peer().into_iter().flat_map(|cluster| &cluster.roots);
-        let stored: BTreeSet<_> = roots.filter_map(|root| Some(CertificateInfo::from_pem(root).ok()?.id)).collect();
+        let stored: BTreeSet<_> =
+            roots.filter_map(|root| Some(CertificateInfo::from_pem(root).ok()?.id)).collect_ordered();
         if *ids.borrow() == stored {
             backoff.reset();
             changes.changed().await;

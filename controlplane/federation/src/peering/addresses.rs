@@ -17,6 +17,7 @@ use weft_api::Network;
 use weft_model::health::{Check, CheckStatus};
 use weft_model::peering::ADDRESS_CHECK;
 use weft_model::replication::{Change, Listing, Row};
+use weft_ordered::CollectOrdered as _;
 
 use super::export::check_of;
 
@@ -114,7 +115,7 @@ pub(super) async fn of_servers(
     in_token: &BTreeSet<String>,
     named: &BTreeSet<String>,
 ) -> BTreeSet<String> {
-    let mut kept: BTreeSet<String> = named.intersection(in_token).cloned().collect();
+    let mut kept: BTreeSet<String> = named.intersection(in_token).cloned().collect_ordered();
     if kept.len() == named.len() {
         return kept;
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
+use weft_ordered::CollectOrdered as _;
 
 use super::backends::{Parent, Rules, compile};
 use super::hostnames::{Specificity, intersection, specificity};
@@ -140,7 +141,8 @@ impl PlannedGateway {
         if selected.is_empty() {
             return;
         }
-        let hosts: BTreeMap<_, _> = selected.iter().flat_map(|(_, hosts)| hosts.iter().flatten()).cloned().collect();
+        let hosts: BTreeMap<_, _> =
+            selected.iter().flat_map(|(_, hosts)| hosts.iter().flatten()).cloned().collect_ordered();
         let source = source(&GATEWAY, &self.object);
         let rules = Rules::read(route).and_then(|rules| match &self.refusal {
             Some(fault) => {

@@ -4,6 +4,7 @@
 //! and its new one, until the label says `mirror-only`. The config entries for that come from `config::moves`.
 
 use weft_model::names::namespace::{self, DEFAULT};
+use weft_ordered::CollectOrdered as _;
 
 use super::Owners;
 use crate::kubernetes::Object;
@@ -62,7 +63,7 @@ impl Owners {
             Mirroring::On => true,
             Mirroring::Only => false,
         });
-        self.moving = moving.cloned().collect();
+        self.moving = moving.cloned().collect_ordered();
     }
 
     /// The former names of the services that a moving namespace has run.

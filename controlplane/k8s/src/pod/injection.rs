@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use weft_model::names::namespace::split;
+use weft_ordered::CollectOrdered as _;
 
 use super::annotations::{self, Annotations, with_defaults};
 use super::containers::{self, Containers, PROXY_USER, Program, variable};
@@ -110,7 +111,7 @@ pub(crate) fn inject(mut pod: Object, around: Surroundings<'_>) -> Result<Inject
             if workload.is_transparent {
                 added.push(redirect(&mut pod.spec, &containers, &mut workload, &mut probes)?);
             }
-            workload.check_ports(probes.iter().map(|probe| probe.listener_port).collect())?;
+            workload.check_ports(probes.iter().map(|probe| probe.listener_port).collect_ordered())?;
             added.extend(containers.sidecars(&probes)?);
             name_upstreams(&mut pod.spec, &workload);
         }
@@ -221,5 +222,5 @@ fn recorded(workload: &Workload, given: Annotations<'_>) -> Labels {
         pairs.extend([("prometheus.io/scrape", "true".to_owned()), ("prometheus.io/port", port.to_string())]);
         pairs.push(("prometheus.io/path", "/stats/prometheus".to_owned()));
     }
-    pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+    pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect_ordered()
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use weft_ordered::CollectOrdered as _;
+
 use super::selection::{target, tcp_ports};
 use super::{PUBLIC_PORT, Workload};
 use crate::kubernetes::Object;
@@ -77,6 +79,6 @@ impl Ports {
             .iter()
             .filter(|port| workload.public_ports().any(|it| it == port.public))
             .map(|port| port.number)
-            .collect()
+            .collect_ordered()
     }
 }

@@ -5,6 +5,7 @@ use weft_mesh::endpoints::{OUTBOUND_ONLY, TERMINATING};
 use weft_mesh::plan::ISOLATED;
 use weft_model::catalog::{EXCLUDED_PORTS_META, REDIRECTED_PORTS_META, STABLE_PORTS_META, ServiceKind};
 use weft_model::names::namespace::{DEFAULT, split};
+use weft_ordered::IndirectSort as _;
 
 use super::containers::listed;
 use super::ports::{Port, Ports};
@@ -81,7 +82,7 @@ pub(crate) fn register(
         return Ok(Registration { instances: vec![instance(proxy_id, service)], group: None });
     }
     let mut with_former = [services.clone(), former.selecting(&key.namespace, &pod.labels)].concat();
-    with_former.sort_by_key(|service| service.age());
+    with_former.indirect_sort_by_key(|service| service.age());
     let ports = Ports::of(workload, name_there, &with_former);
     let id = names::instance(&key.namespace, &key.name);
     let mut sidecar = with_ports(common.clone(), &ports, |port| port.public, PUBLIC_PORT);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::Value;
+use weft_ordered::IndirectSort as _;
 
 use super::Workload;
 use super::ports::Ports;
@@ -37,7 +38,7 @@ impl ServiceIndex {
             labels.iter().filter_map(|(key, value)| self.0.get(&[namespace, key, value].map(str::to_owned)));
         let mut found: Vec<_> =
             candidates.flatten().map(|service| &**service).filter(|it| selects(it, labels)).collect();
-        found.sort_by_key(|service| service.age());
+        found.indirect_sort_by_key(|service| service.age());
         found
     }
 }

@@ -22,6 +22,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use serde::{Deserialize, Serialize};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
+use weft_ordered::CollectOrdered as _;
 
 /// The environment variable with the probes, in JSON.
 pub const VARIABLE: &str = "WEFT_PROBES";
@@ -64,7 +65,7 @@ pub(crate) enum Scheme {
 /// The value is invalid, or a port cannot be opened.
 pub async fn start(probes: &str) -> io::Result<JoinSet<()>> {
     let (probes, mut tasks) = (weft_codec::json::from_str::<Vec<Probe>>(probes)?, JoinSet::new());
-    for port in probes.iter().map(|probe| probe.listener_port).collect::<BTreeSet<_>>() {
+    for port in probes.iter().map(|probe| probe.listener_port).collect_ordered::<BTreeSet<_>>() {
         let own = probes.iter().filter(|probe| probe.listener_port == port).cloned().collect();
         tasks.spawn(serve(TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?, own));
     }

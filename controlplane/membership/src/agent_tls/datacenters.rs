@@ -17,6 +17,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, DistinguishedName, RootCertStore};
 use weft_model::Datacenter;
+use weft_ordered::CollectOrdered as _;
 use weft_raft::peer::{self, Tls};
 use weft_state::{StateView, Store};
 use weft_tls_signatures::signature_methods;
@@ -62,7 +63,7 @@ impl DatacenterTls {
 
     /// The CAs of this datacenter's servers, in the form that the registry and tokens have.
     pub fn roots(&self) -> BTreeSet<String> {
-        self.verifier.credentials.current().roots.roots.iter().map(encode).collect()
+        self.verifier.credentials.current().roots.roots.iter().map(encode).collect_ordered()
     }
 
     /// The other datacenter for which a certificate chain is trusted now.

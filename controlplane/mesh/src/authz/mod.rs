@@ -33,6 +33,7 @@ use weft_model::ServiceName;
 use weft_model::config_entry::{EnvoyExtension, ExtensionSettings, Protocol};
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_names::patterns;
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::{Notice, trust};
@@ -197,7 +198,7 @@ pub(crate) fn jwt_providers(enforced: &[Intention]) -> BTreeSet<&str> {
     });
     let of_permissions = of_permissions.filter(|permission| !permission.audit).filter_map(|one| one.jwt.as_ref());
     let needed = enforced.iter().filter_map(|intention| intention.jwt.as_ref()).chain(of_permissions);
-    needed.flat_map(|jwt| &jwt.providers).map(|provider| provider.name.as_str()).collect()
+    needed.flat_map(|jwt| &jwt.providers).map(|provider| provider.name.as_str()).collect_ordered()
 }
 
 /// The subject of notices about an intention: `intention web => api`.

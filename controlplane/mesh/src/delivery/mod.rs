@@ -22,6 +22,7 @@ use weft_model::discovery_chain::{Target, protocol};
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::{SERVERS, WILDCARD};
 use weft_model::{Datacenter, ServiceName};
+use weft_ordered::CollectOrdered as _;
 use weft_state::{Instance, StateView};
 
 use crate::explain::protocol_in;
@@ -228,7 +229,11 @@ impl<'a> Router<'a> {
     }
 
     fn names_of(&self, kinds: &[Kind]) -> BTreeSet<ServiceName> {
-        kinds.iter().flat_map(|kind| self.view.config_entries(*kind)).map(|entry| entry.value.name().into()).collect()
+        kinds
+            .iter()
+            .flat_map(|kind| self.view.config_entries(*kind))
+            .map(|entry| entry.value.name().into())
+            .collect_ordered()
     }
 
     /// Each gateway with each service that its routes name.
@@ -248,7 +253,10 @@ impl<'a> Router<'a> {
 
     /// The names whose calls routes can send elsewhere.
     pub(crate) fn routed_names(&self) -> BTreeSet<ServiceName> {
-        self.names_of(&CHAIN_KINDS).into_iter().chain(self.gateway_calls().into_iter().map(|call| call.to)).collect()
+        self.names_of(&CHAIN_KINDS)
+            .into_iter()
+            .chain(self.gateway_calls().into_iter().map(|call| call.to))
+            .collect_ordered()
     }
 
     /// One caller for each set of tables that lead to `to`: `*`, the gateways, and the services whose
@@ -257,7 +265,7 @@ impl<'a> Router<'a> {
         let calls = self.gateway_calls.get_or_init(|| self.find_gateway_calls());
         let gateways = calls.iter().filter(|call| call.to == *to).map(|call| &call.from);
         let choosing = self.has_chain(to).then(|| self.choosing_callers.get_or_init(|| self.find_choosing_callers()));
-        choosing.into_iter().flatten().chain(gateways).cloned().chain([WILDCARD.into()]).collect()
+        choosing.into_iter().flatten().chain(gateways).cloned().chain([WILDCARD.into()]).collect_ordered()
     }
 
     fn find_choosing_callers(&self) -> Vec<ServiceName> {

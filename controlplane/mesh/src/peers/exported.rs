@@ -8,6 +8,7 @@ use weft_model::intention::{Action, Rule};
 use weft_model::peering::{PublishedRoutes, RoutedTarget};
 use weft_model::{Datacenter, ServiceName};
 use weft_names::ServerName;
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::flatten::flatten;
@@ -59,7 +60,7 @@ fn allowed_peers(view: &StateView<'_>, service: &ServiceName) -> BTreeSet<String
         }
     };
     let own = view.intentions_to(service).into_iter().filter(|one| one.destination == *service && one.is_enforced());
-    own.filter(|one| !one.source_peer.is_empty() && allows(&one.rule)).map(|one| one.source_peer).collect()
+    own.filter(|one| !one.source_peer.is_empty() && allows(&one.rule)).map(|one| one.source_peer).collect_ordered()
 }
 
 /// The names of the peers whose certificates a service accepts, whether or not these peers exist: those to which it is
@@ -78,7 +79,11 @@ pub fn consumers(view: &StateView<'_>, service: &ServiceName) -> Vec<String> {
 
 /// The names that have a router, a splitter or a resolver.
 fn routed_names(view: &StateView<'_>) -> BTreeSet<ServiceName> {
-    CHAIN_KINDS.into_iter().flat_map(|kind| view.config_entries(kind)).map(|entry| entry.value.name().into()).collect()
+    CHAIN_KINDS
+        .into_iter()
+        .flat_map(|kind| view.config_entries(kind))
+        .map(|entry| entry.value.name().into())
+        .collect_ordered()
 }
 
 /// The routes that the config entries give a peer, by exported service.
@@ -86,7 +91,9 @@ fn routed_names(view: &StateView<'_>) -> BTreeSet<ServiceName> {
 pub fn wanted_routes(view: &StateView<'_>, local: &Datacenter, peer: &str) -> BTreeMap<ServiceName, PublishedRoutes> {
     let exported = routed_names(view).into_iter().filter(|service| is_exported(view, peer, service));
     let routes = exported.filter_map(|service| Some((flatten(view, local, peer, &service).0?, service)));
-    routes.map(|(it, service)| (service, PublishedRoutes { routes: it.encode(), targets: it.targets() })).collect()
+    routes
+        .map(|(it, service)| (service, PublishedRoutes { routes: it.encode(), targets: it.targets() }))
+        .collect_ordered()
 }
 
 /// The targets of the routes that a peer will get, has, or may still have.
@@ -102,7 +109,7 @@ fn routed_targets(view: &StateView<'_>, local: &Datacenter, peer: &str) -> impl 
 /// All targets for which gateways accept the connections of a peer.
 pub(crate) fn served_targets(view: &StateView<'_>, local: &Datacenter, peer: &str) -> BTreeSet<RoutedTarget> {
     let exported = view.exported_to(peer).into_iter().map(|service| RoutedTarget { service, subset: String::new() });
-    exported.chain(routed_targets(view, local, peer)).collect()
+    exported.chain(routed_targets(view, local, peer)).collect_ordered()
 }
 
 /// The routing of a peer's requests, or connections, for an exported service, with the targets of this cluster. `None`:

@@ -9,6 +9,7 @@ use weft_model::ServiceName;
 use weft_model::catalog::Service;
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::{Target, protocol};
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{
@@ -27,7 +28,7 @@ pub struct CalledHosts {
 
 /// The IP addresses of all destinations.
 pub(super) fn ips(mesh: &Mesh, view: &StateView<'_>) -> BTreeSet<IpAddr> {
-    mesh.outside(view).value.iter().flat_map(|(_, to)| &to.addresses).filter_map(|it| it.parse().ok()).collect()
+    mesh.outside(view).value.iter().flat_map(|(_, to)| &to.addresses).filter_map(|it| it.parse().ok()).collect_ordered()
 }
 
 /// Adds the filter chains of all destinations. The addresses of the mesh's services keep their chains.

@@ -8,6 +8,7 @@ use weft_model::ServiceName;
 use weft_model::config_entry::Backend;
 use weft_model::discovery_chain::{Selection, Target};
 use weft_names::namespace::DEFAULT;
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::virtual_ports::is_absent;
@@ -38,7 +39,7 @@ pub(super) fn visible(
             && !is_absent(view, to)
             && !may_call(view, mesh.default_policy(view), &caller, &to.service)
     };
-    let hidden: BTreeSet<_> = routing.all_targets().filter(is_hidden).cloned().collect();
+    let hidden: BTreeSet<_> = routing.all_targets().filter(is_hidden).cloned().collect_ordered();
     if hidden.is_empty() {
         return routing;
     }

@@ -42,6 +42,7 @@ use std::sync::Arc;
 use weft_model::catalog::{Service, Upstream};
 use weft_model::{NodeName, ServiceId, ServiceName};
 use weft_names::spiffe;
+use weft_ordered::btree_set;
 use weft_state::StateView;
 
 use crate::address::Bind;
@@ -276,7 +277,7 @@ impl Plan {
         Some(Self {
             proxy: proxy.clone(),
             service: registration.proxy_identity()?.clone(),
-            parts: BTreeSet::from([Part::Roots]),
+            parts: btree_set([Part::Roots]),
             registration: Arc::clone(registration),
             leaves: BTreeSet::new(),
             notices: Vec::new(),

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use weft_model::catalog::{Service, Upstream};
 use weft_model::config_entry::{Kind, ServiceResolver};
 use weft_model::discovery_chain::Target;
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{Cluster, HealthCheck, HealthRequest, PeerService};
@@ -69,7 +70,7 @@ pub(super) fn targets(
             let (gateway, peer) = (GatewayMode::of(view, local, target, chosen), PeerService::of(view, target));
             (target.clone(), RemoteTarget { gateway, peer, has_connect_timeout })
         })
-        .collect()
+        .collect_ordered()
 }
 
 impl RemoteTarget {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use weft_model::catalog::Proxy;
 use weft_model::config_entry::Kind;
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{
@@ -91,7 +92,9 @@ pub(super) fn add_upstreams(
 pub(super) fn patch(plan: &mut Plan, listeners: &Listeners) {
     let patches = &listeners.extensions.patches;
     if !patches.is_empty() {
-        plan.parts =
-            std::mem::take(&mut plan.parts).into_iter().map(|part| extensions::patched(part, patches)).collect();
+        plan.parts = std::mem::take(&mut plan.parts)
+            .into_iter()
+            .map(|part| extensions::patched(part, patches))
+            .collect_ordered();
     }
 }

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use weft_model::ServiceName;
 use weft_model::config_entry::Calls;
 use weft_model::intention::{Action, JwtRequirement, Rule};
+use weft_ordered::CollectOrdered as _;
 
 use super::Caller;
 use super::conditions::Edited;
@@ -134,7 +135,7 @@ impl Routed<'_> {
 /// The services of this mesh at which the tables let the calls end.
 pub(super) fn targets(call: &Declared, tables: &[Rc<Table>]) -> BTreeSet<ServiceName> {
     let deliveries = tables.iter().flat_map(|table| table.deliveries(&call.from, &call.to));
-    deliveries.filter_map(|delivery| delivery.service().cloned()).collect()
+    deliveries.filter_map(|delivery| delivery.service().cloned()).collect_ordered()
 }
 
 impl RoutedAccess {

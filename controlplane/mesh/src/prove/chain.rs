@@ -10,6 +10,7 @@ use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, ServiceDefaults, ServiceIntentions, Source};
 use weft_model::intention::{Action, DefaultPolicy, Rule};
 use weft_model::names::{ALL, WILDCARD};
+use weft_ordered::CollectOrdered as _;
 
 use super::{Caller, Counterexample, Prover};
 use crate::authz::space::Unknown;
@@ -150,7 +151,7 @@ impl<'a> Prover<'a> {
     /// Begins a search with the services that may make one of the assertion's calls.
     fn add_last_links(&mut self, search: &mut Search<'a>) -> Result<(), Unknown> {
         let own = self.destination.callers().filter(|caller| caller.peer.is_empty() && caller.service != WILDCARD);
-        let named: BTreeSet<_> = own.map(|caller| caller.service).collect();
+        let named: BTreeSet<_> = own.map(|caller| caller.service).collect_ordered();
         let admits_others = self.at_sidecars(&Caller::own(&WILDCARD.into()))?.is_some();
         for link in self.candidates(search, named.iter(), admits_others) {
             if !named.contains(&link) || self.at_sidecars(&Caller::own(&link))?.is_some() {
@@ -210,7 +211,7 @@ impl<'a> Prover<'a> {
             .chain(open)
             .chain(self.state.grants().flat_map(|grant| [grant.from.clone(), grant.to.clone()]))
             .chain([WILDCARD.into()])
-            .collect()
+            .collect_ordered()
     }
 
     /// A cheap test that is true for each service with an opening.
@@ -218,7 +219,7 @@ impl<'a> Prover<'a> {
         let view = self.state.view;
         let is_general = self.state.basis == Basis::Registrations
             || !openings::of(view, &WILDCARD.into(), Basis::Entries).is_empty();
-        let own: BTreeSet<_> = openings::with_own_settings(view).collect();
+        let own: BTreeSet<_> = openings::with_own_settings(view).collect_ordered();
         move |service| is_general || own.contains(service)
     }
 

@@ -7,6 +7,7 @@ use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, Kind};
 use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::names::{ALL, WILDCARD};
+use weft_ordered::CollectOrdered as _;
 use weft_state::{State, StateView};
 
 use super::access::{self, Access};
@@ -126,11 +127,14 @@ impl<'a> Comparison<'a> {
     }
 
     pub(super) fn routed_names(&self) -> BTreeSet<ServiceName> {
-        self.states.iter().flat_map(|state| state.router.routed_names()).collect()
+        self.states.iter().flat_map(|state| state.router.routed_names()).collect_ordered()
     }
 
     pub(super) fn ports(&self, to: &ServiceName) -> BTreeSet<String> {
-        self.states.iter().flat_map(|state| Vec::from_iter(state.destination(to).ports.names().cloned())).collect()
+        self.states
+            .iter()
+            .flat_map(|state| Vec::from_iter(state.destination(to).ports.names().cloned()))
+            .collect_ordered()
     }
 
     /// The tables of a call in both states. A gateway has none in the state without its config entry.
@@ -148,7 +152,8 @@ impl<'a> Comparison<'a> {
     fn callers(&self, to: &ServiceName, is_routed: bool) -> BTreeSet<Caller> {
         let [was, is] = self.states.each_ref().map(|state| state.destination(to));
         let others = self.other_namespaces().as_ref().map(Caller::own);
-        let mut callers: BTreeSet<_> = was.callers().chain(is.callers()).chain(others).filter(|_| was != is).collect();
+        let mut callers: BTreeSet<_> =
+            was.callers().chain(is.callers()).chain(others).filter(|_| was != is).collect_ordered();
         if is_routed {
             let [was, is] = self.states.each_ref().map(|state| state.inputs(&WILDCARD.into(), to));
             if was != is {
@@ -184,7 +189,8 @@ impl<'a> Comparison<'a> {
     /// The changes at the sidecars of a service: one, unless the sidecars have different protocols on the port.
     fn direct(&mut self, caller: &Caller, to: &ServiceName, port: &str) -> Vec<AccessChange> {
         let [was, is] = self.states.each_ref().map(|state| state.destination(to));
-        let protocols: BTreeSet<_> = was.ports.of_sidecars(port).iter().zip(is.ports.of_sidecars(port)).collect();
+        let protocols: BTreeSet<_> =
+            was.ports.of_sidecars(port).iter().zip(is.ports.of_sidecars(port)).collect_ordered();
         let changes = protocols.into_iter().filter_map(|(before, after)| {
             let (was, is, examples) = change(was.policy(caller, *before), is.policy(caller, *after), &mut self.budget)?;
             Some(AccessChange { from: caller.clone(), to: to.clone(), port: None, way: Way::Direct, was, is, examples })
@@ -211,8 +217,9 @@ impl<'a> Comparison<'a> {
             return None;
         }
         let examples = if is_same { Ok([None, None]) } else { self.examples(call, &tables) };
-        let way =
-            Way::Routed(access::targets(call, &tables[1]).into_iter().filter(|name| (self.shows)(name)).collect());
+        let way = Way::Routed(
+            access::targets(call, &tables[1]).into_iter().filter(|name| (self.shows)(name)).collect_ordered(),
+        );
         Some(AccessChange { from: Caller::of(call), to: call.to.clone(), port: None, way, was, is, examples })
     }
 

@@ -6,6 +6,7 @@ use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, Protocol};
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::{ALL, WILDCARD};
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::grants::Ignored;
@@ -42,7 +43,7 @@ impl Destination {
         let all: Vec<_> = view.intentions_to(name).into_iter().filter(Intention::is_enforced).collect();
         let of_peers =
             crate::peers::consumers(view, name).into_iter().map(|peer| (authz::intentions_of_peer(&all, &peer), peer));
-        let mut intentions: BTreeMap<_, _> = of_peers.map(|(intentions, peer)| (peer, intentions)).collect();
+        let mut intentions: BTreeMap<_, _> = of_peers.map(|(intentions, peer)| (peer, intentions)).collect_ordered();
         let grants = view
             .grants_to(name)
             .into_iter()
@@ -62,7 +63,7 @@ impl Destination {
     pub(super) fn callers(&self) -> impl Iterator<Item = Caller> {
         self.intentions.iter().flat_map(|(peer, intentions)| {
             let sources = intentions.iter().map(|intention| intention.source.clone());
-            let named: BTreeSet<_> = sources.filter(|source| *source != WILDCARD && *source != ALL).collect();
+            let named: BTreeSet<_> = sources.filter(|source| *source != WILDCARD && *source != ALL).collect_ordered();
             // Rules without namespaces allow other namespaces nothing that they deny `*`.
             let has_namespaces =
                 !self.name.is_in_default() || intentions.iter().any(|one| one.names_namespace() && !one.is_implied());

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use weft_model::config_entry::{Assertion, AssertionMode, Grant};
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 /// The names of grants that count as absent.
@@ -21,5 +22,5 @@ pub(super) fn unchanged(before: &StateView<'_>, after: &StateView<'_>) -> Ignore
 }
 
 pub(super) fn names(view: &StateView<'_>, selects: impl Fn(&Grant) -> bool) -> Ignored {
-    view.documents::<Grant>().filter(|grant| selects(grant)).map(|grant| grant.name.clone()).collect()
+    view.documents::<Grant>().filter(|grant| selects(grant)).map(|grant| grant.name.clone()).collect_ordered()
 }

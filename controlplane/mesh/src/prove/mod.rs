@@ -26,6 +26,7 @@ use weft_model::ServiceName;
 use weft_model::config_entry::{Assertion, AssertionMode, Calls};
 use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::names::{ALL, WILDCARD};
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::Notice;
@@ -110,7 +111,7 @@ pub fn prove_with_sidecars(view: &StateView<'_>, default: DefaultPolicy, asserti
 pub fn services_of(view: &StateView<'_>, calls: &Calls) -> BTreeSet<ServiceName> {
     let inputs =
         Routed::new(view, DefaultPolicy::Deny, Basis::Entries, grants::Ignored::new()).inputs(&calls.from, &calls.to);
-    inputs.destinations.into_keys().collect()
+    inputs.destinations.into_keys().collect_ordered()
 }
 
 /// Notices about the names in an assertion that may be misspelt: an assertion about a service that does not exist holds
@@ -213,7 +214,7 @@ impl<'a> Prover<'a> {
             others.extend(self.state.grants().map(|grant| Caller::own(&grant.from)));
             others.extend(named.iter().map(|intention| Caller::own(&intention.source)));
         }
-        let of_routes = &others - &of_sidecars.iter().cloned().collect();
+        let of_routes = &others - &of_sidecars.iter().cloned().collect_ordered();
         of_sidecars.into_iter().chain(of_routes).filter(counts).collect()
     }
 

@@ -8,6 +8,7 @@ use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, Grant, Protocol};
 use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::names::WILDCARD;
+use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
 
 use super::conditions::{self, Edited};
@@ -72,26 +73,28 @@ impl<'a> Routed<'a> {
 
     /// The inputs for the calls of one service; with `*`, for those of all.
     pub(super) fn inputs(&self, from: &ServiceName, to: &ServiceName) -> Inputs {
-        let callers = if from.is_wildcard() { self.router.routing_callers(to) } else { BTreeSet::from([from.clone()]) };
+        let callers = if from.is_wildcard() { self.router.routing_callers(to) } else { btree_set([from.clone()]) };
         let own = self.destination(to);
         let calls = callers.iter().flat_map(|from| own.ports.names().map(move |port| (from, port)));
         let tables = calls.map(|(from, port)| ((from.clone(), port.clone()), self.router.tables(from, to, port)));
-        let tables: BTreeMap<_, _> = tables.collect();
-        let mut services = BTreeSet::from([to]);
+        let tables: BTreeMap<_, _> = tables.collect_ordered();
+        let mut services = btree_set([to]);
         let own_tables =
             tables.iter().flat_map(|((caller, _), own)| own.iter().flatten().map(move |one| (caller, one)));
         for (caller, table) in own_tables {
             // The table of `*` is also that of the callers that its routes name.
             let named = table.routing.routes.iter().flat_map(|route| &route.callers).filter(|_| *caller == WILDCARD);
             let callers = named.chain([caller]);
-            let deliveries = callers.collect::<BTreeSet<_>>().into_iter().flat_map(|from| table.deliveries(from, to));
+            let deliveries =
+                callers.collect_ordered::<BTreeSet<_>>().into_iter().flat_map(|from| table.deliveries(from, to));
             services.extend(deliveries.filter_map(|delivery| delivery.service()));
         }
         let peers = self.view.consumers_of(to).into_iter().filter(|_| from.is_wildcard());
-        let of_peers: BTreeMap<_, _> = peers.map(|peer| (peer.clone(), self.router.of_peer(&peer, to))).collect();
+        let of_peers: BTreeMap<_, _> =
+            peers.map(|peer| (peer.clone(), self.router.of_peer(&peer, to))).collect_ordered();
         let deliveries = of_peers.values().flatten().flat_map(|table| table.deliveries(from, to));
         services.extend(deliveries.filter_map(|delivery| delivery.service()));
-        let destinations = services.into_iter().map(|name| (name.clone(), self.destination(name))).collect();
+        let destinations = services.into_iter().map(|name| (name.clone(), self.destination(name))).collect_ordered();
         Inputs { tables, of_peers, destinations }
     }
 
@@ -212,14 +215,14 @@ impl Inputs {
             .filter(|caller| caller.peer.is_empty())
             .map(|caller| caller.service)
             .chain(of_routes.cloned())
-            .collect()
+            .collect_ordered()
     }
 
     /// Like [`Self::callers`], with those at the peers to which the name is exported.
     pub(super) fn all_callers(&self) -> BTreeSet<Caller> {
         let of_rules = self.destinations.values().flat_map(|destination| destination.callers());
         let at_peers = of_rules.filter(|caller| self.of_peers.contains_key(&caller.peer));
-        self.callers().iter().map(Caller::own).chain(at_peers).collect()
+        self.callers().iter().map(Caller::own).chain(at_peers).collect_ordered()
     }
 
     pub(super) fn has_routes_of(&self, other: &Self) -> bool {

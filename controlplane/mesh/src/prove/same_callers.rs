@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use weft_model::ServiceName;
 use weft_model::config_entry::Protocol;
 use weft_model::intention::DefaultPolicy;
+use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
 
 use super::destination::Destination;
@@ -22,10 +23,10 @@ pub(crate) fn same_callers(
     [old, new]: [&ServiceName; 2],
 ) -> Result<(), String> {
     let declared = Router::new(before).declared().into_iter().filter(|call| call.to == called);
-    let declared = declared.map(|call| call.from).collect();
+    let declared = declared.map(|call| call.from).collect_ordered();
     let grants = super::grants::names(before, |_| true);
     // The services must agree now, and after the end of all grants.
-    BTreeSet::from([BTreeSet::new(), grants]).iter().try_for_each(|ignored| {
+    btree_set([BTreeSet::new(), grants]).iter().try_for_each(|ignored| {
         let was = Destination::of(before, default, old, Basis::Registrations, ignored);
         let is = Destination::of(after, default, new, Basis::Registrations, ignored);
         compare((old, &was), (new, &is), &declared)
@@ -40,8 +41,8 @@ fn compare(
     if let Some(port) = was.ports.names().find(|port| is.ports.names().all(|other| other != *port)) {
         return Err(format!("{new} lacks the port {port} of {old}"));
     }
-    let (known, mut budget) = (BTreeSet::from_iter(was.callers()), Budget::default());
-    for caller in &known | &is.callers().collect() {
+    let (known, mut budget) = (btree_set(was.callers()), Budget::default());
+    for caller in &known | &is.callers().collect_ordered() {
         let [of_old, of_new] = [was, is].map(|destination| destination.policy(&caller, Protocol::Http));
         let mut difference = |allowing, denying| {
             let found = space::difference(allowing, denying, &mut budget);

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use weft_ordered::CollectOrdered as _;
 
 use super::setting;
 use crate::is_default;
@@ -159,6 +160,6 @@ impl Upstream {
     #[must_use]
     pub fn server_names(&self) -> BTreeSet<String> {
         let names = setting(&self.config, "server_names").and_then(Value::as_array).into_iter().flatten();
-        names.filter_map(Value::as_str).map(str::to_ascii_lowercase).collect()
+        names.filter_map(Value::as_str).map(str::to_ascii_lowercase).collect_ordered()
     }
 }

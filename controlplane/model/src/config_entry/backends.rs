@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
+use weft_ordered::btree_set;
 
 use super::shared::is_default;
 use crate::faults::Faults;
@@ -88,7 +89,7 @@ impl Backend {
 }
 
 pub(super) fn validate_ports(ports: &[VirtualPort], faults: &mut Faults) {
-    let mut seen = std::collections::BTreeSet::from([0]);
+    let mut seen = btree_set([0]);
     for (position, VirtualPort { port, protocol, backends }) in ports.iter().enumerate() {
         let path = |field: &str| format!("Ports[{position}].{field}");
         if !seen.insert(*port) {

@@ -1,7 +1,6 @@
 //! Manages the leaf of one service: loads it from disk or issues it, and renews it before it expires or after the
 //! active root has changed. The old leaf stays in use until the new one is issued.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use weft_api::host::{AuthorityError, IssuedLeaf};
 use weft_backoff::Backoff;
 use weft_ca::renewal::Schedule;
 use weft_model::{ServiceName, Topic};
+use weft_ordered::btree_set;
 use weft_state::{StateView, Store, Subscription};
 
 use super::issue::{KeyHolder, issue};
@@ -78,7 +78,7 @@ pub(super) struct LeafRenewal {
 impl LeafRenewal {
     /// Renews a leaf certificate until the last handle on the leaves is dropped, or the leaf is no longer used.
     pub(super) async fn run(self, store: Arc<Store>) {
-        let mut roots = store.subscribe(BTreeSet::from([Topic::Ca]));
+        let mut roots = store.subscribe(btree_set([Topic::Ca]));
         drop(store);
         let Some(mut schedule) = self.load_or_issue(&mut roots).await else { return };
         while let Some(leaves) = due(&mut schedule, &self.leaves, &mut roots).await {

@@ -25,6 +25,7 @@ use weft_calls::{AllServers, Answers};
 use weft_mesh::{Mesh, ProxyId};
 use weft_model::ServiceName;
 use weft_model::mutant::{self, Mutant};
+use weft_ordered::IndirectSort as _;
 use weft_state::{Rows, State, Store};
 use weft_xds::ledger::{AckStatus, StreamAck};
 use weft_xds::resources::SharedResources;
@@ -153,7 +154,7 @@ impl Rollouts {
             return Vec::new();
         }
         let (resources, turn) = (Arc::clone(&self.resources), Arc::clone(&self.compiling).acquire_owned().await);
-        absent.sort_by(|one, other| one.service.cmp(&other.service));
+        absent.indirect_sort_by(|one, other| one.service.cmp(&other.service));
         let mut last = None;
         let judge = move |proxy: Registered| {
             let is_concerned = concerned::concerns_absent(&resources, &state, change, &proxy, &mut last);

@@ -14,6 +14,7 @@ use weft_mesh::replicas::Replica;
 use weft_mesh::{ProxyId, Scope};
 use weft_model::ServiceName;
 use weft_model::health::CheckStatus;
+use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::{State, StateView};
 use weft_xds::ledger::Ledger;
 use weft_xds::resources::{INTERNAL_LISTENER, ProxyCompiler, SharedResources, replaced_listeners};
@@ -115,7 +116,8 @@ fn closing(live: &Arc<SharedResources>, ledger: &Ledger, before: &State, after: 
         if position == SAMPLE_MAX || Instant::now() > deadline {
             return (found, true);
         }
-        let listeners: BTreeSet<_> = comparison.effect(&proxy.id()).listeners.into_iter().take(LISTENERS_MAX).collect();
+        let listeners: BTreeSet<_> =
+            comparison.effect(&proxy.id()).listeners.into_iter().take(LISTENERS_MAX).collect_ordered();
         if !listeners.is_empty() {
             found.push(ServiceImpact { service: proxy.service.clone(), listeners, ..Default::default() });
         }
@@ -129,7 +131,7 @@ fn envoys<'a>(
     groups: &'a [Vec<Replica<'a>>],
     ledger: &Ledger,
 ) -> impl Iterator<Item = &'a Replica<'a>> {
-    let wanted: BTreeSet<_> = groups.iter().flatten().map(|proxy| proxy.registration.id.as_str()).collect();
+    let wanted: BTreeSet<_> = groups.iter().flatten().map(|proxy| proxy.registration.id.as_str()).collect_ordered();
     let is_envoy: BTreeMap<_, _> = ledger.identities(|it| {
         let id = || ProxyId { node: it.node_name.as_str().into(), id: it.node.as_str().into() };
         wanted.contains(it.node.as_str()).then(|| (id(), it.agent.starts_with("envoy")))
@@ -161,7 +163,7 @@ impl<'a> Comparison<'a> {
             let _ = compiler.update(state, &BTreeSet::new());
             compiler
         });
-        let (was, is, known) = (old.compiled(), new.compiled(), BTreeSet::from_iter(old.notices()));
+        let (was, is, known) = (old.compiled(), new.compiled(), btree_set(old.notices()));
         let mut listeners = replaced_listeners(was, is);
         // That filter chain of a transparent proxy closes all its connections anyway.
         listeners.retain(|name| !name.ends_with(" (refused)"));

@@ -18,6 +18,7 @@ use weft_model::feature::LEVEL;
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::secret::Secret;
 use weft_model::{Command, Envelope, NodeName, RequestId};
+use weft_ordered::CollectOrdered as _;
 use weft_state::{Committed, Proposal, ProposeError, State, StateView, Store, apply, secret_hash};
 
 use super::registration_files::{Key, RegistrationFiles, SavedRegistration};
@@ -188,7 +189,7 @@ impl LocalStateWriter {
             let kept = SavedRegistration::of(&key, &view, &self.node, self.tokens.of(&key));
             (key, kept)
         };
-        let changes: BTreeMap<_, _> = keys.into_iter().map(kept).collect();
+        let changes: BTreeMap<_, _> = keys.into_iter().map(kept).collect_ordered();
         for key in changes.keys() {
             self.results.remove(key);
         }
@@ -249,17 +250,17 @@ fn changes_status(command: &Command, view: &StateView<'_>) -> bool {
 fn keys(command: &Command, view: &StateView<'_>, node: &NodeName) -> BTreeSet<Key> {
     if let Command::Register(registration) = command {
         let services = registration.services.iter().map(|service| Key::Service(service.service.id.clone()));
-        return services.chain(registration.checks.iter().map(Key::of)).collect();
+        return services.chain(registration.checks.iter().map(Key::of)).collect_ordered();
     }
     if let Command::Deregister { target: Target::Service(id), .. } = command {
         let services = view.node_services(node).into_iter();
         let gone = services.filter(|service| service.value.id == *id || service.value.sidecar_of.as_ref() == Some(id));
-        return gone.map(|service| Key::Service(service.value.id.clone())).collect();
+        return gone.map(|service| Key::Service(service.value.id.clone())).collect_ordered();
     }
     // Besides registrations and deregistrations, only updates of checks reach the local state.
     let (Command::Deregister { target: Target::Check(id), .. } | Command::UpdateCheck { check: id, .. }) = command
     else {
         return BTreeSet::new();
     };
-    view.check(node, id).map(|check| Key::of(&check.value)).into_iter().collect()
+    view.check(node, id).map(|check| Key::of(&check.value)).into_iter().collect_ordered()
 }

@@ -16,6 +16,7 @@ use weft_model::health::CheckStatus;
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::secret::Secret;
 use weft_model::{CheckId, Command, Topic};
+use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::{StateView, Store};
 
 use super::anti_entropy::{Local, Plan, Write, plan, withdrawals};
@@ -71,7 +72,7 @@ impl StateSyncer {
     /// Runs forever.
     pub(super) async fn run(self) {
         let mut state = SyncState { remote: None, outputs: BTreeMap::new(), failures: 0, last_logged: None };
-        let mut changes = self.store.subscribe(BTreeSet::from([Topic::Node(self.node.name.clone())]));
+        let mut changes = self.store.subscribe(btree_set([Topic::Node(self.node.name.clone())]));
         let mut catalog_read: Option<BoxFuture<'_, Result<Rows, RequestError>>> = Some(self.read_catalog(0).boxed());
         let mut read_at = Instant::now();
         let mut sync_at = None;
@@ -164,7 +165,7 @@ impl StateSyncer {
         let Some(remote) = &state.remote else { return Ok(false) };
         let now = Instant::now();
         let local = self.local();
-        let due = state.outputs.iter().filter(|(_, at)| **at <= now).map(|(check, _)| check.clone()).collect();
+        let due = state.outputs.iter().filter(|(_, at)| **at <= now).map(|(check, _)| check.clone()).collect_ordered();
         let Plan { writes, outputs, adopted } = plan(&local, remote, &due);
         state.outputs.retain(|check, _| outputs.contains(check));
         for check in outputs {
@@ -178,7 +179,7 @@ impl StateSyncer {
             return Ok(false);
         }
         let serving = remote.checks.iter().filter(|check| check.status != CheckStatus::Critical);
-        let serving = serving.map(|check| check.id.clone()).collect();
+        let serving = serving.map(|check| check.id.clone()).collect_ordered();
         let mut refused = BTreeSet::new();
         for (token, owners, commands) in self.batches(writes) {
             tracing::debug!(writes = commands.len(), "updating the catalog");
@@ -254,8 +255,8 @@ impl StateSyncer {
         Local {
             // Take the node from the local state, because a reload may have changed its metadata.
             node: view.node(&self.node.name).map_or_else(|| (*self.node).clone(), |node| (*node.value).clone()),
-            services: services.into_iter().map(|service| (service.value.id.clone(), service.value)).collect(),
-            checks: checks.into_iter().map(|check| (check.value.id.clone(), check.value)).collect(),
+            services: services.into_iter().map(|service| (service.value.id.clone(), service.value)).collect_ordered(),
+            checks: checks.into_iter().map(|check| (check.value.id.clone(), check.value)).collect_ordered(),
         }
     }
 

@@ -22,6 +22,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("weft-clock-jumps", &[]),
     ("weft-names", &[]),
     ("weft-codec", &[]),
+    ("weft-ordered", &[]),
     ("weft-model", &["weft-names"]),
     ("weft-state", &["weft-model"]),
     ("weft-raft", &["weft-calls", "weft-backoff", "weft-clock", "weft-model", "weft-state", "weft-proto"]),
@@ -172,7 +173,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
 ];
 
 /// Crates that import no other, and that every crate may import.
-const SHARED: &[&str] = &["weft-codec"];
+const SHARED: &[&str] = &["weft-codec", "weft-ordered"];
 
 /// Crates with only binaries, which may import everything.
 const BINARIES: &[&str] = &["weft", "weft-bench", "weft-sim", "weft-jepsen"];

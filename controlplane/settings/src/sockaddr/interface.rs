@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::IpAddr;
 
+use weft_ordered::{CollectOrdered as _, IndirectSort as _};
+
 use if_addrs::{IfAddr, get_if_addrs};
 
 /// An IP address of this machine and its network interface.
@@ -56,7 +58,8 @@ impl Flags {
 pub(super) fn all() -> Result<Vec<Interface>, String> {
     let known = get_if_addrs().map_err(|error| format!("cannot list the network interfaces: {error}"))?;
     let default = default_interface(&fs::read_to_string("/proc/net/route").unwrap_or_default());
-    let flags: BTreeMap<String, Flags> = known.iter().map(|one| (one.name.clone(), Flags::of(&one.name))).collect();
+    let flags: BTreeMap<String, Flags> =
+        known.iter().map(|one| (one.name.clone(), Flags::of(&one.name))).collect_ordered();
     let mut found: Vec<(Option<u32>, Interface)> = known
         .into_iter()
         .map(|one| {
@@ -71,7 +74,7 @@ pub(super) fn all() -> Result<Vec<Interface>, String> {
         })
         .collect();
     // Order the addresses by interface: the system lists them by address family.
-    found.sort_by_key(|(index, _)| *index);
+    found.indirect_sort_by_key(|(index, _)| *index);
     Ok(found.into_iter().map(|(_, interface)| interface).collect())
 }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use weft_model::catalog::Service;
 use weft_model::registration::Registration;
 use weft_model::registration::listeners;
+use weft_ordered::CollectOrdered as _;
 
 use super::StateView;
 
@@ -24,7 +25,7 @@ impl StateView<'_> {
                 continue;
             }
             let others = self.node_services(&node);
-            let used: BTreeSet<u16> = others.iter().flat_map(|other| other.value.port_numbers()).collect();
+            let used: BTreeSet<u16> = others.iter().flat_map(|other| other.value.port_numbers()).collect_ordered();
             let is_free = |port: &u16| {
                 let sidecar = on(*port);
                 let public = listeners::of_sidecar(&sidecar).into_iter().next();

@@ -13,6 +13,7 @@ use uuid::Uuid;
 use weft_api::host::{ServersAsked, TapEvent, TapQuery, TapStatus, Taps, TooManyTaps};
 use weft_calls::AllServers;
 use weft_model::ServiceName;
+use weft_ordered::IndirectSort as _;
 use weft_state::{StateView, Store};
 
 use super::taps::{POLL_TAP, Poll, Polled};
@@ -122,7 +123,7 @@ impl Session {
             requests.extend(answer.requests);
             tapping.extend(answer.tapping);
         }
-        requests.sort_by_key(|request| request.time);
+        requests.indirect_sort_by_key(|request| request.time);
         let admitted = self.admit(requests.len(), now);
         self.omitted += requests.drain(admitted..).count() as u64;
         self.adapt_sampling(now);

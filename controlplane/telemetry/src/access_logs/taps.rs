@@ -13,6 +13,7 @@ use uuid::Uuid;
 use weft_api::host::{TapQuery, TappedRequest};
 use weft_calls::Call;
 use weft_model::{ServiceName, Topic};
+use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::{StateView, Store};
 use weft_xds::ledger::{Identity, Ledger, ProxyRecord};
 use weft_xds::resources::runtime;
@@ -95,7 +96,7 @@ impl Taps {
 
     /// Switches the taps again whenever a trial starts or ends. Runs forever.
     pub(super) async fn follow_trials(&self) {
-        let mut subscription = self.store.subscribe(BTreeSet::from([Topic::Trial]));
+        let mut subscription = self.store.subscribe(btree_set([Topic::Trial]));
         loop {
             self.switch(&self.open.lock());
             drop(subscription.changed().await);
@@ -123,7 +124,7 @@ impl Taps {
     fn switch(&self, open: &BTreeMap<Uuid, Tap>) {
         let trial = StateView::new(&self.store.current()).trial();
         let tried = trial.iter().flat_map(|trial| trial.value.http_services());
-        let mut switches: BTreeMap<_, u8> = tried.map(|service| (service.clone(), 100)).collect();
+        let mut switches: BTreeMap<_, u8> = tried.map(|service| (service.clone(), 100)).collect_ordered();
         for Tap { poll, .. } in open.values() {
             let percent = switches.entry(poll.query.service.clone()).or_default();
             *percent = poll.percent.max(*percent);
@@ -149,7 +150,7 @@ impl Taps {
             registered.is_some_and(|registered| registered.value.proxy_identity().is_some_and(&selects))
         };
         let proxies = self.ledger.list_of(is_of_service).into_iter().filter(is_on).map(|record| record.identity);
-        proxies.map(|proxy| (proxy.node_name, proxy.node)).collect()
+        proxies.map(|proxy| (proxy.node_name, proxy.node)).collect_ordered()
     }
 }
 

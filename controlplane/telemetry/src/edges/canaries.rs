@@ -9,6 +9,7 @@ use weft_mesh::ProxyId;
 use weft_mesh::canary::{Samples, Windows};
 use weft_model::config_entry::canary::{Sample, Version};
 use weft_model::{ServiceName, Timestamp};
+use weft_ordered::CollectOrdered as _;
 
 use super::counts::Count;
 use super::report::ClusterReport;
@@ -81,7 +82,7 @@ impl Steps {
                 windows: Windows::default(),
                 period_start: now,
                 former_period: Samples::default(),
-                reporters: connected.into_iter().take(REPORTERS_MAX).map(expected).collect(),
+                reporters: connected.into_iter().take(REPORTERS_MAX).map(expected).collect_ordered(),
             }
         });
         step.asked = now;

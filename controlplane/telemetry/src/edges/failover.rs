@@ -8,6 +8,7 @@ use weft_mesh::effective::is_transparent;
 use weft_mesh::plan::{ListenerForm, plan};
 use weft_mesh::{Mesh, Part, ProxyId};
 use weft_model::discovery_chain::leading_to;
+use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::counts::Count;
@@ -30,8 +31,8 @@ pub(super) fn aggregates(
     let of_transparent = own.filter(|own| is_transparent(view, &own.value)).map(|_| {
         let called = clusters.iter().filter_map(|name| Some(Callee::in_state(name, mesh, view)?.service.to_string()));
         let chains = CHAIN_KINDS.map(|kind| view.config_entries(kind));
-        let names = leading_to(called.collect(), chains.iter().flatten().map(|entry| &*entry.value));
-        mesh.with_destinations(names.into_iter().map(Into::into).collect())
+        let names = leading_to(called.collect_ordered(), chains.iter().flatten().map(|entry| &*entry.value));
+        mesh.with_destinations(names.into_iter().map(Into::into).collect_ordered())
     });
     let mesh = of_transparent.as_ref().unwrap_or(mesh);
     let trust = mesh.trust(view);
@@ -54,7 +55,7 @@ pub(super) fn assign(
 ) {
     let is_aggregate = |cluster: &ClusterReport| cluster.attempts == 0 && cluster.counts[Count::Requests] > 0;
     let aggregates_with_requests: BTreeSet<String> =
-        clusters.iter().filter(|(_, cluster)| is_aggregate(cluster)).map(|(name, _)| name.clone()).collect();
+        clusters.iter().filter(|(_, cluster)| is_aggregate(cluster)).map(|(name, _)| name.clone()).collect_ordered();
     let mut has_failover = false;
     for (name, member) in clusters.iter_mut() {
         match name.strip_prefix(MEMBER).map(|target| aggregates_with_requests.contains(target)) {

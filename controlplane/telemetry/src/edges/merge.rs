@@ -10,6 +10,7 @@ use weft_api::host::{
     EdgeHistory, EdgePoint, EdgeSummary, Figures, ObservedEdge, ObservedService, RemoteService, ServersAsked,
 };
 use weft_model::{Datacenter, ServiceName, Timestamp};
+use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 
 use super::counts::{Count, Counts, ratio};
 use super::outgoing::{Outgoing, OutgoingEdge};
@@ -52,7 +53,7 @@ impl Sum {
     fn figures(&self, question: &Question, open: Option<u64>) -> Figures {
         let seconds = self.coverage.within(question.start..question.now.seconds() + 1);
         let subsets = self.subsets.iter().map(|(name, counts)| (name.clone(), counts.figures(seconds, None)));
-        Figures { subsets: subsets.collect(), ..self.counts.figures(seconds, open) }
+        Figures { subsets: subsets.collect_ordered(), ..self.counts.figures(seconds, open) }
     }
 }
 
@@ -109,7 +110,7 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
 }
 
 fn gaps(others: &BTreeMap<&Datacenter, Outgoing>) -> BTreeMap<Datacenter, String> {
-    others.iter().filter_map(|(name, other)| Some(((*name).clone(), other.gap.clone()?))).collect()
+    others.iter().filter_map(|(name, other)| Some(((*name).clone(), other.gap.clone()?))).collect_ordered()
 }
 
 /// The sum of the edges to each service. The connections of a mesh gateway count only where they are neither reported by
@@ -162,7 +163,7 @@ pub(super) fn edges<'a>(
         let first = &mut heard.entry(*service).or_default().first;
         *first = Some(first.map_or(report.first_heard, |first| first.min(report.first_heard)));
     }
-    reports.sort_by_key(|(service, id, report, _)| (*service, *id, std::cmp::Reverse(report.heard)));
+    reports.indirect_sort_by_key(|(service, id, report, _)| (*service, *id, std::cmp::Reverse(report.heard)));
     reports.dedup_by_key(|(service, id, ..)| (*service, *id));
     for (service, _, report, answer) in reports {
         let heard = heard.entry(service).or_default();
@@ -195,7 +196,7 @@ fn services<'a>(
     let query = &question.query;
     let reporting = heard.iter().filter(|(_, heard)| heard.reporting > 0 && query.from.is_none());
     let local = called.iter().filter(|(to, _)| to.is_local());
-    let mut services: BTreeMap<_, _> = local.map(|(to, sum)| (&to.service, sum.clone())).collect();
+    let mut services: BTreeMap<_, _> = local.map(|(to, sum)| (&to.service, sum.clone())).collect_ordered();
     for (name, _) in reporting {
         services.entry(*name).or_insert_with(|| Sum { coverage: coverage(answers, name), ..Sum::default() });
     }
@@ -218,7 +219,7 @@ fn trend(question: &Question, trends: &[&Trends], coverage: &Coverage, service: 
 /// The services whose calls a history adds up.
 pub(super) fn callers(question: &Question, answers: &[Summary]) -> BTreeSet<ServiceName> {
     let named = question.query.from.iter().filter(|from| question.query.may_read(from));
-    answers.iter().flat_map(|answer| &answer.edges).map(|edge| &edge.from).chain(named).cloned().collect()
+    answers.iter().flat_map(|answer| &answer.edges).map(|edge| &edge.from).chain(named).cloned().collect_ordered()
 }
 
 pub(super) fn history(question: &Question, answers: Vec<History>, servers: ServersAsked) -> EdgeHistory {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
+use weft_ordered::CollectOrdered as _;
 
 use super::counts::Counts;
 
@@ -103,7 +104,7 @@ impl Coverage {
 
     /// The set without the minutes that end before `start`.
     pub(super) fn since(&self, start: i64) -> Self {
-        Self(self.0.range(floor(start, 60)..).map(|(minute, bits)| (*minute, *bits)).collect())
+        Self(self.0.range(floor(start, 60)..).map(|(minute, bits)| (*minute, *bits)).collect_ordered())
     }
 
     /// How many of these seconds are in the set.

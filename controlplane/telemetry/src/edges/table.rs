@@ -10,6 +10,7 @@ use weft_api::host::EdgeQuery;
 use weft_mesh::ProxyId;
 use weft_model::config_entry::canary::Version;
 use weft_model::{Datacenter, ServiceName, Timestamp};
+use weft_ordered::CollectOrdered as _;
 
 use super::canaries::BeforeStep;
 use super::counts::{Count, Counts};
@@ -324,7 +325,7 @@ impl Table {
                 let Reporter { first_heard, heard, valid_until, .. } = *proxy;
                 (*id, Reporter { first_heard, heard, valid_until, open })
             });
-            summary.proxies.insert(from.clone(), proxies.collect());
+            summary.proxies.insert(from.clone(), proxies.collect_ordered());
         }
         summary
     }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use weft_api::RequestLimits;
 use weft_api::wire::plan::Plan;
 use weft_api::wire::txn::{CONFIG_OPS_MAX, ConfigRequest, ErrorRow, ResultRow, TxnAnswer};
+use weft_ordered::CollectOrdered as _;
 
 use crate::changes;
 use crate::client::{Client, ClientError, Json, Request, parse};
@@ -62,7 +63,7 @@ pub(crate) fn parts(steps: &[Step]) -> Vec<&[Step]> {
 /// The steps that change something, each on the condition that its entry is still as in the plan; and the other steps.
 pub(crate) fn planned(steps: &[Step], plan: &Plan) -> (Vec<Step>, Vec<Step>) {
     let changes: BTreeMap<_, _> =
-        plan.changes.iter().map(|planned| (changes::object(&planned.change.subject), planned)).collect();
+        plan.changes.iter().map(|planned| (changes::object(&planned.change.subject), planned)).collect_ordered();
     let (mut changing, unchanged): (Vec<_>, _) =
         steps.iter().cloned().partition(|step| changes.contains_key(&step.object));
     for step in &mut changing {

@@ -18,6 +18,7 @@ use tokio::process::Child;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use weft_model::catalog::ServiceKind;
+use weft_ordered::{CollectOrdered as _, btree_set};
 
 use super::lookup::Services;
 use crate::client::{Client, ClientError, encode_segment};
@@ -97,9 +98,9 @@ impl Supervisor {
         self.remove_ended();
         self.reap_former();
         let wanted = match &self.wanted {
-            Sidecars::One(id) => BTreeSet::from([id.clone()]),
+            Sidecars::One(id) => btree_set([id.clone()]),
             Sidecars::All(client) => {
-                let known = self.running.keys().chain(self.former.keys()).cloned().collect();
+                let known = self.running.keys().chain(self.former.keys()).cloned().collect_ordered();
                 let client = client.clone().with_service_tokens().await?;
                 registered_sidecars(&client, known).await.map_err(|error| Failure::new(error.to_string()))?
             }
@@ -217,7 +218,7 @@ fn ids(services: &Services) -> BTreeSet<String> {
         .iter()
         .filter(|(_, service)| service.kind.is(ServiceKind::ConnectProxy))
         .map(|(id, _)| id.clone())
-        .collect()
+        .collect_ordered()
 }
 
 fn pid(child: &Child) -> Option<i32> {

@@ -8,6 +8,7 @@ use weft_api::wire::plan::Plan;
 use weft_api::wire::txn::{ConfigRequest, ResultRow};
 use weft_model::config_entry::{KINDS, Kind};
 use weft_model::names::namespace;
+use weft_ordered::CollectOrdered as _;
 
 use crate::client::{Client, Json, encode_segment};
 use crate::commands::apply::transaction::{self, Step, refused};
@@ -69,7 +70,7 @@ impl Import {
                 Err(error) => error,
             };
             let reasons: BTreeMap<_, _> =
-                transaction::errors(&error).into_iter().filter(|(at, _)| *at < steps.len()).collect();
+                transaction::errors(&error).into_iter().filter(|(at, _)| *at < steps.len()).collect_ordered();
             if reasons.is_empty() {
                 return Err(Failure::new(format!("Not joined, because the primary refuses the import: {error}")));
             }

@@ -18,6 +18,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 use weft_api::wire::agent::SelfRow;
 use weft_model::GoDuration;
+use weft_ordered::CollectOrdered as _;
 
 use crate::client::{Client, HttpFlags};
 use crate::env::Env;
@@ -126,7 +127,7 @@ impl Debug {
             CaptureTarget::Agent,
             CaptureTarget::Cluster,
         ];
-        let given = self.capture.iter().copied().collect::<BTreeSet<_>>();
+        let given = self.capture.iter().copied().collect_ordered::<BTreeSet<_>>();
         Ok(if given.is_empty() { all.into() } else { given })
     }
 

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use weft_model::Datacenter;
+use weft_ordered::CollectOrdered as _;
 use weft_settings::{JoinToken, check_token_path, join};
 
 use crate::failure::{CommandResult, Context, Failure};
@@ -76,7 +77,7 @@ impl Init {
         if let Some(other) = of_token.filter(|other| *other != datacenter.as_str()) {
             return Err(Failure::new(format!("--datacenter: the join token is for {other}: leave out this flag")));
         }
-        let servers = self.servers.iter().map(|server| join::address(server.trim())).collect::<Result<_, _>>();
+        let servers = self.servers.iter().map(|server| join::address(server.trim())).collect_ordered::<Result<_, _>>();
         let servers: std::collections::BTreeSet<_> = servers.context("--servers")?;
         if servers.len() < self.servers.len() {
             return Err(Failure::new("--servers: an address is given twice: name each server once"));

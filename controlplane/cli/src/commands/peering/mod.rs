@@ -4,6 +4,7 @@ mod show;
 
 use serde_json::json;
 use weft_api::wire::peering::{EstablishRequest, PeeringRow, PeeringTokenAnswer, PeeringTokenRequest};
+use weft_ordered::CollectOrdered as _;
 
 use crate::client::{Client, HttpFlags, encode_segment};
 use crate::commands::key_value;
@@ -80,7 +81,7 @@ impl Peering {
             Self::GenerateToken { name, meta, server_external_addresses, format, http } => {
                 let body = json!(PeeringTokenRequest {
                     peer_name: name.clone(),
-                    meta: meta.iter().cloned().collect(),
+                    meta: meta.iter().cloned().collect_ordered(),
                     server_external_addresses: server_external_addresses.clone(),
                     ..PeeringTokenRequest::default()
                 });
@@ -92,7 +93,7 @@ impl Peering {
             Self::Establish { name, peering_token, meta, http } => {
                 let body = json!(EstablishRequest {
                     peer_name: name.clone(),
-                    meta: meta.iter().cloned().collect(),
+                    meta: meta.iter().cloned().collect_ordered(),
                     peering_token: peering_token.as_str().into(),
                     ..EstablishRequest::default()
                 });

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
+use weft_ordered::CollectOrdered as _;
 
 use super::definitions;
 use crate::client::{Client, HttpFlags};
@@ -91,7 +92,7 @@ impl Register {
             body.insert("Tags".to_owned(), json!(self.tags));
         }
         if !self.meta.is_empty() {
-            body.insert("Meta".to_owned(), json!(self.meta.iter().cloned().collect::<BTreeMap<_, _>>()));
+            body.insert("Meta".to_owned(), json!(self.meta.iter().cloned().collect_ordered::<BTreeMap<_, _>>()));
         }
         let tagged = self.tagged_address.iter().map(tagged_address).collect::<Result<Map<_, _>, _>>()?;
         if !tagged.is_empty() {

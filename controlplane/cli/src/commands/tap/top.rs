@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use weft_api::host::TapStatus;
 use weft_api::wire::access_logs::{TapLine, TappedRow};
+use weft_ordered::IndirectSort as _;
 
 use super::called;
 use super::feed::{FeedFlags, status_line};
@@ -120,7 +121,7 @@ impl Table {
     /// The rows, the most frequent first.
     fn sorted(&self) -> Vec<(&[String; 4], &Row)> {
         let mut rows: Vec<_> = self.rows.iter().collect();
-        rows.sort_by_key(|(_, row)| Reverse(row.count));
+        rows.indirect_sort_by_key(|(_, row)| Reverse(row.count));
         rows
     }
 

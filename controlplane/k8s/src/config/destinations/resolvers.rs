@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use weft_model::config_entry::{Backend, Kind, VirtualPort};
+use weft_ordered::IndirectSort as _;
 
 use super::{ADDRESSES_MAX, Addresses, Destinations, app_protocol};
 use crate::config::entries::Entries;
@@ -21,7 +22,7 @@ impl Destinations<'_> {
         let is_in_mesh = |it: &Object| self.cluster.mesh_namespace(self.settings, it.namespace()).is_some();
         let mut services: Vec<_> =
             self.cluster.all(&SERVICE).filter(|it| is_in_mesh(it) || self.annotated(it).is_some()).collect();
-        services.sort_by_cached_key(|service| service.age());
+        services.indirect_sort_by_key(|service| service.age());
         for service in services {
             let mut fault = self.fault(service).map(|why| format!("sidecars do not call all its endpoints: {why}"));
             if let Some(ip) = cluster_ip(service).filter(|_| self.is_destination(entries, service)) {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use weft_model::ServiceName;
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::Target;
+use weft_ordered::CollectOrdered as _;
 
 use super::TokenRequirement;
 use crate::address::Bind;
@@ -310,7 +311,7 @@ impl RouteGroup {
     /// The providers whose JWTs the routes verify.
     #[must_use]
     pub fn providers(&self) -> BTreeSet<String> {
-        self.tokens.iter().flat_map(TokenRequirement::providers).cloned().collect()
+        self.tokens.iter().flat_map(TokenRequirement::providers).cloned().collect_ordered()
     }
 
     /// The condition for the verified JWTs of a request; `None` if the routes need none.

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use weft_mesh::plan::{EdgeHttp, EdgeTokens, Inbound, TokenLocation, TokenProvider, Tokens, VerificationKeys};
+use weft_ordered::btree_set;
 use weft_proto::envoy::core::{DataSource, TypedExtensionConfig, data_source};
 use weft_proto::envoy::filter::http::jwt_authn::jwt_provider::JwksSourceSpecifier;
 use weft_proto::envoy::filter::http::jwt_authn::jwt_requirement::RequiresType;
@@ -149,7 +150,7 @@ fn with_headers(provider: &JwtProvider, stays: impl Fn(&str) -> bool) -> JwtProv
 fn shared_locations(tokens: &Tokens) -> BTreeMap<TokenLocation, Vec<&TokenProvider>> {
     let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for spec in &tokens.0 {
-        for location in BTreeSet::from_iter(locations(spec)) {
+        for location in btree_set(locations(spec)) {
             all.entry(location).or_default().push(spec);
         }
     }

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::service::InterceptorLayer;
 use weft_mesh::plan::Asked;
 use weft_model::ServiceName;
+use weft_ordered::CollectOrdered as _;
 use weft_xds::ads::{Ads, Config};
 use weft_xds::ledger::{Ledger, PolicyChange};
 use weft_xds::resources::proxyless::{Summary, server_name};
@@ -136,7 +137,7 @@ impl Programs {
         let offer = self.offer.borrow();
         streams.iter().any(|(_, all)| {
             let answered = all.iter().filter(|it| it.held.is_some() || it.is_rejected);
-            let answered: BTreeSet<_> = answered.map(|it| (it.of, &*it.name)).collect();
+            let answered: BTreeSet<_> = answered.map(|it| (it.of, &*it.name)).collect_ordered();
             let mut referenced = all.iter().filter_map(|it| it.acked.as_ref()).flat_map(|it| it.refs());
             referenced.any(|to| offer.set.get(to.of, &to.name).is_some() && !answered.contains(&(to.of, &*to.name)))
         })
@@ -155,7 +156,7 @@ impl Programs {
                 let nack = record.types.get(of.kind().short)?.last_nack.as_ref()?;
                 Some((of, format!("{}: {}", record.identity.agent, nack.message)))
             };
-            record.refusal().map(|_| ResourceType::all().filter_map(of_type).collect())
+            record.refusal().map(|_| ResourceType::all().filter_map(of_type).collect_ordered())
         });
         let of_probe = self.faults().without_certificate.map(|address| {
             let cure = "give it xDS credentials and access to the state directory";
@@ -164,7 +165,7 @@ impl Programs {
                 format!("the gRPC server at {address} does not present the current certificate: {cure}"),
             )
         });
-        by_stream.into_iter().flatten().chain(of_probe).collect()
+        by_stream.into_iter().flatten().chain(of_probe).collect_ordered()
     }
 
     /// The number of streams, including those of the former process that may still connect.
@@ -187,12 +188,12 @@ impl Programs {
 
     /// The streams that have the rules of a server at one of these addresses.
     pub(super) async fn servers(&self, addresses: impl IntoIterator<Item = &SocketAddr>) -> BTreeSet<u64> {
-        let names: BTreeSet<_> = addresses.into_iter().map(server_name).collect();
+        let names: BTreeSet<_> = addresses.into_iter().map(server_name).collect_ordered();
         let mut streams = self.ledger.all_holdings().await;
         streams.retain(|(_, all)| {
             all.iter().any(|it| it.of == ResourceType::RouteConfiguration && names.contains(&*it.name))
         });
-        streams.into_iter().map(|(stream, _)| stream).collect()
+        streams.into_iter().map(|(stream, _)| stream).collect_ordered()
     }
 
     /// Waits until no program is known to run without a stream.

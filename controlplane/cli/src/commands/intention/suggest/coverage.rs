@@ -7,6 +7,7 @@ use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::proxies::{AllProxies, ProxyRow};
 use weft_api::wire::topology::ServiceRow;
 use weft_model::{GoDuration, ServiceName};
+use weft_ordered::CollectOrdered as _;
 
 use crate::output;
 
@@ -38,7 +39,7 @@ pub(super) fn of(
     // These gateways only forward the calls of others.
     callers.retain(|_, own| own.iter().any(|proxy| !matches!(&*proxy.kind, "mesh-gateway" | "terminating-gateway")));
 
-    let reports: BTreeMap<_, _> = edges.services.iter().map(|service| (&service.name, service)).collect();
+    let reports: BTreeMap<_, _> = edges.services.iter().map(|service| (&service.name, service)).collect_ordered();
     let (mut seen, mut reporting, mut longest) = (Vec::new(), 0, GoDuration::default());
     for (name, own) in &callers {
         let count = reports.get(name).map_or(0, |report| report.reporting.min(own.len()));

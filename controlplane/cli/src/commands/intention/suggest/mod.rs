@@ -14,6 +14,7 @@ use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::topology::ServiceRow;
 use weft_model::ServiceName;
 use weft_model::config_entry::{ConfigEntry, ServiceIntentions};
+use weft_ordered::CollectOrdered as _;
 
 use crate::client::{Client, HttpFlags};
 use crate::commands::config::export;
@@ -173,14 +174,14 @@ impl Suggest {
         let text = |[requests, connections]: [u64; 2]| {
             if requests > 0 { format!("requests: {requests}") } else { format!("connections: {connections}") }
         };
-        (traffic.into_iter().map(|(pair, counts)| (pair, text(counts))).collect(), left_out)
+        (traffic.into_iter().map(|(pair, counts)| (pair, text(counts))).collect_ordered(), left_out)
     }
 }
 
 /// The entries of the destinations of `added`: the stored documents with the new sources.
 fn extended(stored: &[Value], added: &Pairs<'_>) -> Vec<Value> {
     let stored: BTreeMap<_, _> =
-        stored.iter().filter_map(|entry| Some((document::text(entry, "Name")?, entry))).collect();
+        stored.iter().filter_map(|entry| Some((document::text(entry, "Name")?, entry))).collect_ordered();
     let mut sources = BTreeMap::<_, Vec<_>>::new();
     for (from, to) in added.keys() {
         sources.entry(*to).or_default().push(json!({ "Name": from, "Action": "allow" }));

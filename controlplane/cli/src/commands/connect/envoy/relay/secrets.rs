@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use weft_ordered::CollectOrdered as _;
 use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse, Resource};
 use weft_proto::envoy::extension::tls::Secret;
 use weft_proto::google::rpc::Status;
@@ -61,7 +62,7 @@ impl Secrets {
     pub(super) fn report(&mut self) -> Option<DeltaDiscoveryRequest> {
         std::mem::take(&mut self.is_report_due).then_some(())?;
         let faults = self.watched.iter().filter_map(|(name, it)| Some((name.clone(), it.fault()?.to_owned())));
-        let mut names = self.reported.update(faults.collect());
+        let mut names = self.reported.update(faults.collect_ordered());
         names.retain(|name| self.watched.contains_key(name));
         (!names.is_empty()).then(|| DeltaDiscoveryRequest {
             type_url: type_url().to_owned(),
