@@ -9,6 +9,7 @@ mod agent;
 mod checks;
 mod client;
 mod cluster;
+mod compare;
 mod dns;
 mod etcd;
 mod failover;
@@ -54,13 +55,13 @@ struct Arguments {
     /// Run fewer and shorter measurements
     #[arg(long, global = true)]
     short: bool,
-    /// Run only the cases of `store`, `proxy` and `gateway` whose names start with this prefix
+    /// Run only the cases of `store`, `proxy`, `gateway` and `compare` whose names start with this prefix
     #[arg(long, global = true, default_value = "")]
     case: String,
     /// Number of servers [default: 3 in `store`, 1 in `mesh`]
     #[arg(long, global = true, value_parser = clap::value_parser!(u8).range(1..=7))]
     servers: Option<u8>,
-    /// Numbers of concurrent clients in `store`, comma-separated
+    /// Numbers of concurrent clients in `store` and `compare`, comma-separated
     #[arg(long, global = true, value_delimiter = ',', default_values_t = [1, 16, 64, 256])]
     clients: Vec<u64>,
     #[command(subcommand)]
@@ -96,6 +97,8 @@ enum Bench {
     /// Measure calls through a mesh gateway and an API gateway, and the time until a new route answers: weft's own proxy,
     /// Envoy, and HAProxy if it is on PATH
     Gateway(proxy::gateway::Options),
+    /// Measure `proxy` and `store` in turns with another build of weft, and fail on a loss of more than 5 %
+    Compare(compare::Options),
     /// Run all benchmarks
     All,
 }
@@ -103,6 +106,9 @@ enum Bench {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
+    if let Bench::Compare(options) = &arguments.bench {
+        return compare::run(&arguments, options).await;
+    }
     let run = |bench: &Bench| {
         matches!(arguments.bench, Bench::All)
             || std::mem::discriminant(bench) == std::mem::discriminant(&arguments.bench)

@@ -1,11 +1,13 @@
 //! The rate, latency and CPU time of reads and writes in a cluster, by number of clients.
 
+use std::path::Path;
 use std::time::Duration;
 
 use serde_json::json;
 
 use crate::client::Consistency::{Linearizable, Stale};
-use crate::cluster::{Cluster, Product};
+use crate::cluster::{Cluster, Product, SERVERS};
+use crate::compare::{Figures, Losses, ROUND};
 use crate::http::Connection;
 use crate::load::{self, Case, Via};
 
@@ -54,6 +56,31 @@ pub(crate) async fn run(
                 results.silence.as_millis(),
                 results.cpu_each.as_micros(),
             );
+        }
+    }
+    Ok(())
+}
+
+pub(crate) async fn compare_builds(
+    builds: [&Path; 2],
+    cases: &str,
+    counts: &[u64],
+    losses: &mut Losses,
+) -> anyhow::Result<()> {
+    let mut clusters = Vec::new();
+    for case in CASES.into_iter().filter(|case| case.name().starts_with(cases)) {
+        for build in &builds[clusters.len()..] {
+            let cluster = Cluster::start(&Product::Weft(build.into()), SERVERS).await?;
+            prepare(&cluster).await?;
+            load::fill(&cluster).await?;
+            clusters.push(cluster);
+        }
+        for &clients in counts {
+            let measure = async |build: usize| {
+                let results = load::run(&clusters[build], case, clients, ROUND).await?;
+                Ok(Figures { per_second: results.per_second, cpu_each: results.cpu_each.as_secs_f64() * 1e6 })
+            };
+            losses.judge(format!("store {}, {clients} clients", case.name()), measure).await?;
         }
     }
     Ok(())

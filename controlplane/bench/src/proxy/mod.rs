@@ -24,6 +24,7 @@ use tempfile::TempDir;
 use tokio::runtime::Handle;
 
 use crate::agent::{Agent, AgentBinary};
+use crate::compare::{Figures, Losses, ROUND};
 use cores::Cores;
 use load::{Load, ProxyResults};
 use pair::{BenchSetup, Pair, ProxyKind};
@@ -138,6 +139,36 @@ async fn compare(
         }
     }
     Ok(())
+}
+
+/// Compares the own proxies of two builds of weft, each with its own agent.
+pub(crate) async fn compare_builds(builds: [&Path; 2], cases: &str, losses: &mut Losses) -> anyhow::Result<()> {
+    let cores = Cores::split()?;
+    let generator = cores.generator()?;
+    let compared = async {
+        for protocol in Protocol::ALL {
+            let backend = generator.spawn(backend::start(protocol)).await??;
+            let mut running = Vec::new();
+            for &(case, load) in protocol.cases().iter().filter(|(name, _)| name.starts_with(cases)) {
+                for &weft in &builds[running.len()..] {
+                    let (agent, home) = (Agent::start(&AgentBinary::Weft(weft.to_owned())).await?, TempDir::new()?);
+                    let setup = BenchSetup { weft, agent, cores };
+                    let pair = Pair::start(&setup, &ProxyKind::Weft, protocol, backend, home.path()).await?;
+                    load::run(generator.handle(), (protocol, load), &pair, WARM_UP).await?;
+                    running.push((pair, setup, home));
+                }
+                let measure = async |build: usize| {
+                    let results = load::run(generator.handle(), (protocol, load), &running[build].0, ROUND).await?;
+                    Ok(Figures { per_second: results.per_second, cpu_each: results.cpu_each })
+                };
+                losses.judge(format!("proxy {case}"), measure).await?;
+            }
+        }
+        Ok(())
+    };
+    let outcome = compared.await;
+    generator.shutdown_background();
+    outcome
 }
 
 /// Prints one line per pair of sidecars. The lines of Envoy and HAProxy end with the ratios of weft's figures to

@@ -1,0 +1,118 @@
+//! Compares this build with another one of weft, such as the last release. The two take turns, so that a change in the
+//! speed of the machine affects both, and the median of the rounds' ratios counts.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::ensure;
+
+use crate::{Arguments, proxy, store};
+
+/// The largest accepted loss of rate, and the largest accepted growth of CPU time.
+const LOSS_MAX: f64 = 0.05;
+
+/// A case that seems to have a loss gets more rounds, because a few disturbed ones can look like one.
+const ROUNDS_LEAST: usize = 5;
+const ROUNDS_MOST: usize = 21;
+
+pub(crate) const ROUND: Duration = Duration::from_secs(1);
+
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Path of the weft binary to compare with
+    former: PathBuf,
+}
+
+/// What one round has measured.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Figures {
+    pub(crate) per_second: f64,
+    /// CPU time per request, in microseconds.
+    pub(crate) cpu_each: f64,
+}
+
+/// The names of the cases in which this build has a loss.
+#[derive(Default)]
+pub(crate) struct Losses(Vec<String>);
+
+pub(crate) async fn run(arguments: &Arguments, options: &Options) -> anyhow::Result<()> {
+    let (builds, mut losses) = ([arguments.weft.as_path(), options.former.as_path()], Losses::default());
+    proxy::compare_builds(builds, &arguments.case, &mut losses).await?;
+    store::compare_builds(builds, &arguments.case, &arguments.clients, &mut losses).await?;
+    ensure!(losses.0.is_empty(), "a loss of more than {} %: {}", LOSS_MAX * 100.0, losses.0.join("; "));
+    Ok(())
+}
+
+impl Losses {
+    /// Measures a case and prints its line. `measure` gets 0 for this build, and 1 for the former one.
+    pub(crate) async fn judge(
+        &mut self,
+        case: String,
+        mut measure: impl AsyncFnMut(usize) -> anyhow::Result<Figures>,
+    ) -> anyhow::Result<()> {
+        let mut rounds = Vec::new();
+        while rounds.len() < ROUNDS_LEAST || (is_loss(ratios(&rounds)) && rounds.len() < ROUNDS_MOST) {
+            let first = rounds.len() % 2;
+            let mut round = [measure(first).await?, measure(1 - first).await?];
+            round.rotate_left(first);
+            rounds.push(round);
+        }
+        let (ratios, own) = (ratios(&rounds), medians(rounds.iter().map(|[own, _]| *own)));
+        println!(
+            "{case:36} {:7.0}/s {:7.1} us CPU per request  this / former: {:.2} requests, {:.2} CPU in {} rounds{}",
+            own.per_second,
+            own.cpu_each,
+            ratios.per_second,
+            ratios.cpu_each,
+            rounds.len(),
+            if is_loss(ratios) { "  LOSS" } else { "" },
+        );
+        self.0.extend(is_loss(ratios).then_some(case));
+        Ok(())
+    }
+}
+
+fn ratios(rounds: &[[Figures; 2]]) -> Figures {
+    medians(rounds.iter().map(|[own, former]| Figures {
+        per_second: own.per_second / former.per_second,
+        cpu_each: own.cpu_each / former.cpu_each,
+    }))
+}
+
+fn medians(all: impl Iterator<Item = Figures>) -> Figures {
+    let (rates, times) = all.map(|figures| (figures.per_second, figures.cpu_each)).unzip();
+    Figures { per_second: crate::stats::median(rates), cpu_each: crate::stats::median(times) }
+}
+
+/// A ratio that is not a number, because a build has answered nothing, is a loss too.
+fn is_loss(ratios: Figures) -> bool {
+    !(ratios.per_second >= 1.0 - LOSS_MAX && ratios.cpu_each <= 1.0 + LOSS_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Judges a build whose CPU time in each round is that of the former one times `factor(round)`. The machine gets
+    /// slower from round to round.
+    async fn judged(factor: impl Fn(usize) -> f64) -> (bool, usize) {
+        let (mut losses, mut calls) = (Losses::default(), 0);
+        let measure = async |build| {
+            let round = calls / 2;
+            calls += 1;
+            let cpu_each = (10 + round) as f64 * if build == 0 { factor(round) } else { 1.0 };
+            Ok(Figures { per_second: 1e6 / cpu_each, cpu_each })
+        };
+        losses.judge("case".to_owned(), measure).await.expect("no measurement fails");
+        (!losses.0.is_empty(), calls / 2)
+    }
+
+    #[tokio::test]
+    async fn only_a_lasting_loss_beyond_the_limit_is_reported() {
+        assert_eq!(judged(|_| 1.04).await, (false, ROUNDS_LEAST));
+        assert_eq!(judged(|_| 0.5).await, (false, ROUNDS_LEAST));
+        assert_eq!(judged(|_| 1.06).await, (true, ROUNDS_MOST));
+        assert_eq!(judged(|_| f64::NAN).await, (true, ROUNDS_MOST));
+        assert_eq!(judged(|round| if round < 4 { 1.5 } else { 1.0 }).await, (false, 9));
+    }
+}
