@@ -47,7 +47,8 @@ pub(crate) async fn read(mut body: Body, declared: Option<u64>, limit: Limit) ->
 /// never see the response.
 pub(crate) fn discard(mut body: Body) {
     const LINGER: Duration = Duration::from_millis(500);
-    tokio::spawn(timeout(LINGER, async move { while let Some(Ok(_)) = body.frame().await {} }));
+    let draining = timeout(LINGER, async move { while let Some(Ok(_)) = body.frame().await {} });
+    weft_tasks::spawn(async { drop(draining.await) });
 }
 
 fn too_large(length: &str, limit: Limit) -> ApiError {

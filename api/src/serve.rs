@@ -1,20 +1,18 @@
 //! Serves a router on a listener: one task per connection, limits per connection, and a graceful shutdown.
 
-mod connections;
 mod handshake;
 mod per_address;
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::pin::pin;
 use std::time::Duration;
 
 use axum::Router;
 use futures::FutureExt as _;
 use tokio::net::{TcpListener, TcpStream, UnixListener};
-use tracing::{debug, warn};
+use weft_http::{Builder, Handler, Server, Stream, accept, accept_unix};
 
-use connections::{Connections, Transport};
 pub use handshake::{Handshake, PlainText};
 pub use per_address::{ConnectionLimit, ConnectionPermit, PerAddress};
 
@@ -66,7 +64,7 @@ pub async fn serve_with<H: Handshake>(
     limits: Limits,
 ) {
     let addresses = PerAddress::new(limits.connections_per_address.clone(), limits.counts_loopback);
-    let mut connections = Connections::new(router, &limits);
+    let mut connections = Server::new(builder(&limits), limits.shutdown_grace);
     let mut shutdown = pin!(shutdown);
     loop {
         let (stream, from) = tokio::select! {
@@ -77,7 +75,7 @@ pub async fn serve_with<H: Handshake>(
             refuse(&stream, H::REFUSAL);
             continue;
         };
-        connections.spawn(shake(handshake.clone(), stream).boxed(), Some((from.ip(), permit)));
+        connections.spawn_after(shake(handshake.clone(), stream).boxed(), handler(&router, Some((from.ip(), permit))));
     }
     drop(listener);
     connections.close().await;
@@ -90,19 +88,12 @@ pub async fn serve_unix(
     shutdown: impl Future<Output = ()> + Send,
     limits: Limits,
 ) {
-    let mut connections = Connections::new(router, &limits);
+    let mut connections = Server::new(builder(&limits), limits.shutdown_grace);
     let mut shutdown = pin!(shutdown);
     loop {
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
+        tokio::select! {
+            stream = accept_unix(&listener) => connections.spawn(Box::new(stream), handler(&router, None)),
             () = &mut shutdown => break,
-        };
-        match accepted {
-            Ok((stream, _)) => {
-                let stream: Box<dyn Transport> = Box::new(stream);
-                connections.spawn(std::future::ready(Ok(stream)).boxed(), None);
-            }
-            Err(error) => pause_after(error).await,
         }
     }
     drop(listener);
@@ -113,28 +104,33 @@ pub async fn serve_unix(
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caller(pub(crate) IpAddr);
 
-async fn shake<H: Handshake>(handshake: H, stream: TcpStream) -> io::Result<Box<dyn Transport>> {
+/// The handler of one connection, which holds its permit. `client` is `None` on a Unix socket.
+fn handler(router: &Router, client: Option<(IpAddr, ConnectionPermit)>) -> Handler {
+    Handler::of_service(router.clone(), move |request| {
+        if let Some((address, _permit)) = &client {
+            request.extensions_mut().insert(Caller(address.to_canonical()));
+        }
+    })
+}
+
+fn builder(limits: &Limits) -> Builder {
+    // The smallest buffer that hyper accepts for HTTP/1.
+    const HEAD_LEAST_BYTES: usize = 8192;
+    const STREAMS_MAX: u32 = 200;
+    let head_max_bytes = limits.head_max_bytes.max(HEAD_LEAST_BYTES);
+    let mut builder = weft_http::builder();
+    builder.http1().header_read_timeout(limits.header_read_timeout).max_buf_size(head_max_bytes);
+    builder
+        .http2()
+        .max_concurrent_streams(STREAMS_MAX)
+        .max_header_list_size(u32::try_from(head_max_bytes).unwrap_or(u32::MAX))
+        .keep_alive_interval(Some(limits.header_read_timeout));
+    if limits.http1 { builder } else { builder.http2_only() }
+}
+
+async fn shake<H: Handshake>(handshake: H, stream: TcpStream) -> io::Result<Stream> {
     let stream = handshake.shake(stream).await?;
     Ok(Box::new(stream))
-}
-
-async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
-    loop {
-        match listener.accept().await {
-            Ok((stream, from)) => match stream.set_nodelay(true) {
-                Ok(()) => return (stream, from),
-                Err(error) => debug!(%error, "connection closed by the client before it was served"),
-            },
-            Err(error) => pause_after(error).await,
-        }
-    }
-}
-
-/// An error of `accept` concerns a single connection or a temporary lack of file descriptors, so the listener continues.
-async fn pause_after(error: io::Error) {
-    const PAUSE: Duration = Duration::from_millis(50);
-    warn!(%error, "cannot accept a connection");
-    tokio::time::sleep(PAUSE).await;
 }
 
 /// Sends a refusal to a client with too many connections, as far as the socket buffer accepts it. The caller closes the

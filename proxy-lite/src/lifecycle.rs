@@ -45,7 +45,7 @@ pub(crate) fn drain(lifecycle: &watch::Sender<Lifecycle>, listeners: Listeners, 
         return lifecycle.send_modify(|now| now.closed = now.closed.max(listeners));
     };
     let lifecycle = lifecycle.clone();
-    tokio::spawn(async move {
+    weft_tasks::spawn(async move {
         tokio::time::sleep(time).await;
         lifecycle.send_modify(|now| now.closed = now.closed.max(listeners));
     });

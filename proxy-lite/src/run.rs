@@ -64,9 +64,9 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
     let seen_by = (view, Arc::clone(&stats), wished.clone());
     let mut proxy = Proxy::new(node.clone(), (threads, gateway.map(within_file_limit)), store, inherited, seen_by)?;
     let reports = reports::send(node.clone(), control_plane.token.clone(), Arc::clone(&stats), proxy.connection());
-    let _reports = AbortOnDropHandle::new(tokio::spawn(reports));
+    let _reports = AbortOnDropHandle::new(weft_tasks::spawn(reports));
     let logs = agent::Sender { node: node.clone(), token: control_plane.token.clone(), connection: proxy.connection() };
-    let _logs = AbortOnDropHandle::new(tokio::spawn(logs.run()));
+    let _logs = AbortOnDropHandle::new(weft_tasks::spawn(logs.run()));
     let interface = Admin {
         node,
         threads,
@@ -77,7 +77,7 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
         set_log_level,
     };
     let interface = interface.serve(tokio::net::TcpListener::from_std(admin.try_clone()?)?);
-    let interface = AbortOnDropHandle::new(tokio::spawn(interface));
+    let interface = AbortOnDropHandle::new(weft_tasks::spawn(interface));
     proxy.restore().await;
     let replaced = async {
         until_replaced(&mut proxy, &control_plane, state_dir.as_deref(), admin.into()).await;

@@ -277,7 +277,7 @@ fn spool_error(error: io::Error) -> ApiError {
 /// Writes an uploaded snapshot archive to an unnamed temporary file.
 async fn spool(upload: Body) -> Result<File, ApiError> {
     let file =
-        tokio::task::spawn_blocking(tempfile::tempfile).await.map_err(|error| spool_error(io::Error::other(error)))?;
+        weft_tasks::spawn_blocking(tempfile::tempfile).await.map_err(|error| spool_error(io::Error::other(error)))?;
     let mut file = tokio::fs::File::from_std(file.map_err(spool_error)?);
     let mut pieces = upload.into_data_stream();
     let (mut size, mut beginning) = (0, Some(Vec::new()));
@@ -339,7 +339,7 @@ async fn put_in_place(call: &Call, state: File) -> Result<(), ApiError> {
     let id = Uuid::new_v4();
     let (mut reader, mut sum, mut chunks) = (BufReader::new(state), Sha256::new(), 0);
     loop {
-        let (next, outcome) = tokio::task::spawn_blocking(move || {
+        let (next, outcome) = weft_tasks::spawn_blocking(move || {
             let mut chunk = Vec::with_capacity(CHUNK_BYTES);
             let outcome = reader.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk);
             (reader, outcome.map(|_| chunk))

@@ -12,8 +12,7 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, WeakShared};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
-use hyper::client::conn::http2::{self, SendRequest};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper::client::conn::http2::SendRequest;
 use parking_lot::Mutex;
 use rand::seq::SliceRandom;
 use rustls::pki_types::CertificateDer;
@@ -331,22 +330,15 @@ impl Servers {
         let ip = stream.get_ref().0.peer_addr().ok().map(|reached| reached.ip());
         let certificates = stream.get_ref().1.peer_certificates();
         let certificate = certificates.and_then(|chain| chain.first()).map(|leaf| leaf.clone().into_owned());
-        let mut builder = http2::Builder::new(TokioExecutor::new());
+        let mut builder = weft_http::http2_client();
         builder
-            .timer(TokioTimer::new())
             .initial_stream_window_size(WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .keep_alive_interval(KEEPALIVE.0)
             .keep_alive_timeout(KEEPALIVE.1)
             .keep_alive_while_idle(true);
-        let shaken = builder.handshake(TokioIo::new(stream)).await;
-        let (sender, connection) = shaken.map_err(|error| RequestError::Unreachable(format!("{address}: {error}")))?;
-        let peer = address.to_owned();
-        let driver = tokio::spawn(async move {
-            if let Err(error) = connection.await {
-                tracing::debug!(%peer, %error, "the connection to a server has ended");
-            }
-        });
+        let shaken = weft_http::connect_http2(builder, Box::new(stream), address).await;
+        let (sender, driver) = shaken.map_err(|error| RequestError::Unreachable(format!("{address}: {error}")))?;
         let driver = driver.abort_handle();
         let connection =
             Connection { address: address.to_owned(), ip, since: Instant::now(), certificate, sender, driver };

@@ -1,13 +1,11 @@
 //! gRPC checks: call `grpc.health.v1.Health/Check` for a server or for one of its services.
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use hyper::client::conn::http2;
 use hyper::{HeaderMap, Request, Response, StatusCode};
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::task::AbortOnDropHandle;
+use weft_http::{Body, Stream, connect_http2, http2_client};
 use weft_net::dial;
 
 use super::check_result::CheckResult;
@@ -36,26 +34,20 @@ async fn check(target: &str, tls_options: Option<&TlsOptions>, tls: &Tls) -> Res
     match tls_options {
         Some(tls_options) => {
             let stream = tls.connect(stream, address, tls_options, "h2").await.map_err(unavailable)?;
-            call(stream, "https", address, service).await
+            call(Box::new(stream), "https", address, service).await
         }
-        None => call(stream, "http", address, service).await,
+        None => call(Box::new(stream), "http", address, service).await,
     }
 }
 
-async fn call(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    scheme: &str,
-    address: &str,
-    service: &str,
-) -> Result<u64, String> {
+async fn call(stream: Stream, scheme: &str, address: &str, service: &str) -> Result<u64, String> {
     let unknown = |error: hyper::Error| format!("rpc error: code = Unavailable desc = {error}");
-    let (mut sender, connection) =
-        http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.map_err(unknown)?;
-    let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
+    let (mut sender, connection) = connect_http2(http2_client(), stream, address).await.map_err(unknown)?;
+    let _connection = AbortOnDropHandle::new(connection);
     let request = Request::post(format!("{scheme}://{address}/grpc.health.v1.Health/Check"))
         .header("content-type", "application/grpc")
         .header("te", "trailers")
-        .body(Full::new(encode_request(service)))
+        .body(Body::from(encode_request(service)))
         .map_err(|error| error.to_string())?;
     read_response(sender.send_request(request).await.map_err(unknown)?).await
 }

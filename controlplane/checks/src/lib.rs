@@ -113,7 +113,7 @@ impl Checks {
             return;
         }
         let Self { messages, soon } = self.clone();
-        tokio::spawn(async move {
+        weft_tasks::spawn(async move {
             loop {
                 tokio::time::sleep(SIDECAR_PROBE_INTERVAL).await;
                 let has_ended = messages.send(Message::ProbeSidecars).await.is_err();

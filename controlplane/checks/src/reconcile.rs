@@ -123,7 +123,11 @@ impl Runner {
                             self.runs,
                             self.results.clone(),
                         );
-                        Work::Watch { run: self.runs, last: None, _task: AbortOnDropHandle::new(tokio::spawn(watch)) }
+                        Work::Watch {
+                            run: self.runs,
+                            last: None,
+                            _task: AbortOnDropHandle::new(weft_tasks::spawn(watch)),
+                        }
                     }
                     None => Work::NoTask,
                 }
@@ -153,7 +157,7 @@ impl Runner {
             results: self.results.clone(),
         };
         let spread = probe.interval.min(if is_restart { RESTART_SPREAD } else { FIRST_PROBE });
-        let task = tokio::spawn(prober.run(spread.mul_f64(rand::random())));
+        let task = weft_tasks::spawn(prober.run(spread.mul_f64(rand::random())));
         Work::Probe {
             run: self.runs,
             soon,

@@ -84,9 +84,9 @@ pub async fn serve(sockets: Sockets, handler: Handler, stop: CancellationToken) 
     let mut tasks = JoinSet::new();
     let waiting = Arc::new(Semaphore::new(UDP_PENDING_MAX));
     for _ in 0..readers() {
-        tasks.spawn(datagrams(Arc::clone(&udp), handler.clone(), Arc::clone(&waiting)));
+        weft_tasks::spawn_in(&mut tasks, datagrams(Arc::clone(&udp), handler.clone(), Arc::clone(&waiting)));
     }
-    tasks.spawn(connections(tcp, handler));
+    weft_tasks::spawn_in(&mut tasks, connections(tcp, handler));
     // When this function returns, the tasks of the sockets are dropped, which cancels them.
     stop.cancelled().await;
 }
@@ -125,7 +125,7 @@ async fn datagrams(socket: Arc<UdpSocket>, handler: Handler, waiting: Arc<Semaph
             Next::Pending(pending) => {
                 let Ok(permit) = Arc::clone(&waiting).try_acquire_owned() else { continue };
                 let (socket, handler) = (Arc::clone(&socket), handler.clone());
-                tasks.spawn(async move {
+                weft_tasks::spawn_in(&mut tasks, async move {
                     if let Some(response) = handler.finish(*pending).await {
                         send(&socket, &response, from).await;
                     }
@@ -151,7 +151,7 @@ async fn connections(listener: TcpListener, handler: Handler) {
         match listener.accept().await {
             Ok((stream, _)) => {
                 let handler = handler.clone();
-                tasks.spawn(async move {
+                weft_tasks::spawn_in(&mut tasks, async move {
                     // Errors of TCP connections are ignored, because clients may close a connection at any time.
                     drop(connection(stream, &handler).await);
                     drop(permit);

@@ -13,9 +13,9 @@ use hyper::header::{ACCEPT, HOST, HeaderValue};
 use hyper::{Request, Response, Uri, http};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_util::task::AbortOnDropHandle;
+use weft_http::Stream;
 
 use crate::{dial, tls};
 
@@ -86,34 +86,28 @@ pub async fn send(mut request: Request<Full<Bytes>>, options: Options<'_>) -> Re
         Dialer::Plain => TcpStream::connect(&address).await?,
     };
     if !is_tls {
-        return Ok(send_over(stream, request).await?);
+        return Ok(send_over(Box::new(stream), request.map(weft_http::Body::new)).await?);
     }
     let name = if options.server_name.is_empty() { host.trim_matches(['[', ']']) } else { options.server_name };
     let stream = tls::connect(stream, options.tls.await?, name, "http/1.1").await?;
-    Ok(send_over(stream, request).await?)
+    Ok(send_over(Box::new(stream), request.map(weft_http::Body::new)).await?)
 }
 
 /// Sends a request as it is over an open connection. Dropping the future or the response's body closes the connection.
 ///
 /// # Errors
 /// No response has arrived.
-pub async fn send_over<B>(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    request: Request<B>,
-) -> hyper::Result<Response<ResponseBody>>
-where
-    B: Body<Data = Bytes, Error: Into<Failure>> + Send + 'static,
-{
+pub async fn send_over(stream: Stream, request: Request<weft_http::Body>) -> hyper::Result<Response<ResponseBody>> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // The errors of the connection also reach the request or the body, so the task's result is not read.
-    let connection = AbortOnDropHandle::new(tokio::spawn(connection));
+    let connection = AbortOnDropHandle::new(weft_tasks::spawn(async { drop(connection.await) }));
     Ok(sender.send_request(request).await?.map(|body| ResponseBody { body, _connection: connection }))
 }
 
 /// The body of a response, with the connection from which it is read.
 pub struct ResponseBody {
     body: Incoming,
-    _connection: AbortOnDropHandle<hyper::Result<()>>,
+    _connection: AbortOnDropHandle<()>,
 }
 
 impl ResponseBody {

@@ -69,7 +69,7 @@ pub async fn client(trust: Trust<'_>) -> anyhow::Result<ClientConfig> {
     if trust != Trust::System {
         return config(trust, None);
     }
-    tokio::task::spawn_blocking(|| config(Trust::System, None)).await?
+    weft_tasks::spawn_blocking(|| config(Trust::System, None)).await?
 }
 
 /// Performs the TLS handshake with a server whose certificate must have `name`. `protocol` is offered by ALPN unless it

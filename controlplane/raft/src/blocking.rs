@@ -13,7 +13,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     if simulation::active() {
         return work();
     }
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+    weft_tasks::spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
 /// Runs long work on this thread, after another thread has taken over its tasks.

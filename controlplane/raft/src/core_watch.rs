@@ -35,7 +35,7 @@ pub(crate) async fn watch(core: Arc<Core>) {
                     abort_process("save the watermark of the raft log", &error);
                 }
                 if is_joint(&metrics.borrow_watched()) {
-                    tokio::spawn(membership::finish_earlier_change(Arc::clone(&core)));
+                    weft_tasks::spawn(membership::finish_earlier_change(Arc::clone(&core)));
                 }
             }
             changed = metrics.changed() => {

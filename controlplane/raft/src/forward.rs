@@ -74,7 +74,7 @@ impl Forward {
         let (sender, queue) = mpsc::channel(WINDOW);
         // Sending cannot fail: the channel is new, and its receiver is still alive.
         drop(sender.try_send(outgoing));
-        tokio::spawn(run(Arc::clone(peers), to.clone(), queue));
+        weft_tasks::spawn(run(Arc::clone(peers), to.clone(), queue));
         *link = Some((to.clone(), sender));
         receiver
     }

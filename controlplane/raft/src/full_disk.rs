@@ -56,7 +56,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         if state == DiskState::Full {
             observe_leader(&core).await;
             if can_hand_over(&core) && handover.as_ref().is_none_or(AbortOnDropHandle::is_finished) {
-                handover = Some(AbortOnDropHandle::new(tokio::spawn(hand_over(Arc::clone(&core)))));
+                handover = Some(AbortOnDropHandle::new(weft_tasks::spawn(hand_over(Arc::clone(&core)))));
             }
         } else if state == DiskState::Low || state != former {
             survey::ask_all(&core).count().await;

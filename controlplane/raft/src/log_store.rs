@@ -194,7 +194,7 @@ impl LogStore {
             written = &mut written => return written.map_err(|_| queue::stopped()),
             () = self.inner.progress.space.wait_for(|state| state == DiskState::Full) => {}
         }
-        tokio::spawn(async move { drop((written.await, watermark)) });
+        weft_tasks::spawn(async move { drop((written.await, watermark)) });
         Ok(())
     }
 }

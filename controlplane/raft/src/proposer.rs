@@ -61,7 +61,7 @@ pub(crate) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<Proposal>) {
                     // proposals keep their order.
                     let sent = batch.send(&core).await;
                     let core = Arc::clone(&core);
-                    batches.spawn(async move { sent.finish(&core).await });
+                    weft_tasks::spawn_in(&mut batches, async move { sent.finish(&core).await });
                 }
             }
         }

@@ -91,7 +91,7 @@ impl Raft {
         // An `async fn` would be compiled in the caller's crate, with all the generic code of openraft.
         Box::pin(async move {
             let (data_dir, id) = (config.data_dir.clone(), config.node_id);
-            let disk = tokio::task::spawn_blocking(move || storage::disk(data_dir.as_deref(), id));
+            let disk = weft_tasks::spawn_blocking(move || storage::disk(data_dir.as_deref(), id));
             let disk = disk.await.map_err(failed)??;
             Self::start_on(disk, config, store, proposals, transport).await
         })
@@ -138,21 +138,22 @@ impl Raft {
             append_lock: Arc::default(),
             membership_lock: Arc::default(),
         });
-        let watch = AbortOnDropHandle::new(tokio::spawn(watch(Arc::clone(&core))));
+        let watch = AbortOnDropHandle::new(weft_tasks::spawn(watch(Arc::clone(&core))));
         let is_alone = is_alone(&core).await?;
         let disk = [
-            tokio::spawn(full_disk::run(Arc::clone(&core))),
-            tokio::spawn(mirror::run(Arc::clone(&core))),
-            tokio::spawn(shorten::run(Arc::clone(&core))),
+            weft_tasks::spawn(full_disk::run(Arc::clone(&core))),
+            weft_tasks::spawn(mirror::run(Arc::clone(&core))),
+            weft_tasks::spawn(shorten::run(Arc::clone(&core))),
         ];
         let disk = disk.map(AbortOnDropHandle::new);
         if is_alone {
             recover(&core).await?;
         }
         let (reads, rounds) = ReadIndex::new();
-        let rounds = AbortOnDropHandle::new(tokio::spawn(rounds.run(Arc::clone(&core))));
-        let proposer = AbortOnDropHandle::new(tokio::spawn(proposer::run(Arc::clone(&core), proposals)));
-        let verifier = AbortOnDropHandle::new(tokio::spawn(verify::run(Arc::clone(&core), core.config.verify_every)));
+        let rounds = AbortOnDropHandle::new(weft_tasks::spawn(rounds.run(Arc::clone(&core))));
+        let proposer = AbortOnDropHandle::new(weft_tasks::spawn(proposer::run(Arc::clone(&core), proposals)));
+        let verifier =
+            AbortOnDropHandle::new(weft_tasks::spawn(verify::run(Arc::clone(&core), core.config.verify_every)));
         let running =
             Running { dir_released, proposer, _watch: watch, _rounds: rounds, _verifier: verifier, _disk: disk };
         Ok(Self { core, reads: Arc::new(reads), running: Mutex::new(Some(running)) })

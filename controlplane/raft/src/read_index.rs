@@ -178,7 +178,7 @@ fn answer(core: &Arc<Core>, index: Result<u64, ReadError>, readers: Vec<WaitingR
         let core = Arc::clone(core);
         // Waits until this server has applied the log up to the index, in a task of its own, so that the next round is
         // not delayed.
-        tokio::spawn(async move {
+        weft_tasks::spawn(async move {
             let applied = timeout(APPLY_MAX, core.progress.wait_applied(index)).await;
             let outcome = applied.map(|()| index).map_err(|_| ReadError::Behind);
             for answer in behind {

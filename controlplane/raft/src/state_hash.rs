@@ -62,7 +62,7 @@ impl Hashes {
         let (done, hash) = watch::channel(None);
         *taken = Some((index, hash));
         let state = Arc::clone(state);
-        tokio::spawn(async move {
+        weft_tasks::spawn(async move {
             let hash = blocking(move || Ok(laid_out(state.hash()))).await;
             if let Ok(hash) = hash {
                 done.send_replace(Some(hash));
@@ -74,7 +74,7 @@ impl Hashes {
     /// has no hash at this index.
     pub(crate) fn compare(self: &Arc<Self>, index: u64, theirs: Hash) {
         let hashes = Arc::clone(self);
-        tokio::spawn(async move {
+        weft_tasks::spawn(async move {
             let Some(ours) = hashes.at(index).await else { return };
             if ours != theirs && ours[..HEAD] == theirs[..HEAD] {
                 hashes.diverged(index, &ours, &theirs).await;

@@ -43,8 +43,8 @@ async fn serve(config: Config, log: Logging) -> anyhow::Result<()> {
         _ = signals.stop() => return Ok(()),
     };
     banner::print(&config, agent.node(), agent.addresses());
-    let _reloading = AbortOnDropHandle::new(tokio::spawn(reload_on(hangup, agent.reloads().clone())));
-    let _alive = AbortOnDropHandle::new(tokio::spawn(systemd::run(agent.joined())));
+    let _reloading = AbortOnDropHandle::new(weft_tasks::spawn(reload_on(hangup, agent.reloads().clone())));
+    let _alive = AbortOnDropHandle::new(weft_tasks::spawn(systemd::run(agent.joined())));
     let outcome = tokio::select! {
         stop = signals.stop() => {
             tracing::info!("shutting down");

@@ -132,7 +132,7 @@ pub(crate) async fn log_expiry(tls_listeners: TlsListeners, servers: Option<Cert
             report
         };
         // A panic while the certificates are inspected must not prevent the next inspection.
-        let report = tokio::task::spawn_blocking(look).await.unwrap_or_default();
+        let report = weft_tasks::spawn_blocking(look).await.unwrap_or_default();
         let words: BTreeSet<_> = report.warnings.into_iter().chain(report.faults).collect_ordered();
         words.difference(&logged).for_each(|words| tracing::warn!("{words}"));
         (logged, short_lived) = (words, ShortLived::Late);

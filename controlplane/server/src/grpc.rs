@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::TcpListener;
+use futures::StreamExt as _;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
-use tonic::transport::Server;
-use tonic::transport::server::TcpIncoming;
+use tonic::transport::server::Connected as _;
+use weft_http::{Handler, Server, Stream};
 
 use crate::listener_tls::{self, TlsListener};
 
@@ -36,20 +37,27 @@ async fn serve(
     routes: Routes,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
-    let server = Server::builder()
-        .http2_keepalive_interval(Some(KEEPALIVE.0))
-        .http2_keepalive_timeout(Some(KEEPALIVE.1))
-        .add_routes(routes);
-    match tls_listener {
-        Some(tls_listener) => {
-            let incoming = listener_tls::incoming(listener, tls_listener);
-            server.serve_with_incoming_shutdown(incoming, stop.cancelled()).await?;
-        }
-        None => {
-            // xDS updates are small: Nagle's algorithm would delay them.
-            let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-            server.serve_with_incoming_shutdown(incoming, stop.cancelled()).await?;
-        }
+    let mut builder = weft_http::grpc_builder();
+    builder.http2().keep_alive_interval(KEEPALIVE.0).keep_alive_timeout(KEEPALIVE.1);
+    let (mut server, routes) = (Server::new(builder, Duration::MAX), routes.prepare());
+    let mut connections = match tls_listener {
+        Some(tls_listener) => listener_tls::incoming(listener, tls_listener)
+            .map(|stream| (stream.get_ref().0.connect_info(), Box::new(stream) as Stream))
+            .boxed(),
+        None => without_tls(listener).map(|stream| (stream.connect_info(), Box::new(stream) as Stream)).boxed(),
+    };
+    while let Some(Some((addresses, stream))) = stop.run_until_cancelled(connections.next()).await {
+        let handler = Handler::of_service(routes.clone(), move |request| {
+            request.extensions_mut().insert(addresses.clone());
+        });
+        server.spawn(stream, handler);
     }
+    // While connections drain, new clients are refused and try another server.
+    drop(connections);
+    server.close().await;
     Ok(())
+}
+
+fn without_tls(listener: TcpListener) -> impl futures::Stream<Item = TcpStream> {
+    futures::stream::unfold(listener, |listener| async { Some((weft_http::accept(&listener).await.0, listener)) })
 }

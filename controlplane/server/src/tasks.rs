@@ -28,7 +28,7 @@ impl Tasks {
         for Task(name, task) in table {
             let Some(task) = task else { continue };
             let task = task.map(move |()| tracing::trace!(task = name, "a background task has ended"));
-            self.adopt(AbortOnDropHandle::new(tokio::spawn(task)));
+            self.adopt(AbortOnDropHandle::new(weft_tasks::spawn(task)));
         }
     }
 

@@ -7,22 +7,16 @@ mod pages;
 mod query;
 mod view;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use http::header::{CONNECTION, CONTENT_TYPE, ORIGIN};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
-use http_body_util::Full;
-use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use weft_http::{Body, Handler, Stop};
 use weft_proto::envoy::core::Node;
 
 use crate::lifecycle::Lifecycle;
@@ -53,7 +47,7 @@ impl Admin {
         let mut connections = JoinSet::new();
         loop {
             match listener.accept().await {
-                Ok((stream, _)) => drop(connections.spawn(connection(Arc::clone(&admin), stream))),
+                Ok((stream, _)) => drop(weft_tasks::spawn_in(&mut connections, connection(Arc::clone(&admin), stream))),
                 Err(_) => tokio::time::sleep(PAUSE).await,
             }
             while connections.try_join_next().is_some() {}
@@ -71,20 +65,22 @@ impl Admin {
 }
 
 async fn connection(admin: Arc<Admin>, stream: TcpStream) {
-    let ends = AtomicBool::new(false);
-    let answer = service_fn(|request: Request<Incoming>| {
-        let Answer { status, content_type, text } = admin.answer(&request);
-        let mut response = Response::new(Full::new(Bytes::from(text)));
+    let ends = Arc::new(AtomicBool::new(false));
+    let (pages, quits) = (Arc::clone(&admin), Arc::clone(&ends));
+    let answer = Handler::new(move |request| {
+        let Answer { status, content_type, text } = pages.answer(&request);
+        let mut response = Response::new(Body::from(text));
         *response.status_mut() = status;
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
         if request.uri().path() == pages::QUIT && status.is_success() {
-            ends.store(true, Ordering::Relaxed);
+            quits.store(true, Ordering::Relaxed);
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        std::future::ready(Ok::<_, Infallible>(response))
+        std::future::ready(Ok(response))
     });
     // An error means that the client of the admin interface has closed the connection early.
-    let _ = http1::Builder::new().timer(TokioTimer::new()).serve_connection(TokioIo::new(stream), answer).await;
+    let _ =
+        weft_http::serve_connection(&weft_http::builder().http1_only(), Box::new(stream), answer, Stop::never()).await;
     if ends.load(Ordering::Relaxed) {
         admin.lifecycle.send_modify(|now| now.is_ending = true);
     }

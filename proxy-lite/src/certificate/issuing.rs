@@ -47,7 +47,7 @@ impl Issuing {
         if first.as_ref().is_err_and(|status| status.code() == Code::Unimplemented) {
             return None;
         }
-        let task = tokio::spawn(async move { requester.run(first, sender).await });
+        let task = weft_tasks::spawn(async move { requester.run(first, sender).await });
         Some(Self { issued, _task: AbortOnDropHandle::new(task) })
     }
 

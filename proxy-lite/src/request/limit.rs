@@ -51,11 +51,11 @@ pub(crate) fn serve(control_plane: watch::Receiver<Option<Channel>>) {
     if QUESTIONS.set(questions).is_err() {
         return;
     }
-    tokio::spawn(async move {
+    weft_tasks::spawn(async move {
         while let Some(Question { domain, mut answer }) = asked.recv().await {
             // Without an answer, the request is allowed.
             let Some(channel) = control_plane.borrow().clone() else { continue };
-            tokio::spawn(async move {
+            weft_tasks::spawn(async move {
                 let entries = vec![Entry { key: "generic_key".to_owned(), value: "all".to_owned() }];
                 let descriptors = vec![RateLimitDescriptor { entries, ..RateLimitDescriptor::default() }];
                 let question = RateLimitRequest { domain, descriptors, ..RateLimitRequest::default() };

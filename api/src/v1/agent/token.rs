@@ -12,7 +12,7 @@ pub(crate) async fn set_token(call: Call) -> Outcome {
     let request: AgentTokenRequest = call.decode()?;
     let access = std::sync::Arc::clone(&call.host.access);
     // Persisting the token may write a file, which blocks.
-    let kept = tokio::task::spawn_blocking(move || access.set_token(kind, request.token)).await;
+    let kept = weft_tasks::spawn_blocking(move || access.set_token(kind, request.token)).await;
     kept.map_err(|failure| ApiError::failed(failure.to_string()))?.map_err(ApiError::failed)?;
     Ok(Answer::empty())
 }

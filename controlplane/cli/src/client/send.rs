@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{StatusCode, header};
 use http_body_util::BodyExt;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
+use weft_http::Stream;
 use weft_model::names::namespace::FULL_NAMES;
 use weft_net::http_client::{self, ResponseBody};
 
@@ -92,15 +92,15 @@ async fn connect_and_send(request: &Request<'_>) -> Result<http::Response<Respon
                 found.map_err(|error| unreachable(address, ConnectError::unresolved_host(host, &error)))?.collect();
             let stream = with_connect_timeout(address, TcpStream::connect(found.as_slice())).await?;
             match &request.client.tls {
-                None => send_over(stream, request).await,
+                None => send_over(Box::new(stream), request).await,
                 Some(tls) => {
-                    send_over(with_handshake_timeout(address, tls.handshake(stream, address, host)).await?, request)
-                        .await
+                    let stream = with_handshake_timeout(address, tls.handshake(stream, address, host)).await?;
+                    send_over(Box::new(stream), request).await
                 }
             }
         }
         Address::Unix(path) => {
-            send_over(with_connect_timeout(address, UnixStream::connect(path)).await?, request).await
+            send_over(Box::new(with_connect_timeout(address, UnixStream::connect(path)).await?), request).await
         }
     }
 }
@@ -134,17 +134,14 @@ async fn with_handshake_timeout<S>(
     shaken.map_err(|error| unreachable(address, error))
 }
 
-async fn send_over<S>(stream: S, request: &Request<'_>) -> Result<http::Response<ResponseBody>, ClientError>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
+async fn send_over(stream: Stream, request: &Request<'_>) -> Result<http::Response<ResponseBody>, ClientError> {
     let client = request.client;
     let has_client_certificate = client.tls.as_ref().is_some_and(|tls| tls.has_client_certificate);
     let failed = |error: hyper::Error| ClientError::NoResponse {
         address: client.address.to_string(),
         error: ConnectError::request_failed(&client.address, &error, has_client_certificate),
     };
-    http_client::send_over(stream, build_request(request)?).await.map_err(failed)
+    http_client::send_over(stream, build_request(request)?.map(weft_http::Body::new)).await.map_err(failed)
 }
 
 fn build_request(request: &Request<'_>) -> Result<http::Request<HyperBody>, ClientError> {

@@ -31,7 +31,7 @@ impl Session {
         let answer = client.put("/v1/session/create").json(json!(body)).read().await;
         let Identified { id } = answer.context("Lock acquisition failed: failed to create session")?;
         let (sender, ended) = watch::channel(false);
-        let renewal_task = tokio::spawn(renew_until_ended(client.clone(), id.clone(), sender));
+        let renewal_task = weft_tasks::spawn(renew_until_ended(client.clone(), id.clone(), sender));
         Ok(Self { id, client: client.clone(), ended, renewal_task })
     }
 

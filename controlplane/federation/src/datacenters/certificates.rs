@@ -103,7 +103,7 @@ impl Datacenters {
         let link = self.link(primary).filter(|link| link.servers.is_connected());
         let link = link.ok_or_else(|| anyhow::anyhow!("no server can be reached"))?;
         let spec = config::key_spec(&config::settings(&own.config)?)?;
-        let key = tokio::task::spawn_blocking(move || CaKey::generate(spec)).await??;
+        let key = weft_tasks::spawn_blocking(move || CaKey::generate(spec)).await??;
         let (public_key, no_token) = (key.public_key(), Secret::default());
         let signed = link.ask(INTERMEDIATE, &public_key, &no_token, SIGNING_MAX).await;
         let next = intermediate::install(own, roots, &key, &signed.map_err(anyhow::Error::msg)?)?;

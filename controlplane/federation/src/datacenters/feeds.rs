@@ -70,7 +70,7 @@ impl Datacenters {
                 self.report(&stream.subject(), Ok(()));
             }
             for stream in wanted {
-                let task = || AbortOnDropHandle::new(tokio::spawn(self.clone().follow(stream.clone())));
+                let task = || AbortOnDropHandle::new(weft_tasks::spawn(self.clone().follow(stream.clone())));
                 tasks.entry(stream.clone()).or_insert_with(task);
             }
             changes.watch(topics.clone());

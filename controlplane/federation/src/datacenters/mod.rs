@@ -156,7 +156,7 @@ impl Datacenters {
                 }
                 tasks.push(match former.iter().position(|(known, _)| Arc::ptr_eq(known, &link)) {
                     Some(at) => former.swap_remove(at),
-                    None => (Arc::clone(&link), AbortOnDropHandle::new(tokio::spawn(link.keep()))),
+                    None => (Arc::clone(&link), AbortOnDropHandle::new(weft_tasks::spawn(link.keep()))),
                 });
             }
             drop(former);

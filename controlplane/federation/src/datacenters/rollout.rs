@@ -229,7 +229,7 @@ impl Datacenters {
     fn keep_sending_cut(&self, name: Datacenter, request: Arc<CutRequest>) {
         let Ok(permit) = Arc::clone(&self.0.cut_retries).try_acquire_owned() else { return };
         let datacenters = self.clone();
-        tokio::spawn(async move {
+        weft_tasks::spawn(async move {
             let sending = async {
                 while !datacenters.send_cut(&name, &request).await {
                     sleep(CUT_PAUSE).await;

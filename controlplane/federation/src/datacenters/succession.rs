@@ -106,7 +106,7 @@ impl Datacenters {
             let next = rotation::rotate(&open, Activation::Later, &PlanInputs::new(now()), &mut CaKey::generate)?;
             Ok(seal::state::seal(&keys, &present, next)?)
         };
-        Ok(tokio::task::spawn_blocking(staging).await??)
+        Ok(weft_tasks::spawn_blocking(staging).await??)
     }
 
     /// The CA after a former primary has cross-signed the staged root; `None` if none has now.

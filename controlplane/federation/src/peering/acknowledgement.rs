@@ -29,7 +29,7 @@ pub(super) struct TrustedRoots {
 impl TrustedRoots {
     pub(super) fn watch(store: Arc<Store>, rollouts: Arc<dyn LocalRollouts>, peer: String) -> Self {
         let (sender, ids) = watch::channel(BTreeSet::new());
-        Self { ids, _task: AbortOnDropHandle::new(tokio::spawn(run(store, rollouts, peer, sender))) }
+        Self { ids, _task: AbortOnDropHandle::new(weft_tasks::spawn(run(store, rollouts, peer, sender))) }
     }
 }
 

@@ -133,7 +133,7 @@ impl Peerings {
             tasks.retain(|(key, _)| wanted.contains(key));
             for key in wanted {
                 if tasks.iter().all(|(known, _)| *known != key) {
-                    let task = tokio::spawn(self.clone().keep(key.0.clone()));
+                    let task = weft_tasks::spawn(self.clone().keep(key.0.clone()));
                     tasks.push((key, AbortOnDropHandle::new(task)));
                 }
             }

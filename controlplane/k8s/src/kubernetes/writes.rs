@@ -57,7 +57,7 @@ impl<K: Ord, T: Send + 'static> Writes<K, T> {
                     work.await
                 };
                 let (task, handle) = task.remote_handle();
-                tokio::spawn(task);
+                weft_tasks::spawn(task);
                 write.running = Some(handle);
                 if write.failures == 0 {
                     awaited.push((key, write));

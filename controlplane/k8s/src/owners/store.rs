@@ -57,7 +57,7 @@ pub(crate) async fn watch(
 ) -> watch::Receiver<Cluster> {
     let owners = Arc::new(Owners { adopts: !context.settings.is_new, ..Owners::default() });
     let ((sender, mut receiver), context) = (watch::channel(Cluster { owners, ..Cluster::default() }), context.clone());
-    tasks.spawn(async move {
+    weft_tasks::spawn_in(tasks, async move {
         let (mut retries, mut next_audit) = (context.retries("claiming of names"), Instant::now());
         loop {
             let former = sender.borrow().clone();

@@ -16,12 +16,10 @@ use std::time::Duration;
 
 use http::{Method, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use serde::{Deserialize, Serialize};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
+use weft_http::{Body, Handler, Stop};
 use weft_ordered::CollectOrdered as _;
 
 /// The environment variable with the probes, in JSON.
@@ -67,7 +65,7 @@ pub async fn start(probes: &str) -> io::Result<JoinSet<()>> {
     let (probes, mut tasks) = (weft_codec::json::from_str::<Vec<Probe>>(probes)?, JoinSet::new());
     for port in probes.iter().map(|probe| probe.listener_port).collect_ordered::<BTreeSet<_>>() {
         let own = probes.iter().filter(|probe| probe.listener_port == port).cloned().collect();
-        tasks.spawn(serve(TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?, own));
+        weft_tasks::spawn_in(&mut tasks, serve(TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?, own));
     }
     Ok(tasks)
 }
@@ -86,7 +84,7 @@ async fn serve(listener: TcpListener, probes: Arc<[Probe]>) {
         // Each address can have a first connection, so that other pods cannot keep the kubelet out.
         let most = if connections.len() < CONNECTIONS_MAX { CLIENT_CONNECTIONS_MAX } else { 1 };
         if Arc::strong_count(client) <= most {
-            connections.spawn(connection(stream, Arc::clone(&probes), Arc::clone(client)));
+            weft_tasks::spawn_in(&mut connections, connection(stream, Arc::clone(&probes), Arc::clone(client)));
         }
     }
 }
@@ -94,14 +92,17 @@ async fn serve(listener: TcpListener, probes: Arc<[Probe]>) {
 /// The kubelet has the timeouts: when it closes the connection, the request to the application ends too.
 async fn connection(stream: TcpStream, probes: Arc<[Probe]>, _client: Arc<()>) {
     let Ok(pod) = stream.local_addr() else { return };
-    let mut server = http1::Builder::new();
-    server.keep_alive(false).max_buf_size(HEAD_BYTES_MAX).timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
+    let mut builder = weft_http::builder().http1_only();
+    builder.http1().keep_alive(false).max_buf_size(HEAD_BYTES_MAX).header_read_timeout(HEAD_TIMEOUT);
+    let handler = Handler::new(move |request| {
+        let probes = Arc::clone(&probes);
+        async move { Ok(answer(&probes, pod.ip(), request).await?) }
+    });
     // The errors of a connection are those of its client.
-    let _ =
-        server.serve_connection(TokioIo::new(stream), service_fn(|request| answer(&probes, pod.ip(), request))).await;
+    let _ = weft_http::serve_connection(&builder, Box::new(stream), handler, Stop::never()).await;
 }
 
-async fn answer(probes: &[Probe], pod: IpAddr, request: Request<Incoming>) -> Result<Response<String>, String> {
+async fn answer(probes: &[Probe], pod: IpAddr, request: Request<Incoming>) -> Result<Response<Body>, String> {
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     let mut response = Response::default();
     *response.status_mut() = match probes.iter().find(|probe| is_read && probe.is_at(request.uri().path())) {
@@ -127,6 +128,9 @@ impl Probe {
 
 #[cfg(test)]
 mod tests {
+    use hyper::server::conn::http1;
+    use hyper::service::service_fn;
+    use hyper_util::rt::TokioIo;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;

@@ -5,18 +5,14 @@ mod admission;
 pub(crate) mod login;
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, header};
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::{BodyExt as _, Limited};
 use hyper::body::{Body as _, Incoming};
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls_pki_types::pem::PemObject as _;
@@ -27,6 +23,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
+use weft_http::{Body, Handler, Stop};
 
 use crate::bootstrap::{CERTIFICATE, PRIVATE_KEY};
 use crate::controller::Context;
@@ -83,7 +80,7 @@ pub(crate) async fn serve(context: Context, listener: TcpListener) {
             };
             while tasks.try_join_next().is_some() {}
             if let Some(budget) = server.admit(client.ip(), tasks.len()) {
-                tasks.spawn(connection(Arc::clone(&server), budget, acceptor.clone(), stream));
+                weft_tasks::spawn_in(&mut tasks, connection(Arc::clone(&server), budget, acceptor.clone(), stream));
             }
         }
     }
@@ -108,19 +105,16 @@ async fn connection(server: Arc<Server>, budget: Arc<Semaphore>, acceptor: TlsAc
     let _ = stream.set_nodelay(true);
     let Ok(Ok(stream)) = timeout(READ_TIMEOUT, acceptor.accept(stream)).await else { return };
     let client = Arc::new((server, budget));
-    let service = service_fn(move |request| {
+    let handler = Handler::new(move |request| {
         let client = Arc::clone(&client);
-        async move { Ok::<_, Infallible>(response(client.0.answer(&client.1, request).await)) }
+        async move { Ok(response(client.0.answer(&client.1, request).await)) }
     });
-    let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT);
+    let mut builder = weft_http::builder();
+    builder.http1().header_read_timeout(READ_TIMEOUT);
     builder.http2().max_concurrent_streams(STREAMS_MAX);
-    let mut served = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
-    if timeout(CONNECTION_AGE_MAX, &mut served).await.is_err() {
-        served.as_mut().graceful_shutdown();
-        // The errors of a connection are those of its client.
-        let _ = timeout(3 * READ_TIMEOUT, served).await;
-    }
+    let stop = Stop::when(sleep(CONNECTION_AGE_MAX), 3 * READ_TIMEOUT);
+    // The errors of a connection are those of its client.
+    let _ = weft_http::serve_connection(&builder, Box::new(stream), handler, stop).await;
 }
 
 /// The number of connections that one client may have while all clients together have `open`. The API server opens one
@@ -184,10 +178,10 @@ async fn read(body: Incoming, limit: usize) -> Result<Bytes, Refusal> {
     }
 }
 
-fn response(answer: Result<Value, Refusal>) -> Response<Full<Bytes>> {
+fn response(answer: Result<Value, Refusal>) -> Response<Body> {
     let (status, body) =
         answer.map_or_else(|(status, message)| (status, json!({"message": message})), |body| (StatusCode::OK, body));
-    let mut response = Response::new(Full::from(body.to_string()));
+    let mut response = Response::new(Body::from(body.to_string()));
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(JSON));
     response

@@ -223,7 +223,7 @@ impl Driver {
     async fn try_save(&mut self) -> anyhow::Result<bool> {
         if self.saved != self.machine.identity {
             let (identity_file, identity) = (self.identity_file.clone(), self.machine.identity.clone());
-            match tokio::task::spawn_blocking(move || identity_file.save(&identity).map(|()| identity)).await? {
+            match weft_tasks::spawn_blocking(move || identity_file.save(&identity).map(|()| identity)).await? {
                 Ok(identity) => self.saved = identity,
                 Err(error) if lacks_space(&error) => self.raft.report_full_disk(),
                 Err(error) => return Err(error),

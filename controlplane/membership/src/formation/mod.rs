@@ -122,7 +122,7 @@ impl Bootstrap {
             updating: JoinSet::new(),
             asking: JoinSet::new(),
         };
-        let task = AbortOnDropHandle::new(tokio::spawn(driver.run()));
+        let task = AbortOnDropHandle::new(weft_tasks::spawn(driver.run()));
         (Formation { sender: self.sender, status: shown }, task)
     }
 }

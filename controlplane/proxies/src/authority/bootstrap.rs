@@ -28,7 +28,7 @@ pub async fn create_first_root(
     let domain = TrustDomain::of_cluster(&cluster_id.unwrap_or_else(Uuid::new_v4).to_string())?;
     let config = config.clone();
     let first = move || rotation::bootstrap(&domain, &config, &PlanInputs::new(now()), &mut CaKey::generate);
-    let ca = tokio::task::spawn_blocking(first).await?.context("connect")?;
+    let ca = weft_tasks::spawn_blocking(first).await?.context("connect")?;
     let ca = seal::state::seal(keys, &CaState::default(), ca)?;
     let command = Command::CaUpdate { expected_modify_index: 0, ca: Box::new(ca) };
     match store.propose(command).await {

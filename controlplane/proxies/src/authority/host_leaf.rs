@@ -38,7 +38,7 @@ impl LocalAuthority {
         let (sender, leaf_state) = watch::channel(LeafState::default());
         let renewal = Renewal { service, hosts, leaves: Arc::downgrade(&self.leaves), leaf_state: sender };
         let roots = self.store.subscribe([Topic::Ca].into());
-        tokio::spawn(async move {
+        weft_tasks::spawn(async move {
             tokio::select! {
                 () = renewal.leaf_state.closed() => {}
                 _ = renewal.run(roots) => {}

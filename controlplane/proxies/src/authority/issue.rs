@@ -43,7 +43,7 @@ pub(super) async fn issue(
     };
     let (ca, keys) = (current_ca(store)?.value, keys.clone());
     let (datacenter, service) = (datacenter.clone(), service.clone());
-    let signing = tokio::task::spawn_blocking(move || sign(&ca, &keys, &datacenter, &service, holder, serial_number));
+    let signing = weft_tasks::spawn_blocking(move || sign(&ca, &keys, &datacenter, &service, holder, serial_number));
     let leaf = signing.await.map_err(|error| unavailable(&error))?;
     let leaf = leaf.map_err(|error| unavailable(&error))?;
     Ok(IssuedLeaf { leaf: leaf.into(), index, create_index: index })

@@ -118,7 +118,7 @@ impl LeafRenewal {
         let disk = leaves.disk.clone()?;
         let ca = StateView::new(&leaves.store.current()).ca()?.value;
         let (service, datacenter) = (self.service.clone(), leaves.datacenter.clone());
-        tokio::task::spawn_blocking(move || disk.load(&service, &datacenter, &ca, now())).await.ok()?
+        weft_tasks::spawn_blocking(move || disk.load(&service, &datacenter, &ca, now())).await.ok()?
     }
 
     /// Waits until the CA's rate limit allows another signature. If that takes long, requests for this leaf are refused
@@ -161,7 +161,7 @@ impl LeafRenewal {
     async fn save(&self, leaves: &Leaves, issued: &IssuedLeaf) {
         let Some(disk) = leaves.disk.clone() else { return };
         let issued = issued.clone();
-        let saved = tokio::task::spawn_blocking(move || disk.save(&issued)).await;
+        let saved = weft_tasks::spawn_blocking(move || disk.save(&issued)).await;
         if let Err(error) = saved.map_err(std::io::Error::other).flatten() {
             // A leaf that cannot be saved is still served; after a restart a new one is issued.
             tracing::warn!(service = %self.service, %error, "cannot save the leaf certificate in the data directory");
@@ -172,7 +172,7 @@ impl LeafRenewal {
         let Some(disk) = leaves.disk.clone() else { return };
         let service = self.service.clone();
         // If the leaf's file cannot be deleted, it does no harm: leaves are validated again when they are loaded.
-        drop(tokio::task::spawn_blocking(move || disk.remove(&service)).await);
+        drop(weft_tasks::spawn_blocking(move || disk.remove(&service)).await);
     }
 
     fn publish(&self, issued: IssuedLeaf) {

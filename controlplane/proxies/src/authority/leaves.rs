@@ -125,7 +125,7 @@ impl Leaves {
         self.admit(&service)?;
         let (sender, leaf_state) = watch::channel(LeafState::default());
         let renewal = LeafRenewal { service: service.clone(), leaves: Arc::downgrade(self), leaf_state: sender };
-        let renewal = AbortOnDropHandle::new(tokio::spawn(renewal.run(Arc::clone(&self.store))));
+        let renewal = AbortOnDropHandle::new(weft_tasks::spawn(renewal.run(Arc::clone(&self.store))));
         managed.insert(service, ManagedLeaf { leaf_state: leaf_state.clone(), asked: true, _renewal: renewal });
         Ok(leaf_state)
     }

@@ -117,7 +117,7 @@ impl LocalAuthority {
         let plan = Arc::new(plan);
         for _ in 0..TRIES {
             let (Indexed { value, modify_index, .. }, plan) = (current_ca(&self.store)?, Arc::clone(&plan));
-            let next = tokio::task::spawn_blocking(move || plan(&value)).await;
+            let next = weft_tasks::spawn_blocking(move || plan(&value)).await;
             let next = next.map_err(|error| unavailable(&error))?;
             let Some(next) = next.map_err(|error| refused(&error))? else { return Ok(None) };
             let command = Command::CaUpdate { expected_modify_index: modify_index, ca: Box::new(next) };

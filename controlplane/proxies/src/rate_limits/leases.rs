@@ -205,7 +205,7 @@ impl Leases {
     /// Requests tokens from the leader. The request goes on if the proxy does not wait for it.
     fn lease(self: &Arc<Self>, wanted: Wanted) {
         let leases = Arc::clone(self);
-        tokio::spawn(async move {
+        weft_tasks::spawn(async move {
             let granted = leases.raft.call_leader(LEASE, &wanted).await.map_err(|error| {
                 let why = error.to_string();
                 tracing::debug!(service = %wanted.service, why, "the leader grants no tokens of a rate limit");

@@ -160,7 +160,7 @@ impl Rollouts {
             let is_concerned = concerned::concerns_absent(&resources, &state, change, &proxy, &mut last);
             (proxy.id, is_concerned)
         };
-        tokio::task::spawn_blocking(move || (absent.into_iter().map(judge).collect(), turn).0).await.unwrap_or_default()
+        weft_tasks::spawn_blocking(move || (absent.into_iter().map(judge).collect(), turn).0).await.unwrap_or_default()
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) async fn answer(ledger: Ledger, query: ResourcesQuery) -> Result<Opti
     let Some((opened_ms, holdings)) = ledger.holdings(&query.node, &query.id).await else { return Ok(None) };
     let rows = move || holdings.iter().map(|holding| json!(row(holding, query.bodies))).collect();
     // A proxy can have thousands of resources to decode.
-    Ok(Some((opened_ms, tokio::task::spawn_blocking(rows).await.map_err(|error| error.to_string())?)))
+    Ok(Some((opened_ms, weft_tasks::spawn_blocking(rows).await.map_err(|error| error.to_string())?)))
 }
 
 fn row(holding: &Holding, bodies: bool) -> ResourceRow {

@@ -26,7 +26,7 @@ impl Queue {
         let (jobs, receiver) = mpsc::channel(LENGTH);
         let writer = writer(receiver);
         if simulation::active() {
-            tokio::spawn(writer.run());
+            weft_tasks::spawn(writer.run());
             return Ok(Self { jobs, thread: None });
         }
         let thread = thread::Builder::new().name("raft-log".to_owned()).spawn(move || block_on(writer.run()))?;

@@ -2,14 +2,10 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use hyper::server::conn::http2;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::service::TowerToHyperService;
 use rustls::server::Acceptor;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -18,6 +14,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
+use weft_http::{Handler, Stop};
 use weft_proto::peer::peer_server::PeerServer;
 
 use super::connection_limit::ConnectionLimit;
@@ -94,7 +91,7 @@ async fn accept_all(
         };
         let (tls, context, stop) = (Arc::clone(&tls), Arc::clone(&context), stop.clone());
         let (limits, others) = (limits.clone(), others.clone());
-        connections.spawn(async move {
+        weft_tasks::spawn_in(&mut connections, async move {
             let permit = permit;
             let Some(stream) = accept_tls(socket, remote, &tls, &context.log_throttle).await else { return };
             let session = stream.get_ref().1;
@@ -160,9 +157,9 @@ async fn handshake(socket: TcpStream, tls: &Tls, protocol: &mut Vec<u8>) -> io::
 async fn serve_connection(stream: TlsStream<TcpStream>, service: Service, stop: &CancellationToken) {
     let remote = service.remote;
     let service = PeerServer::new(service).max_decoding_message_size(MESSAGE_MAX);
-    let mut builder = http2::Builder::new(TokioExecutor::new());
+    let mut builder = weft_http::builder().http2_only();
     builder
-        .timer(TokioTimer::new())
+        .http2()
         .initial_stream_window_size(WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_frame_size(HTTP_FRAME)
@@ -170,15 +167,8 @@ async fn serve_connection(stream: TlsStream<TcpStream>, service: Service, stop: 
         .max_header_list_size(HEADERS_MAX)
         .keep_alive_interval(KEEPALIVE.0)
         .keep_alive_timeout(KEEPALIVE.1);
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(service)));
-    let ended = tokio::select! {
-        ended = connection.as_mut() => ended,
-        () = stop.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            timeout(GRACE, connection).await.unwrap_or(Ok(()))
-        }
-    };
-    if let Err(error) = ended {
+    let (handler, stop) = (Handler::of_service(service, |_| {}), Stop::when(stop.cancelled(), GRACE));
+    if let Err(error) = weft_http::serve_connection(&builder, Box::new(stream), handler, stop).await {
         tracing::debug!(%remote, %error, "a connection from a server has ended");
     }
 }

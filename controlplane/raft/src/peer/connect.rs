@@ -3,8 +3,6 @@
 use std::io;
 use std::time::Duration;
 
-use hyper::client::conn::http2;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -26,23 +24,16 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(2);
 pub(super) async fn connect(address: &str, tls: &Tls) -> Result<GrpcClient, TransportError> {
     let stream = connect_stream(address, tls).await?;
     let owner = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).and_then(tls.owner);
-    let mut builder = http2::Builder::new(TokioExecutor::new());
+    let mut builder = weft_http::http2_client();
     builder
-        .timer(TokioTimer::new())
         .initial_stream_window_size(WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_frame_size(HTTP_FRAME)
         .keep_alive_interval(KEEPALIVE.0)
         .keep_alive_timeout(KEEPALIVE.1)
         .keep_alive_while_idle(true);
-    let (sender, connection) =
-        builder.handshake(TokioIo::new(stream)).await.map_err(|error| unreachable(address, &error.to_string()))?;
-    let peer = address.to_owned();
-    let driver = tokio::spawn(async move {
-        if let Err(error) = connection.await {
-            tracing::debug!(%peer, %error, "a connection to a server has ended");
-        }
-    });
+    let shaken = weft_http::connect_http2(builder, Box::new(stream), address).await;
+    let (sender, driver) = shaken.map_err(|error| unreachable(address, &error.to_string()))?;
     Ok(GrpcClient::new(sender, owner, AbortOnDropHandle::new(driver)))
 }
 

@@ -78,7 +78,7 @@ impl Connection {
     fn start(self: &Arc<Self>) -> Opening {
         let (connection, address, tls) = (Arc::downgrade(self), self.address.clone(), Arc::clone(&self.tls));
         if active(Mutant::TaskLeakOnReconnect) {
-            tokio::spawn(std::future::pending::<()>());
+            weft_tasks::spawn(std::future::pending::<()>());
         }
         let task = tokio::spawn(async move {
             let opened = connect(&address, &tls).await.map(Arc::new);

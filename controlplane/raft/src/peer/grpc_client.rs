@@ -14,9 +14,9 @@ use hyper::body::Incoming;
 use hyper::client::conn::http2::SendRequest;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tokio_util::task::AbortOnDropHandle;
-use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::{Code, Status};
+use weft_http::{Body, BoxError};
 use weft_proto::peer::Frame;
 use weft_proto::peer::peer_client::PeerClient;
 
@@ -160,9 +160,7 @@ struct SendRequestService(SendRequest<Body>);
 #[error("the connection is closed")]
 struct NotSent;
 
-type BoxError = Box<dyn Error + Send + Sync>;
-
-impl Service<Request<Body>> for SendRequestService {
+impl Service<Request<tonic::body::Body>> for SendRequestService {
     type Response = Response<Incoming>;
     type Error = BoxError;
     type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
@@ -172,8 +170,8 @@ impl Service<Request<Body>> for SendRequestService {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let sent = self.0.try_send_request(request);
+    fn call(&mut self, request: Request<tonic::body::Body>) -> Self::Future {
+        let sent = self.0.try_send_request(request.map(Body::new));
         Box::pin(async move {
             sent.await.map_err(|mut error| match error.take_message() {
                 Some(_) => NotSent.into(),

@@ -1,6 +1,5 @@
 //! Connections of client agents, with forwarded requests, xDS and the agents' own messages, and of other datacenters.
 
-use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,9 +14,6 @@ use futures::future::BoxFuture;
 use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use hyper::server::conn::http2;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
@@ -179,30 +175,23 @@ async fn converse<A>(
     stream: TlsStream<TcpStream>,
     (remote, streams_max): (IpAddr, u32),
     (stop, cut): (CancellationToken, CancellationToken),
-    answer: impl Fn(Request<Incoming>) -> A,
+    answer: impl Fn(Request<Incoming>) -> A + Send + 'static,
 ) where
     A: Future<Output = Response<Body>> + Send + 'static,
 {
-    let service = service_fn(move |request| answer(request).map(Ok::<_, Infallible>));
-    let mut builder = http2::Builder::new(TokioExecutor::new());
+    let handler = weft_http::Handler::new(move |request| answer(request).map(Ok));
+    let mut builder = weft_http::builder().http2_only();
     builder
-        .timer(TokioTimer::new())
+        .http2()
         .initial_stream_window_size(WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_concurrent_streams(streams_max)
         .max_header_list_size(HEADERS_MAX)
         .keep_alive_interval(KEEPALIVE.0)
         .keep_alive_timeout(KEEPALIVE.1);
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
-    let ended = tokio::select! {
-        ended = connection.as_mut() => ended,
-        () = cut.cancelled() => return,
-        () = stop.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            timeout(GRACE, connection).await.unwrap_or(Ok(()))
-        }
-    };
-    if let Err(error) = ended {
+    let stop = weft_http::Stop::when(stop.cancelled(), GRACE);
+    let serving = weft_http::serve_connection(&builder, Box::new(stream), handler, stop);
+    if let Some(Err(error)) = cut.run_until_cancelled(serving).await {
         tracing::debug!(%remote, %error, "connection of another agent ended");
     }
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpListener;
-use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use weft_calls::Handlers;
@@ -18,6 +17,7 @@ use weft_raft::peer::{self, GrpcTransport, PeerIdentity};
 use weft_raft::{Raft, Server, Transport};
 use weft_settings::{Config, Endpoint, Port};
 use weft_state::{State, Store};
+use weft_tasks::spawn_blocking;
 
 use crate::VERSION;
 use crate::agent_sessions::AgentListener;
@@ -75,7 +75,7 @@ impl ClusterMember {
             let (inbound, identity) = (Arc::clone(&bootstrap.inbound), Arc::clone(&peer_identity));
             let clients: Arc<dyn peer::OtherAgents> = agents.clone();
             let serving = peer::serve(listener, link.tls(), inbound, Some(clients), identity, stop_peers.clone());
-            AbortOnDropHandle::new(tokio::spawn(serving))
+            AbortOnDropHandle::new(weft_tasks::spawn(serving))
         });
         let (store, proposals) = Store::new(State::default());
         let tls = link.to_datacenters(&store);

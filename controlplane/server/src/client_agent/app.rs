@@ -54,7 +54,7 @@ impl ClientAgent {
         let addresses = listeners.addresses(config.node.address.to_string())?;
         let tokens = Tokens::default();
         let (for_disk, saved_tokens) = (config.clone(), tokens.clone());
-        let loaded = tokio::task::spawn_blocking(move || {
+        let loaded = weft_tasks::spawn_blocking(move || {
             let (dir, own) = (for_disk.data_dir.as_deref(), &for_disk.node);
             let lock = dir.map(|dir| data_dir::acquire(dir, own.datacenter.as_str())).transpose()?;
             let node = node::describe(&for_disk, node::id(own, dir)?, crate::full_version());
@@ -167,7 +167,7 @@ async fn servers(
         return Ok(servers);
     }
     let config = config.clone();
-    let link = tokio::task::spawn_blocking(move || agent_tls::client_tls(&config)).await??;
+    let link = weft_tasks::spawn_blocking(move || agent_tls::client_tls(&config)).await??;
     let servers = with(link.tls());
     tasks.spawn("agent certificate", link.keep_fresh());
     Ok(servers)

@@ -90,7 +90,7 @@ impl Cluster for ClientCluster {
     fn leave(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
         let this = self.clone();
         // Leave the cluster in a separate task, so that a cancelled request does not stop it halfway.
-        let leaving = tokio::spawn(async move { this.depart().await });
+        let leaving = weft_tasks::spawn(async move { this.depart().await });
         async { leaving.await.map_err(|error| ClusterError::Unavailable(error.to_string())) }.boxed()
     }
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
 use weft_access::Acl;
 use weft_model::acl::SecretHash;
@@ -20,6 +19,7 @@ use weft_model::secret::Secret;
 use weft_model::{Command, Envelope, NodeName, RequestId};
 use weft_ordered::CollectOrdered as _;
 use weft_state::{Committed, Proposal, ProposeError, State, StateView, Store, apply, secret_hash};
+use weft_tasks::spawn_blocking;
 
 use super::registration_files::{Key, RegistrationFiles, SavedRegistration};
 use weft_clock::now;

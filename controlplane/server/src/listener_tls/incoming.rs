@@ -1,19 +1,15 @@
-//! The stream of gRPC connections over TLS for tonic. Handshakes run concurrently, and only completed ones are
+//! The stream of gRPC connections over TLS. Handshakes run concurrently, and only completed ones are
 //! returned.
 
-use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::Stream;
-use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
+use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, unconstrained};
 use tokio_rustls::server::TlsStream;
-use tonic::transport::server::{Connected, TcpConnectInfo};
 use weft_api::PerAddress;
 
 use super::TlsListener;
@@ -28,17 +24,14 @@ const WAITING_OF_ONE: usize = 1024;
 /// The pause after a TCP connection could not be accepted.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
 
-/// A gRPC connection with a completed TLS handshake.
-pub(crate) struct TlsConnection(TlsStream<TcpStream>);
-
 /// Accepts gRPC connections over TLS until the returned stream is dropped.
-pub(crate) fn incoming(listener: TcpListener, tls: Arc<TlsListener>) -> impl Stream<Item = io::Result<TlsConnection>> {
+pub(crate) fn incoming(listener: TcpListener, tls: Arc<TlsListener>) -> impl Stream<Item = TlsStream<TcpStream>> {
     let (sender, mut receiver) = mpsc::channel(128);
-    tokio::spawn(accept(listener, tls, sender));
-    futures::stream::poll_fn(move |context| receiver.poll_recv(context).map(|connection| connection.map(Ok)))
+    weft_tasks::spawn(accept(listener, tls, sender));
+    futures::stream::poll_fn(move |context| receiver.poll_recv(context))
 }
 
-async fn accept(listener: TcpListener, tls: Arc<TlsListener>, sender: mpsc::Sender<TlsConnection>) {
+async fn accept(listener: TcpListener, tls: Arc<TlsListener>, sender: mpsc::Sender<TlsStream<TcpStream>>) {
     let queue = Arc::new(HandshakeQueue::new());
     let addresses = PerAddress::new(WAITING_OF_ONE.into(), true);
     let mut handshakes = JoinSet::new();
@@ -65,7 +58,7 @@ async fn accept(listener: TcpListener, tls: Arc<TlsListener>, sender: mpsc::Send
             }
         };
         let (tls, queue, sender) = (Arc::clone(&tls), Arc::clone(&queue), sender.clone());
-        handshakes.spawn(async move {
+        weft_tasks::spawn_in(&mut handshakes, async move {
             let slot = tokio::select! {
                 biased;
                 slot = queue.acquire(from) => slot,
@@ -80,49 +73,9 @@ async fn accept(listener: TcpListener, tls: Arc<TlsListener>, sender: mpsc::Send
             drop((slot, turn));
             match shaken {
                 // Passing the connection on fails if the port is being closed.
-                Ok(stream) => drop(sender.send(TlsConnection(stream)).await),
+                Ok(stream) => drop(sender.send(stream).await),
                 Err(error) => tracing::debug!(%error, "TLS handshake of a gRPC client failed"),
             }
         });
-    }
-}
-
-impl Connected for TlsConnection {
-    type ConnectInfo = TcpConnectInfo;
-
-    fn connect_info(&self) -> Self::ConnectInfo {
-        self.0.get_ref().0.connect_info()
-    }
-}
-
-impl AsyncRead for TlsConnection {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(cx, buf)
-    }
-}
-
-impl AsyncWrite for TlsConnection {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(cx, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        pieces: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write_vectored(cx, pieces)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.0.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(cx)
     }
 }

@@ -48,7 +48,7 @@ impl Watches {
         running.retain(|(watch, _)| watches.contains(watch));
         for watch in watches {
             if !running.iter().any(|(known, _)| known == watch) {
-                let task = AbortOnDropHandle::new(tokio::spawn(run(router.clone(), watch.clone())));
+                let task = AbortOnDropHandle::new(weft_tasks::spawn(run(router.clone(), watch.clone())));
                 running.push((watch.clone(), task));
             }
         }

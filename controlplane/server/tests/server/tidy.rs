@@ -23,6 +23,8 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("weft-names", &[]),
     ("weft-codec", &[]),
     ("weft-ordered", &[]),
+    ("weft-tasks", &[]),
+    ("weft-http", &[]),
     ("weft-model", &["weft-names"]),
     ("weft-state", &["weft-model"]),
     ("weft-raft", &["weft-calls", "weft-backoff", "weft-clock", "weft-model", "weft-state", "weft-proto"]),
@@ -172,8 +174,8 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Crates that import no other, and that every crate may import.
-const SHARED: &[&str] = &["weft-codec", "weft-ordered"];
+/// Crates that know nothing of a service mesh, and that every crate may import.
+const SHARED: &[&str] = &["weft-codec", "weft-ordered", "weft-tasks", "weft-http"];
 
 /// Crates with only binaries, which may import everything.
 const BINARIES: &[&str] = &["weft", "weft-bench", "weft-sim", "weft-jepsen"];

@@ -55,7 +55,7 @@ impl Taps for TapSessions {
         let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| TooManyTaps)?;
         let (all, store) = (self.all.clone(), Arc::clone(&self.store));
         let (client, mut events) = mpsc::channel(1);
-        tokio::spawn(async move {
+        weft_tasks::spawn(async move {
             tokio::select! {
                 _ = poll(&all, &store, Session::new(query, Instant::now()), &client) => {}
                 () = client.closed() => {}

@@ -74,7 +74,7 @@ impl Taps {
         let before = open.insert(id, Tap { poll, ends: Instant::now() + LEASE, polled: Polled::default() });
         self.switch(&open);
         if before.is_none() {
-            tokio::spawn(Arc::clone(self).expire(id));
+            weft_tasks::spawn(Arc::clone(self).expire(id));
         }
         Polled { tapping, ..before.map(|tap| tap.polled).unwrap_or_default() }
     }

@@ -37,7 +37,7 @@ pub(super) async fn run(mut command: Command) -> CommandResult {
         let _ = kill_process_group(child, Signal::CONT);
     }
     for (number, mut stream) in signals {
-        tokio::spawn(async move {
+        weft_tasks::spawn(async move {
             while stream.recv().await.is_some() {
                 // Forwarding a signal cannot fail: the child exists until it is reaped, and then this process ends.
                 let _ = kill_process(child, number);

@@ -135,7 +135,7 @@ impl Client<'_> {
             }
             tls::config(trust, own).map_err(|error| format!("{error:#}"))
         };
-        let tls = Box::pin(async { tokio::task::spawn_blocking(read).await.map_err(|error| error.to_string())? });
+        let tls = Box::pin(async { weft_tasks::spawn_blocking(read).await.map_err(|error| error.to_string())? });
         Options { dialer: Dialer::Restricted, server_name: &self.settings.endpoint.server_name, tls }
     }
 

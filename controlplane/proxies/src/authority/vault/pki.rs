@@ -60,7 +60,7 @@ impl Mount<'_> {
         let issuer = Issuer::read(&certificate, &self.client.get(&self.at("ca_chain")).await?).map_err(text)?;
         let ttl = issuer.lifetime(self.settings.intermediate_cert_ttl.0, renews, now()).map_err(text)?;
         let spec = self.key_spec;
-        let key = tokio::task::spawn_blocking(move || CaKey::generate(spec)).await.map_err(text)?.map_err(text)?;
+        let key = weft_tasks::spawn_blocking(move || CaKey::generate(spec)).await.map_err(text)?.map_err(text)?;
         let csr = outside::request(&self.trust_domain, &key).map_err(text)?;
         let request = json!({ "csr": csr, "use_csr_values": true, "ttl": seconds(ttl) });
         let answer = self.client.post(&self.at("root/sign-intermediate"), &request).await?;

@@ -10,7 +10,6 @@ mod join;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use weft_access::Acl;
 use weft_agent_link::connection::Servers;
@@ -24,6 +23,7 @@ use weft_ordered::CollectOrdered as _;
 use weft_settings::Config;
 use weft_settings::machine::{CREDENTIALS_FILE, Credentials, MachineConfig};
 use weft_state::secret_hash;
+use weft_tasks::spawn_blocking;
 
 use super::local_state::Tokens;
 

@@ -7,7 +7,6 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::UnixStream;
-use tonic::transport::server::Connected;
 use weft_proxy_lite::AuthorityRewriter;
 
 /// Counts the open connections on which no request has arrived. Cheap to clone.
@@ -16,8 +15,7 @@ use weft_proxy_lite::AuthorityRewriter;
 pub(super) struct UnusedConnections(Arc<Arc<()>>);
 
 /// The share of one connection in [`UnusedConnections`], until its first request.
-#[derive(Clone)]
-pub(super) struct Unused(Arc<Mutex<Option<Arc<()>>>>);
+pub(super) struct Unused(Mutex<Option<Arc<()>>>);
 
 /// grpc-java sends the socket's path as `:authority`, and gRPC's C core its percent-encoded form. The crate `h2` resets
 /// such streams, so it reads the requests with another authority.
@@ -26,13 +24,12 @@ pub(super) struct Connection {
     rewriter: AuthorityRewriter,
     /// The rewritten bytes that the server has not read yet.
     rewritten: Vec<u8>,
-    unused: Unused,
 }
 
 impl UnusedConnections {
-    pub(super) fn accept(&self, socket: UnixStream) -> Connection {
-        let unused = Unused(Arc::new(Mutex::new(Some(Arc::clone(&*self.0)))));
-        Connection { socket, rewriter: AuthorityRewriter::default(), rewritten: Vec::new(), unused }
+    pub(super) fn accept(&self, socket: UnixStream) -> (Connection, Unused) {
+        let unused = Unused(Mutex::new(Some(Arc::clone(&*self.0))));
+        (Connection { socket, rewriter: AuthorityRewriter::default(), rewritten: Vec::new() }, unused)
     }
 
     pub(super) fn exist(&self) -> bool {
@@ -43,14 +40,6 @@ impl UnusedConnections {
 impl Unused {
     pub(super) fn end(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
-    }
-}
-
-impl Connected for Connection {
-    type ConnectInfo = Unused;
-
-    fn connect_info(&self) -> Unused {
-        self.unused.clone()
     }
 }
 

@@ -111,7 +111,7 @@ impl Files {
         if new.roots != former.roots && !former.roots.is_empty() {
             self.roots_read_at = Instant::now() + 3 * REFRESH;
         }
-        tokio::spawn(touch_after_one_read(self.dir().to_owned()));
+        weft_tasks::spawn(touch_after_one_read(self.dir().to_owned()));
         Ok(())
     }
 

@@ -82,7 +82,7 @@ impl Grpc {
             _ = stop_signal()? => {}
             () = relay.run(&control_plane) => {}
             never = probes::run(&programs, &dir) => match never {},
-            served = programs.serve(socket) => served.context("cannot serve xDS")?,
+            never = programs.serve(socket) => match never {},
         }
         Ok(DONE)
     }

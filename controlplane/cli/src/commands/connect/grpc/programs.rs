@@ -2,6 +2,7 @@
 //! and one for each target that it dials.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,7 +12,8 @@ use std::time::Duration;
 use tokio::net::{TcpStream, UnixListener};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::service::InterceptorLayer;
+use tonic::service::Routes;
+use weft_http::{Handler, Server, accept_unix};
 use weft_mesh::plan::Asked;
 use weft_model::ServiceName;
 use weft_ordered::CollectOrdered as _;
@@ -22,7 +24,7 @@ use weft_xds::session::Offer;
 use weft_xds::set::{ResourceSet, ResourceType};
 use weft_xds::source::{Freshness, Notices, Opening, ResourceSource, StreamRefused, Subscription};
 
-use super::connection::{Unused, UnusedConnections};
+use super::connection::UnusedConnections;
 use super::java;
 
 /// gRPC's longest pause between two attempts to connect, with its jitter.
@@ -72,25 +74,19 @@ impl Programs {
         }
     }
 
-    pub(super) async fn serve(&self, socket: UnixListener) -> Result<(), tonic::transport::Error> {
+    pub(super) async fn serve(&self, socket: UnixListener) -> Infallible {
         let config = Config {
             serves_grpc_libraries: true,
             ack_timeout: ANSWER_MAX,
             send_timeout: ANSWER_MAX,
             ..Config::default()
         };
-        let unused = self.unused.clone();
-        let connections = futures::stream::poll_fn(move |context| {
-            socket.poll_accept(context).map(|accepted| Some(accepted.map(|(connection, _)| unused.accept(connection))))
-        });
-        let note_use = InterceptorLayer::new(|request: tonic::Request<()>| {
-            if let Some(unused) = request.extensions().get::<Unused>() {
-                unused.end();
-            }
-            Ok(request)
-        });
-        let ads = Ads::new(self.clone(), self.ledger.clone(), config);
-        tonic::transport::Server::builder().layer(note_use).serve_with_incoming(ads, connections).await
+        let ads = Routes::new(Ads::new(self.clone(), self.ledger.clone(), config)).prepare();
+        let mut server = Server::new(weft_http::grpc_builder(), Duration::MAX);
+        loop {
+            let (connection, unused) = self.unused.accept(accept_unix(&socket).await);
+            server.spawn(Box::new(connection), Handler::of_service(ads.clone(), move |_| unused.end()));
+        }
     }
 
     pub(super) fn summary(&self) -> Summary {

@@ -131,6 +131,7 @@ impl Relay {
     async fn serve(&self) -> io::Result<()> {
         let listener = UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
         listener.set_nonblocking(true)?;
-        streams::serve(tokio::net::UnixListener::from_std(listener)?, &self.addresses, self.tls.as_ref()).await
+        streams::serve(tokio::net::UnixListener::from_std(listener)?, &self.addresses, self.tls.as_ref()).await;
+        Ok(())
     }
 }

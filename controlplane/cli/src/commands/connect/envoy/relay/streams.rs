@@ -2,7 +2,6 @@
 //! Envoy tries again as it would without the relay.
 
 use std::convert::Infallible;
-use std::io;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -11,6 +10,7 @@ use tokio::net::UnixListener;
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 use tonic::{Request, Response, Status, Streaming};
+use weft_http::{Handler, Server, accept_unix};
 use weft_proto::envoy::discovery::aggregated_discovery_service_server::{
     AggregatedDiscoveryService, AggregatedDiscoveryServiceServer,
 };
@@ -34,17 +34,18 @@ type Call = (Request<Streaming<DeltaDiscoveryRequest>>, Responses);
 
 struct Service(mpsc::Sender<Call>);
 
-pub(super) async fn serve(socket: UnixListener, addresses: &[String], tls: Option<&TlsSettings>) -> io::Result<()> {
-    let connections = futures::stream::poll_fn(move |context| {
-        socket.poll_accept(context).map(|accepted| Some(accepted.map(|(connection, _)| connection)))
-    });
+pub(super) async fn serve(socket: UnixListener, addresses: &[String], tls: Option<&TlsSettings>) {
     let (sender, calls) = mpsc::channel(1);
     let service = AggregatedDiscoveryServiceServer::new(Service(sender)).max_decoding_message_size(REQUEST_MAX);
-    tokio::select! {
-        served = tonic::transport::Server::builder().serve_with_incoming(service, connections) => {
-            served.map_err(io::Error::other)
+    let accepting = async {
+        let mut server = Server::new(weft_http::grpc_builder(), Duration::MAX);
+        loop {
+            server.spawn(Box::new(accept_unix(&socket).await), Handler::of_service(service.clone(), |_| {}));
         }
-        () = relay_all(calls, addresses, tls) => Ok(()),
+    };
+    tokio::select! {
+        () = accepting => {}
+        () = relay_all(calls, addresses, tls) => {}
     }
 }
 

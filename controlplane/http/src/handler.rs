@@ -1,0 +1,50 @@
+//! What answers the requests of a connection.
+
+use std::convert::Infallible;
+
+use axum::body::{Bytes, HttpBody};
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, TryFutureExt as _};
+use hyper::body::Incoming;
+use hyper::{Request, Response};
+use tower::{Service, ServiceExt as _};
+
+use crate::{Body, BoxError};
+
+type Answer = BoxFuture<'static, Result<Response<Body>, BoxError>>;
+
+/// Answers the requests of one connection, and is dropped when the connection ends.
+pub struct Handler(Box<dyn Fn(Request<Incoming>) -> Answer + Send>);
+
+impl Handler {
+    /// After an error of `answer`, the client gets no response.
+    pub fn new<A>(answer: impl Fn(Request<Incoming>) -> A + Send + 'static) -> Self
+    where
+        A: Future<Output = Result<Response<Body>, BoxError>> + Send + 'static,
+    {
+        Self(Box::new(move |request| answer(request).boxed()))
+    }
+
+    /// A router of axum, or services of tonic. `prepare` sees each request first.
+    pub fn of_service<S, B>(service: S, prepare: impl Fn(&mut Request<Incoming>) + Send + 'static) -> Self
+    where
+        S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible, Future: Send>,
+        S: Clone + Send + 'static,
+        B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
+    {
+        Self::new(move |mut request| {
+            prepare(&mut request);
+            service.clone().oneshot(request).map_ok(|response| response.map(Body::new)).err_into()
+        })
+    }
+}
+
+impl hyper::service::Service<Request<Incoming>> for Handler {
+    type Response = Response<Body>;
+    type Error = BoxError;
+    type Future = Answer;
+
+    fn call(&self, request: Request<Incoming>) -> Answer {
+        self.0(request)
+    }
+}
