@@ -1,0 +1,49 @@
+//! The agent and all commands of `weft`. They are a library, because cargo compiles a library beside its dependencies, and
+//! a binary only after them.
+//!
+//! ```text
+//! argv -> argv::normalize -> Cli (clap) -> a command -> exit code
+//! ```
+
+mod argv;
+mod changes;
+mod cli;
+mod client;
+mod commands;
+mod document;
+mod env;
+mod envoy_bootstrap;
+mod failure;
+mod figures;
+mod folder;
+mod impact;
+mod input;
+mod kv;
+mod labels;
+mod lock;
+mod output;
+mod process;
+mod usage;
+mod view;
+mod wait;
+
+use std::process::ExitCode;
+
+use crate::env::Env;
+use crate::usage::Parsed;
+
+/// Runs the command that the arguments of this process name.
+#[must_use]
+pub fn run() -> ExitCode {
+    let outcome = match usage::parse(std::env::args_os()) {
+        Parsed::Run(cli) => cli.run(&Env::read()),
+        Parsed::Answered(code) => Ok(code),
+    };
+    match outcome {
+        Ok(code) => ExitCode::from(code),
+        Err(failure) => {
+            eprintln!("{failure}");
+            ExitCode::from(failure.code)
+        }
+    }
+}
