@@ -6,6 +6,7 @@
 
 pub mod certificate;
 mod codec;
+mod decode;
 pub mod envoy;
 pub mod peer;
 pub mod stable;
@@ -23,6 +24,7 @@ pub use envoy_types::pb::xds;
 /// The protobuf packages of the OpenTelemetry protocol (OTLP): metrics, traces, logs and their collector services.
 pub use opentelemetry_proto::tonic as otlp;
 
+pub use decode::Decode;
 pub use google::protobuf::Any;
 pub use prost::{Message, Name};
 

@@ -192,7 +192,7 @@ impl Field<'_> {
 }
 
 fn shown(stored: Indexed<ConfigEntry>) -> Value {
-    json!(Entry { stored, status: None, reveals_key: false })
+    weft_codec::json::value(&Entry { stored, status: None, reveals_key: false })
 }
 
 fn edits(patch: &Patch) -> String {

@@ -206,19 +206,27 @@ fn allowed(
     };
     let (permissions, advice) = match (request, misspelt) {
         (Some(request), _) => (with_request(case, matching.first(), request), "allow this method and path"),
-        (None, Some(source)) => (source.permissions.iter().map(|one| json!(one)).collect(), "give it the same rule"),
+        (None, Some(source)) => {
+            (source.permissions.iter().map(|one| weft_codec::json::value(&one)).collect(), "give it the same rule")
+        }
         (None, None) => match former
             .or_else(|| matching.first().cloned())
             .and_then(permissions_of)
             .or_else(|| original.and_then(permissions_of))
         {
-            Some(former) => (former.iter().map(|one| json!(one)).collect(), "give it the permissions that it had"),
+            Some(former) => (
+                former.iter().map(|one| weft_codec::json::value(&one)).collect(),
+                "give it the permissions that it had",
+            ),
             None => (Vec::new(), "allow it"),
         },
     };
     let step = step.advising(&format!("If {from} should make this call, {advice}."));
-    let (key, value) =
-        if permissions.is_empty() { ("Action", json!("allow")) } else { ("Permissions", json!(permissions)) };
+    let (key, value) = if permissions.is_empty() {
+        ("Action", json!("allow"))
+    } else {
+        ("Permissions", weft_codec::json::value(&permissions))
+    };
     let Some(at) = own else {
         let mut source = json!({"Name": caller::reference(case, from), key: value});
         if !peer.is_empty() {
@@ -252,7 +260,7 @@ fn with_request(case: &Case<'_>, deciding: Option<&Intention>, request: &Request
     let mut all =
         vec![json!({"Action": "allow", "HTTP": {"PathExact": request.bare_path(), "Methods": [request.method]}})];
     match deciding.map(|intention| &intention.rule) {
-        Some(Rule::Permissions(others)) => all.extend(others.iter().map(|one| json!(one))),
+        Some(Rule::Permissions(others)) => all.extend(others.iter().map(|one| weft_codec::json::value(&one))),
         _ if terms(case).default == DefaultPolicy::Allow => {
             all.push(json!({"Action": "deny", "HTTP": {"PathRegex": ".*"}}))
         }

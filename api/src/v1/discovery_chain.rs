@@ -57,7 +57,7 @@ fn compiled(call: &Call, view: &StateView<'_>, overrides: Overrides) -> Outcome 
         shown["Chain"]["AutoVirtualIPs"] = json!([own]);
     }
     if !chosen.is_empty() {
-        shown["Chain"]["ManualVirtualIPs"] = json!(chosen);
+        shown["Chain"]["ManualVirtualIPs"] = weft_codec::json::value(&chosen);
     }
     Ok(Answer::json(shown))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use weft_ordered::CollectOrdered as _;
 use weft_state::State;
 use weft_state::history::{Difference, Revision, Setting};
@@ -35,10 +35,9 @@ pub(super) fn revisions<'a>(state: &'a State, difference: &Difference) -> Vec<&'
 fn fields(setting: Option<&Setting>) -> Fields {
     let mut found = Fields::new();
     if let Some(Setting::Entry(entry)) = setting {
-        let document = entry.value.serialize_document(serde_json::value::Serializer);
-        collect(String::new(), document.unwrap_or_default(), &mut found);
+        collect(String::new(), entry.value.to_json(), &mut found);
     } else if let Some(Setting::DefaultPolicy(policy)) = setting {
-        collect(String::new(), json!(*policy.value), &mut found);
+        collect(String::new(), weft_codec::json::value(&*policy.value), &mut found);
     }
     found
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use serde_json::json;
 use tokio::time::{Instant, sleep};
 use weft_mesh::explain::Explanation;
 use weft_mesh::{Mesh, ProxyId};
@@ -203,7 +202,8 @@ impl Inquiry {
             now: weft_clock::now(),
             waited: self.begun.elapsed(),
             proxies: streams.proxies,
-            resources: resources.and_then(|held| weft_codec::json::from_value(&json!(held.ok()?)).ok()),
+            resources: resources
+                .and_then(|held| weft_codec::json::from_value(&weft_codec::json::value(&held.ok()?)).ok()),
             outcomes: ProxyOutcomes::merge(outcomes.concat()),
             refusals,
             remote: remote.into_iter().zip(answers).collect(),

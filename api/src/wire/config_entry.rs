@@ -44,7 +44,7 @@ enum Document<'a> {
 }
 
 fn document<S: Serializer>(entry: &ConfigEntry, serializer: S) -> Result<S::Ok, S::Error> {
-    entry.serialize_document(serializer)
+    entry.to_json().serialize(serializer)
 }
 
 impl<'a> From<&'a Indexed<ConfigEntry>> for EntryRow<'a, Document<'a>> {

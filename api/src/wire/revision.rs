@@ -71,7 +71,7 @@ fn document(setting: &Setting) -> Value {
     match setting {
         Setting::Entry(entry) => entry_value(entry).unwrap_or_default(),
         Setting::DefaultPolicy(policy) => json!({ "DefaultPolicy": *policy.value }),
-        Setting::CaConfig(config) => json!(config),
+        Setting::CaConfig(config) => weft_codec::json::value(&config),
         Setting::CaRoot { id, name, not_after } => {
             json!({ "ID": id, "Description": name, "NotAfter": super::rfc3339(*not_after) })
         }

@@ -1,6 +1,7 @@
 //! The command tree.
 
 use clap::{Parser, Subcommand};
+use futures::future::LocalBoxFuture;
 
 use crate::commands::{
     acl, agent, catalog, completion, config, connect, container, datacenter, debug, event, exec, explain, force_leave,
@@ -185,8 +186,11 @@ impl Cli {
 
 /// Runs an async command on a single-threaded runtime. `weft agent` creates its own runtime.
 pub(crate) fn run_async(command: impl Future<Output = CommandResult>) -> CommandResult {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context("cannot start the async runtime")?.block_on(command)
+    fn run(command: LocalBoxFuture<'_, CommandResult>) -> CommandResult {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        runtime.context("cannot start the async runtime")?.block_on(command)
+    }
+    run(Box::pin(command))
 }
 
 #[cfg(test)]

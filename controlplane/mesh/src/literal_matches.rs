@@ -11,7 +11,7 @@ pub(crate) fn of_entry(entry: &ConfigEntry) -> Vec<String> {
     if !matches!(entry.kind(), Kind::ServiceRouter | Kind::HttpRoute | Kind::ServiceDefaults | Kind::Invariant) {
         return Vec::new();
     }
-    asterisks(&entry.serialize_document(serde_json::value::Serializer).unwrap_or_default())
+    asterisks(&entry.to_json())
 }
 
 /// The reasons of the notices about a permission of an intention.

@@ -70,10 +70,8 @@ pub fn entry(entry: &ConfigEntry) -> Vec<Notice> {
     let about =
         if matches!(entry, ConfigEntry::Mesh(_)) { kind.to_owned() } else { format!("{kind} {}", entry.name()) };
     let mut notices = Vec::new();
-    if fields::has_notices(kind)
-        && let Ok(document) = entry.serialize_document(serde_json::value::Serializer)
-    {
-        unlisted(&about, &document, &fields::with_effect(kind), &mut notices);
+    if fields::has_notices(kind) {
+        unlisted(&about, &entry.to_json(), &fields::with_effect(kind), &mut notices);
     }
     if let ConfigEntry::ServiceDefaults(defaults) = entry {
         extensions(&about, &defaults.envoy_extensions, &mut notices);

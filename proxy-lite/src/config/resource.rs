@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use weft_proto::Message as _;
+use weft_proto::Decode as _;
 use weft_proto::envoy::cluster::Cluster as WireCluster;
 use weft_proto::envoy::core::TypedExtensionConfig;
 use weft_proto::envoy::endpoint::ClusterLoadAssignment;
@@ -76,17 +76,19 @@ impl Resource {
     pub(crate) fn read(kind: Kind, bytes: &[u8]) -> Result<Self, Fault> {
         let damaged = |error| format!("the message cannot be decoded: {error}");
         Ok(match kind {
-            Kind::Cluster => Self::Cluster(Cluster::read(&WireCluster::decode(bytes).map_err(damaged)?)?),
+            Kind::Cluster => Self::Cluster(Cluster::read(&WireCluster::from_slice(bytes).map_err(damaged)?)?),
             Kind::Endpoints => {
-                Self::Endpoints(Endpoints::read(&ClusterLoadAssignment::decode(bytes).map_err(damaged)?)?)
+                Self::Endpoints(Endpoints::read(&ClusterLoadAssignment::from_slice(bytes).map_err(damaged)?)?)
             }
             Kind::Listener => {
-                let (listener, chains) = Listener::read(&WireListener::decode(bytes).map_err(damaged)?)?;
+                let (listener, chains) = Listener::read(&WireListener::from_slice(bytes).map_err(damaged)?)?;
                 Self::Listener(listener, chains)
             }
             Kind::Routes => Self::Routes(Routes::read(bytes, None)?),
-            Kind::Secret => Self::Secret(SecretContent::read(&Secret::decode(bytes).map_err(damaged)?)?),
-            Kind::Filter => Self::Filter(FilterSettings::read(&TypedExtensionConfig::decode(bytes).map_err(damaged)?)?),
+            Kind::Secret => Self::Secret(SecretContent::read(&Secret::from_slice(bytes).map_err(damaged)?)?),
+            Kind::Filter => {
+                Self::Filter(FilterSettings::read(&TypedExtensionConfig::from_slice(bytes).map_err(damaged)?)?)
+            }
         })
     }
 }

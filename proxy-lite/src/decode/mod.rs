@@ -5,15 +5,17 @@ pub(crate) mod refuse;
 
 use std::fs;
 
+use weft_proto::Decode;
+
 /// Why an xDS resource cannot be used: which part of it is invalid or not supported.
 pub(crate) type Fault = String;
 
 /// Decodes a protobuf message from the `Any` of an extension point.
-pub(crate) fn unpack<M: weft_proto::Message + weft_proto::Name + Default>(any: &weft_proto::Any) -> Result<M, Fault> {
+pub(crate) fn unpack<M: Decode + weft_proto::Name>(any: &weft_proto::Any) -> Result<M, Fault> {
     if any.type_url != M::type_url() {
         return Err(format!("{} is not supported", any.type_url.rsplit('/').next().unwrap_or_default()));
     }
-    M::decode(any.value.as_slice()).map_err(|error| format!("{}: {error}", M::NAME))
+    M::from_slice(&any.value).map_err(|error| format!("{}: {error}", M::NAME))
 }
 
 /// Converts a protobuf duration. A negative one counts as zero.

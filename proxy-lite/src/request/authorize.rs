@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use weft_proto::Decode as _;
 use weft_proto::Message as _;
 use weft_proto::envoy::authorization::attribute_context::{HttpRequest, Peer, Request};
 use weft_proto::envoy::authorization::check_response::HttpResponse;
@@ -263,7 +264,7 @@ fn grpc_decision(done: &Done, body: &[u8]) -> Option<Result<Allowed, LocalReply>
     if done.grpc_status() != Some(b"0") {
         return None;
     }
-    let response = CheckResponse::decode(body.get(PREFIX..)?).ok()?;
+    let response = CheckResponse::from_slice(body.get(PREFIX..)?).ok()?;
     if response.status.is_none_or(|status| status.code == 0) {
         let Some(HttpResponse::OkResponse(changes)) = response.http_response else {
             return Some(Ok(Allowed::default()));

@@ -1,7 +1,8 @@
 //! Divides an encoded route configuration into its virtual hosts, so that unchanged hosts need not be decoded.
 
+use prost::DecodeError;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
-use prost::{DecodeError, Message as _};
+use weft_proto::Decode as _;
 use weft_proto::envoy::route::RouteConfiguration;
 
 /// The field `virtual_hosts` of a route configuration.
@@ -16,7 +17,7 @@ pub(super) fn split(mut bytes: &[u8]) -> Result<(RouteConfiguration, Vec<&[u8]>)
         let field = take_field(&mut bytes)?;
         match content(field, HOSTS) {
             Some(host) => hosts.push(host),
-            None => table.merge(field)?,
+            None => table.merge_slice(field)?,
         }
     }
     Ok((table, hosts))

@@ -8,6 +8,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
+use weft_proto::Decode as _;
 use weft_proto::Message as _;
 use weft_proto::envoy::core::Node;
 use weft_proto::envoy::discovery::DeltaDiscoveryResponse;
@@ -232,8 +233,7 @@ impl Reader<'_> {
         let name = file(kind);
         let read = self.dir.read(name, self.owner).and_then(|saved| {
             let Some(saved) = saved else { return Ok(None) };
-            let response =
-                DeltaDiscoveryResponse::decode(saved.content.as_slice()).map_err(|error| error.to_string())?;
+            let response = DeltaDiscoveryResponse::from_slice(&saved.content).map_err(|error| error.to_string())?;
             Ok(Some((saved.at, response)))
         });
         match read {

@@ -32,7 +32,7 @@ pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
     let acl_filter = call.acl_filter(view.state())?;
     acl_filter.retain(&mut services, |found| access::service(found.value.name.as_str(), AccessLevel::Read));
     retain(filter.as_ref(), &mut services, |service| agent_service_value(&service.value));
-    let mut rows = serde_json::json!(AgentServices(services));
+    let mut rows = weft_codec::json::value(&AgentServices(services));
     rows.as_object_mut().into_iter().flatten().for_each(|(_, row)| as_nomad_wrote(row));
     Ok(Answer::json(rows))
 }
@@ -64,7 +64,7 @@ pub(crate) async fn service(call: Call) -> Outcome {
         blocking::until(store, deadline, find, |found, _| found.hash != known).await?
     };
     let hash = found.hash.clone();
-    let mut found = serde_json::json!(found);
+    let mut found = weft_codec::json::value(&found);
     if call.host.agent.is_consul {
         found["Datacenter"] = call.host.agent.node.datacenter.as_str().into();
     }

@@ -77,7 +77,7 @@ pub(super) fn answer(call: &Call, rows: impl serde::Serialize + Send + Sync + 's
     if !call.host.agent.is_consul {
         return Ok(Answer::json(rows));
     }
-    let mut rows = serde_json::json!(rows);
+    let mut rows = weft_codec::json::value(&rows);
     drop_empty_meta(&mut rows);
     Ok(Answer::json(rows))
 }

@@ -75,7 +75,7 @@ fn fields(document: &Value, names_sources: bool) -> Fields {
 /// unlike a subset without a filter, or a header that is set to the empty text. `null` for other documents.
 fn defaults(document: &Value) -> Value {
     let entry = ConfigEntry::decode(without_empty(document)).ok();
-    entry.and_then(|entry| entry.serialize_document(serde_json::value::Serializer).ok()).unwrap_or_default()
+    entry.as_ref().map(ConfigEntry::to_json).unwrap_or_default()
 }
 
 fn without_empty(value: &Value) -> Value {
@@ -145,7 +145,7 @@ mod tests {
     /// A document as the agent returns it.
     fn stored(document: Value) -> Value {
         let entry = ConfigEntry::decode(document).unwrap();
-        let mut stored = entry.serialize_document(serde_json::value::Serializer).unwrap();
+        let mut stored = entry.to_json();
         stored["Kind"] = entry.kind().as_str().into();
         stored
     }

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::ClientError;
 
@@ -34,9 +34,9 @@ impl<T: DeserializeOwned + Default> Json<T> {
 impl<T: Serialize> Json<T> {
     /// Changes the typed value, and writes the fields that differ afterwards into the raw one.
     pub(crate) fn edit(&mut self, change: impl FnOnce(&mut T)) {
-        let before = json!(self.typed);
+        let before = weft_codec::json::value(&self.typed);
         change(&mut self.typed);
-        if let (Value::Object(after), Value::Object(raw)) = (json!(self.typed), &mut self.raw) {
+        if let (Value::Object(after), Value::Object(raw)) = (weft_codec::json::value(&self.typed), &mut self.raw) {
             raw.extend(after.into_iter().filter(|(field, value)| before[field] != *value));
         }
     }
@@ -54,6 +54,7 @@ pub(crate) fn retain_rows<T>(typed: &mut Vec<T>, raw: &mut Value, mut keeps: imp
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use weft_api::host::SyncState;
     use weft_api::wire::acl::TokenRow;
     use weft_api::wire::changes::ChangeReport;

@@ -35,6 +35,15 @@ pub fn to_value(value: &dyn Encode) -> Result<Value, Error> {
     builder.finish()
 }
 
+/// What `serde_json::json!(value)` gives, without a second encoder for the type.
+///
+/// # Panics
+/// Where [`to_value`] fails, as the macro does.
+#[must_use]
+pub fn value(value: &dyn Encode) -> Value {
+    to_value(value).expect("a value has a form in JSON")
+}
+
 /// # Errors
 /// The text is not JSON, or not a `T`. The error has the line and the column.
 pub fn from_slice<T: DeserializeOwned>(text: &[u8]) -> Result<T, Error> {

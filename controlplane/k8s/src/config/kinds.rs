@@ -79,8 +79,7 @@ impl CustomKind {
         if namespace != own || !owners.moving.contains(own) {
             return Ok(entry);
         }
-        let fields = decode(UNQUALIFIED, name)?.serialize_document(serde_json::value::Serializer);
-        let mut fields = fields.map_err(|error| error.to_string())?;
+        let mut fields = decode(UNQUALIFIED, name)?.to_json();
         resolve(&mut fields, own, owners);
         fields["Name"] = json!(entry.name());
         // Intentions may have both `web` and `default/web`, to be right after the move. Until then, a denial wins.

@@ -95,8 +95,7 @@ fn references(settings: &Settings, cluster: &Cluster) -> Vec<References> {
         };
         let [Ok(now), Ok(then)] = [owners, &Default::default()].map(|it| kind.entry(object, own, it)) else { continue };
         let entry = Some((then.kind(), then.name().to_owned()));
-        let [now, then] =
-            [now, then].map(|it| mentions(&it.serialize_document(serde_json::value::Serializer).unwrap_or_default()));
+        let [now, then] = [now, then].map(|it| mentions(&it.to_json()));
         all.push(References { object: source(&kind.resource, object), now, then, entry });
     }
     let mut add = |object: String, own: &str, name: &str| {

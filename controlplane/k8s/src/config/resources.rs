@@ -141,7 +141,7 @@ fn check_owner(settings: &Settings, cluster: &Cluster, object: &Object, entry: &
     // A discovery chain that leads to an entry of the controller would keep it from being deleted.
     let is_in_chain =
         matches!(entry.kind(), Kind::ServiceRouter | Kind::ServiceSplitter | Kind::ServiceResolver | Kind::Canary);
-    let fields = is_in_chain.then(|| entry.serialize_document(serde_json::value::Serializer).ok()).flatten();
+    let fields = is_in_chain.then(|| entry.to_json());
     let reserved = fields.iter().flat_map(mentions).filter(|name| settings.is_reserved(name)).map(Subject::Service);
     // The status of a canary has the callers and figures of its versions. A name without an owner may be a subset.
     let versions = entry.document().into_iter().flat_map(Canary::possible_services).map(|name| name.to_string());
@@ -196,10 +196,7 @@ fn add(
         }
         (Err(why), false) => return Err(Fault::new("Conflicted", why)),
     }
-    let fields = entry
-        .serialize_document(serde_json::value::Serializer)
-        .map_err(|error| Fault::new("Invalid", error.to_string()))?;
-    entries.wanted.insert(key, WantedEntry { source: source.to_owned(), fields });
+    entries.wanted.insert(key, WantedEntry { source: source.to_owned(), fields: entry.to_json() });
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
@@ -141,16 +141,14 @@ macro_rules! kinds {
                 }
             }
 
-            /// Serializes only the fields of the config entry, without the enum variant, as in API responses.
-            ///
-            /// # Errors
-            /// Errors of the serializer.
-            pub fn serialize_document<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            /// The fields of the config entry as a JSON object, without its kind, as in API responses.
+            #[must_use]
+            pub fn to_json(&self) -> serde_json::Value {
                 if let Self::Canary(canary) = self {
-                    return canary.with_status().serialize(serializer);
+                    return weft_codec::json::value(&canary.with_status());
                 }
                 match self {
-                    $(Self::$document(document) => document.serialize(serializer),)+
+                    $(Self::$document(document) => weft_codec::json::value(document),)+
                 }
             }
 

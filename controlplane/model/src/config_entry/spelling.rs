@@ -61,7 +61,7 @@ impl Spelling {
         if self.0.is_empty() {
             return entry;
         }
-        let mut stored = entry.serialize_document(serde_json::value::Serializer).unwrap_or_default();
+        let mut stored = entry.to_json();
         let flags = |place| self.0.get_mut(&place).and_then(VecDeque::pop_front).unwrap_or_default();
         let mut flags: Vec<u32> = places(entry.kind(), &mut stored).into_iter().map(flags).collect();
         while matches!(flags[..], [.., before, last] if before == last) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use serde_json::{Value, json};
+use serde_json::Value;
 use weft_api::host::{
     Change, Enforcement, PlanRefused, ProxyLedger, ProxyStream, ServersAsked, ServiceImpact, StreamsQuery, SyncState,
 };
@@ -35,7 +35,7 @@ pub struct LedgerView {
 
 impl ProxyLedger for LedgerView {
     fn proxies(&self) -> Value {
-        self.ledger.list().into_iter().map(|record| self.with_health(json!(record))).collect()
+        self.ledger.list().into_iter().map(|record| self.with_health(weft_codec::json::value(&record))).collect()
     }
 
     fn impact(&self, before: Arc<State>, after: State) -> BoxFuture<'_, Result<Vec<ServiceImpact>, PlanRefused>> {
@@ -88,6 +88,6 @@ impl LedgerView {
         let instance = StateView::new(&self.store.current()).instance(&node.into(), &id.into());
         let statuses = instance.map(|instance| instance.checks.into_iter().map(|check| check.value.status));
         let health = statuses.map(|statuses| statuses.max().unwrap_or(CheckStatus::Passing).into());
-        json!(StreamRow { record, health })
+        weft_codec::json::value(&StreamRow { record, health })
     }
 }

@@ -1,8 +1,8 @@
 //! Reports the xDS resources of a proxy that is connected to this server: what it was sent, and what it holds.
 
-use prost::Message as _;
+use weft_proto::Decode as _;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use weft_api::rfc3339;
 use weft_api::v1::proxies::ResourcesQuery;
 use weft_api::wire::proxies::{CertificateRow, ResourceRow};
@@ -21,7 +21,7 @@ const PEM_END: &str = "-----END CERTIFICATE-----";
 /// When the stream of a proxy was opened, and its resources; `None`: the proxy has no stream here.
 pub(super) async fn answer(ledger: Ledger, query: ResourcesQuery) -> Result<Option<(u64, Vec<Value>)>, String> {
     let Some((opened_ms, holdings)) = ledger.holdings(&query.node, &query.id).await else { return Ok(None) };
-    let rows = move || holdings.iter().map(|holding| json!(row(holding, query.bodies))).collect();
+    let rows = move || holdings.iter().map(|holding| weft_codec::json::value(&row(holding, query.bodies))).collect();
     // A proxy can have thousands of resources to decode.
     Ok(Some((opened_ms, weft_tasks::spawn_blocking(rows).await.map_err(|error| error.to_string())?)))
 }
@@ -47,11 +47,11 @@ fn row(holding: &Holding, bodies: bool) -> ResourceRow {
 
 /// The number of endpoints in an EDS resource, or in a cluster that lists its own.
 fn endpoints(resource: &Resource) -> Option<usize> {
-    let body = resource.body().clone();
+    let body = resource.body();
     let assignment = if resource.resource_type() == ResourceType::Cluster {
-        Cluster::decode(body).ok()?.load_assignment?
+        Cluster::from_slice(body).ok()?.load_assignment?
     } else if resource.resource_type() == ResourceType::ClusterLoadAssignment {
-        ClusterLoadAssignment::decode(body).ok()?
+        ClusterLoadAssignment::from_slice(body).ok()?
     } else {
         return None;
     };
@@ -61,7 +61,7 @@ fn endpoints(resource: &Resource) -> Option<usize> {
 /// The certificates in an SDS secret, the leaf first.
 fn certificates(resource: &Resource) -> Option<Vec<CertificateRow>> {
     let is_secret = resource.resource_type() == ResourceType::Secret;
-    let source = match is_secret.then(|| Secret::decode(resource.body().clone()))?.ok()?.r#type? {
+    let source = match is_secret.then(|| Secret::from_slice(resource.body()))?.ok()?.r#type? {
         secret::Type::TlsCertificate(certificate) => certificate.certificate_chain?,
         secret::Type::ValidationContext(context) => context.trusted_ca?,
         secret::Type::SessionTicketKeys(_) | secret::Type::GenericSecret(_) => return None,

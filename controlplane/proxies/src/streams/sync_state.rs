@@ -25,7 +25,7 @@ pub(super) fn answer(ledger: &Ledger, query: StreamsQuery) -> Vec<ProxyStream> {
             in_force,
             refusal,
             certificate_fault: record.certificate_fault.clone(),
-            record: query.records.then(|| serde_json::json!(record)),
+            record: query.records.then(|| weft_codec::json::value(&record)),
         }
     });
     streams.collect()

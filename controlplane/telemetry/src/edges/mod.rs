@@ -29,7 +29,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde_json::Value;
 use weft_api::canary::STEP_COUNTS;
 use weft_api::host::{EdgeHistory, EdgeQuery, EdgeSummary, Edges, OUTCOMES};
 use weft_calls::{AllServers, Call, Handlers};
@@ -111,7 +111,7 @@ impl Edges for ClusterEdges {
                 self.0.ask(EDGES, &question, ANSWER_MAX),
                 self.0.ask(EDGE_HISTORY, &question, ANSWER_MAX)
             );
-            json!(outgoing::Outgoing::new(&question, sums.split(), points.split().0))
+            weft_codec::json::value(&outgoing::Outgoing::new(&question, sums.split(), points.split().0))
         }
         .boxed()
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use weft_proto::Message as _;
+use weft_proto::Decode as _;
 use weft_proto::envoy::core::DataSource;
 use weft_proto::envoy::core::data_source::Specifier::InlineString;
 use weft_proto::envoy::extension::tls::{Secret, secret};
@@ -70,7 +70,7 @@ impl Substitutes {
 pub fn placeholder(rejected: &[u8]) -> Option<Secret> {
     let made = rcgen::generate_simple_self_signed(["unusable-certificate.invalid".to_owned()]).ok()?;
     let source = |text| Some(DataSource { specifier: Some(InlineString(text)), ..DataSource::default() });
-    let mut secret = Secret::decode(rejected).ok()?;
+    let mut secret = Secret::from_slice(rejected).ok()?;
     match secret.r#type.as_mut()? {
         secret::Type::TlsCertificate(own) => {
             (own.certificate_chain, own.private_key) =

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use prost_reflect::DynamicMessage;
+use weft_proto::Decode;
 use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::core::config_source::ConfigSourceSpecifier;
 use weft_proto::envoy::filter::http::rbac::RbacPerRoute;
@@ -47,7 +48,7 @@ pub(super) fn replace(built: &mut Built, json: &str) -> Result<(), String> {
 }
 
 /// Reads a message of the user. Like Consul, it accepts the JSON of an `Any`, whose type is in `@type`.
-pub(super) fn read<M: prost::Message + Name + Default>(json: &str) -> Result<M, String> {
+pub(super) fn read<M: Decode + Name>(json: &str) -> Result<M, String> {
     let mut value: serde_json::Value = serde_json::from_str(json).map_err(|error| format!("invalid JSON: {error}"))?;
     let wanted = M::type_url();
     if let Some(found) = value.as_object_mut().and_then(|fields| fields.shift_remove("@type"))
@@ -61,8 +62,8 @@ pub(super) fn read<M: prost::Message + Name + Default>(json: &str) -> Result<M, 
     decode(&message.encode_to_vec())
 }
 
-fn decode<M: prost::Message + Default>(bytes: &[u8]) -> Result<M, String> {
-    M::decode(bytes).map_err(|error| error.to_string())
+fn decode<M: Decode>(bytes: &[u8]) -> Result<M, String> {
+    M::from_slice(bytes).map_err(|error| error.to_string())
 }
 
 fn cluster(mut custom: Cluster, own: Cluster) -> Cluster {
@@ -115,7 +116,7 @@ fn is_guarded(chain: &FilterChain) -> bool {
 }
 
 /// The settings of the filter that serves the connections of a chain, if it has this type.
-fn last<M: prost::Message + Name + Default>(chain: &FilterChain) -> Option<M> {
+fn last<M: Decode + Name>(chain: &FilterChain) -> Option<M> {
     let Some(ConfigType::TypedConfig(config)) = &chain.filters.last()?.config_type else { return None };
     (config.type_url == M::type_url()).then(|| decode(&config.value).ok())?
 }

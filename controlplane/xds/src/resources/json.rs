@@ -3,6 +3,7 @@
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, ReflectMessage as _, SerializeOptions, Value as Field};
 use serde_json::{Value, json};
+use weft_proto::Decode as _;
 use weft_proto::envoy::runtime::Runtime;
 use weft_proto::google::protobuf::StringValue;
 
@@ -42,7 +43,7 @@ pub fn to_json(resource: &Resource) -> Option<Value> {
     }
     if resource.resource_type() == ResourceType::Runtime {
         // The descriptors do not contain the messages of services.
-        let Runtime { name, layer } = Runtime::decode(resource.body().clone()).ok()?;
+        let Runtime { name, layer } = Runtime::from_slice(resource.body()).ok()?;
         let layer = shown(types, "google.protobuf.Struct", &layer.unwrap_or_default().encode_to_vec())?;
         return Some(json!({"name": name, "layer": layer}));
     }

@@ -11,6 +11,7 @@ use weft_mesh::Notice;
 use weft_mesh::plan::{Part, PatchedPart};
 use weft_model::config_entry::{PatchedResource, PropertyPatch};
 use weft_model::decode::spelling_hint;
+use weft_proto::Decode as _;
 use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::endpoint::ClusterLoadAssignment;
 use weft_proto::envoy::listener::Listener;
@@ -74,15 +75,15 @@ pub(super) fn apply(built: &Built, part: &PatchedPart) -> Built {
 /// The resources of a part that serves no calls. Its clusters and route tables stay, because other resources name them.
 fn closed(built: Built) -> Built {
     let close = |resource: &Arc<Resource>| {
-        let (kind, body) = (resource.resource_type(), resource.body().clone());
+        let (kind, body) = (resource.resource_type(), resource.body());
         if kind == ResourceType::Cluster {
             let Cluster { name, connect_timeout, transport_socket, typed_extension_protocol_options, .. } =
-                Cluster::decode(body).ok()?;
+                Cluster::from_slice(body).ok()?;
             let load_assignment = Some(ClusterLoadAssignment { cluster_name: name.clone(), ..Default::default() });
             let empty = Cluster { name, connect_timeout, load_assignment, ..Cluster::default() };
             Some(Resource::of(&Cluster { transport_socket, typed_extension_protocol_options, ..empty }))
         } else if kind == ResourceType::RouteConfiguration {
-            let mut table = RouteConfiguration::decode(body).ok()?;
+            let mut table = RouteConfiguration::from_slice(body).ok()?;
             table.virtual_hosts.iter_mut().for_each(|host| host.routes.clear());
             Some(Resource::of(&table))
         } else {
@@ -99,7 +100,7 @@ fn changed<M: Body>(resource: &Resource, patch: &PropertyPatch) -> Result<Resour
     let mut message = DynamicMessage::decode(of, resource.body().clone()).map_err(|error| error.to_string())?;
     let value = patch.value.as_ref().map(|value| serde_json::from_str(value)).transpose();
     change(&mut message, &patch.path, value.map_err(|error| error.to_string())?.as_ref())?;
-    let message = M::decode(message.encode_to_vec().as_slice()).map_err(|error| error.to_string())?;
+    let message = M::from_slice(&message.encode_to_vec()).map_err(|error| error.to_string())?;
     Ok(Resource::of(&message))
 }
 

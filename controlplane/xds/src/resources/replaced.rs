@@ -1,7 +1,7 @@
 //! Which connections Envoy closes when it gets other resources.
 
-use prost::Message as _;
 use weft_mesh::names::DENIED_CHAIN;
+use weft_proto::Decode as _;
 use weft_proto::envoy::listener::{FilterChain, Listener};
 
 use crate::set::{ResourceSet, ResourceType};
@@ -12,7 +12,7 @@ use crate::set::{ResourceSet, ResourceType};
 pub fn replaced_listeners(was: &ResourceSet, is: &ResourceSet) -> Vec<String> {
     let mut found = Vec::new();
     for name in was.changed(is, ResourceType::Listener) {
-        let of = |set: &ResourceSet| Listener::decode(set.get(ResourceType::Listener, name)?.body().clone()).ok();
+        let of = |set: &ResourceSet| Listener::from_slice(set.get(ResourceType::Listener, name)?.body()).ok();
         let Some((old, chains)) = of(was).map(split) else { continue };
         let kept = of(is).map(split).filter(|(new, _)| *new == old).map(|(_, chains)| chains).unwrap_or_default();
         let gone: Vec<_> = chains.iter().filter(|chain| !kept.contains(chain)).collect();

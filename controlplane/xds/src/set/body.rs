@@ -5,6 +5,7 @@
 //! settings to clusters.
 
 use prost::{Message, Name as _};
+use weft_proto::Decode;
 use weft_proto::envoy::cluster::{Cluster, cluster};
 use weft_proto::envoy::core::address::Address;
 use weft_proto::envoy::core::envoy_internal_address::AddressNameSpecifier;
@@ -39,7 +40,7 @@ pub struct Ref {
 }
 
 /// A Protobuf message that can be the body of an xDS resource.
-pub trait Body: Message + prost::Name + Default {
+pub trait Body: Message + prost::Name + Decode {
     /// The xDS resource type of the message.
     const TYPE: ResourceType;
     /// The name of the xDS resource, unique within its type.
@@ -94,7 +95,7 @@ impl Body for Cluster {
     fn references(&self) -> Vec<Ref> {
         if let Some(cluster::ClusterDiscoveryType::ClusterType(custom)) = &self.cluster_discovery_type {
             let members = custom.typed_config.as_ref().filter(|config| config.type_url == ClusterConfig::type_url());
-            let members = members.and_then(|config| ClusterConfig::decode(config.value.as_slice()).ok());
+            let members = members.and_then(|config| ClusterConfig::from_slice(&config.value).ok());
             return members
                 .iter()
                 .flat_map(|all| &all.clusters)
@@ -132,7 +133,7 @@ impl Body for Listener {
         let chains = self.filter_chains.iter().chain(&self.default_filter_chain);
         let filters = chains.flat_map(|chain| &chain.filters);
         let of_client = self.api_listener.iter().filter_map(|api| api.api_listener.as_ref());
-        let of_client = of_client.filter_map(|config| HttpConnectionManager::decode(config.value.as_slice()).ok());
+        let of_client = of_client.filter_map(|config| HttpConnectionManager::from_slice(&config.value).ok());
         filters.flat_map(filter_references).chain(of_client.flat_map(|http| http_references(&http))).collect()
     }
 }
@@ -148,12 +149,12 @@ impl Body for TypedExtensionConfig {
         let Some(config) = &self.typed_config else { return Vec::new() };
         let value = config.value.as_slice();
         if config.type_url == TcpProxy::type_url() {
-            return TcpProxy::decode(value).map_or_else(|_| Vec::new(), |tcp| tcp_clusters(&tcp));
+            return TcpProxy::from_slice(value).map_or_else(|_| Vec::new(), |tcp| tcp_clusters(&tcp));
         }
         let cluster = if config.type_url == ExtAuthz::type_url() {
-            ExtAuthz::decode(value).ok().and_then(|filter| authorization_cluster(filter.services?))
+            ExtAuthz::from_slice(value).ok().and_then(|filter| authorization_cluster(filter.services?))
         } else if config.type_url == ExternalProcessor::type_url() {
-            ExternalProcessor::decode(value).ok().and_then(|filter| grpc_cluster(filter.grpc_service?))
+            ExternalProcessor::from_slice(value).ok().and_then(|filter| grpc_cluster(filter.grpc_service?))
         } else {
             None
         };
@@ -229,11 +230,11 @@ fn filter_references(filter: &Filter) -> Vec<Ref> {
     };
     let value = config.value.as_slice();
     if config.type_url == <HttpConnectionManager as prost::Name>::type_url() {
-        HttpConnectionManager::decode(value).map_or_else(|_| Vec::new(), |http| http_references(&http))
+        HttpConnectionManager::from_slice(value).map_or_else(|_| Vec::new(), |http| http_references(&http))
     } else if config.type_url == <TcpProxy as prost::Name>::type_url() {
-        TcpProxy::decode(value).map_or_else(|_| Vec::new(), |tcp| tcp_clusters(&tcp))
+        TcpProxy::from_slice(value).map_or_else(|_| Vec::new(), |tcp| tcp_clusters(&tcp))
     } else if config.type_url == NetworkExtAuthz::type_url() {
-        let cluster = NetworkExtAuthz::decode(value).ok().and_then(|filter| grpc_cluster(filter.grpc_service?));
+        let cluster = NetworkExtAuthz::from_slice(value).ok().and_then(|filter| grpc_cluster(filter.grpc_service?));
         cluster.map(|cluster| pointer(ResourceType::Cluster, &cluster)).into_iter().collect()
     } else {
         Vec::new()

@@ -117,7 +117,7 @@ impl Resource {
     }
 
     fn decode_as<M: Body>(body: &[u8]) -> Result<Self, prost::DecodeError> {
-        let message = M::decode(body)?;
+        let message = M::from_slice(body)?;
         let (name, refs) = (message.resource_name(), message.references());
         Ok(Self::assemble(M::TYPE, name, body, refs))
     }

@@ -79,7 +79,7 @@ impl SavedPlan {
     pub(super) fn save(&self, file: &str) -> std::io::Result<()> {
         let folder = std::path::Path::new(file).parent().filter(|folder| !folder.as_os_str().is_empty());
         let mut draft = tempfile::NamedTempFile::new_in(folder.unwrap_or_else(|| ".".as_ref()))?;
-        writeln!(draft, "{}", output::json_text(&json!(self), "  "))?;
+        writeln!(draft, "{}", output::json_text(&weft_codec::json::value(&self), "  "))?;
         draft.persist(file).map(drop).map_err(|error| error.error)
     }
 

@@ -231,7 +231,10 @@ impl Listener<'_> {
             limits.into_iter().filter_map(|(key, max)| Some((key.to_owned(), json!(max?)))).collect();
         let check = service.passive_health_check.clone().or(passive_health_check);
         let limits = (!limits.is_empty()).then(|| ("limits".to_owned(), Value::Object(limits)));
-        limits.into_iter().chain(check.map(|check| ("passive_health_check".to_owned(), json!(check)))).collect()
+        limits
+            .into_iter()
+            .chain(check.map(|check| ("passive_health_check".to_owned(), weft_codec::json::value(&check))))
+            .collect()
     }
 }
 

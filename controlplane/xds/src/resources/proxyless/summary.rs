@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use weft_proto::Message as _;
+use weft_proto::Decode as _;
 use weft_proto::envoy::runtime::Runtime;
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{Struct, Value};
@@ -29,7 +29,7 @@ impl Summary {
     /// `None` if the set has no summary.
     #[must_use]
     pub fn of(set: &ResourceSet) -> Option<Self> {
-        let runtime = Runtime::decode(set.get(ResourceType::Runtime, Self::NAME)?.body().clone()).ok()?;
+        let runtime = Runtime::from_slice(set.get(ResourceType::Runtime, Self::NAME)?.body()).ok()?;
         let mut summary = Self::default();
         for (key, value) in runtime.layer?.fields {
             let Some(Kind::StringValue(text)) = value.kind else { continue };

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use weft_proto::Message as _;
+use weft_proto::Decode as _;
 use weft_proto::envoy::listener::Listener;
 
 use super::{Due, Held, TypeState};
@@ -21,8 +21,8 @@ impl TypeState {
         if held.is_first() && awaited.iter().any(|pointer| held.refs().contains(pointer)) {
             return Some(Due::Wait(Readiness::Later));
         }
-        let mut both = Listener::decode(held.body().clone()).ok().filter(|it| it.filter_chain_matcher.is_some())?;
-        let mut added = Listener::decode(new.body().clone()).ok()?.filter_chains;
+        let mut both = Listener::from_slice(held.body()).ok().filter(|it| it.filter_chain_matcher.is_some())?;
+        let mut added = Listener::from_slice(new.body()).ok()?.filter_chains;
         added.retain(|chain| both.filter_chains.iter().all(|former| former.name != chain.name));
         if added.is_empty() {
             return None;

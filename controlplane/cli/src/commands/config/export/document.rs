@@ -58,7 +58,7 @@ pub(super) fn has_secret(entry: &ConfigEntry) -> bool {
 /// The document of an entry, with `Kind` as its first key.
 fn complete(entry: &ConfigEntry) -> Value {
     let mut document = Map::from_iter([("Kind".to_owned(), entry.kind().as_str().into())]);
-    if let Ok(Value::Object(fields)) = entry.serialize_document(serde_json::value::Serializer) {
+    if let Value::Object(fields) = entry.to_json() {
         document.extend(fields);
     }
     document.into()

@@ -9,7 +9,7 @@ use tokio::net::UnixListener;
 use tokio::time::{Instant, sleep};
 use weft_ca::CaKey;
 use weft_model::ca::PrivateKeyPem;
-use weft_proto::Message as _;
+use weft_proto::Decode as _;
 use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::core::{DataSource, Node};
 use weft_proto::envoy::extension::tls::{Secret, secret};
@@ -91,7 +91,7 @@ impl Files {
         let former = Certificates::read(self.dir());
         let mut new = former.clone();
         for resource in set.iter(ResourceType::Secret) {
-            let secret = Secret::decode(resource.body().clone())?.r#type;
+            let secret = Secret::from_slice(resource.body())?.r#type;
             if let Some(secret::Type::TlsCertificate(leaf)) = secret {
                 let (chain, key) = (pem(leaf.certificate_chain)?, pem(leaf.private_key)?);
                 self.update(LEAF, &format!("{chain}{key}"))?;

@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use weft_proto::Message as _;
+use weft_proto::Decode as _;
 use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::core::Node;
 use weft_proto::envoy::endpoint::ClusterLoadAssignment;
@@ -24,7 +24,7 @@ pub(super) fn adapt(set: &mut ResourceSet) {
 /// With outlier detection, a call that begins while an endpoint is removed may never end, not even at its deadline. So only
 /// the clusters with a `FailurePercent` keep it.
 fn without_default_ejection(resource: &Resource) -> Option<Resource> {
-    let mut cluster = Cluster::decode(resource.body().clone()).ok()?;
+    let mut cluster = Cluster::from_slice(resource.body()).ok()?;
     cluster.outlier_detection.take_if(|detection| detection.failure_percentage_threshold.is_none())?;
     Some(Resource::of(&cluster))
 }
@@ -32,6 +32,6 @@ fn without_default_ejection(resource: &Resource) -> Option<Resource> {
 /// grpc-java takes an empty list as an error, after which it goes on calling the former endpoints and does not fail over. So
 /// it gets an endpoint with port 0, at which nothing can listen.
 fn not_empty(resource: &Resource) -> Option<Resource> {
-    let is_empty = ClusterLoadAssignment::decode(resource.body().clone()).ok()?.endpoints.is_empty();
+    let is_empty = ClusterLoadAssignment::from_slice(resource.body()).ok()?.endpoints.is_empty();
     is_empty.then(|| only_endpoint(resource.name(), (Ipv4Addr::LOCALHOST, 0).into()))
 }

@@ -122,7 +122,7 @@ impl Suggest {
         let text = match self.format {
             Syntax::Hcl => output::joined(texts, "\n"),
             Syntax::Yaml => output::joined(texts, "---\n"),
-            Syntax::Json => self.format.render(&json!(entries)),
+            Syntax::Json => self.format.render(&weft_codec::json::value(&entries)),
         };
         output::print_bytes(text.as_bytes())?;
         Ok(DONE)

@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 
 use weft_ordered::CollectOrdered as _;
+use weft_proto::Decode as _;
 use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse, Resource};
 use weft_proto::envoy::extension::tls::Secret;
 use weft_proto::google::rpc::Status;
-use weft_proto::{Any, Message as _, any};
+use weft_proto::{Any, any};
 use weft_proxy_lite::{ReportedFaults, WatchedSecret};
 use weft_xds::ads::placeholder;
 use weft_xds::set::{ResourceType, is_users_secret};
@@ -127,7 +128,7 @@ impl Secrets {
         let known = self.watched.remove(&sent.name).filter(|known| known.sent == *sent);
         let watched = known.or_else(|| {
             let wire = sent.resource.as_ref().filter(|_| is_users_secret(&sent.name))?;
-            let mut secret = WatchedSecret::of(&Secret::decode(&wire.value[..]).ok()?)?;
+            let mut secret = WatchedSecret::of(&Secret::from_slice(&wire.value).ok()?)?;
             let content = secret.check().map(|content| any(&content));
             Some(Watched { secret, sent: sent.clone(), content, former: None, is_unanswered: false, refusal: None })
         })?;
