@@ -67,22 +67,6 @@ fn open_variant(source: &mut dyn Source, variants: &'static [&'static str]) -> R
     Ok(has_content)
 }
 
-/// Reads a value and drops it. The source limits the depth.
-fn skip(source: &mut dyn Source) -> Result<(), Error> {
-    let token = source.read(Hint::Any(&"any value"))?;
-    let is_map = matches!(token, Token::Map(_));
-    if !is_map && !matches!(token, Token::List(_)) {
-        return Ok(());
-    }
-    while source.advance()? {
-        skip(source)?;
-        if is_map {
-            skip(source)?;
-        }
-    }
-    source.close()
-}
-
 impl Decoder<'_> {
     /// Calls the method of the visitor that fits the value. `None` is the hint for any value.
     #[inline(never)]
@@ -233,7 +217,7 @@ impl<'de> de::Deserializer<'de> for Decoder<'_> {
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        skip(self.0)?;
+        self.0.skip()?;
         visitor.visit_unit()
     }
 

@@ -24,6 +24,25 @@ pub trait Source {
     /// It has items that were not read.
     fn close(&mut self) -> Result<(), Error>;
 
+    /// Passes over the next value. The source limits the depth of this recursion.
+    ///
+    /// # Errors
+    /// The document is damaged.
+    fn skip(&mut self) -> Result<(), Error> {
+        let token = self.read(Hint::Any(&"any value"))?;
+        let is_map = matches!(token, Token::Map(_));
+        if !is_map && !matches!(token, Token::List(_)) {
+            return Ok(());
+        }
+        while self.advance()? {
+            self.skip()?;
+            if is_map {
+                self.skip()?;
+            }
+        }
+        self.close()
+    }
+
     /// Whether addresses and UUIDs are text.
     fn is_human_readable(&self) -> bool {
         true

@@ -205,7 +205,7 @@ fn errors_of_json_have_the_texts_of_serde_json() {
     for text in [
         "",
         r#"{"Named": {}} x"#,
-        r#"{"Named": {"optional": [true, "a"}}"#,
+        r#"{"List": ["Unit"}}"#,
         "{\"Named\": {\n  \"optional\": [null, \"a\"]}}",
         r#"{"Numbers": [256]}"#,
         r#""Later""#,
@@ -219,6 +219,15 @@ fn errors_of_json_have_the_texts_of_serde_json() {
         json::from_value::<u8>(&json!("1")).unwrap_err().to_string(),
         r#"invalid type: string "1", expected u8"#
     );
+}
+
+#[test]
+fn the_content_of_an_unknown_field_is_not_decoded() {
+    let text = b"{\"a\": \"caf\xe9 \\ud83d\", \"b\": 1e999, \"either\": \"Low\", \"c\": true}";
+    assert_eq!(json::from_slice::<Inner>(text).unwrap(), serde_json::from_slice::<Inner>(text).unwrap());
+    for damaged in [r#"{"a": , "either": "Low"}"#, r#"{"a": 1x, "either": "Low"}"#, r#"{"either": "Low", "a":"#] {
+        assert!(json::from_str::<Inner>(damaged).is_err(), "{damaged}");
+    }
 }
 
 #[test]

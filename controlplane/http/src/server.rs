@@ -27,7 +27,7 @@ pub fn builder() -> Builder {
     builder
 }
 
-/// Settings for gRPC, as in tonic: HTTP/2 only, with any number of streams on a connection.
+/// Settings for gRPC: HTTP/2 only, with any number of streams on a connection.
 #[must_use]
 pub fn grpc_builder() -> Builder {
     let mut builder = builder().http2_only();

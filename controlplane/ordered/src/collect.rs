@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Like `BTreeSet::from_iter`. Of equal items, the first one stays.
+/// Like `BTreeSet::from_iter`, except that the first of equal items stays.
 pub fn btree_set<T: Ord>(items: impl IntoIterator<Item = T>) -> BTreeSet<T> {
     let mut set = BTreeSet::new();
     for item in items {
@@ -11,7 +11,7 @@ pub fn btree_set<T: Ord>(items: impl IntoIterator<Item = T>) -> BTreeSet<T> {
     set
 }
 
-/// Like `BTreeMap::from_iter`. Of entries with equal keys, the last value stays.
+/// Like `BTreeMap::from_iter`, except that the first of equal keys stays, with the last value.
 pub fn btree_map<K: Ord, V>(entries: impl IntoIterator<Item = (K, V)>) -> BTreeMap<K, V> {
     let mut map = BTreeMap::new();
     for (key, value) in entries {

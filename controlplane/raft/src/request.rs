@@ -125,13 +125,12 @@ mod tests {
     fn formats_and_commands_of_later_versions_are_errors() {
         #[derive(Serialize)]
         struct Later {
-            id: uuid::Uuid,
+            id: RequestId,
             at: i64,
             command: &'static str,
         }
-        let mut later = vec![FORMAT];
-        later
-            .extend(weft_codec::msgpack::to_vec(&Later { id: uuid::Uuid::nil(), at: 1, command: "Levitate" }).unwrap());
+        let later = Later { id: RequestId { origin: 1, sequence: 1 }, at: 1, command: "Levitate" };
+        let later = weft_codec::msgpack::append(vec![FORMAT], &later).unwrap();
         assert!(decoded(later).unwrap_err().contains("Levitate"));
         assert_eq!(decoded(vec![9, 1, 2]).unwrap_err(), "expected command format 1, found 9");
         assert_eq!(decoded(vec![]).unwrap_err(), "the command is empty");

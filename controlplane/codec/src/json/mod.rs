@@ -1,4 +1,6 @@
-//! JSON, as `serde_json` writes and reads it. Code that handles only a `serde_json::Value` needs nothing of this module.
+//! JSON, as `serde_json` writes and reads it, except that a struct cannot be a list.
+//!
+//! Code that handles only a `serde_json::Value` needs nothing of this module.
 
 mod indent;
 mod reader;

@@ -158,6 +158,17 @@ impl Source for Reader<'_> {
         Ok(true)
     }
 
+    /// Only the syntax of a skipped value matters, not the encoding of its strings or the range of its numbers.
+    fn skip(&mut self) -> Result<(), Error> {
+        if self.at_key {
+            return self.read(Hint::String).map(drop);
+        }
+        let mut values = serde_json::Deserializer::from_slice(&self.text[self.at..]).into_iter::<IgnoredAny>();
+        let Some(Ok(IgnoredAny)) = values.next() else { return Err(self.syntax_error()) };
+        self.at += values.byte_offset();
+        Ok(())
+    }
+
     fn close(&mut self) -> Result<(), Error> {
         if self.advance()? {
             return Err(Error::new(&"more items than the type has"));

@@ -15,7 +15,7 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn new() -> Self {
-        Self { text: Vec::with_capacity(256), at_key: false, has_invalid_key: false }
+        Self { text: Vec::with_capacity(512), at_key: false, has_invalid_key: false }
     }
 
     pub(super) fn finish(self) -> Result<Vec<u8>, Error> {
@@ -24,6 +24,13 @@ impl Writer {
 
     fn push(&mut self, value: &(impl Serialize + ?Sized)) {
         serde_json::to_writer(&mut self.text, value).expect("a scalar can be written into memory");
+    }
+
+    fn push_plain(&mut self, text: &str) {
+        self.text.reserve(text.len() + 3);
+        self.text.push(b'"');
+        self.text.extend_from_slice(text.as_bytes());
+        self.text.push(b'"');
     }
 
     fn push_scalar(&mut self, value: Scalar<'_>) {
@@ -39,6 +46,11 @@ impl Writer {
     }
 }
 
+/// Whether a string needs no escapes. Without an early exit, the compiler checks many bytes at once.
+fn is_plain(text: &str) -> bool {
+    !text.bytes().fold(false, |found, byte| found | (byte < b' ') | (byte == b'"') | (byte == b'\\'))
+}
+
 impl Sink for Writer {
     fn scalar(&mut self, value: Scalar<'_>) {
         if !std::mem::take(&mut self.at_key) {
@@ -51,7 +63,11 @@ impl Sink for Writer {
     }
 
     fn string(&mut self, text: &str) {
-        self.push(text);
+        if is_plain(text) {
+            self.push_plain(text);
+        } else {
+            self.push(text);
+        }
         if std::mem::take(&mut self.at_key) {
             self.text.push(b':');
         }
@@ -74,12 +90,10 @@ impl Sink for Writer {
     }
 
     fn field(&mut self, name: &'static str) {
-        debug_assert!(name.bytes().all(|byte| byte >= b' ' && byte != b'"' && byte != b'\\'), "{name} needs escapes");
-        self.text.reserve(name.len() + 4);
+        debug_assert!(is_plain(name), "{name} needs escapes");
         self.item();
-        self.text.push(b'"');
-        self.text.extend_from_slice(name.as_bytes());
-        self.text.extend_from_slice(b"\":");
+        self.push_plain(name);
+        self.text.push(b':');
     }
 
     fn close(&mut self, container: Container) {
