@@ -1,5 +1,6 @@
 //! The router: maps HTTP requests to the handlers of the route table, and their results to HTTP responses.
 
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,7 +9,6 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
-use axum::routing::any;
 use bytes::Bytes;
 use http::header::{
     ACCEPT_ENCODING, ALLOW, CONTENT_LENGTH, HeaderName, HeaderValue, LOCATION, VARY, X_CONTENT_TYPE_OPTIONS,
@@ -64,14 +64,9 @@ const POOLED_CONVERSION_BYTES: usize = 64 << 10;
 
 /// The REST API of an agent.
 pub fn router(host: Host) -> Router {
-    let host = Arc::new(host);
-    let mut routes = Router::new().route("/", any(root)).fallback(unknown_path);
-    for pattern in patterns(&host.metrics) {
-        routes = mount(routes, Arc::new(pattern), &host);
-    }
-    // Wrap all routes in a single service instead of adding a layer to each: axum clones everything below a layer for
-    // each request.
-    let bare = service_fn(move |request: Request| serve_request(routes.clone(), Arc::clone(&host), request));
+    let (paths, host) = (Arc::new(Paths::new(&host.metrics)), Arc::new(host));
+    // One service finds the routes itself. axum's routing would parse parameters and clone services for each request.
+    let bare = service_fn(move |request: Request| serve_request(Arc::clone(&paths), Arc::clone(&host), request));
     let compressing =
         Compression::new(bare.clone()).quality(CompressionLevel::Fastest).compress_when(worth_compressing());
     Router::new().fallback_service(service_fn(move |request: Request| {
@@ -86,11 +81,14 @@ pub fn router(host: Host) -> Router {
 }
 
 /// Normalizes the path, redirects paths with `.` or `..`, and adds the headers that every response has.
-async fn serve_request(mut routes: Router, host: Arc<Host>, request: Request) -> Result<Response, Infallible> {
+async fn serve_request(paths: Arc<Paths>, host: Arc<Host>, request: Request) -> Result<Response, Infallible> {
     let request = normalized(request);
-    let mut response = match clean(request.uri().path()).filter(|_| has_dots(request.uri().path())) {
-        Some(path) => redirect(&path, request.uri().query()),
-        None => routes.call(request).await?,
+    let (path, query) = (request.uri().path(), request.uri().query());
+    let mut response = match (has_dots(path).then(|| clean(path)).flatten(), paths.find(path)) {
+        (Some(clean), _) => redirect(&clean, query),
+        (None, Some(Target::Routes(pattern))) => handle(Arc::clone(&host), pattern, request).await,
+        (None, Some(Target::Folder(folder))) => redirect(folder, query),
+        (None, None) => unknown_path(&request),
     };
     let headers = response.headers_mut();
     headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
@@ -130,33 +128,46 @@ struct Pattern {
     shared: ResponseCache,
 }
 
-fn patterns(metrics: &ApiMetrics) -> Vec<Pattern> {
-    let mut patterns: Vec<Pattern> = Vec::new();
-    for route in routes() {
-        let (fixed, timed) = (route.fixed(), (route, metrics.requests(route)));
-        match patterns.iter_mut().find(|pattern| pattern.fixed == fixed) {
-            Some(pattern) => pattern.routes.push(timed),
-            None => patterns.push(Pattern { fixed, routes: vec![timed], shared: ResponseCache::default() }),
+/// What answers each path.
+struct Paths {
+    targets: HashMap<&'static str, Target>,
+    /// The length of the longest key, which bounds the work for a path with thousands of slashes.
+    longest: usize,
+}
+
+enum Target {
+    /// If the pattern ends with a slash, it also has all paths below it that no longer pattern has.
+    Routes(Pattern),
+    /// A redirect to the path with a final slash.
+    Folder(&'static str),
+}
+
+impl Paths {
+    fn new(metrics: &ApiMetrics) -> Self {
+        let mut targets = HashMap::new();
+        for route in routes() {
+            let fixed = route.fixed();
+            let empty = || Target::Routes(Pattern { fixed, routes: Vec::new(), shared: ResponseCache::default() });
+            if let Target::Routes(pattern) = targets.entry(fixed).or_insert_with(empty) {
+                pattern.routes.push((route, metrics.requests(route)));
+            }
         }
+        for fixed in routes().map(Route::fixed) {
+            if let Some(folder) = fixed.strip_suffix('/') {
+                targets.entry(folder).or_insert(Target::Folder(fixed));
+            }
+        }
+        Self { longest: targets.keys().map(|path| path.len()).max().unwrap_or(0), targets }
     }
-    patterns
+
+    fn find(&self, path: &str) -> Option<&Target> {
+        let start = &path.as_bytes()[..path.len().min(self.longest)];
+        let slashes = start.iter().enumerate().rev().filter(|(_, byte)| **byte == b'/');
+        std::iter::once(path).chain(slashes.map(|(at, _)| &path[..=at])).find_map(|path| self.targets.get(path))
+    }
 }
 
-fn mount(router: Router, pattern: Arc<Pattern>, host: &Arc<Host>) -> Router {
-    let endpoint = {
-        let (host, pattern) = (Arc::clone(host), Arc::clone(&pattern));
-        any(move |request: Request| handle(Arc::clone(&host), Arc::clone(&pattern), request))
-    };
-    let fixed = pattern.fixed;
-    let Some(folder) = fixed.strip_suffix('/') else { return router.route(fixed, endpoint) };
-    let router = router.route(fixed, endpoint.clone()).route(&format!("{fixed}{{*rest}}"), endpoint);
-    if routes().any(|route| route.path == folder) {
-        return router;
-    }
-    router.route(folder, any(move |request: Request| async move { redirect(fixed, request.uri().query()) }))
-}
-
-async fn handle(host: Arc<Host>, pattern: Arc<Pattern>, mut request: Request) -> Response {
+async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Response {
     let query = match Query::parse(request.uri().query().unwrap_or_default()) {
         Ok(query) => query,
         Err(refusal) => return refusal.into(),
@@ -187,7 +198,7 @@ async fn handle(host: Arc<Host>, pattern: Arc<Pattern>, mut request: Request) ->
         return end(response);
     }
     let takes_gzip = takes_gzip(request.headers());
-    let outcome = run(host, route, &pattern, query, layout, request).await;
+    let outcome = run(host, route, pattern, query, layout, request).await;
     pattern.record(route, begun.elapsed());
     let mut answer = outcome.unwrap_or_else(Answer::from);
     if takes_gzip && answer.rendered_len() > POOLED_GZIP_BYTES {
@@ -424,15 +435,10 @@ async fn complete(task: futures::future::BoxFuture<'static, Outcome>) -> Outcome
     })
 }
 
-async fn root(request: Request) -> Response {
-    if *request.method() == Method::GET {
+fn unknown_path(request: &Request) -> Response {
+    if request.uri().path() == "/" && request.method() == Method::GET {
         return Answer::text("weft agent: the HTTP API is under /v1/\n").into_response(Layout::Compact);
     }
-    unknown_path(request).await
-}
-
-#[allow(clippy::unused_async)] // axum's handlers are async
-async fn unknown_path(request: Request) -> Response {
     if let Some(redirect) = redirect_to_clean(request.uri()) {
         return redirect;
     }

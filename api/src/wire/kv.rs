@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 use base64::Engine as _;
-use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -52,7 +51,7 @@ fn base64_or_null<S: Serializer>(bytes: &Bytes, serializer: S) -> Result<S::Ok, 
     if bytes.is_empty() {
         return serializer.serialize_none();
     }
-    serializer.collect_str(&Base64Display::new(bytes, &STANDARD))
+    serializer.serialize_str(&STANDARD.encode(bytes))
 }
 
 fn decoded<'de, 'a, D: Deserializer<'de>>(deserializer: D) -> Result<Cow<'a, Bytes>, D::Error> {

@@ -45,6 +45,7 @@ macro_rules! name_type {
 
         impl $name {
             /// The name as a string.
+            #[inline]
             #[must_use]
             pub fn as_str(&self) -> &str {
                 &self.0
@@ -82,6 +83,7 @@ macro_rules! name_type {
         }
 
         impl AsRef<str> for $name {
+            #[inline]
             fn as_ref(&self) -> &str {
                 &self.0
             }
@@ -111,6 +113,7 @@ macro_rules! exact_name_type {
         );
 
         impl Borrow<str> for $name {
+            #[inline]
             fn borrow(&self) -> &str {
                 &self.0
             }

@@ -1,5 +1,7 @@
 //! The items of lists and the fields of objects in a decoded document.
 
+use std::borrow::Cow;
+
 use serde_json::{Map, Value};
 use weft_codec::Token;
 
@@ -41,15 +43,12 @@ impl<'a> Contents<'a> {
     ) -> Self {
         let mut matched: Vec<Part<'a>> = Vec::with_capacity(fields.len());
         for (written, value) in fields {
-            let folded = fold(written);
-            let is_same = |name: &&str| {
-                name.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase()).eq(folded.bytes())
-            };
-            let name = known.iter().copied().find(is_same);
+            let name = field_name(written, known);
             if name.is_none() {
                 if place.has_most_faults() {
                     continue;
                 }
+                let folded = fold(written);
                 let hint = similar(&folded, known);
                 if place.flavor == Flavor::File || !is_ignored(&folded, value, hint.is_some()) {
                     place.note_unknown(written, hint);
@@ -83,6 +82,15 @@ impl<'a> Contents<'a> {
             Self::Fields(fields) => fields.next(),
         }
     }
+}
+
+/// The first known field that a key names in any spelling.
+fn field_name(written: &str, known: &'static [&'static str]) -> Option<&'static str> {
+    fn letters(name: &str) -> impl Iterator<Item = u8> {
+        name.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase())
+    }
+    let folded = if written.is_ascii() { Cow::Borrowed(written) } else { Cow::Owned(fold(written)) };
+    known.iter().copied().find(|name| letters(name).eq(letters(&folded)))
 }
 
 /// Whether an unknown key asks for nothing. Go's clients send the zero values of fields that only later versions of Consul

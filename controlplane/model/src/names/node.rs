@@ -6,6 +6,7 @@ use std::hash::{Hash, Hasher};
 use super::NodeName;
 
 impl PartialEq for NodeName {
+    #[inline]
     fn eq(&self, other: &Self) -> bool {
         *self == *other.as_str()
     }
@@ -14,12 +15,14 @@ impl PartialEq for NodeName {
 impl Eq for NodeName {}
 
 impl PartialOrd for NodeName {
+    #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
 impl Ord for NodeName {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         order(self.as_str(), other.as_str())
     }
@@ -34,6 +37,7 @@ impl Hash for NodeName {
 }
 
 impl PartialEq<str> for NodeName {
+    #[inline]
     fn eq(&self, other: &str) -> bool {
         order(self.as_str(), other) == Ordering::Equal
     }
@@ -51,13 +55,14 @@ fn lower(name: &str) -> impl Iterator<Item = char> {
 
 /// Compares two node names in lower case. Lookups in the state's tables depend on the speed of this function, so ASCII
 /// names avoid the slower Unicode conversion.
+#[inline]
 fn order(one: &str, other: &str) -> Ordering {
-    if one == other {
+    if std::ptr::eq(one, other) {
         return Ordering::Equal;
     }
-    for (a, b) in one.bytes().zip(other.bytes()) {
+    for (a, b) in one.bytes().zip(other.bytes()).filter(|(a, b)| a != b) {
         if !a.is_ascii() || !b.is_ascii() {
-            return lower(one).cmp(lower(other));
+            return order_unicode(one, other);
         }
         match a.to_ascii_lowercase().cmp(&b.to_ascii_lowercase()) {
             Ordering::Equal => {}
@@ -65,6 +70,10 @@ fn order(one: &str, other: &str) -> Ordering {
         }
     }
     one.len().cmp(&other.len())
+}
+
+fn order_unicode(one: &str, other: &str) -> Ordering {
+    lower(one).cmp(lower(other))
 }
 
 #[cfg(test)]
