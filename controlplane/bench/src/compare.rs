@@ -1,6 +1,7 @@
 //! Compares this build with another one of weft, such as the last release. The two take turns, so that a change in the
-//! speed of the machine affects both, and the median of the rounds' ratios counts.
+//! speed of the machine affects both, and the middle half of the rounds' ratios counts.
 
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -12,10 +13,11 @@ use crate::{Arguments, proxy, store};
 const LOSS_MAX: f64 = 0.05;
 
 /// A case that seems to have a loss gets more rounds, because a few disturbed ones can look like one.
-const ROUNDS_LEAST: usize = 5;
-const ROUNDS_MOST: usize = 21;
+const ROUNDS: RangeInclusive<usize> = 15..=75;
+const ROUNDS_SHORT: RangeInclusive<usize> = 9..=9;
 
-pub(crate) const ROUND: Duration = Duration::from_secs(1);
+/// The speed of a shared machine changes within seconds, so short turns compare best.
+pub(crate) const ROUND: Duration = Duration::from_millis(300);
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -31,15 +33,21 @@ pub(crate) struct Figures {
     pub(crate) cpu_each: f64,
 }
 
-/// The names of the cases in which this build has a loss.
-#[derive(Default)]
-pub(crate) struct Losses(Vec<String>);
+/// Judges the cases, and keeps the names of those in which this build has a loss.
+pub(crate) struct Losses {
+    rounds: RangeInclusive<usize>,
+    judged: usize,
+    cases: Vec<String>,
+}
 
 pub(crate) async fn run(arguments: &Arguments, options: &Options) -> anyhow::Result<()> {
-    let (builds, mut losses) = ([arguments.weft.as_path(), options.former.as_path()], Losses::default());
+    let builds = [arguments.weft.as_path(), options.former.as_path()];
+    let mut losses =
+        Losses { rounds: if arguments.short { ROUNDS_SHORT } else { ROUNDS }, judged: 0, cases: Vec::new() };
     proxy::compare_builds(builds, &arguments.case, &mut losses).await?;
     store::compare_builds(builds, &arguments.case, &arguments.clients, &mut losses).await?;
-    ensure!(losses.0.is_empty(), "a loss of more than {} %: {}", LOSS_MAX * 100.0, losses.0.join("; "));
+    ensure!(losses.judged > 0, "--case: no case begins with {:?}", arguments.case);
+    ensure!(losses.cases.is_empty(), "a loss of more than {} %: {}", LOSS_MAX * 100.0, losses.cases.join("; "));
     Ok(())
 }
 
@@ -51,13 +59,13 @@ impl Losses {
         mut measure: impl AsyncFnMut(usize) -> anyhow::Result<Figures>,
     ) -> anyhow::Result<()> {
         let mut rounds = Vec::new();
-        while rounds.len() < ROUNDS_LEAST || (is_loss(ratios(&rounds)) && rounds.len() < ROUNDS_MOST) {
+        while rounds.len() < *self.rounds.start() || (is_loss(ratios(&rounds)) && rounds.len() < *self.rounds.end()) {
             let first = rounds.len() % 2;
             let mut round = [measure(first).await?, measure(1 - first).await?];
             round.rotate_left(first);
             rounds.push(round);
         }
-        let (ratios, own) = (ratios(&rounds), medians(rounds.iter().map(|[own, _]| *own)));
+        let (ratios, own) = (ratios(&rounds), typical(rounds.iter().map(|[own, _]| *own)));
         println!(
             "{case:36} {:7.0}/s {:7.1} us CPU per request  this / former: {:.2} requests, {:.2} CPU in {} rounds{}",
             own.per_second,
@@ -67,24 +75,32 @@ impl Losses {
             rounds.len(),
             if is_loss(ratios) { "  LOSS" } else { "" },
         );
-        self.0.extend(is_loss(ratios).then_some(case));
+        self.judged += 1;
+        self.cases.extend(is_loss(ratios).then_some(case));
         Ok(())
     }
 }
 
 fn ratios(rounds: &[[Figures; 2]]) -> Figures {
-    medians(rounds.iter().map(|[own, former]| Figures {
+    typical(rounds.iter().map(|[own, former]| Figures {
         per_second: own.per_second / former.per_second,
         cpu_each: own.cpu_each / former.cpu_each,
     }))
 }
 
-fn medians(all: impl Iterator<Item = Figures>) -> Figures {
+fn typical(all: impl Iterator<Item = Figures>) -> Figures {
     let (rates, times) = all.map(|figures| (figures.per_second, figures.cpu_each)).unzip();
-    Figures { per_second: crate::stats::median(rates), cpu_each: crate::stats::median(times) }
+    Figures { per_second: interquartile_mean(rates), cpu_each: interquartile_mean(times) }
 }
 
-/// A ratio that is not a number, because a build has answered nothing, is a loss too.
+/// Unlike the median, this mean does not stick to the steps of CPU time, which the kernel counts in hundredths of a second.
+fn interquartile_mean(mut values: Vec<f64>) -> f64 {
+    values.sort_unstable_by(f64::total_cmp);
+    let middle = &values[values.len() / 4..values.len() - values.len() / 4];
+    middle.iter().sum::<f64>() / middle.len() as f64
+}
+
+/// A ratio that is not a number is a loss too.
 fn is_loss(ratios: Figures) -> bool {
     !(ratios.per_second >= 1.0 - LOSS_MAX && ratios.cpu_each <= 1.0 + LOSS_MAX)
 }
@@ -96,7 +112,7 @@ mod tests {
     /// Judges a build whose CPU time in each round is that of the former one times `factor(round)`. The machine gets
     /// slower from round to round.
     async fn judged(factor: impl Fn(usize) -> f64) -> (bool, usize) {
-        let (mut losses, mut calls) = (Losses::default(), 0);
+        let (mut losses, mut calls) = (Losses { rounds: ROUNDS, judged: 0, cases: Vec::new() }, 0);
         let measure = async |build| {
             let round = calls / 2;
             calls += 1;
@@ -104,15 +120,16 @@ mod tests {
             Ok(Figures { per_second: 1e6 / cpu_each, cpu_each })
         };
         losses.judge("case".to_owned(), measure).await.expect("no measurement fails");
-        (!losses.0.is_empty(), calls / 2)
+        (!losses.cases.is_empty(), calls / 2)
     }
 
     #[tokio::test]
     async fn only_a_lasting_loss_beyond_the_limit_is_reported() {
-        assert_eq!(judged(|_| 1.04).await, (false, ROUNDS_LEAST));
-        assert_eq!(judged(|_| 0.5).await, (false, ROUNDS_LEAST));
-        assert_eq!(judged(|_| 1.06).await, (true, ROUNDS_MOST));
-        assert_eq!(judged(|_| f64::NAN).await, (true, ROUNDS_MOST));
-        assert_eq!(judged(|round| if round < 4 { 1.5 } else { 1.0 }).await, (false, 9));
+        assert_eq!(judged(|_| 1.04).await, (false, 15));
+        assert_eq!(judged(|_| 0.5).await, (false, 15));
+        assert_eq!(judged(|_| 1.06).await, (true, 75));
+        assert_eq!(judged(|_| f64::NAN).await, (true, 75));
+        let (is_reported, rounds) = judged(|round| if round < 10 { 1.5 } else { 1.0 }).await;
+        assert!(!is_reported && (16..75).contains(&rounds), "{rounds}");
     }
 }
