@@ -56,7 +56,8 @@ pub fn client_hello(bytes: &[u8]) {
     if let Ok(Some(accepted)) = acceptor.accept()
         && let Some(name) = accepted.client_hello().server_name()
     {
-        assert_eq!(own.as_deref(), Some(name));
+        // rustls drops a final dot. The proxy keeps it, so such a name matches no filter chain of the name without it.
+        assert_eq!(own.as_deref().map(|own| own.strip_suffix('.').unwrap_or(own)), Some(name));
     }
 }
 
