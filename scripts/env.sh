@@ -7,3 +7,9 @@ export ROCKSDB_LIB_DIR=$WEFT_CACHE/rocksdb-11.8.1 ROCKSDB_STATIC=1
 WEFT_COMPILED_ROCKSDB="$WEFT_CACHE/rocksdb-0.19.0-11.8.1-$(g++ -dumpversion 2>/dev/null || echo none)"
 export WEFT_COMPILED_ROCKSDB
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$WEFT_CACHE/target}
+# Keeping the data for incremental builds makes a first build slower. Set CARGO_INCREMENTAL=1 to edit and test.
+export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+# rustc's allocator uses transparent huge pages, which saves up to a fifth of its time in a virtual machine.
+export MALLOC_CONF=thp:always,metadata_thp:always
+# aws-lc seeds its random numbers from the kernel. Its default source, CPU jitter, is slow to start in each process.
+export AWS_LC_SYS_NO_JITTER_ENTROPY=1

@@ -1,0 +1,34 @@
+//! Chooses options of the linker for the binary, and for the tests that start it.
+
+use std::env;
+use std::path::Path;
+use std::process::Command;
+
+fn main() {
+    println!("cargo::rerun-if-changed=build.rs");
+    if !uses_lld() {
+        return;
+    }
+    if env::var("PROFILE").is_ok_and(|profile| profile == "release") {
+        // Generic code is often equal for several types.
+        println!("cargo::rustc-link-arg=-Wl,--icf=all");
+        println!("cargo::rerun-if-env-changed=WEFT_PACK_RELOCATIONS");
+        if env::var_os("WEFT_PACK_RELOCATIONS").is_some() {
+            println!("cargo::rustc-link-arg=-Wl,-z,pack-relative-relocs");
+        }
+    } else {
+        // At a fixed address, the dev binary needs no relocations, which take half of the time of a short command.
+        println!("cargo::rustc-link-arg=-no-pie");
+    }
+}
+
+/// Whether rustc links with its own LLD, as the compilers of rustup do for x86_64.
+fn uses_lld() -> bool {
+    const TARGET: &str = "x86_64-unknown-linux-gnu";
+    let is_default = env::var("TARGET").is_ok_and(|target| target == TARGET)
+        && env::var_os("RUSTC_LINKER").is_none()
+        && !env::var("CARGO_ENCODED_RUSTFLAGS").is_ok_and(|flags| flags.contains("link"));
+    let sysroot = env::var_os("RUSTC").and_then(|rustc| Command::new(rustc).args(["--print", "sysroot"]).output().ok());
+    let sysroot = sysroot.and_then(|output| String::from_utf8(output.stdout).ok()).unwrap_or_default();
+    is_default && Path::new(sysroot.trim()).join("lib/rustlib").join(TARGET).join("bin/gcc-ld/ld.lld").exists()
+}
