@@ -7,14 +7,13 @@ MAKEFLAGS += --no-print-directory
 ENV := source scripts/env.sh
 # With a test among its targets, cargo selects the features of `cargo test`, so that builds and tests share all crates.
 BUILD := cargo build --workspace --locked --test published_descriptors
-OPTIMIZED := cargo build --workspace --locked --release
 # cargo locks a target directory, so checks have their own and can run beside builds and tests.
 CHECKED := --workspace --locked --target-dir "$$CARGO_TARGET_DIR/check"
 DEPLOY_TESTS := controlplane/cli/tests/deploy
 # The released commits are those with recorded files.
 RELEASES := $(notdir $(patsubst %/,%,$(dir $(wildcard controlplane/cli/tests/released/*/state.txt))))
 
-.PHONY: help setup build build-tests dist package image release install demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check fix bench jepsen soak upgrades selftest sim fuzz-api fuzz nightly
+.PHONY: help setup build build-tests dist package image release install demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check code-size fix bench jepsen soak upgrades selftest sim fuzz-api fuzz nightly
 
 help: ## list the make targets
 	@echo 'weft: a service mesh in one binary'
@@ -46,7 +45,7 @@ release: setup ## build and test the release: package, archive, image; FULL=1: r
 	@$(ENV); deploy/release/release.sh "$${OUT:-$$WEFT_CACHE/release}" $(if $(FULL),full)
 
 install: setup ## build and install the optimized binary, completions and man pages into PREFIX (/usr/local); DESTDIR=
-	@$(ENV); $(OPTIMIZED) --bin weft
+	@scripts/build-optimized.sh weft
 	@$(ENV); scripts/install.sh "$$CARGO_TARGET_DIR/release/weft" "$(DESTDIR)$(or $(PREFIX),/usr/local)"
 
 demo: setup ## run two services with sidecars, deny and allow calls; ONCE=1 exits at the end, PROXY=envoy uses Envoy
@@ -91,6 +90,9 @@ check: setup ## check the lock file, licences, format, scripts, clippy and docs;
 	@$(ENV); cargo clippy $(CHECKED) --all-targets -- -D warnings
 	@$(ENV); RUSTDOCFLAGS='-D warnings' cargo doc $(CHECKED) --no-deps
 
+code-size: build ## check that the code of the dev binary is within its budget
+	@$(ENV); scripts/code-size.sh "$$CARGO_TARGET_DIR/debug/weft"
+
 jepsen: setup ## test real clusters under crashes, partitions, power failures, disk corruption, 10 min; SEED=2 ONLY=S1,S3
 	@$(ENV); $(BUILD) --bin weft --bin weft-jepsen
 	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; \
@@ -133,7 +135,7 @@ fix: setup ## format the code and apply clippy's automatic fixes
 	@$(ENV); cargo fmt --all
 
 bench: setup ## run short benchmarks of the release build and Envoy; HAProxy, etcd and Consul if on PATH
-	@$(ENV); $(OPTIMIZED) --bin weft --bin weft-bench
+	@scripts/build-optimized.sh weft weft-bench
 	@$(ENV); built=$$CARGO_TARGET_DIR/release; etcd=$$(command -v etcd || true); consul=$$(command -v consul || true); \
 	    WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; \
 	    $$built/weft-bench --short --weft $$built/weft $${etcd:+--etcd $$etcd} $${consul:+--consul $$consul} all

@@ -1,0 +1,52 @@
+#!/usr/bin/env bash
+# Builds optimized binaries. It says first how long that takes, and then how far it is.
+# usage: build-optimized.sh NAME...        NAME: a binary of this workspace
+set -euo pipefail
+cd "$(dirname "$0")/.."
+source scripts/env.sh
+
+# From "Build times" in CONTRIBUTING.md: the CPU time, and the part of it that more cores cannot shorten.
+cpu_minutes=24
+serial_minutes=5
+
+cores=${CARGO_BUILD_JOBS:-$(nproc)}
+[[ $cores =~ ^[1-9][0-9]*$ ]] || cores=$(nproc)
+minutes=$(((cpu_minutes + cores - 1) / cores))
+[ "$minutes" -ge $serial_minutes ] || minutes=$serial_minutes
+echo "building the optimized binary on $cores $([ "$cores" = 1 ] && echo core || echo cores):" \
+    "from nothing about $minutes min, and up to $((minutes * 2)) min with an older processor"
+
+# Packed relocations save 3 MB, but need glibc 2.36. The binary is for this machine; that of dist.sh also runs with 2.34.
+if printf 'glibc 2.36\n%s\n' "$(getconf GNU_LIBC_VERSION)" | sort --version-sort --check=quiet; then
+    export WEFT_PACK_RELOCATIONS=1
+fi
+
+cargo fetch --locked
+crates=$(cargo tree --locked -p weft -e normal,build --prefix none | sed 's/ (.*//' | sort -u | wc -l)
+
+# Prints a line every 30 s in place of cargo's line for each crate. weft's own crates come last, and take half of the time.
+progress() {
+    local line='' part status begun=0 last='' due=$((SECONDS + 30))
+    while :; do
+        status=0
+        IFS= read -r -t 1 part || status=$?
+        line+=$part
+        if [ $status = 0 ]; then
+            if [[ $line =~ ^\ +Compiling\ ([^ ]+) ]]; then
+                begun=$((begun + 1)) last=${BASH_REMATCH[1]}
+            else
+                echo "$line"
+            fi
+            line=
+        elif [ $status -le 128 ]; then
+            return 0
+        fi
+        if [ $SECONDS -ge $due ]; then
+            printf '%2d min %02d s: crate %d of %d, %s\n' $((SECONDS / 60)) $((SECONDS % 60)) \
+                $begun $((begun > crates ? begun : crates)) "$last"
+            due=$((SECONDS + 30))
+        fi
+    done
+}
+
+cargo build --workspace --locked --release --color never "${@/#/--bin=}" 2>&1 | progress
