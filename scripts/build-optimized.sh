@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/env.sh
 
-# From "Build times" in CONTRIBUTING.md: the CPU time, and the part of it that more cores cannot shorten.
+# The CPU time from "Build times" in CONTRIBUTING.md, and an estimate of the part that more cores cannot shorten.
 cpu_minutes=24
 serial_minutes=5
 
@@ -24,7 +24,7 @@ fi
 cargo fetch --locked
 crates=$(cargo tree --locked -p weft -e normal,build --prefix none | sed 's/ (.*//' | sort -u | wc -l)
 
-# Prints a line every 30 s in place of cargo's line for each crate. weft's own crates come last, and take half of the time.
+# Prints a line every 30 s in place of cargo's line for each crate.
 progress() {
     local line='' part status begun=0 last='' due=$((SECONDS + 30))
     while :; do
