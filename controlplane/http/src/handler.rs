@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use hyper::{Request, Response};
 use tower::{Service, ServiceExt as _};
 
-use crate::{Body, BoxError};
+use crate::{Body, BoxError, grpc};
 
 type Answer = BoxFuture<'static, Result<Response<Body>, BoxError>>;
 
@@ -36,6 +36,17 @@ impl Handler {
             prepare(&mut request);
             service.clone().oneshot(request).map_ok(|response| response.map(Body::new)).err_into()
         })
+    }
+
+    /// Ends a gRPC call whose response has not begun at the deadline that its client has sent.
+    #[must_use]
+    pub fn with_grpc_timeout(self) -> Self {
+        Self(Box::new(move |request| {
+            let limit = request.headers().get(grpc::TIMEOUT).and_then(|value| grpc::grpc_timeout(value.as_bytes()));
+            let answer = self.0(request);
+            let Some(limit) = limit else { return answer };
+            tokio::time::timeout(limit, answer).unwrap_or_else(|_| Ok(grpc::expired())).boxed()
+        }))
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod accept;
 mod client;
+mod grpc;
 mod handler;
 mod server;
 
@@ -14,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 pub use accept::{accept, accept_unix};
 pub use axum::body::Body;
 pub use client::{connect_http2, http2_client};
+pub use grpc::grpc_timeout;
 pub use handler::Handler;
 pub use server::{Builder, Server, Stop, builder, grpc_builder, serve_connection};
 

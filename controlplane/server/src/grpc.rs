@@ -50,7 +50,7 @@ async fn serve(
         let handler = Handler::of_service(routes.clone(), move |request| {
             request.extensions_mut().insert(addresses.clone());
         });
-        server.spawn(stream, handler);
+        server.spawn(stream, handler.with_grpc_timeout());
     }
     // While connections drain, new clients are refused and try another server.
     drop(connections);

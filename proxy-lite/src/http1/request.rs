@@ -349,17 +349,7 @@ impl Request<'_, '_> {
     /// The response timeout that a gRPC client has set with the header `grpc-timeout`.
     pub(crate) fn deadline(&self) -> Option<Duration> {
         let header = self.headers.iter().find(|header| header.name.eq_ignore_ascii_case("grpc-timeout"))?;
-        let (unit, digits) = header.value.split_last().filter(|(_, digits)| (1..=8).contains(&digits.len()))?;
-        let count: u32 = std::str::from_utf8(digits).ok()?.parse().ok()?;
-        Some(match unit {
-            b'H' => Duration::from_hours(1) * count,
-            b'M' => Duration::from_mins(1) * count,
-            b'S' => Duration::from_secs(1) * count,
-            b'm' => Duration::from_millis(1) * count,
-            b'u' => Duration::from_micros(1) * count,
-            b'n' => Duration::from_nanos(1) * count,
-            _ => return None,
-        })
+        weft_http::grpc_timeout(header.value)
     }
 
     /// Whether the host has only the characters of an authority (RFC 3986, 3.2), as HTTP/2 servers demand.

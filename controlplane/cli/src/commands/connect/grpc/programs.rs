@@ -85,7 +85,8 @@ impl Programs {
         let mut server = Server::new(weft_http::grpc_builder(), Duration::MAX);
         loop {
             let (connection, unused) = self.unused.accept(accept_unix(&socket).await);
-            server.spawn(Box::new(connection), Handler::of_service(ads.clone(), move |_| unused.end()));
+            let handler = Handler::of_service(ads.clone(), move |_| unused.end());
+            server.spawn(Box::new(connection), handler.with_grpc_timeout());
         }
     }
 

@@ -40,7 +40,8 @@ pub(super) async fn serve(socket: UnixListener, addresses: &[String], tls: Optio
     let accepting = async {
         let mut server = Server::new(weft_http::grpc_builder(), Duration::MAX);
         loop {
-            server.spawn(Box::new(accept_unix(&socket).await), Handler::of_service(service.clone(), |_| {}));
+            let stream = Box::new(accept_unix(&socket).await);
+            server.spawn(stream, Handler::of_service(service.clone(), |_| {}).with_grpc_timeout());
         }
     };
     tokio::select! {
