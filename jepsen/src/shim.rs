@@ -150,7 +150,7 @@ impl Shim {
     }
 
     fn get(&self, word: u64) -> Result<u64> {
-        debug_assert!(word < WORDS);
+        assert!(word < WORDS);
         let mut bytes = [0; 8];
         self.file.read_exact_at(&mut bytes, word * 8)?;
         Ok(u64::from_le_bytes(bytes))

@@ -92,5 +92,6 @@ pub fn active(mutant: Mutant) -> bool {
     *active == Some(mutant as u8)
 }
 
-#[cfg(all(feature = "mutants", not(debug_assertions)))]
+// Only the release profile aborts.
+#[cfg(all(feature = "mutants", panic = "abort"))]
 compile_error!("the feature `mutants` adds deliberate bugs for tests: build without it, or without --release");

@@ -90,7 +90,8 @@ impl Sink for Writer {
     }
 
     fn field(&mut self, name: &'static str) {
-        debug_assert!(is_plain(name), "{name} needs escapes");
+        // Only development builds unwind.
+        assert!(cfg!(panic = "abort") || is_plain(name), "{name} needs escapes");
         self.item();
         self.push_plain(name);
         self.text.push(b':');

@@ -141,8 +141,8 @@ pub(super) fn servers_port(config: &Config) -> anyhow::Result<(Option<TcpListene
 
 fn raft_config(config: &Config, raft_id: u64, addresses: &Addresses, is_alone: bool) -> weft_raft::Config {
     let default = weft_raft::Config::default();
-    // Development builds accept a shorter log, so that tests reach its purges.
-    let kept_min = if cfg!(debug_assertions) && config.cluster.log_kept > 0 { 0 } else { default.log_kept };
+    // Development builds, which alone unwind, accept a shorter log, so that tests reach its purges.
+    let kept_min = if cfg!(panic = "unwind") && config.cluster.log_kept > 0 { 0 } else { default.log_kept };
     let config = weft_raft::Config {
         data_dir: config.data_dir.clone(),
         node_id: raft_id,
