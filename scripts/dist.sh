@@ -12,7 +12,9 @@ export ROCKSDB_LIB_DIR=$WEFT_COMPILED_ROCKSDB
 cargo_home=${CARGO_HOME:-$HOME/.cargo}
 places=("$CARGO_TARGET_DIR=/target" "$cargo_home=/cargo" "$PWD=/weft")
 for registry in "$cargo_home"/registry/src/*/; do places+=("${registry%/}=/crates"); done
-export RUSTFLAGS="${places[*]/#/--remap-path-prefix=}"
+# RUSTFLAGS would replace the flags in .cargo/config.toml. This variable adds to them.
+unset RUSTFLAGS
+export CARGO_BUILD_RUSTFLAGS="${places[*]/#/--remap-path-prefix=}"
 export CFLAGS="${places[*]/#/-ffile-prefix-map=}"
 export CXXFLAGS=$CFLAGS
 # mimalloc contains the time of its compilation; a constant time gives every build the same bytes.
@@ -24,6 +26,7 @@ mkdir -p "$out"
 for name in "$@"; do
     built=$CARGO_TARGET_DIR/dist/$name
     [ "$out/$name" -nt "$built" ] && continue
+    [[ $(readelf --dynamic "$built") = *BIND_NOW* ]] || { echo "$built: expected full RELRO" >&2; exit 1; }
     objcopy --only-keep-debug --compress-debug-sections=zlib "$built" "$out/$name.debug"
     objcopy --strip-all --add-gnu-debuglink="$out/$name.debug" "$built" "$out/$name.new"
     mv "$out/$name.new" "$out/$name"

@@ -25,9 +25,10 @@ fn main() {
 /// Whether rustc links with its own LLD, as the compilers of rustup do for x86_64.
 fn uses_lld() -> bool {
     const TARGET: &str = "x86_64-unknown-linux-gnu";
+    const OTHER_LINKER: [&str; 3] = ["linker", "link-self-contained", "fuse-ld"];
     let is_default = env::var("TARGET").is_ok_and(|target| target == TARGET)
         && env::var_os("RUSTC_LINKER").is_none()
-        && !env::var("CARGO_ENCODED_RUSTFLAGS").is_ok_and(|flags| flags.contains("link"));
+        && !env::var("CARGO_ENCODED_RUSTFLAGS").is_ok_and(|flags| OTHER_LINKER.iter().any(|flag| flags.contains(flag)));
     let sysroot = env::var_os("RUSTC").and_then(|rustc| Command::new(rustc).args(["--print", "sysroot"]).output().ok());
     let sysroot = sysroot.and_then(|output| String::from_utf8(output.stdout).ok()).unwrap_or_default();
     is_default && Path::new(sysroot.trim()).join("lib/rustlib").join(TARGET).join("bin/gcc-ld/ld.lld").exists()
