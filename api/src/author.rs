@@ -1,6 +1,6 @@
 //! The author of a request's writes, and the note that a client may add to them. Both are stored in the log entry.
 
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName};
 use weft_model::Author;
 use weft_state::StateView;
 
@@ -8,6 +8,8 @@ use crate::access::BearerName;
 use crate::call::Call;
 use crate::query::Query;
 use crate::route::Route;
+
+const NOTE: HeaderName = HeaderName::from_static("x-weft-note");
 
 /// The size limit of an author's name and of a note in the log entry, in bytes. Longer texts are cut.
 const BYTES_MAX: usize = 512;
@@ -39,7 +41,7 @@ pub(crate) fn note(route: &Route, query: &Query, headers: &HeaderMap) -> String 
     if !parameter.is_empty() {
         return cut(parameter);
     }
-    headers.get("x-weft-note").map(|value| cut(&String::from_utf8_lossy(value.as_bytes()))).unwrap_or_default()
+    headers.get(NOTE).map(|value| cut(&String::from_utf8_lossy(value.as_bytes()))).unwrap_or_default()
 }
 
 pub(crate) fn cut(text: &str) -> String {

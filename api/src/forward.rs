@@ -3,17 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
-use axum::middleware::{self, Next};
-use axum::response::Response;
 use futures::future::BoxFuture;
 use weft_model::GoDuration;
 
 use crate::clean_path::normalized;
 use crate::host::Host;
 use crate::router::router;
+use crate::service::Router;
 
 /// Forwards API requests from a client agent to a server.
 pub trait Forward: Send + Sync + 'static {
@@ -24,14 +22,11 @@ pub trait Forward: Send + Sync + 'static {
 /// The REST API of a client agent.
 pub fn client_router(host: Host, servers: Arc<dyn Forward>) -> Router {
     let most = host.agent.limits.discovery_max_stale;
-    router(host).layer(middleware::from_fn(move |request: Request, next: Next| {
-        let servers = Arc::clone(&servers);
-        async move { dispatch(&*servers, with_max_stale(normalized(request), most), next).await }
-    }))
-}
-
-async fn dispatch(servers: &dyn Forward, request: Request, next: Next) -> Response {
-    if is_local(request.uri().path()) { next.run(request).await } else { servers.pass_on(request).await }
+    let local = router(host);
+    Router::new(move |request| {
+        let request = with_max_stale(normalized(request), most);
+        if is_local(request.uri().path()) { local.answer(request) } else { servers.pass_on(request) }
+    })
 }
 
 /// Adds the agent's `discovery_max_stale` to catalog and health reads that choose no consistency mode, so that the

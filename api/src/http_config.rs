@@ -4,16 +4,16 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::Request;
-use axum::middleware::{self, Next};
 use axum::response::Response;
+use futures::FutureExt as _;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Method};
 
 use crate::error::ApiError;
 use crate::query::{Plus, unescape};
 use crate::serve::Caller;
+use crate::service::Router;
 
 /// Restrictions on an agent's HTTP API, and extra response headers.
 #[derive(Clone, Debug, Default)]
@@ -64,17 +64,14 @@ impl HttpConfig {
             return router;
         }
         let front = Arc::new(self);
-        router.layer(middleware::from_fn(move |request: Request, next: Next| {
+        Router::new(move |request| {
+            let answer = match front.refusal(&request) {
+                Some(text) => std::future::ready(ApiError::forbidden(text).into()).boxed(),
+                None => router.answer(request),
+            };
             let front = Arc::clone(&front);
-            async move {
-                let refusal = front.refusal(&request);
-                let answer = match refusal {
-                    Some(text) => ApiError::forbidden(text).into(),
-                    None => next.run(request).await,
-                };
-                front.mark(answer)
-            }
-        }))
+            answer.map(move |answer| front.mark(answer)).boxed()
+        })
     }
 
     fn refusal(&self, request: &Request) -> Option<&'static str> {

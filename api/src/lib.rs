@@ -53,6 +53,7 @@ mod router;
 mod routes;
 pub mod sealing;
 mod serve;
+mod service;
 pub mod spans;
 mod translate;
 mod ui;
@@ -73,6 +74,7 @@ pub use router::router;
 pub use serve::{
     ConnectionLimit, ConnectionPermit, Handshake, Limits, PerAddress, PlainText, serve, serve_unix, serve_with,
 };
+pub use service::Router;
 pub use ui::{Origin, Ui};
 pub use v1::changes::ChangeWaits;
 pub use v1::stream::EventStreams;

@@ -117,6 +117,9 @@ pub(crate) enum Plus {
 
 /// Decodes percent-encoding. The result must be UTF-8 without zero bytes.
 pub(crate) fn unescape(text: &str, plus: Plus) -> Result<String, ApiError> {
+    if !text.bytes().any(|byte| matches!(byte, b'%' | b'+' | 0)) {
+        return Ok(text.to_owned());
+    }
     let mut escapes = text.match_indices('%').map(|(at, _)| &text.as_bytes()[at..text.len().min(at + 3)]);
     if let Some(invalid) = escapes.find(|escape| escape.get(1..3).and_then(hex).is_none()) {
         let escape = String::from_utf8_lossy(invalid);

@@ -1,20 +1,19 @@
 //! The router: maps HTTP requests to the handlers of the route table, and their results to HTTP responses.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
 use bytes::Bytes;
+use futures::FutureExt as _;
 use http::header::{
     ACCEPT_ENCODING, ALLOW, CONTENT_LENGTH, HeaderName, HeaderValue, LOCATION, VARY, X_CONTENT_TYPE_OPTIONS,
 };
 use http::{HeaderMap, Method, StatusCode, Uri};
-use tower::{Service as _, service_fn};
+use tower::Service as _;
 use tower_http::CompressionLevel;
 use tower_http::compression::Compression;
 use tower_http::compression::predicate::{DefaultPredicate, NotForContentType, Predicate as _, SizeAbove};
@@ -50,11 +49,13 @@ use crate::response_cache::ResponseCache;
 use crate::route::{Options, Payload, Route, Run, Verb, View};
 use crate::routes::routes;
 use crate::serve::Caller;
+use crate::service::Router;
 use crate::spans::Work;
 
 const CONSISTENCY: HeaderName = HeaderName::from_static("x-consul-effective-consistency");
 const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
 const TRANSLATES: HeaderName = HeaderName::from_static("x-consul-translate-addresses");
+const REQUEST_ID: HeaderName = HeaderName::from_static("x-weft-request-id");
 const BODY_PATIENCE: Duration = Duration::from_secs(30);
 /// A larger response is compressed in the pool, not by the task of its connection.
 const POOLED_GZIP_BYTES: usize = 1 << 20;
@@ -65,23 +66,17 @@ const POOLED_CONVERSION_BYTES: usize = 64 << 10;
 /// The REST API of an agent.
 pub fn router(host: Host) -> Router {
     let (paths, host) = (Arc::new(Paths::new(&host.metrics)), Arc::new(host));
-    // One service finds the routes itself. axum's routing would parse parameters and clone services for each request.
-    let bare = service_fn(move |request: Request| serve_request(Arc::clone(&paths), Arc::clone(&host), request));
+    let bare = Router::new(move |request| serve_request(Arc::clone(&paths), Arc::clone(&host), request).boxed());
     let compressing =
         Compression::new(bare.clone()).quality(CompressionLevel::Fastest).compress_when(worth_compressing());
-    Router::new().fallback_service(service_fn(move |request: Request| {
-        let (mut bare, mut compressing) = (bare.clone(), compressing.clone());
-        async move {
-            match request.headers().contains_key(ACCEPT_ENCODING) {
-                true => Ok(compressing.call(request).await?.map(Body::new)),
-                false => bare.call(request).await,
-            }
-        }
-    }))
+    Router::new(move |request| match request.headers().contains_key(ACCEPT_ENCODING) {
+        true => compressing.clone().call(request).map(|Ok(response)| response.map(Body::new)).boxed(),
+        false => bare.answer(request),
+    })
 }
 
 /// Normalizes the path, redirects paths with `.` or `..`, and adds the headers that every response has.
-async fn serve_request(paths: Arc<Paths>, host: Arc<Host>, request: Request) -> Result<Response, Infallible> {
+async fn serve_request(paths: Arc<Paths>, host: Arc<Host>, request: Request) -> Response {
     let request = normalized(request);
     let (path, query) = (request.uri().path(), request.uri().query());
     let mut response = match (has_dots(path).then(|| clean(path)).flatten(), paths.find(path)) {
@@ -97,7 +92,7 @@ async fn serve_request(paths: Arc<Paths>, host: Arc<Host>, request: Request) -> 
     if host.agent.translates_addresses {
         headers.insert(TRANSLATES, HeaderValue::from_static("true"));
     }
-    Ok(response)
+    response
 }
 
 /// The default intention policy, which Consul's UI shows beside the intentions.
@@ -123,9 +118,16 @@ fn takes_gzip(headers: &HeaderMap) -> bool {
 /// The routes whose paths are equal up to the first parameter, in the order of the route table.
 struct Pattern {
     fixed: &'static str,
-    /// Each route with the timer of its requests.
-    routes: Vec<(&'static Route, Timer)>,
+    endpoints: Vec<Endpoint>,
     shared: ResponseCache,
+}
+
+/// A route with the form of its path, and the timer of its requests.
+struct Endpoint {
+    route: &'static Route,
+    suffix: &'static str,
+    parameters: usize,
+    timer: Timer,
 }
 
 /// What answers each path.
@@ -147,9 +149,10 @@ impl Paths {
         let mut targets = HashMap::new();
         for route in routes() {
             let fixed = route.fixed();
-            let empty = || Target::Routes(Pattern { fixed, routes: Vec::new(), shared: ResponseCache::default() });
+            let empty = || Target::Routes(Pattern { fixed, endpoints: Vec::new(), shared: ResponseCache::default() });
             if let Target::Routes(pattern) = targets.entry(fixed).or_insert_with(empty) {
-                pattern.routes.push((route, metrics.requests(route)));
+                let (suffix, parameters) = (route.suffix(), route.parameters());
+                pattern.endpoints.push(Endpoint { route, suffix, parameters, timer: metrics.requests(route) });
             }
         }
         for fixed in routes().map(Route::fixed) {
@@ -174,8 +177,8 @@ async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Res
     };
     let layout = if host.agent.dev_mode || query.has("pretty") { Layout::Pretty } else { Layout::Compact };
     let redirect = redirect_to_clean(request.uri());
-    let fitting = pattern.route_of(&request).filter(|route| redirect.is_none() || route.takes_any_name());
-    let Some(route) = fitting else {
+    let fitting = pattern.endpoint_of(&request).filter(|known| redirect.is_none() || known.route.takes_any_name());
+    let Some(&Endpoint { route, ref timer, .. }) = fitting else {
         return redirect.unwrap_or_else(|| pattern.other_method(&request).into_response(layout));
     };
     let begun = Instant::now();
@@ -194,12 +197,12 @@ async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Res
     };
     if let Some(datacenter) = datacenter::elsewhere(&host, route, &query, request.extensions()) {
         let response = datacenter::forward(&host, &datacenter, request, layout).await;
-        pattern.record(route, begun.elapsed());
+        timer.record(begun.elapsed());
         return end(response);
     }
     let takes_gzip = takes_gzip(request.headers());
     let outcome = run(host, route, pattern, query, layout, request).await;
-    pattern.record(route, begun.elapsed());
+    timer.record(begun.elapsed());
     let mut answer = outcome.unwrap_or_else(Answer::from);
     if takes_gzip && answer.rendered_len() > POOLED_GZIP_BYTES {
         answer = Queue::Compression.run(|| answer.gzipped()).await;
@@ -211,30 +214,25 @@ async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Res
 }
 
 impl Pattern {
-    fn record(&self, route: &'static Route, took: Duration) {
-        self.routes.iter().filter(|(known, _)| std::ptr::eq(*known, route)).for_each(|(_, timer)| timer.record(took));
-    }
-
-    fn route_of(&self, request: &Request) -> Option<&'static Route> {
+    fn endpoint_of(&self, request: &Request) -> Option<&Endpoint> {
         let rest = request.uri().path().strip_prefix(self.fixed).unwrap_or_default();
         let parameters = if rest.contains('/') { 2 } else { 1 };
-        let mut fitting = self.ending_as(rest).filter(|route| request.method().as_str() == route.verb.as_str());
+        let mut fitting = self.ending_as(rest).filter(|known| request.method().as_str() == known.route.verb.as_str());
         let first = fitting.clone().next();
-        fitting.find(|route| route.parameters() == parameters).or(first)
+        fitting.find(|known| known.parameters == parameters).or(first)
     }
 
     /// The routes whose suffix matches the end of the path; if none does, those without a suffix.
-    fn ending_as(&self, rest: &str) -> impl Iterator<Item = &'static Route> + Clone {
-        let routes = self.routes.iter().map(|(route, _)| *route);
-        let named = routes.clone().map(Route::suffix).find(|end| !end.is_empty() && rest.ends_with(end));
-        routes.filter(move |route| route.suffix() == named.unwrap_or_default())
+    fn ending_as(&self, rest: &str) -> impl Iterator<Item = &Endpoint> + Clone + use<'_> {
+        let named = self.endpoints.iter().map(|known| known.suffix).find(|end| !end.is_empty() && rest.ends_with(end));
+        self.endpoints.iter().filter(move |known| known.suffix == named.unwrap_or_default())
     }
 
     /// Responds to `OPTIONS` with the allowed methods, and to any other unsupported method with 405.
     fn other_method(&self, request: &Request) -> Answer {
         let (method, mut allowed) = (request.method(), vec!["OPTIONS"]);
         let rest = request.uri().path().strip_prefix(self.fixed).unwrap_or_default();
-        for route in self.ending_as(rest) {
+        for Endpoint { route, .. } in self.ending_as(rest) {
             if !allowed.contains(&route.verb.as_str()) {
                 allowed.push(route.verb.as_str());
             }
@@ -250,7 +248,7 @@ impl Pattern {
 
 /// The client's ID for its request. It must be a UUID, because another form could collide with another client's.
 fn request_id(headers: &HeaderMap) -> Result<Option<Uuid>, ApiError> {
-    let Some(named) = headers.get("x-weft-request-id") else { return Ok(None) };
+    let Some(named) = headers.get(REQUEST_ID) else { return Ok(None) };
     let id = named.to_str().ok().and_then(|text| text.parse().ok());
     id.map(Some).ok_or_else(|| ApiError::bad_request("Invalid X-Weft-Request-Id header: expected a UUID"))
 }

@@ -8,11 +8,12 @@ use std::net::IpAddr;
 use std::pin::pin;
 use std::time::Duration;
 
-use axum::Router;
+use axum::body::Body;
 use futures::FutureExt as _;
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use weft_http::{Builder, Handler, Server, Stream, accept, accept_unix};
 
+use crate::service::Router;
 pub use handshake::{Handshake, PlainText};
 pub use per_address::{ConnectionLimit, ConnectionPermit, PerAddress};
 
@@ -106,10 +107,12 @@ pub(crate) struct Caller(pub(crate) IpAddr);
 
 /// The handler of one connection, which holds its permit. `client` is `None` on a Unix socket.
 fn handler(router: &Router, client: Option<(IpAddr, ConnectionPermit)>) -> Handler {
-    Handler::of_service(router.clone(), move |request| {
+    let router = router.clone();
+    Handler::new(move |mut request| {
         if let Some((address, _permit)) = &client {
             request.extensions_mut().insert(Caller(address.to_canonical()));
         }
+        router.answer(request.map(Body::new)).map(Ok)
     })
 }
 

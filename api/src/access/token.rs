@@ -1,16 +1,18 @@
 //! Reads the ACL token of a request.
 
-use http::HeaderMap;
 use http::header::AUTHORIZATION;
+use http::{HeaderMap, HeaderName};
 use weft_model::secret::Secret;
 
 use crate::query::Query;
 
+const TOKEN: HeaderName = HeaderName::from_static("x-consul-token");
+
 /// The token from the `token` query parameter, the `X-Consul-Token` header, or `Authorization: Bearer`, in this order.
 /// Empty if there is none; other authorization schemes are meant for proxies in between.
 pub(crate) fn of_request(query: &Query, headers: &HeaderMap) -> Secret {
-    let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let found = [query.text("token"), header("x-consul-token"), bearer(header(AUTHORIZATION.as_str()))];
+    let header = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let found = [query.text("token"), header(TOKEN), bearer(header(AUTHORIZATION))];
     found.into_iter().find(|text| !text.is_empty()).unwrap_or_default().into()
 }
 

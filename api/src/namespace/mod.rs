@@ -16,6 +16,9 @@ use crate::host::Host;
 use crate::query::Query;
 use crate::route::{Route, Verb};
 
+/// The headers that [`Scope::of`] reads. Most requests have none of them.
+const HEADERS: [&str; 3] = ["x-consul-namespace", "x-consul-partition", FULL_NAMES.0];
+
 /// Paths of endpoints that have no namespaces in Consul either. They ignore the namespace and partition of a request.
 const WITHOUT: [&str; 6] =
     ["/v1/catalog/nodes", "/v1/coordinate/", "/v1/event/", "/v1/namespaces", "/v1/operator/", "/v1/status/"];
@@ -49,7 +52,9 @@ pub(crate) struct Scope {
 
 impl Scope {
     pub(crate) fn of(route: &Route, query: &Query, headers: &HeaderMap) -> Result<Self, ApiError> {
-        if WITHOUT.iter().any(|begin| route.path.starts_with(begin)) {
+        let is_named =
+            query.has("ns") || query.has("partition") || headers.keys().any(|name| HEADERS.contains(&name.as_str()));
+        if !is_named || WITHOUT.iter().any(|begin| route.path.starts_with(begin)) {
             return Ok(Self::default());
         }
         let takes_wildcard = |key| route.verb == Verb::Get || (key == "ns" && route.path.starts_with("/v1/config"));

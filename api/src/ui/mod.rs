@@ -13,7 +13,6 @@ use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::Request;
 use axum::response::Response;
 use axum::routing::{get, get_service};
@@ -32,6 +31,7 @@ pub use self::origins::Origin;
 use crate::answer::{Answer, Layout};
 use crate::error::ApiError;
 use crate::query::{Plus, unescape};
+use crate::service::Router;
 
 const INDEX: &str = "index.html";
 /// The place in `index.html` for the origins of the agents that the page may use.
@@ -87,12 +87,13 @@ impl Ui {
             let (ui, (head, _)) = (Arc::clone(&ui), request.into_parts());
             async move { Ok::<_, Infallible>(ui.respond(&head).await) }
         })));
-        Router::new()
+        axum::Router::new()
             .route("/", home.clone())
             .route(path.trim_end_matches('/'), home)
             .route(&path, files.clone())
             .route(&format!("{path}{{*rest}}"), files)
             .fallback_service(api)
+            .into()
     }
 
     /// Not a permanent redirect: browsers would keep it after the content path has changed.

@@ -1,17 +1,14 @@
 //! The agents that a page may use when its own agent is away. Browsers let a page call another origin only if the page's
 //! content security policy names it, and if the other agent names the page's origin in its responses (CORS).
 
-use std::convert::Infallible;
-use std::sync::Arc;
-
-use axum::Router;
-use axum::extract::Request;
+use futures::FutureExt as _;
 use http::HeaderValue;
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
     ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ORIGIN, VARY,
 };
-use tower::{Service as _, service_fn};
+
+use crate::service::Router;
 
 /// The scheme, host and port of an agent, as a browser writes them in the header `Origin`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,12 +47,11 @@ pub(super) fn allow(origins: &[Origin], api: Router) -> Router {
     if origins.is_empty() {
         return api;
     }
-    let origins: Arc<[Origin]> = origins.into();
-    Router::new().fallback_service(service_fn(move |request: Request| {
+    let origins = origins.to_vec();
+    Router::new(move |request| {
         let page = request.headers().get(ORIGIN).filter(|page| origins.iter().any(|origin| **page == *origin.0));
-        let (page, mut api) = (page.cloned(), api.clone());
-        async move {
-            let mut response = api.call(request).await?;
+        let page = page.cloned();
+        let allowing = api.answer(request).map(|mut response| {
             let headers = response.headers_mut();
             headers.append(VARY, HeaderValue::from_static("Origin"));
             if let Some(page) = page {
@@ -65,9 +61,10 @@ pub(super) fn allow(origins: &[Origin], api: Router) -> Router {
                 headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("*"));
                 headers.insert(ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static("600"));
             }
-            Ok::<_, Infallible>(response)
-        }
-    }))
+            response
+        });
+        allowing.boxed()
+    })
 }
 
 #[cfg(test)]

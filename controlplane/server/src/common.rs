@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use futures::FutureExt as _;
 use parking_lot::RwLock;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use weft_access::Acl;
+use weft_api::Router;
 use weft_api::host::{AgentInfo, Cluster, LocalChecks, Reload};
 use weft_api::{ApiMetrics, Host, Limits};
 use weft_checks::{Checks, Runner};

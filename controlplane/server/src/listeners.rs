@@ -55,7 +55,7 @@ pub(crate) type ServeGrpc =
 
 /// The services that an agent's listeners serve.
 pub(crate) struct Services {
-    pub(crate) rest: axum::Router,
+    pub(crate) rest: weft_api::Router,
     pub(crate) limits: Limits,
     pub(crate) grpc: ServeGrpc,
     pub(crate) names: Handler,
@@ -141,7 +141,7 @@ pub(crate) async fn failed(listeners: &mut JoinSet<anyhow::Result<()>>) -> anyho
 }
 
 /// What the agent's own HTTP ports serve: the REST API and the web UI, behind the restrictions of `http_config`.
-pub(crate) fn with_ui(http: &Http, rest: axum::Router) -> axum::Router {
+pub(crate) fn with_ui(http: &Http, rest: weft_api::Router) -> weft_api::Router {
     http.front.clone().before(match http.ui.clone() {
         Some(ui) => ui.before(rest),
         None => rest,
@@ -152,7 +152,7 @@ pub(crate) fn with_ui(http: &Http, rest: axum::Router) -> axum::Router {
 pub(crate) async fn http(
     listener: TcpListener,
     handshake: impl Handshake,
-    router: axum::Router,
+    router: weft_api::Router,
     limits: Limits,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
@@ -164,7 +164,7 @@ pub(crate) async fn http(
 async fn at_socket(
     listener: UnixListener,
     _file: SocketFile,
-    router: axum::Router,
+    router: weft_api::Router,
     limits: Limits,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {

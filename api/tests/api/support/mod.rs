@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use axum::Router;
 use axum::body::Body;
 use axum::http::{HeaderMap, Request};
 use bytes::Bytes;
@@ -23,6 +22,7 @@ use tokio::sync::mpsc;
 use tower::ServiceExt as _;
 use tracing::Level;
 use uuid::Uuid;
+use weft_api::Router;
 use weft_api::access::{AccessControl, AccessOff};
 use weft_api::archive::SealKey;
 use weft_api::host::{

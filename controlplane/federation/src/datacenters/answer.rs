@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use axum::Router;
 use axum::body::Body;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
@@ -10,6 +9,7 @@ use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use rustls::pki_types::CertificateDer;
 use weft_agent_link::message::TOKEN;
+use weft_api::Router;
 use weft_calls::Message;
 use weft_dns::Handler;
 use weft_model::Datacenter;

@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
 use http::header::HeaderName;
 use http::{HeaderValue, Request, Response, StatusCode};
@@ -12,6 +11,7 @@ use hyper::body::Body as _;
 use tokio::time::timeout;
 use tower::ServiceExt as _;
 use weft_agent_link::forward::{KEPT_MAX, add_default_token, remove_default_token};
+use weft_api::Router;
 use weft_api::{FOR_PRIMARY, Forward as _, FromDatacenter, REPLICATED};
 use weft_model::Datacenter;
 

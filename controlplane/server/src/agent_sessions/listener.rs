@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
 use axum::response::IntoResponse as _;
 use futures::FutureExt;
@@ -26,6 +25,7 @@ use weft_agent_link::message::{
     HEARTBEAT, HELLO, JOIN, LEAVE, MESH_GATEWAY, NODE, NODE_ENTRIES, RENEW, RESOLVE_TOKEN, TOKEN,
 };
 use weft_api::OnBehalf;
+use weft_api::Router;
 use weft_calls::Message;
 use weft_dns::{Handler, Transport};
 use weft_federation::datacenters::{Datacenters, Inside};

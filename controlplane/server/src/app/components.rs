@@ -37,7 +37,7 @@ use crate::reload::Reloader;
 pub(super) struct Components {
     pub(super) common: Common,
     pub(super) host: Host,
-    pub(super) rest: axum::Router,
+    pub(super) rest: weft_api::Router,
     pub(super) ads: Ads<Proxies>,
     pub(super) datacenters: Datacenters,
     pub(super) peerings: Peerings,

@@ -12,11 +12,11 @@ mod query;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use axum::Router;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
+use weft_api::Router;
 use weft_backoff::Backoff;
 use weft_settings::watches::Watch;
 

@@ -2,12 +2,12 @@
 
 use std::convert::Infallible;
 
-use axum::Router;
 use axum::body::Body;
 use http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
 use serde_json::Value;
 use tower::ServiceExt as _;
+use weft_api::Router;
 use weft_settings::watches::Query;
 
 /// Runs the watch's query, which blocks until the result changes after `index`; returns the new index and the

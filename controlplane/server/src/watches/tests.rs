@@ -44,7 +44,7 @@ async fn an_http_endpoint_receives_each_change_with_its_index() {
     let hear = move |headers: HeaderMap, body: String| async move { tell.send((headers, body)).await.unwrap() };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/changed?of=a", listener.local_addr().unwrap());
-    let endpoint = Router::new().route("/changed", axum::routing::put(hear));
+    let endpoint = axum::Router::new().route("/changed", axum::routing::put(hear)).into();
     let endpoint = AbortOnDropHandle::new(tokio::spawn(weft_api::serve(listener, endpoint, std::future::pending())));
     let how = json!({"path": url, "method": "PUT", "header": {"X-Mine": ["1", "2"]}, "timeout": "30s"});
     let watch = json!({"type": "key", "key": "a", "handler_type": "http", "http_handler_config": how});
