@@ -164,7 +164,9 @@ impl Core {
     pub(crate) fn leads_as_only_voter(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        metrics.membership_config.voter_ids().eq([self.id]) && leads_with_all_applied(&metrics)
+        let is_alone = |voters: &BTreeSet<u64>| voters.iter().eq([&self.id]);
+        // A server that leads has at least one set of voters.
+        metrics.membership_config.get_joint_config().iter().all(is_alone) && leads_with_all_applied(&metrics)
     }
 }
 

@@ -15,18 +15,24 @@ use weft_ordered::CollectOrdered as _;
 use crate::core::Core;
 use crate::fatal::abort_process;
 use crate::membership;
-use crate::types::Metrics;
+use crate::types::ServerMetrics;
 
 const MARK_EVERY: Duration = Duration::from_secs(5);
 
 /// Watches openraft's core until Raft is shut down.
 pub(crate) async fn watch(core: Arc<Core>) {
-    let mut metrics = core.raft.metrics();
+    let mut metrics = core.raft.server_metrics();
     let mut members = BTreeMap::new();
     let mut leader = None;
     let mut marks = interval(MARK_EVERY);
     marks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
+        {
+            let metrics = metrics.borrow_watched();
+            note_removed(&core, &metrics, &mut members);
+            note_leading(&core, &metrics);
+            tell_leader(&metrics, &mut leader);
+        }
         tokio::select! {
             biased;
             _ = marks.tick() => {
@@ -39,47 +45,35 @@ pub(crate) async fn watch(core: Arc<Core>) {
                 }
             }
             changed = metrics.changed() => {
-                let running = {
-                    let metrics = metrics.borrow_watched();
-                    note_removed(&core, &metrics, &mut members);
-                    note_leading(&core, &metrics);
-                    tell_leader(&metrics, &mut leader);
-                    metrics.running_state.clone()
-                };
-                match running {
-                    Err(Fatal::Stopped) => return,
-                    // A shutdown fails the writes that wait for space.
-                    Err(_) if core.progress.space.is_closed() && core.progress.space.is_full() => return,
-                    Err(fatal) => abort_process("continue running raft", &fatal),
-                    Ok(()) if changed.is_err() => lost().await,
-                    Ok(()) => {}
+                if changed.is_err() {
+                    return ended(&core).await;
                 }
             }
         }
     }
 }
 
-fn is_joint(metrics: &Metrics) -> bool {
+fn is_joint(metrics: &ServerMetrics) -> bool {
     metrics.state.is_leader() && metrics.membership_config.get_joint_config().len() > 1
 }
 
-fn note_leading(core: &Core, metrics: &Metrics) {
+fn note_leading(core: &Core, metrics: &ServerMetrics) {
     let mut leading_since = core.leading_since.lock();
-    let term = metrics.state.is_leader().then_some(metrics.current_term);
+    let term = metrics.state.is_leader().then_some(metrics.vote.leader_id.term);
     if leading_since.map(|(term, _)| term) != term {
         *leading_since = term.map(|term| (term, Instant::now()));
     }
 }
 
 /// Logs each change of leader once.
-fn tell_leader(metrics: &Metrics, told: &mut Option<u64>) {
+fn tell_leader(metrics: &ServerMetrics, told: &mut Option<u64>) {
     let leader = metrics.current_leader.filter(|leader| *told != Some(*leader));
     // A new server knows the leader's name only once it has received the membership in the log.
     let Some((leader, server)) = leader.and_then(|id| Some((id, metrics.membership_config.get_node(&id)?))) else {
         return;
     };
     *told = Some(leader);
-    let (term, name) = (metrics.current_term, &server.name);
+    let (term, name) = (metrics.vote.leader_id.term, &server.name);
     if leader == metrics.id {
         tracing::info!(term, "{name} (this server) is the new cluster leader");
     } else {
@@ -88,7 +82,7 @@ fn tell_leader(metrics: &Metrics, told: &mut Option<u64>) {
 }
 
 /// Logs which servers were removed from the cluster, and drops the data about them in `Peers`.
-fn note_removed(core: &Core, metrics: &Metrics, members: &mut BTreeMap<u64, String>) {
+fn note_removed(core: &Core, metrics: &ServerMetrics, members: &mut BTreeMap<u64, String>) {
     let committed = &metrics.committed_membership_config;
     if committed.nodes().map(|(id, _)| id).eq(members.keys()) {
         return;
@@ -102,9 +96,19 @@ fn note_removed(core: &Core, metrics: &Metrics, members: &mut BTreeMap<u64, Stri
     }
 }
 
-/// Aborts the process, because openraft's core ended without reporting an error. If the runtime is shutting
-/// down instead, this task ends during the pause.
-async fn lost() {
-    sleep(Duration::from_millis(200)).await;
-    abort_process("continue running raft", &"the core task has panicked");
+/// Aborts the process, unless openraft's core has ended because of a shutdown.
+async fn ended(core: &Core) {
+    *core.leading_since.lock() = None;
+    let running = core.raft.metrics().borrow_watched().running_state.clone();
+    match running {
+        Err(Fatal::Stopped) => {}
+        // A shutdown fails the writes that wait for space.
+        Err(_) if core.progress.space.is_closed() && core.progress.space.is_full() => {}
+        Err(fatal) => abort_process("continue running raft", &fatal),
+        Ok(()) => {
+            // If the runtime is shutting down, this task ends during the pause.
+            sleep(Duration::from_millis(200)).await;
+            abort_process("continue running raft", &"the core task has panicked");
+        }
+    }
 }

@@ -30,7 +30,7 @@ use crate::space::{DiskState, LOOK_EVERY};
 
 pub(crate) use reports::{Reports, full_voters, is_blocked};
 
-/// How often a disk that is not full is measured, besides at each write.
+/// How often a disk that is not full is measured, besides at writes.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 
 /// Watches this server's disk, and tells the other servers about it unless all is well. Runs forever.

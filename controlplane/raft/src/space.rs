@@ -9,6 +9,7 @@
 //! fatal, so an operation that finds no space waits, and is repeated.
 
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -27,6 +28,9 @@ use crate::fatal::abort_process;
 const RESERVE_MIN: u64 = 1 << 20;
 const RESERVE_MAX: u64 = 32 << 20;
 const RESERVE_FILES: u64 = 16;
+
+/// The disk is measured after this many bytes of the log.
+const UNMEASURED_MAX: u64 = RESERVE_MIN / 32;
 
 /// A disk is low on space with less than a tenth of it free, up to this limit.
 const LOW_MAX: u64 = 2 << 30;
@@ -89,6 +93,8 @@ pub(crate) struct Space {
     volume: OnceLock<Arc<dyn Volume>>,
     state: watch::Sender<DiskState>,
     shortage: Mutex<Shortage>,
+    /// The bytes that [`Space::written`] has counted since it last measured.
+    unmeasured: AtomicU64,
     closed: CancellationToken,
 }
 
@@ -142,6 +148,14 @@ impl Space {
             None => {}
         }
         !self.is_full()
+    }
+
+    /// Counts bytes that were written, and measures the disk when they add up to a noticeable part of the reserve.
+    pub(crate) fn written(&self, bytes: u64) {
+        if self.unmeasured.fetch_add(bytes, Ordering::Relaxed) + bytes >= UNMEASURED_MAX {
+            self.unmeasured.store(0, Ordering::Relaxed);
+            self.admit(0);
+        }
     }
 
     /// Whether work that can be left undone may write this much without bringing the disk near to full. On a full

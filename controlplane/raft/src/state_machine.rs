@@ -94,7 +94,7 @@ impl StateMachine {
 
     /// Computes or compares the hash of the state if the command asks for it.
     fn check(&self, index: u64, command: &Command) {
-        if *command == Command::Mark {
+        if matches!(command, Command::Mark) {
             self.hashes.take(index, &self.state);
         } else if let Command::Verify { index, hash } = command {
             self.hashes.compare(*index, *hash);

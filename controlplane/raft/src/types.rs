@@ -27,3 +27,5 @@ pub(crate) type Membership = openraft::Membership<u64, crate::member::Server>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<Types>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<Types>;
 pub(crate) type Metrics = openraft::RaftMetrics<Types>;
+/// The part of [`Metrics`] that writes and reads do not change.
+pub(crate) type ServerMetrics = openraft::metrics::RaftServerMetrics<Types>;

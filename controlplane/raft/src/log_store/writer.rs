@@ -142,7 +142,7 @@ impl Writer {
         }
         self.records.sync()?;
         self.progress.count_sync();
-        self.progress.space.admit(0);
+        self.progress.space.written(group.batch.bytes() as u64);
         Ok(())
     }
 }
