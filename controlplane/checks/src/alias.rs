@@ -29,6 +29,10 @@ impl Aliases {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// The nodes on which the targets of alias checks are.
     pub(super) fn nodes(&self) -> impl Iterator<Item = &NodeName> {
         self.0.keys().map(|(node, _)| node)

@@ -37,7 +37,7 @@ impl Runner {
         let older = std::mem::replace(&mut self.seen, Arc::clone(&state));
         self.passes += 1;
         let mut affected = std::mem::take(&mut self.unsettled);
-        let mut moved: BTreeSet<AliasTarget> = state.changed_instances(&older).cloned().collect_ordered();
+        let mut moved: BTreeSet<AliasTarget> = BTreeSet::new();
         for change in state.check_changes(&older) {
             for check in change.before.iter().chain(&change.after) {
                 moved.insert((check.value.node.clone(), check.value.service_id.clone()));
@@ -50,6 +50,9 @@ impl Runner {
                 (Some(check), None) if check.value.node == self.node => self.stop(&check.value.id),
                 (_, Some(_)) | (Some(_) | None, None) => {}
             }
+        }
+        if !self.aliases.is_empty() {
+            moved.extend(state.changed_instances(&older).cloned());
         }
         affected.extend(moved.iter().flat_map(|moved| self.aliases.affected_by(moved)).cloned());
         self.evaluate(&StateView::new(&state), affected);
