@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use futures::FutureExt as _;
+use http::{Method, Version};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use weft_http::{Builder, Handler, Server, Stream, accept, accept_unix};
 
@@ -112,7 +113,10 @@ fn handler(router: &Router, client: Option<(IpAddr, ConnectionPermit)>) -> Handl
         if let Some((address, _permit)) = &client {
             request.extensions_mut().insert(Caller(address.to_canonical()));
         }
-        router.answer(request.map(Body::new)).map(Ok)
+        // hyper leaves the body of a response to `HEAD` out only in HTTP/1.
+        let drops_body = request.method() == Method::HEAD && request.version() == Version::HTTP_2;
+        let answer = router.answer(request.map(Body::new));
+        answer.map(move |response| Ok(if drops_body { response.map(|_| Body::empty()) } else { response }))
     })
 }
 

@@ -5,6 +5,7 @@ use crate::support;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use axum::body::Body;
 use support::Agent;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -50,6 +51,20 @@ async fn requests_are_served() {
     let served = start(Limits::default()).await;
     let text = answer(ask(served.address, "/v1/status/leader").await).await;
     assert!(text.starts_with("HTTP/1.1 200 OK\r\n") && text.ends_with("\"127.0.0.1:28501\"\n"), "{text}");
+}
+
+#[tokio::test]
+async fn the_response_to_head_has_no_body_in_http2() {
+    let served = start(Limits::default()).await;
+    let stream = Box::new(TcpStream::connect(served.address).await.unwrap());
+    let (mut sender, _) = weft_http::connect_http2(weft_http::http2_client(), stream, "agent").await.unwrap();
+    for (method, has_body) in [("GET", true), ("HEAD", false)] {
+        let request = http::Request::builder().method(method).uri("http://agent/v1/nothing");
+        let response = sender.send_request(request.body(Body::empty()).unwrap()).await.unwrap();
+        assert_eq!(response.status(), 404);
+        let body = axum::body::to_bytes(Body::new(response.into_body()), usize::MAX).await.unwrap();
+        assert_eq!(!body.is_empty(), has_body, "{method}");
+    }
 }
 
 #[tokio::test]
