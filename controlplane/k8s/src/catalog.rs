@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use weft_model::names::namespace::{DEFAULT, join, split};
 use weft_ordered::CollectOrdered as _;
@@ -62,6 +61,19 @@ impl Instance {
     }
 }
 
+/// The results of a transaction, each under the kind of its row.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Written {
+    results: Option<Vec<BTreeMap<String, WrittenRow>>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct WrittenRow {
+    modify_index: u64,
+}
+
 /// The writer of the nodes that one loop owns.
 pub(crate) struct Catalog {
     servers: Servers,
@@ -80,6 +92,7 @@ pub(crate) struct Catalog {
     audit_queue: VecDeque<String>,
     /// The share of a turn that the audits so far have not used, in parts of [`AUDITS_PER_ROUND`].
     audit_credit: usize,
+    index: u64,
 }
 
 impl Catalog {
@@ -96,6 +109,7 @@ impl Catalog {
             refused: BTreeMap::new(),
             audit_queue: VecDeque::new(),
             audit_credit: 0,
+            index: 0,
         }
     }
 
@@ -125,6 +139,11 @@ impl Catalog {
     /// The number of objects that have instances.
     pub(crate) fn owners(&self) -> usize {
         self.slots.len()
+    }
+
+    /// The index of the last write of an instance.
+    pub(crate) const fn index(&self) -> u64 {
+        self.index
     }
 
     /// The objects of which the servers have refused an instance, each with the reason.
@@ -165,15 +184,17 @@ impl Catalog {
             count += 1;
         }
         let texts: Vec<_> = operations.iter().map(|(text, _)| text.as_str()).collect();
-        let outcome = match if texts.is_empty() { Ok(Ok(IgnoredAny)) } else { self.servers.transact(&texts, "").await }
-        {
-            // The servers do not say which instance they refuse, so each one is tried alone.
-            Err(error) if Servers::have_refused(&error) => match count {
-                1 => Err(vec![Refusal { op_index: 0, what: error.to_string() }]),
-                _ => return self.write_each(slots.drain(..count).collect()).await,
-            },
-            outcome => outcome?,
-        };
+        let outcome =
+            match if texts.is_empty() { Ok(Ok(Written::default())) } else { self.servers.transact(&texts, "").await } {
+                // The servers do not say which instance they refuse, so each one is tried alone.
+                Err(error) if Servers::have_refused(&error) => match count {
+                    1 => Err(vec![Refusal { op_index: 0, what: error.to_string() }]),
+                    _ => return self.write_each(slots.drain(..count).collect()).await,
+                },
+                outcome => outcome?,
+            };
+        let rows = outcome.iter().flat_map(|written| written.results.iter().flatten()).flat_map(BTreeMap::values);
+        self.index = rows.map(|row| row.modify_index).fold(self.index, u64::max);
         let Err(refusals) = outcome else {
             for slot in slots.drain(..count) {
                 let Some(state) = self.target(&slot) else {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use weft_ordered::CollectOrdered as _;
 
 use crate::catalog::{AUDIT_PAUSE, Catalog};
@@ -16,6 +16,7 @@ use crate::http::Error;
 use crate::kubernetes::resource::{NAMESPACE, POD, SERVICE, SERVICE_ACCOUNT};
 use crate::kubernetes::watch::{Table, changes, in_namespace};
 use crate::kubernetes::{Key, Object};
+use crate::new_ports::{NewPorts, POLL_PAUSE};
 use crate::pod::registration::{Group, Registration, register};
 use crate::pod::selection::{ServiceIndex, selects};
 use crate::report::Problem;
@@ -70,6 +71,7 @@ pub(crate) struct Pods {
     /// The number of pods in each group.
     sizes: BTreeMap<Arc<Group>, usize>,
     pub(crate) groups: Groups,
+    pub(crate) new_ports: NewPorts,
     /// The number of times that a group has appeared or disappeared.
     generation: u64,
     invalid: BTreeMap<Key, String>,
@@ -159,6 +161,9 @@ impl Pods {
     fn join(&mut self, key: &Key, group: Option<Group>) {
         let former = self.members.remove(key);
         if let Some(group) = group {
+            if former.as_ref().is_some_and(|former| !group.ports.has_only_listeners_of(&former.ports)) {
+                self.new_ports.add(&group.service);
+            }
             let group =
                 self.sizes.get_key_value(&group).map_or_else(|| Arc::new(group), |(known, _)| Arc::clone(known));
             let size = self.sizes.entry(Arc::clone(&group)).or_default();
@@ -187,7 +192,8 @@ impl Pods {
     }
 }
 
-/// Registers the pods, and publishes their groups once the catalog has them. Returns when the watches have ended.
+/// Registers the pods, and publishes their groups once the catalog has them and sidecars listen on their new ports.
+/// Returns when the watches have ended.
 pub(crate) async fn run(
     context: Context,
     mut cluster: watch::Receiver<Cluster>,
@@ -204,7 +210,13 @@ pub(crate) async fn run(
         }
         let round = async {
             catalog.write().await?;
-            if groups.borrow().as_ref().is_none_or(|published| pods.groups.differs(published, |_| true)) {
+            pods.new_ports.check(&context.servers, catalog.index()).await;
+            if !pods.new_ports.is_empty() {
+                // Callers still use the former ports, which an audit would close.
+                next_audit = Instant::now() + AUDIT_PAUSE;
+            }
+            let differs = groups.borrow().as_ref().is_none_or(|published| pods.groups.differs(published, |_| true));
+            if differs && pods.new_ports.is_empty() {
                 groups.send_replace(Some(Arc::new(pods.groups.clone())));
             }
             if next_audit <= Instant::now() {
@@ -225,6 +237,7 @@ pub(crate) async fn run(
             tokio::select! {
                 changed = cluster.changed() => if changed.is_err() { return },
                 () = sleep_until(next_audit) => {}
+                () = sleep(POLL_PAUSE), if !pods.new_ports.is_empty() => {}
             }
         }
     }

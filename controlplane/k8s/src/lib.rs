@@ -27,6 +27,7 @@ mod generated;
 mod http;
 mod kubernetes;
 mod names;
+mod new_ports;
 mod owners;
 mod pod;
 pub mod prober;

@@ -63,6 +63,11 @@ impl Ports {
         self.all.iter().any(|port| port.number == number)
     }
 
+    /// Whether a sidecar that has the other ports needs no new listener for these.
+    pub(crate) fn has_only_listeners_of(&self, other: &Self) -> bool {
+        self.all.iter().all(|port| other.all.iter().any(|it| (it.number, it.public) == (port.number, port.public)))
+    }
+
     /// The name of a port in the catalog. A single port has none.
     pub(crate) fn name(&self, number: u16) -> Option<&str> {
         self.all.iter().find(|port| port.number == number && self.all.len() > 1).map(|port| port.name.as_str())

@@ -220,3 +220,20 @@ fn the_result_does_not_depend_on_the_way_to_a_cluster() {
         assert!(instances == expected && pods.groups.pods.keys().eq(fresh.groups.pods.keys()), "WEFT_SEED={seed}");
     }
 }
+
+#[test]
+fn only_a_new_port_of_a_running_pod_holds_callers_back() {
+    let labels = json!({"app": "x"});
+    let with_target = |port: u16| {
+        let mut service = service("a", "x", &labels);
+        service["spec"]["ports"] = json!([{"port": 80, "targetPort": port}]);
+        cluster_of(vec![namespace("a"), pod("a", "x-1", "x", &labels), service])
+    };
+    for (targets, waits) in [([7070, 7070], false), ([7070, 8080], false), ([8080, 7070], true)] {
+        let mut pods = Pods::default();
+        for target in targets {
+            pods.update(&settings(), with_target(target), |_, _| {});
+        }
+        assert_eq!(!pods.new_ports.is_empty(), waits, "{targets:?}");
+    }
+}

@@ -1,0 +1,75 @@
+//! Holds the callers of a new port back until the sidecars of its pods listen on it.
+//!
+//! A Service can give running pods a port that they do not declare. Their sidecars and those of their callers would get
+//! this change at the same time, and the calls of a faster caller would be refused.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::Deserialize;
+use tokio::time::{Instant, timeout_at};
+
+use crate::http::encode;
+use crate::servers::Servers;
+
+/// A sidecar that hangs must not keep a Service from changing.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+/// The pause between two questions to the servers.
+pub(crate) const POLL_PAUSE: Duration = Duration::from_millis(100);
+
+#[derive(Default)]
+pub(crate) struct NewPorts {
+    /// The services whose sidecars may lack a listener.
+    services: BTreeSet<String>,
+    /// The index of the write that has added the last of the ports, once it is known.
+    index: Option<u64>,
+    deadline: Option<Instant>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Sidecars {
+    proxies: Vec<Sidecar>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Sidecar {
+    /// `None` without a stream.
+    server: Option<String>,
+    state: String,
+    in_force: bool,
+}
+
+impl NewPorts {
+    pub(crate) fn add(&mut self, service: &str) {
+        self.services.insert(service.to_owned());
+        self.index = None;
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.services.is_empty()
+    }
+
+    /// Forgets the services whose sidecars have their listeners. The catalog has the ports at the index `written`.
+    pub(crate) async fn check(&mut self, servers: &Servers, written: u64) {
+        while let Some(service) = self.services.first() {
+            let index = self.index.get_or_insert(written);
+            let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + WAIT_MAX);
+            let path = format!("/v1/weft/proxies?all&service={}&index={index}", encode(service));
+            let sidecars = timeout_at(deadline, servers.get::<Sidecars>(&path)).await;
+            if sidecars.is_ok_and(|sidecars| sidecars.is_ok_and(|it| it.proxies.iter().any(Sidecar::is_behind))) {
+                return;
+            }
+            self.services.pop_first();
+        }
+        self.deadline = None;
+    }
+}
+
+impl Sidecar {
+    /// Whether waiting can help.
+    fn is_behind(&self) -> bool {
+        self.server.is_some() && !self.in_force && self.state != "refused"
+    }
+}
