@@ -368,6 +368,14 @@ fn the_maps_of_the_source_name_files_that_exist() {
 }
 
 #[test]
+fn the_compose_file_names_the_image_of_this_version() {
+    let compose = fs::read_to_string(root().join("deploy/compose/compose.yaml")).unwrap();
+    let version = concat!(env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR"));
+    let tags = compose.split_whitespace().filter_map(|word| word.strip_prefix("weft:")).filter(|tag| tag.contains('.'));
+    assert_eq!(BTreeSet::from_iter(tags), BTreeSet::from([version]));
+}
+
+#[test]
 fn the_book_names_the_supported_versions_of_envoy() {
     use weft_model::envoy::{NEWEST, OLDEST};
     let range = format!("{OLDEST} to {NEWEST}");
