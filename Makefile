@@ -10,10 +10,8 @@ BUILD := cargo build --workspace --locked --test published_descriptors
 # cargo locks a target directory, so checks have their own and can run beside builds and tests.
 CHECKED := --workspace --locked --target-dir "$$CARGO_TARGET_DIR/check"
 DEPLOY_TESTS := controlplane/cli/tests/deploy
-# The released commits are those with recorded files.
-RELEASES := $(notdir $(patsubst %/,%,$(dir $(wildcard controlplane/cli/tests/released/*/state.txt))))
 
-.PHONY: help setup build build-tests dist package image release install demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check code-size fix bench jepsen soak upgrades selftest sim fuzz-api fuzz nightly
+.PHONY: help setup build build-tests dist package image release install demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check code-size fix bench compare jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
 
 help: ## list the make targets
 	@echo 'weft: a service mesh in one binary'
@@ -97,38 +95,42 @@ jepsen: setup ## test real clusters under crashes, partitions, power failures, d
 	@$(ENV); $(BUILD) --bin weft --bin weft-jepsen
 	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; \
 	    debug=$$CARGO_TARGET_DIR/debug; WEFT_BIN=$$debug/weft $$debug/weft-jepsen ci --out $$WEFT_CACHE/jepsen \
-	    $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY)) $${WEFT_NO_SKIP:+--backend root}
+	    $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY)) $(if $(DURATION),--seconds $(DURATION)) \
+	    $${WEFT_NO_SKIP:+--backend root}
 
-soak: setup ## run the jepsen tests with random, overlapping faults for an hour; MINUTES=10 SEED=2
+random-faults: setup ## run the jepsen tests with random, overlapping faults for an hour; MINUTES=10 SEED=2
 	@$(ENV); $(BUILD) --bin weft --bin weft-jepsen
 	@$(ENV); debug=$$CARGO_TARGET_DIR/debug; WEFT_BIN=$$debug/weft $$debug/weft-jepsen soak --out $$WEFT_CACHE/jepsen \
 	    --minutes $(or $(MINUTES),60) $(if $(SEED),--seed $(SEED))
 
 upgrades: setup ## test rolling upgrades from each released commit, downgrades, and upgrades again; FROM=f6b08cca SEED=2
 	@$(ENV); $(BUILD) --bin weft --bin weft-jepsen
-	@$(ENV); debug=$$CARGO_TARGET_DIR/debug; for commit in $(or $(FROM),$(RELEASES)); do \
+	@$(ENV); debug=$$CARGO_TARGET_DIR/debug; commits="$(or $(FROM),$$(scripts/releases.sh))"; for commit in $$commits; do \
 	    WEFT_RELEASED=$$(WEFT_RELEASED= scripts/released.sh $$commit); export WEFT_RELEASED; \
 	    WEFT_BIN=$$debug/weft $$debug/weft-jepsen ci --out $$WEFT_CACHE/jepsen --only upgrade $(if $(SEED),--seed $(SEED)); done
 
-selftest: setup ## verify that the jepsen tests detect deliberate bugs, and judge etcd and Consul right; MUTANTS=M1,M4
+selftest: setup ## verify that the jepsen tests detect deliberate bugs, and judge etcd and Consul right; MUTANTS=M1,M4 QUICK=1
 	@$(ENV); WEFT_RELEASED=$$(scripts/released.sh); WEFT_JEPSEN_CONSUL=$$(scripts/consul.sh); \
 	    WEFT_JEPSEN_ETCD=$$(scripts/kubernetes.sh)/etcd; export WEFT_RELEASED WEFT_JEPSEN_CONSUL WEFT_JEPSEN_ETCD; \
 	    WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; $(BUILD) --bin weft --bin weft-jepsen; \
 	    debug=$$CARGO_TARGET_DIR/debug; WEFT_BIN=$$debug/weft $$debug/weft-jepsen selftest --out $$WEFT_CACHE/jepsen \
-	    --controls $(if $(MUTANTS),--mutants $(MUTANTS))
+	    $(if $(QUICK),--quick,--controls) $(if $(MUTANTS),--mutants $(MUTANTS))
 
 sim: setup ## simulate whole clusters in one process, one run per seed; SEEDS=0..5000
-	@$(ENV); $(BUILD) --bin weft-sim; $$CARGO_TARGET_DIR/debug/weft-sim --seeds $(or $(SEEDS),0..5000); \
-	    $$CARGO_TARGET_DIR/debug/weft-sim --installing --seeds $(or $(SEEDS),0..500)
+	@$(ENV); $(BUILD) --bin weft --bin weft-sim; $$CARGO_TARGET_DIR/debug/weft-sim --seeds $(or $(SEEDS),0..5000); \
+	    $$CARGO_TARGET_DIR/debug/weft-sim --installing --seeds $(or $(INSTALLING),$(SEEDS),0..500)
 
 fuzz-api: setup ## send randomly mutated API requests, one run per seed; SEEDS=0..500
 	@$(ENV); WEFT_SEEDS=$(or $(SEEDS),0..500) scripts/test.sh --no-capture -E 'package(weft-api) & test(/^fuzz_api::/)'
 
 fuzz: setup ## fuzz the parsers of weft's own proxy with libFuzzer, 1 min each; MINUTES=10 TARGET=frames
-	@MINUTES=$(or $(MINUTES),1) scripts/fuzz.sh $(TARGET)
+	@DURATION=$(or $(DURATION),$$(($(or $(MINUTES),1) * 60))) scripts/fuzz.sh $(TARGET)
 
-nightly: setup ## run all slow checks, for hours, and print a table; STAGES='sim fuzz', RESUME=jepsen, BOOK=servers
-	@scripts/nightly.sh $(if $(RESUME),--resume $(RESUME),$(STAGES))
+nightly: setup ## run all slow checks, within two hours, and print a table; STAGES='sim fuzz', RESUME=jepsen, BOOK=servers
+	@scripts/nightly.sh nightly $(if $(RESUME),--resume $(RESUME),$(STAGES))
+
+soak: setup ## run the long forms of the nightly checks and an hour of random faults; STAGES='sim fuzz', RESUME=selftest
+	@scripts/nightly.sh soak $(if $(RESUME),--resume $(RESUME),$(STAGES))
 
 fix: setup ## format the code and apply clippy's automatic fixes
 	@$(ENV); cargo clippy $(CHECKED) --all-targets --fix --allow-dirty --allow-staged -- -D warnings
@@ -139,3 +141,8 @@ bench: setup ## run short benchmarks of the release build and Envoy; HAProxy, et
 	@$(ENV); built=$$CARGO_TARGET_DIR/release; etcd=$$(command -v etcd || true); consul=$$(command -v consul || true); \
 	    WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; \
 	    $$built/weft-bench --short --weft $$built/weft $${etcd:+--etcd $$etcd} $${consul:+--consul $$consul} all
+
+compare: setup ## measure the proxy and the store in turns with the last release, and fail on a loss of 5 %; CLIENTS=1,64
+	@$(ENV); scripts/dist.sh weft weft-bench; built=$$CARGO_TARGET_DIR/dist/stripped; \
+	    former=$$(WEFT_RELEASED= scripts/released.sh "$$(scripts/releases.sh | tail -n 1)" optimized); \
+	    $$built/weft-bench --weft $$built/weft $(if $(CLIENTS),--clients $(CLIENTS)) compare "$$former"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Fuzzes the parsers of weft's own proxy with libFuzzer, each for $MINUTES (1): fuzz.sh [TARGET...]
+# Fuzzes the parsers of weft's own proxy with libFuzzer, each for $DURATION seconds (60): fuzz.sh [TARGET...]
 # The targets are in proxy-lite/fuzz. The corpus is kept in $WEFT_CACHE/fuzz/TARGET, and inputs that crash a parser in
 # $WEFT_CACHE/fuzz/found. The script fails at the first crash.
 set -euo pipefail
@@ -22,7 +22,7 @@ for target in "${targets[@]}"; do
         request | answer | body) words=-dict=proxy-lite/fuzz/http1.dict ;;
         *) words= ;;
     esac
-    echo "fuzzing $target for ${MINUTES:=1} min" >&2
-    "$built"/*/release/"$target" "$corpus" $words -max_total_time=$((MINUTES * 60)) -max_len=4096 -timeout=10 \
+    echo "fuzzing $target for ${DURATION:=60} s" >&2
+    "$built"/*/release/"$target" "$corpus" $words -max_total_time="$DURATION" -max_len=4096 -timeout=10 \
         -artifact_prefix="$WEFT_CACHE/fuzz/found/$target-" -print_final_stats=1
 done

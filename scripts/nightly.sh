@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs the checks that take too long for every change, each stage to its end, and prints a table of results and times.
-# usage: nightly.sh [--resume STAGE | STAGE...]      --resume keeps the results of the stages before STAGE
+# usage: nightly.sh nightly|soak [--resume STAGE | STAGE...]
+# `soak` runs the long forms. --resume keeps the results of the stages before STAGE.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/env.sh
@@ -9,22 +10,58 @@ export WEFT_NO_SKIP=1
 # The variables of the calling make would reach every stage.
 unset MAKEFLAGS
 
-stages=(clients release ui-endurance real-servers slow-tests measuring-tests gateways kubernetes conformance
-    conformance-envoy without-k8s upgrades jepsen wan-outage enforced recovery sim selftest fuzz fuzz-api)
+form=${1:-}
+case $form in
+    nightly)
+        stages=(build release clients ui-endurance real-servers slow-tests measuring-tests gateways kubernetes conformance
+            conformance-envoy without-k8s upgrades jepsen wan-outage enforced recovery sim selftest fuzz fuzz-api compare)
+        ;;
+    soak)
+        stages=(build release ui-endurance slow-tests gateways upgrades enforced random-faults sim selftest fuzz fuzz-api
+            compare)
+        ;;
+    *) echo "$form: expected nightly or soak" >&2; exit 2 ;;
+esac
+shift
+
+# Prints the size of a stage in this run: size NIGHTLY SOAK
+size() { if [ "$form" = nightly ]; then echo "$1"; else echo "$2"; fi; }
+
+measuring='test(/(^|::)alone::/)'
+longest='test(/the_log_equals_its_model_with_many_seeds|thousands_of_long_lists/)'
 
 run() {
     case $1 in
-        clients | release | conformance | upgrades | jepsen | sim | selftest | fuzz | fuzz-api) make "$1" ;;
-        conformance-envoy) make conformance PROXY=envoy ;;
-        ui-endurance) make ui SCRIPT=endurance.js ;;
-        real-servers) scripts/setup.sh haproxy && WEFT_PYTHON=$(scripts/venv.sh websockets==17.4)/python make ui SCRIPT=real-servers.js ;;
-        slow-tests) export_programs && ignored_tests 'not test(/(^|::)alone::/)' ;;
-        measuring-tests) ignored_tests 'test(/(^|::)alone::/)' --no-capture ;;
-        gateways) gateway_tests weft && gateway_tests envoy && gateway_tests swapped ;;
-        kubernetes) make kubernetes FULL=1 ;;
+        build) make build-tests ;;
+        release) make release FULL="$(size '' 1)" ;;
+        clients | conformance) shipped make "$1" ;;
+        conformance-envoy) shipped make conformance PROXY=envoy ;;
+        kubernetes) shipped make kubernetes FULL=1 ;;
+        ui-endurance) MINUTES=$(size 2 10) shipped make ui SCRIPT=endurance.js ;;
+        real-servers)
+            scripts/setup.sh haproxy && WEFT_PYTHON=$(scripts/venv.sh websockets==17.4)/python shipped make ui SCRIPT=real-servers.js
+            ;;
+        slow-tests) export_programs && $(size shipped '') ignored_tests "not $measuring$(size " and not $longest" '')" ;;
+        measuring-tests) shipped ignored_tests "$measuring" --no-capture ;;
+        gateways) for proxies in weft envoy swapped; do $(size shipped '') gateway_tests $proxies || return; done ;;
         without-k8s) cargo clippy -p weft --no-default-features --locked --target-dir "$CARGO_TARGET_DIR/check" -- -D warnings ;;
-        wan-outage | enforced | recovery) make jepsen ONLY="$1" ;;
+        upgrades) make upgrades FROM="$(size "$(scripts/releases.sh | tail -n 1)" '')" ;;
+        jepsen) make jepsen ;;
+        wan-outage | recovery) make jepsen ONLY="$1" ;;
+        enforced) make jepsen ONLY=enforced DURATION="$(size 180 '')" ;;
+        random-faults) make random-faults ;;
+        sim) make sim SEEDS="$(size 0..200 '')" INSTALLING="$(size 0..20 '')" ;;
+        selftest) make selftest QUICK="$(size 1 '')" ;;
+        fuzz) make fuzz DURATION="$(size 10 60)" ;;
+        fuzz-api) make fuzz-api SEEDS="$(size 0..50 0..500)" ;;
+        compare) make compare CLIENTS="$(size 1,64 '')" ;;
     esac
+}
+
+# Runs a command with the binary of the packages as WEFT_BIN, unless the caller has named another: shipped COMMAND...
+shipped() {
+    [ -n "${WEFT_BIN:-}" ] || scripts/dist.sh weft || return
+    WEFT_BIN=${WEFT_BIN:-$CARGO_TARGET_DIR/dist/stripped/weft} "$@"
 }
 
 # Installs the other programs that the slow tests run, and exports their paths. Go builds h2spec and grpc-go.
@@ -38,7 +75,7 @@ export_programs() {
 
 # Runs the tests marked #[ignore] that need no Kubernetes cluster: ignored_tests FILTER [FLAG...]
 ignored_tests() {
-    scripts/test.sh --run-ignored only -E "($1) and not binary(kubernetes)" "${@:2}"
+    scripts/test.sh --status-level pass --run-ignored only -E "($1) and not binary(kubernetes)" "${@:2}"
 }
 
 # Runs the tests that have gateways with another combination of proxies: gateway_tests weft|envoy|swapped
@@ -61,7 +98,7 @@ elif [ $# -gt 0 ]; then
     stages=("$@")
 fi
 
-results=$WEFT_CACHE/nightly
+results=$WEFT_CACHE/$form
 [ -n "$resume" ] || rm -rf "$results"
 mkdir -p "$results"
 touch "$results/table"

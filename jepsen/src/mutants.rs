@@ -18,8 +18,8 @@ pub struct Mutant {
     pub faults: &'static [&'static str],
     /// The beginning of the checker's name, e.g. `C1`. This checker must return false.
     pub checker: &'static str,
-    /// Whether the mutant is tested with every change, or only every night.
-    pub every_change: bool,
+    /// Whether the mutant is tested in `make nightly`, or only in `make soak`.
+    pub nightly: bool,
 }
 
 const fn mutant(
@@ -29,11 +29,11 @@ const fn mutant(
     scenario: &'static str,
     checker: &'static str,
 ) -> Mutant {
-    Mutant { number, name, bug, scenario, faults: &[], checker, every_change: false }
+    Mutant { number, name, bug, scenario, faults: &[], checker, nightly: false }
 }
 
 const fn quick(mutant: Mutant) -> Mutant {
-    Mutant { every_change: true, ..mutant }
+    Mutant { nightly: true, ..mutant }
 }
 
 /// The mutants of the feature `mutants`. Scenarios beside `S1` to `S9`: `clock` runs W1 under clock jumps while the

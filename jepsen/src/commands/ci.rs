@@ -24,6 +24,9 @@ pub(super) struct Ci {
     /// Run only these scenarios of `weft-jepsen list`, comma-separated
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
+    /// Seconds during which faults are injected; default: those of each scenario
+    #[arg(long)]
+    seconds: Option<u64>,
     #[command(flatten)]
     options: RunOptions,
 }
@@ -51,6 +54,7 @@ impl Ci {
                 continue;
             }
             let mut args = vec!["run".to_owned(), (*name).to_owned(), "--seed".to_owned(), self.seed.to_string()];
+            args.extend(self.seconds.map(|seconds| format!("--seconds={seconds}")));
             args.extend(options.args());
             let since = Instant::now();
             let mut code = namespaces::run_self(&args, backend == Backend::Root)?;

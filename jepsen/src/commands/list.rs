@@ -16,9 +16,9 @@ pub(super) fn execute() -> Result<u8> {
     for row in FAULTS {
         println!("  {:<4} {}", row.number, row.name);
     }
-    println!("\nmutants, each with the scenario and the checker that must catch it (* tested with every change)");
+    println!("\nmutants, each with the scenario and the checker that must catch it (* tested every night)");
     for mutant in MUTANTS {
-        let mark = if mutant.every_change { '*' } else { ' ' };
+        let mark = if mutant.nightly { '*' } else { ' ' };
         println!(
             "  {:<4}{mark} {:<25} {:<10} {:<4} {}",
             mutant.number, mutant.name, mutant.scenario, mutant.checker, mutant.bug

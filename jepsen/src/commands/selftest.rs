@@ -21,7 +21,7 @@ pub(super) struct Selftest {
     /// Test only these mutants, by number, comma-separated, e.g. M1,M4
     #[arg(long, value_delimiter = ',')]
     mutants: Vec<String>,
-    /// Test only the mutants that are tested with every change
+    /// Test only the mutants that are tested every night
     #[arg(long)]
     quick: bool,
     /// Also test etcd and Consul, correct and misconfigured, and require the right verdicts
@@ -109,7 +109,7 @@ impl Selftest {
 
     fn wants(&self, mutant: &Mutant) -> bool {
         if self.mutants.is_empty() {
-            mutant.every_change || !self.quick
+            mutant.nightly || !self.quick
         } else {
             self.mutants.iter().any(|name| name == mutant.number)
         }

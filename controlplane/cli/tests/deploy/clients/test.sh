@@ -10,7 +10,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 root=$here/../../../../..
 source "$root/scripts/env.sh"
 export PYTHONDONTWRITEBYTECODE=1
-weft="$CARGO_TARGET_DIR/debug/weft"
+weft=${WEFT_BIN:-$CARGO_TARGET_DIR/debug/weft}
 work=$(mktemp -d)
 agent='' datacenters=()
 end() {

@@ -60,7 +60,7 @@ fn long_lists_of_permissions_have_a_result() {
 }
 
 #[test]
-#[ignore = "takes minutes: make nightly"]
+#[ignore = "takes minutes: make soak"]
 fn thousands_of_long_lists_of_permissions_have_a_result() {
     long_lists(3000);
 }

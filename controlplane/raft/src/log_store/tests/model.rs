@@ -198,7 +198,7 @@ async fn the_log_equals_its_model_with_the_largest_values() {
 }
 
 #[tokio::test]
-#[ignore = "takes minutes: make nightly"]
+#[ignore = "takes minutes: make soak"]
 async fn the_log_equals_its_model_with_many_seeds() {
     for seed in seeds(100) {
         run(seed, STEPS, if seed % 20 == 0 { LARGEST } else { 512 << 10 }).await;

@@ -1,0 +1,9 @@
+#!/usr/bin/env bash
+# Prints the released commits, the oldest first. They are those with recorded files.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+for recorded in controlplane/cli/tests/released/*/state.txt; do
+    commit=$(basename "$(dirname "$recorded")")
+    echo "$(git rev-list --count "$commit") $commit"
+done | sort -n | cut -d ' ' -f 2
