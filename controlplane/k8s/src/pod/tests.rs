@@ -227,7 +227,10 @@ fn only_a_new_port_of_a_running_pod_holds_callers_back() {
     let with_target = |port: u16| {
         let mut service = service("a", "x", &labels);
         service["spec"]["ports"] = json!([{"port": 80, "targetPort": port}]);
-        cluster_of(vec![namespace("a"), pod("a", "x-1", "x", &labels), service])
+        let mut pod = pod("a", "x-1", "x", &labels);
+        pod["metadata"]["annotations"][keys::SPARE_PORTS] = json!("true");
+        pod["spec"]["containers"][0]["ports"] = json!([{"containerPort": 8080}, {"containerPort": 9090}]);
+        cluster_of(vec![namespace("a"), pod, service])
     };
     for (targets, waits) in [([7070, 7070], false), ([7070, 8080], false), ([8080, 7070], true)] {
         let mut pods = Pods::default();
