@@ -27,23 +27,18 @@ mod usage;
 mod view;
 mod wait;
 
-use std::process::ExitCode;
-
 use crate::env::Env;
 use crate::usage::Parsed;
 
-/// Runs the command that the arguments of this process name.
+/// Runs the command that the arguments of this process name, and returns its exit code.
 #[must_use]
-pub fn run() -> ExitCode {
+pub fn run() -> u8 {
     let outcome = match usage::parse(std::env::args_os()) {
         Parsed::Run(cli) => cli.run(&Env::read()),
         Parsed::Answered(code) => Ok(code),
     };
-    match outcome {
-        Ok(code) => ExitCode::from(code),
-        Err(failure) => {
-            eprintln!("{failure}");
-            ExitCode::from(failure.code)
-        }
-    }
+    outcome.unwrap_or_else(|failure| {
+        eprintln!("{failure}");
+        failure.code
+    })
 }

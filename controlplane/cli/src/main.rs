@@ -4,6 +4,9 @@
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-fn main() -> std::process::ExitCode {
-    weft::run()
+fn main() {
+    let code = weft::run();
+    // A return would run RocksDB's static destructors. After an error or a second signal, other threads may still use the
+    // database, and would then abort the process. Each writer of standard output flushes it.
+    signal_hook::low_level::exit(code.into());
 }
