@@ -57,8 +57,9 @@ impl NewPorts {
             let index = self.index.get_or_insert(written);
             let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + WAIT_MAX);
             let path = format!("/v1/weft/proxies?all&service={}&index={index}", encode(service));
-            let sidecars = timeout_at(deadline, servers.get::<Sidecars>(&path)).await;
-            if sidecars.is_ok_and(|sidecars| sidecars.is_ok_and(|it| it.proxies.iter().any(Sidecar::is_behind))) {
+            let sidecars = timeout_at(deadline, servers.get::<Sidecars>(&path)).await.ok().and_then(Result::ok);
+            // Without an answer of the servers, the sidecars may still be behind.
+            if Instant::now() < deadline && sidecars.is_none_or(|it| it.proxies.iter().any(Sidecar::is_behind)) {
                 return;
             }
             self.services.pop_first();
