@@ -130,7 +130,7 @@ nightly: setup ## run all slow checks, within two hours, and print a table; STAG
 	@scripts/nightly.sh nightly $(if $(RESUME),--resume $(RESUME),$(STAGES))
 
 soak: setup ## run the long forms of the nightly checks and an hour of random faults; STAGES='sim fuzz', RESUME=selftest
-	@scripts/nightly.sh soak $(if $(RESUME),--resume $(RESUME),$(STAGES))
+	@scripts/nightly.sh soak $(if $(RESUME),--resume $(RESUME),$(or $(STAGES),$(if $(MINUTES),random-faults)))
 
 fix: setup ## format the code and apply clippy's automatic fixes
 	@$(ENV); cargo clippy $(CHECKED) --all-targets --fix --allow-dirty --allow-staged -- -D warnings

@@ -5,5 +5,6 @@ cd "$(dirname "$0")/.."
 
 for recorded in controlplane/cli/tests/released/*/state.txt; do
     commit=$(basename "$(dirname "$recorded")")
-    echo "$(git rev-list --count "$commit") $commit"
+    ancestors=$(git rev-list --count "$commit")
+    echo "$ancestors $commit"
 done | sort -n | cut -d ' ' -f 2
