@@ -13,11 +13,11 @@ unset MAKEFLAGS
 form=${1:-}
 case $form in
     nightly)
-        stages=(build release clients ui-endurance real-servers slow-tests measuring-tests gateways kubernetes conformance
-            conformance-envoy without-k8s upgrades jepsen wan-outage enforced recovery sim selftest fuzz fuzz-api compare)
+        stages=(build release clients ui-endurance real-servers slow-tests gateways kubernetes conformance conformance-envoy
+            without-k8s sim fuzz-api fuzz measuring-tests upgrades jepsen wan-outage enforced recovery selftest compare)
         ;;
     soak)
-        stages=(build release ui-endurance slow-tests gateways upgrades enforced random-faults sim selftest fuzz fuzz-api
+        stages=(build release ui-endurance slow-tests gateways sim fuzz-api fuzz upgrades enforced random-faults selftest
             compare)
         ;;
     *) echo "$form: expected nightly or soak" >&2; exit 2 ;;
@@ -58,9 +58,29 @@ run() {
     esac
 }
 
+# Prints the group of a stage. `tests`, `cluster` and `spare` run at the same time, because the first two mostly wait.
+# The stages of `alone` judge times, so nothing runs beside them.
+group() {
+    case $1 in
+        build | release) echo first ;;
+        clients | ui-endurance | real-servers | slow-tests | gateways) echo tests ;;
+        kubernetes | conformance | conformance-envoy) echo cluster ;;
+        without-k8s | sim | fuzz-api | fuzz) echo spare ;;
+        *) echo alone ;;
+    esac
+}
+
+# Runs the chosen stages of a group, one after the other: run_group GROUP
+run_group() {
+    local name
+    for name in "${stages[@]}"; do
+        [ "$(group "$name")" != "$1" ] || stage "$name" run "$name" || true
+    done
+}
+
 # Runs a command with the binary of the packages as WEFT_BIN, unless the caller has named another: shipped COMMAND...
 shipped() {
-    [ -n "${WEFT_BIN:-}" ] || scripts/dist.sh weft || return
+    [ -n "${WEFT_BIN:-}" ] || flock "$results/dist.lock" scripts/dist.sh weft || return
     WEFT_BIN=${WEFT_BIN:-$CARGO_TARGET_DIR/dist/stripped/weft} "$@"
 }
 
@@ -103,5 +123,10 @@ results=$WEFT_CACHE/$form
 mkdir -p "$results"
 touch "$results/table"
 for name in "${stages[@]}"; do sed -i "/^$name /d" "$results/table"; done
-for name in "${stages[@]}"; do stage "$name" run "$name" || true; done
+run_group first
+run_group tests &
+run_group cluster &
+{ renice -n 19 -p $BASHPID >/dev/null || true; run_group spare; } &
+wait
+run_group alone
 report
