@@ -31,6 +31,18 @@ install_rocksdb() {
     fi
 }
 
+# Cargo judges a crate by the times of its files, and not by their place. It would take the crates that another clone has
+# built in the same folder for those of this one.
+forget_other_clone() {
+    local record=$CARGO_TARGET_DIR/clone
+    [ "$(cat "$record" 2>/dev/null)" != "$(pwd -P)" ] || return 0
+    mkdir -p "$CARGO_TARGET_DIR"
+    find "$CARGO_TARGET_DIR" -maxdepth 5 -type d \( -path '*/.fingerprint/weft-*' -o -path '*/.fingerprint/base2histogram-*' \) \
+        -prune -exec rm -r {} +
+    pwd -P >"$record"
+}
+
 scripts/packages.sh "${packages[@]}"
 install_rust
+forget_other_clone
 install_rocksdb 9<scripts/rocksdb-download.sh
