@@ -135,6 +135,11 @@ mod tests {
     }
 
     #[test]
+    fn an_added_header_may_exceed_the_limit_of_the_next_proxy() {
+        answer(format!("HTTP/1.1 200 OK\r\n{}\r\n", "a: b\r\n".repeat(100)).as_bytes());
+    }
+
+    #[test]
     fn damaged_messages_are_rejected_or_unambiguous() {
         let mut rng = weft_testkit::seeded();
         let parsers: [Parser; 7] = [

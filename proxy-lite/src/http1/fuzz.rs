@@ -13,8 +13,7 @@ pub(crate) fn request(bytes: &[u8], rules: &HttpSettings) {
     let mut written = Vec::new();
     sent.write(request.is_upgrade(), &mut written);
     let again = request::read(&written, &mut second, rules, Source::Connection);
-    // As with Envoy, the headers that the proxy adds count for the limit of the next proxy.
-    if memchr::memchr_iter(b'\n', &written).count() > HEADERS_MAX + 2 {
+    if has_too_many_headers(&written) {
         return assert!(matches!(again, Err(Refusal::TooLarge)));
     }
     let Ok(Some(again)) = again else { panic!("the forwarded head is not a request: {}", written.escape_ascii()) };
@@ -26,8 +25,16 @@ pub(crate) fn response(bytes: &[u8]) {
     let mut written = Vec::new();
     let Ok(Some(response)) = response::read(bytes, ORDINARY, Source::Connection, &mut written) else { return };
     let again = response::read(&written, ORDINARY, Source::Connection, &mut Vec::new());
+    if has_too_many_headers(&written) {
+        return assert!(again.is_err());
+    }
     let Ok(Some(again)) = again else { panic!("the forwarded head is not a response: {}", written.escape_ascii()) };
     assert_eq!((again.length, again.status, &again.body), (written.len(), response.status, &response.body));
+}
+
+/// As with Envoy, the headers that the proxy adds count for the limit of the next proxy.
+fn has_too_many_headers(head: &[u8]) -> bool {
+    memchr::memchr_iter(b'\n', head).count() > HEADERS_MAX + 2
 }
 
 pub(crate) fn body(bytes: &[u8]) {
