@@ -12,7 +12,7 @@ mod server;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-pub use accept::{accept, accept_unix};
+pub use accept::{accept, accept_unix, linger};
 pub use axum::body::Body;
 pub use client::{connect_http2, http2_client};
 pub use grpc::grpc_timeout;

@@ -128,7 +128,13 @@ impl TlsListener {
     async fn accept(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         let acceptor = TlsAcceptor::from(Arc::clone(&self.loaded.read().server));
         let late = || io::Error::new(io::ErrorKind::TimedOut, "the client did not complete the TLS handshake in time");
-        timeout(self.handshake_timeout, acceptor.accept(stream)).await.unwrap_or_else(|_| Err(late()))
+        match timeout(self.handshake_timeout, acceptor.accept(stream).into_fallible()).await.map_err(|_| late())? {
+            Ok(stream) => Ok(stream),
+            Err((error, mut stream)) => {
+                weft_http::linger(&mut stream).await;
+                Err(error)
+            }
+        }
     }
 }
 
