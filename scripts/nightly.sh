@@ -48,7 +48,7 @@ run() {
         upgrades) make upgrades FROM="$(size "$(scripts/releases.sh | tail -n 1)" '')" ;;
         jepsen) make jepsen ;;
         wan-outage | recovery) make jepsen ONLY="$1" ;;
-        enforced) make jepsen ONLY=enforced DURATION="$(size 180 '')" ;;
+        enforced) make jepsen ONLY=enforced DURATION="$(size 240 '')" ;;
         random-faults) make random-faults ;;
         sim) make sim SEEDS="$(size 0..200 '')" INSTALLING="$(size 0..20 '')" ;;
         selftest) make selftest QUICK="$(size 1 '')" ;;
