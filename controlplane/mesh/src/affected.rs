@@ -14,7 +14,7 @@ use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 use weft_state::history::Subject;
 use weft_state::{State, StateView};
 
-use crate::delivery::{CHAIN_KINDS, Router};
+use crate::call::{CHAIN_KINDS, Router};
 use crate::destination_sample::{COMPLETE_MAX, DestinationSample, named_callers};
 use crate::replicas::{self, COMPARED_MAX, Replica};
 use crate::{Mesh, Scope, effective};

@@ -11,7 +11,7 @@ use weft_model::{Datacenter, ServiceName};
 use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
-use crate::delivery::CHAIN_KINDS;
+use crate::call::CHAIN_KINDS;
 use crate::explain::Guard;
 use crate::{Mesh, authz, gateway, replicas};
 

@@ -7,8 +7,8 @@ use weft_model::discovery_chain::{CompiledChain, Overrides, Request, Target, com
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
+use crate::call::CHAIN_KINDS;
 use crate::defaults::Defaults;
-use crate::delivery::CHAIN_KINDS;
 use crate::routing::{self, Routing};
 use crate::{Notice, backends, no_effect};
 

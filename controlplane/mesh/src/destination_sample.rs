@@ -9,7 +9,7 @@ use weft_model::discovery_chain::protocol;
 use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::{MeshDestination, StateView};
 
-use crate::delivery::Router;
+use crate::call::Router;
 use crate::replicas::Replica;
 
 /// Up to this number of destinations, a sample has all of them.

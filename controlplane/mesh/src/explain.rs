@@ -27,12 +27,12 @@ use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
 
 use crate::authz::{self, ListedRule, Terms};
-use crate::delivery::{self, Router, Table};
+use crate::call::{self, Router, Table};
+use crate::call::{Basis, Ports};
 use crate::endpoints::{self, InstanceCount};
 use crate::gateway::hosts;
 use crate::mesh_gateways::{GatewayMode, origin};
 use crate::opaque::Opaque;
-use crate::ports::{Basis, Ports};
 use crate::request::Request;
 use crate::routing::{self, DefaultTimeout, Forward, MILLION, Retries, Timeouts};
 use crate::{Mesh, effective, peers};
@@ -561,7 +561,7 @@ impl<'a> Explainer<'a> {
         let error = match &route.action {
             routing::Action::Forward(forward) => forward.fault.and_then(|fault| fault.abort),
             routing::Action::Respond(respond) => {
-                Some((respond.status, MILLION)).filter(|_| delivery::is_error(respond.status))
+                Some((respond.status, MILLION)).filter(|_| call::is_error(respond.status))
             }
             routing::Action::Redirect(_) => None,
         };

@@ -9,7 +9,7 @@ use weft_model::config_entry::ServiceDefaults;
 use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
-use crate::ports::Basis;
+use crate::call::Basis;
 use crate::{effective, exposed_checks, plan};
 
 /// A way around the intentions of a service.

@@ -13,8 +13,8 @@ use weft_ordered::CollectOrdered as _;
 use weft_state::{ROUTE_TOPICS, State, StateView};
 
 use crate::authz::{self, Terms};
-use crate::delivery::{self, Router};
-use crate::ports::{Basis, Ports};
+use crate::call::{self, Router};
+use crate::call::{Basis, Ports};
 use crate::{effective, openings, prove};
 
 /// The services with instances in the mesh that enforce other intentions in `after` than in `before`, or depend on a
@@ -135,7 +135,7 @@ fn redirects_to_nowhere(view: &StateView<'_>) -> BTreeSet<String> {
     let entries = view.config_entries(Kind::ServiceResolver);
     let resolvers = entries.iter().filter_map(|entry| entry.value.document::<ServiceResolver>());
     let is_lost = |resolver: &&ServiceResolver| {
-        resolver.redirect.as_ref().is_some_and(|to| delivery::is_unknown(view, &to.datacenter.as_str().into()))
+        resolver.redirect.as_ref().is_some_and(|to| call::is_unknown(view, &to.datacenter.as_str().into()))
     };
     resolvers.filter(is_lost).map(|resolver| resolver.name.clone()).collect_ordered()
 }

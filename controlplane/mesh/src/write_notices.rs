@@ -11,7 +11,7 @@ use weft_ordered::btree_set;
 use weft_state::StateView;
 
 use crate::authz::{self, Terms};
-use crate::delivery::CHAIN_KINDS;
+use crate::call::CHAIN_KINDS;
 use crate::destination_sample::DestinationSample;
 use crate::endpoints::Place;
 use crate::plan::{self, ListenerForm, ProxyId, plan};

@@ -10,7 +10,7 @@ use weft_state::{Instance, StateView};
 
 use super::Obstacle;
 use crate::authz::{self, Terms};
-use crate::delivery::Table;
+use crate::call::Table;
 use crate::plan::{self, ListenerForm, Part, ProxyId};
 use crate::request::Request;
 use crate::settings::Underscores;

@@ -8,7 +8,7 @@ use weft_state::StateView;
 
 use crate::endpoints::{self, InstanceCount};
 use crate::mesh_gateways::{GatewayMode, origin};
-use crate::{Mesh, delivery};
+use crate::{Mesh, call};
 
 /// Why no call reaches a target, whatever the intentions say.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,7 +71,7 @@ impl Outage {
 
     fn of_datacenter(view: &StateView<'_>, name: &Datacenter) -> Option<Self> {
         let reason = match view.datacenters().get(name) {
-            None if delivery::is_unknown(view, name) => format!("calls are sent to the unknown datacenter {name}"),
+            None if call::is_unknown(view, name) => format!("calls are sent to the unknown datacenter {name}"),
             Some(other) if !other.is_member() => format!("{name} is in no federation, and has another CA"),
             Some(_) | None => return None,
         };

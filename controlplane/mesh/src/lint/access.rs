@@ -12,9 +12,9 @@ use weft_model::names::{ALL, WILDCARD};
 use weft_ordered::CollectOrdered as _;
 
 use super::{Code, Context, Finding};
-use crate::delivery::{CHAIN_KINDS, GATEWAY_KINDS, Router};
+use crate::call::{Basis, Ports};
+use crate::call::{CHAIN_KINDS, GATEWAY_KINDS, Router};
 use crate::openings::{self, Opening};
-use crate::ports::{Basis, Ports};
 use crate::{authz, prove};
 
 pub(super) fn findings(context: &Context<'_>) -> Vec<Finding> {

@@ -8,7 +8,7 @@ use weft_model::config_entry::{
 use weft_model::discovery_chain::Target;
 
 use super::{Code, Context};
-use crate::delivery::CHAIN_KINDS;
+use crate::call::CHAIN_KINDS;
 use crate::{chain, endpoints, gateway};
 
 /// The findings about the services that a config entry names. All datacenters of a federation share the config entries, so

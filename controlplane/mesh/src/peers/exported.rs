@@ -14,7 +14,7 @@ use weft_state::StateView;
 use super::flatten::flatten;
 use super::routes::Routes;
 use crate::Notice;
-use crate::delivery::CHAIN_KINDS;
+use crate::call::CHAIN_KINDS;
 use crate::routing::Routing;
 
 /// The instances in the datacenter `local` that answer the calls of peers to a port of an exported service, unless a route

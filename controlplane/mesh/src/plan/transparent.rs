@@ -23,7 +23,7 @@ use super::instances::is_dialed_directly;
 use super::on_demand::{self, Asked, Coverage, OnDemandSettings};
 use super::{CalledHosts, ListenerForm, Listeners, Outbound, Part, Plan, destinations, outbound};
 use crate::address::Bind;
-use crate::delivery::CHAIN_KINDS;
+use crate::call::CHAIN_KINDS;
 use crate::destination_sample::COMPLETE_MAX;
 use crate::gateway::hosts;
 use crate::opaque::Opaque;

@@ -14,7 +14,7 @@ use super::conditions::Edited;
 use super::routed::Routed;
 use crate::authz;
 use crate::authz::space::{self, Budget, Policy};
-use crate::delivery::{self, Declared, Delivery, End, Table};
+use crate::call::{self, Declared, Delivery, End, Table};
 
 /// The number of rules, or of routes, that a summary lists.
 const LISTED_MAX: usize = 4;
@@ -148,7 +148,7 @@ impl RoutedAccess {
     pub(super) fn may_refuse(&self) -> bool {
         let refuses = |part: &Part| match part.access {
             Access::Everything => false,
-            Access::Answer(status) => delivery::is_error(status),
+            Access::Answer(status) => call::is_error(status),
             Access::Nothing | Access::Some(..) | Access::AtPeer(_) => true,
         };
         self.0.is_empty() || self.0.iter().any(refuses)

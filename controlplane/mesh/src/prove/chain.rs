@@ -14,7 +14,7 @@ use weft_ordered::CollectOrdered as _;
 
 use super::{Caller, Counterexample, Prover};
 use crate::authz::space::Unknown;
-use crate::ports::Basis;
+use crate::call::Basis;
 use crate::{authz, openings};
 
 /// The number of different conditions whose result a search remembers.

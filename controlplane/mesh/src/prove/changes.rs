@@ -16,9 +16,9 @@ use super::routed::{Found, Routed};
 use super::{Caller, text};
 use crate::affected::Affected;
 use crate::authz::space::{self, Budget, Policy, Unknown};
-use crate::delivery::{Declared, Table};
+use crate::call::Basis;
+use crate::call::{Declared, Table};
 use crate::openings::Opening;
-use crate::ports::Basis;
 
 /// The number of deliveries of each state in which examples for a change of routes are searched.
 const SEARCHED_MAX: usize = 32;

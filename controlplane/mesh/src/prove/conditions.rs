@@ -7,7 +7,7 @@ use weft_model::config_entry::Calls;
 use weft_model::intention::{Intention, Rule};
 
 use crate::authz::Expr;
-use crate::delivery::{Delivery, End};
+use crate::call::{Delivery, End};
 use crate::request::{Request, header_name};
 use crate::routing::{Condition, Criteria, Matcher, PathCriterion, Rewrite};
 use crate::text::{Form, Text};

@@ -13,8 +13,8 @@ use super::grants::Ignored;
 use super::{Caller, Counterexample};
 use crate::authz::space::{self, Budget, Example, Policy, Unknown};
 use crate::authz::{self, Expr, Terms};
+use crate::call::{Basis, Ports};
 use crate::openings::{self, Opening};
-use crate::ports::{Basis, Ports};
 use crate::request::Request;
 use crate::settings::HttpRules;
 

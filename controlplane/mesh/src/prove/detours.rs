@@ -13,8 +13,8 @@ use super::access::Access;
 use super::changes::Comparison;
 use super::routed::{Found, Routed};
 use crate::authz::space::Budget;
-use crate::delivery::Declared;
-use crate::ports::Basis;
+use crate::call::Basis;
+use crate::call::Declared;
 
 /// A route that sends a caller to a service which refuses it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

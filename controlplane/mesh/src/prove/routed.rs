@@ -17,8 +17,8 @@ use super::grants::Ignored;
 use super::{Caller, Counterexample, text};
 use crate::authz::space::{self, Budget, Policy, Unknown};
 use crate::authz::{self, Expr, ListedRule};
-use crate::delivery::{self, Declared, Delivery, End, Router, Table};
-use crate::ports::Basis;
+use crate::call::Basis;
+use crate::call::{self, Declared, Delivery, End, Router, Table};
 use crate::request::Request;
 
 /// The routes and the rules of one state.
@@ -121,7 +121,7 @@ impl<'a> Routed<'a> {
             Ok(Found::Doubt(format!("calls of {caller} for {}, such as {example}, {what}", call.to)))
         };
         let target = match delivery.end {
-            End::Answer(status) if action == Action::Deny && delivery::is_error(status) => {
+            End::Answer(status) if action == Action::Deny && call::is_error(status) => {
                 return doubt(format!("get status {status} from the route {}", delivery.route().name));
             }
             End::Answer(_) => return Ok(Found::NoExample),
@@ -138,7 +138,7 @@ impl<'a> Routed<'a> {
             End::Target { target, leg, .. }
                 if action == Action::Deny
                     && *target == leg.target
-                    && delivery::is_unknown(self.view, &target.datacenter) =>
+                    && call::is_unknown(self.view, &target.datacenter) =>
             {
                 return doubt(format!("are sent to the unknown datacenter {}", target.datacenter));
             }
@@ -182,9 +182,8 @@ impl<'a> Routed<'a> {
         let deliveries = tables.iter().flat_map(|table| table.deliveries(&call.from, &call.to));
         for delivery in deliveries.filter(|one| request.is_none_or(|request| !one.table.is_http || one.takes(request)))
         {
-            actions.extend(
-                matches!(delivery.end, End::Answer(status) if delivery::is_error(status)).then_some(Action::Deny),
-            );
+            actions
+                .extend(matches!(delivery.end, End::Answer(status) if call::is_error(status)).then_some(Action::Deny));
             let is_plain = matches!(delivery.end, End::Target { target, .. } if target.is_plain());
             actions.extend(is_plain.then_some(Action::Allow));
             let Some(destination) = delivery.service().map(|service| self.destination(service)) else { continue };

@@ -11,8 +11,8 @@ use weft_state::StateView;
 use super::destination::Destination;
 use super::text;
 use crate::authz::space::{self, Budget};
-use crate::delivery::Router;
-use crate::ports::Basis;
+use crate::call::Basis;
+use crate::call::Router;
 
 /// Checks that the service `new` decides about the calls for `called` as `old` does. It may admit further callers that have
 /// nothing to do with `called`. The views are those of the states in which each service gets the calls.

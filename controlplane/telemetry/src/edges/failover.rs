@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_mesh::delivery::CHAIN_KINDS;
+use weft_mesh::call::CHAIN_KINDS;
 use weft_mesh::effective::is_transparent;
 use weft_mesh::plan::{ListenerForm, plan};
 use weft_mesh::{Mesh, Part, ProxyId};

@@ -10,7 +10,7 @@ use weft_state::StateView;
 use super::{EdgeListener, EdgeTraffic, GatewayPart, NextHop};
 use crate::Mesh;
 use crate::address::Bind;
-use crate::delivery::{End, Router};
+use crate::call::{End, Router};
 use crate::plan::{Outbound, Part, Plan, PlannedUpstream};
 
 impl Plan {

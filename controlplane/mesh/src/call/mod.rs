@@ -9,6 +9,7 @@
 //! not count: each failover target is a possible end.
 
 mod gateways;
+mod ports;
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,8 @@ use crate::plan::TokenRequirement;
 use crate::request::Request;
 use crate::routing::{self, Action, Criteria, Forward, Leg, MILLION, Route, Routing, SHARES};
 use crate::{Mesh, Scope, effective, peers, replicas};
+
+pub(crate) use ports::{Basis, Ports};
 
 /// The kinds that send the calls of a name elsewhere, in the order in which they apply.
 pub const CHAIN_KINDS: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
