@@ -8,12 +8,13 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use uuid::Uuid;
+use weft_mesh::call::CallView;
 use weft_mesh::restrictions::check_filter_size;
 use weft_metrics::TraceParent;
 use weft_model::mutant::{self, Mutant};
 use weft_model::secret::Secret;
-use weft_model::{Command, Datacenter, NodeName, Reply};
-use weft_state::{ProposeError, State};
+use weft_model::{Command, Datacenter, NodeName, Reply, Timestamp};
+use weft_state::{ProposeError, State, StateView};
 
 use crate::accept::Accept;
 use crate::access::AuthorizationState;
@@ -76,6 +77,16 @@ pub(crate) struct Call {
 }
 
 impl Call {
+    /// The time by which grants end; `None` for a question about a former state.
+    pub(crate) fn grant_time(&self) -> Option<Timestamp> {
+        self.query.text("as-of").is_empty().then(weft_clock::now)
+    }
+
+    /// Follows the calls between services in a state.
+    pub(crate) fn calls<'a>(&self, view: &'a StateView<'a>) -> CallView<'a> {
+        CallView::of(&self.host.mesh, view, self.grant_time())
+    }
+
     /// The only path parameter. If it is empty, the request is refused with the text `missing`.
     pub(crate) fn path_name(&self, missing: &str) -> Result<&str, ApiError> {
         if self.rest.is_empty() {

@@ -68,10 +68,8 @@ fn authorizer_fault(case: &Case<'_>, target: &Target) -> Option<Step> {
 
 /// What to check if the sidecar of a target refuses JWTs; `None` if its intentions name no provider.
 pub(super) fn jwt_advice(case: &Case<'_>, target: &Target) -> Option<String> {
-    let all = case
-        .reads_entry(Kind::ServiceIntentions, &target.service)
-        .then(|| case.view.enforced_intentions_to(&target.service))?;
-    let requirements = all.iter().flat_map(|one| {
+    let guard = case.reads_entry(Kind::ServiceIntentions, &target.service).then(|| case.guard(&target.service))?;
+    let requirements = guard.intentions(case.question.peer).iter().flat_map(|one| {
         let permissions = if let Rule::Permissions(all) = &one.rule { all.as_slice() } else { &[] };
         one.jwt.iter().chain(permissions.iter().flat_map(|permission| &permission.jwt))
     });

@@ -1,7 +1,9 @@
 //! The intentions of a target, and the smallest change that allows a refused call.
 
 use serde_json::{Value, json};
-use weft_mesh::authz::{self, Terms, Verdict};
+use weft_mesh::authz::space::Policy;
+use weft_mesh::authz::{ListedRule, Verdict};
+use weft_mesh::call::{Decision, Guard};
 use weft_mesh::explain::{Leg, Question};
 use weft_mesh::request::Request;
 use weft_model::ServiceName;
@@ -47,16 +49,11 @@ fn rule(case: &Case<'_>, service: &ServiceName, verdict: &Verdict) -> String {
     verdict.by.as_ref().map_or_else(|| "the default policy".to_owned(), ToString::to_string)
 }
 
-fn terms(case: &Case<'_>) -> Terms {
-    let guard_paths = case.mesh.settings(case.view).value.http.guard_paths;
-    Terms { default: case.mesh.default_policy(case.view), protocol: Protocol::Http, guard_paths }
-}
-
 /// The cause, if the intentions still refuse a request that a sidecar has refused.
 pub(super) fn of_refusal(case: &Case<'_>, target: &Target, refusal: &Refusal) -> Option<Step> {
     let (from, line) = (case.question.from, refusal.request.clone()?);
     let request = Request { method: line.method, path: line.path, ..Request::default() };
-    let verdict = authz::verdict(&case.view.enforced_intentions_to(&target.service), terms(case), from, Some(&request));
+    let verdict = case.guard(&target.service).written(&case.caller(), Protocol::Http).verdict(Some(&request));
     let is_known = request.method != "OTHER" && request.path.len() <= WHOLE_PATH_MAX;
     (verdict.action == Action::Deny).then(|| match shows_path(case, refusal) && is_known {
         true => refused(case, target, &verdict, Some(&request)),
@@ -110,7 +107,7 @@ fn refused(case: &Case<'_>, target: &Target, verdict: &Verdict, request: Option<
             let advice = "If the application speaks HTTP, declare that. If not, the intention needs an action instead.";
             return protocols::to_http(case, Step::failed("permissions-on-tcp", message, advice), target);
         }
-        if let Some(needed) = request.and_then(|request| credentials(case, deciding, request)) {
+        if let Some(needed) = request.and_then(|request| credentials(case, (service, deciding), request)) {
             let advice =
                 "Send the token or the headers that the rule needs. --claim and --header describe such a request.";
             return Step::failed("credentials", format!("{message}. The rule is: {needed}"), advice);
@@ -121,17 +118,16 @@ fn refused(case: &Case<'_>, target: &Target, verdict: &Verdict, request: Option<
 
 /// The stored intentions for the caller, in their order.
 fn matching(case: &Case<'_>, view: &StateView<'_>, service: &ServiceName) -> Vec<Intention> {
-    let mut all = view.intentions_to(service);
-    all.retain(|one| {
-        one.is_enforced() && one.source_peer == case.question.peer && one.source.covers(case.question.from)
-    });
+    let mut all = Guard::stored(view, service);
+    all.retain(|one| one.source_peer == case.question.peer && one.source.covers(case.question.from));
     all
 }
 
 /// The rule that refuses a request only for its JWT or headers, or that would allow it with others.
-fn credentials(case: &Case<'_>, deciding: &Intention, request: &Request) -> Option<String> {
-    let (from, own) = (case.question.from, std::slice::from_ref(deciding));
-    let (rules, now) = (authz::rules(own, terms(case), from), authz::verdict(own, terms(case), from, Some(request)));
+fn credentials(case: &Case<'_>, (service, deciding): (&ServiceName, &Intention), request: &Request) -> Option<String> {
+    let (guard, caller) = (case.guard(service), case.caller());
+    let own = Policy { intentions: std::slice::from_ref(deciding), ..guard.written(&caller, Protocol::Http) };
+    let (rules, now) = (own.rules(), own.verdict(Some(request)));
     let text = |verdict: &Verdict| rules.iter().find(|rule| rule.verdict == *verdict).map(|rule| rule.text.clone());
     let position = now.by.as_ref().map(|rule| rule.permission);
     let (Rule::Permissions(permissions), None | Some(Some(_))) = (&deciding.rule, position) else { return text(&now) };
@@ -145,7 +141,10 @@ fn credentials(case: &Case<'_>, deciding: &Intention, request: &Request) -> Opti
         permission.http.get_or_insert_default().header.clear();
     }
     let relaxed = Intention { rule: Rule::Permissions(relaxed), jwt: None, ..deciding.clone() };
-    text(&Some(authz::verdict(&[relaxed], terms(case), from, Some(request))).filter(|it| it.action == Action::Allow)?)
+    text(
+        &Some(Policy { intentions: &[relaxed], ..own }.verdict(Some(request)))
+            .filter(|it| it.action == Action::Allow)?,
+    )
 }
 
 /// Who has written a denying rule.
@@ -154,9 +153,9 @@ fn origin(case: &Case<'_>, verdict: &Verdict) -> String {
     else {
         return String::new();
     };
-    let rule = weft_mesh::explain::Decision {
+    let rule = Decision {
         service: rule.destination.clone(),
-        rule: authz::ListedRule { verdict: verdict.clone(), text: String::new() },
+        rule: ListedRule { verdict: verdict.clone(), text: String::new() },
     };
     let Some((_, revision)) = crate::v1::provenance::last_change(case.view.state(), &rule) else {
         return String::new();
@@ -261,7 +260,7 @@ fn with_request(case: &Case<'_>, deciding: Option<&Intention>, request: &Request
         vec![json!({"Action": "allow", "HTTP": {"PathExact": request.bare_path(), "Methods": [request.method]}})];
     match deciding.map(|intention| &intention.rule) {
         Some(Rule::Permissions(others)) => all.extend(others.iter().map(|one| weft_codec::json::value(&one))),
-        _ if terms(case).default == DefaultPolicy::Allow => {
+        _ if case.mesh.default_policy(case.view) == DefaultPolicy::Allow => {
             all.push(json!({"Action": "deny", "HTTP": {"PathRegex": ".*"}}))
         }
         Some(Rule::Action(_)) | None => {}

@@ -21,8 +21,10 @@ mod routes;
 mod traffic;
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::time::Duration;
 
+use weft_mesh::call::{CallView, Caller, Guard};
 use weft_mesh::explain::{Explanation, Leg, Question};
 use weft_mesh::{Mesh, ProxyId, endpoints};
 use weft_model::acl::{AccessLevel, Permission};
@@ -138,6 +140,14 @@ fn has(steps: &[Step], outcome: Outcome) -> bool {
 }
 
 impl<'a> Case<'a> {
+    fn caller(&self) -> Caller {
+        Caller { peer: self.question.peer.to_owned(), service: self.question.from.clone() }
+    }
+
+    fn guard(&self, service: &ServiceName) -> Rc<Guard> {
+        CallView::of(self.mesh, self.view, self.question.now).guard(service)
+    }
+
     /// One leg for each target that gets calls.
     fn legs(&self) -> Vec<&'a Leg> {
         let mut known = BTreeSet::new();

@@ -100,7 +100,7 @@ pub(super) fn corrected(case: &Case<'_>, step: Step, target: &Target, sidecar: &
 /// Whether a target has restrictions or routes that TCP would lose.
 fn needs_http(case: &Case<'_>, Target { service, .. }: &Target) -> bool {
     let own = case.view.service_defaults(service.as_str()).unwrap_or_default();
-    let intentions = case.view.intentions_to(service);
+    let intentions = case.view.stored_intentions_to(service);
     own.ext_authz.is_some()
         || own.rate_limits.is_some()
         || case

@@ -2,7 +2,7 @@
 
 use weft_state::Rows;
 
-use super::{FROM, LOCAL, SERVICE, TO, param, task};
+use super::{FROM, LOCAL, NEEDS, SERVICE, TO, param, task};
 use crate::route::Access::ServiceRead;
 use crate::route::Verb::Get;
 use crate::route::{Form, Param, Route};
@@ -19,6 +19,7 @@ pub(super) const ROUTES: &[Route] = &[
             FROM,
             TO,
             LOCAL,
+            NEEDS,
         ])
         .answers("Edges")
         .about("Show requests, errors and latency of the calls between each pair of services"),

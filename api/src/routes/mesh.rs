@@ -30,6 +30,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route::read("/v1/weft/topology", ServiceRead, topology::topology)
         .scans_all(Rows::Mesh)
         .shared()
+        .params(&[super::NEEDS])
         .answers("Anything")
         .about("List all services, and the calls that upstreams and intentions declare, each with its decision"),
     Route::act(Get, "/v1/weft/proxies", ServiceRead, task!(proxies::proxies))

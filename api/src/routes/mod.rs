@@ -71,6 +71,7 @@ const PEM: Param = param("pem", Form::Bool, "Return only the certificates, PEM-e
 const SERVICE: Param = param("service", Form::Text, "Only calls from or to this service.");
 const FROM: Param = param("from", Form::Text, "Only calls from this service.");
 const LOCAL: Param = param("local", Form::Flag, "Do not ask the other datacenters of the federation.");
+const NEEDS: Param = param("needs", Form::Flag, "Tell for each pair of services whether it needs a new intention.");
 const TO: Param = param("to", Form::Text, "Only calls to this service.");
 
 /// The rows of the route table, by area of the API.

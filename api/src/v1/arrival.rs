@@ -55,7 +55,7 @@ async fn here(call: &Call, from: &ServiceName, routed: &RoutedCall) -> Result<Ar
         let view = StateView::new(&state);
         let domain = mesh.trust(&view).value.as_ref().map(|trust| trust.domain.clone()).unwrap_or_default();
         (
-            explain::arrival(mesh, &view, from, routed),
+            explain::arrival(mesh, &call.calls(&view), from, routed),
             provenance::in_force(call.host.server()?, &view, &target.service),
             view.connect_instances(&target.service),
             target.clone().named_in(&view).cluster_name(&domain).to_string(),

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::json;
-use weft_mesh::calls::Rulings;
-use weft_mesh::peers;
+use weft_mesh::call::{CallView, Caller, Ruling};
+use weft_mesh::{peers, suggest, topology};
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::catalog::ServiceKind;
 use weft_model::feature::CANARIES;
@@ -48,8 +48,9 @@ pub(crate) async fn summary(call: Call) -> Outcome {
     let summary = call.host.server()?.edges.summary(query.clone()).await;
     let state = call.host.store.current();
     let view = StateView::new(&state);
-    let mut judge = Judge {
-        rulings: Rulings::new(&call.host.mesh, &view),
+    let judge = Judge {
+        calls: call.calls(&view),
+        with_needs: call.query.has("needs"),
         mesh_gateways: &query.incoming.mesh_gateways,
         filter: call.acl_filter(&state)?,
     };
@@ -60,12 +61,9 @@ pub(crate) async fn summary(call: Call) -> Outcome {
         since: rfc3339(since),
         servers,
         omitted,
-        edges: edges.into_iter().map(|edge| judge.row(edge)).collect(),
+        edges: edges.into_iter().map(|edge| judge.row(edge, None)).collect(),
         services: services.into_iter().map(|service| called(&view, service)).collect(),
-        incoming: incoming
-            .into_iter()
-            .map(|(name, edge)| EdgeRow { from_datacenter: Some(name), ..judge.row(edge) })
-            .collect(),
+        incoming: incoming.into_iter().map(|(name, edge)| judge.row(edge, Some(name))).collect(),
         remote_services: remote_services.into_iter().map(remote).collect(),
         not_known,
         total: total.into(),
@@ -180,17 +178,20 @@ fn window(text: &str, usual: Duration) -> Result<Duration, ApiError> {
 
 /// Finds the rule that decides about an edge now.
 struct Judge<'a> {
-    rulings: Rulings<'a>,
+    calls: CallView<'a>,
+    with_needs: bool,
     mesh_gateways: &'a BTreeSet<ServiceName>,
     filter: AclFilter<'a>,
 }
 
 impl Judge<'_> {
-    fn row(&mut self, edge: ObservedEdge) -> EdgeRow {
-        let (allowed, rule) = self.decision(&edge).unzip();
+    fn row(&self, edge: ObservedEdge, from_datacenter: Option<Datacenter>) -> EdgeRow {
+        let ruling = self.ruling(&edge, from_datacenter.is_none());
+        let allowed = ruling.as_ref().map(|ruling| ruling.action != Some(Action::Deny));
+        let need = (self.with_needs && ruling.is_some()).then(|| suggest::need(&self.calls, &edge.from, &edge.to));
         let ObservedEdge { from, to, datacenter, peer, figures, last_call, last_heard } = edge;
         let (last_call, last_heard) = (last_call.map(rfc3339), rfc3339(last_heard));
-        let allowed_by = rule.filter(|_| allowed == Some(true));
+        let allowed_by = ruling.filter(|_| allowed == Some(true)).map(|ruling| ruling.to_string());
         let forwarded = self.mesh_gateways.contains(&from);
         EdgeRow {
             from,
@@ -202,24 +203,26 @@ impl Judge<'_> {
             last_heard,
             allowed,
             allowed_by,
-            from_datacenter: None,
+            need,
+            from_datacenter,
             forwarded,
         }
     }
 
-    /// Whether at least some requests are allowed, and by which rule. `None` if the token may not read the intentions,
+    /// The decision about the calls of an edge. `None` if the token may not read the intentions,
     /// or if they do not decide: a peer has its own, and a mesh gateway forwards the connections of others.
-    fn decision(&mut self, edge: &ObservedEdge) -> Option<(bool, String)> {
+    fn ruling(&self, edge: &ObservedEdge, is_from_here: bool) -> Option<Ruling> {
         let may_read = self.filter.allows(&Permission::Intention(edge.to.to_string(), AccessLevel::Read));
         if !may_read
             || !edge.peer.is_empty()
             || self.mesh_gateways.contains(&edge.from)
-            || self.rulings.is_outside(&edge.to)
+            || topology::is_unguarded(self.calls.router.view, &edge.to)
         {
             return None;
         }
-        let ruling = self.rulings.of(&edge.from, &edge.to);
-        let rule = ruling.intention.map_or("default policy".to_owned(), |(from, to)| format!("{from} → {to}"));
-        Some((ruling.action != Some(Action::Deny), rule))
+        Some(match is_from_here {
+            true => self.calls.ruling(&edge.from, &edge.to),
+            false => self.calls.ruling_at_any_port(&Caller::own(&edge.from), &edge.to),
+        })
     }
 }

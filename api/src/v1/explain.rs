@@ -6,8 +6,9 @@ use futures::future::{OptionFuture, join_all};
 use http::Method;
 use http::header::{HeaderName, HeaderValue};
 use serde_json::{Value, json};
+use weft_mesh::call::{Decision, Guard};
 use weft_mesh::endpoints::InstanceCount;
-use weft_mesh::explain::{Action, Decision, Explanation, Leg, Obstacle, Question, Reach, Route, RoutedCall, answer};
+use weft_mesh::explain::{Action, Explanation, Leg, Obstacle, Question, Reach, Route, RoutedCall, answer};
 use weft_mesh::request::Request;
 use weft_mesh::{Mesh, peers};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
@@ -139,7 +140,7 @@ fn described(
     let of_legs = row.routes.iter_mut().flatten().flat_map(|route| &mut route.legs).flat_map(|leg| &mut leg.decision);
     for rule in of_legs.chain(&mut row.decision).chain(&mut row.rules).filter(|_| !peer.is_empty()) {
         // The source `*` without a peer can refuse peers too.
-        let intentions = rule.destination.as_ref().map(|name| view.intentions_to(name)).unwrap_or_default();
+        let intentions = rule.destination.as_ref().map(|name| Guard::stored(view, name)).unwrap_or_default();
         let mut of_peer = intentions.iter().filter(|one| one.source_peer == peer);
         rule.source_peer = of_peer.any(|one| Some(&one.source) == rule.source.as_ref()).then(|| peer.to_owned());
     }
@@ -154,7 +155,7 @@ fn described(
         let decided_before = |revision: &Revision| {
             // The shared cache must not get values of a former state.
             let (past, mesh) = (view.state().as_of(revision.index - 1)?, Mesh::new(call.host.mesh.scope().clone()));
-            answer(&mesh, &StateView::new(&past), question).decision
+            answer(&mesh, &StateView::new(&past), Question { now: None, ..question }).decision
         };
         let readable = |(subject, revision)| {
             reader.0.allows(&revisions::permission(&subject, AccessLevel::Read)).then_some(revision)
@@ -211,7 +212,14 @@ impl Asked {
 
     pub(super) fn question<'a>(&'a self, call: &'a Call) -> Question<'a> {
         let (port, request, place) = (call.query.get("port"), self.request.as_ref(), self.place.as_ref());
-        Question { peer: &self.peer, port, request, place, ..Question::new(&self.from, &self.to) }
+        Question {
+            peer: &self.peer,
+            port,
+            request,
+            place,
+            now: call.grant_time(),
+            ..Question::new(&self.from, &self.to)
+        }
     }
 }
 

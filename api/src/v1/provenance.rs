@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use weft_mesh::authz::RuleId;
-use weft_mesh::call::CHAIN_KINDS;
+use weft_mesh::call::{CHAIN_KINDS, Decision};
 use weft_mesh::chain;
-use weft_mesh::explain::Decision;
 use weft_model::config_entry::{Kind, ServiceIntentions};
 use weft_model::discovery_chain::Overrides;
 use weft_model::names::WILDCARD;

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use weft_mesh::calls::{self, DeclaredCall};
+use weft_mesh::call::CallView;
+use weft_mesh::suggest;
+use weft_mesh::topology::{self, Calls, Pair, Reason, Verdict};
 use weft_model::acl::{AccessLevel::Read, Permission};
 use weft_model::catalog::{Service, ServiceKind};
 use weft_model::discovery_chain::protocol;
@@ -29,7 +31,9 @@ pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> Outcome {
     let view = &StateView::untracked(view.state());
     let services =
         instances(&acl_filter, view).into_iter().filter_map(|(name, all)| service(view, name.clone(), &all)).collect();
-    let calls = calls::declared(mesh, view).into_iter().filter_map(|declared| call_row(&acl_filter, declared));
+    let (followed, with_needs) = (call.calls(view), call.query.has("needs"));
+    let pairs = topology::pairs(mesh, &followed).into_iter();
+    let calls = pairs.filter_map(|pair| call_row(&acl_filter, pair, with_needs.then_some(&followed)));
     Ok(Answer::json(Topology { default_policy: Some(mesh.default_policy(view)), services, calls: calls.collect() }))
 }
 
@@ -78,25 +82,42 @@ fn service(view: &StateView<'_>, name: ServiceName, instances: &[(&Service, Chec
     })
 }
 
-fn call_row(acl_filter: &AclFilter<'_>, declared: DeclaredCall) -> Option<CallRow> {
-    let DeclaredCall { from, to, datacenter, peer, is_upstream, ruling } = declared;
+/// With `needs`, the row also tells whether the pair needs a new intention.
+fn call_row(acl_filter: &AclFilter<'_>, (pair, calls): (Pair, Calls), needs: Option<&CallView<'_>>) -> Option<CallRow> {
+    let (Pair { from, to, datacenter, peer }, Calls { reason, verdict, decided_at }) = (pair, calls);
     let intentions = |name: &ServiceName| Permission::Intention(name.to_string(), Read);
     // The name of a peer's service means nothing to ACL rules.
     let reads_callee = peer.is_empty() && acl_filter.allows(&access::service(&to, Read));
     if !reads_callee && !acl_filter.shows(&access::service(&from, Read)) {
         return None;
     }
-    let names_caller = ruling.as_ref().and_then(|ruling| ruling.intention.as_ref()).is_some_and(|by| by.0 == from);
-    let reads_rule = (names_caller && acl_filter.allows(&intentions(&from))) || acl_filter.shows(&intentions(&to));
-    let (decision, rule) = match ruling {
-        None => (Some("depends"), None),
-        Some(_) if !reads_rule && !is_upstream => return None,
-        Some(_) if !reads_rule => (None, None),
-        Some(ruling) => {
-            let rule = ruling.intention.map(|(source, destination)| format!("{source} → {destination}"));
-            let decision = ruling.action.map_or("depends", |action| action.as_str());
-            (Some(decision), rule.or_else(|| Some("default policy".to_owned())))
-        }
+    let (intention, rule) = match &verdict {
+        Verdict::Ruled(ruling) => (ruling.intention.as_ref(), Some(ruling.to_string())),
+        Verdict::Unguarded => (None, Some("no intention applies".to_owned())),
+        Verdict::AtPeer => (None, None),
     };
-    Some(CallRow { from, to, datacenter, peer, upstream: is_upstream, decision, rule })
+    let is_of_caller = intention.is_some_and(|by| by.0 == from) && acl_filter.allows(&intentions(&from));
+    let reads_rule =
+        (is_of_caller && decided_at.len() == 1) || decided_at.iter().all(|at| acl_filter.shows(&intentions(at)));
+    let reads_own = peer.is_empty() && acl_filter.allows(&intentions(&to));
+    if reason == Reason::Intention && !is_of_caller && !acl_filter.shows(&intentions(&to)) {
+        return None;
+    }
+    Some(CallRow {
+        upstream: reason != Reason::Intention,
+        failover: match reason {
+            Reason::Failover => Some("active"),
+            Reason::Standby => Some("standby"),
+            Reason::Intention | Reason::Upstream => None,
+        },
+        decision: reads_rule.then(|| verdict.action().map_or("depends", |action| action.as_str())),
+        rule: rule.filter(|_| reads_rule),
+        need: needs
+            .filter(|_| reads_own && verdict != Verdict::Unguarded)
+            .map(|calls| suggest::need(calls, &from, &to)),
+        from,
+        to,
+        datacenter,
+        peer,
+    })
 }

@@ -2,8 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 use weft_mesh::authz::{ListedRule, RuleId, Verdict};
+use weft_mesh::call::Decision;
 use weft_mesh::endpoints::InstanceCount;
-use weft_mesh::explain::{Arrival, Decision, Obstacle, Outage};
+use weft_mesh::explain::{Arrival, Obstacle, Outage};
 use weft_model::ServiceName;
 
 use super::OpenEnum;

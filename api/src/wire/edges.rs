@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use weft_mesh::suggest::Need;
 use weft_model::{Datacenter, ServiceName};
 
 use crate::host::{Figures, ServersAsked};
@@ -89,6 +90,9 @@ pub struct EdgeRow {
     pub last_heard: String,
     pub allowed: Option<bool>,
     pub allowed_by: Option<String>,
+    /// Whether the calls need a new intention, if the request has asked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub need: Option<Need>,
     /// The datacenter of the caller, if it is another one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from_datacenter: Option<Datacenter>,

@@ -1,6 +1,7 @@
 //! The JSON of `/v1/weft/topology`.
 
 use serde::{Deserialize, Serialize};
+use weft_mesh::suggest::Need;
 use weft_model::health::CheckStatus;
 use weft_model::intention::DefaultPolicy;
 use weft_model::{Datacenter, ServiceName};
@@ -55,8 +56,13 @@ pub(crate) struct CallRow {
     pub(crate) peer: String,
     /// Whether a proxy of the caller has the upstream; otherwise only an intention names the call.
     pub(crate) upstream: bool,
+    /// `active` or `standby`, if only a failover leads the calls to the service.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) failover: Option<&'static str>,
     /// `allow`, `deny` or `depends`; `None` if the token may not read the rule.
     pub(crate) decision: Option<&'static str>,
     /// `web → api` or `default policy`; `None` if the token may not read the rule, or if a peer decides.
     pub(crate) rule: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) need: Option<Need>,
 }

@@ -68,12 +68,12 @@ impl DestinationSample {
 
 /// The callers that the routes of a destination name, or the intentions of the services that get its calls.
 pub(crate) fn named_callers(view: &StateView<'_>, router: &Router<'_>, name: &ServiceName) -> BTreeSet<ServiceName> {
-    let table = router.has_chain(name).then(|| router.of_upstream(name, true).ok()).flatten();
-    let targets = table.iter().flat_map(|table| table.routing.all_targets()).map(|target| &target.service);
+    let routing = router.has_chain(name).then(|| router.routing(name, true).ok()).flatten();
+    let targets = routing.iter().flat_map(|routing| routing.all_targets()).map(|target| &target.service);
     let targets = Vec::from_iter(targets.chain([name]));
     let granted = targets.iter().flat_map(|target| view.grants_to(target)).map(|grant| grant.source);
     let entries = targets.iter().filter_map(|target| view.document::<ServiceIntentions>(target.as_str()));
-    let of_routes = table.iter().flat_map(|table| &table.routing.routes).flat_map(|route| &route.callers);
+    let of_routes = routing.iter().flat_map(|routing| &routing.routes).flat_map(|route| &route.callers);
     entries
         .flat_map(|entry| &entry.sources)
         .map(|source| &source.name)
@@ -98,11 +98,10 @@ fn kind(view: &StateView<'_>, router: &Router<'_>, destination: &MeshDestination
         (name.namespace().to_owned(), protocol(view, name.as_str()), for_all, own)
     };
     let MeshDestination { name, ports, chosen_ips, is_dialed_directly, .. } = destination;
-    let chain = router.has_chain(name).then(|| router.of_upstream(name, true).ok()).flatten().map(|table| {
-        let targets =
-            table.routing.all_targets().map(|it| (it.datacenter.clone(), it.peer.clone(), of_service(&it.service)));
-        let has_failover = table.routing.targets.values().any(|target| !target.failover.is_empty());
-        (btree_set(targets), has_failover, table.routing.routes.len() > 1)
+    let chain = router.has_chain(name).then(|| router.routing(name, true).ok()).flatten().map(|routing| {
+        let targets = routing.all_targets().map(|it| (it.datacenter.clone(), it.peer.clone(), of_service(&it.service)));
+        let has_failover = routing.targets.values().any(|target| !target.failover.is_empty());
+        (btree_set(targets), has_failover, routing.routes.len() > 1)
     });
     (of_service(name), chain, [ports.is_empty(), chosen_ips.is_empty(), *is_dialed_directly])
 }

@@ -14,25 +14,23 @@ mod outage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::sync::Arc;
 
-use serde_json::{Map, Value};
 use weft_model::catalog::{DestinationType, Service, ServiceKind, Upstream};
 use weft_model::config_entry::{EnvoyExtension, ExtensionSettings, Protocol};
 use weft_model::discovery_chain::Target;
-use weft_model::intention::{self, Intention};
+use weft_model::intention;
 use weft_model::replication::Origin;
-use weft_model::{Datacenter, ServiceName};
+use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
 
-use crate::authz::{self, ListedRule, Terms};
-use crate::call::{self, Router, Table};
+use crate::authz::ListedRule;
+use crate::call::{self, Call, CallView, Caller, Decision, Guard, Lookup, Table, UpstreamSettings};
 use crate::call::{Basis, Ports};
+use crate::effective::protocol_in;
 use crate::endpoints::{self, InstanceCount};
 use crate::gateway::hosts;
 use crate::mesh_gateways::{GatewayMode, origin};
-use crate::opaque::Opaque;
 use crate::request::Request;
 use crate::routing::{self, DefaultTimeout, Forward, MILLION, Retries, Timeouts};
 use crate::{Mesh, effective, peers};
@@ -55,13 +53,15 @@ pub struct Question<'a> {
     pub place: Option<&'a Origin>,
     /// What the datacenters of the targets have said, or why they have not. For other calls, this state decides.
     pub arrivals: &'a [(RoutedCall, Result<Arrival, String>)],
+    /// The time by which grants end; `None`: all stored grants count.
+    pub now: Option<Timestamp>,
 }
 
 impl<'a> Question<'a> {
     /// All calls from a service of this datacenter.
     #[must_use]
     pub const fn new(from: &'a ServiceName, to: &'a ServiceName) -> Self {
-        Self { from, peer: "", to, port: None, request: None, place: None, arrivals: &[] }
+        Self { from, peer: "", to, port: None, request: None, place: None, arrivals: &[], now: None }
     }
 }
 
@@ -90,13 +90,6 @@ pub struct Explanation {
     pub routes: Result<Vec<Route>, String>,
     /// Whether the routes may include those that a peer has exported.
     pub has_imports: bool,
-}
-
-/// The rule with which a service decides about a call.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Decision {
-    pub service: ServiceName,
-    pub rule: ListedRule,
 }
 
 /// The sidecars of the caller, or its instances if it is a gateway.
@@ -163,31 +156,26 @@ pub struct Reach {
     outage: Option<Outage>,
 }
 
-/// The settings with which the sidecars of the caller call the service.
-struct Call {
+/// The call that the sidecars of the caller make, with their settings.
+struct Asked {
+    call: Call,
     protocol: Protocol,
-    datacenter: Datacenter,
     gateway: Option<GatewayMode>,
-    /// The name of the port; empty for the default one.
-    port: String,
     /// The other ports that the sidecars can call.
     other_ports: BTreeSet<String>,
-    /// The upstream, if the sidecars call only a peer's service of this name.
-    at_peer: Option<Upstream>,
 }
 
 /// Explains calls from one service to another: one HTTP request, or all calls without a request.
 #[must_use]
 pub fn answer(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> Explanation {
     let Question { from, peer, to, request, .. } = question;
-    let (upstream, call) = match peer {
+    let calls = CallView::of(mesh, view, question.now);
+    let (upstream, asked) = match peer {
         "" => upstream(mesh, view, question),
-        _ => (UpstreamCount::default(), call_of_peer(mesh, view, question)),
+        _ => (UpstreamCount::default(), Asked::of_peer(&calls, question)),
     };
-    let guard = Guard::at_port(mesh, view, to, &call.port).for_peer(view, peer);
-    let tables =
-        if peer.is_empty() { tables(mesh, view, question, &call) } else { tables_of_peer(view, question, &call) };
-    let explainers = tables.iter().flatten().map(|table| Explainer::new(mesh, view, question, table, &call));
+    let (call, guard, tables) = (&asked.call, calls.guard(to), tables(&calls, &asked.call, request));
+    let explainers = tables.iter().flatten().map(|table| Explainer::new(mesh, &calls, question, table, &asked));
     let (routes, obstacles): (Vec<_>, Vec<_>) = explainers.map(|explainer| explainer.routes()).unzip();
     let no_route =
         routes.is_empty().then(|| Obstacle::certain(from, format!("no route of {from} takes the call to {to}")));
@@ -197,7 +185,7 @@ pub fn answer(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> Expl
         Ok(routes) => (common(routes), no_route.or_else(|| first_obstacle(routes, obstacles))),
         Err(_) => {
             let obstacle = Obstacle::certain(to, format!("the discovery chain of {to} does not compile"));
-            (guard.decision(from, request), Some(obstacle))
+            (guard.decision(&call.from, &call.port, request), Some(obstacle))
         }
     };
     let is_refused = |decision: &Decision| decision.rule.verdict.action == intention::Action::Deny;
@@ -212,7 +200,7 @@ pub fn answer(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> Expl
             Some(Obstacle::certain(to, format!("{to} is not exported to the peer {peer}")))
         }
         Some(decision) if is_refused(decision) => None,
-        Some(_) if request.is_none() => obstacle.or_else(|| call.other_ports.iter().find_map(on_other_port)),
+        Some(_) if request.is_none() => obstacle.or_else(|| asked.other_ports.iter().find_map(on_other_port)),
         Some(_) | None => obstacle,
     };
     // The intentions of a name that only stands for services elsewhere decide nothing.
@@ -220,70 +208,41 @@ pub fn answer(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> Expl
         !target.peer.is_empty() || (target.service != *to && remote.contains_key(target))
     };
     let ends: BTreeSet<_> = routes.iter().flat_map(|all| legs(all)).map(stands_for_other).collect_ordered();
-    let has_rules = call.at_peer.is_none() && ends != btree_set([true]);
+    let has_rules = call.uses_chain() && ends != btree_set([true]);
     Explanation {
         decision: decision.filter(|_| obstacle.is_none()),
         obstacle,
-        rules: if request.is_none() && has_rules { guard.rules(from) } else { Vec::new() },
+        rules: match request.is_none() && has_rules {
+            true => guard.written(&call.from, guard.ports.strictest(&call.port)).rules(),
+            false => Vec::new(),
+        },
         upstream,
         routes,
         has_imports,
     }
 }
 
-/// A caller at a peer uses the protocol that this cluster has exported.
-fn call_of_peer(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> Call {
-    let port = question.port.unwrap_or_default();
-    let exported = effective::unregistered_upstream(view, &Service::default(), question.to, port);
-    Call {
-        protocol: protocol_in(&exported.config),
-        datacenter: mesh.scope().datacenter.clone(),
-        gateway: None,
-        port: port.to_owned(),
-        other_ports: BTreeSet::new(),
-        at_peer: None,
+impl Asked {
+    fn of_peer(calls: &CallView<'_>, Question { from, peer, to, port, .. }: Question<'_>) -> Self {
+        let call = Call {
+            upstream: Some(UpstreamSettings { protocol: None, lookup: Lookup::Chain(Datacenter::default()) }),
+            ..Caller { peer: peer.to_owned(), service: from.clone() }.calling(to, port.unwrap_or_default())
+        };
+        Self { protocol: calls.router.protocol(&call), call, gateway: None, other_ports: BTreeSet::new() }
     }
-}
-
-/// The routes that this cluster exports to the peer. The peer's own routes, which apply before, are not known.
-fn tables_of_peer(view: &StateView<'_>, question: Question<'_>, call: &Call) -> Result<Vec<Rc<Table>>, String> {
-    let (Question { peer, to, .. }, local, is_http) = (question, &call.datacenter, call.protocol.is_http());
-    let routing = match peers::exported_routing(view, local, peer, to, is_http) {
-        Some(routing) => routing,
-        None => {
-            let upstream =
-                Upstream { destination_name: to.clone(), destination_peer: peer.to_owned(), ..Upstream::default() };
-            peers::chain(view, local, &upstream).requests?.with_targets(|_| peers::exported_target(view, local, to, ""))
-        }
-    };
-    Ok(vec![Rc::new(Table { is_http, routing: Arc::new(routing.at_port(&call.port)), listener: None })])
 }
 
 /// The route tables that can take the call. The host of a request chooses one on each port of a gateway.
-fn tables(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>, call: &Call) -> Result<Vec<Rc<Table>>, String> {
-    let Question { from, to, request, .. } = question;
-    // Clients choose the name, so [`Mesh::chain`] would cache chains of services that do not exist.
-    let router = Router::in_datacenter(view, call.datacenter.clone());
-    if router.is_gateway(from) {
-        let host = request.and_then(|request| hosts::parse(&request.authority).ok());
-        let mut tables = router.tables(from, to, &call.port)?;
-        tables.retain(|table| host.as_ref().is_none_or(|host| router.serves(from, table, host)));
-        return Ok(tables);
-    }
-    let is_http = call.protocol.is_http();
-    let routing = match &call.at_peer {
-        Some(upstream) => peers::chain(view, &call.datacenter, upstream).requests?,
-        None => Arc::clone(&router.of_upstream(to, is_http)?.routing),
-    };
-    let routing = if call.port.is_empty() { routing } else { Arc::new(routing.at_port(&call.port)) };
-    let routing = peers::with_imported_routes(mesh, view, routing, is_http, &mut Vec::new());
-    let of_ports = call.at_peer.is_none().then(|| router.of_virtual_ports(to, &call.port));
-    Ok([vec![Rc::new(Table { is_http, routing, listener: None })], of_ports.unwrap_or_default()].concat())
+fn tables(calls: &CallView<'_>, call: &Call, request: Option<&Request>) -> Result<Vec<Rc<Table>>, String> {
+    let host = request.and_then(|request| hosts::parse(&request.authority).ok());
+    let mut tables = calls.router.tables(call)?;
+    tables.retain(|table| host.as_ref().is_none_or(|host| calls.router.serves(&call.from.service, table, host)));
+    Ok(tables)
 }
 
 /// Counts the sidecars of the caller. Also returns the settings with which they call the service `to`. A sidecar's
 /// upstream in another datacenter or at a peer counts if the sidecar does not call the service in its own.
-fn upstream(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> (UpstreamCount, Call) {
+fn upstream(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> (UpstreamCount, Asked) {
     let Question { from, to, port, request, place, .. } = question;
     let local = &mesh.scope().datacenter;
     let place_of = |upstream: &Upstream| match (upstream.destination_peer.as_str(), upstream.datacenter.is_empty()) {
@@ -352,20 +311,16 @@ fn upstream(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> (Upstr
     let (gateway, upstream) =
         chosen.unwrap_or_else(|| (None, unregistered(&Service { name: from.clone(), ..Service::default() })));
     ports.retain(|other| port.is_none() && *other != upstream.destination_port);
-    let call = Call {
-        protocol: protocol_in(&upstream.config),
-        datacenter: if upstream.datacenter.is_empty() { local.clone() } else { upstream.datacenter.clone() },
-        gateway,
-        port: upstream.destination_port.clone(),
-        other_ports: ports,
-        at_peer: Some(upstream).filter(|upstream| !upstream.destination_peer.is_empty()),
+    let protocol = protocol_in(&upstream.config);
+    let lookup = match upstream.destination_peer.is_empty() {
+        true => Lookup::Chain(upstream.datacenter),
+        false => Lookup::Peer(upstream.destination_peer),
     };
-    (count, call)
-}
-
-/// The protocol in the effective configuration of a proxy or an upstream.
-pub(crate) fn protocol_in(config: &Map<String, Value>) -> Protocol {
-    Opaque::new("", [config]).text("protocol", &mut Vec::new()).map_or(Protocol::Tcp, Protocol::parse)
+    let call = Call {
+        upstream: Some(UpstreamSettings { protocol: Some(protocol), lookup }),
+        ..Caller::own(from).calling(to, &upstream.destination_port)
+    };
+    (count, Asked { call, protocol, gateway, other_ports: ports })
 }
 
 impl Obstacle {
@@ -378,57 +333,9 @@ impl Obstacle {
     }
 }
 
-/// The intentions of a service, which its sidecars enforce on one port.
-pub(crate) struct Guard {
-    service: ServiceName,
-    intentions: Vec<Intention>,
-    /// If the sidecars have different protocols, TCP counts: it refuses all that HTTP refuses.
-    terms: Terms,
-}
-
-impl Guard {
-    /// The guard of the default port.
-    pub(crate) fn of(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName) -> Self {
-        Self::at_port(mesh, view, service, "")
-    }
-
-    fn at_port(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName, port: &str) -> Self {
-        let protocols = Ports::of(view, service, Basis::Registrations).protocols(port);
-        let protocol = protocols.into_iter().min_by_key(|protocol| protocol.is_http()).unwrap_or(Protocol::Tcp);
-        let guard_paths = mesh.settings(view).value.http.guard_paths;
-        let terms = Terms { default: mesh.default_policy(view), protocol, guard_paths };
-        Self { service: service.clone(), intentions: view.enforced_intentions_to(service), terms }
-    }
-
-    /// The guard for the callers at a peer; unchanged for the empty name.
-    fn for_peer(self, view: &StateView<'_>, peer: &str) -> Self {
-        if peer.is_empty() {
-            return self;
-        }
-        let all: Vec<_> = view.intentions_to(&self.service).into_iter().filter(Intention::is_enforced).collect();
-        Self { intentions: authz::intentions_of_peer(&all, peer), ..self }
-    }
-
-    pub(crate) fn rules(&self, from: &ServiceName) -> Vec<ListedRule> {
-        authz::rules(&self.intentions, self.terms, from)
-    }
-
-    /// The decision about a request. `None` if there is no request and the decision depends on it.
-    pub(crate) fn decision(&self, from: &ServiceName, request: Option<&Request>) -> Option<Decision> {
-        let rules = self.rules(from);
-        if request.is_none() && rules.len() > 1 {
-            return None;
-        }
-        let verdict = authz::verdict(&self.intentions, self.terms, from, request);
-        let rule = rules.into_iter().find(|rule| rule.verdict == verdict)?;
-        Some(Decision { service: self.service.clone(), rule })
-    }
-}
-
 /// Everything on which the explanation of the routes depends.
 struct Explainer<'a> {
-    from: &'a ServiceName,
-    to: &'a ServiceName,
+    call: &'a Call,
     table: &'a Table,
     protocol: Protocol,
     default_timeout: DefaultTimeout,
@@ -440,10 +347,9 @@ struct Explainer<'a> {
     counts: BTreeMap<Target, InstanceCount>,
     remote: BTreeMap<Target, Reach>,
     /// The intentions and the other filters of the targets' services and ports.
-    guards: BTreeMap<(ServiceName, String), (Guard, Filters)>,
+    guards: BTreeMap<(ServiceName, String), (Rc<Guard>, Filters)>,
     /// The instances behind those targets of this datacenter whose endpoints are terminating gateways.
     terminated: BTreeMap<Target, InstanceCount>,
-    is_from_peer: bool,
     /// What keeps all calls of the caller's cluster from this one.
     entry_outage: Option<Outage>,
     arrivals: &'a [(RoutedCall, Result<Arrival, String>)],
@@ -452,24 +358,24 @@ struct Explainer<'a> {
 }
 
 impl<'a> Explainer<'a> {
-    fn new(mesh: &Mesh, view: &StateView<'_>, question: Question<'a>, table: &'a Table, call: &Call) -> Self {
+    fn new(mesh: &Mesh, calls: &CallView<'_>, question: Question<'a>, table: &'a Table, asked: &'a Asked) -> Self {
         let Question { from, peer, to, request, arrivals, .. } = question;
-        let local = &mesh.scope().datacenter;
+        let (view, local) = (calls.router.view, &mesh.scope().datacenter);
         let targets: BTreeSet<&Target> = table.routing.all_targets().collect_ordered();
         let services: BTreeSet<_> = targets.iter().map(|target| (&target.service, &target.port)).collect_ordered();
         // A gateway has the routes of many services, of which only those for the called one are explained.
-        let deliveries = table.listener.as_ref().map(|_| table.deliveries(from, to));
+        let outcomes = table.listener.as_ref().map(|_| Vec::from_iter(table.outcomes(from, to)));
         let is_called = |(service, _): &(&ServiceName, &String)| {
-            deliveries.as_ref().is_none_or(|all| all.iter().any(|delivery| delivery.service() == Some(*service)))
+            outcomes.as_ref().is_none_or(|all| all.iter().any(|outcome| outcome.service() == Some(*service)))
         };
         let guarded = |(service, port): (&ServiceName, &String)| {
-            let guard = Guard::at_port(mesh, view, service, port).for_peer(view, peer);
-            let filters = Filters::of(mesh, view, service, port, guard.terms);
+            let guard = calls.guard(service);
+            let filters = Filters::of(mesh, view, &guard, port);
             ((service.clone(), port.clone()), (guard, filters))
         };
         let guards = services.into_iter().filter(is_called).map(guarded).collect_ordered();
         let reach = |target: &Target| {
-            let mode = GatewayMode::of(view, local, target, call.gateway);
+            let mode = GatewayMode::of(view, local, target, asked.gateway);
             // The datacenter of a peer's target means nothing here.
             let is_named = |_: &Datacenter| {
                 target.peer.is_empty() || (mode == GatewayMode::Local && mesh.gateways(view, None).value.is_empty())
@@ -499,10 +405,9 @@ impl<'a> Explainer<'a> {
         let mut request = request.cloned();
         let before_routes = request.as_mut().and_then(|request| obstacles::at_caller(mesh, view, from, table, request));
         Self {
-            from,
-            to,
+            call: &asked.call,
             table,
-            protocol: call.protocol,
+            protocol: asked.protocol,
             default_timeout: DefaultTimeout::of(view),
             request,
             before_routes,
@@ -510,7 +415,6 @@ impl<'a> Explainer<'a> {
             remote,
             guards,
             terminated,
-            is_from_peer: !peer.is_empty(),
             entry_outage: (!peer.is_empty()).then(|| Outage::for_peer(mesh, view, peer)).flatten(),
             arrivals,
             has_outbound_filter,
@@ -519,13 +423,13 @@ impl<'a> Explainer<'a> {
 
     /// The routes, and the first obstacle that the caller's own proxy has for their requests.
     fn routes(&self) -> (Vec<Route>, Option<Obstacle>) {
-        let (mut routes, mut obstacle, from) = (Vec::new(), self.before_routes.clone(), self.from);
+        let (mut routes, mut obstacle, from) = (Vec::new(), self.before_routes.clone(), &self.call.from.service);
         if obstacle.as_ref().is_some_and(|obstacle| obstacle.is_certain) {
             return (routes, obstacle);
         }
         for (position, route) in self.table.routing.routes.iter().enumerate() {
             let unmet = self.unmet(route);
-            if !self.table.is_for(position, self.to) {
+            if !self.table.is_for(position, &self.call.to) {
                 if self.request.is_some() && unmet.is_none() && route.criteria.share == MILLION {
                     let text = format!("the route {} of {from} takes the request to another service", route.name);
                     return (routes, Some(Obstacle::possible(from, text)));
@@ -557,7 +461,7 @@ impl<'a> Explainer<'a> {
 
     /// What a route does to requests besides forwarding them.
     fn obstacle(&self, position: usize, route: &routing::Route) -> Option<Obstacle> {
-        let (from, name) = (self.from, &route.name);
+        let (from, name) = (&self.call.from.service, &route.name);
         let error = match &route.action {
             routing::Action::Forward(forward) => forward.fault.and_then(|fault| fault.abort),
             routing::Action::Respond(respond) => {
@@ -569,7 +473,7 @@ impl<'a> Explainer<'a> {
             let is_certain = self.request.is_some() && share == MILLION && route.criteria.share == MILLION;
             let some = if is_certain { "" } else { " to some requests" };
             let text = format!("the proxy of {from} answers {status}{some}, by the route {name}");
-            return Some(Obstacle { service: Some(self.to.clone()), text, is_certain });
+            return Some(Obstacle { service: Some(self.call.to.clone()), text, is_certain });
         }
         if self.has_outbound_filter {
             return Some(Obstacle::possible(from, format!("an outbound extension of {from} decides about its calls")));
@@ -581,7 +485,7 @@ impl<'a> Explainer<'a> {
 
     /// The first condition of the route that the caller or its request does not meet.
     fn unmet(&self, route: &routing::Route) -> Option<String> {
-        if !route.is_for(self.from) {
+        if !route.is_for(&self.call.from.service) {
             return Some("another caller".to_owned());
         }
         if route.criteria.share == 0 {
@@ -605,10 +509,8 @@ impl<'a> Explainer<'a> {
 
     fn leg(&self, route: &routing::Route, forward: &Forward, leg: &routing::Leg) -> Leg {
         let received = self.request.as_ref().map(|request| routing::received(&route.criteria, forward, leg, request));
-        let destination = self.table.routing.targets.get(&leg.target);
-        let failover = destination.into_iter().flat_map(|destination| &destination.failover).map(|(target, _)| target);
         let counted = |target: &Target| (target.clone(), self.counts.get(target).copied().unwrap_or_default());
-        let mut targets: Vec<_> = std::iter::once(&leg.target).chain(failover).map(counted).collect();
+        let mut targets: Vec<_> = self.table.targets_of(leg).map(counted).collect();
         let remote: BTreeMap<Target, Reach> = targets
             .iter()
             .filter_map(|(target, _)| Some((target.clone(), self.remote.get(target)?.clone())))
@@ -644,11 +546,16 @@ impl<'a> Explainer<'a> {
             return Arrival { obstacle: Some(Obstacle::possible(service, text)), ..own };
         }
         // Between the sidecars of one datacenter, the rules are explained also before the service runs.
-        let is_judged = if is_remote { count.all > 0 } else { self.is_from_peer || terminated.is_some() };
+        let is_judged = if is_remote { count.all > 0 } else { !self.call.from.peer.is_empty() || terminated.is_some() };
         own.outage = own.outage.filter(|_| is_judged);
         if let Some((guard, filters)) = self.guards.get(&(service.clone(), target.port.clone())) {
             let (received, obstacle) = filters.receive(call.request.as_ref());
-            (own.decision, own.obstacle) = (guard.decision(self.from, received.as_ref()), obstacle);
+            let (from, port) = (&self.call.from, &target.port);
+            let is_refused = |one: &Decision| one.rule.verdict.action == intention::Action::Deny;
+            own.decision = guard.decision(from, port, received.as_ref());
+            let closed = (!guard.accepts(from) && !own.decision.as_ref().is_some_and(is_refused))
+                .then(|| Obstacle::certain(service, format!("{service} is not exported to the peer {}", from.peer)));
+            own.obstacle = closed.or(obstacle);
         }
         match self.arrivals.iter().find(|(known, _)| known == call).map(|(_, answer)| answer) {
             None => own,

@@ -9,7 +9,7 @@ use weft_model::{Datacenter, ServiceName};
 use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
-use crate::{Mesh, effective, plan, queries};
+use crate::{Mesh, effective, queries};
 
 /// The services in other datacenters that are targets of a discovery chain or of an upstream's prepared query, by
 /// datacenter. The result does not depend on the health of any instance.
@@ -78,7 +78,7 @@ fn of_transparent_proxies(mesh: &Mesh, view: &StateView<'_>) -> Vec<ServiceName>
             .iter()
             .filter(|from| callers.contains(from))
             .chain(other)
-            .any(|from| plan::may_call(&untracked, default, from, to))
+            .any(|from| crate::authz::may_call(&untracked, default, from, to))
     };
     let entries = [Kind::ServiceIntentions, Kind::Grant].map(|kind| view.config_entries(kind));
     let names = entries

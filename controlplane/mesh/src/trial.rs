@@ -12,8 +12,8 @@ use weft_model::{ServiceName, Topic};
 use weft_ordered::CollectOrdered as _;
 use weft_state::{ROUTE_TOPICS, State, StateView};
 
-use crate::authz::{self, Terms};
-use crate::call::{self, Router};
+use crate::authz;
+use crate::call::{self, CallView, Caller, Guard};
 use crate::call::{Basis, Ports};
 use crate::{effective, openings, prove};
 
@@ -58,11 +58,12 @@ pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, T
 /// Whether the default policy can decide about a call to a service.
 #[must_use]
 pub fn depends_on_default(view: &StateView<'_>, service: &ServiceName) -> bool {
-    let (all, others) = (enforced(view, service), if view.state().uses_namespaces() { ALL } else { WILDCARD }.into());
-    let of_peers =
-        crate::peers::consumers(view, service).into_iter().map(|peer| authz::intentions_of_peer(&all, &peer));
-    all.iter().any(|one| matches!(one.rule, Rule::Permissions(_)))
-        || of_peers.chain([of_this_mesh(&all)]).any(|list| authz::deciding(&list, &others).is_none())
+    let others = if view.state().uses_namespaces() { ALL } else { WILDCARD }.into();
+    without_grants(view, DefaultPolicy::Deny, service).depends_on_default(&others)
+}
+
+fn without_grants(view: &StateView<'_>, default: DefaultPolicy, service: &ServiceName) -> Guard {
+    Guard::of(view, default, (service, Basis::Entries), &|_| false)
 }
 
 /// Why the candidate can make calls fail in a way that no sidecar can try; empty if it cannot. `shows` tells the services
@@ -91,7 +92,7 @@ pub fn unjudged(
     if views[0].documents::<Grant>().any(|grant| views[1].document(&grant.name) != Some(grant)) {
         reasons.push("a trial cannot judge the change or removal of a grant".to_owned());
     }
-    for grant in views[0].documents::<Grant>().filter(|grant| hides_refusals(&views, grant, [was, is])) {
+    for grant in views[0].documents::<Grant>().filter(|grant| hides_refusals(&views, grant, default)) {
         let name = if shows(&grant.to) { grant.name.as_str() } else { "that the token may not read" };
         reasons.push(format!("the grant {name} hides calls that would be refused after its end: try again then"));
     }
@@ -160,49 +161,45 @@ pub struct Coverage {
 
 /// The coverage of each service of a trial.
 #[must_use]
-pub fn coverage(view: &StateView<'_>, trial: &Trial, default: DefaultPolicy) -> BTreeMap<ServiceName, Coverage> {
-    let (ends, defaults) = (OnceCell::new(), [default, trial.default_policy.unwrap_or(default)]);
+pub fn coverage(calls: &CallView<'_>, trial: &Trial) -> BTreeMap<ServiceName, Coverage> {
+    let (view, ends) = (calls.router.view, OnceCell::new());
     let ends_at = |name: &ServiceName| {
         let by_service = ends.get_or_init(|| {
             let mut all = BTreeMap::<_, Vec<_>>::new();
-            Router::new(view)
-                .declared_ends()
-                .into_iter()
-                .for_each(|end| all.entry(end.to.clone()).or_default().push(end));
+            for end in calls.declared_ends() {
+                all.entry(end.service().cloned()).or_default().push(end);
+            }
             all
         });
-        by_service.get(name).into_iter().flatten()
+        by_service.get(&Some(name.clone())).into_iter().flatten()
     };
     let of_service = |name: &ServiceName| {
-        let tried = candidate(view, trial, name);
-        let (ports, was) = (Ports::of(view, name, Basis::Registrations), enforced(view, name));
-        let (has_tcp, all) = (ports.has_tcp(), || was.iter().chain(&tried));
-        let sources: BTreeSet<ServiceName> = all()
+        let [was, tried] = guards(calls, trial, name);
+        let (ports, lasting) = (&was.ports, [&was, &tried].map(|guard| guard.clone().without_grants()));
+        let peers = || was.peers.iter().map(String::as_str);
+        let all = lasting.iter().flat_map(|guard| peers().chain([""]).flat_map(|peer| guard.intentions(peer)));
+        let sources: BTreeSet<ServiceName> = all
             .filter(|one| !one.is_implied() || view.state().uses_namespaces())
             .map(|one| one.source.clone())
             .chain([WILDCARD.into()])
             .collect_ordered();
-        let peers = crate::peers::consumers(view, name);
-        let of_peers = peers.iter().map(|peer| [&was, &tried].map(|all| authz::intentions_of_peer(all, peer)));
-        let of_peers: Vec<_> = of_peers.collect();
-        let own = [&was, &tried].map(|all| of_this_mesh(all));
-        let narrows = |lists| sources.iter().any(|from| may_narrow(lists, from, defaults));
+        let narrows = |peer: &str| {
+            sources.iter().any(|from| may_narrow(&lasting, &Caller { peer: peer.to_owned(), service: from.clone() }))
+        };
         let callers = |is_http: bool| {
-            let ends = has_tcp.then(|| ends_at(name)).into_iter().flatten();
+            let ends = ports.has_tcp().then(|| ends_at(name)).into_iter().flatten();
             let speaks = |port: &str| ports.protocols(port).iter().any(|protocol| protocol.is_http() == is_http);
-            ends.filter(|end| speaks(&end.port)).map(|end| end.from.clone()).collect_ordered()
+            ends.filter(|end| speaks(end.port())).map(|end| end.from.service.clone()).collect_ordered()
         };
-        let loses = |from: &ServiceName| {
-            authz::check(view, from, name, default) && !would_connect(view, trial, (from, name), default)
-        };
+        let loses = |from: Caller| was.allows_connections(&from) && !tried.allows_connections(&from);
         let coverage = Coverage {
-            narrows_requests: of_peers.iter().chain([&own]).any(narrows),
+            narrows_requests: peers().chain([""]).any(narrows),
             needs_calls: !trial.services[name].keeps_intentions
-                || of_peers.iter().any(narrows)
-                || ends_at(name).any(|end| may_narrow(&own, &end.from, defaults)),
-            narrows_connections: has_tcp && sources.iter().any(loses),
-            changes_peers: of_peers.iter().any(|lists| lists[0] != lists[1] || narrows(lists)),
-            has_tcp,
+                || peers().any(narrows)
+                || ends_at(name).any(|end| may_narrow(&lasting, &end.from)),
+            narrows_connections: ports.has_tcp() && sources.iter().map(Caller::own).any(loses),
+            changes_peers: peers().any(|peer| was.intentions(peer) != tried.intentions(peer) || narrows(peer)),
+            has_tcp: ports.has_tcp(),
             tcp_callers: callers(false),
             http_callers: callers(true),
         };
@@ -211,31 +208,37 @@ pub fn coverage(view: &StateView<'_>, trial: &Trial, default: DefaultPolicy) -> 
     trial.services.keys().map(of_service).collect_ordered()
 }
 
-/// Whether a caller of a grant may lose access that would have outlasted the grant. A caller that the grant names, and that
-/// has no intention, is meant to lose it.
-fn hides_refusals(views: &[StateView<'_>; 2], grant: &Grant, defaults: [DefaultPolicy; 2]) -> bool {
-    let lists = views.each_ref().map(|view| of_this_mesh(&enforced(view, &grant.to)));
-    let named = lists.iter().flatten().map(|one| &one.source).filter(|from| grant.from.covers(from));
-    (grant.from.is_wildcard() || authz::deciding(&lists[0], &grant.from).is_some())
-        && !views[0].connect_instances(&grant.to).is_empty()
-        && named.chain([&grant.from]).any(|from| may_narrow(&lists, from, defaults))
+/// The rules that a service enforces, and those that it would enforce.
+#[must_use]
+pub fn guards(calls: &CallView<'_>, trial: &Trial, service: &ServiceName) -> [Guard; 2] {
+    let (guard, was) = (calls.guard(service), enforced(calls.router.view, service));
+    let listed = trial.services.get(service).filter(|tried| !tried.keeps_intentions);
+    let tried = listed.map_or(&was, |tried| &tried.intentions);
+    [guard.with(&was, guard.default), guard.with(tried, trial.default_policy.unwrap_or(guard.default))]
 }
 
-/// Whether the second list of intentions may refuse a request of a caller that the first one allows.
-fn may_narrow(lists: &[Vec<Intention>; 2], from: &ServiceName, defaults: [DefaultPolicy; 2]) -> bool {
-    let [was, is] = [0, 1].map(|at| {
-        let usual = if defaults[at] == DefaultPolicy::Allow { Action::Allow } else { Action::Deny };
-        authz::deciding(&lists[at], from).map_or((Rule::Action(usual), None), |one| (one.rule.clone(), one.jwt.clone()))
+/// Whether a caller of a grant may lose access that would have outlasted the grant. A caller that the grant names, and that
+/// has no intention, is meant to lose it.
+fn hides_refusals(views: &[StateView<'_>; 2], grant: &Grant, default: DefaultPolicy) -> bool {
+    let guards = views.each_ref().map(|view| without_grants(view, default, &grant.to));
+    let named = guards.iter().flat_map(|guard| guard.intentions("")).map(|one| &one.source);
+    let mut callers = named.filter(|from| grant.from.covers(from)).chain([&grant.from]).map(Caller::own);
+    (grant.from.is_wildcard() || guards[0].deciding(&Caller::own(&grant.from)).is_some())
+        && !views[0].connect_instances(&grant.to).is_empty()
+        && callers.any(|from| may_narrow(&guards, &from))
+}
+
+/// Whether the second guard may refuse a request of a caller that the first one allows.
+fn may_narrow(guards: &[Guard; 2], from: &Caller) -> bool {
+    let [was, is] = guards.each_ref().map(|guard| {
+        let usual = if guard.default == DefaultPolicy::Allow { Action::Allow } else { Action::Deny };
+        let deciding = guard.written(from, Protocol::Http).deciding();
+        deciding.map_or((Rule::Action(usual), None), |one| (one.rule.clone(), one.jwt.clone()))
     });
+    let defaults = guards.each_ref().map(|guard| guard.default);
     let loses_unmatched =
         matches!(is.0, Rule::Permissions(_)) && defaults == [DefaultPolicy::Allow, DefaultPolicy::Deny];
     (was != is || loses_unmatched) && was.0 != Rule::Action(Action::Deny) && is != (Rule::Action(Action::Allow), None)
-}
-
-/// The intentions that a service would enforce.
-fn candidate(view: &StateView<'_>, trial: &Trial, service: &ServiceName) -> Vec<Intention> {
-    let listed = trial.services.get(service).filter(|tried| !tried.keeps_intentions);
-    listed.map_or_else(|| enforced(view, service), |tried| tried.intentions.clone())
 }
 
 /// Whether a caller can reach any port of any service without an upstream.
@@ -247,17 +250,13 @@ pub fn is_transparent(view: &StateView<'_>, caller: &ServiceName) -> bool {
     sidecars.any(|sidecar| effective::proxy(view, sidecar).is_transparent())
 }
 
-fn of_this_mesh(intentions: &[Intention]) -> Vec<Intention> {
-    intentions.iter().filter(|intention| intention.source_peer.is_empty()).cloned().collect()
-}
-
 /// The intentions that a service enforces, without the fields that decide nothing.
 fn enforced(view: &StateView<'_>, service: &ServiceName) -> Vec<Intention> {
     // Older servers would read an implied intention as a stored one.
     let any = view.any_caller();
     let is_known = |one: &Intention| !one.is_implied() || any != WILDCARD;
     let bare = |one| Intention { description: String::new(), legacy: None, create_index: 0, modify_index: 0, ..one };
-    view.intentions_to(service).into_iter().filter(Intention::is_enforced).filter(is_known).map(bare).collect()
+    Guard::stored(view, service).into_iter().filter(is_known).map(bare).collect()
 }
 
 /// Whether the policy with which a trial compares its candidate has changed since the candidate was made.
@@ -269,17 +268,4 @@ pub fn is_outdated(state: &State, trial: &Trial) -> bool {
     let general = [Topic::Intentions(WILDCARD.into()), Topic::DefaultPolicy, Topic::ConfigKind(Kind::ProxyDefaults)];
     let topics = trial.services.keys().flat_map(of_service).chain(general);
     topics.chain(ROUTE_TOPICS).any(|topic| state.touched_at(&topic) > trial.based_on)
-}
-
-/// Whether the candidate allows the connections of a service of this mesh to a TCP port.
-#[must_use]
-pub fn would_connect(
-    view: &StateView<'_>,
-    trial: &Trial,
-    (from, to): (&ServiceName, &ServiceName),
-    default: DefaultPolicy,
-) -> bool {
-    let own = [view.grants_to(to), of_this_mesh(&candidate(view, trial, to))].concat();
-    let default = trial.default_policy.unwrap_or(default);
-    authz::decide(&own, Terms { default, protocol: Protocol::Tcp, guard_paths: true }, from, None) == Action::Allow
 }

@@ -2,16 +2,15 @@
 //! The configuration of proxies does not depend on this module; the plan of each proxy reports its own notices.
 
 use weft_model::catalog::{DestinationType, Node, Service, ServiceKind};
-use weft_model::config_entry::{Kind, Protocol, ServiceDefaults};
-use weft_model::discovery_chain::protocol;
+use weft_model::config_entry::{Kind, ServiceDefaults};
 use weft_model::intention::Rule;
 use weft_model::registration::listeners::{self, ByPlace, Listener};
 use weft_model::{NodeName, ServiceId, ServiceName};
 use weft_ordered::btree_set;
 use weft_state::StateView;
 
-use crate::authz::{self, Terms};
-use crate::call::CHAIN_KINDS;
+use crate::authz;
+use crate::call::{Basis, CHAIN_KINDS, Guard};
 use crate::destination_sample::DestinationSample;
 use crate::endpoints::Place;
 use crate::plan::{self, ListenerForm, ProxyId, plan};
@@ -223,9 +222,8 @@ fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notic
 }
 
 fn intentions(mesh: &Mesh, view: &StateView<'_>, destination: &ServiceName) -> Vec<Notice> {
-    let protocol = Protocol::parse(&protocol(view, destination.as_str()));
-    let terms = Terms { default: mesh.default_policy(view), protocol, guard_paths: true };
-    authz::authz(view, destination, terms, "").notices
+    let guard = Guard::of(view, mesh.scope().default_policy, (destination, Basis::Registrations), &|_| true);
+    guard.compiled(view, guard.ports.strictest("")).notices
 }
 
 /// Notices about conditions that miss their requests.

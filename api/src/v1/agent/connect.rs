@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout_at;
-use weft_mesh::authz::deciding;
+use weft_mesh::call::Caller;
 use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
@@ -15,7 +15,7 @@ use crate::answer::{Answer, INDEX, Outcome};
 use crate::blocking;
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::v1::connect::{ca, decide, in_force};
+use crate::v1::connect::{ca, guard};
 use crate::wire::ca::LeafRow;
 
 /// Lists the CA root certificates that the agent trusts.
@@ -96,9 +96,8 @@ pub(crate) async fn authorize(call: Call) -> Outcome {
 }
 
 fn decision(call: &Call, view: &StateView<'_>, source: &ServiceName, target: &ServiceName) -> Authorization {
-    let authorized = decide(call, view, source, target);
-    let intentions = in_force(view, target);
-    let reason = match (deciding(&intentions, source), call.host.mesh.default_policy(view)) {
+    let (caller, guard) = (Caller::own(source), guard(call, view, target));
+    let reason = match (guard.deciding(&caller), guard.default) {
         (Some(Intention { grant: Some(grant), .. }), _) => {
             format!("Matched grant: {} (Until: {})", grant.name, grant.until())
         }
@@ -108,7 +107,7 @@ fn decision(call: &Call, view: &StateView<'_>, source: &ServiceName, target: &Se
         }
         (None, _) => "Default behavior configured by ACLs".to_owned(),
     };
-    Authorization { authorized, reason }
+    Authorization { authorized: guard.allows_connections(&caller), reason }
 }
 
 fn shown(intention: &Intention) -> String {

@@ -1,9 +1,10 @@
 //! `/v1/connect/intentions`: lists, matches and checks intentions.
 
+use weft_mesh::call::Caller;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_state::StateView;
 
-use super::names::{decide, required, service};
+use super::names::{guard, required, service};
 use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
@@ -61,7 +62,7 @@ pub(crate) fn check(call: &Call, view: &StateView<'_>) -> Outcome {
     let (source, destination) = (service(call, "source", source)?, service(call, "destination", destination)?);
     // Read access to the destination suffices: the result reveals no more than a call to the service would.
     call.require(view.state(), &access::service(destination.as_str(), AccessLevel::Read))?;
-    let allowed = decide(call, view, &source, &destination);
+    let allowed = guard(call, view, &destination).allows_connections(&Caller::own(&source));
     Ok(Answer::json(CheckAnswer { allowed: Some(allowed) }))
 }
 

@@ -8,4 +8,4 @@ pub(crate) mod intention_exact;
 mod names;
 pub(crate) mod rotation;
 
-pub(crate) use names::{decide, in_force, required, service};
+pub(crate) use names::{guard, required, service};

@@ -1,9 +1,7 @@
-//! Parses service names in query parameters, and decides whether a call is allowed.
+//! Parses service names in query parameters, and reads the rules of a service.
 
-use weft_mesh::authz::{self, Terms};
+use weft_mesh::call::{Basis, Guard};
 use weft_model::ServiceName;
-use weft_model::config_entry::Protocol;
-use weft_model::intention::{Action, Intention};
 use weft_model::names::{WILDCARD, namespace};
 use weft_state::StateView;
 
@@ -44,15 +42,8 @@ pub(crate) fn service(call: &Call, parameter: &str, text: &str) -> Result<Servic
     Ok(ServiceName::new(own, name))
 }
 
-/// Whether `source` may call `destination`, as enforced by the proxies.
-pub(crate) fn decide(call: &Call, view: &StateView<'_>, source: &ServiceName, destination: &ServiceName) -> bool {
-    let terms = Terms { default: call.host.mesh.default_policy(view), protocol: Protocol::Tcp, guard_paths: true };
-    authz::decide(&in_force(view, destination), terms, source, None) == Action::Allow
-}
-
-/// The enforced intentions of a destination, without the ended grants that no leader has removed yet.
-pub(crate) fn in_force(view: &StateView<'_>, destination: &ServiceName) -> Vec<Intention> {
-    let mut all = view.enforced_intentions_to(destination);
-    all.retain(|one| one.grant.as_ref().is_none_or(|grant| weft_clock::now() < grant.end));
-    all
+/// The rules of a service, without the ended grants that no leader has removed yet.
+pub(crate) fn guard(call: &Call, view: &StateView<'_>, service: &ServiceName) -> Guard {
+    let default = call.host.mesh.scope().default_policy;
+    Guard::of(view, default, (service, Basis::Entries), &|grant| weft_clock::now() < grant.end)
 }

@@ -1,10 +1,11 @@
 //! The calls that a dry run judges: those of the last hour, declared upstreams, and what intentions allow to peers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use weft_mesh::Mesh;
-use weft_mesh::calls::{self, Rulings};
+use weft_mesh::call::CallView;
+use weft_mesh::topology::{self, Pair, Reason};
 use weft_model::catalog::ServiceKind;
 use weft_model::intention::Action;
 use weft_model::{Datacenter, ServiceName};
@@ -13,6 +14,7 @@ use weft_state::StateView;
 
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::host::ObservedEdge;
 use crate::members::ask;
 use crate::v1::edges;
 use crate::wire::impact::{CallEnd, Impact, KnownCall, KnownCalls, StoppedCall};
@@ -26,19 +28,23 @@ impl KnownCalls {
         let (state, mesh) = (call.host.store.current(), &*call.host.mesh);
         let (view, own) = (StateView::new(&state), &mesh.scope().datacenter);
         let gateways = view.instances_of(ServiceKind::MeshGateway);
-        let mut all: BTreeMap<_, _> = declared(mesh, &view).into_iter().map(|ends| (ends, None)).collect_ordered();
+        let followed = call.calls(&view);
+        let mut all: BTreeMap<_, _> =
+            Declared::of(mesh, &followed).working().map(|ends| (ends, None)).collect_ordered();
+        let is_denied = |edge: &ObservedEdge| {
+            edge.peer.is_empty()
+                && !topology::is_unguarded(&view, &edge.to)
+                && followed.ruling(&edge.from, &edge.to).action == Some(Action::Deny)
+        };
         for edge in summary.edges {
             // A mesh gateway forwards the calls of others.
-            if edge.last_call.is_some() && gateways.iter().all(|gateway| gateway.service.value.name != edge.from) {
+            let is_forwarded = gateways.iter().any(|gateway| gateway.service.value.name == edge.from);
+            if edge.last_call.is_some() && !is_forwarded && !is_denied(&edge) {
                 all.insert(ends(own, edge.from, (edge.to, edge.datacenter, edge.peer)), edge.last_call.map(rfc3339));
             }
         }
-        let mut rulings = Rulings::new(mesh, &view);
         let calls = all.into_iter().map(|((from, to), last_call)| KnownCall { from, to, last_call });
         let calls = calls.filter(|one| one.ends().any(|end| end.peer.is_empty() && query.may_read(&end.service)));
-        let calls = calls.filter(|one| {
-            one.has_peer() || rulings.of(&one.from.service, &one.to.service).action != Some(Action::Deny)
-        });
         let silent = summary
             .servers
             .unreported
@@ -80,16 +86,37 @@ impl KnownCall {
     }
 }
 
-/// The ends of the calls of upstreams and gateways, and of those that peers may make.
-pub(super) fn declared(mesh: &Mesh, view: &StateView<'_>) -> BTreeSet<(CallEnd, CallEnd)> {
-    let own = &mesh.scope().datacenter;
-    let upstreams = calls::declared(mesh, view).into_iter().filter(|one| one.is_upstream);
-    let upstreams = upstreams.map(|one| ends(own, one.from, (one.to, one.datacenter, one.peer)));
-    let of_peers = calls::of_peers(mesh, view).into_iter().map(|(peer, from, to)| {
-        let (to, from) = ends(own, to, (from, Datacenter::default(), peer));
-        (from, to)
-    });
-    upstreams.chain(of_peers).collect_ordered()
+/// The calls of upstreams and gateways, and those that peers may make.
+pub(super) struct Declared(BTreeMap<(CallEnd, CallEnd), (Reason, Option<Action>)>);
+
+impl Declared {
+    pub(super) fn of(mesh: &Mesh, calls: &CallView<'_>) -> Self {
+        let own = &mesh.scope().datacenter;
+        let upstreams = topology::pairs(mesh, calls).into_iter().filter(|(_, calls)| calls.reason != Reason::Intention);
+        let upstreams = upstreams.map(|(Pair { from, to, datacenter, peer }, calls)| {
+            (ends(own, from, (to, datacenter, peer)), (calls.reason, calls.verdict.action()))
+        });
+        let of_peers = topology::of_peers(mesh, calls).into_iter().map(|(from, to)| {
+            let (to, from) = ends(own, to, (from.service, Datacenter::default(), from.peer));
+            ((from, to), (Reason::Upstream, None))
+        });
+        Self(upstreams.chain(of_peers).collect_ordered())
+    }
+
+    pub(super) fn contains(&self, ends: &(CallEnd, CallEnd)) -> bool {
+        self.0.contains_key(ends)
+    }
+
+    /// Whether all these calls are refused where they end.
+    pub(super) fn refuses(&self, ends: &(CallEnd, CallEnd)) -> bool {
+        self.0.get(ends).is_some_and(|(_, action)| *action == Some(Action::Deny))
+    }
+
+    /// The calls that can be made now, and that are allowed at least in part.
+    fn working(self) -> impl Iterator<Item = (CallEnd, CallEnd)> {
+        let works = |reason, action| reason != Reason::Standby && action != Some(Action::Deny);
+        self.0.into_iter().filter(move |(_, (reason, action))| works(*reason, *action)).map(|(ends, _)| ends)
+    }
 }
 
 /// A service of this datacenter, and one anywhere.

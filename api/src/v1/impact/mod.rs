@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use weft_ca::{rotation, succession};
-use weft_mesh::calls::Rulings;
 use weft_model::Datacenter;
 use weft_model::datacenter::FederationOp;
 use weft_ordered::CollectOrdered as _;
@@ -81,10 +80,10 @@ pub(crate) async fn join(call: Call) -> Outcome {
     let pair = |one: &KnownCall| (one.from.service.clone(), one.to.service.clone());
     let mut is_allowed: BTreeMap<_, _> = {
         let view = StateView::new(&state);
-        let mut rulings = Rulings::new(&call.host.mesh, &view);
+        let calls = call.calls(&view);
         let pairs = known.calls.iter().filter(|one| !one.has_peer()).map(pair);
         let pairs = pairs.map(|(from, to)| {
-            let has_own_entry = rulings.of(&from, &to).intention.is_some_and(|(_, destination)| destination == to);
+            let has_own_entry = calls.ruling(&from, &to).intention.is_some_and(|(_, destination)| destination == to);
             ((from, to), imports && has_own_entry)
         });
         pairs.collect_ordered()

@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 
 use weft_mesh::Mesh;
-use weft_mesh::calls::Rulings;
+use weft_mesh::call::{CallView, Caller};
+use weft_mesh::topology;
 use weft_model::catalog::ServiceKind;
+use weft_model::config_entry::Protocol;
 use weft_model::intention::Action;
 use weft_model::names::WILDCARD;
 use weft_ordered::CollectOrdered as _;
 use weft_state::{State, StateView};
 
-use super::known::declared;
+use super::known::Declared;
 use crate::v1::revived;
 use crate::wire::impact::{CallEnd, Impact, KnownCalls};
 
@@ -18,8 +20,8 @@ use crate::wire::impact::{CallEnd, Impact, KnownCalls};
 pub(crate) fn judge(known: KnownCalls, mesh: &Mesh, before: &State, after: &State) -> Impact {
     let [old_mesh, new_mesh] = [(); 2].map(|()| Mesh::new(mesh.scope().clone()));
     let (old, new, own) = (StateView::new(before), StateView::new(after), &mesh.scope().datacenter);
-    let (was_declared, is_declared) = (declared(&old_mesh, &old), declared(&new_mesh, &new));
-    let (mut old_rulings, mut new_rulings) = (Rulings::new(&old_mesh, &old), Rulings::new(&new_mesh, &new));
+    let [old_calls, new_calls] = [&old, &new].map(|view| CallView::of(mesh, view, Some(weft_clock::now())));
+    let (was_declared, is_declared) = (Declared::of(&old_mesh, &old_calls), Declared::of(&new_mesh, &new_calls));
     let domain = |view: &StateView<'_>| view.ca().map(|ca| ca.value.trust_domain.clone());
     let loses = |has: &dyn Fn(&StateView<'_>) -> bool| has(&old) && !has(&new);
     let loses_gateways = loses(&|view| !view.instances_of(ServiceKind::MeshGateway).is_empty());
@@ -29,11 +31,22 @@ pub(crate) fn judge(known: KnownCalls, mesh: &Mesh, before: &State, after: &Stat
         let (ends, of_all) =
             ((from.clone(), to.clone()), (CallEnd { service: WILDCARD.into(), ..from.clone() }, to.clone()));
         let is_gone = was_declared.contains(&ends) && !is_declared.contains(&ends) && !is_declared.contains(&of_all);
-        let [was, is] = [&mut old_rulings, &mut new_rulings].map(|all| all.of(&from.service, &to.service).action);
-        let rules =
-            |view: &StateView<'_>| view.intention(&from.service, &to.service).map(|found| (found.rule, found.jwt));
+        let caller = Caller { peer: from.peer.clone(), service: from.service.clone() };
+        let is_ruled = to.peer.is_empty() && !topology::is_unguarded(&new, &to.service);
+        let [was, is] = [&old_calls, &new_calls].map(|calls| match is_here(from) {
+            true => calls.ruling(&from.service, &to.service).action,
+            false => calls.ruling_at_any_port(&caller, &to.service).action,
+        });
+        let is_denied = match is_declared.contains(&ends) {
+            true => is_declared.refuses(&ends),
+            false => !call.has_peer() && is_ruled && is == Some(Action::Deny),
+        };
+        let rules = |calls: &CallView<'_>| {
+            let guard = calls.guard(&to.service);
+            (guard.default, guard.ports.has_tcp(), guard.written(&caller, Protocol::Http).contents())
+        };
         let reason = match () {
-            () if !call.has_peer() && is == Some(Action::Deny) => "the snapshot's intentions deny the call",
+            () if is_denied => "the snapshot's intentions deny the call",
             () if is_gone && !from.peer.is_empty() => "the snapshot lacks the export or the intention",
             () if domain(&old) != domain(&new) => super::other_trust_domain(call),
             () if is_here(to) && loses(&|view| !view.connect_instances(&to.service).is_empty()) => {
@@ -46,7 +59,7 @@ pub(crate) fn judge(known: KnownCalls, mesh: &Mesh, before: &State, after: &Stat
             () if loses_gateways && is_here(from) != is_here(to) => {
                 "the snapshot has no mesh gateway, which has to be registered again"
             }
-            () if !call.has_peer() && is.is_none() && (was.is_some() || rules(&old) != rules(&new)) => {
+            () if is_ruled && is.is_none() && (was.is_some() || rules(&old_calls) != rules(&new_calls)) => {
                 "the snapshot's intentions have other permissions, which may deny some requests"
             }
             () => return None,

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use weft_mesh::authz;
+use weft_mesh::call::{CallView, Caller};
 use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{DestinationType, Proxy, ServiceKind};
@@ -37,7 +37,13 @@ pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> Outcome {
     }
     call.require(view.state(), &access::service(name, AccessLevel::Read))?;
     let name = ServiceName::from(name);
-    let context = TopologyContext { call, view, acl_filter: call.acl_filter(view.state())?, sidecars: sidecars(view) };
+    let context = TopologyContext {
+        call,
+        view,
+        calls: call.calls(view),
+        acl_filter: call.acl_filter(view.state())?,
+        sidecars: sidecars(view),
+    };
     let is_gateway = kind == "ingress-gateway";
     let upstreams = if is_gateway { context.gateway_services(&name) } else { context.upstreams(&name) };
     let downstreams = if is_gateway { BTreeMap::new() } else { context.downstreams(&name) };
@@ -58,6 +64,7 @@ pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> Outcome {
 struct TopologyContext<'a> {
     call: &'a Call,
     view: &'a StateView<'a>,
+    calls: CallView<'a>,
     acl_filter: AclFilter<'a>,
     /// The sidecars by the service that they serve.
     sidecars: BTreeMap<ServiceName, Vec<Instance>>,
@@ -171,7 +178,7 @@ impl TopologyContext<'_> {
     }
 
     fn deciding(&self, from: &ServiceName, to: &ServiceName) -> Option<Intention> {
-        authz::deciding(&self.view.enforced_intentions_to(to), from).cloned()
+        self.calls.guard(to).deciding(&Caller::own(from)).cloned()
     }
 
     fn decision(&self, from: &ServiceName, to: &ServiceName) -> Decision {

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use weft_calls::AllServers;
+use weft_mesh::call::{CallView, Caller};
+use weft_mesh::trial;
 use weft_mesh::trial::Coverage;
-use weft_mesh::{authz, trial};
 use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
-use weft_model::intention::DefaultPolicy;
 use weft_model::trial::Trial;
 use weft_ordered::CollectOrdered as _;
 use weft_state::{State, StateView};
@@ -63,7 +63,7 @@ pub(super) async fn report(
     observed.add_requests(&call.host.server()?.all, id).await;
     let coverage = {
         let view = StateView::new(state);
-        trial::coverage(&view, trial, call.host.mesh.default_policy(&view))
+        trial::coverage(&call.calls(&view), trial)
     };
     if coverage.values().any(|service| service.has_tcp) {
         let summary = call.host.server()?.edges.summary(EdgeQuery { window: PAST, ..EdgeQuery::default() }).await;
@@ -71,7 +71,7 @@ pub(super) async fn report(
             observed.gaps.push("the reports about connections are incomplete".to_owned());
         }
         let view = StateView::new(state);
-        let ports = TcpPorts::new(&view, call.host.mesh.default_policy(&view), trial, &summary);
+        let ports = TcpPorts::new(call.calls(&view), trial, &summary);
         if trial.default_policy.is_some() && coverage.values().any(|service| service.narrows_connections) {
             observed.gaps.extend(ports.silent_callers());
         }
@@ -161,10 +161,10 @@ impl Observed {
     /// Adds the connections to the TCP ports of a service that the callers' proxies have reported. The reports do not tell
     /// ports apart, so a caller's upstreams tell which kind of port it calls.
     fn add_connections(&mut self, ports: &TcpPorts<'_>, name: &ServiceName, coverage: &Coverage, budget: &Budget) {
-        let TcpPorts { view, default, trial, .. } = *ports;
+        let TcpPorts { view, trial, .. } = *ports;
         let Some(service) = trial.services.get(name) else { return };
-        let decisions =
-            |from| (authz::check(view, from, name, default), trial::would_connect(view, trial, (from, name), default));
+        let guards = trial::guards(&ports.calls, trial, name);
+        let decisions = |from| guards.each_ref().map(|guard| guard.allows_connections(&Caller::own(from)));
         let mut seen = BTreeSet::new();
         let edges = ports.edges.get(name).into_iter().flatten().copied();
         let (forwarded, direct): (Vec<_>, Vec<_>) = edges.partition(|edge| ports.mesh_gateways.contains(&edge.from));
@@ -172,7 +172,7 @@ impl Observed {
             self.gaps.push(format!("a mesh gateway does not report whose connections it forwards to {name}"));
         }
         for edge in direct {
-            let (from, (was_allowed, would_allow)) = (&edge.from, decisions(&edge.from));
+            let (from, [was_allowed, would_allow]) = (&edge.from, decisions(&edge.from));
             let uses_http = service.is_http && (edge.figures.requests > 0 || coverage.http_callers.contains(from));
             if uses_http && !coverage.tcp_callers.contains(from) && !trial::is_transparent(view, from) {
                 continue;
@@ -201,7 +201,7 @@ impl Observed {
             self.gaps.push(format!("peers do not report their connections to TCP ports of {name}"));
         }
         let silent =
-            coverage.tcp_callers.iter().filter(|from| !seen.contains(from) && decisions(from) == (true, false));
+            coverage.tcp_callers.iter().filter(|from| !seen.contains(from) && decisions(from) == [true, false]);
         let unsure = silent.filter(|from| !ports.has_reported(from));
         self.gaps.extend(
             unsure.map(|from| format!("the proxies of {from} have not reported yet whether it connects to {name}")),
@@ -212,7 +212,7 @@ impl Observed {
 /// What the connections to TCP ports are judged with.
 struct TcpPorts<'a> {
     view: &'a StateView<'a>,
-    default: DefaultPolicy,
+    calls: CallView<'a>,
     trial: &'a Trial,
     /// The edges within this datacenter, by their destination.
     edges: BTreeMap<&'a ServiceName, Vec<&'a ObservedEdge>>,
@@ -222,7 +222,8 @@ struct TcpPorts<'a> {
 }
 
 impl<'a> TcpPorts<'a> {
-    fn new(view: &'a StateView<'a>, default: DefaultPolicy, trial: &'a Trial, summary: &'a EdgeSummary) -> Self {
+    fn new(calls: CallView<'a>, trial: &'a Trial, summary: &'a EdgeSummary) -> Self {
+        let view = calls.router.view;
         let mut edges = BTreeMap::<_, Vec<_>>::new();
         for edge in summary.edges.iter().filter(|edge| edge.datacenter.is_empty() && edge.peer.is_empty()) {
             edges.entry(&edge.to).or_default().push(edge);
@@ -230,7 +231,7 @@ impl<'a> TcpPorts<'a> {
         let reporting = summary.services.iter().map(|service| (&service.name, service.reporting)).collect_ordered();
         let gateways = view.instances_of(weft_model::catalog::ServiceKind::MeshGateway);
         let mesh_gateways = gateways.iter().map(|gateway| gateway.service.value.name.clone()).collect_ordered();
-        Self { view, default, trial, edges, reporting, mesh_gateways }
+        Self { view, calls, trial, edges, reporting, mesh_gateways }
     }
 
     /// A gap for each service that can connect to any other one without an upstream, and has not reported its connections.

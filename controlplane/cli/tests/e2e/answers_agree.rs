@@ -1,16 +1,18 @@
-//! The plan, the trial, `prove` and `explain` never say yes where real calls through real proxies say no. The test draws
-//! a policy with routes and a change of it, and makes the same calls before and after.
+//! No report about calls differs from real calls through real proxies. The test draws a policy with routes, namespaces
+//! and grants, and a change of it, and makes the same calls before and after.
 //!
 //! `WEFT_SEED=N` replays a run; each run prints its seed.
 
 mod policy;
+mod reports;
 mod world;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
-use policy::{GATEWAY, Policy};
+use policy::{GATEWAY, Policy, VIRTUAL};
+use reports::Reports;
 use weft_testkit::{SECOND, until, until_ok};
 use world::{Probe, Seen, World};
 
@@ -30,6 +32,8 @@ struct Confirmed {
     calls: usize,
     explanations: usize,
     proofs: usize,
+    arrows: usize,
+    edges: usize,
     access_lines: usize,
     passed_trials: usize,
     stopped_trials: usize,
@@ -44,7 +48,7 @@ async fn no_answer_is_a_false_yes() {
 #[tokio::test]
 #[ignore = "takes minutes: make nightly"]
 async fn no_answer_is_a_false_yes_in_many_meshes() {
-    let confirmed = rounds(120, rand::random()).await;
+    let confirmed = rounds(200, rand::random()).await;
     assert!(
         confirmed.access_lines > 50 && confirmed.passed_trials > 10 && confirmed.stopped_trials > 5,
         "{confirmed:?}"
@@ -73,7 +77,8 @@ async fn rounds(count: usize, seed: u64) -> Confirmed {
         let mut regressions = Vec::new();
         for ((probe, was), is) in world.probes.iter().zip(&before).zip(&after) {
             let names = [&policy, &changed].map(|policy| called(policy, probe));
-            confirmed.access_lines += check_plan(&plan, probe, &names, [was, is]);
+            confirmed.access_lines +=
+                check_plan(&plan, probe, &names, [was, is], policy.shares_grant(&changed, probe.from));
             regressions.extend((was.is_certain && !was.seen.refused && is.seen.refused).then_some(probe));
         }
         if regressions.is_empty() {
@@ -91,6 +96,7 @@ async fn rounds(count: usize, seed: u64) -> Confirmed {
     }
     eprintln!("{confirmed:?}");
     assert!(confirmed.explanations * 2 > confirmed.calls && confirmed.proofs * 4 > confirmed.calls, "{confirmed:?}");
+    assert!(confirmed.arrows > 0 && confirmed.edges > 0, "{confirmed:?}");
     confirmed
 }
 
@@ -102,10 +108,10 @@ fn called(policy: &Policy, probe: &Probe) -> Vec<String> {
     }
 }
 
-/// Writes a policy, makes all calls, and compares them with the explanations and the proofs.
+/// Writes a policy, makes all calls, and compares them with all reports about one state.
 async fn observe(world: &World, policy: &Policy, confirmed: &mut Confirmed) -> Vec<Observed> {
     world.write(policy).await;
-    let mut all = Vec::new();
+    let (mut all, reports) = (Vec::new(), Reports::read(&world.agent).await);
     for probe in &world.probes {
         let (pair, port) = (format!("from={}&to={}", probe.from, called(policy, probe)[0]), probe.port);
         let request =
@@ -116,10 +122,10 @@ async fn observe(world: &World, policy: &Policy, confirmed: &mut Confirmed) -> V
             None => explanation["Fails"].is_string().then_some(false),
         };
         // A proxy that has acknowledged a listener may still be draining the former one.
-        let (seen, _) = until_ok(&format!("{probe:?} gets {explanation}"), SECOND, async || {
-            let seen = probe.call(if expected.is_some() { 2 } else { REPETITIONS }).await?;
+        let ((seen, services), _) = until_ok(&format!("{probe:?} gets {explanation}"), SECOND, async || {
+            let (seen, services) = probe.call(if expected.is_some() { 2 } else { REPETITIONS }).await?;
             let fits = expected.is_none_or(|allowed| seen == Seen { allowed, refused: !allowed });
-            if fits { Ok(seen) } else { Err(format!("{seen:?}")) }
+            if fits { Ok((seen, services)) } else { Err(format!("{seen:?}")) }
         })
         .await;
         for (assert, refutes) in [("always", seen.refused), ("never", seen.allowed)] {
@@ -129,6 +135,18 @@ async fn observe(world: &World, policy: &Policy, confirmed: &mut Confirmed) -> V
             assert!(!(holds && refutes), "{probe:?} has {seen:?}, but {proofs}");
             confirmed.proofs += usize::from(holds);
         }
+        reports.check(policy, probe, (seen, &services), confirmed);
+        let diagnosis =
+            world.agent.get(&format!("/v1/weft/troubleshoot?{pair}&port={port}{}&wait=0s", request("path"))).await;
+        let is_wrong = match diagnosis["Verdict"].as_str() {
+            Some("works") => seen.refused,
+            _ => expected == Some(true) && diagnosis["Steps"].to_string().contains("may not call"),
+        };
+        assert!(!is_wrong, "{probe:?} has {seen:?}, but {diagnosis}");
+        if probe.request.is_none() && probe.to != VIRTUAL && !policy.reroutes(probe.to) {
+            let path = format!("/v1/connect/intentions/check?source={}&destination={}", probe.from, probe.to);
+            assert_eq!(world.agent.get(&path).await["Allowed"], seen.allowed, "{probe:?}");
+        }
         confirmed.calls += 1;
         confirmed.explanations += usize::from(expected.is_some());
         all.push(Observed { seen, is_certain: expected.is_some() });
@@ -137,8 +155,14 @@ async fn observe(world: &World, policy: &Policy, confirmed: &mut Confirmed) -> V
 }
 
 /// Checks that a call with another result has a line, and that `everything` and `nothing` are true. Returns the number of
-/// these statements.
-fn check_plan(plan: &Value, probe: &Probe, names: &[Vec<String>; 2], [was, is]: [&Observed; 2]) -> usize {
+/// these statements. A line tells what holds after the end of a grant that the change keeps.
+fn check_plan(
+    plan: &Value,
+    probe: &Probe,
+    names: &[Vec<String>; 2],
+    [was, is]: [&Observed; 2],
+    keeps_grant: bool,
+) -> usize {
     let rows = |from: &str| -> Vec<&Value> {
         let is_about = |row: &&Value| {
             let is_called = names.iter().flatten().any(|name| row["To"] == *name);
@@ -149,14 +173,18 @@ fn check_plan(plan: &Value, probe: &Probe, names: &[Vec<String>; 2], [was, is]: 
     let exceeds = |one: Seen, other: Seen| (one.allowed && !other.allowed) || (one.refused && !other.refused);
     let differs = (was.is_certain && exceeds(is.seen, was.seen)) || (is.is_certain && exceeds(was.seen, is.seen));
     let own = rows(probe.from);
-    assert!(!differs || !own.is_empty() || !rows("*").is_empty(), "{probe:?}: {was:?}, {is:?}, but {}", plan["Access"]);
+    assert!(
+        !differs || !own.is_empty() || ["*", "shop/*", "*/*"].iter().any(|any| !rows(any).is_empty()),
+        "{probe:?}: {was:?}, {is:?}, but {}",
+        plan["Access"]
+    );
     let mut count = usize::from(differs);
     // The line for the routes of a pair overrides the one for the sidecars.
     let row = own.iter().max_by_key(|row| row["RoutedTo"].is_array()).filter(|_| probe.from != GATEWAY);
     for (row, (key, observed)) in row.into_iter().flat_map(|row| [(row, ("Was", was)), (row, ("Is", is))]) {
         let refutes = match row[key].as_str() {
             Some("everything") => observed.seen.refused,
-            Some("nothing") => observed.seen.allowed,
+            Some("nothing") if !keeps_grant => observed.seen.allowed,
             Some(_) | None => continue,
         };
         assert!(!refutes, "{probe:?} has {observed:?}, but {key} of {row}");

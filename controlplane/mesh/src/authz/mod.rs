@@ -36,6 +36,7 @@ use weft_names::patterns;
 use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
+use crate::call::{Basis, Ports};
 use crate::{Notice, trust};
 
 pub use compile::compile;
@@ -48,8 +49,9 @@ pub use grant::GrantRule;
 pub(crate) use grant::partial_grants;
 pub(crate) use peers::intentions_of_peer;
 pub(crate) use proxyless::is_grpc_metadata;
+pub use rules::ListedRule;
 pub(crate) use rules::requests_text;
-pub use rules::{ListedRule, rules};
+use rules::rules;
 pub(crate) use size::compiled_bytes;
 
 /// The action for a request, with the rule that decides.
@@ -143,6 +145,16 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
     let importers = trust::importers(view, destination, trust_domain);
     let mut compiled = peers::compile_all(&enforced, terms, (any, trust_domain), &importers);
     compiled.refuse_underscores |= has_own_headers(view, destination, &enforced);
+    let has_http_port = || Ports::of(view, destination, Basis::Entries).has_http();
+    if !terms.protocol.is_http() && !compiled.notices.is_empty() && has_http_port() {
+        let needs_http = enforced.iter().filter(|one| one.grant.is_none() && one.needs_http());
+        let subjects: BTreeSet<_> = needs_http.map(|one| about(&one.source, &one.destination)).collect_ordered();
+        for notice in compiled.notices.iter_mut().filter(|notice| subjects.contains(&notice.about)) {
+            "permissions and JWTs need an HTTP protocol; the intention applies to the HTTP ports of the service, and \
+             denies the connections to its TCP ports"
+                .clone_into(&mut notice.reason);
+        }
+    }
     if intentions.iter().any(Intention::has_audit) {
         if terms.protocol.is_http() {
             let all: Vec<_> = intentions.into_iter().map(Intention::without_audit).collect();
@@ -213,10 +225,17 @@ pub fn check(view: &StateView<'_>, source: &ServiceName, destination: &ServiceNa
     decide(&view.enforced_intentions_to(destination), terms, source, None) == Action::Allow
 }
 
+/// Whether the intentions allow at least some calls.
+pub(crate) fn may_call(view: &StateView<'_>, default: DefaultPolicy, from: &ServiceName, to: &ServiceName) -> bool {
+    match applying(&view.enforced_intentions_to(to), from).first().map(|intention| &intention.rule) {
+        Some(rule) => *rule != Rule::Action(Action::Deny),
+        None => default == DefaultPolicy::Allow,
+    }
+}
+
 /// The intention that decides whether requests from `source` are allowed. `intentions` are those of one destination,
 /// sorted by precedence. It can be a grant for all calls; grants for some requests apply before it.
-#[must_use]
-pub fn deciding<'a>(intentions: &'a [Intention], source: &ServiceName) -> Option<&'a Intention> {
+pub(crate) fn deciding<'a>(intentions: &'a [Intention], source: &ServiceName) -> Option<&'a Intention> {
     intentions.iter().find(|intention| intention.source.covers(source) && !intention.is_partial_grant())
 }
 

@@ -16,8 +16,7 @@ pub struct ListedRule {
 
 /// The rules that can decide about calls from `source`, in the order in which they apply. `intentions` are those of one
 /// destination, sorted by precedence. After the grants, only the first one that matches `source` has an effect.
-#[must_use]
-pub fn rules(intentions: &[Intention], terms: Terms, source: &ServiceName) -> Vec<ListedRule> {
+pub(super) fn rules(intentions: &[Intention], terms: Terms, source: &ServiceName) -> Vec<ListedRule> {
     let grants = partial_grants(intentions, source).filter(|_| terms.protocol.is_http()).map(of_grant);
     grants.chain(of_intention(deciding(intentions, source), terms)).collect()
 }

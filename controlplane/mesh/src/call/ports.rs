@@ -14,7 +14,7 @@ use crate::effective;
 
 /// The data on which an answer about policy rests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Basis {
+pub enum Basis {
     /// Only config entries, so that the answer also holds for sidecars that do not exist yet.
     Entries,
     /// Also the settings in the registrations of sidecars.
@@ -23,13 +23,14 @@ pub(crate) enum Basis {
 
 /// The ports of a service. The default port has the empty name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Ports {
+pub struct Ports {
     /// The protocol of each sidecar on each port; without sidecars, that of the config entries.
     protocols: BTreeMap<String, Vec<Protocol>>,
 }
 
 impl Ports {
-    pub(crate) fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> Self {
+    #[must_use]
+    pub fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> Self {
         let defaults = view.service_defaults(service.as_str()).unwrap_or_default();
         let configured = Protocol::parse(&protocol(view, service.as_str()));
         let mut ports = Self { protocols: BTreeMap::new() };
@@ -56,26 +57,36 @@ impl Ports {
     }
 
     /// The names of the ports in lower case, the default port first.
-    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+    pub fn names(&self) -> impl Iterator<Item = &String> {
         self.protocols.keys()
     }
 
     /// The protocol of each sidecar on a port. A port without settings of its own has those of the default port.
-    pub(crate) fn of_sidecars(&self, port: &str) -> &[Protocol] {
+    #[must_use]
+    pub fn of_sidecars(&self, port: &str) -> &[Protocol] {
         let own = self.protocols.get(&port.to_ascii_lowercase());
         own.or_else(|| self.protocols.get("")).map_or(&[], Vec::as_slice)
     }
 
     /// The different protocols on a port; one unless the registrations of sidecars disagree.
-    pub(crate) fn protocols(&self, port: &str) -> BTreeSet<Protocol> {
+    #[must_use]
+    pub fn protocols(&self, port: &str) -> BTreeSet<Protocol> {
         self.of_sidecars(port).iter().copied().collect_ordered()
     }
 
-    pub(crate) fn has_http(&self) -> bool {
+    /// The protocol of a port. If the sidecars have different ones, TCP counts: it refuses all that HTTP refuses.
+    #[must_use]
+    pub fn strictest(&self, port: &str) -> Protocol {
+        self.protocols(port).into_iter().min_by_key(|protocol| protocol.is_http()).unwrap_or(Protocol::Tcp)
+    }
+
+    #[must_use]
+    pub fn has_http(&self) -> bool {
         self.protocols.values().flatten().any(|protocol| protocol.is_http())
     }
 
-    pub(crate) fn has_tcp(&self) -> bool {
+    #[must_use]
+    pub fn has_tcp(&self) -> bool {
         self.protocols.values().flatten().any(|protocol| !protocol.is_http())
     }
 }

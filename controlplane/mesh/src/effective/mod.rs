@@ -12,9 +12,9 @@ use weft_model::config_entry::{EnvoyExtension, PROXY_DEFAULTS_NAME, Protocol, Pr
 use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
-use crate::explain::protocol_in;
 use crate::mesh_gateways::GatewayMode;
 use crate::names;
+use crate::opaque::Opaque;
 
 /// A proxy or gateway instance with its effective configuration, as `merge-central-config` shows it. A transparent
 /// proxy also gets the upstreams that only config entries define.
@@ -31,6 +31,11 @@ pub fn service(view: &StateView<'_>, service: &Service) -> Service {
 #[must_use]
 pub fn proxy(view: &StateView<'_>, service: &Service) -> Proxy {
     merged(view, service).0
+}
+
+/// The protocol in the effective configuration of a proxy or an upstream.
+pub(crate) fn protocol_in(config: &Map<String, Value>) -> Protocol {
+    Opaque::new("", [config]).text("protocol", &mut Vec::new()).map_or(Protocol::Tcp, Protocol::parse)
 }
 
 /// Like [`proxy`], without the upstreams.

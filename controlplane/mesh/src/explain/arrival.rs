@@ -3,12 +3,12 @@
 
 use weft_model::ServiceName;
 use weft_model::discovery_chain::Target;
-use weft_state::StateView;
 
+use super::Obstacle;
 use super::obstacles::Filters;
 use super::outage::Outage;
-use super::{Decision, Guard, Obstacle};
 use crate::Mesh;
+use crate::call::{CallView, Caller, Decision};
 use crate::endpoints::{self, InstanceCount};
 use crate::request::Request;
 
@@ -34,10 +34,10 @@ pub struct Arrival {
 
 /// Explains a call whose target is in this datacenter. No route applies to it again.
 #[must_use]
-pub fn arrival(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, call: &RoutedCall) -> Arrival {
-    let target = &call.target;
-    let guard = Guard::at_port(mesh, view, &target.service, &target.port);
-    let filters = Filters::of(mesh, view, &target.service, &target.port, guard.terms);
+pub fn arrival(mesh: &Mesh, calls: &CallView<'_>, from: &ServiceName, call: &RoutedCall) -> Arrival {
+    let (view, target) = (calls.router.view, &call.target);
+    let guard = calls.guard(&target.service);
+    let filters = Filters::of(mesh, view, &guard, &target.port);
     let (request, obstacle) = filters.receive(call.request.as_ref());
     let (count, terminated) =
         (endpoints::count(view, &mesh.scope().datacenter, target), endpoints::terminated(view, target));
@@ -45,7 +45,7 @@ pub fn arrival(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, call: &Rou
         count,
         terminated,
         outage: Outage::at_end(target, count, terminated),
-        decision: guard.decision(from, request.as_ref()),
+        decision: guard.decision(&Caller::own(from), &target.port, request.as_ref()),
         obstacle,
     }
 }

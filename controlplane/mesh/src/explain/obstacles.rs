@@ -9,8 +9,7 @@ use weft_names::path::{NormalizedPath, PathRules, normalize};
 use weft_state::{Instance, StateView};
 
 use super::Obstacle;
-use crate::authz::{self, Terms};
-use crate::call::Table;
+use crate::call::{Guard, Table};
 use crate::plan::{self, ListenerForm, Part, ProxyId};
 use crate::request::Request;
 use crate::settings::Underscores;
@@ -27,12 +26,12 @@ pub(super) struct Filters {
 }
 
 impl Filters {
-    pub(super) fn of(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName, port: &str, terms: Terms) -> Self {
-        let rules = mesh.settings(view).value.http;
-        let refuses = || authz::authz(view, service, terms, "").refuse_underscores;
+    pub(super) fn of(mesh: &Mesh, view: &StateView<'_>, guard: &Guard, port: &str) -> Self {
+        let (service, rules, protocol) = (&guard.service, mesh.settings(view).value.http, guard.ports.strictest(port));
+        let refuses = || guard.compiled(view, protocol).refuse_underscores;
         let underscores =
             rules.underscores.unwrap_or_else(|| if refuses() { Underscores::Reject } else { Underscores::Allow });
-        let (paths, underscores) = match terms.protocol.is_http() {
+        let (paths, underscores) = match protocol.is_http() {
             true => (Some(rules.of_paths()), underscores),
             false => (None, Underscores::Allow),
         };

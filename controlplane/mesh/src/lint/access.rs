@@ -1,7 +1,7 @@
 //! Findings about calls that get another decision than the intentions of the called service suggest: routes to a service
 //! that refuses the caller, rules for requests on a TCP port, and ways around the intentions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, Permission};
@@ -12,8 +12,8 @@ use weft_model::names::{ALL, WILDCARD};
 use weft_ordered::CollectOrdered as _;
 
 use super::{Code, Context, Finding};
-use crate::call::{Basis, Ports};
-use crate::call::{CHAIN_KINDS, GATEWAY_KINDS, Router};
+use crate::call::Basis;
+use crate::call::{CHAIN_KINDS, GATEWAY_KINDS};
 use crate::openings::{self, Opening};
 use crate::{authz, prove};
 
@@ -52,29 +52,20 @@ fn in_first<'a>(
 /// notice says so already.
 fn on_tcp_ports(context: &Context<'_>, shows: &dyn Fn(&ServiceName) -> bool) -> Vec<Finding> {
     let (view, mut findings) = (context.view, Vec::new());
-    let (mut ports, mut intentions) = (BTreeMap::new(), BTreeMap::new());
-    for call in
-        Router::new(view).declared_ends().into_iter().filter(|call| shows(&call.to) && context.may_see(&call.from))
-    {
-        let intentions = intentions.entry(call.to.clone()).or_insert_with(|| view.enforced_intentions_to(&call.to));
-        let Some(intention) = authz::deciding(intentions, &call.from) else { continue };
-        let needs_requests = match intention.rule {
-            Rule::Permissions(_) => true,
-            Rule::Action(action) => action == Action::Allow && intention.jwt.is_some(),
-        };
-        if needs_requests
-            && Protocol::parse(&protocol(view, call.to.as_str())).is_http()
-            && ports
-                .entry(call.to.clone())
-                .or_insert_with(|| Ports::of(view, &call.to, Basis::Registrations))
-                .protocols(&call.port)
-                .contains(&Protocol::Tcp)
+    let mut seen = BTreeSet::new();
+    for end in context.calls.declared_ends().iter().filter(|end| context.may_see(&end.from.service)) {
+        let Some(guard) = end.guard.as_ref().filter(|guard| shows(&guard.service)) else { continue };
+        let Some(intention) = guard.deciding(&end.from) else { continue };
+        let (from, to, port) = (&end.from.service, &guard.service, end.port());
+        if intention.needs_http()
+            && Protocol::parse(&protocol(view, to.as_str())).is_http()
+            && guard.ports.protocols(port).contains(&Protocol::Tcp)
+            && seen.insert((from.clone(), to.clone(), port.to_owned()))
         {
-            let port = if call.port.is_empty() { "default port".to_owned() } else { format!("port {}", call.port) };
+            let port = if port.is_empty() { "default port".to_owned() } else { format!("port {port}") };
             let about = authz::about(&intention.source, &intention.destination);
             let message = format!(
-                "{} calls the {port} of {}, which uses tcp: the {about} needs HTTP, and refuses all these connections",
-                call.from, call.to
+                "{from} calls the {port} of {to}, which uses tcp: the {about} needs HTTP, and refuses all these connections"
             );
             let place = (Kind::ServiceIntentions, intention.destination.as_str());
             findings.extend(in_first(context, [place], Code::PermissionsOnTcp, message));
@@ -85,10 +76,11 @@ fn on_tcp_ports(context: &Context<'_>, shows: &dyn Fn(&ServiceName) -> bool) -> 
 
 /// Whether the intentions of a service may refuse a call.
 fn is_guarded(context: &Context<'_>, service: &ServiceName) -> bool {
-    let intentions = context.view.enforced_intentions_to(service);
+    let guard = context.calls.guard(service);
+    let intentions = guard.intentions("");
     let others = if context.view.state().uses_namespaces() { ALL } else { WILDCARD }.into();
     let has_default = intentions.iter().all(|intention| !intention.source.covers(&others));
-    (has_default && context.mesh.default_policy(context.view) == DefaultPolicy::Deny)
+    (has_default && guard.default == DefaultPolicy::Deny)
         || intentions.iter().any(|intention| intention.rule != Rule::Action(Action::Allow) || intention.jwt.is_some())
 }
 

@@ -8,7 +8,7 @@ use weft_ordered::CollectOrdered as _;
 
 use super::{Code, Context, Finding, remote, unknown_services, upgrade};
 use crate::effective;
-use crate::explain::protocol_in;
+use crate::effective::protocol_in;
 use crate::replicas::Replica;
 use crate::write_notices::{Neighbours, of_address, of_settings};
 

@@ -27,6 +27,7 @@ use weft_model::{Datacenter, ServiceName};
 use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
 
+use crate::call::{CallView, Guard};
 use crate::destination_sample::DestinationSample;
 use crate::replicas::{self, Replica};
 use crate::{Mesh, Notice, Written, effective, review};
@@ -175,6 +176,7 @@ impl Finding {
 struct Context<'a> {
     mesh: &'a Mesh,
     view: &'a StateView<'a>,
+    calls: CallView<'a>,
     allows: &'a dyn Fn(&Permission) -> bool,
     /// The names of all registered services, and of those that only have a sidecar.
     registered: BTreeSet<&'a ServiceName>,
@@ -214,6 +216,7 @@ pub fn lint(
     });
     let groups = replicas::groups(&[view], proxies);
     let mut context = Context {
+        calls: CallView::of(mesh, view, None),
         mesh: &Mesh::sampling(mesh.scope(), sample(view, &groups)),
         view,
         allows,
@@ -261,8 +264,12 @@ fn sample(view: &StateView<'_>, groups: &[Vec<Replica<'_>>]) -> DestinationSampl
         sample.add(view, &view.mesh_destinations(), &callers);
         sample.add_all(view, first.service);
         // The first caller may be one that reaches nothing.
-        let to_all = view.enforced_intentions_to(&WILDCARD.into());
-        let is_allowed = |name| to_all.iter().any(|it| &it.source == name && it.rule == Rule::Action(Action::Allow));
+        let to_all = Guard::stored(view, &WILDCARD.into());
+        let is_allowed = |name| {
+            to_all
+                .iter()
+                .any(|it| &it.source == name && it.source_peer.is_empty() && it.rule == Rule::Action(Action::Allow))
+        };
         if let Some(caller) = callers.iter().find(|caller| is_allowed(caller.service)) {
             sample.add_all(view, caller.service);
         }

@@ -12,7 +12,7 @@ use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::virtual_ports::is_absent;
-use super::{Plan, denying_rule, may_call};
+use super::{Plan, denying_rule};
 use crate::Mesh;
 use crate::names::RULE_HEADER;
 use crate::routing::{Action, Respond, Route, Routing};
@@ -37,7 +37,7 @@ pub(super) fn visible(
             && ![DEFAULT, caller.namespace()].contains(&to.service.namespace())
             && !to.is_plain()
             && !is_absent(view, to)
-            && !may_call(view, mesh.default_policy(view), &caller, &to.service)
+            && !crate::authz::may_call(view, mesh.default_policy(view), &caller, &to.service)
     };
     let hidden: BTreeSet<_> = routing.all_targets().filter(is_hidden).cloned().collect_ordered();
     if hidden.is_empty() {

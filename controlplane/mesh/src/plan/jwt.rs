@@ -3,11 +3,11 @@
 use serde_json::Value;
 use weft_model::ServiceName;
 use weft_model::config_entry::{JwtLocation, JwtProvider, KeySet};
-use weft_model::intention::Intention;
 use weft_state::StateView;
 
 use super::ListenerForm;
 use crate::authz::jwt_providers;
+use crate::call::Guard;
 use crate::{Notice, restrictions};
 
 /// The providers whose JWTs a sidecar verifies, sorted by name.
@@ -63,8 +63,7 @@ const NO_KEYS: &str = r#"{"keys":[{"kty":"OKP","crv":"Ed25519","x":"dDXp82krijug
 impl Tokens {
     /// The providers that the intentions of a service name.
     pub(super) fn of(view: &StateView<'_>, service: &ServiceName, notices: &mut Vec<Notice>) -> Self {
-        let enforced: Vec<_> = view.intentions_to(service).into_iter().filter(Intention::is_enforced).collect();
-        Self::named(view, jwt_providers(&enforced), notices)
+        Self::named(view, jwt_providers(&Guard::stored(view, service)), notices)
     }
 
     /// The same providers for a proxy with this form of listeners.

@@ -76,7 +76,6 @@ pub use server_names::ServerNameListener;
 pub(crate) use telemetry::check_tracing;
 pub use telemetry::{Collector, CollectorProtocol, OtlpLog, Tracer, Tracing};
 pub use template::Template;
-pub(crate) use transparent::may_call;
 pub use transparent::{CalledAddress, Passthrough, TransparentChain, TransparentListener};
 pub use upstreams::PlannedUpstream;
 

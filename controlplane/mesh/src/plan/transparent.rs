@@ -12,7 +12,6 @@ use std::sync::Arc;
 use weft_model::catalog::{DestinationType, Proxy, Service, Upstream};
 use weft_model::config_entry::{Kind, ServiceResolver};
 use weft_model::discovery_chain::Target;
-use weft_model::intention::{Action, DefaultPolicy, Rule};
 use weft_model::names::WILDCARD;
 use weft_model::replication::Origin;
 use weft_model::{ServiceName, Topic, TransparentTopic};
@@ -167,14 +166,6 @@ pub(super) fn add(
     plan.parts.extend(all.into_iter().map(|listener| Part::Transparent(Arc::new(listener))));
 }
 
-/// Whether the intentions allow at least some calls.
-pub(crate) fn may_call(view: &StateView<'_>, default: DefaultPolicy, from: &ServiceName, to: &ServiceName) -> bool {
-    match authz::applying(&view.enforced_intentions_to(to), from).first().map(|intention| &intention.rule) {
-        Some(rule) => *rule != Rule::Action(Action::Deny),
-        None => default == DefaultPolicy::Allow,
-    }
-}
-
 /// Whether the routes, splits or redirects of a service send calls to a peer, or to another service for which `is_allowed`
 /// holds. The intentions there decide about these calls.
 fn leads_to(mesh: &Mesh, view: &StateView<'_>, name: &ServiceName, is_allowed: impl Fn(&ServiceName) -> bool) -> bool {
@@ -264,7 +255,12 @@ impl<'a> Access<'a> {
                 self.view.note(Topic::Transparent(TransparentTopic::Callable(from.clone(), to)));
             }
         }
-        may_call(&StateView::untracked(self.view.state()), self.mesh.default_policy(self.view), &self.caller, service)
+        authz::may_call(
+            &StateView::untracked(self.view.state()),
+            self.mesh.default_policy(self.view),
+            &self.caller,
+            service,
+        )
     }
 
     /// Whether calls to a service are allowed there, or at one of its targets.

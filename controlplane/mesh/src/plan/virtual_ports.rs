@@ -11,7 +11,7 @@ use weft_state::{MeshDestination, StateView};
 
 use super::transparent::{Access, upstream};
 use super::{Listeners, Outbound, Plan, TransparentChain, TransparentListener, outbound};
-use crate::explain::protocol_in;
+use crate::effective::protocol_in;
 
 impl TransparentListener {
     /// Adds the ports at the assigned addresses of a destination, and closes its other ports.

@@ -9,12 +9,10 @@ use weft_model::config_entry::Calls;
 use weft_model::intention::{Action, JwtRequirement, Rule};
 use weft_ordered::CollectOrdered as _;
 
-use super::Caller;
 use super::conditions::Edited;
 use super::routed::Routed;
-use crate::authz;
 use crate::authz::space::{self, Budget, Policy};
-use crate::call::{self, Declared, Delivery, End, Table};
+use crate::call::{self, Call, End, Outcome, Table};
 
 /// The number of rules, or of routes, that a summary lists.
 const LISTED_MAX: usize = 4;
@@ -54,7 +52,7 @@ impl Access {
                 return without;
             }
         }
-        let rules = authz::rules(policy.intentions, policy.terms, policy.source).into_iter().map(|rule| rule.text);
+        let rules = policy.rules().into_iter().map(|rule| rule.text);
         Self::Some(listed(rules.collect(), "rules", "; "), policy.contents())
     }
 }
@@ -73,14 +71,14 @@ impl Routed<'_> {
     /// rules the reader may see.
     pub(super) fn access(
         &self,
-        call: &Declared,
+        call: &Call,
         tables: &[Rc<Table>],
         shows: &dyn Fn(&ServiceName) -> bool,
         budget: &mut Budget,
     ) -> RoutedAccess {
         let mut parts: Vec<Part> = Vec::new();
-        for delivery in tables.iter().flat_map(|table| table.deliveries(&call.from, &call.to)) {
-            parts.extend(self.parts(call, &delivery, shows, budget));
+        for end in self.calls.ends(call, tables) {
+            parts.extend(parts_of(&end, shows, budget));
         }
         let first = parts.first().map(|part| part.access.clone());
         if parts.iter().all(|part| Some(&part.access) == first.as_ref() && part.edits.is_empty()) {
@@ -94,48 +92,39 @@ impl Routed<'_> {
         parts.dedup();
         RoutedAccess(parts)
     }
+}
 
-    fn parts(
-        &self,
-        call: &Declared,
-        delivery: &Delivery<'_>,
-        shows: &dyn Fn(&ServiceName) -> bool,
-        budget: &mut Budget,
-    ) -> Vec<Part> {
-        let part = |target, edits, access| Part { conditions: delivery.conditions(), target, edits, access };
-        let (target, forward, leg) = match delivery.end {
-            End::Answer(status) => return vec![part(String::new(), String::new(), Access::Answer(status))],
-            End::Target { target, forward, leg } => (target, forward, leg),
-        };
-        let is_shown = shows(&target.service);
-        let name = if is_shown { target.service.as_str() } else { "a service that the token may not read" };
-        let way = format!("{} {name}", delivery.way());
-        if !target.peer.is_empty() {
-            return vec![part(way, String::new(), Access::AtPeer(target.peer.clone()))];
-        }
-        if target.is_plain() {
-            return vec![part(way, String::new(), Access::Everything)];
-        }
-        let (caller, destination) = (Caller::of(call), self.destination(&target.service));
-        let of_protocol = |protocol| match Access::of(destination.policy(&caller, protocol), budget) {
-            Access::Some(text, rule) => {
-                let edits = (&forward.rewrite, &forward.host, &forward.request_headers, &leg.request_headers);
-                let matters = Edited::by(delivery).matters_to(&destination.applying(&caller));
-                let text = if is_shown { text } else { "some requests".to_owned() };
-                part(way.clone(), if matters { format!("{edits:?}") } else { String::new() }, Access::Some(text, rule))
-            }
-            other @ (Access::Everything | Access::Nothing | Access::Answer(_) | Access::AtPeer(_)) => {
-                part(way.clone(), String::new(), other)
-            }
-        };
-        destination.ports.protocols(delivery.port(&call.port)).into_iter().map(of_protocol).collect()
+fn parts_of(end: &End, shows: &dyn Fn(&ServiceName) -> bool, budget: &mut Budget) -> Vec<Part> {
+    let part = |target, edits, access| Part { conditions: end.conditions(), target, edits, access };
+    let (target, forward, leg) = match end.outcome() {
+        Outcome::Answer(status) => return vec![part(String::new(), String::new(), Access::Answer(status))],
+        Outcome::Target { target, forward, leg } => (target, forward, leg),
+    };
+    let is_shown = shows(&target.service);
+    let name = if is_shown { target.service.as_str() } else { "a service that the token may not read" };
+    let way = format!("{} {name}", end.way());
+    if !target.peer.is_empty() {
+        return vec![part(way, String::new(), Access::AtPeer(target.peer.clone()))];
     }
+    let Some(guard) = &end.guard else { return vec![part(way, String::new(), Access::Everything)] };
+    let of_policy = |policy| match Access::of(policy, budget) {
+        Access::Some(text, rule) => {
+            let edits = (&forward.rewrite, &forward.host, &forward.request_headers, &leg.request_headers);
+            let matters = Edited::by(end).matters_to(&guard.applying(&end.from));
+            let text = if is_shown { text } else { "some requests".to_owned() };
+            part(way.clone(), if matters { format!("{edits:?}") } else { String::new() }, Access::Some(text, rule))
+        }
+        other @ (Access::Everything | Access::Nothing | Access::Answer(_) | Access::AtPeer(_)) => {
+            part(way.clone(), String::new(), other)
+        }
+    };
+    guard.policies(&end.from, end.port()).map(of_policy).collect()
 }
 
 /// The services of this mesh at which the tables let the calls end.
-pub(super) fn targets(call: &Declared, tables: &[Rc<Table>]) -> BTreeSet<ServiceName> {
-    let deliveries = tables.iter().flat_map(|table| table.deliveries(&call.from, &call.to));
-    deliveries.filter_map(|delivery| delivery.service().cloned()).collect_ordered()
+pub(super) fn targets(call: &Call, tables: &[Rc<Table>]) -> BTreeSet<ServiceName> {
+    let outcomes = tables.iter().flat_map(|table| table.outcomes(&call.from.service, &call.to));
+    outcomes.filter_map(|outcome| outcome.service().cloned()).collect_ordered()
 }
 
 impl RoutedAccess {

@@ -12,9 +12,9 @@ use weft_model::intention::{Action, DefaultPolicy, Rule};
 use weft_model::names::{ALL, WILDCARD};
 use weft_ordered::CollectOrdered as _;
 
-use super::{Caller, Counterexample, Prover};
+use super::{Counterexample, Prover, search};
 use crate::authz::space::Unknown;
-use crate::call::Basis;
+use crate::call::{Basis, Caller};
 use crate::{authz, openings};
 
 /// The number of different conditions whose result a search remembers.
@@ -106,7 +106,7 @@ impl<'a> Prover<'a> {
                 return self.example(caller, &search, position);
             }
             let own = Vec::from_iter(
-                self.state.destination(&to).callers().filter(|it| it.peer.is_empty()).map(|it| it.service),
+                self.state.calls.guard(&to).callers().filter(|it| it.peer.is_empty()).map(|it| it.service),
             );
             let mut candidates = BTreeSet::new();
             for name in own.into_iter().chain([ALL.into()]) {
@@ -135,22 +135,22 @@ impl<'a> Prover<'a> {
 
     /// Whether a service may make any call to another one, or as the last link one of the assertion's calls.
     fn is_link(&mut self, from: &ServiceName, to: &ServiceName, is_last: bool) -> Result<bool, Unknown> {
-        let (caller, destination) = (Caller::own(from), self.state.destination(to));
-        let is_allowed = match destination.applying(&caller).first().map(|one| (&one.rule, &one.jwt)) {
+        let (caller, guard) = (Caller::own(from), self.state.calls.guard(to));
+        let is_allowed = match guard.applying(&caller).first().map(|one| (&one.rule, &one.jwt)) {
             _ if is_last => self.at_sidecars(&caller)?.is_some(),
-            None => destination.default == DefaultPolicy::Allow,
+            None => guard.default == DefaultPolicy::Allow,
             Some((Rule::Action(action), None)) => *action == Action::Allow,
-            Some(_) => destination.find_allowed(&caller, &Calls::default(), &mut self.budget)?.is_some(),
+            Some(_) => search::allowed(&guard, &caller, &Calls::default(), &mut self.budget)?.is_some(),
         };
         if !is_allowed {
-            self.rests_on.extend(destination.deciders(&caller));
+            self.rests_on.extend(search::deciders(&guard, &caller));
         }
         Ok(is_allowed)
     }
 
     /// Begins a search with the services that may make one of the assertion's calls.
     fn add_last_links(&mut self, search: &mut Search<'a>) -> Result<(), Unknown> {
-        let own = self.destination.callers().filter(|caller| caller.peer.is_empty() && caller.service != WILDCARD);
+        let own = self.guard.callers().filter(|caller| caller.peer.is_empty() && caller.service != WILDCARD);
         let named: BTreeSet<_> = own.map(|caller| caller.service).collect_ordered();
         let admits_others = self.at_sidecars(&Caller::own(&WILDCARD.into()))?.is_some();
         for link in self.candidates(search, named.iter(), admits_others) {
@@ -197,9 +197,7 @@ impl<'a> Prover<'a> {
     fn known_services(&self) -> BTreeSet<ServiceName> {
         let (view, may_be_open) = (self.state.view, self.may_be_open());
         let with_entry = view.documents::<ServiceDefaults>().filter(|own| may_be_open(&own.name));
-        let open = with_entry
-            .map(|own| (&own.name).into())
-            .filter(|name| !openings::of(view, name, self.state.basis).is_empty());
+        let open = with_entry.map(|own| (&own.name).into()).filter(|name| !self.state.openings(name).is_empty());
         let mut seen = ByName::new();
         let named = view.documents::<ServiceIntentions>().flat_map(|entry| {
             let mut sources = entry.sources.iter().filter(|source| source.peer.is_empty()).peekable();
@@ -217,7 +215,7 @@ impl<'a> Prover<'a> {
     /// A cheap test that is true for each service with an opening.
     pub(super) fn may_be_open(&self) -> impl Fn(&str) -> bool + use<'a> {
         let view = self.state.view;
-        let is_general = self.state.basis == Basis::Registrations
+        let is_general = self.state.calls.basis == Basis::Registrations
             || !openings::of(view, &WILDCARD.into(), Basis::Entries).is_empty();
         let own: BTreeSet<_> = openings::with_own_settings(view).collect_ordered();
         move |service| is_general || own.contains(service)
@@ -232,7 +230,7 @@ impl<'a> Prover<'a> {
     ) -> Result<bool, Unknown> {
         let deciding = rules.iter().find(|(_, source)| source.name == *from || source.name == WILDCARD);
         let is_allowed = match deciding {
-            None => self.destination.default == DefaultPolicy::Allow,
+            None => self.guard.default == DefaultPolicy::Allow,
             Some((_, source)) if source.action == Some(Action::Deny) => false,
             Some((entry, source)) if source.action.is_some() && entry.jwt.is_none() => true,
             Some(rule) => self.has_allowed_request(search, (from, to), *rule)?,
@@ -241,7 +239,7 @@ impl<'a> Prover<'a> {
             self.rests_on.extend(deciding.map(|(entry, source)| authz::about(&source.name, &entry.name)));
             if !search.rests_on_default && deciding.is_none_or(|(_, source)| source.action.is_none()) {
                 search.rests_on_default = true;
-                self.rests_on.insert(self.destination.default_rule());
+                self.rests_on.insert(search::default_rule(&self.guard));
             }
         }
         Ok(is_allowed)
@@ -259,7 +257,8 @@ impl<'a> Prover<'a> {
         {
             return Ok(*is_allowed);
         }
-        let found = self.state.destination(to).find_allowed(&Caller::own(from), &Calls::default(), &mut self.budget)?;
+        let found =
+            search::allowed(&self.state.calls.guard(to), &Caller::own(from), &Calls::default(), &mut self.budget)?;
         if search.conditions.len() < CONDITIONS_MAX {
             search.conditions.push((rule, found.is_some()));
         }

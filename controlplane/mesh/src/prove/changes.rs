@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use weft_model::ServiceName;
-use weft_model::config_entry::{Calls, Kind};
+use weft_model::config_entry::{Calls, Grant, Kind};
 use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::names::{ALL, WILDCARD};
 use weft_ordered::CollectOrdered as _;
@@ -12,15 +12,16 @@ use weft_state::{State, StateView};
 
 use super::access::{self, Access};
 use super::conditions::Edited;
+use super::grants::{self, Ignored};
 use super::routed::{Found, Routed};
-use super::{Caller, text};
+use super::text;
 use crate::affected::Affected;
 use crate::authz::space::{self, Budget, Policy, Unknown};
 use crate::call::Basis;
-use crate::call::{Declared, Table};
+use crate::call::{Call, Caller, End, Table};
 use crate::openings::Opening;
 
-/// The number of deliveries of each state in which examples for a change of routes are searched.
+/// The number of ends of each state in which examples for a change of routes are searched.
 const SEARCHED_MAX: usize = 32;
 
 /// A caller and a service between which some call gets another decision.
@@ -68,17 +69,29 @@ pub fn access_changes(
     shows: impl Fn(&ServiceName) -> bool,
     count_max: usize,
 ) -> Vec<AccessChange> {
-    let views = [before, after].map(StateView::untracked);
-    let mut comparison = Comparison::new(&views, default, &shows);
+    let (views, mut all) = ([before, after].map(StateView::untracked), Vec::<AccessChange>::new());
+    for ignored in grants::variants(&views) {
+        let mut found = compare(Comparison::new(&views, default, &shows, &ignored), count_max);
+        found.retain(|new| all.iter().all(|known| (&known.from, &known.to) != (&new.from, &new.to)));
+        all.extend(found);
+    }
+    all.truncate(count_max);
+    all
+}
+
+fn compare(mut comparison: Comparison<'_>, count_max: usize) -> Vec<AccessChange> {
+    let (views, shows) = (comparison.states.each_ref().map(|state| state.view), comparison.shows);
     let kinds = [Kind::ServiceIntentions, Kind::ServiceDefaults];
+    let granted: BTreeSet<_> =
+        views.iter().flat_map(|view| view.documents::<Grant>()).map(|it| &it.to).collect_ordered();
     let is_guarded = |name: &ServiceName| {
         name.is_wildcard()
-            || views.iter().any(|view| !view.grants_to(name).is_empty())
+            || granted.contains(name)
             || views.iter().any(|view| kinds.iter().any(|kind| view.config_entry(*kind, name.as_str()).is_some()))
     };
-    let (routed, affected) = (comparison.routed_names(), Affected::by(before, after));
+    let (routed, affected) = (comparison.routed_names(), Affected::by(views[0].state(), views[1].state()));
     let mut names = affected.services;
-    names.extend(comparison.states.iter().flat_map(|state| state.router.gateway_calls()).map(|call| call.to));
+    names.extend(comparison.states.iter().flat_map(|state| state.calls.router.gateway_calls()).map(|call| call.to));
     if affected.is_general {
         let entries = views.iter().flat_map(|view| kinds.into_iter().flat_map(move |kind| view.config_entries(kind)));
         names.extend(
@@ -106,7 +119,6 @@ pub fn access_changes(
             break;
         }
     }
-    changes.truncate(count_max);
     changes
 }
 
@@ -115,8 +127,8 @@ impl<'a> Comparison<'a> {
         views: &'a [StateView<'a>; 2],
         default: DefaultPolicy,
         shows: &'a dyn Fn(&ServiceName) -> bool,
+        ignored: &Ignored,
     ) -> Self {
-        let ignored = super::grants::unchanged(&views[0], &views[1]);
         let states = views.each_ref().map(|view| Routed::new(view, default, Basis::Registrations, ignored.clone()));
         Self { states, shows, budget: Budget::default() }
     }
@@ -127,22 +139,22 @@ impl<'a> Comparison<'a> {
     }
 
     pub(super) fn routed_names(&self) -> BTreeSet<ServiceName> {
-        self.states.iter().flat_map(|state| state.router.routed_names()).collect_ordered()
+        self.states.iter().flat_map(|state| state.calls.router.routed_names()).collect_ordered()
     }
 
     pub(super) fn ports(&self, to: &ServiceName) -> BTreeSet<String> {
         self.states
             .iter()
-            .flat_map(|state| Vec::from_iter(state.destination(to).ports.names().cloned()))
+            .flat_map(|state| Vec::from_iter(state.calls.guard(to).ports.names().cloned()))
             .collect_ordered()
     }
 
     /// The tables of a call in both states. A gateway has none in the state without its config entry.
-    pub(super) fn tables(&self, call: &Declared) -> [Vec<Rc<Table>>; 2] {
-        let is_gateway = self.states.iter().any(|state| state.router.is_gateway(&call.from));
+    pub(super) fn tables(&self, call: &Call) -> [Vec<Rc<Table>>; 2] {
+        let is_gateway = self.states.iter().any(|state| state.calls.router.is_gateway(&call.from.service));
         self.states.each_ref().map(|state| {
-            match !call.peer.is_empty() || state.router.is_gateway(&call.from) == is_gateway {
-                true => state.router.tables_of(call).unwrap_or_default(),
+            match !call.from.peer.is_empty() || state.calls.router.is_gateway(&call.from.service) == is_gateway {
+                true => state.calls.router.tables(call).unwrap_or_default(),
                 false => Vec::new(),
             }
         })
@@ -150,7 +162,7 @@ impl<'a> Comparison<'a> {
 
     /// The callers whose access to a service may differ.
     fn callers(&self, to: &ServiceName, is_routed: bool) -> BTreeSet<Caller> {
-        let [was, is] = self.states.each_ref().map(|state| state.destination(to));
+        let [was, is] = self.states.each_ref().map(|state| state.calls.guard(to));
         let others = self.other_namespaces().as_ref().map(Caller::own);
         let mut callers: BTreeSet<_> =
             was.callers().chain(is.callers()).chain(others).filter(|_| was != is).collect_ordered();
@@ -169,7 +181,7 @@ impl<'a> Comparison<'a> {
         for port in self.ports(to) {
             let mut changes = self.direct(caller, to, &port);
             if is_routed {
-                let call = caller.calling(to, port.clone());
+                let call = caller.calling(to, &port);
                 changes.extend(self.routed(&call, &changes));
             }
             by_port.push((port, changes));
@@ -188,7 +200,7 @@ impl<'a> Comparison<'a> {
 
     /// The changes at the sidecars of a service: one, unless the sidecars have different protocols on the port.
     fn direct(&mut self, caller: &Caller, to: &ServiceName, port: &str) -> Vec<AccessChange> {
-        let [was, is] = self.states.each_ref().map(|state| state.destination(to));
+        let [was, is] = self.states.each_ref().map(|state| state.calls.guard(to));
         let protocols: BTreeSet<_> =
             was.ports.of_sidecars(port).iter().zip(is.ports.of_sidecars(port)).collect_ordered();
         let changes = protocols.into_iter().filter_map(|(before, after)| {
@@ -200,14 +212,11 @@ impl<'a> Comparison<'a> {
 
     /// The change for the calls that follow the routes, if it is not among the `direct` ones. Beside a direct change it
     /// is also listed if nothing changes, because callers then do not get what the direct one says.
-    fn routed(&mut self, call: &Declared, direct: &[AccessChange]) -> Option<AccessChange> {
+    fn routed(&mut self, call: &Call, direct: &[AccessChange]) -> Option<AccessChange> {
         let tables = self.tables(call);
-        let is_direct = |table: &Rc<Table>| {
-            let deliveries = table.deliveries(&call.from, &call.to);
-            table.listener.is_none()
-                && deliveries.iter().all(|one| one.service() == Some(&call.to) && Edited::by(one) == Edited::default())
-        };
-        if tables.iter().flatten().all(is_direct) {
+        let is_direct = |end: End| end.service() == Some(&call.to) && Edited::by(&end) == Edited::default();
+        let mut ends = self.states.iter().zip(&tables).flat_map(|(state, tables)| state.calls.ends(call, tables));
+        if tables.iter().flatten().all(|table| table.listener.is_none()) && ends.all(is_direct) {
             return None;
         }
         let [was, is] = [0, 1].map(|at| self.states[at].access(call, &tables[at], self.shows, &mut self.budget));
@@ -220,19 +229,19 @@ impl<'a> Comparison<'a> {
         let way = Way::Routed(
             access::targets(call, &tables[1]).into_iter().filter(|name| (self.shows)(name)).collect_ordered(),
         );
-        Some(AccessChange { from: Caller::of(call), to: call.to.clone(), port: None, way, was, is, examples })
+        Some(AccessChange { from: call.from.clone(), to: call.to.clone(), port: None, way, was, is, examples })
     }
 
-    /// Tries the examples of the deliveries of both states in both states. Unlike the search between two intentions, this
+    /// Tries the examples of the ends of both states in both states. Unlike the search between two intentions, this
     /// can miss an example.
-    fn examples(&mut self, call: &Declared, tables: &[Vec<Rc<Table>>; 2]) -> Examples {
+    fn examples(&mut self, call: &Call, tables: &[Vec<Rc<Table>>; 2]) -> Examples {
         let mut candidates = Vec::new();
         for (state, tables) in self.states.iter().zip(tables) {
-            let deliveries = tables.iter().flat_map(|table| table.deliveries(&call.from, &call.to));
-            let readable = deliveries.filter(|delivery| delivery.service().is_none_or(self.shows));
-            for delivery in readable.take(SEARCHED_MAX) {
+            let readable =
+                state.calls.ends(call, tables).into_iter().filter(|end| end.service().is_none_or(self.shows));
+            for end in readable.take(SEARCHED_MAX) {
                 for action in [Action::Allow, Action::Deny] {
-                    let found = state.find((call, &delivery), action, &Calls::default(), &mut self.budget)?;
+                    let found = state.find((call, &end), action, &Calls::default(), &mut self.budget)?;
                     if let Found::Example(example) = found {
                         candidates.push(example.request);
                     }
@@ -250,18 +259,18 @@ impl<'a> Comparison<'a> {
 
     /// The change for clients without a certificate.
     fn without_tls(&self, to: &ServiceName) -> Option<AccessChange> {
-        let [was, is] = self.states.each_ref().map(|state| state.destination(to));
+        let [was, is] = self.states.each_ref().map(|state| state.openings(to));
         let text = |openings: &BTreeSet<Opening>| match openings.is_empty() {
             true => "nothing".to_owned(),
             false => openings.iter().map(Opening::to_string).collect::<Vec<_>>().join("; "),
         };
-        (was.openings != is.openings).then(|| AccessChange {
+        (was != is).then(|| AccessChange {
             from: Caller::own(&WILDCARD.into()),
             to: to.clone(),
             port: None,
             way: Way::WithoutTls,
-            was: text(&was.openings),
-            is: text(&is.openings),
+            was: text(&was),
+            is: text(&is),
             examples: Ok([None, None]),
         })
     }

@@ -7,7 +7,7 @@ use weft_model::config_entry::Calls;
 use weft_model::intention::{Intention, Rule};
 
 use crate::authz::Expr;
-use crate::call::{Delivery, End};
+use crate::call::{End, Outcome};
 use crate::request::{Request, header_name};
 use crate::routing::{Condition, Criteria, Matcher, PathCriterion, Rewrite};
 use crate::text::{Form, Text};
@@ -23,10 +23,10 @@ pub(super) struct Edited {
     headers: BTreeSet<String>,
 }
 
-/// A condition that is true for all requests that can take a delivery.
-pub(super) fn sent(delivery: &Delivery<'_>) -> Expr {
-    let own = delivery.route().criteria.conditions().filter_map(expression);
-    let whole = delivery.earlier().take(EARLIER_MAX).map(|criteria| criteria.conditions().map(expression).collect());
+/// A condition that is true for all requests that can take an end.
+pub(super) fn sent(end: &End) -> Expr {
+    let own = end.route().criteria.conditions().filter_map(expression);
+    let whole = end.earlier().take(EARLIER_MAX).map(|criteria| criteria.conditions().map(expression).collect());
     let excluded = whole.filter_map(|parts: Option<Vec<Expr>>| Some(not(Expr::All(parts?))));
     Expr::All(own.chain(excluded).collect())
 }
@@ -69,14 +69,14 @@ fn not(condition: Expr) -> Expr {
 }
 
 /// Adds to an example of the search the query parameters, cookies and numbers that its route asks for.
-pub(super) fn completed(delivery: &Delivery<'_>, mut request: Request) -> Request {
+pub(super) fn completed(end: &End, mut request: Request) -> Request {
     let value = |matcher: &Matcher| match matcher {
         Matcher::Present => "x".to_owned(),
         Matcher::Text(text) => text.value.clone(),
         Matcher::Range { start, .. } => start.to_string(),
     };
     let Criteria { query, cookies, headers, path: _, ignore_case: _, methods: _, is_grpc: _, share: _ } =
-        &delivery.route().criteria;
+        &end.route().criteria;
     for (position, parameter) in query.iter().enumerate() {
         let separator = if position == 0 { '?' } else { '&' };
         request.path += &format!("{separator}{}={}", parameter.name, value(&parameter.matcher));
@@ -89,8 +89,8 @@ pub(super) fn completed(delivery: &Delivery<'_>, mut request: Request) -> Reques
 }
 
 impl Edited {
-    pub(super) fn by(delivery: &Delivery<'_>) -> Self {
-        let End::Target { forward, leg, .. } = delivery.end else { return Self::default() };
+    pub(super) fn by(end: &End) -> Self {
+        let Outcome::Target { forward, leg, .. } = end.outcome() else { return Self::default() };
         let mut headers = BTreeSet::new();
         for edits in [&forward.request_headers, &leg.request_headers] {
             let written = edits.set.iter().chain(&edits.add).map(|(name, _)| name);
@@ -113,8 +113,8 @@ impl Edited {
     }
 
     /// A condition that is true for each request that the target receives for a request within `sent` and `calls`.
-    pub(super) fn received(&self, delivery: &Delivery<'_>, sent: &Expr, calls: &Calls) -> Expr {
-        Expr::All([self.without(sent, true)].into_iter().chain(results(delivery, calls)).collect())
+    pub(super) fn received(&self, end: &End, sent: &Expr, calls: &Calls) -> Expr {
+        Expr::All([self.without(sent, true)].into_iter().chain(results(end, calls)).collect())
     }
 
     /// The condition with `wanted` in place of each test of an edited part.
@@ -149,10 +149,10 @@ impl Edited {
 }
 
 /// What is known about the edited parts of the requests among `calls` that the target receives.
-fn results(delivery: &Delivery<'_>, calls: &Calls) -> Vec<Expr> {
-    let End::Target { forward, leg, .. } = delivery.end else { return Vec::new() };
+fn results(end: &End, calls: &Calls) -> Vec<Expr> {
+    let Outcome::Target { forward, leg, .. } = end.outcome() else { return Vec::new() };
     let header = |name: &str, value: &str| Expr::Header { name: header_name(name), text: Text::of(Form::Exact, value) };
-    let mut known = Vec::from_iter(forward.rewrite.as_ref().and_then(|rewrite| new_path(delivery, rewrite, calls)));
+    let mut known = Vec::from_iter(forward.rewrite.as_ref().and_then(|rewrite| new_path(end, rewrite, calls)));
     known.extend((!forward.host.is_empty()).then(|| header("host", &forward.host)));
     let edits = forward.request_headers.with(&leg.request_headers);
     // Proxies evaluate commands such as `%REQ(x-user)%`, and omit headers without a value.
@@ -164,12 +164,12 @@ fn results(delivery: &Delivery<'_>, calls: &Calls) -> Vec<Expr> {
     known
 }
 
-fn new_path(delivery: &Delivery<'_>, rewrite: &Rewrite, calls: &Calls) -> Option<Expr> {
+fn new_path(end: &End, rewrite: &Rewrite, calls: &Calls) -> Option<Expr> {
     let rewritten = |form, path: &str| {
-        let received = delivery.received(&Request { path: path.to_owned(), ..Request::default() });
+        let received = end.received(&Request { path: path.to_owned(), ..Request::default() });
         Some(Expr::Path(Text::of(form, received.bare_path())))
     };
-    match (&delivery.route().criteria.path, rewrite) {
+    match (&end.route().criteria.path, rewrite) {
         _ if !calls.path_exact.is_empty() => rewritten(Form::Exact, &calls.path_exact),
         (PathCriterion::Exact(path), _) => rewritten(Form::Exact, path),
         (PathCriterion::Regex(_), Rewrite::Prefix(_)) => rewritten(Form::Exact, "/"),

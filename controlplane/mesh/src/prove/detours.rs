@@ -8,13 +8,13 @@ use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::names::WILDCARD;
 use weft_state::{State, StateView};
 
-use super::Caller;
 use super::access::Access;
 use super::changes::Comparison;
+use super::grants;
 use super::routed::{Found, Routed};
 use crate::authz::space::Budget;
 use crate::call::Basis;
-use crate::call::Declared;
+use crate::call::{Call, Guard};
 
 /// A route that sends a caller to a service which refuses it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,66 +35,60 @@ pub(crate) fn refused_routes(
 ) -> BTreeSet<RefusedRoute> {
     let (state, mut found) = (Routed::new(view, default, Basis::Registrations, BTreeSet::new()), BTreeSet::new());
     let mut declared = BTreeMap::<_, BTreeSet<_>>::new();
-    for call in state.router.declared() {
+    for call in state.calls.router.declared().into_iter().filter(Call::uses_chain) {
         declared.entry(call.to.clone()).or_default().insert(call);
     }
-    for to in state.router.routed_names().into_iter().filter(|name| shows(name)) {
-        let (own, mut budget) = (state.destination(&to), Budget::default());
+    for to in state.calls.router.routed_names().into_iter().filter(|name| shows(name)) {
+        let (own, mut budget) = (state.calls.guard(&to), Budget::default());
         let mut calls = declared.remove(&to).unwrap_or_default();
         for caller in state.inputs(&WILDCARD.into(), &to).all_callers() {
-            let allows = |protocol| Access::of(own.policy(&caller, protocol), &mut budget) != Access::Nothing;
-            if own.ports.protocols("").into_iter().any(allows) {
-                calls.insert(caller.calling(&to, String::new()));
+            if own.policies(&caller, "").any(|policy| Access::of(policy, &mut budget) != Access::Nothing) {
+                calls.insert(caller.calling(&to, ""));
             }
         }
-        for call in calls.iter().filter(|call| call.from.is_wildcard() || shows(&call.from)) {
+        for call in calls.iter().filter(|call| call.from.service.is_wildcard() || shows(&call.from.service)) {
             let texts = refusals(&state, call, shows, &mut budget).into_iter();
-            found.extend(texts.map(|text| RefusedRoute { from: call.from.clone(), to: to.clone(), text }));
+            found.extend(texts.map(|text| RefusedRoute { from: call.from.service.clone(), to: to.clone(), text }));
         }
     }
     found
 }
 
-fn refusals(
-    state: &Routed<'_>,
-    call: &Declared,
-    shows: &dyn Fn(&ServiceName) -> bool,
-    budget: &mut Budget,
-) -> Vec<String> {
-    let (caller, mut texts) = (Caller::of(call), Vec::new());
-    let mut access = |service: &ServiceName| -> Vec<Access> {
-        let destination = state.destination(service);
-        let protocols = destination.ports.protocols(&call.port).into_iter();
-        protocols.map(|protocol| Access::of(destination.policy(&caller, protocol), budget)).collect()
+fn refusals(state: &Routed<'_>, call: &Call, shows: &dyn Fn(&ServiceName) -> bool, budget: &mut Budget) -> Vec<String> {
+    let (caller, direct, mut texts) = (&call.from, state.calls.guard(&call.to), Vec::new());
+    let mut access = |guard: &Guard, port: &str| -> Vec<Access> {
+        guard.policies(caller, port).map(|policy| Access::of(policy, budget)).collect()
     };
-    let (own, tables) = (access(&call.to), state.router.tables_of(call).unwrap_or_default());
+    let (own, ends) = (access(&direct, &call.port), state.calls.follow(call).unwrap_or_default());
     let mut suspects = Vec::new();
-    for delivery in tables.iter().flat_map(|table| table.deliveries(&call.from, &call.to)) {
-        let Some(target) = delivery.service().filter(|target| shows(target)) else { continue };
-        let theirs = access(target);
+    for end in &ends {
+        let Some(guard) = end.guard.as_ref().filter(|guard| shows(&guard.service)) else { continue };
+        let (target, theirs) = (&guard.service, access(guard, end.port()));
         let refuses_all = theirs.contains(&Access::Nothing);
-        let is_detour = *target != call.to || (refuses_all && delivery.table.listener.is_some());
+        let is_detour = *target != call.to || (refuses_all && end.table.listener.is_some());
         if is_detour && (refuses_all || (theirs != own && theirs != [Access::Everything])) {
-            suspects.push((delivery, target, refuses_all));
+            suspects.push((end, target, refuses_all));
         }
     }
-    for (delivery, target, refuses_all) in suspects {
-        let what = match state.find((call, &delivery), Action::Deny, &Calls::default(), budget) {
+    for (end, target, refuses_all) in suspects {
+        let what = match state.find((call, end), Action::Deny, &Calls::default(), budget) {
             Ok(Found::NoCall | Found::NoExample) => continue,
             _ if refuses_all => "refuses it".to_owned(),
             Ok(Found::Example(example)) => {
-                let direct = state.destination(&call.to);
-                if !direct.allows(&caller, &call.port, example.request.as_ref()) {
+                if !direct.allows(caller, &call.port, example.request.as_ref()) {
                     continue;
                 }
                 format!("refuses {}", super::text::call(example.request.as_ref()))
             }
             Ok(Found::Doubt(_)) | Err(_) => "may refuse some of its requests".to_owned(),
         };
-        let way = delivery.way();
+        let way = end.way();
         let verb = if way.starts_with("failover") { "fails over to".to_owned() } else { format!("is sent {way}") };
-        let route =
-            if *target == call.to { "has a route to".to_owned() } else { format!("calls {} and {verb}", call.to) };
+        let port = if call.port.is_empty() { String::new() } else { format!("the port {} of ", call.port) };
+        let route = match *target == call.to {
+            true => "has a route to".to_owned(),
+            false => format!("calls {port}{} and {verb}", call.to),
+        };
         texts.push(format!("{caller} {route} {target}, which {what}"));
     }
     texts
@@ -108,7 +102,13 @@ pub(crate) fn rerouted_to_refusals(
     shows: &dyn Fn(&ServiceName) -> bool,
 ) -> Vec<String> {
     let views = [before, after].map(StateView::untracked);
-    let (mut comparison, mut texts) = (Comparison::new(&views, default, shows), Vec::new());
+    let mut found =
+        grants::variants(&views).into_iter().map(|ignored| rerouted(Comparison::new(&views, default, shows, &ignored)));
+    found.find(|texts| !texts.is_empty()).unwrap_or_default()
+}
+
+fn rerouted(mut comparison: Comparison<'_>) -> Vec<String> {
+    let mut texts = Vec::new();
     for to in comparison.routed_names() {
         let [was, is] = comparison.states.each_ref().map(|state| state.inputs(&WILDCARD.into(), &to));
         if was.has_routes_of(&is) {
@@ -116,7 +116,7 @@ pub(crate) fn rerouted_to_refusals(
         }
         for caller in was.all_callers().union(&is.all_callers()) {
             for port in comparison.ports(&to) {
-                let call = caller.calling(&to, port);
+                let call = caller.calling(&to, &port);
                 texts.extend(comparison.rerouted(&call));
             }
         }
@@ -126,7 +126,7 @@ pub(crate) fn rerouted_to_refusals(
 }
 
 impl Comparison<'_> {
-    fn rerouted(&mut self, call: &Declared) -> Option<String> {
+    fn rerouted(&mut self, call: &Call) -> Option<String> {
         let [former, tables] = self.tables(call);
         if former == tables {
             return None;
@@ -142,7 +142,7 @@ impl Comparison<'_> {
             true => is.may_refuse() || is.lacks_route_of(&was),
             false => is.may_refuse() && was.may_allow(),
         };
-        let (from, to) = (Caller::of(call), &call.to);
+        let (from, to) = (call.from.clone(), &call.to);
         (is_worse && is != tried).then(|| match (self.shows)(to) {
             true => format!("a trial cannot judge the new routes of {from} for {to}, which allow {is}"),
             false => "a trial cannot judge the new routes for a service that the token may not read".to_owned(),

@@ -21,6 +21,14 @@ pub(super) fn unchanged(before: &StateView<'_>, after: &StateView<'_>) -> Ignore
     names(after, |grant| before.document(&grant.name) == Some(grant))
 }
 
+/// The grants to leave out when two states are compared: first the [`unchanged`] ones, and then none, because a write can
+/// also route calls to or from a grant.
+pub(super) fn variants([before, after]: &[StateView<'_>; 2]) -> Vec<Ignored> {
+    let mut all = vec![unchanged(before, after), Ignored::new()];
+    all.dedup();
+    all
+}
+
 pub(super) fn names(view: &StateView<'_>, selects: impl Fn(&Grant) -> bool) -> Ignored {
     view.documents::<Grant>().filter(|grant| selects(grant)).map(|grant| grant.name.clone()).collect_ordered()
 }

@@ -12,11 +12,11 @@ mod chain;
 mod changes;
 mod commit;
 mod conditions;
-mod destination;
 mod detours;
 mod grants;
 mod routed;
 mod same_callers;
+mod search;
 mod text;
 
 use std::collections::BTreeSet;
@@ -33,12 +33,11 @@ use crate::Notice;
 use crate::authz::space::{self, Budget, Unknown};
 use crate::authz::{Expr, ListedRule};
 use crate::call::Basis;
-use crate::call::{Declared, Router};
-use crate::openings::{self, Opening};
+use crate::call::{Caller, Guard, Router};
+use crate::openings::Opening;
 use crate::request::Request;
 use crate::text::{Form, Text};
 use conditions::Edited;
-use destination::Destination;
 use routed::{Found, Inputs, Routed};
 
 pub use changes::{AccessChange, Way, access_changes};
@@ -78,15 +77,6 @@ pub struct Counterexample {
     pub needs_http: bool,
 }
 
-/// A calling service.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Caller {
-    /// The cluster peer of the service; empty: this mesh.
-    pub peer: String,
-    /// `*` stands for any service that no intention names.
-    pub service: ServiceName,
-}
-
 /// Proves or refutes an assertion by the config entries. `default` applies while the state has no default intention
 /// policy.
 #[must_use]
@@ -111,7 +101,7 @@ pub fn prove_with_sidecars(view: &StateView<'_>, default: DefaultPolicy, asserti
 pub fn services_of(view: &StateView<'_>, calls: &Calls) -> BTreeSet<ServiceName> {
     let inputs =
         Routed::new(view, DefaultPolicy::Deny, Basis::Entries, grants::Ignored::new()).inputs(&calls.from, &calls.to);
-    inputs.destinations.into_keys().collect_ordered()
+    inputs.services.into_keys().collect_ordered()
 }
 
 /// Notices about the names in an assertion that may be misspelt: an assertion about a service that does not exist holds
@@ -131,7 +121,7 @@ pub fn unknown_names(view: &StateView<'_>, calls: &Calls, may_see: &dyn Fn(&Serv
 struct Prover<'a> {
     state: Routed<'a>,
     assertion: Assertion<'a>,
-    destination: Rc<Destination>,
+    guard: Rc<Guard>,
     inputs: Inputs,
     budget: Budget,
     rests_on: BTreeSet<String>,
@@ -139,20 +129,6 @@ struct Prover<'a> {
     links: Vec<ServiceName>,
     /// The results `Unknown` whose cause is a route, and not the limit of a search.
     doubts: Vec<Unknown>,
-}
-
-impl Caller {
-    fn of(call: &Declared) -> Self {
-        Self { peer: call.peer.clone(), service: call.from.clone() }
-    }
-
-    fn calling(&self, to: &ServiceName, port: String) -> Declared {
-        Declared { peer: self.peer.clone(), from: self.service.clone(), to: to.clone(), port }
-    }
-
-    fn own(service: &ServiceName) -> Self {
-        Self { peer: String::new(), service: service.clone() }
-    }
 }
 
 impl<'a> Prover<'a> {
@@ -168,7 +144,7 @@ impl<'a> Prover<'a> {
     fn on(state: Routed<'a>, assertion: Assertion<'a>) -> Self {
         let Calls { from, to, .. } = assertion.calls;
         Self {
-            destination: state.destination(to),
+            guard: state.calls.guard(to),
             inputs: state.inputs(from, to),
             state,
             assertion,
@@ -205,7 +181,7 @@ impl<'a> Prover<'a> {
             true => (is_about_all || calls.from.covers(&caller.service)) && !calls.except.contains(&caller.service),
             false => is_about_all,
         };
-        let of_sidecars: Vec<_> = self.destination.callers().collect();
+        let of_sidecars: Vec<_> = self.guard.callers().collect();
         let mut others = self.inputs.all_callers();
         others.insert(Caller::own(&calls.from));
         if self.follows_chains() {
@@ -253,9 +229,9 @@ impl<'a> Prover<'a> {
     /// A call that the sidecars of the destination allow.
     fn at_sidecars(&mut self, caller: &Caller) -> Result<Option<Counterexample>, Unknown> {
         space::check_conditions(self.assertion.calls, &mut self.budget)?;
-        let found = self.destination.find_allowed(caller, self.assertion.calls, &mut self.budget)?;
+        let found = search::allowed(&self.guard, caller, self.assertion.calls, &mut self.budget)?;
         if found.is_none() {
-            self.rests_on.extend(self.destination.deciders(caller));
+            self.rests_on.extend(search::deciders(&self.guard, caller));
         }
         Ok(found)
     }
@@ -264,18 +240,16 @@ impl<'a> Prover<'a> {
     fn routed(&mut self, caller: &Caller, action: Action) -> Result<Option<Counterexample>, Unknown> {
         let (calls, mut doubts, mut has_call) = (self.assertion.calls, Vec::new(), false);
         for port in self.ports(action) {
-            let call = caller.calling(&calls.to, port);
-            let tables = self.state.router.tables_of(&call).map_err(|why| Unknown::new(&why))?;
-            for delivery in tables.iter().flat_map(|table| table.deliveries(&call.from, &call.to)) {
-                let is_direct = delivery.service() == Some(&call.to) && Edited::by(&delivery) == Edited::default();
+            let call = caller.calling(&calls.to, &port);
+            for end in self.state.calls.follow(&call).map_err(|why| Unknown::new(&why))? {
+                let is_direct = end.service() == Some(&call.to) && Edited::by(&end) == Edited::default();
                 if action == Action::Allow && is_direct {
                     continue;
                 }
-                match self.state.find((&call, &delivery), action, calls, &mut self.budget)? {
+                match self.state.find((&call, &end), action, calls, &mut self.budget)? {
                     Found::NoCall => continue,
                     Found::NoExample => {
-                        let target = delivery.service().map(|service| self.state.destination(service));
-                        self.rests_on.extend(target.iter().flat_map(|target| target.deciders(caller)));
+                        self.rests_on.extend(end.guard.iter().flat_map(|guard| search::deciders(guard, caller)));
                     }
                     Found::Example(example) => return Ok(Some(*example)),
                     Found::Doubt(doubt) if doubts.contains(&doubt) => {}
@@ -285,7 +259,7 @@ impl<'a> Prover<'a> {
             }
         }
         if action == Action::Deny && !has_call {
-            if !self.state.router.is_gateway(&caller.service) {
+            if !self.state.calls.router.is_gateway(&caller.service) {
                 return Err(Unknown::only_ambiguous());
             }
             // A gateway is among all callers only with the routes that it has.
@@ -303,7 +277,7 @@ impl<'a> Prover<'a> {
     /// The ports that the assertion is about. An `always` with conditions for requests says nothing about TCP ports, unless
     /// there are no others.
     fn ports(&self, action: Action) -> Vec<String> {
-        let (calls, ports) = (self.assertion.calls, &self.destination.ports);
+        let (calls, ports) = (self.assertion.calls, &self.guard.ports);
         let has_conditions = calls.http() != Calls::default().http() || calls.jwt.is_some();
         let needs_http = action == Action::Deny && has_conditions && ports.has_http();
         let counts = |port: &&String| !needs_http || ports.protocols(port).iter().any(|protocol| protocol.is_http());
@@ -318,10 +292,10 @@ impl<'a> Prover<'a> {
             return found;
         }
         let text = |service: &ServiceName, opening: &Opening| {
-            format!("{} is open: any client without a certificate can call {opening}", text::service(service))
+            format!("{} is open: any client without a certificate can call {opening}", Caller::own(service))
         };
         let matching = space::matching(calls, Action::Allow, false);
-        for opening in &self.destination.openings {
+        for opening in &self.state.openings(&calls.to) {
             if let Opening::Exposed(path) = opening {
                 let within = Expr::All(vec![matching.clone(), Expr::Path(Text::of(Form::Exact, path))]);
                 if space::request(&within, Action::Allow, false, &mut self.budget) == Ok(None) {
@@ -338,9 +312,7 @@ impl<'a> Prover<'a> {
         }
         let may_be_open = self.may_be_open();
         for link in self.links.iter().filter(|link| may_be_open(link.as_str())) {
-            found.extend(
-                openings::of(self.state.view, link, self.state.basis).iter().map(|opening| text(link, opening)),
-            );
+            found.extend(self.state.openings(link).iter().map(|opening| text(link, opening)));
         }
         found
     }

@@ -1,6 +1,5 @@
 //! The decisions about calls at the services to which routes lead them.
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -12,23 +11,18 @@ use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
 
 use super::conditions::{self, Edited};
-use super::destination::Destination;
 use super::grants::Ignored;
-use super::{Caller, Counterexample, text};
-use crate::authz::space::{self, Budget, Policy, Unknown};
-use crate::authz::{self, Expr, ListedRule};
-use crate::call::Basis;
-use crate::call::{self, Declared, Delivery, End, Router, Table};
+use super::{Counterexample, search, text};
+use crate::authz::Expr;
+use crate::authz::space::{self, Budget, Unknown};
+use crate::call::{self, Basis, Call, CallView, Caller, End, Guard, Outcome, Router, Table};
+use crate::openings::{self, Opening};
 use crate::request::Request;
 
-/// The routes and the rules of one state.
+/// One state of a proof.
 pub(super) struct Routed<'a> {
     pub(super) view: &'a StateView<'a>,
-    pub(super) router: Router<'a>,
-    pub(super) basis: Basis,
-    default: DefaultPolicy,
-    ignored: Ignored,
-    destinations: RefCell<BTreeMap<ServiceName, Rc<Destination>>>,
+    pub(super) calls: CallView<'a>,
 }
 
 /// The result of [`Router::tables`].
@@ -42,10 +36,10 @@ pub(super) struct Inputs {
     /// The tables of the peers to which the name is exported.
     of_peers: BTreeMap<String, Vec<Rc<Table>>>,
     /// The service of the name, and all targets in this mesh.
-    pub(super) destinations: BTreeMap<ServiceName, Rc<Destination>>,
+    pub(super) services: BTreeMap<ServiceName, (Rc<Guard>, BTreeSet<Opening>)>,
 }
 
-/// The result of a search among the calls that take one delivery.
+/// The result of a search among the calls that take one end.
 pub(super) enum Found {
     /// None of the calls takes it.
     NoCall,
@@ -58,25 +52,27 @@ pub(super) enum Found {
 
 impl<'a> Routed<'a> {
     pub(super) fn new(view: &'a StateView<'a>, default: DefaultPolicy, basis: Basis, ignored: Ignored) -> Self {
-        Self { view, router: Router::new(view), basis, default, ignored, destinations: RefCell::default() }
+        Self { view, calls: CallView::new(Router::new(view), default, basis, ignored) }
     }
 
     /// The grants that count.
     pub(super) fn grants(&self) -> impl Iterator<Item = &'a Grant> {
-        self.view.documents::<Grant>().filter(|grant| !self.ignored.contains(&grant.name))
+        self.view.documents::<Grant>().filter(|grant| !self.calls.ignored_grants.contains(&grant.name))
     }
 
-    pub(super) fn destination(&self, name: &ServiceName) -> Rc<Destination> {
-        let read = || Rc::new(Destination::of(self.view, self.default, name, self.basis, &self.ignored));
-        Rc::clone(self.destinations.borrow_mut().entry(name.clone()).or_insert_with(read))
+    pub(super) fn openings(&self, service: &ServiceName) -> BTreeSet<Opening> {
+        openings::of(self.view, service, self.calls.basis)
     }
 
     /// The inputs for the calls of one service; with `*`, for those of all.
     pub(super) fn inputs(&self, from: &ServiceName, to: &ServiceName) -> Inputs {
-        let callers = if from.is_wildcard() { self.router.routing_callers(to) } else { btree_set([from.clone()]) };
-        let own = self.destination(to);
+        let callers =
+            if from.is_wildcard() { self.calls.router.routing_callers(to) } else { btree_set([from.clone()]) };
+        let own = self.calls.guard(to);
         let calls = callers.iter().flat_map(|from| own.ports.names().map(move |port| (from, port)));
-        let tables = calls.map(|(from, port)| ((from.clone(), port.clone()), self.router.tables(from, to, port)));
+        let tables = calls.map(|(from, port)| {
+            ((from.clone(), port.clone()), self.calls.router.tables(&Caller::own(from).calling(to, port)))
+        });
         let tables: BTreeMap<_, _> = tables.collect_ordered();
         let mut services = btree_set([to]);
         let own_tables =
@@ -85,80 +81,85 @@ impl<'a> Routed<'a> {
             // The table of `*` is also that of the callers that its routes name.
             let named = table.routing.routes.iter().flat_map(|route| &route.callers).filter(|_| *caller == WILDCARD);
             let callers = named.chain([caller]);
-            let deliveries =
-                callers.collect_ordered::<BTreeSet<_>>().into_iter().flat_map(|from| table.deliveries(from, to));
-            services.extend(deliveries.filter_map(|delivery| delivery.service()));
+            let outcomes =
+                callers.collect_ordered::<BTreeSet<_>>().into_iter().flat_map(|from| table.outcomes(from, to));
+            services.extend(outcomes.filter_map(Outcome::service));
         }
         let peers = self.view.consumers_of(to).into_iter().filter(|_| from.is_wildcard());
+        let of_peer = |peer| self.calls.router.tables(&Caller { peer, service: from.clone() }.calling(to, ""));
         let of_peers: BTreeMap<_, _> =
-            peers.map(|peer| (peer.clone(), self.router.of_peer(&peer, to))).collect_ordered();
-        let deliveries = of_peers.values().flatten().flat_map(|table| table.deliveries(from, to));
-        services.extend(deliveries.filter_map(|delivery| delivery.service()));
-        let destinations = services.into_iter().map(|name| (name.clone(), self.destination(name))).collect_ordered();
-        Inputs { tables, of_peers, destinations }
+            peers.map(|peer| (peer.clone(), of_peer(peer).unwrap_or_default())).collect_ordered();
+        let outcomes = of_peers.values().flatten().flat_map(|table| table.outcomes(from, to));
+        services.extend(outcomes.filter_map(Outcome::service));
+        let rules = |name| (self.calls.guard(name), self.openings(name));
+        let services = services.into_iter().map(|name| (name.clone(), rules(name))).collect_ordered();
+        Inputs { tables, of_peers, services }
     }
 
-    /// Finds a call among `calls` that takes a delivery, and for which the target decides on `action`. An error of the
+    /// Finds a call among `calls` that takes an end, and for which the target decides on `action`. An error of the
     /// caller's own proxy counts as a refusal.
     pub(super) fn find(
         &self,
-        (call, delivery): (&Declared, &Delivery<'_>),
+        (call, end): (&Call, &End),
         action: Action,
         calls: &Calls,
         budget: &mut Budget,
     ) -> Result<Found, Unknown> {
-        let caller = &Caller::of(call);
-        let guard_paths = self.destination(&call.to).guards_paths();
-        let within = Expr::All(vec![space::matching(calls, action, guard_paths), conditions::sent(delivery)]);
+        let caller = &call.from;
+        let guard_paths = self.calls.guard(&call.to).guard_paths;
+        let within = Expr::All(vec![space::matching(calls, action, guard_paths), conditions::sent(end)]);
         let mut sent = None;
-        if delivery.table.is_http {
+        if end.table.is_http {
             let Some(request) = space::request(&within, action, guard_paths, budget)? else { return Ok(Found::NoCall) };
             sent = Some(request);
         }
         let doubt = |what: String| {
-            let example = sent.clone().map(|request| conditions::completed(delivery, request));
+            let example = sent.clone().map(|request| conditions::completed(end, request));
             let example = text::call(example.as_ref());
             Ok(Found::Doubt(format!("calls of {caller} for {}, such as {example}, {what}", call.to)))
         };
-        let target = match delivery.end {
-            End::Answer(status) if action == Action::Deny && call::is_error(status) => {
-                return doubt(format!("get status {status} from the route {}", delivery.route().name));
+        let target = match end.outcome() {
+            Outcome::Answer(status) if action == Action::Deny && call::is_error(status) => {
+                return doubt(format!("get status {status} from the route {}", end.route().name));
             }
-            End::Answer(_) => return Ok(Found::NoExample),
-            End::Target { target, .. } if !target.peer.is_empty() => {
+            Outcome::Answer(_) => return Ok(Found::NoExample),
+            Outcome::Target { target, .. } if !target.peer.is_empty() => {
                 return doubt(format!("can end at the peer {}, whose intentions are not known", target.peer));
             }
-            End::Target { target, .. } if target.is_plain() => {
+            Outcome::Target { target, .. } if target.is_plain() => {
                 if action == Action::Deny || target.selection.iter().all(|it| it.backend.endpoints.is_empty()) {
                     return Ok(Found::NoExample);
                 }
                 return doubt(format!("can end at endpoints of {} that have no sidecar", target.service));
             }
             // Proxies skip a failover target in an unknown datacenter.
-            End::Target { target, leg, .. }
+            Outcome::Target { target, leg, .. }
                 if action == Action::Deny
                     && *target == leg.target
                     && call::is_unknown(self.view, &target.datacenter) =>
             {
                 return doubt(format!("are sent to the unknown datacenter {}", target.datacenter));
             }
-            End::Target { target, .. } => target,
+            Outcome::Target { target, .. } => target,
         };
-        let destination = self.destination(&target.service);
-        let edited = Edited::by(delivery);
-        let matters = edited.matters_to(&destination.applying(caller));
-        let within = if matters { edited.received(delivery, &within, calls) } else { within };
-        for protocol in destination.ports.protocols(delivery.port(&call.port)) {
-            let Some(mut example) = destination.find_within(caller, protocol, action, &within, budget)? else {
+        let guard = self.calls.guard(&target.service);
+        let edited = Edited::by(end);
+        let matters = edited.matters_to(&guard.applying(caller));
+        let within = if matters { edited.received(end, &within, calls) } else { within };
+        for protocol in guard.ports.protocols(end.port()) {
+            let Some(mut example) = search::within((&guard, protocol), caller, action, &within, budget)? else {
                 continue;
             };
             if let Some(sent) = &sent {
                 let received = example.request.take();
                 let is_judged = received.is_some();
                 let request = received.map(|request| if matters { edited.undone(request, sent) } else { request });
-                let request = conditions::completed(delivery, request.unwrap_or_else(|| sent.clone()));
-                let policy = destination.policy(caller, if is_judged { Protocol::Http } else { protocol });
-                match confirmed(policy, delivery, &request).filter(|rule| rule.verdict.action == action) {
+                let request = conditions::completed(end, request.unwrap_or_else(|| sent.clone()));
+                let policy = guard.policy(caller, if is_judged { Protocol::Http } else { protocol });
+                match policy
+                    .rule(Some(&end.received(&request)))
+                    .filter(|rule| rule.verdict.action == action && end.takes(&request))
+                {
                     Some(rule) => (example.request, example.rule) = (Some(request), rule),
                     None => {
                         let verb = if action == Action::Allow { "allow" } else { "refuse" };
@@ -166,48 +167,28 @@ impl<'a> Routed<'a> {
                     }
                 }
             }
-            let routed = (target.service != call.to).then(|| (delivery.way(), target.service.clone()));
+            let routed = (target.service != call.to).then(|| (end.way(), target.service.clone()));
             let example = Counterexample { destination: call.to.clone(), port: call.port.clone(), routed, ..example };
             return Ok(Found::Example(Box::new(example)));
         }
-        if let Some(required) = delivery.tokens().first().filter(|_| action == Action::Deny) {
-            return doubt(format!("need a {required} on the route {}", delivery.route().name));
+        if let Some(required) = end.tokens().first().filter(|_| action == Action::Deny) {
+            return doubt(format!("need a {required} on the route {}", end.route().name));
         }
         Ok(Found::NoExample)
     }
 
     /// The actions that a call can get from the targets of its tables; `None` is a TCP connection.
-    pub(super) fn actions(&self, call: &Declared, tables: &[Rc<Table>], request: Option<&Request>) -> Vec<Action> {
-        let (caller, mut actions) = (Caller::of(call), Vec::new());
-        let deliveries = tables.iter().flat_map(|table| table.deliveries(&call.from, &call.to));
-        for delivery in deliveries.filter(|one| request.is_none_or(|request| !one.table.is_http || one.takes(request)))
-        {
-            actions
-                .extend(matches!(delivery.end, End::Answer(status) if call::is_error(status)).then_some(Action::Deny));
-            let is_plain = matches!(delivery.end, End::Target { target, .. } if target.is_plain());
-            actions.extend(is_plain.then_some(Action::Allow));
-            let Some(destination) = delivery.service().map(|service| self.destination(service)) else { continue };
-            let received = request.map(|request| delivery.received(request));
-            for protocol in destination.ports.protocols(delivery.port(&call.port)) {
-                let Policy { intentions, terms, source } = destination.policy(&caller, protocol);
-                actions.push(authz::decide(intentions, terms, source, received.as_ref()));
-            }
-        }
-        actions
+    pub(super) fn actions(&self, call: &Call, tables: &[Rc<Table>], request: Option<&Request>) -> Vec<Action> {
+        let mut ends = self.calls.ends(call, tables);
+        ends.retain(|end| request.is_none_or(|request| !end.table.is_http || end.takes(request)));
+        ends.iter().flat_map(|end| end.actions(request)).collect()
     }
-}
-
-/// The rule that decides about a request by the reference implementations; `None` if it does not take the delivery.
-fn confirmed(policy: Policy<'_>, delivery: &Delivery<'_>, request: &Request) -> Option<ListedRule> {
-    let Policy { intentions, terms, source } = policy;
-    let verdict = authz::verdict(intentions, terms, source, Some(&delivery.received(request)));
-    authz::rules(intentions, terms, source).into_iter().find(|rule| rule.verdict == verdict && delivery.takes(request))
 }
 
 impl Inputs {
     /// The callers that the routes and the intentions of their targets distinguish, with `*` for all others.
     pub(super) fn callers(&self) -> BTreeSet<ServiceName> {
-        let of_rules = self.destinations.values().flat_map(|destination| destination.callers());
+        let of_rules = self.services.values().flat_map(|(guard, _)| guard.callers());
         let routes = self.tables.values().flatten().flatten().flat_map(|table| &table.routing.routes);
         let of_routes = routes.flat_map(|route| &route.callers).chain(self.tables.keys().map(|(from, _)| from));
         of_rules
@@ -219,7 +200,7 @@ impl Inputs {
 
     /// Like [`Self::callers`], with those at the peers to which the name is exported.
     pub(super) fn all_callers(&self) -> BTreeSet<Caller> {
-        let of_rules = self.destinations.values().flat_map(|destination| destination.callers());
+        let of_rules = self.services.values().flat_map(|(guard, _)| guard.callers());
         let at_peers = of_rules.filter(|caller| self.of_peers.contains_key(&caller.peer));
         self.callers().iter().map(Caller::own).chain(at_peers).collect_ordered()
     }

@@ -3,16 +3,15 @@
 use std::collections::BTreeSet;
 
 use weft_model::ServiceName;
-use weft_model::config_entry::Protocol;
+use weft_model::config_entry::{Grant, Protocol};
 use weft_model::intention::DefaultPolicy;
 use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
 
-use super::destination::Destination;
 use super::text;
 use crate::authz::space::{self, Budget};
 use crate::call::Basis;
-use crate::call::Router;
+use crate::call::{Guard, Router};
 
 /// Checks that the service `new` decides about the calls for `called` as `old` does. It may admit further callers that have
 /// nothing to do with `called`. The views are those of the states in which each service gets the calls.
@@ -22,20 +21,20 @@ pub(crate) fn same_callers(
     called: &str,
     [old, new]: [&ServiceName; 2],
 ) -> Result<(), String> {
-    let declared = Router::new(before).declared().into_iter().filter(|call| call.to == called);
-    let declared = declared.map(|call| call.from).collect_ordered();
-    let grants = super::grants::names(before, |_| true);
+    let declared = Router::new(before).declared().into_iter().filter(|call| call.to == called && call.uses_chain());
+    let declared = declared.map(|call| call.from.service).collect_ordered();
+    let is_granted = before.documents::<Grant>().next().is_some();
     // The services must agree now, and after the end of all grants.
-    btree_set([BTreeSet::new(), grants]).iter().try_for_each(|ignored| {
-        let was = Destination::of(before, default, old, Basis::Registrations, ignored);
-        let is = Destination::of(after, default, new, Basis::Registrations, ignored);
+    [true].into_iter().chain(is_granted.then_some(false)).try_for_each(|has_grants| {
+        let was = Guard::of(before, default, (old, Basis::Registrations), &|_| has_grants);
+        let is = Guard::of(after, default, (new, Basis::Registrations), &|_| has_grants);
         compare((old, &was), (new, &is), &declared)
     })
 }
 
 fn compare(
-    (old, was): (&ServiceName, &Destination),
-    (new, is): (&ServiceName, &Destination),
+    (old, was): (&ServiceName, &Guard),
+    (new, is): (&ServiceName, &Guard),
     declared: &BTreeSet<ServiceName>,
 ) -> Result<(), String> {
     if let Some(port) = was.ports.names().find(|port| is.ports.names().all(|other| other != *port)) {
@@ -43,7 +42,7 @@ fn compare(
     }
     let (known, mut budget) = (btree_set(was.callers()), Budget::default());
     for caller in &known | &is.callers().collect_ordered() {
-        let [of_old, of_new] = [was, is].map(|destination| destination.policy(&caller, Protocol::Http));
+        let [of_old, of_new] = [was, is].map(|guard| guard.policy(&caller, Protocol::Http));
         let mut difference = |allowing, denying| {
             let found = space::difference(allowing, denying, &mut budget);
             let found =

@@ -4,10 +4,10 @@ use std::fmt;
 
 use weft_model::ServiceName;
 use weft_model::config_entry::{Assertion, AssertionMode};
-use weft_model::names::{ALL, WILDCARD};
 
-use super::{Caller, Counterexample};
+use super::Counterexample;
 use crate::authz;
+use crate::call::Caller;
 use crate::request::Request;
 
 /// An assertion as text: `* never payments POST /charge* (except checkout)`.
@@ -25,15 +25,6 @@ pub fn statement(Assertion { mode, calls, except_grants }: Assertion<'_>) -> Str
     format!("{}{limits}", text.trim_end())
 }
 
-pub(super) fn service(name: &ServiceName) -> String {
-    match name.as_str() {
-        WILDCARD => "any other service".to_owned(),
-        ALL => "any service of another namespace".to_owned(),
-        _ if name.is_wildcard() => format!("any other service of {}", name.namespace()),
-        name => name.to_owned(),
-    }
-}
-
 /// A call as text: `POST /charge, header x-tenant: blue`.
 pub(super) fn call(request: Option<&Request>) -> String {
     let Some(request) = request else { return "any connection".to_owned() };
@@ -44,17 +35,11 @@ pub(super) fn call(request: Option<&Request>) -> String {
     [line].into_iter().chain(host).chain(headers).chain(tokens).collect::<Vec<_>>().join(", ")
 }
 
-impl fmt::Display for Caller {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&service(&self.service))?;
-        if self.peer.is_empty() { Ok(()) } else { write!(f, " of peer {}", self.peer) }
-    }
-}
-
 /// Writes the call without its rule: `web -> cart -> payments: POST /charge`.
 impl fmt::Display for Counterexample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let called: Vec<_> = self.via.iter().chain([&self.destination]).map(service).collect();
+        let called: Vec<_> =
+            self.via.iter().chain([&self.destination]).map(|name| Caller::own(name).to_string()).collect();
         let port = (!self.port.is_empty()).then(|| format!("port {}", self.port));
         let routed = self.routed.as_ref().map(|(way, target)| format!("{way} {target}"));
         let place: Vec<_> = port.into_iter().chain(routed).collect();

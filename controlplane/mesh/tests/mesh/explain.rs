@@ -184,13 +184,13 @@ fn shop() -> State {
     state
 }
 
-fn entry(document: Value) -> Command {
+pub(crate) fn entry(document: Value) -> Command {
     let entry = ConfigEntry::decode(document).unwrap();
     entry.validate().unwrap();
     Command::ConfigUpsert { entry: Box::new(entry), cas: None }
 }
 
-fn after(state: State, command: Command) -> State {
+pub(crate) fn after(state: State, command: Command) -> State {
     let index = state.index() + 1;
     let id = RequestId { origin: 1, sequence: index };
     apply(&state, index, &Envelope::new(id, index, Timestamp(0), command)).state

@@ -6,3 +6,4 @@ mod authz;
 mod default_policy;
 mod explain;
 mod peers;
+mod topology;

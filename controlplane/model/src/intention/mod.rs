@@ -90,6 +90,15 @@ impl Intention {
         self.grant.is_some() && (self.jwt.is_some() || matches!(self.rule, Rule::Permissions(_)))
     }
 
+    /// Whether the intention allows calls only by their requests, and so refuses all connections to a TCP port.
+    #[must_use]
+    pub const fn needs_http(&self) -> bool {
+        match self.rule {
+            Rule::Permissions(_) => true,
+            Rule::Action(action) => matches!(action, Action::Allow) && self.jwt.is_some(),
+        }
+    }
+
     /// The denial that a restricting intention of `default` implies for the other namespaces: it has [`ALL`] in place of
     /// each `*`. Without it, a new namespace would be a way around the intention.
     #[must_use]

@@ -14,7 +14,7 @@ use tonic::server::{Grpc, NamedService, UnaryService};
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
-use weft_mesh::calls::Rulings;
+use weft_mesh::call::CallView;
 use weft_mesh::{Mesh, ProxyId, report_interval};
 use weft_model::ServiceName;
 use weft_model::catalog::ServiceKind;
@@ -168,7 +168,8 @@ impl Receiver {
         // The refusals of a denied caller say nothing about a version, and its reports must not decide about one.
         let is_allowed = |to: &ServiceName| {
             kind != Some(ServiceKind::MeshGateway)
-                && Rulings::new(&self.mesh, view).of(&caller, to).action != Some(Action::Deny)
+                && CallView::of(&self.mesh, view, Some(weft_clock::now())).ruling(&caller, to).action
+                    != Some(Action::Deny)
         };
         self.edges.canaries.lock().record((proxy, report.interval()), &targets, is_allowed, weft_clock::now());
         let id = proxy.clone();

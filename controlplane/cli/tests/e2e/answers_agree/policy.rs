@@ -1,6 +1,7 @@
 //! Draws the config entries of a small mesh, and changes of them.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -8,22 +9,25 @@ use rand::seq::IndexedRandom;
 use serde_json::{Value, json};
 
 /// The services with the protocol `http`, whose port `side` uses TCP. Each may route calls to the later ones.
-pub(super) const HTTP: [&str; 3] = ["a", "b", "c"];
+pub(super) const HTTP: [&str; 3] = ["a", "b", "team/c"];
 /// The services with the protocol `tcp`, whose port `side` uses HTTP.
 pub(super) const TCP: [&str; 2] = ["t", "u"];
 /// A name like those in [`HTTP`] that has no instance, so that all its calls are redirected or fail over.
 pub(super) const VIRTUAL: &str = "v";
-pub(super) const CALLERS: [&str; 2] = ["web", "cron"];
+pub(super) const CALLERS: [&str; 2] = ["web", "shop/cron"];
 pub(super) const GATEWAY: &str = "edge";
 
 /// The entries that a change can write or delete. `Sources` and `Rules` are never empty.
-const SLOTS: [(&str, &str); 14] = [
+const SLOTS: [(&str, &str); 17] = [
     ("service-intentions", "a"),
     ("service-intentions", "b"),
-    ("service-intentions", "c"),
+    ("service-intentions", "team/c"),
     ("service-intentions", "t"),
     ("service-intentions", "u"),
     ("service-intentions", "*"),
+    ("service-intentions", "*/*"),
+    ("grant", "b.one"),
+    ("grant", "t.one"),
     ("service-router", "a"),
     ("service-router", VIRTUAL),
     ("service-splitter", "a"),
@@ -66,6 +70,17 @@ impl Policy {
         json!(SLOTS.map(operation)).to_string()
     }
 
+    /// Whether a router, a splitter or a redirect takes calls for a name elsewhere.
+    pub(super) fn reroutes(&self, name: &'static str) -> bool {
+        ["service-router", "service-splitter"].iter().any(|kind| self.0.contains_key(&(*kind, name)))
+            || self.0.get(&("service-resolver", name)).is_some_and(|resolver| resolver["Redirect"].is_object())
+    }
+
+    /// Whether both policies have the same grant for a caller.
+    pub(super) fn shares_grant(&self, other: &Self, from: &str) -> bool {
+        self.0.iter().any(|(slot, entry)| entry["From"] == from && other.0.get(slot) == Some(entry))
+    }
+
     /// The services that the gateway's rule for a path names. With routers, a request can go on to the next rule.
     pub(super) fn behind_gateway(&self, path: &str) -> Vec<String> {
         let route = &self.0[&("http-route", "site")];
@@ -88,7 +103,10 @@ fn entry(draw: &mut StdRng, (kind, name): (&str, &str)) -> Option<Value> {
     };
     let target = *targets.choose(draw).unwrap();
     match kind {
-        "service-intentions" => draw.random_bool(if name == "*" { 0.3 } else { 0.9 }).then(|| intentions(draw, name)),
+        "service-intentions" => {
+            draw.random_bool(if name.ends_with('*') { 0.3 } else { 0.9 }).then(|| intentions(draw, name))
+        }
+        "grant" => draw.random_bool(0.3).then(|| grant(draw, name)),
         "service-router" => draw.random_bool(0.5).then(|| json!({"Routes": [route(draw, name, target)]})),
         "service-splitter" => {
             draw.random_bool(0.3).then(|| json!({"Splits": [{"Weight": 50}, {"Weight": 50, "Service": target}]}))
@@ -107,16 +125,27 @@ fn entry(draw: &mut StdRng, (kind, name): (&str, &str)) -> Option<Value> {
 
 fn intentions(draw: &mut StdRng, destination: &str) -> Value {
     let mut sources = Vec::new();
-    for name in CALLERS.into_iter().chain([GATEWAY, "*"]) {
-        if name == CALLERS[0] || draw.random_bool(if name == "*" { 0.3 } else { 0.8 }) {
+    for name in CALLERS.into_iter().chain([GATEWAY, "*", "shop/*"]) {
+        if name == CALLERS[0] || draw.random_bool(if name.ends_with('*') { 0.3 } else { 0.8 }) {
+            let name = if name.contains('/') { name.to_owned() } else { format!("default/{name}") };
             sources.push(match draw.random_range(0..10) {
-                0..3 if destination != "*" => json!({"Name": name, "Permissions": permissions(draw)}),
+                0..3 if !destination.ends_with('*') => json!({"Name": name, "Permissions": permissions(draw)}),
                 0..8 => json!({"Name": name, "Action": "allow"}),
                 _ => json!({"Name": name, "Action": "deny"}),
             });
         }
     }
     json!({"Sources": sources})
+}
+
+fn grant(draw: &mut StdRng, name: &str) -> Value {
+    static UNTIL: LazyLock<String> = LazyLock::new(|| {
+        let end = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(2);
+        end.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+    });
+    let permissions = draw.random_bool(0.5).then(|| json!({"Action": "allow", "HTTP": conditions(draw)}));
+    let (from, to) = (CALLERS.choose(draw), name.split('.').next());
+    json!({"From": from, "To": to, "Until": *UNTIL, "Permissions": Vec::from_iter(permissions)})
 }
 
 fn permissions(draw: &mut StdRng) -> Value {
@@ -151,7 +180,7 @@ fn route(draw: &mut StdRng, name: &str, target: &str) -> Value {
 
 fn rule(draw: &mut StdRng, path: &str) -> Value {
     let count = if draw.random_bool(0.3) { 2 } else { 1 };
-    let services: Vec<_> = [VIRTUAL, "a", "b", "c"].sample(draw, count).map(|name| json!({"Name": name})).collect();
+    let services: Vec<_> = [VIRTUAL, "a", "b"].sample(draw, count).map(|name| json!({"Name": name})).collect();
     let filters = if path == "/x" && draw.random_bool(0.3) { json!({"URLRewrite": {"Path": "/y"}}) } else { json!({}) };
     json!({"Matches": [{"Path": {"Match": "prefix", "Value": path}}], "Services": services, "Filters": filters})
 }

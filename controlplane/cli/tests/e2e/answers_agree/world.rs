@@ -1,5 +1,7 @@
 //! The processes of the mesh, and the real calls through them.
 
+use std::collections::BTreeSet;
+
 use rand::RngExt;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
@@ -43,6 +45,7 @@ impl World {
     pub(super) async fn start(draw: &mut StdRng) -> Self {
         let scratch = Scratch::new();
         let agent = Agent::dev(&scratch).await;
+        agent.write_config(&json!({"Kind": "proxy-defaults", "Config": {"report_interval_ms": 1000}})).await;
         let (mut backends, mut probes) = (Vec::new(), Vec::new());
         for name in HTTP.into_iter().chain(TCP).chain([VIRTUAL]) {
             let [main, side] = if TCP.contains(&name) { ["tcp", "http"] } else { ["http", "tcp"] };
@@ -60,17 +63,20 @@ impl World {
             let check = json!({"TTL": "24h", "Status": "passing"});
             let sidecar =
                 json!({"Port": free_port(), "Ports": [{"Name": "side", "Port": free_port()}], "Check": check});
-            agent.register(&json!({"Name": name, "Ports": ports, "Connect": {"SidecarService": sidecar}})).await;
+            register(&agent, json!({"Name": name, "Ports": ports, "Connect": {"SidecarService": sidecar}})).await;
             backends.extend(own);
         }
         for from in CALLERS {
             let mut upstreams = Vec::new();
             for (to, port) in ["a", "b", "t", VIRTUAL].into_iter().flat_map(|to| [(to, ""), (to, "side")]) {
                 let probe = Probe { from, to, port, request: None, local: free_port() };
-                upstreams.push(json!({"DestinationName": to, "DestinationPort": port, "LocalBindPort": probe.local}));
+                upstreams.push(json!({
+                    "DestinationName": to, "DestinationNamespace": "default", "DestinationPort": port,
+                    "LocalBindPort": probe.local,
+                }));
                 probes.extend(if TCP.contains(&to) == port.is_empty() { vec![probe] } else { probe.requests() });
             }
-            agent.register(&caller(from, free_port(), &json!(upstreams))).await;
+            register(&agent, caller(from, free_port(), &json!(upstreams))).await;
         }
         let edge = Probe { from: GATEWAY, to: "", port: "", request: None, local: free_port() };
         probes.extend(edge.requests());
@@ -108,26 +114,41 @@ impl World {
     }
 }
 
+/// Registers a service whose name may begin with its namespace.
+async fn register(agent: &Agent, mut service: Value) {
+    if let Some((namespace, name)) = service["Name"].as_str().unwrap().to_owned().split_once('/') {
+        (service["Namespace"], service["Name"]) = (namespace.into(), name.into());
+    }
+    agent.register(&service).await;
+}
+
 impl Probe {
     fn requests(self) -> Vec<Self> {
         REQUESTS.map(|request| Self { request: Some(request), ..self }).into()
     }
 
-    /// Makes the call several times. An error is a result that is neither an answer of a service nor a refusal.
-    pub(super) async fn call(&self, times: usize) -> Result<Seen, String> {
-        let (mut seen, mut client) = (Seen::default(), Http1::to(self.local));
+    /// Makes the call several times, and also returns the services that have answered. An error is a result that is neither
+    /// an answer of a service nor a refusal.
+    pub(super) async fn call(&self, times: usize) -> Result<(Seen, BTreeSet<String>), String> {
+        let (mut seen, mut services, mut client) = (Seen::default(), BTreeSet::new(), Http1::to(self.local));
         for _ in 0..times {
-            let is_allowed = match self.request {
-                Some((method, path)) => match client.send(method, path, &[]).await?.status {
-                    200 => true,
-                    403 | 404 | 418 => false,
-                    other => return Err(format!("status {other} for {self:?}")),
+            let answer = match self.request {
+                Some((method, path)) => {
+                    let reply = client.send(method, path, &[]).await?;
+                    match reply.status {
+                        200 => Some(reply.text()),
+                        403 | 404 | 418 => None,
+                        other => return Err(format!("status {other} for {self:?}")),
+                    }
+                }
+                None => match tcp(self.local).await {
+                    Ok(line) => Some(line),
+                    Err(_) => closing_tcp(self.local).await.map(|()| None)?,
                 },
-                None if tcp(self.local).await.is_ok() => true,
-                None => closing_tcp(self.local).await.map(|()| false)?,
             };
-            *(if is_allowed { &mut seen.allowed } else { &mut seen.refused }) = true;
+            *(if answer.is_some() { &mut seen.allowed } else { &mut seen.refused }) = true;
+            services.extend(answer.and_then(|text| Some(text.split_once(' ')?.0.to_owned())));
         }
-        Ok(seen)
+        Ok((seen, services))
     }
 }

@@ -155,20 +155,44 @@ pub fn difference(allowing: Policy<'_>, denying: Policy<'_>, budget: &mut Budget
     Ok(Some(request))
 }
 
-impl Policy<'_> {
+impl<'a> Policy<'a> {
     /// What the grants and the intention for the caller say. With equal terms, equal contents give equal decisions.
-    pub(crate) fn contents(self) -> Vec<(Rule, Option<JwtRequirement>, bool)> {
+    #[must_use]
+    pub fn contents(self) -> Vec<(Rule, Option<JwtRequirement>, bool)> {
         super::applying(self.intentions, self.source)
             .iter()
             .map(|one| (one.rule.clone(), one.jwt.clone(), one.is_partial_grant()))
             .collect()
     }
 
+    /// The decision of the reference implementation about a request; `None` is a connection.
+    #[must_use]
+    pub fn verdict(self, request: Option<&Request>) -> Verdict {
+        verdict(self.intentions, self.terms, self.source, request)
+    }
+
+    /// The intention that decides about the caller, after the grants for some requests.
+    #[must_use]
+    pub fn deciding(self) -> Option<&'a Intention> {
+        deciding(self.intentions, self.source)
+    }
+
+    /// The rules that can decide, in the order in which they apply.
+    #[must_use]
+    pub fn rules(self) -> Vec<ListedRule> {
+        rules(self.intentions, self.terms, self.source)
+    }
+
+    /// The rule that decides about a request.
+    #[must_use]
+    pub fn rule(self, request: Option<&Request>) -> Option<ListedRule> {
+        let verdict = self.verdict(request);
+        self.rules().into_iter().find(|rule| rule.verdict == verdict)
+    }
+
     /// The example for a call that the search has found, if the reference implementation confirms the decision.
     fn example(self, request: Option<Request>, found: &Verdict) -> Result<Example, Unknown> {
-        let Self { intentions, terms, source } = self;
-        let is_confirmed = verdict(intentions, terms, source, request.as_ref()) == *found;
-        let rule = rules(intentions, terms, source).into_iter().find(|rule| is_confirmed && rule.verdict == *found);
+        let rule = self.rule(request.as_ref()).filter(|rule| rule.verdict == *found);
         Ok(Example { request, rule: rule.ok_or_else(|| Unknown::dependent_conditions().at(found.by.as_ref()))? })
     }
 }

@@ -10,7 +10,7 @@ use weft_state::StateView;
 use super::{EdgeListener, EdgeTraffic, GatewayPart, NextHop};
 use crate::Mesh;
 use crate::address::Bind;
-use crate::call::{End, Router};
+use crate::call::{Outcome, Router};
 use crate::plan::{Outbound, Part, Plan, PlannedUpstream};
 
 impl Plan {
@@ -76,15 +76,15 @@ impl Plan {
             });
             let groups = tables.flat_map(|routes| &routes.hosts).flat_map(|host| &host.groups);
             let planned: BTreeSet<_> = groups.flat_map(|group| &group.clusters).collect_ordered();
-            for call in router.gateway_calls().into_iter().filter(|call| call.from == self.service) {
-                let mut tables = router.tables(&call.from, &call.to, "").unwrap_or_default();
+            for call in router.gateway_calls().into_iter().filter(|call| call.from.service == self.service) {
+                let mut tables = router.tables(&call).unwrap_or_default();
                 tables.retain(|table| table.listener.as_ref().is_some_and(|own| own.port == port));
-                let ends: Vec<_> = tables.iter().flat_map(|table| table.deliveries(&call.from, &call.to)).collect();
+                let ends: Vec<_> = tables.iter().flat_map(|table| table.outcomes(&self.service, &call.to)).collect();
                 let is_called = |target: &Target| {
                     // The routes of a peer divide its service into further targets.
                     let subset = if target.peer.is_empty() { target.subset.clone() } else { String::new() };
                     let target = Target { subset, ..target.clone() };
-                    ends.iter().any(|one| matches!(one.end, End::Target { leg, .. } if leg.target == target))
+                    ends.iter().any(|one| matches!(one, Outcome::Target { leg, .. } if leg.target == target))
                 };
                 let called = planned.iter().filter(|(target, _)| is_called(target));
                 let clusters: Vec<_> = called.map(|(_, cluster)| cluster.name(trust_domain)).collect();

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use weft_mesh::affected::Affected;
+use weft_mesh::call::CallView;
 use weft_mesh::plan::ListenerForm;
-use weft_mesh::{ProxyId, Written, calls, lint, prove, review};
+use weft_mesh::{ProxyId, Written, lint, prove, review, topology};
 use weft_model::Command;
 use weft_model::config_entry::ConfigEntry;
 use weft_model::intention::DefaultPolicy::{self, Allow, Deny};
@@ -160,7 +161,7 @@ fn lint_grows_with_the_services_and_plans_no_replica() {
             let (view, others) = (StateView::new(&state), lint::OtherCatalogs::new());
             let (findings, of_lint) = count_queries(|| lint::lint(shared.mesh(), &view, &others, &|_| true));
             assert_eq!(findings, BTreeSet::new());
-            of_lint + count_queries(|| calls::declared(shared.mesh(), &view)).1
+            of_lint + count_queries(|| topology::pairs(shared.mesh(), &CallView::of(shared.mesh(), &view, None))).1
         });
         // Each replica has a node, which is read twice.
         assert!(replicated <= small + 2 * 34 * 9 && 10 * large <= 101 * small, "{mode}: {small} {replicated} {large}");

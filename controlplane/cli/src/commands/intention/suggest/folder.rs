@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use weft_model::config_entry::{ConfigEntry, ServiceIntentions};
 
-use super::needs::Rules;
+use super::Rules;
 use crate::commands::config::export;
 use crate::document::render::Syntax;
 use crate::document::{self, entries};
@@ -65,8 +65,7 @@ fn read(folder: &Path, rules: &Rules) -> Result<BTreeMap<String, Existing>, Fail
         let syntax = syntax.or(entries::is_yaml(&file).then_some(Syntax::Yaml)).filter(|_| documents.len() == 1);
         for entry in documents.into_iter().filter_map(|one| ConfigEntry::decode(one.value).ok()) {
             let Some(own) = entry.document::<ServiceIntentions>() else { continue };
-            let is_stored =
-                rules.entries.get(&own.name).is_some_and(|one| one.sources == own.sources && one.jwt == own.jwt);
+            let is_stored = rules.get(&own.name).is_some_and(|one| one.sources == own.sources && one.jwt == own.jwt);
             found.insert(own.name.to_string(), Existing { path: PathBuf::from(&file), syntax, is_stored });
         }
     }

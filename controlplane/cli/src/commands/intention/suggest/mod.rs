@@ -2,7 +2,6 @@
 
 mod coverage;
 mod folder;
-mod needs;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,18 +11,17 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::topology::ServiceRow;
+use weft_mesh::suggest::Need;
 use weft_model::ServiceName;
 use weft_model::config_entry::{ConfigEntry, ServiceIntentions};
 use weft_ordered::CollectOrdered as _;
 
 use crate::client::{Client, HttpFlags};
 use crate::commands::config::export;
-use crate::commands::grant;
 use crate::document::render::Syntax;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::{document, figures, output};
-use needs::{Need, Rules};
 
 /// Write the intentions that the observed calls need, as files for "weft apply"
 ///
@@ -75,7 +73,11 @@ struct DeclaredCall {
     to: ServiceName,
     peer: String,
     upstream: bool,
+    need: Option<Need>,
 }
+
+/// The stored intentions by their destination.
+type Rules = BTreeMap<ServiceName, ServiceIntentions>;
 
 /// A text for each caller and destination.
 type Pairs<'a> = BTreeMap<(&'a ServiceName, &'a ServiceName), String>;
@@ -85,21 +87,28 @@ impl Suggest {
         let client = self.http.client(env)?;
         // Callers and wildcards of all namespaces count.
         let all = client.clone().without_namespace();
-        let edges: EdgesAnswer =
-            all.get("/v1/weft/edges").param("window", &self.window).read().await.context("Error reading the calls")?;
+        let edges: EdgesAnswer = all
+            .get("/v1/weft/edges")
+            .param("window", &self.window)
+            .param("needs", "")
+            .read()
+            .await
+            .context("Error reading the calls")?;
         let proxies = all.get("/v1/weft/proxies").param("all", "").read().await.context("Error reading the proxies")?;
-        let topology: Topology = all.get("/v1/weft/topology").read().await.context("Error reading the services")?;
+        let topology: Topology =
+            all.get("/v1/weft/topology").param("needs", "").read().await.context("Error reading the services")?;
         let stored: Vec<Value> =
             all.get("/v1/config/service-intentions").read().await.context("Error reading the intentions")?;
-        let mut rules = Rules { entries: BTreeMap::new(), grants: grant::read(all.get(grant::PATH)).await? };
+        if edges.edges.iter().chain(&edges.incoming).any(|edge| edge.allowed.is_some() && edge.need.is_none()) {
+            return Err(Failure::new("The servers are too old to suggest intentions for this version of weft"));
+        }
+        let mut rules = Rules::new();
         for document in &stored {
             let entry = ConfigEntry::decode(document.clone()).context("Error reading the intentions")?;
-            rules
-                .entries
-                .extend(entry.document::<ServiceIntentions>().map(|entry| (entry.name.clone(), entry.clone())));
+            rules.extend(entry.document::<ServiceIntentions>().map(|entry| (entry.name.clone(), entry.clone())));
         }
 
-        let (added, left_out) = self.sort(&client, &edges, &topology.calls, &rules);
+        let (added, left_out) = self.sort(&client, &edges, &topology.calls);
         let coverage = coverage::of(&edges, &proxies, &topology.services, age);
         let rows = |pairs: &Pairs<'_>| {
             Vec::from_iter(pairs.iter().map(|((from, to), text)| [format!("{from} => {to}"), text.clone()]))
@@ -134,7 +143,6 @@ impl Suggest {
         client: &Client,
         edges: &'a EdgesAnswer,
         declared: &'a [DeclaredCall],
-        rules: &Rules,
     ) -> (Pairs<'a>, Pairs<'a>) {
         let is = |wanted: &Option<String>, name: &ServiceName| {
             wanted.as_ref().is_none_or(|wanted| client.qualify(wanted) == name.as_str())
@@ -149,14 +157,14 @@ impl Suggest {
             .filter(|edge| edge.calls.is_used() && edge.peer.is_empty() && !edge.forwarded);
         for edge in used.filter(|edge| is_selected(&edge.from, &edge.to)) {
             let (pair, figures) = ((&edge.from, &edge.to), &edge.calls.figures);
-            let reason = match (rules.need(&edge.from, &edge.to), edge.allowed) {
-                (_, None) => "no intention applies, or the token may not read the intentions".to_owned(),
-                (Need::Nothing, _) => continue,
-                (Need::Review(reason), _) => reason,
-                (Need::Intention, Some(false)) if !self.refused => {
+            let reason = match (&edge.need, edge.allowed) {
+                (None, _) | (_, None) => "no intention applies, or the token may not read the intentions".to_owned(),
+                (Some(Need::Nothing), _) => continue,
+                (Some(Need::Review(reason)), _) => reason.clone(),
+                (Some(Need::Intention), Some(false)) if !self.refused => {
                     "the default policy refuses the calls; --refused allows them".to_owned()
                 }
-                (Need::Intention, _) => {
+                (Some(Need::Intention), _) => {
                     let [requests, connections] = traffic.entry(pair).or_default();
                     *requests += figures.requests;
                     *connections +=
@@ -166,8 +174,9 @@ impl Suggest {
             };
             left_out.insert(pair, reason);
         }
-        for DeclaredCall { from, to, .. } in declared.iter().filter(|call| call.upstream && call.peer.is_empty()) {
-            if is_selected(from, to) && !traffic.contains_key(&(from, to)) && rules.need(from, to) == Need::Intention {
+        for DeclaredCall { from, to, need, .. } in declared.iter().filter(|call| call.upstream && call.peer.is_empty())
+        {
+            if is_selected(from, to) && !traffic.contains_key(&(from, to)) && *need == Some(Need::Intention) {
                 left_out.entry((from, to)).or_insert_with(|| "has an upstream, but no call was observed".to_owned());
             }
         }

@@ -1,0 +1,145 @@
+//! One way in which a call ends.
+
+use std::rc::Rc;
+
+use weft_model::ServiceName;
+use weft_model::discovery_chain::Target;
+use weft_model::intention::Action;
+use weft_model::names::WILDCARD;
+
+use super::table::{Choice, applies};
+use super::{Caller, Guard, Table, is_error};
+use crate::plan::TokenRequirement;
+use crate::request::Request;
+use crate::routing::{self, Criteria, Forward, Leg, MILLION, Route, SHARES};
+
+/// One way in which a call ends: its route, its target, and the rules there.
+#[derive(Clone)]
+pub struct End {
+    pub from: Caller,
+    pub table: Rc<Table>,
+    /// The position of the route in the table.
+    pub(super) position: usize,
+    pub(super) choice: Choice,
+    /// `None`: no intention of this mesh decides.
+    pub guard: Option<Rc<Guard>>,
+}
+
+/// What a route does with a call.
+#[derive(Clone, Copy)]
+pub enum Outcome<'a> {
+    /// The target is that of the leg, or one of its failover targets.
+    Target { target: &'a Target, forward: &'a Forward, leg: &'a Leg },
+    /// The caller's proxy answers with this HTTP status.
+    Answer(u32),
+}
+
+impl<'a> Outcome<'a> {
+    /// The service of this mesh whose intentions decide.
+    #[must_use]
+    pub fn service(self) -> Option<&'a ServiceName> {
+        match self {
+            Self::Target { target, .. } => (target.peer.is_empty() && !target.is_plain()).then_some(&target.service),
+            Self::Answer(_) => None,
+        }
+    }
+}
+
+impl End {
+    #[must_use]
+    pub fn route(&self) -> &Route {
+        &self.table.routing.routes[self.position]
+    }
+
+    #[must_use]
+    pub fn outcome(&self) -> Outcome<'_> {
+        self.table.outcome(self.position, self.choice)
+    }
+
+    /// The service of this mesh that gets the calls.
+    #[must_use]
+    pub fn service(&self) -> Option<&ServiceName> {
+        self.outcome().service()
+    }
+
+    /// The name of the port that gets the calls.
+    #[must_use]
+    pub fn port(&self) -> &str {
+        match self.outcome() {
+            Outcome::Target { target, .. } => &target.port,
+            Outcome::Answer(_) => "",
+        }
+    }
+
+    /// The actions that a call can get here, by sidecar; `None` is a connection. An error of the caller's own proxy counts
+    /// as a refusal. The list is empty for its other responses, and for a peer's service.
+    #[must_use]
+    pub fn actions(&self, request: Option<&Request>) -> Vec<Action> {
+        let received = request.map(|request| self.received(request));
+        match (&self.guard, self.outcome()) {
+            (Some(guard), _) => {
+                guard.policies(&self.from, self.port()).map(|policy| policy.verdict(received.as_ref()).action).collect()
+            }
+            (None, Outcome::Answer(status)) => Vec::from_iter(is_error(status).then_some(Action::Deny)),
+            (None, Outcome::Target { target, .. }) => Vec::from_iter(target.is_plain().then_some(Action::Allow)),
+        }
+    }
+
+    /// The criteria of the earlier routes that leave none of their requests to this one.
+    pub fn earlier(&self) -> impl Iterator<Item = &Criteria> {
+        let earlier =
+            self.table.routing.routes[..self.position].iter().filter(|route| applies(route, &self.from.service));
+        earlier.map(|route| &route.criteria).filter(|criteria| criteria.share == MILLION)
+    }
+
+    /// Whether a request can end in this way.
+    #[must_use]
+    pub fn takes(&self, request: &Request) -> bool {
+        self.route().criteria.matches(request) && !self.earlier().any(|criteria| criteria.matches(request))
+    }
+
+    /// The request as the target receives it.
+    #[must_use]
+    pub fn received(&self, request: &Request) -> Request {
+        match self.outcome() {
+            Outcome::Target { forward, leg, .. } => routing::received(&self.route().criteria, forward, leg, request),
+            Outcome::Answer(_) => request.clone(),
+        }
+    }
+
+    /// The calls that take the route, as text: `path /v2*`. Empty for all calls of a sidecar.
+    #[must_use]
+    pub fn conditions(&self) -> String {
+        let (criteria, any) = (&self.route().criteria, Criteria::any());
+        let listener = self.table.listener.iter().map(|listener| match listener.host.as_str() {
+            WILDCARD if listener.named_hosts.is_empty() => format!("port {}", listener.port),
+            WILDCARD => format!("port {}, host {}", listener.port, listener.named_hosts.join(" or ")),
+            host => format!("port {}, host {host}", listener.port),
+        });
+        let own = criteria.conditions().filter(|condition| any.conditions().all(|trivial| trivial != *condition));
+        let share = (criteria.share < MILLION).then(|| format!("{} %", f64::from(criteria.share) / 10_000.0));
+        let tokens = self.tokens().iter().map(ToString::to_string);
+        listener
+            .chain(own.map(|condition| condition.to_string()))
+            .chain(share)
+            .chain(tokens)
+            .collect::<Vec<_>>()
+            .join(", ")
+    }
+
+    /// The JWTs without which a gateway refuses the requests of the route.
+    #[must_use]
+    pub fn tokens(&self) -> &[TokenRequirement] {
+        self.table.listener.as_ref().and_then(|own| own.rules.get(self.position)).map_or(&[], |rule| &rule.tokens)
+    }
+
+    /// How the calls get to their target, as text: `10 % to`, `failover to`.
+    #[must_use]
+    pub fn way(&self) -> String {
+        match self.outcome() {
+            Outcome::Target { target, leg, .. } if *target != leg.target => "failover to".to_owned(),
+            Outcome::Target { leg, .. } if leg.share < SHARES => format!("{} % to", f64::from(leg.share) / 100.0),
+            Outcome::Target { .. } | Outcome::Answer(_) => "to".to_owned(),
+        }
+    }
+}

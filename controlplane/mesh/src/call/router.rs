@@ -1,0 +1,292 @@
+//! Finds the route tables of calls, and lists the calls that upstreams and gateways declare.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::once;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use weft_model::catalog::{DestinationType, Proxy, Service, Upstream, setting};
+use weft_model::config_entry::{Kind, Protocol, ServiceDefaults, ServiceResolver, VirtualPort};
+use weft_model::discovery_chain::protocol;
+use weft_model::intention::DefaultPolicy;
+use weft_model::names::WILDCARD;
+use weft_model::{Datacenter, ServiceName};
+use weft_ordered::CollectOrdered as _;
+use weft_state::StateView;
+
+use super::{CHAIN_KINDS, Call, Caller, GATEWAY_KINDS, Listener, Lookup, Table, UpstreamSettings, gateways};
+use crate::gateway::hosts;
+use crate::routing::Routing;
+use crate::{Mesh, Scope, effective, peers, queries, replicas};
+
+/// Finds the route tables of callers in one state.
+pub struct Router<'a> {
+    pub view: &'a StateView<'a>,
+    /// A cache of its own, because the state may be a candidate or a former one, and clients choose the names.
+    pub(super) mesh: Mesh,
+    gateways: RefCell<BTreeMap<ServiceName, Rc<[Rc<Table>]>>>,
+    gateway_calls: OnceCell<BTreeSet<Call>>,
+    /// The services whose `service-defaults` choose the protocol of upstreams.
+    choosing_callers: OnceCell<Vec<ServiceName>>,
+}
+
+impl<'a> Router<'a> {
+    /// A router for callers in any datacenter: all of them share the config entries, and so the intentions.
+    #[must_use]
+    pub fn new(view: &'a StateView<'a>) -> Self {
+        Self::in_datacenter(view, Datacenter::default())
+    }
+
+    #[must_use]
+    pub fn in_datacenter(view: &'a StateView<'a>, datacenter: Datacenter) -> Self {
+        let mesh = Mesh::new(Scope {
+            datacenter,
+            default_policy: DefaultPolicy::Deny,
+            unsealer: None,
+            dns_domains: Vec::new(),
+        });
+        Self {
+            view,
+            mesh,
+            gateways: RefCell::default(),
+            gateway_calls: OnceCell::new(),
+            choosing_callers: OnceCell::new(),
+        }
+    }
+
+    /// The tables that take a call: at least one for a sidecar, any number for a gateway or a caller at a peer.
+    ///
+    /// # Errors
+    /// The discovery chain of the called service does not compile.
+    pub fn tables(&self, call: &Call) -> Result<Vec<Rc<Table>>, String> {
+        let Call { from, to, port, .. } = call;
+        if from.peer.is_empty() && self.is_gateway(&from.service) {
+            // Gateways call only default ports.
+            let names = |table: &&Rc<Table>| port.is_empty() && table.services().any(|service| service == to);
+            return Ok(self.of_gateway(&from.service).iter().filter(names).cloned().collect());
+        }
+        let mut tables = if from.peer.is_empty() { self.of_sidecar(call)? } else { self.of_peer(call)? };
+        for table in &mut tables {
+            if !port.is_empty() {
+                table.routing = Arc::new(table.routing.at_port(port));
+            }
+        }
+        if let Some(own) = tables.first_mut().filter(|_| from.peer.is_empty() && call.upstream.is_some()) {
+            let routing = Arc::clone(&own.routing);
+            own.routing = peers::with_imported_routes(&self.mesh, self.view, routing, own.is_http, &mut Vec::new());
+        }
+        Ok(tables.into_iter().map(Rc::new).collect())
+    }
+
+    /// The table of the upstream, and then those of transparent proxies for the `Ports` of a resolver. These count as
+    /// calls for the default port.
+    fn of_sidecar(&self, call: &Call) -> Result<Vec<Table>, String> {
+        let (Call { to, .. }, view, local) = (call, self.view, &self.mesh.scope().datacenter);
+        let (is_http, upstream) = (self.protocol(call).is_http(), upstream(call));
+        let routing = match call.upstream.as_ref().map(|settings| &settings.lookup) {
+            Some(Lookup::Peer(_)) => peers::chain(view, local, &upstream).requests?,
+            Some(Lookup::Query(_)) => {
+                let (target, failover) = queries::targets(view, local, &upstream)?;
+                self.mesh.chain(view, to).value.to(target, failover).connections?
+            }
+            Some(Lookup::Chain(datacenter)) if !datacenter.is_empty() => self.routing_in(datacenter, to, is_http)?,
+            Some(Lookup::Chain(_)) | None => self.routing(to, is_http)?,
+        };
+        let resolver =
+            view.document::<ServiceResolver>(to.as_str()).filter(|_| call.port.is_empty() && call.uses_chain());
+        let of_port = |port: &VirtualPort| {
+            let protocol = Protocol::parse(&port.protocol);
+            let routing = self.mesh.port_chain(view, to, port.port, protocol).value.requests.clone().ok()?;
+            Some(Table::of_sidecar(protocol.is_http(), routing))
+        };
+        let of_ports = resolver.into_iter().flat_map(|resolver| &resolver.ports).filter_map(of_port);
+        Ok(once(Table::of_sidecar(is_http, routing)).chain(of_ports).collect())
+    }
+
+    /// The protocol with which a sidecar makes a call. A caller at a peer uses the one that this cluster has exported.
+    #[must_use]
+    pub fn protocol(&self, call: &Call) -> Protocol {
+        call.upstream.as_ref().and_then(|settings| settings.protocol).unwrap_or_else(|| {
+            let name = if call.from.peer.is_empty() { call.from.service.clone() } else { ServiceName::default() };
+            let upstream = effective::completed(self.view, &Service { name, ..Service::default() }, upstream(call));
+            effective::protocol_in(&upstream.config)
+        })
+    }
+
+    /// The routes that this cluster exports to the caller's peer. The peer's own routes, which apply before, are not
+    /// known. The peer chooses the protocol of its upstreams, so a redirect that only connections follow has a table too.
+    fn of_peer(&self, call: &Call) -> Result<Vec<Table>, String> {
+        let (Call { from, to, .. }, view, local) = (call, self.view, &self.mesh.scope().datacenter);
+        let table = |is_http| {
+            let routing = peers::exported_routing(view, local, &from.peer, to, is_http)?;
+            Some(Table::of_sidecar(is_http, Arc::new(routing)))
+        };
+        if call.upstream.is_some() {
+            let is_http = self.protocol(call).is_http();
+            if let Some(exported) = table(is_http) {
+                return Ok(vec![exported]);
+            }
+            // The call is followed to the service, whose sidecars refuse it.
+            let upstream =
+                Upstream { destination_name: to.clone(), destination_peer: from.peer.clone(), ..Upstream::default() };
+            let routing = peers::chain(view, local, &upstream).requests?;
+            let routing = routing.with_targets(|_| peers::exported_target(view, local, to, ""));
+            return Ok(vec![Table::of_sidecar(is_http, Arc::new(routing))]);
+        }
+        let Some(usual) = table(Protocol::parse(&protocol(view, to.as_str())).is_http()) else {
+            return Ok(Vec::new());
+        };
+        let is_detour = |other: &Table| {
+            other.routing != usual.routing && other.routing.targets.keys().any(|target| target.service != *to)
+        };
+        let detour = table(!usual.is_http).filter(is_detour);
+        Ok(once(usual).chain(detour).collect())
+    }
+
+    /// The routes of the requests, or of the connections, for a service.
+    ///
+    /// # Errors
+    /// Its discovery chain does not compile.
+    pub fn routing(&self, service: &ServiceName, is_http: bool) -> Result<Arc<Routing>, String> {
+        self.routing_in(&self.mesh.scope().datacenter, service, is_http)
+    }
+
+    fn routing_in(
+        &self,
+        datacenter: &Datacenter,
+        service: &ServiceName,
+        is_http: bool,
+    ) -> Result<Arc<Routing>, String> {
+        let chain = self.mesh.chain_in(self.view, service, datacenter);
+        if is_http { chain.value.requests.clone() } else { chain.value.connections.clone() }
+    }
+
+    fn of_gateway(&self, name: &ServiceName) -> Rc<[Rc<Table>]> {
+        let compile = || gateways::tables(self, name).into_iter().map(Rc::new).collect();
+        Rc::clone(self.gateways.borrow_mut().entry(name.clone()).or_insert_with(compile))
+    }
+
+    /// Whether a gateway chooses this table for a host: that with the longest pattern on its port. The tables of an
+    /// ingress gateway have no patterns, so each of them serves any host.
+    #[must_use]
+    pub fn serves(&self, gateway: &ServiceName, table: &Table, host: &str) -> bool {
+        let Some(own) = &table.listener else { return true };
+        // Clients send the host as the server name too.
+        let rank = |it: &Listener| [&it.server_name, &it.host].map(|pattern| (pattern == host, pattern.len()));
+        let fits = |it: &&Listener| hosts::matches(&it.server_name, host) && hosts::matches(&it.host, host);
+        let tables = self.of_gateway(gateway);
+        let others = tables.iter().filter_map(|other| other.listener.as_ref()).filter(|other| other.port == own.port);
+        let best = others.filter(fits).map(rank).max();
+        fits(&own) && best == Some(rank(own))
+    }
+
+    #[must_use]
+    pub fn is_gateway(&self, name: &ServiceName) -> bool {
+        GATEWAY_KINDS.into_iter().any(|kind| self.view.config_entry(kind, name.as_str()).is_some())
+    }
+
+    /// Whether a router, splitter or resolver has this name.
+    #[must_use]
+    pub fn has_chain(&self, name: &ServiceName) -> bool {
+        CHAIN_KINDS.into_iter().any(|kind| self.view.config_entry(kind, name.as_str()).is_some())
+    }
+
+    fn names_of(&self, kinds: &[Kind]) -> BTreeSet<ServiceName> {
+        kinds
+            .iter()
+            .flat_map(|kind| self.view.config_entries(*kind))
+            .map(|entry| entry.value.name().into())
+            .collect_ordered()
+    }
+
+    /// Each gateway with each service that its routes name.
+    #[must_use]
+    pub fn gateway_calls(&self) -> BTreeSet<Call> {
+        self.gateway_calls.get_or_init(|| self.find_gateway_calls()).clone()
+    }
+
+    fn find_gateway_calls(&self) -> BTreeSet<Call> {
+        let mut calls = BTreeSet::new();
+        for from in self.names_of(&GATEWAY_KINDS) {
+            for to in self.of_gateway(&from).iter().flat_map(|table| table.services()) {
+                calls.insert(Caller::own(&from).calling(to, ""));
+            }
+        }
+        calls
+    }
+
+    /// The names whose calls routes can send elsewhere.
+    #[must_use]
+    pub fn routed_names(&self) -> BTreeSet<ServiceName> {
+        self.names_of(&CHAIN_KINDS)
+            .into_iter()
+            .chain(self.gateway_calls().into_iter().map(|call| call.to))
+            .collect_ordered()
+    }
+
+    /// One caller for each set of tables that lead to `to`: `*`, the gateways, and the services whose
+    /// `service-defaults` choose the protocol of upstreams.
+    #[must_use]
+    pub fn routing_callers(&self, to: &ServiceName) -> BTreeSet<ServiceName> {
+        let calls = self.gateway_calls.get_or_init(|| self.find_gateway_calls());
+        let gateways = calls.iter().filter(|call| call.to == *to).map(|call| &call.from.service);
+        let choosing = self.has_chain(to).then(|| self.choosing_callers.get_or_init(|| self.find_choosing_callers()));
+        choosing.into_iter().flatten().chain(gateways).cloned().chain([WILDCARD.into()]).collect_ordered()
+    }
+
+    fn find_choosing_callers(&self) -> Vec<ServiceName> {
+        let entries = self.view.config_entries(Kind::ServiceDefaults);
+        let chooses = |defaults: &&ServiceDefaults| {
+            let mut settings =
+                defaults.upstream_config.iter().flat_map(|all| all.overrides.iter().chain(&all.defaults));
+            settings.any(|upstream| !upstream.protocol.is_empty())
+        };
+        let choosing = entries.iter().filter_map(|entry| entry.value.document::<ServiceDefaults>()).filter(chooses);
+        choosing.map(|defaults| defaults.name.as_str().into()).collect()
+    }
+
+    /// The calls of the registered sidecars' upstreams, and those of gateways.
+    #[must_use]
+    pub fn declared(&self) -> BTreeSet<Call> {
+        let mut calls = self.gateway_calls();
+        calls.extend(replicas::with_distinct_upstreams(self.view).flat_map(|proxy| self.of_upstreams(proxy)));
+        calls
+    }
+
+    /// The calls of the upstreams in a sidecar's registration.
+    pub(super) fn of_upstreams(&self, proxy: &Proxy) -> impl Iterator<Item = Call> {
+        proxy.upstreams.iter().filter_map(|upstream| {
+            let name = upstream.destination_name.clone();
+            let (to, lookup) = match (upstream.destination_type, upstream.destination_peer.as_str()) {
+                (DestinationType::PreparedQuery, _) => {
+                    let (first, _) = queries::targets(self.view, &self.mesh.scope().datacenter, upstream).ok()?;
+                    (first.service, Lookup::Query(name))
+                }
+                (DestinationType::Service, "") => (name, Lookup::Chain(upstream.datacenter.clone())),
+                (DestinationType::Service, peer) => (name, Lookup::Peer(peer.to_owned())),
+            };
+            let protocol = setting(&upstream.config, "protocol").map(|_| effective::protocol_in(&upstream.config));
+            (!to.is_wildcard()).then(|| Call {
+                from: Caller::own(&proxy.destination_service_name),
+                to,
+                port: upstream.destination_port.to_ascii_lowercase(),
+                upstream: Some(UpstreamSettings { protocol, lookup }),
+            })
+        })
+    }
+}
+
+/// The upstream of a call, without its `Config`.
+fn upstream(call: &Call) -> Upstream {
+    let own =
+        Upstream { destination_name: call.to.clone(), destination_port: call.port.clone(), ..Upstream::default() };
+    match call.upstream.as_ref().map(|settings| settings.lookup.clone()) {
+        None => own,
+        Some(Lookup::Chain(datacenter)) => Upstream { datacenter, ..own },
+        Some(Lookup::Peer(destination_peer)) => Upstream { destination_peer, ..own },
+        Some(Lookup::Query(destination_name)) => {
+            Upstream { destination_type: DestinationType::PreparedQuery, destination_name, ..own }
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! The routes and the rules of one state.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use weft_model::catalog::ServiceKind;
+use weft_model::intention::{DefaultPolicy, GrantId};
+use weft_model::{ServiceName, Timestamp};
+use weft_ordered::CollectOrdered as _;
+use weft_state::StateView;
+
+use super::{Basis, Call, Caller, End, Guard, Router, Ruling, Table};
+use crate::{Mesh, effective};
+
+/// Follows calls in one state. It reads the routes and the rules of each service once.
+pub struct CallView<'a> {
+    pub router: Router<'a>,
+    pub basis: Basis,
+    /// The names of the grants that count as absent.
+    pub ignored_grants: BTreeSet<String>,
+    /// The default policy while the state has none.
+    default: DefaultPolicy,
+    now: Option<Timestamp>,
+    guards: RefCell<BTreeMap<ServiceName, Rc<Guard>>>,
+}
+
+impl<'a> CallView<'a> {
+    /// A view in which all stored grants count, except for `ignored_grants`.
+    #[must_use]
+    pub fn new(router: Router<'a>, default: DefaultPolicy, basis: Basis, ignored_grants: BTreeSet<String>) -> Self {
+        Self { router, basis, ignored_grants, default, now: None, guards: RefCell::default() }
+    }
+
+    /// The calls in the datacenter of `mesh`. With `now`, grants end by the clock, as they do in proxies, even if no
+    /// leader has removed them.
+    #[must_use]
+    pub fn of(mesh: &Mesh, view: &'a StateView<'a>, now: Option<Timestamp>) -> Self {
+        let router = Router::in_datacenter(view, mesh.scope().datacenter.clone());
+        Self { now, ..Self::new(router, mesh.scope().default_policy, Basis::Registrations, BTreeSet::new()) }
+    }
+
+    /// All ways in which a call can end.
+    ///
+    /// # Errors
+    /// The discovery chain of the called service does not compile.
+    pub fn follow(&self, call: &Call) -> Result<Vec<End>, String> {
+        Ok(self.ends(call, &self.router.tables(call)?))
+    }
+
+    /// The ends of a call that takes these tables, which may be those of another state.
+    #[must_use]
+    pub fn ends(&self, call: &Call, tables: &[Rc<Table>]) -> Vec<End> {
+        let mut ends = Vec::new();
+        for table in tables {
+            ends.extend(table.choices(&call.from.service, &call.to).into_iter().map(|(position, choice)| {
+                let guard = table.outcome(position, choice).service().map(|service| self.guard(service));
+                End { from: call.from.clone(), table: Rc::clone(table), position, choice, guard }
+            }));
+        }
+        ends
+    }
+
+    /// The ends of all calls that upstreams and gateways declare.
+    #[must_use]
+    pub fn declared_ends(&self) -> Vec<End> {
+        self.router.declared().iter().flat_map(|call| self.follow(call).unwrap_or_default()).collect()
+    }
+
+    /// The rules of a service.
+    #[must_use]
+    pub fn guard(&self, service: &ServiceName) -> Rc<Guard> {
+        let counts = |id: &GrantId| !self.ignored_grants.contains(&id.name) && self.now.is_none_or(|now| now < id.end);
+        let read = || Rc::new(Guard::of(self.router.view, self.default, (service, self.basis), &counts));
+        Rc::clone(self.guards.borrow_mut().entry(service.clone()).or_insert_with(read))
+    }
+
+    /// The decision about the calls that have reached a service at any port.
+    #[must_use]
+    pub fn ruling_at_any_port(&self, caller: &Caller, to: &ServiceName) -> Ruling {
+        let guard = self.guard(to);
+        guard.ruling(caller, &Vec::from_iter(guard.ports.names().map(String::as_str)))
+    }
+
+    /// The decision about the calls of a service of this datacenter that have reached `to`. Proxies report no port, so
+    /// all ports count that the caller's upstreams lead to.
+    #[must_use]
+    pub fn ruling(&self, from: &ServiceName, to: &ServiceName) -> Ruling {
+        let (caller, guard) = (Caller::own(from), self.guard(to));
+        let at_any_port = self.ruling_at_any_port(&caller, to);
+        if at_any_port.action.is_some() || !guard.ports.has_http() || !guard.ports.has_tcp() {
+            return at_any_port;
+        }
+        let ends = self.calls_of(from).unwrap_or_default().into_iter().flat_map(|call| self.follow(&call)).flatten();
+        let ends: Vec<_> = ends.filter(|end| end.service() == Some(to)).collect();
+        if ends.is_empty() { at_any_port } else { guard.ruling(&caller, &Vec::from_iter(ends.iter().map(End::port))) }
+    }
+
+    /// The declared calls of a service or gateway; `None` if it can make others too.
+    fn calls_of(&self, from: &ServiceName) -> Option<BTreeSet<Call>> {
+        let view = self.router.view;
+        if self.router.is_gateway(from) {
+            return Some(
+                self.router.gateway_calls().into_iter().filter(|it| it.from.service == *from).collect_ordered(),
+            );
+        }
+        let mut calls = BTreeSet::new();
+        for (_, sidecar) in view.mesh_registrations(from).filter(|(_, own)| own.kind == ServiceKind::ConnectProxy) {
+            let proxy = sidecar.proxy.as_deref().filter(|_| !effective::is_transparent(view, sidecar))?;
+            calls.extend(self.router.of_upstreams(proxy));
+        }
+        Some(calls)
+    }
+}
