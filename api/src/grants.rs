@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use serde_json::Value;
 use uuid::Uuid;
-use weft_mesh::{Notice, prove};
+use weft_mesh::Notice;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::config_entry::{Calls, Grant, Kind};
 use weft_model::event::UserEvent;
 use weft_model::txn::{ConfigOp, TxnOp};
 use weft_model::{Command, GoDuration, ServiceName, Topic};
+use weft_policy::prove;
 use weft_state::{State, StateView};
 
 use crate::access;

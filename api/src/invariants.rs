@@ -15,13 +15,13 @@ use std::time::Duration;
 use http::StatusCode;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use weft_mesh::prove::{self, Breach, Proof};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::{Assertion, AssertionMode, Grant, Invariant, Kind};
 use weft_model::feature::CONDITIONS;
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::WILDCARD;
 use weft_model::{ApplyError, Author, Command, ConfigOp, Reply, TxnOp};
+use weft_policy::prove::{self, Breach, Proof};
 use weft_state::history::Subject;
 use weft_state::{ProposeError, State, StateView, Store};
 

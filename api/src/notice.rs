@@ -11,7 +11,6 @@ use std::iter::once;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use weft_mesh::prove::unknown_names;
 use weft_mesh::{Notice, Written, review, review_on_client};
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Service, ServiceKind};
@@ -19,6 +18,7 @@ use weft_model::config_entry::{Invariant, Kind};
 use weft_model::txn::{CatalogVerb, ConfigOp, TxnOp};
 use weft_model::{Command, NodeName, Reply, ServiceName};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::prove::unknown_names;
 use weft_state::{Rows, State, StateView};
 
 use crate::access;

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::Value;
-use weft_mesh::lint::{Finding, OtherCatalogs};
 use weft_mesh::{Mesh, Scope, restrictions};
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, KINDS};
 use weft_model::intention::DefaultPolicy;
 use weft_model::{Command, ConfigOp, Datacenter, TxnError, TxnOp, feature};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::lint::{Finding, OtherCatalogs};
 use weft_state::{State, StateView};
 
 use crate::candidate::{self, Target};

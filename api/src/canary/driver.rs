@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
-use weft_mesh::canary::{Decision, Observation, Transition};
 use weft_model::config_entry::canary::Phase;
 use weft_model::config_entry::{Canary, Kind};
 use weft_model::{ApplyError, Author, Command, Reply, Topic};
 use weft_ordered::btree_set;
+use weft_policy::canary::{Decision, Observation, Transition};
 use weft_state::{ProposeError, State, StateView};
 
-use super::observe::confirm;
-use super::{observe, situation};
+use super::observe::{confirm, observe};
+use super::situation;
 use crate::author::cut;
 use crate::host::ServerParts;
 use crate::pool::Queue;

@@ -1,4 +1,4 @@
-//! The IO of canaries; [`weft_mesh::canary`] decides.
+//! The IO of canaries; [`weft_policy::canary`] decides.
 //!
 //! ```text
 //! reports ─> counts of each server ─> Observation of each datacenter ─┬─> leader: Decision ─> transaction
@@ -12,8 +12,8 @@ pub use driver::drive;
 pub use observe::{Reporter, STEP_COUNTS, StepCounts, StepQuestion, observe_here};
 pub(crate) use observe::{observe, unconfirmed};
 
-use weft_mesh::canary::{Observation, Situation};
 use weft_model::config_entry::Canary;
+use weft_policy::canary::{Observation, Situation};
 use weft_state::StateView;
 
 use crate::Host;

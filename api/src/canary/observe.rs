@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weft_calls::{AllServers, Call};
-use weft_mesh::canary::{Observation, Windows, healthy_instances, versions};
 use weft_model::config_entry::canary::{Phase, Version};
 use weft_model::config_entry::{Canary, Kind};
 use weft_model::{Datacenter, NodeName, ServiceId, ServiceName, Timestamp, Topic};
+use weft_policy::canary::{Observation, Windows, healthy_instances, versions};
 use weft_state::{State, StateView};
 
 use super::RUNNING_MAX;

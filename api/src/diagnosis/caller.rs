@@ -1,13 +1,13 @@
 //! The calling side: its registration, its proxies and their upstream.
 
 use serde_json::{Value, json};
-use weft_mesh::explain::Question;
 use weft_mesh::{Mesh, effective, names};
 use weft_model::ServiceName;
 use weft_model::catalog::{DestinationType, ServiceKind, Upstream};
 use weft_model::config_entry::Kind;
 use weft_model::decode::spelling_hint;
 use weft_model::replication::Origin;
+use weft_policy::explain::Question;
 use weft_state::{Instance, StateView};
 
 use super::cure::{Document, Field};

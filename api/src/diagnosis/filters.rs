@@ -1,12 +1,12 @@
 //! The filters of the called sidecar besides intentions: its authorization service, JWTs and the checks of requests.
 
-use weft_mesh::explain::{Leg, Question, answer};
 use weft_mesh::plan::{self, ListenerForm};
 use weft_model::ServiceName;
 use weft_model::config_entry::Kind;
 use weft_model::discovery_chain::Target;
 use weft_model::intention::Rule;
 use weft_ordered::CollectOrdered as _;
+use weft_policy::explain::{Leg, Question, answer};
 
 use super::cure::{Document, Field};
 use super::{Case, id, instances, intentions};

@@ -2,12 +2,12 @@
 
 use serde_json::json;
 use weft_mesh::endpoints;
-use weft_mesh::explain::Leg;
 use weft_model::ServiceName;
 use weft_model::catalog::ServiceKind;
 use weft_model::discovery_chain::Target;
 use weft_model::health::{Check, CheckStatus, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX};
 use weft_ordered::IndirectSort as _;
+use weft_policy::explain::Leg;
 use weft_state::Instance;
 
 use super::cure::{Document, quoted};

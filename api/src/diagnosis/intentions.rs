@@ -4,13 +4,13 @@ use serde_json::{Value, json};
 use weft_mesh::authz::space::Policy;
 use weft_mesh::authz::{ListedRule, Verdict};
 use weft_mesh::call::{Decision, Guard};
-use weft_mesh::explain::{Leg, Question};
 use weft_mesh::request::Request;
 use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 use weft_model::config_entry::{Kind, Protocol, ServiceIntentions};
 use weft_model::discovery_chain::Target;
 use weft_model::intention::{Action, DefaultPolicy, Intention, Permission, Rule};
+use weft_policy::explain::{Leg, Question};
 use weft_state::StateView;
 use weft_state::history::Subject;
 

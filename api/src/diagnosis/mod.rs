@@ -25,7 +25,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use weft_mesh::call::{CallView, Caller, Guard};
-use weft_mesh::explain::{Explanation, Leg, Question};
 use weft_mesh::{Mesh, ProxyId, endpoints};
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::catalog::ServiceKind;
@@ -33,6 +32,7 @@ use weft_model::decode::spelling_hint;
 use weft_model::discovery_chain::Target;
 use weft_model::{ServiceName, Timestamp};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::explain::{Explanation, Leg, Question};
 use weft_state::{Instance, StateView};
 
 use crate::access;

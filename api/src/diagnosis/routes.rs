@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use weft_mesh::Mesh;
-use weft_mesh::explain::{Action, Explanation, Leg, Question, Route, answer};
 use weft_mesh::routing::Criteria;
 use weft_model::config_entry::{Kind, ServiceRouter};
 use weft_model::decode::spelling_hint;
 use weft_model::discovery_chain::Target;
 use weft_ordered::{CollectOrdered as _, IndirectSort as _};
+use weft_policy::explain::{Action, Explanation, Leg, Question, Route, answer};
 use weft_state::StateView;
 
 use super::cure::{Document, Field};

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use weft_mesh::explain::Question;
 use weft_model::Topic;
 use weft_model::config_entry::Kind;
 use weft_model::discovery_chain::Target;
+use weft_policy::explain::Question;
 
 use super::application::Delivery;
 use super::cure::quoted;

@@ -7,11 +7,11 @@ use axum::body::Body;
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use serde::{Deserialize, Serialize};
-use weft_mesh::canary::Observation;
 use weft_model::prepared_query::ServiceQuery;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_ordered::IndirectSort as _;
+use weft_policy::canary::Observation;
 use weft_state::FailoverResult;
 
 use super::{Change, ClusterError, VisibleEnforcement};

@@ -1,10 +1,10 @@
 //! `/v1/weft/explain/arrival`: the end of a call in this datacenter. `/v1/weft/explain` of the caller's datacenter asks for it.
 
 use futures::future::join_all;
-use weft_mesh::explain::{self, Outage, RoutedCall};
 use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 use weft_model::discovery_chain::Target;
+use weft_policy::explain::{self, Outage, RoutedCall};
 use weft_state::{Instance, StateView};
 
 use super::explain::{intentions, named, request};

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::Value;
-use weft_mesh::canary::{Action, Decision, Situation, Transition, versions, weight};
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::config_entry::canary::{Phase, Progress};
 use weft_model::config_entry::{Canary, Kind};
 use weft_model::{Command, Reply};
+use weft_policy::canary::{Action, Decision, Situation, Transition, versions, weight};
 use weft_state::{State, StateView};
 
 use super::changes::Wait;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde_json::json;
 use weft_mesh::call::{CallView, Caller, Ruling};
-use weft_mesh::{peers, suggest, topology};
+use weft_mesh::peers;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::catalog::ServiceKind;
 use weft_model::feature::CANARIES;
@@ -14,6 +14,7 @@ use weft_model::intention::Action;
 use weft_model::replication::{Listing, Origin};
 use weft_model::{Datacenter, GoDuration, ServiceName};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::{suggest, topology};
 use weft_state::StateView;
 
 use crate::access::{self, AclFilter};

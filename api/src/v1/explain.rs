@@ -8,7 +8,6 @@ use http::header::{HeaderName, HeaderValue};
 use serde_json::{Value, json};
 use weft_mesh::call::{Decision, Guard};
 use weft_mesh::endpoints::InstanceCount;
-use weft_mesh::explain::{Action, Explanation, Leg, Obstacle, Question, Reach, Route, RoutedCall, answer};
 use weft_mesh::request::Request;
 use weft_mesh::{Mesh, peers};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
@@ -17,6 +16,7 @@ use weft_model::discovery_chain::Target;
 use weft_model::names::namespace;
 use weft_model::replication::Origin;
 use weft_model::{Datacenter, ServiceName};
+use weft_policy::explain::{Action, Explanation, Leg, Obstacle, Question, Reach, Route, RoutedCall, answer};
 use weft_state::history::Revision;
 use weft_state::{State, StateView};
 
@@ -102,7 +102,7 @@ pub(super) async fn followed(
     Ok((explanation, is_hidden || (asked.peer.is_empty() && hides_routes(&reader, &view, &asked.from))))
 }
 
-fn arrivals(told: &Told) -> Vec<(RoutedCall, Result<weft_mesh::explain::Arrival, String>)> {
+fn arrivals(told: &Told) -> Vec<(RoutedCall, Result<weft_policy::explain::Arrival, String>)> {
     told.iter().map(|(routed, row)| (routed.clone(), row.clone().map(|row| row.at(&routed.target.service)))).collect()
 }
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use weft_mesh::prove::access_changes;
 use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::Invariant;
 use weft_model::intention::DefaultPolicy;
+use weft_policy::prove::access_changes;
 use weft_state::State;
 use weft_state::history::{Difference, Setting, Subject};
 

@@ -4,23 +4,22 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use weft_mesh::authz::space::Unknown;
-use weft_mesh::prove::{Proof, prove_with_sidecars, statement, unknown_names};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::{Assertion, AssertionMode, Calls, Invariant, Kind};
 use weft_model::intention::{DefaultPolicy, HeaderPermission};
 use weft_model::{Faults, ServiceName};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::prove::{Proof, prove_with_sidecars, statement, unknown_names};
 use weft_state::{State, StateView};
 
-use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
-use crate::candidate;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
 use crate::invariants::{may_prove, prove_for_read};
 use crate::query::Query;
 use crate::wire::prove::{ProofRow, ProofsRow};
+use crate::{access, candidate};
 
 /// The parameters that describe an assertion.
 const PARAMETERS: [&str; 10] =

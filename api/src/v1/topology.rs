@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 
 use weft_mesh::call::CallView;
-use weft_mesh::suggest;
-use weft_mesh::topology::{self, Calls, Pair, Reason, Verdict};
-use weft_model::acl::{AccessLevel::Read, Permission};
+use weft_model::acl::AccessLevel::Read;
+use weft_model::acl::Permission;
 use weft_model::catalog::{Service, ServiceKind};
 use weft_model::discovery_chain::protocol;
 use weft_model::health::CheckStatus;
 use weft_model::names::SERVERS;
 use weft_model::{NodeName, ServiceId, ServiceName, Topic};
+use weft_policy::suggest;
+use weft_policy::topology::{self, Calls, Pair, Reason, Verdict};
 use weft_state::StateView;
 
 use super::stream;

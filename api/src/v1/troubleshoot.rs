@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
-use weft_mesh::explain::Explanation;
 use weft_mesh::{Mesh, ProxyId};
 use weft_model::GoDuration;
 use weft_model::acl::AccessLevel;
 use weft_model::discovery_chain::Target;
 use weft_ordered::{CollectOrdered as _, btree_set};
+use weft_policy::explain::Explanation;
 use weft_state::{State, StateView};
 
 use super::access_logs::REFUSALS;
@@ -141,7 +141,7 @@ impl Inquiry {
         let (state, mesh) = (call.host.store.current(), Mesh::new(call.host.mesh.scope().clone()));
         authorize(call, &state, asked)?;
         let (explanation, hides_routes) = match self.end {
-            Some(_) => (weft_mesh::explain::answer(&mesh, &StateView::new(&state), asked.question(call)), false),
+            Some(_) => (weft_policy::explain::answer(&mesh, &StateView::new(&state), asked.question(call)), false),
             None => explain::followed(call, &mesh, &state, asked).await?,
         };
         Ok(Way { state, mesh, explanation, hides_routes })

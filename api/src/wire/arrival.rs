@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use weft_mesh::authz::{ListedRule, RuleId, Verdict};
 use weft_mesh::call::Decision;
 use weft_mesh::endpoints::InstanceCount;
-use weft_mesh::explain::{Arrival, Obstacle, Outage};
 use weft_model::ServiceName;
+use weft_policy::explain::{Arrival, Obstacle, Outage};
 
 use super::OpenEnum;
 use super::explain::{InForce, RuleRow};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use weft_mesh::suggest::Need;
 use weft_model::{Datacenter, ServiceName};
+use weft_policy::suggest::Need;
 
 use crate::host::{Figures, ServersAsked};
 use crate::verdicts::{Health, unused};

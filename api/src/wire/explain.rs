@@ -6,10 +6,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use weft_mesh::authz::{ListedRule, RuleId};
 use weft_mesh::endpoints::InstanceCount;
-use weft_mesh::explain::Outage;
 use weft_mesh::routing::{Retries, Timeouts};
 use weft_model::intention::Action;
 use weft_model::{Datacenter, GoDuration, ServiceName};
+use weft_policy::explain::Outage;
 
 use super::OpenEnum;
 use super::revision::RevisionRow;

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use weft_mesh::prove::{AccessChange, Counterexample, Proof, Way};
 use weft_mesh::request::Request;
 use weft_model::ServiceName;
+use weft_policy::prove::{AccessChange, Counterexample, Proof, Way};
 
 use super::OpenEnum;
 use super::explain::RuleRow;

@@ -1,10 +1,10 @@
 //! The JSON of `/v1/weft/topology`.
 
 use serde::{Deserialize, Serialize};
-use weft_mesh::suggest::Need;
 use weft_model::health::CheckStatus;
 use weft_model::intention::DefaultPolicy;
 use weft_model::{Datacenter, ServiceName};
+use weft_policy::suggest::Need;
 
 use crate::verdicts::Health;
 

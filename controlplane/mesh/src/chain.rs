@@ -50,7 +50,7 @@ pub fn compiled(
     compile(view, &request)
 }
 
-pub(crate) fn chain(view: &StateView<'_>, service: &ServiceName, datacenter: &Datacenter) -> Chain {
+pub fn chain(view: &StateView<'_>, service: &ServiceName, datacenter: &Datacenter) -> Chain {
     let compiled = compiled(view, service, datacenter, Overrides::default());
     let defaults = Defaults::of(view);
     let entries = CHAIN_KINDS.into_iter().filter_map(|kind| view.config_entry(kind, service.as_str()));

@@ -13,12 +13,12 @@ use crate::call::Router;
 use crate::replicas::Replica;
 
 /// Up to this number of destinations, a sample has all of them.
-pub(crate) const COMPLETE_MAX: usize = 32;
+pub const COMPLETE_MAX: usize = 32;
 
 /// The destinations that are planned for all callers, and those for single ones.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct DestinationSample {
-    pub(crate) common: BTreeSet<ServiceName>,
+pub struct DestinationSample {
+    pub common: BTreeSet<ServiceName>,
     by_caller: BTreeMap<ServiceName, BTreeSet<ServiceName>>,
 }
 
@@ -38,7 +38,7 @@ impl DestinationSample {
 
     /// Adds each destination for the callers that its rules name. Of the other destinations, each caller gets one of every
     /// kind.
-    pub(crate) fn add(&mut self, view: &StateView<'_>, destinations: &[MeshDestination], callers: &[Replica<'_>]) {
+    pub fn add(&mut self, view: &StateView<'_>, destinations: &[MeshDestination], callers: &[Replica<'_>]) {
         callers.iter().for_each(|caller| self.add_configured(view, *caller));
         if destinations.len() <= COMPLETE_MAX {
             return self.common.extend(destinations.iter().map(|destination| destination.name.clone()));
@@ -58,7 +58,7 @@ impl DestinationSample {
     }
 
     /// Adds all destinations for one caller.
-    pub(crate) fn add_all(&mut self, view: &StateView<'_>, caller: &ServiceName) {
+    pub fn add_all(&mut self, view: &StateView<'_>, caller: &ServiceName) {
         self.by_caller
             .entry(caller.clone())
             .or_default()
@@ -67,7 +67,7 @@ impl DestinationSample {
 }
 
 /// The callers that the routes of a destination name, or the intentions of the services that get its calls.
-pub(crate) fn named_callers(view: &StateView<'_>, router: &Router<'_>, name: &ServiceName) -> BTreeSet<ServiceName> {
+pub fn named_callers(view: &StateView<'_>, router: &Router<'_>, name: &ServiceName) -> BTreeSet<ServiceName> {
     let routing = router.has_chain(name).then(|| router.routing(name, true).ok()).flatten();
     let targets = routing.iter().flat_map(|routing| routing.all_targets()).map(|target| &target.service);
     let targets = Vec::from_iter(targets.chain([name]));

@@ -155,7 +155,7 @@ pub fn outside_mesh(view: &StateView<'_>, target: &Target) -> Endpoints {
 }
 
 /// The instances behind the terminating gateways of a target in this datacenter; `None` unless all its calls pass one.
-pub(crate) fn terminated(view: &StateView<'_>, target: &Target) -> Option<InstanceCount> {
+pub fn terminated(view: &StateView<'_>, target: &Target) -> Option<InstanceCount> {
     (view.is_linked(&target.service) && view.connect_instances(&target.service).iter().all(is_terminating_gateway))
         .then(|| count_outside_mesh(view, target))
 }
@@ -233,12 +233,7 @@ fn has_failover(view: &StateView<'_>, target: &Target) -> bool {
 }
 
 /// The first datacenter on the way to `target` that needs a healthy mesh gateway and has none.
-pub(crate) fn lacks_gateway(
-    mesh: &Mesh,
-    view: &StateView<'_>,
-    target: &Target,
-    mode: GatewayMode,
-) -> Option<Datacenter> {
+pub fn lacks_gateway(mesh: &Mesh, view: &StateView<'_>, target: &Target, mode: GatewayMode) -> Option<Datacenter> {
     let local = &mesh.scope().datacenter;
     let origin = origin(target, local).filter(|_| mode != GatewayMode::None)?;
     if mode == GatewayMode::Local && mesh.gateways(view, None).value.is_empty() {

@@ -10,21 +10,17 @@
 //! valid. If the setting restricts calls, these calls are refused instead ([`restrictions`]).
 
 pub mod address;
-pub mod affected;
 pub mod authz;
 mod backends;
 pub mod call;
-pub mod canary;
 pub mod chain;
 mod defaults;
-mod destination_sample;
+pub mod destination_sample;
 mod destinations;
 pub mod effective;
 pub mod endpoints;
-pub mod explain;
 pub mod exposed_checks;
 pub mod gateway;
-pub mod lint;
 mod literal_matches;
 pub mod memo;
 mod mesh;
@@ -33,10 +29,8 @@ pub mod names;
 mod no_effect;
 pub mod notice;
 mod opaque;
-mod openings;
 pub mod peers;
 pub mod plan;
-pub mod prove;
 mod queries;
 pub mod replicas;
 pub mod report_interval;
@@ -45,12 +39,9 @@ pub mod restrictions;
 pub mod routing;
 pub mod settings;
 mod subscriptions;
-pub mod suggest;
 pub mod text;
-pub mod topology;
-pub mod trial;
 pub mod trust;
-mod write_notices;
+pub mod write_notices;
 
 pub use mesh::{Mesh, Scope, Unsealer};
 pub use no_effect::entry as settings_without_effect;

@@ -117,7 +117,7 @@ impl Mesh {
     }
 
     /// Creates an empty cache for plans that no proxy gets.
-    pub(crate) fn sampling(scope: &Scope, sample: DestinationSample) -> Self {
+    pub fn sampling(scope: &Scope, sample: DestinationSample) -> Self {
         Self { sample: Some(sample), ..Self::new(scope.clone()) }
     }
 

@@ -46,7 +46,7 @@ impl GatewayMode {
     /// The mode for calls from the datacenter `local` to a target. The mode that the caller has `chosen` takes
     /// precedence over the `service-defaults` of the target, and those over `proxy-defaults`. Calls within a datacenter
     /// never pass a gateway.
-    pub(crate) fn of(view: &StateView<'_>, local: &Datacenter, target: &Target, chosen: Option<Self>) -> Self {
+    pub fn of(view: &StateView<'_>, local: &Datacenter, target: &Target, chosen: Option<Self>) -> Self {
         if origin(target, local).is_none() || crate::queries::is_filtered(view, target) {
             return Self::None;
         }
@@ -69,12 +69,12 @@ pub fn origin(target: &Target, local: &Datacenter) -> Option<Origin> {
 }
 
 /// `api in dc2`, `pay at peer east`.
-pub(crate) fn described(Target { service, datacenter, peer, .. }: &Target) -> String {
+pub fn described(Target { service, datacenter, peer, .. }: &Target) -> String {
     if peer.is_empty() { format!("{service} in {datacenter}") } else { format!("{service} at peer {peer}") }
 }
 
 /// The mesh gateways of another datacenter or a peer; with `None`, those of this datacenter.
-pub(crate) fn instances(view: &StateView<'_>, origin: Option<&Origin>) -> Vec<Instance> {
+pub fn instances(view: &StateView<'_>, origin: Option<&Origin>) -> Vec<Instance> {
     match origin {
         Some(origin) => view.imported(origin, &Listing::MeshGateways),
         None => view.instances_of(ServiceKind::MeshGateway),

@@ -14,7 +14,7 @@ use weft_state::StateView;
 use crate::ProxyId;
 
 /// The number of earlier groups with which a sidecar is compared.
-pub(crate) const COMPARED_MAX: usize = 64;
+pub const COMPARED_MAX: usize = 64;
 
 /// A registered sidecar or gateway.
 #[derive(Clone, Copy, Debug)]
@@ -43,7 +43,7 @@ struct CentralListeners {
 }
 
 impl<'a> Replica<'a> {
-    pub(crate) fn of((node, registration): (&'a NodeName, &'a Service)) -> Option<Self> {
+    pub fn of((node, registration): (&'a NodeName, &'a Service)) -> Option<Self> {
         Some(Self { node, registration, service: registration.proxy_identity()? })
     }
 
@@ -53,11 +53,11 @@ impl<'a> Replica<'a> {
     }
 
     /// The `Proxy` block; `None` for a gateway.
-    pub(crate) fn sidecar(&self) -> Option<&'a Proxy> {
+    pub fn sidecar(&self) -> Option<&'a Proxy> {
         self.registration.proxy.as_deref().filter(|_| self.registration.kind == ServiceKind::ConnectProxy)
     }
 
-    pub(crate) fn locality(&self, view: &StateView<'_>) -> Option<Locality> {
+    pub fn locality(&self, view: &StateView<'_>) -> Option<Locality> {
         Locality::read(&self.registration.meta).or_else(|| Locality::read(&view.node(self.node)?.value.meta))
     }
 
@@ -113,10 +113,7 @@ fn bind_port(config: &serde_json::Map<String, serde_json::Value>) -> Option<u16>
 
 /// Groups proxies, sorted by service. The views have the same catalog, and may have different config entries. Each gateway
 /// is a group of its own.
-pub(crate) fn groups<'a>(
-    views: &[&StateView<'_>],
-    proxies: impl Iterator<Item = Replica<'a>>,
-) -> Vec<Vec<Replica<'a>>> {
+pub fn groups<'a>(views: &[&StateView<'_>], proxies: impl Iterator<Item = Replica<'a>>) -> Vec<Vec<Replica<'a>>> {
     let mut by_service = BTreeMap::<_, Vec<Replica<'a>>>::new();
     proxies.for_each(|proxy| by_service.entry(proxy.service).or_default().push(proxy));
     let mut all = Vec::new();
@@ -158,7 +155,7 @@ fn is_alike(one: &Proxy, other: &Proxy) -> bool {
 }
 
 /// Whether two sidecars have the same settings for the services that their upstreams do not name.
-pub(crate) fn calls_alike(one: &Proxy, other: &Proxy) -> bool {
+pub fn calls_alike(one: &Proxy, other: &Proxy) -> bool {
     // The pattern names every field, so that a new one cannot be left out.
     let Proxy {
         destination_service_name: _,

@@ -51,7 +51,7 @@ impl Request {
     }
 
     /// The values of all lines of a header. `name` must be the result of [`header_name`].
-    pub(crate) fn lines<'a>(&'a self, name: &'a str) -> Vec<&'a [u8]> {
+    pub fn lines<'a>(&'a self, name: &'a str) -> Vec<&'a [u8]> {
         match name {
             ":method" => vec![self.method.as_bytes()],
             ":path" => vec![self.path.as_bytes()],
@@ -62,7 +62,7 @@ impl Request {
 }
 
 /// The name of a header in proxies: in lower case, and `:authority` for `host`.
-pub(crate) fn header_name(name: &str) -> String {
+pub fn header_name(name: &str) -> String {
     let name = name.to_ascii_lowercase();
     if name == "host" { ":authority".to_owned() } else { name }
 }

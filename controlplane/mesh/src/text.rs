@@ -25,11 +25,11 @@ pub enum Form {
 }
 
 impl Text {
-    pub(crate) fn regex(pattern: impl Into<String>) -> Self {
+    pub fn regex(pattern: impl Into<String>) -> Self {
         Self { form: Form::Regex, value: pattern.into(), ignore_case: false }
     }
 
-    pub(crate) fn of(form: Form, value: &str) -> Self {
+    pub fn of(form: Form, value: &str) -> Self {
         Self { form, value: value.to_owned(), ignore_case: false }
     }
 

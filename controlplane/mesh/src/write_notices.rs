@@ -107,7 +107,7 @@ fn instance(
 }
 
 /// The notices about the settings of a proxy or a Connect-native instance.
-pub(crate) fn of_settings(mesh: &Mesh, view: &StateView<'_>, node: &NodeName, service: &Service) -> Vec<Notice> {
+pub fn of_settings(mesh: &Mesh, view: &StateView<'_>, node: &NodeName, service: &Service) -> Vec<Notice> {
     if service.kind == ServiceKind::Typical {
         return Vec::from_iter(service.mesh_destination().and_then(|destination| plan::identity(destination, mesh)));
     }
@@ -116,7 +116,7 @@ pub(crate) fn of_settings(mesh: &Mesh, view: &StateView<'_>, node: &NodeName, se
 }
 
 /// The notice about the address at which proxies call an instance.
-pub(crate) fn of_address(node: &Node, service: &Service) -> Option<Notice> {
+pub fn of_address(node: &Node, service: &Service) -> Option<Notice> {
     service.mesh_destination()?;
     match endpoints::place(service, node, "") {
         Ok(Place::Ip(..)) => None,
@@ -129,13 +129,13 @@ pub(crate) fn of_address(node: &Node, service: &Service) -> Option<Notice> {
 }
 
 /// The listeners of the sidecars on one node.
-pub(crate) struct Neighbours<'a>(ByPlace<(&'a Service, Listener)>);
+pub struct Neighbours<'a>(ByPlace<(&'a Service, Listener)>);
 
 impl<'a> Neighbours<'a> {
     /// The number of other listeners that are named for one listener.
     const CLASHES_MAX: usize = 3;
 
-    pub(crate) fn new(services: impl Iterator<Item = &'a Service>) -> Self {
+    pub fn new(services: impl Iterator<Item = &'a Service>) -> Self {
         let mut all = ByPlace::default();
         for service in services {
             listeners::of_sidecar(service).into_iter().for_each(|one| all.insert(one.place.clone(), (service, one)));
@@ -145,7 +145,7 @@ impl<'a> Neighbours<'a> {
 
     /// Notices about other sidecars that listen on the same address as this one. This is not an error, because each sidecar
     /// may have its own network namespace, as in containers.
-    pub(crate) fn clashes(&self, service: &Service) -> Vec<Notice> {
+    pub fn clashes(&self, service: &Service) -> Vec<Notice> {
         // Transparent sidecars with addresses of their own are those of pods.
         let is_pod =
             |one: &Service| !one.address.is_empty() && one.proxy.as_ref().is_some_and(|it| it.is_transparent());

@@ -5,10 +5,10 @@ use std::io::Read;
 
 use anyhow::bail;
 use weft_api::archive::{self, SealKey};
-use weft_mesh::lint::{self, Finding};
 use weft_mesh::{Mesh, Scope};
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::SERVERS;
+use weft_policy::lint::{self, Finding};
 use weft_state::{State, StateView};
 
 /// The findings in a snapshot archive. `join_secrets` has one secret per line. Blocks.

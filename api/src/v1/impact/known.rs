@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use futures::future::join_all;
 use weft_mesh::Mesh;
 use weft_mesh::call::CallView;
-use weft_mesh::topology::{self, Pair, Reason};
 use weft_model::catalog::ServiceKind;
 use weft_model::intention::Action;
 use weft_model::{Datacenter, ServiceName};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::topology::{self, Pair, Reason};
 use weft_state::StateView;
 
 use crate::call::Call;

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use weft_mesh::Mesh;
 use weft_mesh::call::{CallView, Caller};
-use weft_mesh::topology;
 use weft_model::catalog::ServiceKind;
 use weft_model::config_entry::Protocol;
 use weft_model::intention::Action;
 use weft_model::names::WILDCARD;
 use weft_ordered::CollectOrdered as _;
+use weft_policy::topology;
 use weft_state::{State, StateView};
 
 use super::known::Declared;

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use weft_mesh::Mesh;
-use weft_mesh::lint::{self, Catalog, Code, Finding, OtherCatalogs};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::config_entry::Kind;
 use weft_model::{TxnError, TxnOp};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::lint::{self, Catalog, Code, Finding, OtherCatalogs};
 use weft_state::history::Subject;
 use weft_state::{State, StateView};
 

@@ -53,8 +53,8 @@ pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outc
     let compare = move || -> Result<_, ApiError> {
         let acl_filter = reader.acl_filter(&before)?;
         let shows = |name: &ServiceName| acl_filter.allows(&Permission::Intention(name.to_string(), AccessLevel::Read));
-        let services = weft_mesh::trial::services(&before, &after).map_err(ApiError::bad_request)?;
-        Ok((services, weft_mesh::trial::unjudged((&before, &after), default, &shows)))
+        let services = weft_policy::trial::services(&before, &after).map_err(ApiError::bad_request)?;
+        Ok((services, weft_policy::trial::unjudged((&before, &after), default, &shows)))
     };
     let (services, unjudged) = prove_for_read(compare).await??;
     if !unjudged.is_empty() {

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use weft_calls::AllServers;
 use weft_mesh::call::{CallView, Caller};
-use weft_mesh::trial;
-use weft_mesh::trial::Coverage;
 use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 use weft_model::trial::Trial;
 use weft_ordered::CollectOrdered as _;
+use weft_policy::trial::{self, Coverage};
 use weft_state::{State, StateView};
 
 use super::TRIAL_COUNTS;

@@ -12,12 +12,12 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 use weft_api::canary::StepQuestion;
 use weft_api::host::*;
-use weft_mesh::canary::Observation;
 use weft_metrics::Gauge;
 use weft_model::peering::PeeringOp;
 use weft_model::prepared_query::ServiceQuery;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, ServiceName};
+use weft_policy::canary::Observation;
 use weft_state::{FailoverResult, State};
 
 pub(super) struct Alone;

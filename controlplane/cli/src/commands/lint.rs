@@ -5,7 +5,7 @@ use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use weft_mesh::lint::{Code, Severity};
+use weft_policy::lint::{Code, Severity};
 use weft_server::snapshot_lint;
 use weft_state::wire::OpenEnum;
 
@@ -70,7 +70,7 @@ const PATH: &str = "/v1/weft/lint";
 const DOING: &str = "Error checking the configuration";
 
 /// A finding of this or another version.
-type Finding = weft_mesh::lint::Finding<String, OpenEnum<Severity>>;
+type Finding = weft_policy::lint::Finding<String, OpenEnum<Severity>>;
 
 impl Lint {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
@@ -149,7 +149,7 @@ fn invalid(file: &str, fault: &str) -> Value {
 fn refused(object: &str, why: &str) -> Value {
     let (kind, name) = if object.is_empty() { ("file", "*") } else { kind_and_name(object) };
     let found = Code::Refused.about("", name, format!("a write would be refused: {why}"));
-    json!(weft_mesh::lint::Finding::<&str> { kind, ..found })
+    json!(weft_policy::lint::Finding::<&str> { kind, ..found })
 }
 
 fn lines(Finding { severity, kind, name, code, message, fix }: &Finding) -> String {

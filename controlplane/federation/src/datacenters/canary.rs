@@ -6,9 +6,9 @@ use std::time::Duration;
 use futures::future::join_all;
 use weft_api::canary::{StepQuestion, observe_here};
 use weft_calls::{AllServers, Call};
-use weft_mesh::canary::Observation;
 use weft_model::Datacenter;
 use weft_ordered::CollectOrdered as _;
+use weft_policy::canary::Observation;
 
 use super::Datacenters;
 

@@ -9,13 +9,13 @@ use futures::future::BoxFuture;
 use http::{Request, Response};
 use weft_api::canary::StepQuestion;
 use weft_api::host::{self, Change, ClusterError, DatacenterLink, VisibleEnforcement};
-use weft_mesh::canary::Observation;
 use weft_model::datacenter::{Federation, FederationOp, JoinGrant};
 use weft_model::prepared_query::ServiceQuery;
 use weft_model::replication::{Feed, Origin};
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, ServiceName};
 use weft_ordered::{CollectOrdered as _, btree_set};
+use weft_policy::canary::Observation;
 use weft_settings::{JoinToken, join};
 use weft_state::{FailoverResult, State, secret_hash};
 

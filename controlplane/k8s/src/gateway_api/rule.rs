@@ -270,5 +270,5 @@ pub(super) fn respond(criteria: Value, status: u16) -> Value {
 /// The fields of a `service-router` with these routes. Its last routes may get no requests, and its name may have no
 /// instances: the status of each route reports the real faults.
 pub(super) fn router(routes: &Value) -> Value {
-    json!({"Routes": routes, "Meta": {weft_mesh::lint::IGNORE_META: "shadowed-route,unknown-service"}})
+    json!({"Routes": routes, "Meta": {weft_policy::lint::IGNORE_META: "shadowed-route,unknown-service"}})
 }

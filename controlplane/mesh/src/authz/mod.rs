@@ -49,9 +49,8 @@ pub use grant::GrantRule;
 pub(crate) use grant::partial_grants;
 pub(crate) use peers::intentions_of_peer;
 pub(crate) use proxyless::is_grpc_metadata;
-pub use rules::ListedRule;
-pub(crate) use rules::requests_text;
 use rules::rules;
+pub use rules::{ListedRule, requests_text};
 pub(crate) use size::compiled_bytes;
 
 /// The action for a request, with the rule that decides.
@@ -203,7 +202,7 @@ fn has_own_headers(view: &StateView<'_>, destination: &ServiceName, enforced: &[
 }
 
 /// The names of the `jwt-provider` entries whose tokens the intentions need.
-pub(crate) fn jwt_providers(enforced: &[Intention]) -> BTreeSet<&str> {
+pub fn jwt_providers(enforced: &[Intention]) -> BTreeSet<&str> {
     let of_permissions = enforced.iter().flat_map(|intention| match &intention.rule {
         Rule::Permissions(permissions) => permissions.as_slice(),
         Rule::Action(_) => &[],
@@ -214,7 +213,7 @@ pub(crate) fn jwt_providers(enforced: &[Intention]) -> BTreeSet<&str> {
 }
 
 /// The subject of notices about an intention: `intention web => api`.
-pub(crate) fn about(source: &ServiceName, destination: &ServiceName) -> String {
+pub fn about(source: &ServiceName, destination: &ServiceName) -> String {
     format!("intention {source} => {destination}")
 }
 
@@ -245,7 +244,7 @@ pub(crate) fn applying<'a>(intentions: &'a [Intention], source: &ServiceName) ->
 }
 
 impl RuleId {
-    pub(crate) fn of(intention: &Intention, permission: Option<usize>) -> Self {
+    pub fn of(intention: &Intention, permission: Option<usize>) -> Self {
         Self {
             source: intention.source.clone(),
             destination: intention.destination.clone(),

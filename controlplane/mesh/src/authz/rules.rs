@@ -69,7 +69,7 @@ fn of_intention(intention: Option<&Intention>, terms: Terms) -> Vec<ListedRule> 
 }
 
 /// The requests that meet these conditions: `POST /admin/*, JWT of okta`. Empty for all requests.
-pub(crate) fn requests_text(http: Option<&HttpPermission>, jwt: Option<&JwtRequirement>) -> String {
+pub fn requests_text(http: Option<&HttpPermission>, jwt: Option<&JwtRequirement>) -> String {
     let http = http.map(requests).filter(|text| !text.is_empty());
     http.into_iter().chain(jwt.map(tokens)).collect::<Vec<_>>().join(", ")
 }

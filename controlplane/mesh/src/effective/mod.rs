@@ -34,7 +34,7 @@ pub fn proxy(view: &StateView<'_>, service: &Service) -> Proxy {
 }
 
 /// The protocol in the effective configuration of a proxy or an upstream.
-pub(crate) fn protocol_in(config: &Map<String, Value>) -> Protocol {
+pub fn protocol_in(config: &Map<String, Value>) -> Protocol {
     Opaque::new("", [config]).text("protocol", &mut Vec::new()).map_or(Protocol::Tcp, Protocol::parse)
 }
 
@@ -45,12 +45,7 @@ pub(crate) fn without_upstreams(view: &StateView<'_>, service: &Service) -> Prox
 
 /// The effective configuration of an upstream that the registration of the proxy does not have. An empty `port` is the
 /// default one.
-pub(crate) fn unregistered_upstream(
-    view: &StateView<'_>,
-    service: &Service,
-    name: &ServiceName,
-    port: &str,
-) -> Upstream {
+pub fn unregistered_upstream(view: &StateView<'_>, service: &Service, name: &ServiceName, port: &str) -> Upstream {
     let upstream =
         Upstream { destination_name: name.clone(), destination_port: port.to_owned(), ..Upstream::default() };
     completed(view, service, upstream)
@@ -64,7 +59,7 @@ pub(crate) fn completed(view: &StateView<'_>, service: &Service, upstream: Upstr
 
 /// The mesh gateway mode that a proxy's registration, or the `service-defaults` of its service, sets for an upstream.
 /// `proxy-defaults` does not count here, because the `service-defaults` of each target takes precedence over it.
-pub(crate) fn chosen_gateway_mode(view: &StateView<'_>, service: &Service, upstream: &Upstream) -> Option<GatewayMode> {
+pub fn chosen_gateway_mode(view: &StateView<'_>, service: &Service, upstream: &Upstream) -> Option<GatewayMode> {
     let proxy = service.proxy.as_deref();
     let name = names::upstream(upstream);
     let registered = proxy.and_then(|proxy| {
@@ -112,7 +107,7 @@ pub(crate) fn central_config(view: &StateView<'_>, service: &str, keys: &[&str])
 }
 
 /// The protocol in the effective configuration of a sidecar.
-pub(crate) fn protocol(view: &StateView<'_>, sidecar: &Proxy) -> Protocol {
+pub fn protocol(view: &StateView<'_>, sidecar: &Proxy) -> Protocol {
     let mut config = sidecar.config.clone();
     fill(&mut config, &central_config(view, sidecar.destination_service_name.as_str(), &["protocol"]));
     protocol_in(&config)

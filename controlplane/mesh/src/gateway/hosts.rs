@@ -9,7 +9,7 @@ pub(crate) const ANY: &str = "*";
 ///
 /// # Errors
 /// The text is none of these. The message is shown to users.
-pub(crate) fn parse(text: &str) -> Result<String, String> {
+pub fn parse(text: &str) -> Result<String, String> {
     let is_port = |port: &str| port.parse::<u16>().is_ok();
     let host = text.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(text, |(host, _)| host);
     let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));

@@ -7,10 +7,10 @@
 //! ```
 
 mod binding;
-pub(crate) mod hosts;
+pub mod hosts;
 mod status;
 
 pub use binding::{BoundListener, bind, route_services};
 pub(crate) use binding::{accepts_http, attaches, bind_tcp, check_protocol, domains, stays_bound};
-pub(crate) use status::notices;
+pub use status::notices;
 pub use status::{Condition, conditions};

@@ -53,7 +53,7 @@ pub fn conditions(mesh: &Mesh, view: &StateView<'_>, entry: &ConfigEntry) -> Vec
 }
 
 /// Notices about the parts of a gateway's or a route's entry that have no effect in this state.
-pub(crate) fn notices(mesh: &Mesh, view: &StateView<'_>, entry: &ConfigEntry) -> Vec<Notice> {
+pub fn notices(mesh: &Mesh, view: &StateView<'_>, entry: &ConfigEntry) -> Vec<Notice> {
     let faults = conditions(mesh, view, entry).into_iter().filter(Condition::is_fault);
     let mut reasons: Vec<String> = faults.map(|condition| condition.message).collect();
     for listener in entry.document::<IngressGateway>().into_iter().flat_map(|gateway| &gateway.listeners) {

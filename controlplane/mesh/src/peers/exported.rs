@@ -36,7 +36,7 @@ pub fn local_target(view: &StateView<'_>, local: &Datacenter, to: &RoutedTarget,
 
 /// The server name of a port of a target, with the exporter's name for the importer. The subset is a part of the port's
 /// label, because a label of its own would read as a part of the service's name.
-pub(crate) fn server_name(to: &RoutedTarget, port: &str, importer: &str, trust_domain: &str) -> String {
+pub fn server_name(to: &RoutedTarget, port: &str, importer: &str, trust_domain: &str) -> String {
     let port = if to.subset.is_empty() { port.to_owned() } else { format!("{port}_{}", to.subset) };
     ServerName::exported(to.service.as_str(), &port, importer, trust_domain).to_string()
 }
@@ -107,14 +107,14 @@ fn routed_targets(view: &StateView<'_>, local: &Datacenter, peer: &str) -> impl 
 }
 
 /// All targets for which gateways accept the connections of a peer.
-pub(crate) fn served_targets(view: &StateView<'_>, local: &Datacenter, peer: &str) -> BTreeSet<RoutedTarget> {
+pub fn served_targets(view: &StateView<'_>, local: &Datacenter, peer: &str) -> BTreeSet<RoutedTarget> {
     let exported = view.exported_to(peer).into_iter().map(|service| RoutedTarget { service, subset: String::new() });
     exported.chain(routed_targets(view, local, peer)).collect_ordered()
 }
 
 /// The routing of a peer's requests, or connections, for an exported service, with the targets of this cluster. `None`:
 /// the service is not exported to the peer. An empty `local` stands for any datacenter.
-pub(crate) fn exported_routing(
+pub fn exported_routing(
     view: &StateView<'_>,
     local: &Datacenter,
     peer: &str,
@@ -140,7 +140,7 @@ pub fn default_targets(published: &PublishedRoutes) -> Vec<RoutedTarget> {
 }
 
 /// The parts of the discovery chains that do not apply to the calls of peers, for the exported services that `shows` selects.
-pub(crate) fn notices(view: &StateView<'_>, local: &Datacenter, shows: &dyn Fn(&ServiceName) -> bool) -> Vec<Notice> {
+pub fn notices(view: &StateView<'_>, local: &Datacenter, shows: &dyn Fn(&ServiceName) -> bool) -> Vec<Notice> {
     let mut notices = Vec::new();
     for service in view.has_exports().then(|| routed_names(view)).into_iter().flatten().filter(shows) {
         for peer in view.consumers_of(&service) {

@@ -23,19 +23,19 @@ use crate::defaults::Defaults;
 use crate::routing;
 
 pub use exported::{consumers, default_targets, exported_target, local_target, wanted_routes};
-pub(crate) use exported::{exported_routing, notices, served_targets, server_name};
+pub use exported::{exported_routing, notices, served_targets, server_name};
 pub use imported::routed_target;
 pub(crate) use imported::{ImportedRoutes, with_imported_routes};
 
 /// The protocol that its peer has sent for the service of an upstream.
-pub(crate) fn protocol(view: &StateView<'_>, upstream: &Upstream) -> Option<String> {
+pub fn protocol(view: &StateView<'_>, upstream: &Upstream) -> Option<String> {
     let peer = view.peer(&upstream.destination_peer)?;
     Some(peer.services.get(&upstream.destination_name)?.of_port(&upstream.destination_port).to_owned())
 }
 
 /// The discovery chain of an upstream with a `DestinationPeer`. The config entries of this cluster do not apply, because
 /// they are about another service of the same name.
-pub(crate) fn chain(view: &StateView<'_>, local: &Datacenter, upstream: &Upstream) -> Chain {
+pub fn chain(view: &StateView<'_>, local: &Datacenter, upstream: &Upstream) -> Chain {
     let entries = AtPeer { peer: &upstream.destination_peer, protocol: protocol(view, upstream).unwrap_or_default() };
     let (service, datacenter) = (upstream.destination_name.to_string(), local.clone());
     let compiled = compile(

@@ -284,7 +284,7 @@ fn with_filters(
 }
 
 /// Whether the config entries allow connections without TLS. This needs the consent of the `mesh` entry.
-pub(crate) fn is_permissive(view: &StateView<'_>, service: &ServiceName, notices: &mut Vec<Notice>) -> bool {
+pub fn is_permissive(view: &StateView<'_>, service: &ServiceName, notices: &mut Vec<Notice>) -> bool {
     let own = view.service_defaults(service.as_str()).map(|defaults| defaults.mutual_tls_mode);
     let general = || view.proxy_defaults().map(|defaults| defaults.mutual_tls_mode);
     let mode = own.filter(|mode| !mode.is_empty()).or_else(general).unwrap_or_default();

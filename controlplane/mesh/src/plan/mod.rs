@@ -59,7 +59,7 @@ pub use extensions::{Extension, ExtensionFilterRef, ExtensionKind, ExtensionSett
 pub use filters::ConnectionFilter;
 pub use gateway::*;
 pub use health_check::{HealthCheck, HealthRequest};
-pub(crate) use inbound::is_permissive;
+pub use inbound::is_permissive;
 pub use inbound::{Inbound, Linked, LocalApp, application_cluster};
 pub use isolation::ISOLATED;
 pub use jwt::{TokenLocation, TokenProvider, Tokens, VerificationKeys};

@@ -41,7 +41,7 @@ pub fn decide<'a>(routing: &'a Routing, request: &Request, random: u64) -> Optio
 
 /// The request as the target of a leg receives it. Envoy's commands in header values, such as `%REQ(x-user)%`, are not
 /// evaluated.
-pub(crate) fn received(criteria: &Criteria, forward: &Forward, leg: &Leg, request: &Request) -> Request {
+pub fn received(criteria: &Criteria, forward: &Forward, leg: &Leg, request: &Request) -> Request {
     let mut received =
         Request { path: rewritten(forward.rewrite.as_ref(), &criteria.path, request), ..request.clone() };
     if !forward.host.is_empty() {

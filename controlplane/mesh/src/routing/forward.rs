@@ -145,7 +145,7 @@ impl HeaderEdits {
     }
 
     /// These changes with those of a leg, which win.
-    pub(crate) fn with(&self, leg: &Self) -> Self {
+    pub fn with(&self, leg: &Self) -> Self {
         let stays = |(name, _): &&(String, String)| !leg.remove.iter().any(|own| own.eq_ignore_ascii_case(name));
         let is_kept = |(name, _): &&(String, String)| !leg.set.iter().any(|(own, _)| own.eq_ignore_ascii_case(name));
         Self {

@@ -31,7 +31,7 @@ pub(crate) use compose::compose;
 pub use condition::Condition;
 pub(crate) use criteria::host as host_criterion;
 pub use criteria::{Criteria, HeaderCriterion, Matcher, PathCriterion, ValueCriterion};
-pub(crate) use decide::received;
+pub use decide::received;
 pub use decide::{Decision, Outcome, decide};
 pub use default_timeout::DefaultTimeout;
 pub(crate) use forward::millis;
@@ -91,7 +91,7 @@ pub struct TargetPolicy {
 
 impl Route {
     /// Whether the route takes requests of this caller.
-    pub(crate) fn is_for(&self, caller: &ServiceName) -> bool {
+    pub fn is_for(&self, caller: &ServiceName) -> bool {
         self.callers.is_empty() || self.callers.iter().any(|named| named.covers(caller))
     }
 }

@@ -48,7 +48,7 @@ pub enum Underscores {
 }
 
 impl HttpRules {
-    pub(crate) const fn of_paths(self) -> PathRules {
+    pub const fn of_paths(self) -> PathRules {
         PathRules {
             normalizes: self.normalize_path,
             merges_slashes: self.merge_slashes,

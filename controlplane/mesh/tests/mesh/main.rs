@@ -1,9 +1,7 @@
-//! Tests of authorization, proofs, explanations and plans.
+//! Tests of authorization and plans.
 #![allow(clippy::unwrap_used)]
 
 mod api_gateway;
 mod authz;
 mod default_policy;
-mod explain;
 mod peers;
-mod topology;

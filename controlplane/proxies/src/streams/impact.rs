@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use weft_api::host::{PlanRefused, ServiceImpact};
 use weft_api::pool::Queue;
-use weft_mesh::affected::{Affected, Candidates};
 use weft_mesh::effective::is_transparent;
 use weft_mesh::plan::{ListenerForm, is_on_demand};
 use weft_mesh::replicas::Replica;
@@ -15,6 +14,7 @@ use weft_mesh::{ProxyId, Scope};
 use weft_model::ServiceName;
 use weft_model::health::CheckStatus;
 use weft_ordered::{CollectOrdered as _, btree_set};
+use weft_policy::affected::{Affected, Candidates};
 use weft_state::{State, StateView};
 use weft_xds::ledger::Ledger;
 use weft_xds::resources::{INTERNAL_LISTENER, ProxyCompiler, SharedResources, replaced_listeners};

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use weft_api::canary::{RUNNING_MAX, Reporter, StepCounts, StepQuestion};
 use weft_mesh::ProxyId;
-use weft_mesh::canary::{Samples, Windows};
 use weft_model::config_entry::canary::{Sample, Version};
 use weft_model::{ServiceName, Timestamp};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::canary::{Samples, Windows};
 
 use super::counts::Count;
 use super::report::ClusterReport;

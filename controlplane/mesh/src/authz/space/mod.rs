@@ -77,14 +77,14 @@ pub fn find(
 }
 
 /// The condition for the requests among `calls` in a search for `action`.
-pub(crate) fn matching(calls: &Calls, action: Action, guard_paths: bool) -> Expr {
+pub fn matching(calls: &Calls, action: Action, guard_paths: bool) -> Expr {
     let doubt = if action == Action::Allow { Action::Deny } else { Action::Allow };
     let matching = Permission { action: Some(doubt), http: Some(calls.http()), jwt: calls.jwt.clone(), audit: false };
     condition::permission(&matching, guard_paths)
 }
 
 /// Finds a request that meets a condition, among those that a search for `action` considers.
-pub(crate) fn request(
+pub fn request(
     within: &Expr,
     action: Action,
     guard_paths: bool,
@@ -100,7 +100,7 @@ pub(crate) fn request(
 }
 
 /// Like [`find`], among the requests that meet a condition.
-pub(crate) fn find_within(
+pub fn find_within(
     policy: Policy<'_>,
     action: Action,
     within: &Expr,
@@ -296,7 +296,7 @@ impl Unknown {
         Self(reason.to_owned())
     }
 
-    pub(crate) fn only_ambiguous() -> Self {
+    pub fn only_ambiguous() -> Self {
         Self::new("no unambiguous request meets the conditions")
     }
 

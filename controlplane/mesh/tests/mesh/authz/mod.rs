@@ -1,9 +1,5 @@
 //! Compiled intentions allow and deny the same requests as the intentions themselves.
 
-mod grants;
-mod namespaces;
-mod prove;
-mod routes;
 mod space;
 
 use proptest::prelude::*;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use weft_mesh::explain::{Action, Arrival, Question, answer};
 use weft_mesh::plan::{Cluster, ListenerForm, plan};
 use weft_mesh::{Part, Written, review, review_on_client, subscriptions};
+use weft_policy::explain::{Action, Arrival, Question, answer};
 use weft_state::{State, StateView};
 
 use super::authority;

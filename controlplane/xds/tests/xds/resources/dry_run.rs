@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use weft_mesh::affected::Affected;
 use weft_mesh::call::CallView;
 use weft_mesh::plan::ListenerForm;
-use weft_mesh::{ProxyId, Written, lint, prove, review, topology};
+use weft_mesh::{ProxyId, Written, review};
 use weft_model::Command;
 use weft_model::config_entry::ConfigEntry;
 use weft_model::intention::DefaultPolicy::{self, Allow, Deny};
+use weft_policy::affected::Affected;
+use weft_policy::{lint, prove, topology};
 use weft_state::{State, StateView, count_queries};
 use weft_xds::resources::{ProxyCompiler, SharedResources, replaced_listeners};
 

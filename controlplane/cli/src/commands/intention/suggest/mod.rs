@@ -11,10 +11,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::topology::ServiceRow;
-use weft_mesh::suggest::Need;
 use weft_model::ServiceName;
 use weft_model::config_entry::{ConfigEntry, ServiceIntentions};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::suggest::Need;
 
 use crate::client::{Client, HttpFlags};
 use crate::commands::config::export;

@@ -1,0 +1,257 @@
+//! The services and proxies that a change of policy can affect, so that a dry run compares only these. The result may have
+//! too many, never too few.
+
+use std::collections::BTreeSet;
+
+use weft_mesh::call::{CHAIN_KINDS, Router};
+use weft_mesh::destination_sample::{COMPLETE_MAX, DestinationSample, named_callers};
+use weft_mesh::replicas::{self, COMPARED_MAX, Replica};
+use weft_mesh::{Mesh, Scope, effective};
+use weft_model::ServiceName;
+use weft_model::catalog::{DestinationType, Locality, Proxy, ProxyMode, ServiceKind};
+use weft_model::config_entry::{
+    Kind, PROXY_DEFAULTS_NAME, ProxyDefaults, ServiceDefaults, ServiceIntentions, ServiceResolver, TerminatingGateway,
+};
+use weft_model::discovery_chain::leading_to;
+use weft_model::names::{WILDCARD, namespace};
+use weft_ordered::{CollectOrdered as _, IndirectSort as _};
+use weft_state::history::Subject;
+use weft_state::{State, StateView};
+
+/// The reach of the differences between the policies of two states.
+pub struct Affected<'a> {
+    views: [StateView<'a>; 2],
+    /// Whether a setting of the whole mesh differs.
+    pub(crate) is_general: bool,
+    /// The services with other config entries, and the names whose routes lead to these.
+    pub(crate) services: BTreeSet<ServiceName>,
+    /// Those of them with other config entries.
+    written: BTreeSet<ServiceName>,
+    /// Whether upstreams to `services` may differ. Intentions alone change no upstream that a registration names.
+    has_upstreams: bool,
+}
+
+/// The proxies that a change can affect.
+pub struct Candidates<'a> {
+    /// The change has the same effect on all proxies of a group. A group may have sidecars of several services. The proxies
+    /// of the changed services come first, then their callers, then gateways.
+    pub groups: Vec<Vec<Replica<'a>>>,
+    sample: DestinationSample,
+}
+
+impl Candidates<'_> {
+    /// An empty cache with which the candidates are planned in one state.
+    #[must_use]
+    pub fn mesh(&self, scope: &Scope) -> Mesh {
+        Mesh::sampling(scope, self.sample.clone())
+    }
+}
+
+impl<'a> Affected<'a> {
+    #[must_use]
+    pub fn by(before: &'a State, after: &'a State) -> Self {
+        let views = [before, after].map(StateView::untracked);
+        let mut found = Self {
+            views,
+            is_general: false,
+            services: BTreeSet::new(),
+            written: BTreeSet::new(),
+            has_upstreams: false,
+        };
+        for difference in after.differences(before) {
+            match difference.subject {
+                Subject::Entry(kind, name) => found.add(kind, &name),
+                Subject::DefaultPolicy | Subject::CaConfig | Subject::CaRoot => found.is_general = true,
+            }
+        }
+        found.written.clone_from(&found.services);
+        for view in found.views.iter().filter(|view| found.has_upstreams && view.has_exports()) {
+            // The routes of exported services decide whether the intentions of their targets admit a peer.
+            let entries = view.documents::<ServiceIntentions>().filter(|entry| !entry.name.is_wildcard());
+            let with_peers = entries.filter(|entry| entry.sources.iter().any(|source| !source.peer.is_empty()));
+            found.services.extend(with_peers.map(|entry| entry.name.clone()));
+        }
+        let chains: Vec<_> =
+            found.views.iter().flat_map(|view| CHAIN_KINDS.map(|kind| view.config_entries(kind))).collect();
+        let named = found.services.iter().map(ToString::to_string).collect_ordered();
+        found.services = leading_to(named, chains.iter().flatten().map(|it| &*it.value))
+            .into_iter()
+            .map(Into::into)
+            .collect_ordered();
+        found.is_general |= found.services.iter().any(ServiceName::is_wildcard);
+        found
+    }
+
+    fn add(&mut self, kind: Kind, name: &str) {
+        for view in &self.views {
+            match kind {
+                Kind::ProxyDefaults | Kind::Mesh | Kind::ExportedServices => self.is_general = true,
+                Kind::ServiceIntentions | Kind::Grant => self.services.extend(kind.destination(name)),
+                Kind::JwtProvider => {
+                    let users =
+                        view.documents::<ServiceIntentions>().filter(|it| it.jwt_providers().any(|it| it == name));
+                    self.services.extend(users.map(|entry| entry.name.clone()));
+                }
+                Kind::ServiceDefaults | Kind::ServiceRouter | Kind::ServiceSplitter | Kind::ServiceResolver => {
+                    self.services.insert(name.into());
+                    self.has_upstreams = true;
+                    // The subset `v1` of `api` changes the cluster names of a service `v1.api`.
+                    let subsets = view.document::<ServiceResolver>(name).into_iter().flat_map(|it| it.subsets.keys());
+                    let (namespace, local) = namespace::split(name);
+                    self.services
+                        .extend(subsets.map(|subset| ServiceName::new(namespace, &format!("{subset}.{local}"))));
+                }
+                Kind::TerminatingGateway => {
+                    let gateway = view.document::<TerminatingGateway>(name);
+                    self.services.extend(gateway.into_iter().flat_map(|it| view.linked_services(it).into_keys()));
+                    self.has_upstreams = true;
+                }
+                // No sidecar reads these kinds, and all gateways are candidates.
+                Kind::IngressGateway
+                | Kind::ApiGateway
+                | Kind::HttpRoute
+                | Kind::TcpRoute
+                | Kind::InlineCertificate
+                | Kind::FileSystemCertificate
+                | Kind::Canary
+                | Kind::Invariant => {}
+            }
+        }
+    }
+
+    /// The registered proxies that may get other resources.
+    #[must_use]
+    pub fn proxies(&self) -> Candidates<'a> {
+        let view = &self.views[0];
+        let general = view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME);
+        let all_have_filters = self.has_upstreams && general.is_some_and(|all| !all.envoy_extensions.is_empty());
+        let is_transparent = general.is_some_and(|all| all.mode == ProxyMode::Transparent);
+        let with_defaults = |keep: &dyn Fn(&ServiceDefaults) -> bool| -> BTreeSet<&str> {
+            view.documents::<ServiceDefaults>().filter(|own| keep(own)).map(|own| own.name.as_str()).collect_ordered()
+        };
+        let (with_filters, transparent) =
+            (with_defaults(&|own| self.has_filters(own)), with_defaults(&|own| own.mode == ProxyMode::Transparent));
+        let is_direct = |proxy: &Replica<'_>| {
+            self.is_general
+                || all_have_filters
+                || self.services.contains(proxy.service)
+                || with_filters.contains(proxy.service.as_str())
+                || proxy.sidecar().is_none_or(|sidecar| self.has_upstreams && self.is_caller(sidecar))
+        };
+        let may_be_transparent = |proxy: &Replica<'_>| {
+            is_transparent
+                || proxy.sidecar().is_some_and(Proxy::is_transparent)
+                || transparent.contains(proxy.service.as_str())
+        };
+        let proxies = view.registrations().filter_map(Replica::of).filter(|it| may_be_transparent(it) || is_direct(it));
+        let groups = replicas::groups(&self.views.each_ref(), proxies);
+        let (mut groups, others): (Vec<_>, Vec<_>) = groups.into_iter().partition(|group| is_direct(&group[0]));
+        groups.extend(self.joined(others));
+        self.candidates(groups)
+    }
+
+    /// Like [`Affected::proxies`]. If only the intentions of single services differ, the result has only the sidecars and
+    /// terminating gateways of these services.
+    #[must_use]
+    pub fn enforcing_proxies(&self) -> Candidates<'a> {
+        let [before, after] = &self.views;
+        let differences = after.state().differences(before.state());
+        if self.is_general
+            || !differences
+                .iter()
+                .all(|one| matches!(one.subject, Subject::Entry(Kind::ServiceIntentions | Kind::Grant, _)))
+        {
+            return self.proxies();
+        }
+        let mut proxies: Vec<_> = self.services.iter().flat_map(|name| before.mesh_registrations(name)).collect();
+        if self.services.iter().any(|name| before.is_linked(name)) {
+            proxies.extend(before.registrations().filter(|(_, it)| it.kind == ServiceKind::TerminatingGateway));
+        }
+        self.candidates(replicas::groups(&self.views.each_ref(), proxies.into_iter().filter_map(Replica::of)))
+    }
+
+    fn candidates(&self, mut groups: Vec<Vec<Replica<'a>>>) -> Candidates<'a> {
+        groups.indirect_sort_by_key(|group| {
+            let sidecar = group[0].sidecar();
+            (!self.written.contains(group[0].service), !sidecar.is_some_and(|it| self.is_caller(it)), sidecar.is_some())
+        });
+        let mut sample = DestinationSample::default();
+        let mut callers: Vec<_> = groups.iter().map(|group| group[0]).collect();
+        callers.retain(|proxy| self.views.iter().any(|view| effective::is_transparent(view, proxy.registration)));
+        for view in self.views.iter().filter(|_| !callers.is_empty()) {
+            sample.add(view, &view.mesh_destinations_among(self.services.iter().collect_ordered()), &callers);
+        }
+        if self.services.len() <= COMPLETE_MAX {
+            sample.common.extend(self.services.iter().cloned());
+        } else if let Some(first) = callers.first() {
+            sample.add_all(&self.views[1], first.service);
+        }
+        // The `service-defaults` of a transparent sidecar apply to all its destinations.
+        let has_other_defaults = |proxy: &Replica<'_>| {
+            let [was, is] = self.views.each_ref().map(|view| caller_settings(view, proxy.service));
+            was != is
+        };
+        callers.retain(|proxy| self.is_general || has_other_defaults(proxy));
+        if !callers.is_empty() {
+            // The destinations that differ between the states are in the sample already.
+            sample.add(&self.views[1], &self.views[1].mesh_destinations(), &callers);
+        }
+        Candidates { groups, sample }
+    }
+
+    /// Whether the registration of a sidecar may lead it to one of the services. Extensions and prepared queries can lead
+    /// to any.
+    fn is_caller(&self, sidecar: &Proxy) -> bool {
+        let mut upstreams = sidecar.upstreams.iter();
+        !sidecar.envoy_extensions.is_empty()
+            || upstreams.any(|it| {
+                it.destination_type != DestinationType::Service || self.services.contains(&it.destination_name)
+            })
+    }
+
+    /// Whether the filters of a service may ask one of the services.
+    fn has_filters(&self, own: &ServiceDefaults) -> bool {
+        let asks = own.ext_authz.as_ref().is_some_and(|it| self.services.contains(&ServiceName::from(&it.service)));
+        self.has_upstreams && (asks || !own.envoy_extensions.is_empty())
+    }
+
+    /// Joins the groups of those transparent sidecars that call the services with equal settings, and that no rule names.
+    fn joined(&self, groups: Vec<Vec<Replica<'a>>>) -> Vec<Vec<Replica<'a>>> {
+        let (view, any, mut named) = (&self.views[0], ServiceName::from(WILDCARD), BTreeSet::<ServiceName>::new());
+        for view in &self.views {
+            let router = Router::new(view);
+            let names: BTreeSet<_> =
+                self.services.iter().chain([&any]).flat_map(ServiceName::with_wildcards).collect_ordered();
+            named.extend(names.iter().flat_map(|name| named_callers(view, &router, name)));
+        }
+        let (mut single, mut joined) = (Vec::new(), Vec::<((Option<Locality>, _), &Proxy, Vec<Replica<'a>>)>::new());
+        for group in groups.into_iter().filter(|group| effective::is_transparent(view, group[0].registration)) {
+            let first = group[0];
+            let Some(sidecar) = first.sidecar().filter(|it| it.upstreams.is_empty() && !named.contains(first.service))
+            else {
+                single.push(group);
+                continue;
+            };
+            let own = (first.locality(view), (first.service.namespace(), caller_settings(view, first.service)));
+            let mut known = joined.iter_mut().take(COMPARED_MAX);
+            match known.find(|(theirs, other, _)| *theirs == own && replicas::calls_alike(sidecar, other)) {
+                Some((.., members)) => members.extend(group),
+                None => joined.push((own, sidecar, group)),
+            }
+        }
+        single.into_iter().chain(joined.into_iter().map(|(.., group)| group)).collect()
+    }
+}
+
+/// The settings in the `service-defaults` of a service that apply to its own calls.
+fn caller_settings(view: &StateView<'_>, service: &ServiceName) -> impl PartialEq + use<> {
+    let own = view.service_defaults(service.as_str()).unwrap_or_default();
+    (
+        own.mode,
+        own.upstream_config,
+        own.mesh_gateway,
+        own.transparent_proxy,
+        own.envoy_extensions,
+        own.max_request_headers_kb,
+    )
+}

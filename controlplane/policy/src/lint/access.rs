@@ -1,0 +1,108 @@
+//! Findings about calls that get another decision than the intentions of the called service suggest: routes to a service
+//! that refuses the caller, rules for requests on a TCP port, and ways around the intentions.
+
+use std::collections::BTreeSet;
+
+use weft_mesh::authz;
+use weft_mesh::call::{Basis, CHAIN_KINDS, GATEWAY_KINDS};
+use weft_model::ServiceName;
+use weft_model::acl::{AccessLevel, Permission};
+use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME, Protocol};
+use weft_model::discovery_chain::protocol;
+use weft_model::intention::{Action, DefaultPolicy, Rule};
+use weft_model::names::{ALL, WILDCARD};
+use weft_ordered::CollectOrdered as _;
+
+use super::{Code, Context, Finding};
+use crate::openings::{self, Opening};
+use crate::prove;
+
+pub(super) fn findings(context: &Context<'_>) -> Vec<Finding> {
+    let (view, mut findings) = (context.view, Vec::new());
+    let shows = |name: &ServiceName| {
+        context.may_see(name) && (context.allows)(&Permission::Intention(name.to_string(), AccessLevel::Read))
+    };
+    for route in prove::refused_routes(view, context.mesh.default_policy(view), &shows) {
+        let of_gateway = GATEWAY_KINDS.map(|kind| (kind, route.from.as_str()));
+        let places = of_gateway.into_iter().chain(CHAIN_KINDS.map(|kind| (kind, route.to.as_str())));
+        findings.extend(in_first(context, places, Code::RefusedRoute, route.text));
+    }
+    findings.extend(on_tcp_ports(context, &shows));
+    let with_entry = view.config_entries(Kind::ServiceDefaults).into_iter().map(|entry| entry.value.name().into());
+    let in_mesh = context.registered.iter().filter(|name| view.is_in_mesh(name));
+    let services: BTreeSet<ServiceName> = in_mesh.map(|name| (*name).clone()).chain(with_entry).collect_ordered();
+    for service in services.iter().filter(|service| shows(service) && is_guarded(context, service)) {
+        findings.extend(open(context, service));
+    }
+    findings
+}
+
+/// The finding in the first of these config entries that exists.
+fn in_first<'a>(
+    context: &Context<'_>,
+    places: impl IntoIterator<Item = (Kind, &'a str)>,
+    code: Code,
+    message: String,
+) -> Option<Finding> {
+    let entry = places.into_iter().find_map(|(kind, name)| context.view.config_entry(kind, name))?;
+    code.in_entry(&entry.value, message)
+}
+
+/// Callers with an upstream to a TCP port, whose intention needs requests. If the service itself has the protocol TCP, a
+/// notice says so already.
+fn on_tcp_ports(context: &Context<'_>, shows: &dyn Fn(&ServiceName) -> bool) -> Vec<Finding> {
+    let (view, mut findings) = (context.view, Vec::new());
+    let mut seen = BTreeSet::new();
+    for end in context.calls.declared_ends().iter().filter(|end| context.may_see(&end.from.service)) {
+        let Some(guard) = end.guard.as_ref().filter(|guard| shows(&guard.service)) else { continue };
+        let Some(intention) = guard.deciding(&end.from) else { continue };
+        let (from, to, port) = (&end.from.service, &guard.service, end.port());
+        if intention.needs_http()
+            && Protocol::parse(&protocol(view, to.as_str())).is_http()
+            && guard.ports.protocols(port).contains(&Protocol::Tcp)
+            && seen.insert((from.clone(), to.clone(), port.to_owned()))
+        {
+            let port = if port.is_empty() { "default port".to_owned() } else { format!("port {port}") };
+            let about = authz::about(&intention.source, &intention.destination);
+            let message = format!(
+                "{from} calls the {port} of {to}, which uses tcp: the {about} needs HTTP, and refuses all these connections"
+            );
+            let place = (Kind::ServiceIntentions, intention.destination.as_str());
+            findings.extend(in_first(context, [place], Code::PermissionsOnTcp, message));
+        }
+    }
+    findings
+}
+
+/// Whether the intentions of a service may refuse a call.
+fn is_guarded(context: &Context<'_>, service: &ServiceName) -> bool {
+    let guard = context.calls.guard(service);
+    let intentions = guard.intentions("");
+    let others = if context.view.state().uses_namespaces() { ALL } else { WILDCARD }.into();
+    let has_default = intentions.iter().all(|intention| !intention.source.covers(&others));
+    (has_default && guard.default == DefaultPolicy::Deny)
+        || intentions.iter().any(|intention| intention.rule != Rule::Action(Action::Allow) || intention.jwt.is_some())
+}
+
+fn open(context: &Context<'_>, service: &ServiceName) -> Vec<Finding> {
+    let (view, mut findings) = (context.view, Vec::new());
+    let of_entries = openings::of(view, service, Basis::Entries);
+    for opening in openings::of(view, service, Basis::Registrations) {
+        let message = format!("clients without a certificate pass the intentions of {service} with {opening}");
+        if of_entries.contains(&opening) {
+            let defaults = view.service_defaults(service.as_str()).unwrap_or_default();
+            let is_own = match opening {
+                Opening::Permissive => !defaults.mutual_tls_mode.is_empty(),
+                Opening::Exposed(_) => !defaults.expose.paths.is_empty(),
+            };
+            let place = match is_own {
+                true => (Kind::ServiceDefaults, service.as_str()),
+                false => (Kind::ProxyDefaults, PROXY_DEFAULTS_NAME),
+            };
+            findings.extend(in_first(context, [place], Code::OpenService, message));
+        } else if let Some((_, instance)) = view.mesh_registrations(service).next() {
+            findings.extend(Code::ExposedPath.finding("service", service.as_str(), &instance.meta, message));
+        }
+    }
+    findings
+}

@@ -1,0 +1,104 @@
+//! Findings in registrations: upstreams to unknown services, protocols that differ, and ports that are used twice.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use weft_mesh::effective::{self, protocol_in};
+use weft_mesh::replicas::Replica;
+use weft_mesh::write_notices::{Neighbours, of_address, of_settings};
+use weft_model::NodeName;
+use weft_model::catalog::{DestinationType, Node, Service, ServiceKind, Upstream};
+use weft_ordered::CollectOrdered as _;
+
+use super::{Code, Context, Finding, remote, unknown_services, upgrade};
+
+/// The number of replicas for which the same ignored setting is listed.
+const NAMED_REPLICAS_MAX: usize = 3;
+
+/// The findings about the addresses of the instances on a node that the reader may see, and about Connect-native ones.
+pub(super) fn on_node(context: &Context<'_>, node: &Node) -> Vec<Finding> {
+    let (mut findings, mut ports) = (Vec::new(), BTreeMap::new());
+    let services = context.view.node_services(&node.name);
+    let services: Vec<_> =
+        services.iter().map(|it| &*it.value).filter(|service| context.may_see(&service.name)).collect();
+    let neighbours = Neighbours::new(services.iter().copied());
+    for service in services {
+        let mut found: Vec<_> =
+            neighbours.clashes(service).iter().map(|it| (Code::PortClash, it.to_string())).collect();
+        found.extend(of_address(node, service).map(|notice| (Code::IgnoredSetting, notice.to_string())));
+        if service.kind == ServiceKind::Typical && service.native {
+            found.extend([ignored(context, &node.name, service), of_calls(context, &node.name, service)].concat());
+        }
+        // One application can be registered under several names, but no application shares the port of a proxy.
+        let address = if service.address.is_empty() { &node.address } else { &service.address };
+        let first: &Service = ports.entry((address, service.port)).or_insert(service);
+        let (port, has_one_proxy) =
+            (service.port, first.proxy_identity().is_some() != service.proxy_identity().is_some());
+        if port != 0 && has_one_proxy {
+            let message = format!("{} and {} on {} both have the port {port}", first.id, service.id, node.name);
+            found.push((Code::PortClash, message));
+        }
+        findings.extend(about(context, service, found));
+    }
+    findings
+}
+
+/// The findings about the settings of a group of replicas.
+pub(super) fn of_replicas(context: &Context<'_>, group: &[Replica<'_>]) -> BTreeSet<Finding> {
+    let (shared, mut has_notices) = (of_calls(context, group[0].node, group[0].registration), true);
+    let mut findings = BTreeSet::new();
+    for (position, proxy) in group.iter().enumerate() {
+        // Notices name their proxy.
+        let own = if has_notices { ignored(context, proxy.node, proxy.registration) } else { Vec::new() };
+        let (is_empty, own) = (own.is_empty(), about(context, proxy.registration, own));
+        has_notices = !is_empty && (own.is_empty() || position + 1 < NAMED_REPLICAS_MAX);
+        findings.extend(own.into_iter().chain(about(context, proxy.registration, shared.clone())));
+    }
+    findings
+}
+
+fn about(context: &Context<'_>, service: &Service, found: Vec<(Code, String)>) -> Vec<Finding> {
+    let name = service.proxy_identity().filter(|name| context.may_see(name)).unwrap_or(&service.name).as_str();
+    found.into_iter().filter_map(|(code, message)| code.finding("service", name, &service.meta, message)).collect()
+}
+
+fn ignored(context: &Context<'_>, node: &NodeName, proxy: &Service) -> Vec<(Code, String)> {
+    let notices = of_settings(context.mesh, context.view, node, proxy).into_iter();
+    let own = notices.filter(|notice| !context.inherited.contains(&notice.reason));
+    own.map(|notice| (Code::IgnoredSetting, notice.to_string())).collect()
+}
+
+fn of_calls(context: &Context<'_>, node: &NodeName, proxy: &Service) -> Vec<(Code, String)> {
+    let mut found = remote::of_proxy(context, node, proxy);
+    let extensions = proxy.proxy.iter().flat_map(|proxy| upgrade::of_extensions(&proxy.envoy_extensions));
+    found.extend(extensions.map(|message| (Code::ChangedByUpgrade, message)));
+    let local = &context.mesh.scope().datacenter;
+    for upstream in effective::proxy(context.view, proxy).upstreams {
+        let is_here =
+            upstream.destination_peer.is_empty() && (upstream.datacenter.is_empty() || upstream.datacenter == *local);
+        if is_here
+            && upstream.destination_type == DestinationType::Service
+            && context.may_see(&upstream.destination_name)
+        {
+            found.extend(unknown_services::of_upstream(context, &upstream.destination_name));
+            found.extend(protocols(context, &upstream));
+        }
+    }
+    found
+}
+
+/// Compares the protocol of an upstream with those of the called service's sidecars. Named ports have their own.
+fn protocols(context: &Context<'_>, upstream: &Upstream) -> Vec<(Code, String)> {
+    let (callee, own) = (&upstream.destination_name, protocol_in(&upstream.config));
+    let mut known = context.protocols.borrow_mut();
+    let theirs = known.entry(callee.clone()).or_insert_with(|| {
+        let sidecars = context.view.mesh_registrations(callee).filter_map(|one| Replica::of(one)?.sidecar());
+        let mut sidecars: Vec<_> = sidecars.collect();
+        sidecars.dedup_by(|one, other| one.config == other.config);
+        sidecars.into_iter().map(|sidecar| effective::protocol(context.view, sidecar)).collect_ordered()
+    });
+    let others: BTreeSet<_> =
+        theirs.iter().filter(|theirs| **theirs != own && upstream.destination_port.is_empty()).collect_ordered();
+    let message =
+        |theirs: &str| format!("the upstream {callee} uses {}, but a sidecar of {callee} uses {theirs}", own.as_str());
+    others.into_iter().map(|theirs| (Code::ProtocolMismatch, message(theirs.as_str()))).collect()
+}

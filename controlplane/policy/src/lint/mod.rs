@@ -1,0 +1,283 @@
+//! Finds likely mistakes in config entries and registrations that are valid one by one.
+//!
+//! ```text
+//! each config entry ─> references, shadowed rules, notices ─┐
+//! routes, ports and openings against the intentions ────────┤
+//! each instance ─> upstreams, protocols, ports, notices ────┴─ without the codes in its Meta ─> Findings
+//! ```
+
+mod access;
+mod instances;
+mod remote;
+mod restrictions;
+mod shadows;
+mod unknown_services;
+mod upgrade;
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub use remote::{Catalog, OtherCatalogs};
+use serde::{Deserialize, Serialize};
+use weft_mesh::call::{CallView, Guard};
+use weft_mesh::destination_sample::DestinationSample;
+use weft_mesh::replicas::{self, Replica};
+use weft_mesh::{Mesh, Notice, Written, effective, review};
+use weft_model::acl::{AccessLevel, NamedResource, Permission};
+use weft_model::catalog::Meta;
+use weft_model::config_entry::{ConfigEntry, KINDS, Kind, Protocol};
+use weft_model::intention::{Action, Rule};
+use weft_model::names::WILDCARD;
+use weft_model::{Datacenter, ServiceName};
+use weft_ordered::{CollectOrdered as _, btree_set};
+use weft_state::StateView;
+
+/// The key in the `Meta` of a config entry or an instance whose value lists the codes to omit, separated by commas.
+pub const IGNORE_META: &str = "weft-lint-ignore";
+
+/// The kinds of mistakes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Code {
+    /// A write of the config entry would be refused.
+    Refused,
+    /// A write of the config entries would break an invariant.
+    BrokenInvariant,
+    UnknownService,
+    NotInMesh,
+    EmptySubset,
+    ShadowedPermission,
+    ShadowedRoute,
+    ProtocolMismatch,
+    PortClash,
+    /// Proxies ignore or replace a setting.
+    IgnoredSetting,
+    UnusedIntention,
+    /// A security fix has changed the effect of a stored object.
+    ChangedByUpgrade,
+    RefusedRoute,
+    PermissionsOnTcp,
+    OpenService,
+    /// A registration exposes a path, as those of pods do for their probes.
+    ExposedPath,
+    /// Calls to or from another datacenter or a peer have no way.
+    Unreachable,
+    NotExported,
+    UnknownPeer,
+    /// Another datacenter has not listed its services.
+    NotChecked,
+}
+
+/// How sure it is that a finding needs a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    Error,
+    Warning,
+    Info,
+}
+
+/// A likely mistake in one config entry or in the registration of a service. A client reads it with types that also hold
+/// the values of other versions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Finding<Text = &'static str, Level = Severity> {
+    pub severity: Level,
+    /// The kind of the config entry, `service` for a registration, or `datacenter`.
+    pub kind: Text,
+    pub name: String,
+    pub code: Text,
+    pub message: String,
+    pub fix: Text,
+}
+
+impl Code {
+    /// The code's name, its severity, and what to do.
+    const fn row(self) -> (&'static str, Severity, &'static str) {
+        use Severity::{Error, Info, Warning};
+        match self {
+            Self::Refused => ("refused", Error, "Change the entry, or add the entries that it depends on"),
+            Self::BrokenInvariant => ("broken-invariant", Error, "Change the entries, or write them with --override"),
+            Self::UnknownService => ("unknown-service", Warning, "Correct the name, or register the service"),
+            Self::NotInMesh => {
+                ("not-in-mesh", Warning, "Register a sidecar for the service, or link it to a terminating gateway")
+            }
+            Self::EmptySubset => ("empty-subset", Warning, "Correct the subset's filter, or register such instances"),
+            Self::ShadowedPermission => ("shadowed-permission", Warning, "Move the permission up, or remove it"),
+            Self::ShadowedRoute => ("shadowed-route", Warning, "Move the route up, or remove it"),
+            Self::ProtocolMismatch => {
+                ("protocol-mismatch", Warning, "Set the protocol only in the service-defaults of the called service")
+            }
+            Self::RefusedRoute => {
+                ("refused-route", Warning, "Allow the caller at the service that gets its calls, or change the route")
+            }
+            Self::PermissionsOnTcp => (
+                "permissions-on-tcp",
+                Warning,
+                "Give the caller the action allow or deny, or the port an HTTP protocol",
+            ),
+            Self::OpenService => ("open-service", Warning, "Remove the setting, unless anybody may make these calls"),
+            Self::ExposedPath => ("exposed-path", Info, "Remove the path, unless anybody may call it"),
+            Self::Unreachable => {
+                ("unreachable", Warning, "\"weft explain\" with the caller and the service says what to do")
+            }
+            Self::NotExported => {
+                ("not-exported", Warning, "Add the service and the peer to the exported-services entry")
+            }
+            Self::UnknownPeer => ("unknown-peer", Warning, "Correct the name, or establish the peering"),
+            Self::NotChecked => (
+                "not-checked",
+                Info,
+                "Names are checked once it answers, for a global token that may read all services",
+            ),
+            Self::PortClash => ("port-clash", Warning, "Change one of the ports"),
+            Self::IgnoredSetting => ("ignored-setting", Warning, "Correct or remove the setting"),
+            Self::UnusedIntention => {
+                ("unused-intention", Info, "Delete the intention if the caller no longer needs it")
+            }
+            Self::ChangedByUpgrade => (
+                "changed-by-upgrade",
+                Info,
+                "If version 0.1.0 has used this, read the security fixes on the page Upgrade notes",
+            ),
+        }
+    }
+
+    /// A finding about a config entry; `None` if the entry's `Meta` omits this code.
+    #[must_use]
+    pub fn in_entry(self, entry: &ConfigEntry, message: String) -> Option<Finding> {
+        self.finding(entry.kind().as_str(), entry.name(), entry.meta(), message)
+    }
+
+    /// A finding about an object that need not exist.
+    #[must_use]
+    pub fn about(self, kind: &'static str, name: &str, message: String) -> Finding {
+        let (code, severity, fix) = self.row();
+        Finding { severity, kind, name: name.to_owned(), code, message, fix }
+    }
+
+    fn finding(self, kind: &'static str, name: &str, meta: &Meta, message: String) -> Option<Finding> {
+        let (code, severity, _) = self.row();
+        let is_ignored = meta.get(IGNORE_META).is_some_and(|codes| codes.split(',').any(|other| other.trim() == code));
+        (!is_ignored || severity == Severity::Error).then(|| self.about(kind, name, message))
+    }
+}
+
+impl Finding {
+    /// Whether the finding says that something other than policy is missing, such as an instance or a peering.
+    #[must_use]
+    pub fn needs_cluster(&self) -> bool {
+        use Code::{EmptySubset, NotInMesh, UnknownPeer, UnknownService, Unreachable};
+        [UnknownService, NotInMesh, EmptySubset, Unreachable, UnknownPeer].iter().any(|code| code.row().0 == self.code)
+    }
+}
+
+/// What all checks read.
+struct Context<'a> {
+    mesh: &'a Mesh,
+    view: &'a StateView<'a>,
+    calls: CallView<'a>,
+    allows: &'a dyn Fn(&Permission) -> bool,
+    /// The names of all registered services, and of those that only have a sidecar.
+    registered: BTreeSet<&'a ServiceName>,
+    /// The reasons of the notices about `proxy-defaults`, which every proxy would repeat.
+    inherited: BTreeSet<String>,
+    /// The protocols of the sidecars of each service that some upstream has named.
+    protocols: RefCell<BTreeMap<ServiceName, BTreeSet<Protocol>>>,
+    /// The other datacenters of the federation.
+    members: Vec<Datacenter>,
+    others: &'a OtherCatalogs,
+}
+
+impl Context<'_> {
+    fn may_see(&self, service: &ServiceName) -> bool {
+        (self.allows)(&Permission::Named(NamedResource::Service, service.to_string(), AccessLevel::Read))
+    }
+
+    fn notices(&self, written: &Written) -> Vec<Notice> {
+        review(self.mesh, self.view, written, &|service| self.may_see(service))
+    }
+}
+
+/// The findings in a state, the most severe first. `allows` tells the permissions of the reader: objects that it may
+/// not read are not checked, and no finding says anything about them.
+#[must_use]
+pub fn lint(
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    others: &OtherCatalogs,
+    allows: &dyn Fn(&Permission) -> bool,
+) -> BTreeSet<Finding> {
+    let (registered, members) = (registered(view), view.state().other_members());
+    let reads = |resource, name: &str| allows(&Permission::Named(resource, name.to_owned(), AccessLevel::Read));
+    let proxies = view.registrations().filter_map(Replica::of).filter(|proxy| {
+        reads(NamedResource::Node, proxy.node.as_str())
+            && reads(NamedResource::Service, proxy.registration.name.as_str())
+    });
+    let groups = replicas::groups(&[view], proxies);
+    let mut context = Context {
+        calls: CallView::of(mesh, view, None),
+        mesh: &Mesh::sampling(mesh.scope(), sample(view, &groups)),
+        view,
+        allows,
+        registered,
+        inherited: BTreeSet::new(),
+        protocols: RefCell::default(),
+        members,
+        others,
+    };
+    let mut findings = btree_set(remote::not_checked(&context));
+    for entry in KINDS.iter().flat_map(|row| view.config_entries(row.kind)).map(|entry| entry.value) {
+        if entry.kind().permission(entry.name(), AccessLevel::Read).is_some_and(|need| !allows(&need)) {
+            continue;
+        }
+        let notices = context.notices(&Written::Entry { kind: entry.kind(), name: entry.name().to_owned() });
+        if entry.kind() == Kind::ProxyDefaults {
+            context.inherited.extend(notices.iter().map(|notice| notice.reason.clone()));
+        }
+        let subject = format!("{} {}", entry.kind().as_str(), entry.name());
+        let message = |notice: Notice| if notice.about == subject { notice.reason } else { notice.to_string() };
+        let mut found: Vec<_> = notices.into_iter().map(|notice| (Code::IgnoredSetting, message(notice))).collect();
+        found.extend(unknown_services::of_entry(&context, &entry));
+        found.extend(remote::of_entry(&context, &entry));
+        found.extend(shadows::of_entry(&context, &entry));
+        found.extend(upgrade::of_entry(&context, &entry));
+        findings.extend(found.into_iter().filter_map(|(code, message)| code.in_entry(&entry, message)));
+    }
+    findings.extend(access::findings(&context));
+    for node in view.nodes().into_iter().map(|node| node.value) {
+        if reads(NamedResource::Node, node.name.as_str()) {
+            findings.extend(instances::on_node(&context, &node));
+        }
+    }
+    findings.extend(groups.iter().flat_map(|group| instances::of_replicas(&context, group)));
+    findings.extend(upgrade::of_cluster(&context));
+    findings
+}
+
+/// The destinations of the transparent sidecars. A mistake that all callers of a destination share needs only one of them.
+fn sample(view: &StateView<'_>, groups: &[Vec<Replica<'_>>]) -> DestinationSample {
+    let callers: Vec<_> =
+        groups.iter().map(|group| group[0]).filter(|it| effective::is_transparent(view, it.registration)).collect();
+    let mut sample = DestinationSample::default();
+    if let Some(first) = callers.first() {
+        sample.add(view, &view.mesh_destinations(), &callers);
+        sample.add_all(view, first.service);
+        // The first caller may be one that reaches nothing.
+        let to_all = Guard::stored(view, &WILDCARD.into());
+        let is_allowed = |name| {
+            to_all
+                .iter()
+                .any(|it| &it.source == name && it.source_peer.is_empty() && it.rule == Rule::Action(Action::Allow))
+        };
+        if let Some(caller) = callers.iter().find(|caller| is_allowed(caller.service)) {
+            sample.add_all(view, caller.service);
+        }
+    }
+    sample
+}
+
+fn registered<'a>(view: &'a StateView<'_>) -> BTreeSet<&'a ServiceName> {
+    view.registered_services()
+        .flat_map(|service| service.proxy_identity().into_iter().chain([&service.name]))
+        .collect_ordered()
+}

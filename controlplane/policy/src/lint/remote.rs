@@ -1,0 +1,137 @@
+//! Findings about calls to other datacenters, and to and from cluster peers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use weft_mesh::mesh_gateways::described;
+use weft_mesh::plan::{ListenerForm, plan};
+use weft_mesh::{Part, ProxyId, effective, peers};
+use weft_model::acl::AccessLevel::Read;
+use weft_model::acl::{GlobalResource, NamedResource, Permission};
+use weft_model::catalog::{Meta, Service, ServiceKind};
+use weft_model::config_entry::{ConfigEntry, ExportedServices, ServiceIntentions};
+use weft_model::intention::{Action, Rule};
+use weft_model::{Datacenter, NodeName, ServiceName};
+use weft_ordered::CollectOrdered as _;
+use weft_state::StateView;
+
+use super::{Code, Context, Finding, unknown_services};
+use crate::explain::Outage;
+
+/// The services of each other datacenter of the federation, or why they are not known.
+pub type OtherCatalogs = BTreeMap<Datacenter, Result<Catalog, String>>;
+
+/// The names of a datacenter's services that a token may read.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Catalog {
+    pub registered: BTreeSet<ServiceName>,
+    /// Those with a sidecar, a native instance or a terminating gateway.
+    pub in_mesh: BTreeSet<ServiceName>,
+    /// Whether the token may read all services.
+    pub complete: bool,
+}
+
+impl Catalog {
+    #[must_use]
+    pub fn of(view: &StateView<'_>, allows: &dyn Fn(&Permission) -> bool) -> Self {
+        let may_see = |name: &&ServiceName| allows(&Permission::Named(NamedResource::Service, name.to_string(), Read));
+        let registered: BTreeSet<_> = super::registered(view).into_iter().filter(may_see).cloned().collect_ordered();
+        Self {
+            in_mesh: registered.iter().filter(|name| view.is_in_mesh(name)).cloned().collect_ordered(),
+            registered,
+            complete: allows(&view.state().to_read_all_services()),
+        }
+    }
+}
+
+impl Context<'_> {
+    /// All services of another datacenter; `None` if they are not known.
+    pub(super) fn catalog(&self, name: &Datacenter) -> Option<&Catalog> {
+        self.others.get(name)?.as_ref().ok().filter(|catalog| catalog.complete)
+    }
+
+    /// Whether another datacenter has a service, or has not said.
+    pub(super) fn may_run_elsewhere(&self, service: &ServiceName) -> bool {
+        self.members.iter().any(|name| self.catalog(name).is_none_or(|catalog| catalog.registered.contains(service)))
+    }
+
+    fn reads_peerings(&self) -> bool {
+        (self.allows)(&Permission::Global(GlobalResource::Peering, Read))
+    }
+}
+
+/// A finding for each datacenter that was asked in vain.
+pub(super) fn not_checked(context: &Context<'_>) -> Vec<Finding> {
+    let silent = context.others.iter().filter(|(name, _)| context.catalog(name).is_none());
+    let finding = |(name, answer): (&Datacenter, &Result<Catalog, String>)| {
+        let why = answer.as_ref().err().map_or("the token may not read all of them", String::as_str);
+        let message = format!("the services of {name} are not known: {why}");
+        Code::NotChecked.finding("datacenter", name.as_str(), &Meta::new(), message)
+    };
+    silent.filter_map(finding).collect()
+}
+
+/// The findings about the targets that a proxy cannot reach. A transparent proxy has targets that it never calls.
+pub(super) fn of_proxy(context: &Context<'_>, node: &NodeName, proxy: &Service) -> Vec<(Code, String)> {
+    let (mesh, view) = (context.mesh, context.view);
+    if view.datacenters().is_empty() && view.peerings().is_empty() {
+        return Vec::new();
+    }
+    let (id, effective) = (ProxyId { node: node.clone(), id: proxy.id.clone() }, effective::proxy(view, proxy));
+    let parts = plan(mesh, view, &id, ListenerForm::default()).map(|plan| plan.parts).unwrap_or_default();
+    let mut found = Vec::new();
+    for part in &parts {
+        let Part::Cluster(cluster) = part.inner() else { continue };
+        let (target, service) = (&cluster.id.target, &cluster.id.target.service);
+        let is_named = effective.upstreams.iter().any(|upstream| upstream.destination_name == *service);
+        let is_shown = match view.peer(&target.peer) {
+            // A service that is not exported has a notice.
+            Some(peer) => context.reads_peerings() && peer.services.contains_key(service),
+            None => target.peer.is_empty() && context.may_see(service),
+        };
+        if !is_shown || (proxy.kind == ServiceKind::ConnectProxy && effective.is_transparent() && !is_named) {
+            continue;
+        }
+        let outage = Outage::on_way(mesh, view, target, cluster.id.gateway);
+        let message = |outage: Outage| format!("calls to {} fail: {}", described(target), outage.reason);
+        found.extend(outage.map(|outage| (Code::Unreachable, message(outage))));
+        // Upstreams and config entries have the findings about this datacenter, unless the service runs in another one.
+        let is_misplaced = !is_named && !cluster.id.is_member && context.may_run_elsewhere(service);
+        if target.peer.is_empty() && (target.datacenter != mesh.scope().datacenter || is_misplaced) {
+            found.extend(unknown_services::of_target(context, "target", target));
+        }
+    }
+    found
+}
+
+/// The findings about the peers that intentions and exports name.
+pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code, String)> {
+    let (view, mut found, mut named) = (context.view, Vec::new(), BTreeSet::new());
+    let intentions = entry.document::<ServiceIntentions>().into_iter().flat_map(|entry| entry.intentions(0, 0));
+    for intention in intentions.filter(|one| !one.source_peer.is_empty() && context.reads_peerings()) {
+        let (peer, service) = (intention.source_peer, &intention.destination);
+        let is_idle = intention.rule != Rule::Action(Action::Deny)
+            && !service.is_wildcard()
+            && view.peer(&peer).is_some()
+            && !peers::consumers(view, service).contains(&peer);
+        let message = format!("{peer}/{} may call {service}, which is not exported to {peer}", intention.source);
+        found.extend(is_idle.then_some((Code::NotExported, message)));
+        named.insert(peer);
+    }
+    let exported = entry.document::<ExportedServices>().into_iter().flat_map(|entry| &entry.services);
+    let consumers: BTreeSet<_> = exported.flat_map(|service| &service.consumers).map(|to| &to.peer).collect_ordered();
+    for peer in consumers.into_iter().filter(|peer| !peer.is_empty() && context.reads_peerings()) {
+        // Services outside the mesh are exported for discovery, which needs no gateway.
+        let is_in_mesh = |service: &ServiceName| context.may_see(service) && view.is_in_mesh(service);
+        if view.peer(peer).is_some() && view.exported_to(peer).iter().any(is_in_mesh) {
+            let message = |outage: Outage| format!("calls from the peer {peer} fail: {}", outage.reason);
+            found.extend(Outage::for_peer(context.mesh, view, peer).map(|outage| (Code::Unreachable, message(outage))));
+        }
+        named.insert(peer.clone());
+    }
+    // In a federation, the peering may be that of another datacenter.
+    named.retain(|peer| context.members.is_empty() && view.peering(peer).is_none());
+    found.extend(named.into_iter().map(|peer| (Code::UnknownPeer, format!("no peering has the name {peer}"))));
+    found
+}

@@ -1,0 +1,57 @@
+//! The settings that let clients without a certificate reach a service. No intention applies to these clients.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use weft_mesh::call::Basis;
+use weft_mesh::{effective, exposed_checks, plan};
+use weft_model::ServiceName;
+use weft_model::catalog::{Service, ServiceKind};
+use weft_model::config_entry::ServiceDefaults;
+use weft_ordered::CollectOrdered as _;
+use weft_state::StateView;
+
+/// A way around the intentions of a service.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Opening {
+    /// The public listeners forward all connections without TLS.
+    Permissive,
+    /// A listener of its own forwards the requests for this path.
+    Exposed(String),
+}
+
+/// The openings of a service; with `*`, those of any service without config entries of its own.
+pub(crate) fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> BTreeSet<Opening> {
+    let central = effective::proxy(view, &Service { name: service.clone(), ..Service::default() }).expose;
+    let mut paths = central.paths;
+    for (node, sidecar) in
+        (basis == Basis::Registrations).then(|| view.mesh_registrations(service)).into_iter().flatten()
+    {
+        let Some(proxy) = sidecar.proxy.as_ref().filter(|_| sidecar.kind == ServiceKind::ConnectProxy) else {
+            continue;
+        };
+        paths.extend_from_slice(&proxy.expose.paths);
+        if central.checks || proxy.expose.checks {
+            let checks = exposed_checks::of_node(view, node).into_iter();
+            paths.extend(checks.filter(|check| check.sidecar == sidecar.id).flat_map(|check| check.path));
+        }
+    }
+    let exposed = paths.into_iter().filter(|path| path.listener_port != 0).map(|path| Opening::Exposed(path.path));
+    exposed.chain(plan::is_permissive(view, service, &mut Vec::new()).then_some(Opening::Permissive)).collect_ordered()
+}
+
+/// The services whose config entries may give them other openings than `*` has.
+pub(crate) fn with_own_settings<'a>(view: &StateView<'a>) -> impl Iterator<Item = &'a str> + use<'a> {
+    let is_set = |own: &&ServiceDefaults| !own.expose.paths.is_empty() || !own.mutual_tls_mode.is_empty();
+    view.documents().filter(is_set).map(|own| own.name.as_str())
+}
+
+/// Writes the calls that pass, and the setting: `/metrics (Expose)`.
+impl fmt::Display for Opening {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Permissive => f.write_str("everything (MutualTLSMode permissive)"),
+            Self::Exposed(path) => write!(f, "{path} (Expose)"),
+        }
+    }
+}

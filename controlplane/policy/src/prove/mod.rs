@@ -1,0 +1,339 @@
+//! Proves that intentions never allow, or always allow, a set of calls.
+//!
+//! ```text
+//! assertion ─> callers that the intentions distinguish ─> their routes ─> a search for each (authz::space) ─> Proof
+//! ```
+//!
+//! The proof for a write reads only the topics of [`weft_state::PROOF_TOPICS`] and [`weft_state::ROUTE_TOPICS`], and so no
+//! registration: it also holds for services and sidecars that do not exist yet.
+
+mod access;
+mod chain;
+mod changes;
+mod commit;
+mod conditions;
+mod detours;
+mod grants;
+mod routed;
+mod same_callers;
+mod search;
+mod text;
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use weft_mesh::Notice;
+use weft_mesh::authz::space::{self, Budget, Unknown};
+use weft_mesh::authz::{Expr, ListedRule};
+use weft_mesh::call::{Basis, Caller, Guard, Router};
+use weft_mesh::request::Request;
+use weft_mesh::text::{Form, Text};
+use weft_model::ServiceName;
+use weft_model::config_entry::{Assertion, AssertionMode, Calls};
+use weft_model::intention::{Action, DefaultPolicy};
+use weft_model::names::{ALL, WILDCARD};
+use weft_ordered::CollectOrdered as _;
+use weft_state::StateView;
+
+use crate::openings::Opening;
+use conditions::Edited;
+use routed::{Found, Inputs, Routed};
+
+pub use changes::{AccessChange, Way, access_changes};
+pub use commit::{Breach, breaches, exceptions};
+pub(crate) use detours::{refused_routes, rerouted_to_refusals};
+pub(crate) use same_callers::same_callers;
+pub use text::statement;
+
+/// The result of an attempt to prove an assertion.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Proof {
+    /// The assertion holds for every request, because of these intentions or the default policy.
+    Holds {
+        rests_on: BTreeSet<String>,
+    },
+    Broken(Box<Counterexample>),
+    Unknown(Unknown),
+}
+
+/// A call that refutes an assertion.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Counterexample {
+    pub caller: Caller,
+    /// The services between the caller and the destination. The last one sends `request`.
+    pub via: Vec<ServiceName>,
+    pub destination: ServiceName,
+    /// The name of the called port; empty for the default one.
+    pub port: String,
+    /// The way to the service that gets the call, and that service, if routes lead it to another one than `destination`.
+    pub routed: Option<(String, ServiceName)>,
+    /// `None`: a TCP connection.
+    pub request: Option<Request>,
+    /// The rule that decides about the request where it ends.
+    pub rule: ListedRule,
+    /// The config entries give the destination the protocol TCP, and the rule decides so only with HTTP. The
+    /// registration of a sidecar can choose HTTP at any time.
+    pub needs_http: bool,
+}
+
+/// Proves or refutes an assertion by the config entries. `default` applies while the state has no default intention
+/// policy.
+#[must_use]
+pub fn prove(view: &StateView<'_>, default: DefaultPolicy, assertion: Assertion<'_>) -> Proof {
+    Prover::new(view, default, assertion, &grants::Ignored::new()).prove()
+}
+
+/// Like [`prove`], but the assertion also has to hold with the protocols and exposed paths of the registered sidecars.
+#[must_use]
+pub fn prove_with_sidecars(view: &StateView<'_>, default: DefaultPolicy, assertion: Assertion<'_>) -> Proof {
+    match prove(view, default, assertion) {
+        Proof::Holds { .. } => {
+            Prover::on(Routed::new(view, default, Basis::Registrations, grants::excepted(view, assertion)), assertion)
+                .prove()
+        }
+        other @ (Proof::Broken(_) | Proof::Unknown(_)) => other,
+    }
+}
+
+/// The services at which the calls of an assertion can end. Its proof tells about their intentions.
+#[must_use]
+pub fn services_of(view: &StateView<'_>, calls: &Calls) -> BTreeSet<ServiceName> {
+    let inputs =
+        Routed::new(view, DefaultPolicy::Deny, Basis::Entries, grants::Ignored::new()).inputs(&calls.from, &calls.to);
+    inputs.services.into_keys().collect_ordered()
+}
+
+/// Notices about the names in an assertion that may be misspelt: an assertion about a service that does not exist holds
+/// easily. `may_see` tells the services that the reader may see.
+#[must_use]
+pub fn unknown_names(view: &StateView<'_>, calls: &Calls, may_see: &dyn Fn(&ServiceName) -> bool) -> Vec<Notice> {
+    let router = Router::new(view);
+    let is_known = |name: &ServiceName| {
+        !view.instances(name).is_empty() || !view.connect_instances(name).is_empty() || router.has_chain(name)
+    };
+    let unknown = [&calls.from, &calls.to].into_iter().filter(|name| !name.is_wildcard() && !is_known(name));
+    let notice = |name| Notice::new(format!("service {name}"), "is not registered in this datacenter");
+    unknown.filter(|name| may_see(name)).map(notice).collect()
+}
+
+/// The proof of one assertion in one state. All its searches share a budget.
+struct Prover<'a> {
+    state: Routed<'a>,
+    assertion: Assertion<'a>,
+    guard: Rc<Guard>,
+    inputs: Inputs,
+    budget: Budget,
+    rests_on: BTreeSet<String>,
+    /// The services from which a chain leads to the destination, as far as a search has got.
+    links: Vec<ServiceName>,
+    /// The results `Unknown` whose cause is a route, and not the limit of a search.
+    doubts: Vec<Unknown>,
+}
+
+impl<'a> Prover<'a> {
+    fn new(
+        view: &'a StateView<'a>,
+        default: DefaultPolicy,
+        assertion: Assertion<'a>,
+        ignored: &grants::Ignored,
+    ) -> Self {
+        Self::on(Routed::new(view, default, Basis::Entries, ignored | &grants::excepted(view, assertion)), assertion)
+    }
+
+    fn on(state: Routed<'a>, assertion: Assertion<'a>) -> Self {
+        let Calls { from, to, .. } = assertion.calls;
+        Self {
+            guard: state.calls.guard(to),
+            inputs: state.inputs(from, to),
+            state,
+            assertion,
+            budget: Budget::default(),
+            rests_on: BTreeSet::new(),
+            links: Vec::new(),
+            doubts: Vec::new(),
+        }
+    }
+
+    fn prove(mut self) -> Proof {
+        let mut unknown = None;
+        for caller in self.callers() {
+            match self.refute(&caller) {
+                Ok(None) => {}
+                Ok(Some(example)) => return Proof::Broken(Box::new(example)),
+                Err(reason) => unknown = unknown.or(Some(reason)),
+            }
+        }
+        let unknown = unknown.or_else(|| self.openings().first().map(|opening| Unknown::new(opening)));
+        unknown.map_or(Proof::Holds { rests_on: self.rests_on }, Proof::Unknown)
+    }
+
+    /// One caller for each decision that the assertion depends on. Nobody promises the services of peers anything, so
+    /// they count only for `never`.
+    fn callers(&self) -> Vec<Caller> {
+        let Assertion { mode, calls, .. } = self.assertion;
+        if !calls.from.is_wildcard() {
+            return vec![Caller::own(&calls.from)];
+        }
+        // Like an intention that denies, `Never` with `*` is about the other namespaces too.
+        let is_about_all = mode != AssertionMode::Always && (calls.from == WILDCARD || calls.from == ALL);
+        let counts = |caller: &Caller| match caller.peer.is_empty() {
+            true => (is_about_all || calls.from.covers(&caller.service)) && !calls.except.contains(&caller.service),
+            false => is_about_all,
+        };
+        let of_sidecars: Vec<_> = self.guard.callers().collect();
+        let mut others = self.inputs.all_callers();
+        others.insert(Caller::own(&calls.from));
+        if self.follows_chains() {
+            // Any intention may give one service of the namespace a first link.
+            let named = self.state.view.intentions_where(|source| calls.from.covers(&source.name));
+            others.extend(self.state.grants().map(|grant| Caller::own(&grant.from)));
+            others.extend(named.iter().map(|intention| Caller::own(&intention.source)));
+        }
+        let of_routes = &others - &of_sidecars.iter().cloned().collect_ordered();
+        of_sidecars.into_iter().chain(of_routes).filter(counts).collect()
+    }
+
+    /// A call of this caller that refutes the assertion.
+    fn refute(&mut self, caller: &Caller) -> Result<Option<Counterexample>, Unknown> {
+        let direct = self.direct(caller);
+        let is_open = direct.as_ref().map_or_else(|reason| self.doubts.contains(reason), Option::is_none);
+        if is_open
+            && self.follows_chains()
+            && let Some(found) = self.chain(caller)?
+        {
+            return Ok(Some(found));
+        }
+        direct
+    }
+
+    /// With `*` as the caller, the last link of any chain is a caller itself.
+    fn follows_chains(&self) -> bool {
+        self.assertion.mode == AssertionMode::NeverThrough
+            && self.assertion.calls.from != WILDCARD
+            && self.assertion.calls.from != ALL
+    }
+
+    /// A call that the caller makes itself. `always` is about the calls that follow the routes. `never` is about those too,
+    /// and about all that reach the sidecars, because a caller can connect to these without its routes.
+    fn direct(&mut self, caller: &Caller) -> Result<Option<Counterexample>, Unknown> {
+        if self.assertion.mode == AssertionMode::Always {
+            return self.routed(caller, Action::Deny);
+        }
+        match self.at_sidecars(caller)? {
+            None => self.routed(caller, Action::Allow),
+            found => Ok(found),
+        }
+    }
+
+    /// A call that the sidecars of the destination allow.
+    fn at_sidecars(&mut self, caller: &Caller) -> Result<Option<Counterexample>, Unknown> {
+        space::check_conditions(self.assertion.calls, &mut self.budget)?;
+        let found = search::allowed(&self.guard, caller, self.assertion.calls, &mut self.budget)?;
+        if found.is_none() {
+            self.rests_on.extend(search::deciders(&self.guard, caller));
+        }
+        Ok(found)
+    }
+
+    /// A call for the destination that gets `action` where its routes let it end.
+    fn routed(&mut self, caller: &Caller, action: Action) -> Result<Option<Counterexample>, Unknown> {
+        let (calls, mut doubts, mut has_call) = (self.assertion.calls, Vec::new(), false);
+        for port in self.ports(action) {
+            let call = caller.calling(&calls.to, &port);
+            for end in self.state.calls.follow(&call).map_err(|why| Unknown::new(&why))? {
+                let is_direct = end.service() == Some(&call.to) && Edited::by(&end) == Edited::default();
+                if action == Action::Allow && is_direct {
+                    continue;
+                }
+                match self.state.find((&call, &end), action, calls, &mut self.budget)? {
+                    Found::NoCall => continue,
+                    Found::NoExample => {
+                        self.rests_on.extend(end.guard.iter().flat_map(|guard| search::deciders(guard, caller)));
+                    }
+                    Found::Example(example) => return Ok(Some(*example)),
+                    Found::Doubt(doubt) if doubts.contains(&doubt) => {}
+                    Found::Doubt(doubt) => doubts.push(doubt),
+                }
+                has_call = true;
+            }
+        }
+        if action == Action::Deny && !has_call {
+            if !self.state.calls.router.is_gateway(&caller.service) {
+                return Err(Unknown::only_ambiguous());
+            }
+            // A gateway is among all callers only with the routes that it has.
+            let lacking = || format!("no route of the gateway {caller} takes these calls to {}", calls.to);
+            doubts.extend((!calls.from.is_wildcard()).then(lacking));
+        }
+        if doubts.is_empty() {
+            return Ok(None);
+        }
+        let unknown = Unknown::new(&doubts.join("; "));
+        self.doubts.push(unknown.clone());
+        Err(unknown)
+    }
+
+    /// The ports that the assertion is about. An `always` with conditions for requests says nothing about TCP ports, unless
+    /// there are no others.
+    fn ports(&self, action: Action) -> Vec<String> {
+        let (calls, ports) = (self.assertion.calls, &self.guard.ports);
+        let has_conditions = calls.http() != Calls::default().http() || calls.jwt.is_some();
+        let needs_http = action == Action::Deny && has_conditions && ports.has_http();
+        let counts = |port: &&String| !needs_http || ports.protocols(port).iter().any(|protocol| protocol.is_http());
+        ports.names().filter(counts).cloned().collect()
+    }
+
+    /// The ways on which clients without a certificate pass a `never`, each as text.
+    fn openings(&mut self) -> BTreeSet<String> {
+        let Assertion { mode, calls, .. } = self.assertion;
+        let mut found = BTreeSet::new();
+        if mode == AssertionMode::Always {
+            return found;
+        }
+        let text = |service: &ServiceName, opening: &Opening| {
+            format!("{} is open: any client without a certificate can call {opening}", Caller::own(service))
+        };
+        let matching = space::matching(calls, Action::Allow, false);
+        for opening in &self.state.openings(&calls.to) {
+            if let Opening::Exposed(path) = opening {
+                let within = Expr::All(vec![matching.clone(), Expr::Path(Text::of(Form::Exact, path))]);
+                if space::request(&within, Action::Allow, false, &mut self.budget) == Ok(None) {
+                    continue;
+                }
+            }
+            found.insert(text(&calls.to, opening));
+        }
+        if !self.follows_chains() {
+            return found;
+        }
+        if self.links.is_empty() {
+            drop(self.chain(&Caller::own(&calls.from)));
+        }
+        let may_be_open = self.may_be_open();
+        for link in self.links.iter().filter(|link| may_be_open(link.as_str())) {
+            found.extend(self.state.openings(link).iter().map(|opening| text(link, opening)));
+        }
+        found
+    }
+
+    /// The first opening that the state of `before` does not have.
+    fn opened_since(&mut self, before: &mut Prover<'_>) -> Option<Proof> {
+        let openings = Some(self.openings()).filter(|openings| !openings.is_empty())?;
+        openings.difference(&before.openings()).next().map(|opening| Proof::Unknown(Unknown::new(opening)))
+    }
+
+    /// Whether this state has already had what a later one is refused for. A chain that was open excuses other chains, and
+    /// no direct call; a route to another service excuses no call that the sidecars of the destination allow.
+    fn excuses(&mut self, caller: &Caller, proof: &Proof) -> bool {
+        let found = match proof {
+            Proof::Broken(example) if !example.via.is_empty() => self.refute(caller),
+            Proof::Broken(example) if example.routed.is_none() && self.assertion.mode != AssertionMode::Always => {
+                self.at_sidecars(caller)
+            }
+            Proof::Broken(_) => self.direct(caller),
+            Proof::Unknown(_) | Proof::Holds { .. } => self.refute(caller),
+        };
+        let is_same_doubt = |reason: Unknown| self.doubts.contains(&reason) && *proof == Proof::Unknown(reason);
+        found.map_or_else(is_same_doubt, |example| example.is_some())
+    }
+}

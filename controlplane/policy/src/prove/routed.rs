@@ -1,0 +1,211 @@
+//! The decisions about calls at the services to which routes lead them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use weft_mesh::authz::Expr;
+use weft_mesh::authz::space::{self, Budget, Unknown};
+use weft_mesh::call::{self, Basis, Call, CallView, Caller, End, Guard, Outcome, Router, Table};
+use weft_mesh::request::Request;
+use weft_model::ServiceName;
+use weft_model::config_entry::{Calls, Grant, Protocol};
+use weft_model::intention::{Action, DefaultPolicy};
+use weft_model::names::WILDCARD;
+use weft_ordered::{CollectOrdered as _, btree_set};
+use weft_state::StateView;
+
+use super::conditions::{self, Edited};
+use super::grants::Ignored;
+use super::{Counterexample, search, text};
+use crate::openings::{self, Opening};
+
+/// One state of a proof.
+pub(super) struct Routed<'a> {
+    pub(super) view: &'a StateView<'a>,
+    pub(super) calls: CallView<'a>,
+}
+
+/// The result of [`Router::tables`].
+type Tables = Result<Vec<Rc<Table>>, String>;
+
+/// All that decides about the calls for one name. Equal inputs give equal decisions.
+#[derive(PartialEq)]
+pub(super) struct Inputs {
+    /// The tables by caller and port.
+    tables: BTreeMap<(ServiceName, String), Tables>,
+    /// The tables of the peers to which the name is exported.
+    of_peers: BTreeMap<String, Vec<Rc<Table>>>,
+    /// The service of the name, and all targets in this mesh.
+    pub(super) services: BTreeMap<ServiceName, (Rc<Guard>, BTreeSet<Opening>)>,
+}
+
+/// The result of a search among the calls that take one end.
+pub(super) enum Found {
+    /// None of the calls takes it.
+    NoCall,
+    /// None of the calls that take it gets the action.
+    NoExample,
+    Example(Box<Counterexample>),
+    /// Some calls may get the action, or end where no intention of this mesh decides.
+    Doubt(String),
+}
+
+impl<'a> Routed<'a> {
+    pub(super) fn new(view: &'a StateView<'a>, default: DefaultPolicy, basis: Basis, ignored: Ignored) -> Self {
+        Self { view, calls: CallView::new(Router::new(view), default, basis, ignored) }
+    }
+
+    /// The grants that count.
+    pub(super) fn grants(&self) -> impl Iterator<Item = &'a Grant> {
+        self.view.documents::<Grant>().filter(|grant| !self.calls.ignored_grants.contains(&grant.name))
+    }
+
+    pub(super) fn openings(&self, service: &ServiceName) -> BTreeSet<Opening> {
+        openings::of(self.view, service, self.calls.basis)
+    }
+
+    /// The inputs for the calls of one service; with `*`, for those of all.
+    pub(super) fn inputs(&self, from: &ServiceName, to: &ServiceName) -> Inputs {
+        let callers =
+            if from.is_wildcard() { self.calls.router.routing_callers(to) } else { btree_set([from.clone()]) };
+        let own = self.calls.guard(to);
+        let calls = callers.iter().flat_map(|from| own.ports.names().map(move |port| (from, port)));
+        let tables = calls.map(|(from, port)| {
+            ((from.clone(), port.clone()), self.calls.router.tables(&Caller::own(from).calling(to, port)))
+        });
+        let tables: BTreeMap<_, _> = tables.collect_ordered();
+        let mut services = btree_set([to]);
+        let own_tables =
+            tables.iter().flat_map(|((caller, _), own)| own.iter().flatten().map(move |one| (caller, one)));
+        for (caller, table) in own_tables {
+            // The table of `*` is also that of the callers that its routes name.
+            let named = table.routing.routes.iter().flat_map(|route| &route.callers).filter(|_| *caller == WILDCARD);
+            let callers = named.chain([caller]);
+            let outcomes =
+                callers.collect_ordered::<BTreeSet<_>>().into_iter().flat_map(|from| table.outcomes(from, to));
+            services.extend(outcomes.filter_map(Outcome::service));
+        }
+        let peers = self.view.consumers_of(to).into_iter().filter(|_| from.is_wildcard());
+        let of_peer = |peer| self.calls.router.tables(&Caller { peer, service: from.clone() }.calling(to, ""));
+        let of_peers: BTreeMap<_, _> =
+            peers.map(|peer| (peer.clone(), of_peer(peer).unwrap_or_default())).collect_ordered();
+        let outcomes = of_peers.values().flatten().flat_map(|table| table.outcomes(from, to));
+        services.extend(outcomes.filter_map(Outcome::service));
+        let rules = |name| (self.calls.guard(name), self.openings(name));
+        let services = services.into_iter().map(|name| (name.clone(), rules(name))).collect_ordered();
+        Inputs { tables, of_peers, services }
+    }
+
+    /// Finds a call among `calls` that takes an end, and for which the target decides on `action`. An error of the
+    /// caller's own proxy counts as a refusal.
+    pub(super) fn find(
+        &self,
+        (call, end): (&Call, &End),
+        action: Action,
+        calls: &Calls,
+        budget: &mut Budget,
+    ) -> Result<Found, Unknown> {
+        let caller = &call.from;
+        let guard_paths = self.calls.guard(&call.to).guard_paths;
+        let within = Expr::All(vec![space::matching(calls, action, guard_paths), conditions::sent(end)]);
+        let mut sent = None;
+        if end.table.is_http {
+            let Some(request) = space::request(&within, action, guard_paths, budget)? else { return Ok(Found::NoCall) };
+            sent = Some(request);
+        }
+        let doubt = |what: String| {
+            let example = sent.clone().map(|request| conditions::completed(end, request));
+            let example = text::call(example.as_ref());
+            Ok(Found::Doubt(format!("calls of {caller} for {}, such as {example}, {what}", call.to)))
+        };
+        let target = match end.outcome() {
+            Outcome::Answer(status) if action == Action::Deny && call::is_error(status) => {
+                return doubt(format!("get status {status} from the route {}", end.route().name));
+            }
+            Outcome::Answer(_) => return Ok(Found::NoExample),
+            Outcome::Target { target, .. } if !target.peer.is_empty() => {
+                return doubt(format!("can end at the peer {}, whose intentions are not known", target.peer));
+            }
+            Outcome::Target { target, .. } if target.is_plain() => {
+                if action == Action::Deny || target.selection.iter().all(|it| it.backend.endpoints.is_empty()) {
+                    return Ok(Found::NoExample);
+                }
+                return doubt(format!("can end at endpoints of {} that have no sidecar", target.service));
+            }
+            // Proxies skip a failover target in an unknown datacenter.
+            Outcome::Target { target, leg, .. }
+                if action == Action::Deny
+                    && *target == leg.target
+                    && call::is_unknown(self.view, &target.datacenter) =>
+            {
+                return doubt(format!("are sent to the unknown datacenter {}", target.datacenter));
+            }
+            Outcome::Target { target, .. } => target,
+        };
+        let guard = self.calls.guard(&target.service);
+        let edited = Edited::by(end);
+        let matters = edited.matters_to(&guard.applying(caller));
+        let within = if matters { edited.received(end, &within, calls) } else { within };
+        for protocol in guard.ports.protocols(end.port()) {
+            let Some(mut example) = search::within((&guard, protocol), caller, action, &within, budget)? else {
+                continue;
+            };
+            if let Some(sent) = &sent {
+                let received = example.request.take();
+                let is_judged = received.is_some();
+                let request = received.map(|request| if matters { edited.undone(request, sent) } else { request });
+                let request = conditions::completed(end, request.unwrap_or_else(|| sent.clone()));
+                let policy = guard.policy(caller, if is_judged { Protocol::Http } else { protocol });
+                match policy
+                    .rule(Some(&end.received(&request)))
+                    .filter(|rule| rule.verdict.action == action && end.takes(&request))
+                {
+                    Some(rule) => (example.request, example.rule) = (Some(request), rule),
+                    None => {
+                        let verb = if action == Action::Allow { "allow" } else { "refuse" };
+                        return doubt(format!("are routed to {}, which may {verb} some of them", target.service));
+                    }
+                }
+            }
+            let routed = (target.service != call.to).then(|| (end.way(), target.service.clone()));
+            let example = Counterexample { destination: call.to.clone(), port: call.port.clone(), routed, ..example };
+            return Ok(Found::Example(Box::new(example)));
+        }
+        if let Some(required) = end.tokens().first().filter(|_| action == Action::Deny) {
+            return doubt(format!("need a {required} on the route {}", end.route().name));
+        }
+        Ok(Found::NoExample)
+    }
+
+    /// The actions that a call can get from the targets of its tables; `None` is a TCP connection.
+    pub(super) fn actions(&self, call: &Call, tables: &[Rc<Table>], request: Option<&Request>) -> Vec<Action> {
+        let mut ends = self.calls.ends(call, tables);
+        ends.retain(|end| request.is_none_or(|request| !end.table.is_http || end.takes(request)));
+        ends.iter().flat_map(|end| end.actions(request)).collect()
+    }
+}
+
+impl Inputs {
+    /// The callers that the routes and the intentions of their targets distinguish, with `*` for all others.
+    pub(super) fn callers(&self) -> BTreeSet<ServiceName> {
+        let of_rules = self.services.values().flat_map(|(guard, _)| guard.callers());
+        let routes = self.tables.values().flatten().flatten().flat_map(|table| &table.routing.routes);
+        let of_routes = routes.flat_map(|route| &route.callers).chain(self.tables.keys().map(|(from, _)| from));
+        of_rules
+            .filter(|caller| caller.peer.is_empty())
+            .map(|caller| caller.service)
+            .chain(of_routes.cloned())
+            .collect_ordered()
+    }
+
+    /// Like [`Self::callers`], with those at the peers to which the name is exported.
+    pub(super) fn all_callers(&self) -> BTreeSet<Caller> {
+        let of_rules = self.services.values().flat_map(|(guard, _)| guard.callers());
+        let at_peers = of_rules.filter(|caller| self.of_peers.contains_key(&caller.peer));
+        self.callers().iter().map(Caller::own).chain(at_peers).collect_ordered()
+    }
+
+    pub(super) fn has_routes_of(&self, other: &Self) -> bool {
+        self.tables == other.tables && self.of_peers == other.of_peers
+    }
+}

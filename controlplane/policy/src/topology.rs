@@ -1,0 +1,220 @@
+//! The pairs of services between which upstreams, gateways and intentions provide for calls, each with its decision.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use weft_mesh::call::{Call, CallView, Caller, End, Lookup, Outcome, Ruling};
+use weft_mesh::mesh_gateways::GatewayMode;
+use weft_mesh::{Mesh, endpoints, peers};
+use weft_model::config_entry::{Grant, ServiceIntentions, ServiceResolver};
+use weft_model::discovery_chain::Target;
+use weft_model::intention::Action;
+use weft_model::peering::RoutedTarget;
+use weft_model::{Datacenter, ServiceName};
+use weft_ordered::CollectOrdered as _;
+use weft_state::StateView;
+
+use crate::explain::Outage;
+
+/// A caller, and a service that gets its calls.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Pair {
+    pub from: ServiceName,
+    pub to: ServiceName,
+    /// The datacenter of `to`; empty for this one, and for a service of a peer.
+    pub datacenter: Datacenter,
+    pub peer: String,
+}
+
+/// What provides for the calls of a pair. Each variant includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Reason {
+    /// An intention or a grant names both services.
+    Intention,
+    /// The service is a failover target that gets no calls now.
+    Standby,
+    /// The calls for another target fail over to the service now.
+    Failover,
+    /// An upstream or a gateway's route leads there.
+    Upstream,
+}
+
+/// The calls of a pair.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Calls {
+    pub reason: Reason,
+    pub verdict: Verdict,
+    /// The services of this mesh whose intentions give the verdict. They differ from the called one after a failover, and
+    /// for an intention whose destination is routed elsewhere.
+    pub decided_at: BTreeSet<ServiceName>,
+}
+
+/// Who decides about the calls of a pair, and how.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Ruled(Ruling),
+    /// The intentions of a peer decide.
+    AtPeer,
+    /// The endpoints have no sidecars, so all calls pass.
+    Unguarded,
+}
+
+impl Verdict {
+    /// The action for all calls; `None` if it varies or is not known.
+    #[must_use]
+    pub const fn action(&self) -> Option<Action> {
+        match self {
+            Self::Ruled(ruling) => ruling.action,
+            Self::AtPeer => None,
+            Self::Unguarded => Some(Action::Allow),
+        }
+    }
+}
+
+impl Calls {
+    /// Adds calls that take another way. Those with the stronger reason give the verdict, and an intention counts only
+    /// alone.
+    fn add(&mut self, other: Self) {
+        if other.reason > self.reason && self.reason <= Reason::Standby {
+            *self = other;
+        } else if other.reason == self.reason || other.reason > Reason::Standby {
+            self.reason = self.reason.max(other.reason);
+            self.decided_at.extend(other.decided_at);
+            if self.verdict.action() != other.verdict.action() {
+                let intention = [&self.verdict, &other.verdict].into_iter().find_map(|verdict| match verdict {
+                    Verdict::Ruled(ruling) => ruling.intention.clone(),
+                    Verdict::AtPeer | Verdict::Unguarded => None,
+                });
+                self.verdict = Verdict::Ruled(Ruling { action: None, intention });
+            }
+        }
+    }
+}
+
+/// All pairs. An upstream counts for each service to which its routes, splits, redirects, mirrors and failover lead.
+#[must_use]
+pub fn pairs(mesh: &Mesh, calls: &CallView<'_>) -> BTreeMap<Pair, Calls> {
+    let view = calls.router.view;
+    let mut topology = Topology { mesh, calls, pairs: BTreeMap::new() };
+    calls.router.declared().iter().for_each(|call| topology.add_upstream(call));
+    for entry in view.documents::<ServiceIntentions>() {
+        let sources = entry.sources.iter().filter(|source| source.peer.is_empty());
+        sources.for_each(|source| topology.add_intention(&source.name, &entry.name));
+    }
+    view.documents::<Grant>().for_each(|grant| topology.add_intention(&grant.from, &grant.to));
+    topology.pairs
+}
+
+/// The calls that intentions allow to cluster peers, at least in part: the caller, and the exported service.
+#[must_use]
+pub fn of_peers(mesh: &Mesh, calls: &CallView<'_>) -> BTreeSet<(Caller, ServiceName)> {
+    let (view, mut all) = (calls.router.view, BTreeSet::new());
+    for peer in view.peers().into_keys() {
+        for RoutedTarget { service, .. } in peers::served_targets(view, &mesh.scope().datacenter, &peer) {
+            let guard = calls.guard(&service);
+            let callers = guard.callers().filter(|caller| caller.peer == peer);
+            let allowed = callers.filter(|one| calls.ruling_at_any_port(one, &service).action != Some(Action::Deny));
+            all.extend(allowed.map(|caller| (caller, service.clone())));
+        }
+    }
+    all
+}
+
+/// Whether the calls that proxies report for a name go to backends without sidecars, where no intention decides.
+#[must_use]
+pub fn is_unguarded(view: &StateView<'_>, to: &ServiceName) -> bool {
+    view.document(to.as_str()).is_some_and(ServiceResolver::has_backends) && !view.is_in_mesh(to)
+}
+
+struct Topology<'a> {
+    mesh: &'a Mesh,
+    calls: &'a CallView<'a>,
+    pairs: BTreeMap<Pair, Calls>,
+}
+
+impl Topology<'_> {
+    fn add_upstream(&mut self, call: &Call) {
+        let Some(ends) = self.follow(call) else {
+            let target = named_target(call);
+            return self.add(&call.from, &target, self.at(&call.from, &target, Reason::Upstream));
+        };
+        for end in &ends {
+            let Outcome::Target { target, forward, leg } = end.outcome() else { continue };
+            let taken = self.taken(end).unwrap_or(target);
+            let own = match () {
+                () if *target == leg.target => self.at(&call.from, taken, Reason::Upstream),
+                () if target == taken => self.at(&call.from, target, Reason::Failover),
+                () => self.at(&call.from, target, Reason::Standby),
+            };
+            self.add(&call.from, target, own);
+            for mirror in &forward.mirrors {
+                self.add(&call.from, &mirror.target, self.at(&call.from, &mirror.target, Reason::Upstream));
+            }
+        }
+    }
+
+    /// Adds the calls that a transparent proxy would make to all ports of `to`, unless an upstream leads there.
+    fn add_intention(&mut self, from: &ServiceName, to: &ServiceName) {
+        let pair = Pair { from: from.clone(), to: to.clone(), datacenter: Datacenter::default(), peer: String::new() };
+        if from.is_wildcard() || to.is_wildcard() || self.pairs.contains_key(&pair) {
+            return;
+        }
+        let caller = Caller::own(from);
+        for port in self.calls.guard(to).ports.names() {
+            let call = caller.calling(to, port);
+            let (named, ends) = (named_target(&call), self.follow(&call).unwrap_or_default());
+            let mut taken: Vec<_> = ends.iter().filter_map(|end| self.taken(end)).collect();
+            taken.extend(taken.is_empty().then_some(&named));
+            taken.into_iter().for_each(|target| self.add(&caller, &named, self.at(&caller, target, Reason::Intention)));
+        }
+    }
+
+    /// The ends of a call; `None` if it ends at the [service that it names](named_target). Most services have no routes,
+    /// and compiling their chains would double the time.
+    fn follow(&self, call: &Call) -> Option<Vec<End>> {
+        let router = &self.calls.router;
+        let is_routed = !call.uses_chain() || router.has_chain(&call.to) || router.is_gateway(&call.from.service);
+        is_routed.then(|| self.calls.follow(call).ok()).flatten()
+    }
+
+    /// The target that gets the calls of an end's leg now.
+    fn taken<'e>(&self, end: &'e End) -> Option<&'e Target> {
+        let Outcome::Target { leg, .. } = end.outcome() else { return None };
+        let (view, local) = (self.calls.router.view, &self.mesh.scope().datacenter);
+        let targets: Vec<_> = end.table.targets_of(leg).collect();
+        let is_up = |target: &&&Target| {
+            let mode = GatewayMode::of(view, local, target, None);
+            endpoints::count(view, local, target).healthy > 0 && Outage::on_way(self.mesh, view, target, mode).is_none()
+        };
+        targets.iter().filter(|_| targets.len() > 1).find(is_up).or(targets.first()).copied()
+    }
+
+    /// The calls that a target gets.
+    fn at(&self, from: &Caller, target: &Target, reason: Reason) -> Calls {
+        let verdict = match () {
+            () if !target.peer.is_empty() => Verdict::AtPeer,
+            () if target.is_plain() => Verdict::Unguarded,
+            () => Verdict::Ruled(self.calls.guard(&target.service).ruling(from, &[&target.port])),
+        };
+        let decided_at = (verdict != Verdict::AtPeer).then(|| target.service.clone()).into_iter().collect_ordered();
+        Calls { reason, verdict, decided_at }
+    }
+
+    fn add(&mut self, from: &Caller, Target { service, datacenter, peer, .. }: &Target, calls: Calls) {
+        let is_other = peer.is_empty() && *datacenter != self.mesh.scope().datacenter;
+        let datacenter = if is_other { datacenter.clone() } else { Datacenter::default() };
+        let pair = Pair { from: from.service.clone(), to: service.clone(), datacenter, peer: peer.clone() };
+        match self.pairs.get_mut(&pair) {
+            Some(known) => known.add(calls),
+            None => drop(self.pairs.insert(pair, calls)),
+        }
+    }
+}
+
+fn named_target(call: &Call) -> Target {
+    let target = Target { service: call.to.clone(), port: call.port.clone(), ..Target::default() };
+    match call.upstream.as_ref().map(|upstream| upstream.lookup.clone()) {
+        Some(Lookup::Chain(datacenter)) => Target { datacenter, ..target },
+        Some(Lookup::Peer(peer)) => Target { peer, ..target },
+        Some(Lookup::Query(_)) | None => target,
+    }
+}

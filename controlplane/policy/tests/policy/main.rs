@@ -1,0 +1,9 @@
+//! Tests of explanations, proofs, lint, trials and the topology.
+#![allow(clippy::unwrap_used)]
+
+mod explain;
+mod grants;
+mod namespaces;
+mod prove;
+mod routes;
+mod topology;
