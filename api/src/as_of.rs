@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use weft_mesh::Mesh;
-use weft_model::Timestamp;
 use weft_model::feature::REVISIONS;
+use weft_model::{Timestamp, rfc3339};
 use weft_state::history::Floor;
 use weft_state::{State, StateView};
 
@@ -15,7 +15,6 @@ use crate::error::ApiError;
 use crate::host::Host;
 use crate::query::Query;
 use crate::route::{Form, Param, Route};
-use crate::wire::rfc3339;
 
 pub(crate) const PARAM: Param = Param {
     name: "as-of",

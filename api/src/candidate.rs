@@ -11,11 +11,11 @@ use weft_model::{Command, ConfigOp, TxnError, TxnOp, feature};
 use weft_state::State;
 use weft_state::history::Subject;
 
+use crate::body;
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::v1::revisions;
 use crate::wire::txn::{CONFIG_OPS_MAX, ConfigRequest};
-use crate::{body, invariants};
 
 const DECODE_FAILED: &str = "Request decode failed";
 
@@ -45,7 +45,7 @@ pub(crate) fn after(before: &State, ops: &[TxnOp]) -> Result<State, Vec<TxnError
         return Err(errors);
     }
     let after = before.with(ops, weft_clock::now())?;
-    invariants::check_count(before, &after).map_err(|what| {
+    weft_policy::invariants::check_count(before, &after).map_err(|what| {
         let last = ops.iter().rposition(|op| matches!(subject(op), Subject::Entry(Kind::Invariant, _)));
         vec![TxnError { op: last.unwrap_or_default(), what }]
     })?;

@@ -10,7 +10,7 @@ use weft_model::acl::{AccessLevel, Permission};
 use weft_model::config_entry::{Calls, Grant, Kind};
 use weft_model::event::UserEvent;
 use weft_model::txn::{ConfigOp, TxnOp};
-use weft_model::{Command, GoDuration, ServiceName, Topic};
+use weft_model::{Command, GoDuration, ServiceName, Topic, rfc3339};
 use weft_policy::prove;
 use weft_state::{State, StateView};
 
@@ -18,7 +18,6 @@ use crate::access;
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::pool::Queue;
-use crate::wire::rfc3339;
 
 /// The name of the user event for a new or changed grant. Its payload is the name of the grant.
 const EVENT: &str = "weft:grant";

@@ -16,14 +16,14 @@ use http::StatusCode;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
-use weft_model::config_entry::{Assertion, AssertionMode, Grant, Invariant, Kind};
+use weft_model::config_entry::Kind;
 use weft_model::feature::CONDITIONS;
 use weft_model::intention::DefaultPolicy;
-use weft_model::names::WILDCARD;
 use weft_model::{ApplyError, Author, Command, ConfigOp, Reply, TxnOp};
-use weft_policy::prove::{self, Breach, Proof};
+use weft_policy::invariants::{check_count, refuse};
+use weft_policy::prove::{self};
 use weft_state::history::Subject;
-use weft_state::{ProposeError, State, StateView, Store};
+use weft_state::{ProposeError, State, Store};
 
 use crate::author::cut;
 use crate::call::Call;
@@ -33,8 +33,6 @@ use crate::pool::Queue;
 
 /// How often a write is proven again because a write at another server came first.
 const ATTEMPTS_MAX: usize = 16;
-const INVARIANTS_MAX: usize = 1000;
-
 /// How long a read waits for the proofs of other reads.
 const TURN_MAX: Duration = Duration::from_secs(5);
 
@@ -129,88 +127,6 @@ async fn check(
     check_count(&before, &after).map_err(ApplyError::Refused)?;
     let breaches = Queue::Invariants.run(|| prove::breaches(&before, &after, default)).await;
     Ok(refuse((&before, &after), &breaches, &write.overrides, write.allows)?)
-}
-
-/// Refuses a write that adds invariants beyond their limit.
-pub(crate) fn check_count(before: &State, after: &State) -> Result<(), String> {
-    let count = |state: &State| StateView::new(state).config_entries(Kind::Invariant).len();
-    if count(after) > count(before).max(INVARIANTS_MAX) {
-        return Err(format!("a cluster can have at most {INVARIANTS_MAX} invariants"));
-    }
-    Ok(())
-}
-
-/// The error for the first breach of an invariant that is not overridden.
-fn refuse(
-    (before, after): (&State, &State),
-    breaches: &[Breach],
-    overrides: &[&str],
-    allows: &dyn Fn(&Permission) -> bool,
-) -> Result<(), ApplyError> {
-    let breach = breaches.iter().find(|breach| !overrides.contains(&breach.invariant.as_str()));
-    let Some(breach) = breach else { return Ok(()) };
-    let former = StateView::new(if breach.is_removed { before } else { after });
-    Err(ApplyError::Refused(refusal(&StateView::new(after), &former, breach, allows)))
-}
-
-/// The error text for a write that leads to the state of `view`. The state of `source` has the assertion.
-fn refusal(
-    view: &StateView<'_>,
-    source: &StateView<'_>,
-    breach: &Breach,
-    allows: &dyn Fn(&Permission) -> bool,
-) -> String {
-    let Breach { invariant: name, position, is_removed, proof } = breach;
-    let verb = if matches!(proof, Proof::Unknown(_)) { "may break" } else { "breaks" };
-    let removal = if *is_removed { " and removes the assertion, which needs --override" } else { "" };
-    let summary = format!("the write {verb} the invariant {name:?}{removal}");
-    let entry = source.config_entry(Kind::Invariant, name);
-    let assertion = entry.as_ref().and_then(|entry| entry.value.document::<Invariant>()?.assertions().nth(*position));
-    let reads_entry = Kind::Invariant.permission(name, AccessLevel::Read).is_none_or(|need| allows(&need));
-    let Some(assertion) = assertion.filter(|assertion| reads_entry && may_prove(view, *assertion, allows)) else {
-        let hint = if assertion.is_some_and(|one| one.except_grants && one.mode != AssertionMode::Always) {
-            ", which excepts only grants with a reason"
-        } else {
-            ""
-        };
-        return format!("{summary}{hint}; the details need mesh:read, and intentions:read for the services concerned");
-    };
-    let reason = match proof {
-        Proof::Broken(example) => format!("For example {example}, {}", example.rule.verdict),
-        Proof::Unknown(reason) => format!("No proof: {reason}"),
-        Proof::Holds { .. } => String::new(),
-    };
-    let text = format!("{summary}: {}. {reason}", prove::statement(assertion));
-    text.chars().map(|one| if one.is_control() { one.escape_default().to_string() } else { one.to_string() }).collect()
-}
-
-/// The name of each invariant for which a write from one state to the other would be refused, with the error text.
-pub(crate) fn refusals(
-    (before, after): (&State, &State),
-    default: DefaultPolicy,
-    allows: &dyn Fn(&Permission) -> bool,
-) -> Vec<(String, String)> {
-    let named = |breach: Breach| {
-        let error = refuse((before, after), std::slice::from_ref(&breach), &[], allows).err()?;
-        Some((breach.invariant, error.to_string()))
-    };
-    prove::breaches(before, after, default).into_iter().filter_map(named).collect()
-}
-
-/// Whether a token may read all intentions that the proof of an assertion depends on.
-pub(crate) fn may_prove(view: &StateView<'_>, assertion: Assertion<'_>, allows: &dyn Fn(&Permission) -> bool) -> bool {
-    let reads = |service: &str| allows(&Permission::Intention(service.to_owned(), AccessLevel::Read));
-    let reads_all = || {
-        let entries = view.config_entries(Kind::ServiceIntentions);
-        entries
-            .iter()
-            .map(|entry| entry.value.name())
-            .chain(view.documents::<Grant>().map(|grant| grant.to.as_str()))
-            .chain([WILDCARD])
-            .all(reads)
-    };
-    prove::services_of(view, assertion.calls).iter().all(|service| reads(service.as_str()))
-        && (assertion.mode != AssertionMode::NeverThrough || reads_all())
 }
 
 /// Checks the names of the invariants that a write may break.

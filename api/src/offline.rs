@@ -10,10 +10,12 @@ use weft_model::intention::DefaultPolicy;
 use weft_model::{Command, ConfigOp, Datacenter, TxnError, TxnOp, feature};
 use weft_ordered::CollectOrdered as _;
 use weft_policy::lint::{Finding, OtherCatalogs};
+use weft_policy::policy_document;
 use weft_state::{State, StateView};
 
 use crate::candidate::{self, Target};
 use crate::error::ApiError;
+use crate::invariants;
 use crate::query::Query;
 use crate::v1::lint::Linter;
 use crate::v1::{api_gateway, config_entry, plan, prove};
@@ -21,7 +23,6 @@ use crate::wire::config_entry::entry_value;
 use crate::wire::plan::Plan;
 use crate::wire::prove::ProofsRow;
 use crate::wire::txn::ConfigRequest;
-use crate::{invariants, policy_document};
 
 /// Stands for a new cluster of this version without services.
 pub struct Offline {
@@ -86,7 +87,7 @@ impl Offline {
     pub fn plan(&self, requests: Vec<ConfigRequest>, overrides: &[&str]) -> Result<Plan, Refusal> {
         let (after, default) = (self.after(requests)?, self.mesh.scope().default_policy);
         invariants::check_overrides(&self.state, overrides)?;
-        let broken = invariants::refusals((&self.state, &after), default, &|_| true);
+        let broken = weft_policy::invariants::refusals((&self.state, &after), default, &|_| true);
         if let Some((_, reason)) = broken.into_iter().find(|(name, _)| !overrides.contains(&name.as_str())) {
             return Err(Refusal::Request(reason));
         }

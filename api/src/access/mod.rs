@@ -22,9 +22,10 @@ pub use bearer::{Bearer, BearerName};
 pub use control::{AccessControl, AccessOff, AgentToken, LoginError, NoServer, UnknownToken, Verified};
 pub(crate) use rule::{Rule, rule};
 pub(crate) use token::of_request;
+pub(crate) use weft_model::acl::permission::{key, node, of, service, session};
 
 use http::header::HeaderName;
-use weft_model::acl::{AccessLevel, NamedResource, Permission};
+use weft_model::acl::Permission;
 use weft_model::mutant::{self, Mutant};
 use weft_state::State;
 
@@ -176,25 +177,4 @@ impl Call {
         );
         ApiError::forbidden(text)
     }
-}
-
-/// The ACL permission for `wanted` access to a named resource, such as a service or a key.
-pub(crate) fn of(resource: NamedResource, name: impl AsRef<str>, wanted: AccessLevel) -> Permission {
-    Permission::Named(resource, name.as_ref().to_owned(), wanted)
-}
-
-pub(crate) fn service(name: impl AsRef<str>, wanted: AccessLevel) -> Permission {
-    of(NamedResource::Service, name, wanted)
-}
-
-pub(crate) fn node(name: impl AsRef<str>, wanted: AccessLevel) -> Permission {
-    of(NamedResource::Node, name, wanted)
-}
-
-pub(crate) fn session(node: impl AsRef<str>, wanted: AccessLevel) -> Permission {
-    of(NamedResource::Session, node, wanted)
-}
-
-pub(crate) fn key(name: impl AsRef<str>, wanted: AccessLevel) -> Permission {
-    of(NamedResource::Key, name, wanted)
 }

@@ -1,13 +1,10 @@
 //! The interface between the API and the agent that serves it. The server crate implements these traits; the API
 //! depends on neither Raft nor xDS.
 
-mod access_logs;
 mod datacenters;
-mod edges;
-mod outcomes;
 mod peerings;
 mod proxies;
-mod trial;
+mod reports;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -42,23 +39,13 @@ use crate::limits::RequestLimits;
 use crate::metrics::ApiMetrics;
 use crate::v1::changes::ChangeWaits;
 use crate::v1::stream::EventStreams;
-pub use access_logs::{
-    Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, ReportingProxy, RequestLine, TapEvent, TapQuery,
-    TapStatus, TappedRequest, Taps, TooManyTaps,
-};
 pub use datacenters::{DatacenterLink, Datacenters, OpenCluster, nearest_first};
-pub use edges::{
-    EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Edges, Figures, Incoming, ObservedEdge, ObservedService,
-    RemoteService,
-};
-pub use outcomes::{CallCounts, ClusterOutcomes, OUTCOMES, OutcomesQuery, ProxyOutcomes, Sample};
 pub use peerings::{PeeringRequest, Peerings, StreamStatus};
 pub use proxies::{
-    Change, Enforcement, PlanRefused, ProxyLedger, ProxyRefusal, ProxyStream, ServiceImpact, StreamsQuery, SyncState,
-    UnconfirmedProxy, UnconfirmedReason, VisibleEnforcement,
+    Change, Enforcement, PlanRefused, ProxyLedger, ProxyStream, ServiceImpact, StreamsQuery, UnconfirmedProxy,
+    UnconfirmedReason, VisibleEnforcement,
 };
-pub use trial::{JudgedRequests, TrialCounts, TrialPair};
-pub use weft_calls::ServersAsked;
+pub use reports::{Edges, OUTCOMES, Taps, TooManyTaps};
 
 /// The parts of the agent that API handlers use. Cheap to clone.
 #[derive(Clone)]

@@ -7,14 +7,13 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use weft_calls::ServersAsked;
 use weft_metrics::Gauge;
-use weft_model::acl::{AccessLevel, Permission};
+use weft_model::acl::{AccessLevel, Permission, permission};
 use weft_model::{NodeName, ServiceId, ServiceName, Timestamp};
+use weft_policy::observed::proxies::{ProxyRefusal, SyncState};
 use weft_state::State;
 use weft_state::history::{Cause, Revision};
-
-use super::ServersAsked;
-use crate::access;
 
 /// The xDS state of the connected proxies.
 pub trait ProxyLedger: Send + Sync {
@@ -92,27 +91,6 @@ pub struct ProxyStream {
     pub record: Option<Value>,
 }
 
-/// Whether a proxy has its resources, from best to worst.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum SyncState {
-    InStep,
-    Waiting,
-    Refused,
-    /// The proxy is registered, and no server reports a stream.
-    Away,
-}
-
-/// A proxy's rejection of resources (NACK).
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct ProxyRefusal {
-    /// The names of the rejected resources, separated by commas.
-    pub resource: String,
-    /// The proxy's error text.
-    pub message: String,
-}
-
 /// How far the proxies that a change of policy concerns enforce it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Enforcement {
@@ -134,8 +112,8 @@ impl Enforcement {
     pub fn visible(mut self, allows: impl Fn(&Permission) -> bool) -> VisibleEnforcement {
         let (concerned, is_decided) = (self.enforced + self.open.len(), self.is_decided());
         self.open.retain(|open| {
-            allows(&access::node(&open.node, AccessLevel::Read))
-                && allows(&access::service(&open.service, AccessLevel::Read))
+            allows(&permission::node(&open.node, AccessLevel::Read))
+                && allows(&permission::service(&open.service, AccessLevel::Read))
         });
         self.open.truncate(VisibleEnforcement::NAMED_MAX);
         VisibleEnforcement { enforced: self.enforced, concerned, is_decided, open: self.open }

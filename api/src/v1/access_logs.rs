@@ -10,19 +10,20 @@ use futures::StreamExt as _;
 use futures::future::{join_all, ready};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
-use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
+use weft_model::{ServiceName, rfc3339};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::observed::{
+    Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, TapEvent, TapQuery, TappedRequest,
+};
 
 use super::edges;
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, TapEvent, TapQuery, TappedRequest};
 use crate::members;
 use crate::wire::access_logs::{RefusalCountRow, RefusalsAnswer, TapLine, TappedRow};
-use crate::wire::rfc3339;
 
 /// Asks a server for the refusals that its proxies have reported.
 pub const REFUSALS: weft_calls::Call<RefusalQuery, Refusals> = weft_calls::Call::new("refusals");

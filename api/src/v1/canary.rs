@@ -7,7 +7,7 @@ use serde_json::Value;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::config_entry::canary::{Phase, Progress};
 use weft_model::config_entry::{Canary, Kind};
-use weft_model::{Command, Reply};
+use weft_model::{Command, Reply, rfc3339};
 use weft_policy::canary::{Action, Decision, Situation, Transition, versions, weight};
 use weft_state::{State, StateView};
 
@@ -19,7 +19,6 @@ use crate::canary::{observe, situation, unconfirmed};
 use crate::error::ApiError;
 use crate::invariants::prove_for_read;
 use crate::wire::canary::{CanaryRow, EventRow};
-use crate::wire::rfc3339;
 use crate::{access, body};
 
 /// How often a write is decided again because another one came first.

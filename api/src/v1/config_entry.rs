@@ -15,6 +15,7 @@ use weft_model::config_entry::{
 use weft_model::decode::DecodeError;
 use weft_model::feature::SPELLINGS;
 use weft_ordered::CollectOrdered as _;
+use weft_policy::policy_document::HIDDEN_KEY;
 use weft_state::StateView;
 
 use super::api_gateway::{self, BOUND};
@@ -27,7 +28,7 @@ use crate::filter::{self, retain};
 use crate::notice::took_effect;
 use crate::query::go_uint;
 use crate::wire::Nothing;
-use crate::wire::config_entry::{Entry, HIDDEN_KEY, entry_value};
+use crate::wire::config_entry::{Entry, entry_value};
 
 const DECODE_FAILED: &str = "Bad request: Request decoding failed";
 

@@ -12,8 +12,12 @@ use weft_model::catalog::ServiceKind;
 use weft_model::feature::CANARIES;
 use weft_model::intention::Action;
 use weft_model::replication::{Listing, Origin};
-use weft_model::{Datacenter, GoDuration, ServiceName};
+use weft_model::{Datacenter, GoDuration, ServiceName, rfc3339};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::observed::{
+    EdgePoint, EdgeQuery, EdgeSummary, Figures, Incoming, ObservedEdge, ObservedService, RemoteService,
+};
+use weft_policy::verdicts::unused;
 use weft_policy::{suggest, topology};
 use weft_state::StateView;
 
@@ -21,12 +25,9 @@ use crate::access::{self, AclFilter};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{EdgePoint, EdgeQuery, EdgeSummary, Figures, Incoming, ObservedEdge, ObservedService, RemoteService};
 use crate::members;
 use crate::query::Query;
-use crate::verdicts::unused;
 use crate::wire::edges::{CalledRow, EdgeRow, EdgesAnswer, RemoteRow};
-use crate::wire::rfc3339;
 
 const WINDOW_MIN: Duration = Duration::from_secs(10);
 const WINDOW_USUAL: Duration = Duration::from_secs(300);

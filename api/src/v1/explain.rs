@@ -160,10 +160,11 @@ fn described(
         let readable = |(subject, revision)| {
             reader.0.allows(&revisions::permission(&subject, AccessLevel::Read)).then_some(revision)
         };
-        let of_rule = provenance::last_change(view.state(), decision).and_then(readable);
+        let of_rule = weft_policy::provenance::last_change(view.state(), decision).and_then(readable);
         let is_detour =
             |revision: &Revision| decided_before(revision).is_none_or(|one| one.service != decision.service);
-        let of_route = provenance::route_changes(view.state(), to, decision).find(|(_, revision)| is_detour(revision));
+        let of_route = weft_policy::provenance::route_changes(view.state(), to, decision)
+            .find(|(_, revision)| is_detour(revision));
         let of_route = of_route.and_then(readable);
         let row_of = |revision| revisions::row(&reader.0, revision);
         row.revision = of_rule.map(row_of);

@@ -11,6 +11,7 @@ use weft_model::catalog::{Indexed, ServiceKind};
 use weft_model::health::CheckStatus;
 use weft_model::peering::Peering;
 use weft_model::replication::{Listing, Origin};
+use weft_model::rfc3339;
 use weft_state::{Instance, StateView};
 
 use super::health::worst;
@@ -22,7 +23,6 @@ use crate::members::ask_all;
 use crate::wire::datacenters::Overview;
 use crate::wire::links::{DatacenterRow, GatewayRow, Links, PeerRow, TrustRow};
 use crate::wire::peering::StoredPeering;
-use crate::wire::rfc3339;
 
 /// The parts of `/v1/connect/ca/roots` that tell whom a datacenter trusts.
 #[derive(Deserialize)]

@@ -7,10 +7,9 @@ use uuid::Uuid;
 use weft_model::acl::{MachineGrant, MachineOp, MachineServices, is_identity_name};
 use weft_model::catalog::ServiceKind;
 use weft_model::command::Target;
-use weft_model::names::SERVERS;
-use weft_model::names::namespace;
+use weft_model::names::{SERVERS, namespace};
 use weft_model::secret::Secret;
-use weft_model::{Command, GoDuration, NodeName};
+use weft_model::{Command, GoDuration, NodeName, rfc3339};
 use weft_state::{StateView, secret_hash};
 
 use crate::answer::{Answer, Outcome};
@@ -18,7 +17,6 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::datacenters::JoinTokenAnswer;
 use crate::wire::machine::{MachineRow, MachineTokenRequest, ServiceTokensAnswer};
-use crate::wire::rfc3339;
 
 const TTL_DEFAULT: GoDuration = GoDuration(Duration::from_secs(3600));
 

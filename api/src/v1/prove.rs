@@ -9,6 +9,7 @@ use weft_model::config_entry::{Assertion, AssertionMode, Calls, Invariant, Kind}
 use weft_model::intention::{DefaultPolicy, HeaderPermission};
 use weft_model::{Faults, ServiceName};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::invariants::may_prove;
 use weft_policy::prove::{Proof, prove_with_sidecars, statement, unknown_names};
 use weft_state::{State, StateView};
 
@@ -16,7 +17,7 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
-use crate::invariants::{may_prove, prove_for_read};
+use crate::invariants::prove_for_read;
 use crate::query::Query;
 use crate::wire::prove::{ProofRow, ProofsRow};
 use crate::{access, candidate};

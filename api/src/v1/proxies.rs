@@ -7,7 +7,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -17,20 +16,18 @@ use weft_mesh::ProxyId;
 use weft_mesh::plan::{self, ListenerForm, PlannedUpstream};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::catalog::Service;
-use weft_model::{NodeName, ServiceName};
+use weft_model::{NodeName, ServiceName, rfc3339};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::observed::proxies::{AllProxies, ProxyResources, ProxyRow, SyncState, UpstreamRow};
 use weft_state::{State, StateView};
 
 use super::health::worst;
 use super::stream;
-use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{ProxyStream, StreamsQuery, SyncState};
-use crate::options;
-use crate::wire::proxies::{AllProxies, ProxyResources, ProxyRow, UpstreamRow};
-use crate::wire::rfc3339;
+use crate::host::{ProxyStream, StreamsQuery};
+use crate::{access, options};
 
 const OPERATOR: Permission = Permission::Global(GlobalResource::Operator, AccessLevel::Read);
 
@@ -63,7 +60,7 @@ pub(super) async fn all(call: &Call, state: Arc<State>, index: u64, records: boo
         by_proxy.entry((stream.node.clone(), stream.id.clone())).or_default().push(stream);
     }
     for row in &mut proxies {
-        row.add(by_proxy.remove(&(row.node.clone(), row.id.clone())).unwrap_or_default());
+        add_streams(row, by_proxy.remove(&(row.node.clone(), row.id.clone())).unwrap_or_default());
     }
     let in_force = proxies.iter().filter(|row| row.in_force).count();
     Ok(AllProxies { servers, revision, in_force, total: proxies.len(), proxies, other_datacenters })
@@ -98,20 +95,18 @@ fn registered(call: &Call, view: &StateView<'_>) -> Result<Vec<ProxyRow>, ApiErr
     Ok(rows)
 }
 
-impl ProxyRow {
-    /// Adds the streams of the proxy. It has two during a restart or a change of servers: then the worse one counts.
-    fn add(&mut self, mut streams: Vec<ProxyStream>) {
-        self.streams = streams.iter_mut().filter_map(|stream| stream.record.take()).collect();
-        self.in_force = !streams.is_empty() && streams.iter().all(|stream| stream.in_force);
-        let Some(stream) = streams.into_iter().max_by_key(|stream| stream.state) else { return };
-        let (program, version) = stream.agent.rsplit_once(' ').unwrap_or((&stream.agent, ""));
-        [self.program, self.version] = [program, version].map(|text| (!text.is_empty()).then(|| text.to_owned()));
-        self.server = Some(stream.server);
-        self.state = stream.state.into();
-        self.since = stream.since.map(rfc3339);
-        self.refusal = stream.refusal.filter(|_| self.shows_refusal);
-        self.certificate_fault = stream.certificate_fault;
-    }
+/// Adds the streams of a proxy. It has two during a restart or a change of servers: then the worse one counts.
+fn add_streams(row: &mut ProxyRow, mut streams: Vec<ProxyStream>) {
+    row.streams = streams.iter_mut().filter_map(|stream| stream.record.take()).collect();
+    row.in_force = !streams.is_empty() && streams.iter().all(|stream| stream.in_force);
+    let Some(stream) = streams.into_iter().max_by_key(|stream| stream.state) else { return };
+    let (program, version) = stream.agent.rsplit_once(' ').unwrap_or((&stream.agent, ""));
+    [row.program, row.version] = [program, version].map(|text| (!text.is_empty()).then(|| text.to_owned()));
+    row.server = Some(stream.server);
+    row.state = stream.state.into();
+    row.since = stream.since.map(rfc3339);
+    row.refusal = stream.refusal.filter(|_| row.shows_refusal);
+    row.certificate_fault = stream.certificate_fault;
 }
 
 /// Asks a server for the resources of a proxy, and when the proxy's stream was opened, in milliseconds since 1970. `None`:

@@ -12,13 +12,13 @@ use weft_model::names::SERVERS;
 use weft_model::{NodeName, ServiceId, ServiceName, Topic};
 use weft_policy::suggest;
 use weft_policy::topology::{self, Calls, Pair, Reason, Verdict};
+use weft_policy::verdicts::Health;
 use weft_state::StateView;
 
 use super::stream;
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
-use crate::verdicts::Health;
 use crate::wire::topology::{CallRow, ServiceRow, Topology};
 
 /// The key in the metadata of an instance that names the group of its service.

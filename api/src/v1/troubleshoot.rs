@@ -1,4 +1,4 @@
-//! `/v1/weft/troubleshoot`: collects what the [diagnosis](crate::diagnosis) of a call needs.
+//! `/v1/weft/troubleshoot`: collects what the [diagnosis](weft_policy::diagnosis) of a call needs.
 //!
 //! Proxies report every few seconds. Unless the configuration shows the cause, the answer waits for their next reports, so
 //! that it includes the calls up to the request.
@@ -8,13 +8,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use serde_json::Value;
 use tokio::time::{Instant, sleep};
 use weft_mesh::{Mesh, ProxyId};
 use weft_model::GoDuration;
 use weft_model::acl::AccessLevel;
+use weft_model::catalog::Indexed;
+use weft_model::config_entry::ConfigEntry;
 use weft_model::discovery_chain::Target;
 use weft_ordered::{CollectOrdered as _, btree_set};
+use weft_policy::diagnosis::report::{Diagnosis, Step, Verdict};
+use weft_policy::diagnosis::{self, ACKNOWLEDGE_MAX, Case, Observations};
 use weft_policy::explain::Explanation;
+use weft_policy::observed::proxies::{ProxyRow, SyncState};
+use weft_policy::observed::{Incoming, OutcomesQuery, ProxyOutcomes, RefusalQuery, Refusals};
 use weft_state::{State, StateView};
 
 use super::access_logs::REFUSALS;
@@ -22,13 +29,11 @@ use super::explain::{self, Asked};
 use super::proxies;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
-use crate::diagnosis::{self, ACKNOWLEDGE_MAX, Case, Observations};
 use crate::error::ApiError;
-use crate::host::{Incoming, OUTCOMES, OutcomesQuery, ProxyOutcomes, RefusalQuery, Refusals, SyncState};
+use crate::host::OUTCOMES;
 use crate::pool::Queue;
 use crate::query::Query;
-use crate::wire::proxies::ProxyRow;
-use crate::wire::troubleshoot::{Diagnosis, Step, Verdict};
+use crate::wire::config_entry::Entry;
 use crate::{access, members};
 
 /// The default of `wait`, which covers two reports, and its limit.
@@ -150,6 +155,7 @@ impl Inquiry {
     fn with_case<T>(&self, way: &Way, seen: &Observations, read: impl FnOnce(&Case<'_>) -> T) -> Result<T, ApiError> {
         let filter = self.call.acl_filter(&way.state)?;
         Ok(read(&Case {
+            shown,
             mesh: &way.mesh,
             view: &StateView::untracked(&way.state),
             question: self.asked.question(&self.call),
@@ -241,4 +247,8 @@ fn authorize(call: &Call, state: &State, asked: &Asked) -> Result<(), ApiError> 
     call.require(state, &explain::intentions(&asked.to))?;
     let mut names = [&asked.to].into_iter().chain(asked.peer.is_empty().then_some(&asked.from));
     names.try_for_each(|name| call.require(state, &access::service(name, AccessLevel::Read)))
+}
+
+fn shown(stored: Indexed<ConfigEntry>) -> Value {
+    weft_codec::json::value(&Entry { stored, status: None, reveals_key: false })
 }

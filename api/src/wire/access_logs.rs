@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use weft_calls::ServersAsked;
 use weft_model::{Datacenter, NodeName, ServiceName};
-
-use crate::host::{ServersAsked, TapStatus};
+use weft_policy::observed::TapStatus;
 
 /// The response of `/v1/weft/refusals`.
 #[derive(Default, Serialize, Deserialize)]

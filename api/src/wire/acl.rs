@@ -7,13 +7,13 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
-use weft_model::GoDuration;
 use weft_model::acl::{AuthMethod, BindingRule, Identities, Link, Policy, Role, Token};
 use weft_model::catalog::Indexed;
+use weft_model::{GoDuration, NEVER, rfc3339};
 use weft_state::StateView;
 
 use super::acl_body::{LinkBody, NodeIdentityBody, ServiceIdentityBody, TemplatedPolicyBody, VariablesBody};
-use super::{NEVER, or_default, rfc3339};
+use super::or_default;
 
 /// The text that replaces secrets in responses.
 pub(crate) const HIDDEN: &str = "<hidden>";

@@ -59,7 +59,7 @@ impl<'a> Root<'a> {
             active: root.active,
             private_key_type: &root.private_key_type,
             private_key_bits: root.private_key_bits,
-            rotated_out_at: root.rotated_out_at.map(super::rfc3339),
+            rotated_out_at: root.rotated_out_at.map(weft_model::rfc3339),
             create_index,
             modify_index,
         }

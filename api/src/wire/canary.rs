@@ -3,8 +3,7 @@
 use serde::{Deserialize, Serialize};
 use weft_model::config_entry::Canary;
 use weft_model::config_entry::canary::{Event, Status, Summary, Version};
-
-use super::rfc3339;
+use weft_model::rfc3339;
 
 /// A canary with its progress.
 #[derive(Default, Serialize, Deserialize)]

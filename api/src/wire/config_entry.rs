@@ -3,15 +3,13 @@
 use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize, Serializer};
-use weft_model::ServiceName;
 use weft_model::catalog::{Indexed, Meta};
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, ServiceIntentions, Source};
 use weft_model::intention::{Action, JwtRequirement, Permission};
+use weft_model::{ServiceName, rfc3339};
+use weft_policy::policy_document::HIDDEN_KEY;
 
-use super::{OpenEnum, go_types, or_default, rfc3339};
-
-/// The text that replaces the private key of an `inline-certificate`.
-pub const HIDDEN_KEY: &str = "hidden";
+use super::{OpenEnum, go_types, or_default};
 
 /// A config entry. `D` is its document, or the part of it that a client reads.
 #[derive(Default, Serialize, Deserialize)]

@@ -5,12 +5,12 @@ use uuid::Uuid;
 use weft_model::acl::{Identities, Link, Policy, Role, Token};
 use weft_model::datacenter::{OtherDatacenter, WanServer};
 use weft_model::replication::Row;
-use weft_model::{Datacenter, GoDuration, NodeName};
+use weft_model::{Datacenter, GoDuration, NodeName, rfc3339};
 use weft_state::StateView;
 
+use super::OpenEnum;
 use super::config_entry::Entry;
 use super::impact::RevivedRow;
-use super::{OpenEnum, rfc3339};
 use crate::host::{DatacenterLink, Datacenters, Host};
 
 /// This datacenter and all others that it knows.

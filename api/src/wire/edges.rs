@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use weft_calls::ServersAsked;
 use weft_model::{Datacenter, ServiceName};
+use weft_policy::observed::Figures;
 use weft_policy::suggest::Need;
-
-use crate::host::{Figures, ServersAsked};
-use crate::verdicts::{Health, unused};
+use weft_policy::verdicts::Health;
+use weft_policy::verdicts::unused::{self, UnusedRow};
 
 /// The sums of each edge and of each service in a window.
 #[derive(Default, Serialize, Deserialize)]
@@ -114,15 +115,4 @@ pub struct CalledRow {
     /// Whether peers can call the service. They do not report their requests.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub exported: bool,
-}
-
-/// An intention that allows calls, and has had none in the window.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct UnusedRow {
-    pub from: ServiceName,
-    pub to: ServiceName,
-    pub last_call: Option<String>,
-    /// Since when the caller's proxies report.
-    pub reporting_since: String,
 }

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weft_calls::ServersAsked;
 use weft_mesh::authz::{ListedRule, RuleId};
 use weft_mesh::endpoints::InstanceCount;
 use weft_mesh::routing::{Retries, Timeouts};
@@ -13,7 +14,6 @@ use weft_policy::explain::Outage;
 
 use super::OpenEnum;
 use super::revision::RevisionRow;
-use crate::host::ServersAsked;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

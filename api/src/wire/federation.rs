@@ -1,11 +1,11 @@
 //! The JSON of federation states: datacenters with their mesh gateways.
 
 use serde::{Serialize, Serializer};
-use weft_model::Datacenter;
+use weft_model::{Datacenter, NEVER};
 use weft_state::Instance;
 
+use super::QueryMeta;
 use super::health::HealthRow;
-use super::{NEVER, QueryMeta};
 
 /// A datacenter and its mesh gateways.
 #[derive(Serialize)]

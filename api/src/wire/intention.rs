@@ -6,11 +6,11 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
-use weft_model::ServiceName;
 use weft_model::catalog::Meta;
 use weft_model::intention::{Action, DefaultPolicy, Intention, Permission, Rule};
+use weft_model::{NEVER, ServiceName, rfc3339};
 
-use super::{NEVER, OpenEnum, or_default, rfc3339, row_list, stable_hash};
+use super::{OpenEnum, or_default, row_list, stable_hash};
 
 /// An intention. `P` is the list of its permissions.
 #[derive(Default, Serialize, Deserialize)]

@@ -30,29 +30,23 @@ pub mod peering;
 pub mod plan;
 pub(crate) mod prepared_query;
 pub mod prove;
-pub mod proxies;
 pub mod revision;
 pub mod rotation;
 pub mod session;
 pub mod snapshot;
 pub mod topology;
 pub mod trial;
-pub mod troubleshoot;
 pub mod txn;
 pub(crate) mod ui;
 
-use jiff::fmt::temporal::DateTimePrinter;
 use serde::{Deserialize, Serialize, Serializer};
-use weft_model::Timestamp;
+use weft_model::{Timestamp, rfc3339};
 pub(crate) use weft_state::row_list;
 pub(crate) use weft_state::wire::{
     Nothing, OpenEnum, check, health, is_zero, node, or_default, proxy, service, stable_hash,
 };
 
 use crate::host::Contact;
-
-/// Go's zero time, which stands for no time.
-pub(crate) const NEVER: &str = "0001-01-01T00:00:00Z";
 
 /// The response with the ID of a created object.
 #[derive(Default, Serialize, Deserialize)]
@@ -81,18 +75,4 @@ impl QueryMeta {
 /// Serializes a time as RFC 3339 in UTC, as in Go.
 pub(crate) fn time<S: Serializer>(time: &Timestamp, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&rfc3339(*time))
-}
-
-/// Formats a time as the API does: RFC 3339, in UTC.
-#[must_use]
-pub fn rfc3339(time: Timestamp) -> String {
-    let mut text = String::new();
-    match jiff::Timestamp::from_nanosecond(i128::from(time.0)) {
-        // Writing into a String does not fail.
-        Ok(time) => {
-            let _ = DateTimePrinter::new().print_timestamp(&time, &mut text);
-        }
-        Err(_) => text.push_str(NEVER),
-    }
-    text
 }

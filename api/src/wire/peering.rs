@@ -10,11 +10,11 @@ use uuid::Uuid;
 use weft_model::catalog::{Indexed, Meta};
 use weft_model::peering::{Peering, Phase};
 use weft_model::secret::Secret;
-use weft_model::{Datacenter, ServiceName, Timestamp};
+use weft_model::{Datacenter, ServiceName, Timestamp, rfc3339};
 use weft_names::server_name;
 use weft_state::StateView;
 
-use super::{or_default, rfc3339};
+use super::or_default;
 use crate::host::StreamStatus;
 
 /// For how long after its establishment a peering without a stream is not called failing.

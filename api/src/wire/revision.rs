@@ -4,10 +4,11 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use weft_model::rfc3339;
 use weft_state::history::{Cause, Difference, Revision, Setting, Subject};
 
+use super::OpenEnum;
 use super::config_entry::entry_value;
-use super::{OpenEnum, rfc3339};
 
 /// When, by whom and why a revision was made.
 #[derive(Default, Serialize, Deserialize)]
@@ -73,7 +74,7 @@ fn document(setting: &Setting) -> Value {
         Setting::DefaultPolicy(policy) => json!({ "DefaultPolicy": *policy.value }),
         Setting::CaConfig(config) => weft_codec::json::value(&config),
         Setting::CaRoot { id, name, not_after } => {
-            json!({ "ID": id, "Description": name, "NotAfter": super::rfc3339(*not_after) })
+            json!({ "ID": id, "Description": name, "NotAfter": weft_model::rfc3339(*not_after) })
         }
     }
 }

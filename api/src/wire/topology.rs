@@ -5,8 +5,7 @@ use weft_model::health::CheckStatus;
 use weft_model::intention::DefaultPolicy;
 use weft_model::{Datacenter, ServiceName};
 use weft_policy::suggest::Need;
-
-use crate::verdicts::Health;
+use weft_policy::verdicts::Health;
 
 /// All services, and the calls that are declared between them.
 #[derive(Default, Serialize, Deserialize)]

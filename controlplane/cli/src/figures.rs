@@ -1,7 +1,7 @@
 //! Requests, errors and latency in the tables of `weft stat` and `weft edges`.
 
-use weft_api::host::Figures;
 use weft_api::wire::edges::EdgesAnswer;
+use weft_policy::observed::Figures;
 
 use crate::client::{Client, Request};
 use crate::labels;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use weft_api::host::ServersAsked;
+use weft_calls::ServersAsked;
 use weft_model::{Datacenter, ServiceName};
 
 use crate::output::{joined, printable};

@@ -56,7 +56,7 @@ pub use faults::{Fault, Faults};
 pub use kv::{Key, KvEntry, KvOp, KvVerb};
 pub use names::{CheckId, Datacenter, NodeName, ServiceId, ServiceName};
 pub use session::{Session, SessionId};
-pub use time::{GoDuration, Timeout, Timestamp};
+pub use time::{GoDuration, NEVER, Timeout, Timestamp, rfc3339};
 pub use topic::{Topic, TransparentTopic};
 pub use txn::{ConfigOp, TxnError, TxnOp, TxnResult};
 

@@ -2,16 +2,24 @@
 //!
 //! ```text
 //! weft_mesh::call ─ the ends of a call, with the rules there ─> explanations, proofs, lint, trials, canaries, topology
+//!                                   with what proxies have observed ─> diagnoses, verdicts about traffic
 //! ```
 //!
 //! No report reads the intentions of a service itself (`clippy.toml`), so that all of them agree.
 
 pub mod affected;
 pub mod canary;
+pub mod diagnosis;
 pub mod explain;
+pub mod invariants;
 pub mod lint;
+pub mod observed;
 mod openings;
+pub mod patch;
+pub mod policy_document;
 pub mod prove;
+pub mod provenance;
 pub mod suggest;
 pub mod topology;
 pub mod trial;
+pub mod verdicts;

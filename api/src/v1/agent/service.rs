@@ -8,19 +8,17 @@ use weft_model::catalog::Service;
 use weft_model::command::Target;
 use weft_model::registration::{CheckBody, ServiceDefinition};
 use weft_model::{Command, Faults, NodeName, ServiceId};
+use weft_policy::patch::Patch;
 use weft_state::StateView;
 
 use super::local;
-use crate::access;
 use crate::answer::{Answer, Outcome};
-use crate::blocking;
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::filter::{SERVICE, retain};
-use crate::options;
-use crate::patch::Patch;
 use crate::v1::catalog::authorize;
 use crate::wire::service::{AgentServices, HashedService, agent_service_value};
+use crate::{access, blocking, options};
 
 const CONTENT_HASH: HeaderName = HeaderName::from_static("x-consul-contenthash");
 

@@ -3,8 +3,8 @@
 
 use weft_ca::{outside, rotation};
 use weft_model::ca::CaRoot;
-use weft_model::decode;
 use weft_model::feature::REVISIONS;
+use weft_model::{decode, rfc3339};
 use weft_state::StateView;
 
 use crate::answer::{Answer, Outcome};
@@ -13,8 +13,6 @@ use crate::error::ApiError;
 use crate::host::{AuthorityError, Authorship, RootChange, RootDistribution};
 use crate::wire::changes::ChangeReport;
 use crate::wire::rotation::{Distribution, RootRow, RotationAnswer, RotationPhase};
-
-use crate::wire::rfc3339;
 
 /// Shows the roots, and who does not trust a staged one yet.
 pub(crate) async fn get(call: Call) -> Outcome {

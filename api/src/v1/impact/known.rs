@@ -7,18 +7,17 @@ use weft_mesh::Mesh;
 use weft_mesh::call::CallView;
 use weft_model::catalog::ServiceKind;
 use weft_model::intention::Action;
-use weft_model::{Datacenter, ServiceName};
+use weft_model::{Datacenter, ServiceName, rfc3339};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::observed::ObservedEdge;
 use weft_policy::topology::{self, Pair, Reason};
 use weft_state::StateView;
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::ObservedEdge;
 use crate::members::ask;
 use crate::v1::edges;
 use crate::wire::impact::{CallEnd, Impact, KnownCall, KnownCalls, StoppedCall};
-use crate::wire::rfc3339;
 
 impl KnownCalls {
     /// The calls that begin in this datacenter or at its peers.

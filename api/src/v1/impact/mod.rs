@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use weft_ca::{rotation, succession};
-use weft_model::Datacenter;
 use weft_model::datacenter::FederationOp;
+use weft_model::{Datacenter, rfc3339};
 use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
@@ -19,7 +19,6 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::impact::{CallEnd, KnownCall, KnownCalls};
-use crate::wire::rfc3339;
 
 /// Lists the known calls of this datacenter, for the dry runs of the others.
 pub(crate) async fn calls(call: Call) -> Outcome {

@@ -8,17 +8,17 @@ use weft_model::config_entry::Kind;
 use weft_model::{TxnError, TxnOp};
 use weft_ordered::CollectOrdered as _;
 use weft_policy::lint::{self, Catalog, Code, Finding, OtherCatalogs};
+use weft_policy::observed::EdgeQuery;
+use weft_policy::verdicts::unused;
 use weft_state::history::Subject;
 use weft_state::{State, StateView};
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::EdgeQuery;
 use crate::pool::Queue;
 use crate::v1::edges::WINDOW_MAX;
 use crate::v1::txn;
-use crate::verdicts::unused;
 use crate::{candidate, invariants, members};
 
 /// Without this permission nothing would be checked, which must not look like a result without findings.
@@ -113,7 +113,8 @@ impl Linter<'_> {
         };
         let (after, mut found) = match candidate::for_reader(before, ops, self.allows) {
             Ok(after) => {
-                let broken = invariants::refusals((before, &after), self.mesh.scope().default_policy, self.allows);
+                let broken =
+                    weft_policy::invariants::refusals((before, &after), self.mesh.scope().default_policy, self.allows);
                 let broken = broken.into_iter().filter(|(name, _)| !self.overrides.contains(&name.as_str()));
                 let finding = |(name, reason): (String, String)| {
                     if Kind::Invariant.permission(&name, AccessLevel::Read).is_none_or(|need| (self.allows)(&need)) {

@@ -2,9 +2,9 @@
 
 mod rollback;
 
-use weft_model::Topic;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::{KINDS, Kind};
+use weft_model::{Topic, rfc3339};
 use weft_state::history::{Difference, Revision, Subject};
 use weft_state::{State, StateView};
 
@@ -16,7 +16,6 @@ use crate::error::ApiError;
 use crate::wire::revision::{
     ChangeRow, DiffAnswer, FloorRow, HistoryAnswer, ListedRevision, RevisionAnswer, RevisionRow, SubjectRow,
 };
-use crate::wire::rfc3339;
 pub(crate) use rollback::rollback;
 
 /// The default and the maximum of `limit`.

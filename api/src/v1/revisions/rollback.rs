@@ -4,7 +4,7 @@ use http::StatusCode;
 use weft_mesh::Notice;
 use weft_model::acl::AccessLevel;
 use weft_model::config_entry::Grant;
-use weft_model::{Command, Reply, TxnError};
+use weft_model::{Command, Reply, TxnError, rfc3339};
 use weft_state::history::{Difference, LaterChanges, Revision, RollbackError, Setting, Subject};
 
 use super::{Reader, find, permission};
@@ -13,7 +13,6 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::v1::plan;
 use crate::wire::revision::RollbackAnswer;
-use crate::wire::rfc3339;
 
 /// The largest number of later changes that an error names.
 const NAMED_MAX: usize = 16;

@@ -1,10 +1,10 @@
 //! The refusals that a trial may have.
 
+use weft_policy::observed::JudgedRequests;
 use weft_state::{State, StateView};
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::JudgedRequests;
 use crate::query::go_uint;
 
 const REQUESTS_USUAL: u64 = 1000;

@@ -15,12 +15,12 @@ use serde_json::Value;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::trial::Trial;
 use weft_model::{Command, GoDuration, ServiceName};
+use weft_policy::observed::TrialCounts;
 use weft_state::{State, StateView};
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::TrialCounts;
 use crate::invariants::prove_for_read;
 use crate::query::go_uint;
 use crate::wire::intention::DefaultPolicyDocument;

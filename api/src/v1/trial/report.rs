@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use weft_calls::AllServers;
 use weft_mesh::call::{CallView, Caller};
-use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 use weft_model::trial::Trial;
+use weft_model::{ServiceName, rfc3339};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::observed::{EdgeQuery, EdgeSummary, JudgedRequests, ObservedEdge, TrialPair};
 use weft_policy::trial::{self, Coverage};
 use weft_state::{State, StateView};
 
@@ -17,8 +18,6 @@ use super::budget::Budget;
 use crate::access::{self, AclFilter};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{EdgeQuery, EdgeSummary, JudgedRequests, ObservedEdge, TrialPair};
-use crate::wire::rfc3339;
 use crate::wire::trial::{TrialPairRow, TrialReport, TrialResult};
 
 /// The wait for the counts of a server is long, because a trial fails without them.

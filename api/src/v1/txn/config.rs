@@ -4,11 +4,11 @@ use serde_json::Value;
 use weft_model::config_entry::InlineCertificate;
 use weft_model::names::namespace;
 use weft_model::{ConfigOp, TxnOp};
+use weft_policy::policy_document;
 
 use super::request::Op;
 use crate::call::Call;
 use crate::candidate::Target;
-use crate::policy_document;
 use crate::v1::{api_gateway, config_entry};
 use crate::wire::txn::ConfigRequest;
 

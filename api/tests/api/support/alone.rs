@@ -13,6 +13,8 @@ use uuid::Uuid;
 use weft_api::canary::StepQuestion;
 use weft_api::host::*;
 use weft_metrics::Gauge;
+use weft_calls::ServersAsked;
+use weft_policy::observed::{EdgeHistory, EdgeQuery, EdgeSummary, TapEvent, TapQuery};
 use weft_model::peering::PeeringOp;
 use weft_model::prepared_query::ServiceQuery;
 use weft_model::secret::Secret;

@@ -55,10 +55,10 @@ pub(crate) fn retain_rows<T>(typed: &mut Vec<T>, raw: &mut Value, mut keeps: imp
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use weft_api::host::SyncState;
     use weft_api::wire::acl::TokenRow;
     use weft_api::wire::changes::ChangeReport;
-    use weft_api::wire::proxies::AllProxies;
+    use weft_policy::observed::proxies::AllProxies;
+    use weft_policy::observed::proxies::SyncState;
 
     use super::*;
 

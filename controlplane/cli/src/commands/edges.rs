@@ -1,10 +1,11 @@
 //! `weft edges`: which service calls which.
 
 use serde_json::json;
-use weft_api::verdicts::Health;
 use weft_api::wire::access_logs::RefusalsAnswer;
-use weft_api::wire::edges::{EdgeRow, EdgesAnswer, UnusedRow};
+use weft_api::wire::edges::{EdgeRow, EdgesAnswer};
 use weft_model::ServiceName;
+use weft_policy::verdicts::Health;
+use weft_policy::verdicts::unused::UnusedRow;
 
 use crate::client::{Client, HttpFlags, Json, retain_rows};
 use crate::env::Env;

@@ -1,7 +1,7 @@
 //! The flags of `weft config patch` and `weft services patch`.
 
 use serde_json::Value;
-use weft_api::patch::Patch;
+use weft_policy::patch::Patch;
 
 #[derive(Debug, clap::Args)]
 #[command(group(clap::ArgGroup::new("edits").args(["set", "insert", "remove"]).required(true).multiple(true)))]

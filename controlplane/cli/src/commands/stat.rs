@@ -1,11 +1,11 @@
 //! `weft stat`: requests, errors and latency of each service.
 
 use serde_json::{Value, json};
-use weft_api::host::Figures;
-use weft_api::verdicts::Health;
 use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::topology::{ServiceRow, Topology};
 use weft_model::config_entry::Protocol;
+use weft_policy::observed::Figures;
+use weft_policy::verdicts::Health;
 
 use crate::client::{Client, HttpFlags, Json};
 use crate::env::Env;

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use serde_json::Value;
-use weft_api::policy_document::DEFAULT_POLICY;
 use weft_model::config_entry::KINDS;
 use weft_model::decode::spelling_hint;
 use weft_model::hcl;
+use weft_policy::policy_document::DEFAULT_POLICY;
 
 use super::{Document, field, title, yaml};
 use crate::failure::{Context, Failure};

@@ -6,11 +6,11 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use weft_api::RequestLimits;
 use weft_api::offline::{Offline, Refusal};
-use weft_api::policy_document::DEFAULT_POLICY;
 use weft_api::wire::plan::Plan;
 use weft_api::wire::prove::ProofsRow;
 use weft_api::wire::txn::{CONFIG_OPS_MAX, ConfigRequest};
 use weft_model::intention::DefaultPolicy;
+use weft_policy::policy_document::DEFAULT_POLICY;
 
 use super::files::{self, Entries, Purpose};
 use super::marks::{self, MarkFlags};

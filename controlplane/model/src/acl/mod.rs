@@ -20,7 +20,7 @@ mod machine;
 mod namespace;
 mod op;
 mod pairs;
-mod permission;
+pub mod permission;
 mod policy;
 mod resource;
 mod role;

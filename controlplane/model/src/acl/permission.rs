@@ -52,3 +52,24 @@ impl fmt::Display for Permission {
         }
     }
 }
+
+/// The ACL permission for `wanted` access to a named resource, such as a service or a key.
+pub fn of(resource: NamedResource, name: impl AsRef<str>, wanted: AccessLevel) -> Permission {
+    Permission::Named(resource, name.as_ref().to_owned(), wanted)
+}
+
+pub fn service(name: impl AsRef<str>, wanted: AccessLevel) -> Permission {
+    of(NamedResource::Service, name, wanted)
+}
+
+pub fn node(name: impl AsRef<str>, wanted: AccessLevel) -> Permission {
+    of(NamedResource::Node, name, wanted)
+}
+
+pub fn session(node: impl AsRef<str>, wanted: AccessLevel) -> Permission {
+    of(NamedResource::Session, node, wanted)
+}
+
+pub fn key(name: impl AsRef<str>, wanted: AccessLevel) -> Permission {
+    of(NamedResource::Key, name, wanted)
+}

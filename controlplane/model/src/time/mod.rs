@@ -5,6 +5,7 @@ mod timeout;
 
 use std::time::Duration;
 
+use jiff::fmt::temporal::DateTimePrinter;
 use serde::{Deserialize, Serialize};
 
 pub use go_duration::GoDuration;
@@ -39,4 +40,21 @@ impl Timestamp {
     pub fn seconds(self) -> i64 {
         self.0.div_euclid(1_000_000_000)
     }
+}
+
+/// Go's zero time, which stands for no time.
+pub const NEVER: &str = "0001-01-01T00:00:00Z";
+
+/// Formats a time as the API does: RFC 3339, in UTC.
+#[must_use]
+pub fn rfc3339(time: Timestamp) -> String {
+    let mut text = String::new();
+    match jiff::Timestamp::from_nanosecond(i128::from(time.0)) {
+        // Writing into a String does not fail.
+        Ok(time) => {
+            let _ = DateTimePrinter::new().print_timestamp(&time, &mut text);
+        }
+        Err(_) => text.push_str(NEVER),
+    }
+    text
 }

@@ -5,9 +5,8 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use weft_api::rfc3339;
 use weft_mesh::ProxyId;
-use weft_model::Timestamp;
+use weft_model::{Timestamp, rfc3339};
 use weft_xds::source;
 
 /// What this server knows about some leaves of a proxy. Clones share the value.

@@ -6,13 +6,11 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde_json::Value;
-use weft_api::host::{
-    Change, Enforcement, PlanRefused, ProxyLedger, ProxyStream, ServersAsked, ServiceImpact, StreamsQuery, SyncState,
-};
-use weft_api::wire::proxies::StreamRow;
-use weft_calls::{AllServers, Answers};
+use weft_api::host::{Change, Enforcement, PlanRefused, ProxyLedger, ProxyStream, ServiceImpact, StreamsQuery};
+use weft_calls::{AllServers, Answers, ServersAsked};
 use weft_metrics::Gauge;
 use weft_model::health::CheckStatus;
+use weft_policy::observed::proxies::{StreamRow, SyncState};
 use weft_state::{State, StateView, Store};
 use weft_xds::ledger::Ledger;
 use weft_xds::set::ResourceType;

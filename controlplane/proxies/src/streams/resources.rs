@@ -1,12 +1,11 @@
 //! Reports the xDS resources of a proxy that is connected to this server: what it was sent, and what it holds.
 
-use weft_proto::Decode as _;
-
 use serde_json::Value;
-use weft_api::rfc3339;
 use weft_api::v1::proxies::ResourcesQuery;
-use weft_api::wire::proxies::{CertificateRow, ResourceRow};
 use weft_ca::cert::CertificateInfo;
+use weft_model::rfc3339;
+use weft_policy::observed::proxies::{CertificateRow, ResourceRow};
+use weft_proto::Decode as _;
 use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::endpoint::ClusterLoadAssignment;

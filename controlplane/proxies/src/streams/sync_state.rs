@@ -1,8 +1,9 @@
 //! Reports the xDS streams of this server to the server that lists the proxies of the whole cluster.
 
-use weft_api::host::{ProxyRefusal, ProxyStream, StreamsQuery, SyncState};
+use weft_api::host::{ProxyStream, StreamsQuery};
 use weft_calls::Call;
 use weft_model::Timestamp;
+use weft_policy::observed::proxies::{ProxyRefusal, SyncState};
 use weft_xds::ledger::{Ledger, ProxyRecord};
 
 /// The longest name of a proxy's program that is reported. The proxy chooses it.

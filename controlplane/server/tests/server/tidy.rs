@@ -159,7 +159,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("weft-k8s", &["weft-backoff", "weft-mesh", "weft-model", "weft-policy"]),
     ("weft-testkit", &["weft-proto"]),
     ("weft-generators", &["weft-mesh", "weft-model"]),
-    ("weft-policy", &["weft-mesh", "weft-model", "weft-names", "weft-state"]),
+    ("weft-policy", &["weft-calls", "weft-mesh", "weft-model", "weft-names", "weft-state"]),
     (
         "weft-api",
         &[

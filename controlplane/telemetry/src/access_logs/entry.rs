@@ -3,7 +3,6 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use weft_api::host::{Refusal, RefusedPair, ReportingProxy, RequestLine, TappedRequest};
 use weft_mesh::Mesh;
 use weft_mesh::authz::split_revision;
 use weft_mesh::plan::{called_service, denying_rule};
@@ -12,6 +11,7 @@ use weft_model::config_entry::{Document as _, Protocol, TerminatingGateway};
 use weft_model::discovery_chain::is_ambiguous;
 use weft_model::{ServiceName, Timestamp};
 use weft_names::{Identity, ServerName, SpiffeId};
+use weft_policy::observed::{Refusal, RefusedPair, ReportingProxy, RequestLine, TappedRequest};
 use weft_proto::envoy::access_log_entry::tls_properties::certificate_properties::subject_alt_name::San;
 use weft_proto::envoy::access_log_entry::{AccessLogCommon, HttpAccessLogEntry, TcpAccessLogEntry};
 use weft_proto::envoy::core::socket_address::PortSpecifier;

@@ -21,11 +21,11 @@ mod trial;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use weft_api::host::TrialCounts;
 use weft_api::v1::access_logs::REFUSALS;
 use weft_api::v1::trial::TRIAL_COUNTS;
 use weft_calls::Handlers;
 use weft_metrics::Metrics;
+use weft_policy::observed::TrialCounts;
 use weft_state::{StateView, Store};
 use weft_xds::ledger::Ledger;
 use weft_xds::source::TapSwitches;

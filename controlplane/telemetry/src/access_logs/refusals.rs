@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use weft_api::host::{Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair};
 use weft_metrics::{Counter, Metrics};
 use weft_model::{ServiceName, Timestamp};
 use weft_ordered::IndirectSort as _;
+use weft_policy::observed::{Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair};
 
 const KEPT: Duration = Duration::from_secs(3600);
 

@@ -10,10 +10,11 @@ use futures::stream::{self, BoxStream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
-use weft_api::host::{ServersAsked, TapEvent, TapQuery, TapStatus, Taps, TooManyTaps};
-use weft_calls::AllServers;
+use weft_api::host::{Taps, TooManyTaps};
+use weft_calls::{AllServers, ServersAsked};
 use weft_model::ServiceName;
 use weft_ordered::IndirectSort as _;
+use weft_policy::observed::{TapEvent, TapQuery, TapStatus};
 use weft_state::{StateView, Store};
 
 use super::taps::{POLL_TAP, Poll, Polled};

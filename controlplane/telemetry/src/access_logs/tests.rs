@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use weft_api::host::{
-    Refusal, RefusalQuery, Refusals, RefusedPair, ReportingProxy, RequestLine, ServersAsked, TapEvent, TapQuery,
-    TappedRequest,
-};
+use weft_calls::ServersAsked;
 use weft_model::Timestamp;
+use weft_policy::observed::{
+    Refusal, RefusalQuery, Refusals, RefusedPair, ReportingProxy, RequestLine, TapEvent, TapQuery, TappedRequest,
+};
 use weft_state::{State, Store};
 use weft_xds::ledger::Ledger;
 

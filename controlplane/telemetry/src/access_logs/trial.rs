@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use weft_api::host::{JudgedRequests, TappedRequest, TrialCounts, TrialPair};
 use weft_model::Timestamp;
+use weft_policy::observed::{JudgedRequests, TappedRequest, TrialCounts, TrialPair};
 
 /// The largest number of pairs. The counts are incomplete if there are more.
 const PAIRS_MAX: usize = 5000;

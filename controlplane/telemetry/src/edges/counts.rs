@@ -5,8 +5,8 @@ use std::ops::{AddAssign, Index, SubAssign};
 
 use prost::encoding::{decode_varint, encode_varint};
 use serde::{Deserialize, Serialize};
-use weft_api::host::Figures;
 use weft_model::config_entry::canary::BOUNDS_MS;
+use weft_policy::observed::Figures;
 
 /// The position of the first latency bucket in [`Counts`].
 const BUCKETS: usize = Count::Timeouts as usize + 1;

@@ -6,11 +6,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weft_api::host::{
-    EdgeHistory, EdgePoint, EdgeSummary, Figures, ObservedEdge, ObservedService, RemoteService, ServersAsked,
-};
+use weft_calls::ServersAsked;
 use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_ordered::{CollectOrdered as _, IndirectSort as _};
+use weft_policy::observed::{
+    EdgeHistory, EdgePoint, EdgeSummary, Figures, ObservedEdge, ObservedService, RemoteService,
+};
 
 use super::counts::{Count, Counts, ratio};
 use super::outgoing::{Outgoing, OutgoingEdge};

@@ -31,9 +31,10 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::Value;
 use weft_api::canary::STEP_COUNTS;
-use weft_api::host::{EdgeHistory, EdgeQuery, EdgeSummary, Edges, OUTCOMES};
+use weft_api::host::{Edges, OUTCOMES};
 use weft_calls::{AllServers, Call, Handlers};
 use weft_model::Datacenter;
+use weft_policy::observed::{EdgeHistory, EdgeQuery, EdgeSummary};
 
 pub(crate) use report::Callee;
 pub use service::{ProxyMetrics, service};

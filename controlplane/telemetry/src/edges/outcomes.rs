@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use weft_api::host::{CallCounts, ClusterOutcomes, OutcomesQuery, ProxyOutcomes, Sample};
 use weft_mesh::ProxyId;
 use weft_model::{ServiceName, Timestamp};
 use weft_names::cluster_name::{is_of_service, split_statistic};
+use weft_policy::observed::{CallCounts, ClusterOutcomes, OutcomesQuery, ProxyOutcomes, Sample};
 use weft_state::StateView;
 
 use super::otlp::Point;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use weft_api::host::ServersAsked;
+use weft_calls::ServersAsked;
 use weft_model::{Datacenter, ServiceName};
 use weft_ordered::CollectOrdered as _;
 

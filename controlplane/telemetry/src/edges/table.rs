@@ -6,11 +6,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weft_api::host::EdgeQuery;
 use weft_mesh::ProxyId;
 use weft_model::config_entry::canary::Version;
 use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::observed::EdgeQuery;
 
 use super::canaries::BeforeStep;
 use super::counts::{Count, Counts};

@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use weft_api::host::{EdgeQuery, EdgeSummary, ServersAsked};
+use weft_calls::ServersAsked;
 use weft_mesh::{Mesh, Scope};
 use weft_model::config_entry::ServiceResolver;
 use weft_model::intention::DefaultPolicy::Deny;
 use weft_model::{Command, ServiceName, Timestamp};
+use weft_policy::observed::{EdgeQuery, EdgeSummary};
 use weft_state::{State, StateView};
 
 use super::counts::{Count, Counts};

@@ -1,7 +1,7 @@
 //! `weft config write`.
 
-use weft_api::policy_document;
 use weft_model::config_entry::{ConfigEntry, namespaces};
+use weft_policy::policy_document;
 
 use super::CasFlags;
 use crate::client::Client;

@@ -7,17 +7,15 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::{Instant, sleep};
-use weft_api::host::SyncState;
-use weft_api::wire::proxies::{AllProxies, ProxyRow};
 use weft_model::GoDuration;
+use weft_policy::observed::proxies::{AllProxies, ProxyRow, SyncState};
 
 use crate::client::{Client, HttpFlags, Json, Request, parse_value};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
-use crate::labels;
 use crate::output::printable;
 use crate::view::{View, ViewFlags};
-use crate::wait;
+use crate::{labels, wait};
 
 /// Show whether each proxy has acknowledged its configuration
 ///

@@ -1,13 +1,11 @@
 //! Formats the list of all registered proxies.
 
-use weft_api::host::SyncState;
-use weft_api::wire::proxies::{AllProxies, ProxyRow};
+use weft_policy::observed::proxies::{AllProxies, ProxyRow, SyncState};
 
-use crate::changes;
 use crate::client::{Json, retain_rows};
-use crate::labels;
 use crate::output::{self, or_empty, printable};
 use crate::view::View;
+use crate::{changes, labels};
 
 /// The view of `/v1/weft/proxies?all`, which has a fault if a proxy lags.
 pub(super) fn view(Json { typed: mut all, raw: mut json }: Json<AllProxies>, only_lagging: bool) -> View {

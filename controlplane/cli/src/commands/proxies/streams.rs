@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use weft_api::wire::proxies::StreamRow;
+use weft_policy::observed::proxies::StreamRow;
 use weft_xds::ledger::{Identity, ProxyRecord, TypeRecord};
 
 use crate::output::{self, or_empty, printable};

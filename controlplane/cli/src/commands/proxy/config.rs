@@ -1,7 +1,7 @@
 //! `weft proxy config`.
 
 use serde_json::json;
-use weft_api::wire::proxies::{ProxyRow, ResourceRow};
+use weft_policy::observed::proxies::{ProxyRow, ResourceRow};
 
 use super::{diff, resources};
 use crate::client::{Client, HttpFlags, Json, retain_rows};

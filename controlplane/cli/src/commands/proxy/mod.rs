@@ -4,7 +4,7 @@ mod config;
 mod diff;
 
 use clap::Subcommand;
-use weft_api::wire::proxies::{ProxyResources, ProxyRow};
+use weft_policy::observed::proxies::{ProxyResources, ProxyRow};
 
 use crate::client::{Client, Json, encode_segment};
 use crate::env::Env;

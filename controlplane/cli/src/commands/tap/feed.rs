@@ -4,9 +4,9 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use tokio::time::timeout;
-use weft_api::host::TapStatus;
 use weft_api::wire::access_logs::TapLine;
 use weft_model::GoDuration;
+use weft_policy::observed::TapStatus;
 
 use crate::client::{HttpFlags, Json};
 use crate::env::Env;

@@ -7,19 +7,17 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::sleep;
-use weft_api::host::TapStatus;
 use weft_api::wire::access_logs::{TapLine, TappedRow};
 use weft_ordered::IndirectSort as _;
+use weft_policy::observed::TapStatus;
 
 use super::called;
 use super::feed::{FeedFlags, status_line};
 use crate::client::Json;
 use crate::env::Env;
 use crate::failure::{CommandResult, DONE};
-use crate::figures;
-use crate::labels;
 use crate::output::{self, Format, FormatFlag};
-use crate::view;
+use crate::{figures, labels, view};
 
 const REDRAW_EVERY: Duration = Duration::from_secs(1);
 

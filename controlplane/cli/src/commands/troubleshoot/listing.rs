@@ -1,7 +1,7 @@
 //! The text of a diagnosis.
 
-use weft_api::diagnosis::quoted;
-use weft_api::wire::troubleshoot::{Diagnosis, Outcome, Step, Verdict};
+use weft_policy::diagnosis::quoted;
+use weft_policy::diagnosis::report::{Diagnosis, Outcome, Step, Verdict};
 
 use crate::client::HttpFlags;
 use crate::output::printable;

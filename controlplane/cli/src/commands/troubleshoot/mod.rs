@@ -5,9 +5,9 @@ mod proxy;
 mod upstreams;
 
 use clap::Subcommand;
-use weft_api::wire::proxies::ProxyRow;
-use weft_api::wire::troubleshoot::{Diagnosis, Verdict};
 use weft_model::GoDuration;
+use weft_policy::diagnosis::report::{Diagnosis, Verdict};
+use weft_policy::observed::proxies::ProxyRow;
 
 use crate::client::{Client, ClientError, HttpFlags, Json, non_empty};
 use crate::commands::explain::CallFlags;

@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
-use weft_api::diagnosis::proxy as checks;
-use weft_api::wire::proxies::{ProxyResources, ProxyRow};
-use weft_api::wire::troubleshoot::{Diagnosis, Outcome, Step};
 use weft_model::Timestamp;
 use weft_ordered::{CollectOrdered as _, btree_set};
+use weft_policy::diagnosis::proxy as checks;
+use weft_policy::diagnosis::report::{Diagnosis, Outcome, Step};
+use weft_policy::observed::proxies::{ProxyResources, ProxyRow};
 
 use super::{PATH, Sidecar, SidecarFlags, listing};
 use crate::client::{Client, HttpFlags, non_empty};
@@ -98,7 +98,7 @@ async fn of_proxy(sidecar: &Sidecar, answer: &ProxyResources) -> Vec<Step> {
         None => Value::Null,
     };
     let seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let now = weft_api::rfc3339(Timestamp(i64::try_from(seconds).unwrap_or_default() * 1_000_000_000));
+    let now = weft_model::rfc3339(Timestamp(i64::try_from(seconds).unwrap_or_default() * 1_000_000_000));
     checks.push(checks::certificates(&answer.resources, &served, &now));
     checks
 }

@@ -1,14 +1,13 @@
 //! `weft troubleshoot upstreams`.
 
-use weft_api::wire::proxies::UpstreamRow;
+use weft_policy::observed::proxies::UpstreamRow;
 
 use super::SidecarFlags;
 use crate::client::{HttpFlags, Json};
 use crate::commands::proxy::resources;
 use crate::env::Env;
 use crate::failure::CommandResult;
-use crate::output;
-use crate::output::joined;
+use crate::output::{self, joined};
 use crate::view::{View, ViewFlags};
 
 /// List the upstreams of a sidecar or gateway, with the IDs and addresses for "weft troubleshoot proxy"

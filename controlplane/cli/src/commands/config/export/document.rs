@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
-use weft_api::wire::config_entry::HIDDEN_KEY;
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, JwtProvider};
 use weft_model::decode::DecodeError;
+use weft_policy::policy_document::HIDDEN_KEY;
 
 use crate::document::{field, text};
 use crate::folder::stored;

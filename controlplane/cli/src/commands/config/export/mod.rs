@@ -12,12 +12,11 @@ use std::path::{Path, PathBuf};
 use clap::builder::PossibleValuesParser;
 use http::StatusCode;
 use serde_json::{Value, json};
-use weft_api::policy_document::DEFAULT_POLICY;
-use weft_api::wire::config_entry::HIDDEN_KEY;
 use weft_api::wire::intention::DefaultPolicyDocument;
 use weft_model::config_entry::canary::Status;
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, KINDS, Kind};
 use weft_model::txn::KUBERNETES_OWNER;
+use weft_policy::policy_document::{DEFAULT_POLICY, HIDDEN_KEY};
 
 use crate::client::{Client, ClientError, HttpFlags, parse_value};
 use crate::document::entries;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use weft_api::wire::edges::EdgesAnswer;
-use weft_api::wire::proxies::{AllProxies, ProxyRow};
 use weft_api::wire::topology::ServiceRow;
 use weft_model::{GoDuration, ServiceName};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::observed::proxies::{AllProxies, ProxyRow};
 
 use crate::output;
 

@@ -4,19 +4,17 @@
 use serde_json::{Value, json};
 use weft_mesh::restrictions;
 use weft_model::acl::AccessLevel;
-use weft_model::catalog::{Indexed, is_same_setting};
+use weft_model::catalog::is_same_setting;
 use weft_model::config_entry::{ConfigEntry, Kind};
 use weft_model::txn::{ConfigOp, MARK, TxnOp};
 use weft_model::{NodeName, ServiceName};
 use weft_state::history::{Setting, Subject};
+use weft_state::wire::service::agent_service_value;
 use weft_state::{Instance, State};
 
 use super::Case;
-use crate::invariants;
+use crate::diagnosis::report::Step;
 use crate::patch::{Patch, digest};
-use crate::wire::config_entry::Entry;
-use crate::wire::service::agent_service_value;
-use crate::wire::troubleshoot::Step;
 
 /// A document with settings.
 #[derive(Clone, Copy)]
@@ -67,7 +65,7 @@ impl Case<'_> {
         match document {
             Document::Entry(kind, name) if self.reads_entry(kind, name) => {
                 let stored = self.view.config_entry(kind, name.as_str());
-                stored.map_or_else(|| json!({"Kind": kind.as_str(), "Name": name}), shown)
+                stored.map_or_else(|| json!({"Kind": kind.as_str(), "Name": name}), self.shown)
             }
             Document::Registration(one) if self.sees(one) => {
                 agent_service_value(&one.service.value).unwrap_or_default()
@@ -102,7 +100,7 @@ impl Case<'_> {
         let subject = Subject::Entry(kind, name.to_string());
         let value = |setting: &Setting| {
             let Setting::Entry(entry) = setting else { return None };
-            shown(entry.clone()).pointer(&field.pointer).cloned()
+            (self.shown)(entry.clone()).pointer(&field.pointer).cloned()
         };
         let state = self.view.state();
         let before = state.as_of(state.last_change(&subject, value)?.index - 1)?;
@@ -158,7 +156,8 @@ impl Case<'_> {
 
     fn objection(&self, document: Document<'_>, patch: &Patch) -> Option<String> {
         let broken = |after: State| {
-            let all = invariants::refusals((self.view.state(), &after), self.mesh.scope().default_policy, self.allows);
+            let all =
+                crate::invariants::refusals((self.view.state(), &after), self.mesh.scope().default_policy, self.allows);
             all.into_iter().next().map(|(_, why)| why)
         };
         self.tried(document, patch).map_or_else(Some, broken)
@@ -189,10 +188,6 @@ impl Field<'_> {
     pub(super) fn patch(&self, value: Value) -> Patch {
         if value.is_null() { Patch::remove(&self.pointer) } else { Patch::set(&self.pointer, value) }
     }
-}
-
-fn shown(stored: Indexed<ConfigEntry>) -> Value {
-    weft_codec::json::value(&Entry { stored, status: None, reveals_key: false })
 }
 
 fn edits(patch: &Patch) -> String {

@@ -2,21 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_model::Timestamp;
-use weft_model::acl::{AccessLevel::Read, Permission};
+use serde::{Deserialize, Serialize};
+use weft_model::acl::AccessLevel::Read;
+use weft_model::acl::{Permission, permission};
 use weft_model::config_entry::{Kind, ServiceIntentions};
 use weft_model::intention::{Action, Rule};
 use weft_model::names::namespace;
+use weft_model::{ServiceName, Timestamp, rfc3339};
 use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
-use crate::access;
-use crate::host::{EdgeQuery, EdgeSummary, Figures};
-use crate::wire::edges::UnusedRow;
-use crate::wire::rfc3339;
+use crate::observed::{EdgeQuery, EdgeSummary, Figures};
 
 /// Whether the figures show any traffic. A call that has failed counts too.
-pub(crate) fn is_used(figures: &Figures) -> bool {
+pub fn is_used(figures: &Figures) -> bool {
     let Figures { requests, errors, connections, connections_opened, bytes_sent, bytes_received, .. } = *figures;
     [requests, errors, connections.unwrap_or(0), connections_opened, bytes_sent, bytes_received] != [0; 6]
 }
@@ -26,7 +25,7 @@ pub(crate) fn is_used(figures: &Figures) -> bool {
 ///
 /// # Errors
 /// The reason why the summary may lack calls.
-pub(crate) fn intentions(
+pub fn intentions(
     view: &StateView<'_>,
     (query, summary): (&EdgeQuery, &EdgeSummary),
     now: Timestamp,
@@ -61,14 +60,14 @@ pub(crate) fn intentions(
         let name = entry.name();
         !namespace::is_wildcard(name)
             && allows(&Permission::Intention(name.to_owned(), Read))
-            && allows(&access::service(name, Read))
+            && allows(&permission::service(name, Read))
     });
     let mut unused = Vec::new();
     for entry in readable {
         for one in entry.document::<ServiceIntentions>().into_iter().flat_map(|entry| entry.intentions(0, 0)) {
             let pair = (&one.source, &one.destination);
             let Some(since) = reporting.get(&one.source) else { continue };
-            let is_judged = one.source_peer.is_empty() && allows(&access::service(&one.source, Read));
+            let is_judged = one.source_peer.is_empty() && allows(&permission::service(&one.source, Read));
             if is_judged && allows_calls(&one.rule) && !used.contains(&pair) {
                 let last_call = last_calls.get(&pair).copied().flatten().map(rfc3339);
                 let (from, to) = (one.source.clone(), one.destination.clone());
@@ -86,6 +85,17 @@ fn allows_calls(rule: &Rule) -> bool {
     }
 }
 
+/// An intention that allows calls, and has had none in the window.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct UnusedRow {
+    pub from: ServiceName,
+    pub to: ServiceName,
+    pub last_call: Option<String>,
+    /// Since when the caller's proxies report.
+    pub reporting_since: String,
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -96,7 +106,7 @@ mod tests {
     use weft_state::{State, apply};
 
     use super::*;
-    use crate::host::{ObservedEdge, ObservedService};
+    use crate::observed::{ObservedEdge, ObservedService};
 
     const HOUR: Duration = Duration::from_secs(3600);
 

@@ -4,9 +4,8 @@ use serde_json::Value;
 use weft_ordered::btree_set;
 use weft_state::wire::OpenEnum;
 
-use crate::host::SyncState;
-use crate::wire::proxies::{ProxyRow, ResourceRow, UpstreamRow};
-use crate::wire::troubleshoot::Step;
+use crate::diagnosis::report::Step;
+use crate::observed::proxies::{ProxyRow, ResourceRow, SyncState, UpstreamRow};
 
 /// Whether the proxy has an xDS stream, and has accepted its resources.
 #[must_use]
@@ -165,7 +164,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::wire::troubleshoot::Outcome;
+    use crate::diagnosis::report::Outcome;
 
     #[test]
     fn an_expired_leaf_fails_and_an_expired_root_beside_a_valid_one_does_not() {

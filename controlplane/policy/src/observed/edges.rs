@@ -3,24 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use weft_calls::ServersAsked;
 use weft_model::{Datacenter, ServiceName, Timestamp};
-
-use super::ServersAsked;
-
-/// The edges of all servers.
-pub trait Edges: Send + Sync {
-    /// The sums in a window.
-    fn summary(&self, query: EdgeQuery) -> BoxFuture<'_, EdgeSummary>;
-
-    /// The sum of the selected edges for each step of a window.
-    fn history(&self, query: EdgeQuery) -> BoxFuture<'_, EdgeHistory>;
-
-    /// The counts of the edges to another datacenter, for its [`Incoming`].
-    fn outgoing(&self, query: EdgeQuery, to: Datacenter) -> BoxFuture<'_, Value>;
-}
 
 /// Selects edges and a window that ends now.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -2,20 +2,19 @@
 
 use serde_json::json;
 use weft_mesh::endpoints;
-use weft_model::ServiceName;
 use weft_model::catalog::ServiceKind;
 use weft_model::discovery_chain::Target;
 use weft_model::health::{Check, CheckStatus, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX};
+use weft_model::{ServiceName, rfc3339};
 use weft_ordered::IndirectSort as _;
-use weft_policy::explain::Leg;
 use weft_state::Instance;
 
 use super::cure::{Document, quoted};
 use super::{ACKNOWLEDGE_MAX, Case, evidence, placed, routes};
-use crate::host::SyncState;
+use crate::diagnosis::report::{Outcome, Step};
+use crate::explain::Leg;
+use crate::observed::proxies::SyncState;
 use crate::patch::Patch;
-use crate::wire::rfc3339;
-use crate::wire::troubleshoot::{Outcome, Step};
 
 /// The number of characters of a check's output that are shown, and the number of proxies with a fault.
 const OUTPUT_MAX: usize = 400;

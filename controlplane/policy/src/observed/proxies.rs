@@ -9,8 +9,8 @@ use serde_json::Value;
 use weft_model::health::CheckStatus;
 use weft_model::{Datacenter, NodeName, ServiceId, ServiceName};
 
-use super::OpenEnum;
-use crate::host::{ProxyRefusal, ServersAsked, SyncState};
+use weft_calls::ServersAsked;
+use weft_state::wire::OpenEnum;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -35,7 +35,7 @@ pub struct ProxyRow {
     pub service: ServiceName,
     pub kind: Cow<'static, str>,
     #[serde(skip_deserializing)]
-    pub(crate) health: OpenEnum<CheckStatus>,
+    pub health: OpenEnum<CheckStatus>,
     pub server: Option<String>,
     pub program: Option<String>,
     pub version: Option<String>,
@@ -48,7 +48,7 @@ pub struct ProxyRow {
     pub certificate_fault: Option<String>,
     /// A refusal can quote resources, so it needs the permission for them.
     #[serde(skip)]
-    pub(crate) shows_refusal: bool,
+    pub shows_refusal: bool,
     /// With `detailed`: the proxy's elements in the lists of its servers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub streams: Vec<Value>,
@@ -126,4 +126,25 @@ pub struct CertificateRow {
     pub serial_number: u64,
     pub not_before: String,
     pub not_after: String,
+}
+
+/// Whether a proxy has its resources, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SyncState {
+    InStep,
+    Waiting,
+    Refused,
+    /// The proxy is registered, and no server reports a stream.
+    Away,
+}
+
+/// A proxy's rejection of resources (NACK).
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ProxyRefusal {
+    /// The names of the rejected resources, separated by commas.
+    pub resource: String,
+    /// The proxy's error text.
+    pub message: String,
 }

@@ -5,22 +5,20 @@ use weft_mesh::authz::space::Policy;
 use weft_mesh::authz::{ListedRule, Verdict};
 use weft_mesh::call::{Decision, Guard};
 use weft_mesh::request::Request;
-use weft_model::ServiceName;
-use weft_model::acl::AccessLevel;
+use weft_model::acl::{AccessLevel, permission};
 use weft_model::config_entry::{Kind, Protocol, ServiceIntentions};
 use weft_model::discovery_chain::Target;
 use weft_model::intention::{Action, DefaultPolicy, Intention, Permission, Rule};
-use weft_policy::explain::{Leg, Question};
+use weft_model::{ServiceName, rfc3339};
 use weft_state::StateView;
 use weft_state::history::Subject;
 
 use super::cure::{Document, quoted};
 use super::{Case, caller, protocols};
-use crate::access;
-use crate::host::Refusal;
+use crate::diagnosis::report::Step;
+use crate::explain::{Leg, Question};
+use crate::observed::Refusal;
 use crate::patch::Patch;
-use crate::wire::rfc3339;
-use crate::wire::troubleshoot::Step;
 
 /// The number of former versions of an entry in which a cure is searched.
 const VERSIONS_MAX: usize = 8;
@@ -71,7 +69,7 @@ pub(super) fn of_refusal(case: &Case<'_>, target: &Target, refusal: &Refusal) ->
 /// Paths can contain personal data.
 fn shows_path(case: &Case<'_>, Refusal { pair, .. }: &Refusal) -> bool {
     let from = pair.from.iter().filter(|_| pair.peer.is_none());
-    from.chain([&pair.to]).any(|name| (case.allows)(&access::service(name, AccessLevel::Write)))
+    from.chain([&pair.to]).any(|name| (case.allows)(&permission::service(name, AccessLevel::Write)))
 }
 
 pub(super) fn last_refusal(case: &Case<'_>) -> Option<Step> {
@@ -157,7 +155,7 @@ fn origin(case: &Case<'_>, verdict: &Verdict) -> String {
         service: rule.destination.clone(),
         rule: ListedRule { verdict: verdict.clone(), text: String::new() },
     };
-    let Some((_, revision)) = crate::v1::provenance::last_change(case.view.state(), &rule) else {
+    let Some((_, revision)) = crate::provenance::last_change(case.view.state(), &rule) else {
         return String::new();
     };
     let note = if revision.note.is_empty() { String::new() } else { format!(", with the note {:?}", revision.note) };

@@ -2,30 +2,24 @@
 
 use serde_json::{Value, json};
 use weft_mesh::{Mesh, effective, names};
-use weft_model::ServiceName;
 use weft_model::catalog::{DestinationType, ServiceKind, Upstream};
 use weft_model::config_entry::Kind;
 use weft_model::decode::spelling_hint;
 use weft_model::replication::Origin;
-use weft_policy::explain::Question;
+use weft_model::{ServiceName, rfc3339};
 use weft_state::{Instance, StateView};
 
 use super::cure::{Document, Field};
 use super::{Case, instances, placed, proxy};
+use crate::diagnosis::report::{Outcome, Step};
+use crate::explain::Question;
 use crate::patch::Patch;
-use crate::wire::rfc3339;
-use crate::wire::troubleshoot::{Outcome, Step};
 
 /// The first local port that is proposed for a new upstream.
 const FIRST_PORT: u16 = 9191;
 
 /// The upstream through which a service reaches another one for which it has no upstream.
-pub(crate) fn called_name(
-    mesh: &Mesh,
-    view: &StateView<'_>,
-    from: &ServiceName,
-    to: &ServiceName,
-) -> Option<ServiceName> {
+pub fn called_name(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, to: &ServiceName) -> Option<ServiceName> {
     let sidecars = view.connect_instances(from);
     let mut names = sidecars.iter().flat_map(upstreams).map(|upstream| &upstream.destination_name);
     if names.clone().any(|name| name == to)

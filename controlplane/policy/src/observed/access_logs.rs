@@ -5,21 +5,12 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
+use weft_calls::ServersAsked;
 use weft_model::{NodeName, ServiceName, Timestamp};
 use weft_ordered::IndirectSort as _;
 
-use super::{EdgeQuery, ServersAsked};
-
-/// The taps of this server's clients.
-pub trait Taps: Send + Sync {
-    /// Taps the proxies of a service until the stream is dropped or has reached its time limit.
-    ///
-    /// # Errors
-    /// The limit of concurrent taps is reached.
-    fn tap(&self, query: TapQuery) -> Result<BoxStream<'static, TapEvent>, TooManyTaps>;
-}
+use super::EdgeQuery;
 
 /// Selects refusals as an [`EdgeQuery`] selects edges. The permissions apply to the recent refusals.
 pub type RefusalQuery = EdgeQuery;
@@ -167,8 +158,3 @@ pub struct TappedRequest {
     pub rule: Option<String>,
     pub revision: Option<u64>,
 }
-
-/// The limit of concurrent taps is reached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("Too many clients are tapping proxies through this server; stop one of them, then try again")]
-pub struct TooManyTaps;

@@ -2,16 +2,16 @@
 
 use weft_mesh::plan::{self, ListenerForm};
 use weft_model::ServiceName;
+use weft_model::acl::permission;
 use weft_model::config_entry::Kind;
 use weft_model::discovery_chain::Target;
 use weft_model::intention::Rule;
 use weft_ordered::CollectOrdered as _;
-use weft_policy::explain::{Leg, Question, answer};
 
 use super::cure::{Document, Field};
 use super::{Case, id, instances, intentions};
-use crate::access;
-use crate::wire::troubleshoot::{Outcome, Step};
+use crate::diagnosis::report::{Outcome, Step};
+use crate::explain::{Leg, Question, answer};
 
 pub(super) fn check(case: &Case<'_>, leg: &Leg) -> Option<Step> {
     let (from, target) = (case.question.from, &leg.call.target);
@@ -34,7 +34,7 @@ pub(super) fn check(case: &Case<'_>, leg: &Leg) -> Option<Step> {
 
 /// Why a sidecar has no public listener.
 fn closed_listener(case: &Case<'_>, target: &Target) -> Option<String> {
-    let may_read = (case.allows)(&access::service(&target.service, weft_model::acl::AccessLevel::Write));
+    let may_read = (case.allows)(&permission::service(&target.service, weft_model::acl::AccessLevel::Write));
     let sidecar = id(case.sidecars(target).first().filter(|_| may_read)?);
     let notices = plan::plan(case.mesh, case.view, &sidecar, ListenerForm::default())?.notices;
     notices.into_iter().rfind(|notice| notice.about.starts_with("public listener")).map(|notice| notice.reason)

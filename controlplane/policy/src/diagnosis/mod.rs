@@ -17,6 +17,7 @@ mod intentions;
 mod limits;
 mod protocols;
 pub mod proxy;
+pub mod report;
 mod routes;
 mod traffic;
 
@@ -24,70 +25,73 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use serde_json::Value;
 use weft_mesh::call::{CallView, Caller, Guard};
 use weft_mesh::{Mesh, ProxyId, endpoints};
-use weft_model::acl::{AccessLevel, Permission};
-use weft_model::catalog::ServiceKind;
+use weft_model::acl::{AccessLevel, Permission, permission};
+use weft_model::catalog::{Indexed, ServiceKind};
+use weft_model::config_entry::ConfigEntry;
 use weft_model::decode::spelling_hint;
 use weft_model::discovery_chain::Target;
 use weft_model::{ServiceName, Timestamp};
 use weft_ordered::CollectOrdered as _;
-use weft_policy::explain::{Explanation, Leg, Question};
 use weft_state::{Instance, StateView};
 
-use crate::access;
-use crate::host::{ProxyOutcomes, Refusal, SyncState};
-use crate::wire::proxies::{ProxyResources, ProxyRow};
-use crate::wire::troubleshoot::{Diagnosis, Outcome, Step, Verdict};
+use crate::diagnosis::report::{Diagnosis, Outcome, Step, Verdict};
+use crate::explain::{Explanation, Leg, Question};
+use crate::observed::proxies::{ProxyResources, ProxyRow, SyncState};
+use crate::observed::{ProxyOutcomes, Refusal};
 
-pub(crate) use caller::called_name;
+pub use caller::called_name;
 pub use cure::quoted;
-pub(crate) use evidence::may_change;
+pub use evidence::may_change;
 
 /// The largest number of targets that are followed.
 const TARGETS_MAX: usize = 32;
 
 /// How long a proxy may take to acknowledge its configuration.
-pub(crate) const ACKNOWLEDGE_MAX: Duration = Duration::from_secs(3);
+pub const ACKNOWLEDGE_MAX: Duration = Duration::from_secs(3);
 
 /// A call, and all that is known about it.
 #[derive(Clone, Copy)]
-pub(crate) struct Case<'a> {
-    pub(crate) mesh: &'a Mesh,
-    pub(crate) view: &'a StateView<'a>,
-    pub(crate) question: Question<'a>,
-    pub(crate) explanation: &'a Explanation,
+pub struct Case<'a> {
+    pub mesh: &'a Mesh,
+    pub view: &'a StateView<'a>,
+    pub question: Question<'a>,
+    pub explanation: &'a Explanation,
     /// The only proxy of the caller that counts.
-    pub(crate) proxy: Option<&'a ProxyId>,
+    pub proxy: Option<&'a ProxyId>,
     /// The only target that counts, for a caller in another datacenter.
-    pub(crate) end: Option<&'a Target>,
-    pub(crate) seen: &'a Observations,
+    pub end: Option<&'a Target>,
+    pub seen: &'a Observations,
     /// The permissions of the reader.
-    pub(crate) allows: &'a dyn Fn(&Permission) -> bool,
+    pub allows: &'a dyn Fn(&Permission) -> bool,
+    /// A config entry as the API returns it, because cures name its fields.
+    pub shown: fn(Indexed<ConfigEntry>) -> Value,
     /// Whether the routes contain something that the reader may not read.
-    pub(crate) hides_routes: bool,
+    pub hides_routes: bool,
 }
 
 /// What the servers know beside the state.
 #[derive(Default)]
-pub(crate) struct Observations {
-    pub(crate) now: Timestamp,
+pub struct Observations {
+    pub now: Timestamp,
     /// The time since the question.
-    pub(crate) waited: Duration,
-    pub(crate) proxies: Vec<ProxyRow>,
+    pub waited: Duration,
+    pub proxies: Vec<ProxyRow>,
     /// The resources of one connected proxy of the caller.
-    pub(crate) resources: Option<ProxyResources>,
-    pub(crate) outcomes: Vec<ProxyOutcomes>,
+    pub resources: Option<ProxyResources>,
+    pub outcomes: Vec<ProxyOutcomes>,
     /// The refused calls of the caller, newest first.
-    pub(crate) refusals: Vec<Refusal>,
+    pub refusals: Vec<Refusal>,
     /// What other datacenters have found at their targets.
-    pub(crate) remote: Vec<(Target, Result<Diagnosis, String>)>,
+    pub remote: Vec<(Target, Result<Diagnosis, String>)>,
     /// The servers that have not answered.
-    pub(crate) unreported: BTreeSet<String>,
+    pub unreported: BTreeSet<String>,
 }
 
 /// Returns the diagnosis, and whether it rests on reported calls.
-pub(crate) fn diagnose(case: &Case<'_>) -> (Diagnosis, bool) {
+pub fn diagnose(case: &Case<'_>) -> (Diagnosis, bool) {
     let mut steps = case.end.map_or_else(|| configuration(case), |target| instances::check(case, target));
     let needs_calls = !has(&steps, Outcome::Failed);
     if needs_calls {
@@ -155,13 +159,13 @@ impl<'a> Case<'a> {
     }
 
     /// The targets that get calls, and that the reader may see.
-    pub(crate) fn targets(&self) -> Vec<&'a Target> {
+    pub fn targets(&self) -> Vec<&'a Target> {
         let of_legs = || self.legs().into_iter().map(|leg| &leg.call.target).filter(|to| self.shows(to)).collect();
         self.end.map_or_else(of_legs, |target| vec![target])
     }
 
     /// The sidecars of the caller, or its instances if it is a gateway.
-    pub(crate) fn callers(&self) -> Vec<Instance> {
+    pub fn callers(&self) -> Vec<Instance> {
         let from = self.question.from;
         if self.end.is_some() || !self.question.peer.is_empty() {
             return Vec::new();
@@ -174,13 +178,13 @@ impl<'a> Case<'a> {
     }
 
     /// The sidecars of a target in this datacenter that get calls.
-    pub(crate) fn sidecars(&self, target: &Target) -> Vec<Instance> {
+    pub fn sidecars(&self, target: &Target) -> Vec<Instance> {
         let all = self.is_local(target).then(|| endpoints::instances(self.view, None, target)).into_iter().flatten();
         let called = all.filter_map(|(instance, weight)| weight.map(|_| instance));
         called.filter(|one| one.service.value.kind == ServiceKind::ConnectProxy && self.sees(one)).collect()
     }
 
-    pub(crate) fn is_local(&self, target: &Target) -> bool {
+    pub fn is_local(&self, target: &Target) -> bool {
         target.peer.is_empty() && target.datacenter == self.mesh.scope().datacenter
     }
 
@@ -189,11 +193,11 @@ impl<'a> Case<'a> {
     }
 
     fn reads(&self, service: &ServiceName) -> bool {
-        (self.allows)(&access::service(service, AccessLevel::Read))
+        (self.allows)(&permission::service(service, AccessLevel::Read))
     }
 
     fn sees(&self, instance: &Instance) -> bool {
-        (self.allows)(&access::node(&instance.node.value.name, AccessLevel::Read))
+        (self.allows)(&permission::node(&instance.node.value.name, AccessLevel::Read))
     }
 
     fn stream(&self, proxy: &Instance) -> Option<&'a ProxyRow> {
@@ -230,7 +234,7 @@ impl<'a> Case<'a> {
     }
 }
 
-pub(crate) fn id(instance: &Instance) -> ProxyId {
+pub fn id(instance: &Instance) -> ProxyId {
     ProxyId { node: instance.node.value.name.clone(), id: instance.service.value.id.clone() }
 }
 

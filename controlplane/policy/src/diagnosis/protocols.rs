@@ -11,8 +11,8 @@ use weft_state::Instance;
 
 use super::cure::{Document, Field};
 use super::{Case, placed};
+use crate::diagnosis::report::Step;
 use crate::patch::Patch;
-use crate::wire::troubleshoot::Step;
 
 fn in_config(config: &Map<String, Value>) -> Protocol {
     setting(config, "protocol").map_or(Protocol::Tcp, parse)

@@ -7,9 +7,9 @@ use weft_state::Instance;
 use super::cure::{Document, quoted};
 use super::evidence::{Series, Symptom, find};
 use super::{Case, filters, instances, limits, protocols, routes};
-use crate::host::CallCounts;
+use crate::diagnosis::report::{Outcome, Step};
+use crate::observed::CallCounts;
 use crate::patch::Patch;
-use crate::wire::troubleshoot::{Outcome, Step};
 
 /// The calls of a target's sidecars to their applications.
 pub(super) struct Delivery<'a> {

@@ -7,9 +7,6 @@ use serde::{Deserialize, Serialize};
 use weft_model::{NodeName, ServiceId};
 use weft_ordered::IndirectSort as _;
 
-/// Asks a server what some proxies have reported to it.
-pub const OUTCOMES: weft_calls::Call<OutcomesQuery, Vec<ProxyOutcomes>> = weft_calls::Call::new("outcomes");
-
 /// Selects proxies and their clusters.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OutcomesQuery {

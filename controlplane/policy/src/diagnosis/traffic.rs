@@ -5,14 +5,14 @@ use std::time::Duration;
 use weft_model::Topic;
 use weft_model::config_entry::Kind;
 use weft_model::discovery_chain::Target;
-use weft_policy::explain::Question;
 
 use super::application::Delivery;
 use super::cure::quoted;
 use super::evidence::{self, Series, Symptom, find};
 use super::{Case, caller, filters, has, instances, intentions, limits, placed, protocols, routes};
-use crate::host::{CallCounts, Sample};
-use crate::wire::troubleshoot::{Outcome, Step};
+use crate::diagnosis::report::{Outcome, Step};
+use crate::explain::Question;
+use crate::observed::{CallCounts, Sample};
 
 /// How long calls that have worked are evidence.
 const SUCCESS_MAX: Duration = Duration::from_secs(60);

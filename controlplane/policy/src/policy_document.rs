@@ -7,8 +7,6 @@ use weft_model::config_entry::{ConfigEntry, InlineCertificate};
 use weft_model::decode::{self, Flavor};
 use weft_model::intention::DefaultPolicy;
 
-use crate::wire::config_entry::HIDDEN_KEY;
-
 /// The `Kind` of the document with the default intention policy.
 pub const DEFAULT_POLICY: &str = "default-policy";
 
@@ -60,3 +58,6 @@ pub fn entry(document: &Value) -> Result<ConfigEntry, Faults> {
 pub fn with_hidden_key(entry: &ConfigEntry) -> Option<&InlineCertificate> {
     entry.document::<InlineCertificate>().filter(|certificate| certificate.private_key.reveal() == HIDDEN_KEY)
 }
+
+/// The text that replaces the private key of an `inline-certificate`.
+pub const HIDDEN_KEY: &str = "hidden";

@@ -9,13 +9,13 @@ use weft_model::config_entry::{Kind, ServiceRouter};
 use weft_model::decode::spelling_hint;
 use weft_model::discovery_chain::Target;
 use weft_ordered::{CollectOrdered as _, IndirectSort as _};
-use weft_policy::explain::{Action, Explanation, Leg, Question, Route, answer};
 use weft_state::StateView;
 
 use super::cure::{Document, Field};
 use super::{Case, caller};
+use crate::diagnosis::report::{Outcome, Step};
+use crate::explain::{Action, Explanation, Leg, Question, Route, answer};
 use crate::patch::Patch;
-use crate::wire::troubleshoot::{Outcome, Step};
 
 /// The number of changes that are tried for a target without instances.
 const TRIES_MAX: usize = 24;

@@ -9,7 +9,7 @@ use weft_state::Instance;
 
 use super::cure::{Document, Field};
 use super::{Case, placed, routes};
-use crate::wire::troubleshoot::Step;
+use crate::diagnosis::report::Step;
 
 /// The default of each circuit breaker.
 const BREAKER: u64 = 1024;

@@ -11,7 +11,7 @@ use weft_ordered::IndirectSort as _;
 use weft_state::Instance;
 
 use super::{Case, Observations, routes};
-use crate::host::{CallCounts, ClusterOutcomes, ProxyOutcomes, Sample};
+use crate::observed::{CallCounts, ClusterOutcomes, ProxyOutcomes, Sample};
 use crate::verdicts::Health;
 
 /// The reports of one proxy about one cluster.
@@ -92,7 +92,7 @@ pub(super) fn find<'a>(all: &'a [Series<'a>], changed: u64, symptom: Symptom) ->
 
 /// Whether the next report of a proxy can change the diagnosis: its last one began before the question, and may be one
 /// of a transition. `changed` is the index of the state at the question.
-pub(crate) fn may_change(seen: &Observations, changed: u64) -> bool {
+pub fn may_change(seen: &Observations, changed: u64) -> bool {
     seen.outcomes.iter().any(|proxy| {
         let is_unclear = |sample: &Sample| {
             sample.since < changed

@@ -1,6 +1,6 @@
 //! What counts as failing, degraded and unused. The answers of the API carry these verdicts, and clients show them.
 
-pub(crate) mod unused;
+pub mod unused;
 
 use serde::{Deserialize, Serialize};
 use weft_model::health::CheckStatus;
@@ -34,7 +34,7 @@ impl Health {
     }
 
     /// The state of instances whose checks have this status together.
-    pub(crate) fn of_checks(status: Option<CheckStatus>) -> Self {
+    pub fn of_checks(status: Option<CheckStatus>) -> Self {
         match status {
             None => Self::Unknown,
             Some(CheckStatus::Critical) => Self::Failing,
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn grafana_has_the_same_threshold() {
-        let queries = include_str!("../../../deploy/grafana/queries.toml");
+        let queries = include_str!("../../../../deploy/grafana/queries.toml");
         let is_threshold =
             |line: &&str| line.contains("error_rate") && (line.contains("red = ") || line.starts_with("when = "));
         let value = |line: &str| line.trim_end_matches([' ', '}', ',', '"']).rsplit(' ').next()?.parse::<f64>().ok();

@@ -1,0 +1,36 @@
+//! The parts of a server that keep what proxies report about their calls.
+
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use serde_json::Value;
+use weft_model::Datacenter;
+use weft_policy::observed::{EdgeHistory, EdgeQuery, EdgeSummary, OutcomesQuery, ProxyOutcomes, TapEvent, TapQuery};
+
+/// The edges of all servers.
+pub trait Edges: Send + Sync {
+    /// The sums in a window.
+    fn summary(&self, query: EdgeQuery) -> BoxFuture<'_, EdgeSummary>;
+
+    /// The sum of the selected edges for each step of a window.
+    fn history(&self, query: EdgeQuery) -> BoxFuture<'_, EdgeHistory>;
+
+    /// The counts of the edges to another datacenter, for its [`Incoming`].
+    fn outgoing(&self, query: EdgeQuery, to: Datacenter) -> BoxFuture<'_, Value>;
+}
+
+/// The taps of this server's clients.
+pub trait Taps: Send + Sync {
+    /// Taps the proxies of a service until the stream is dropped or has reached its time limit.
+    ///
+    /// # Errors
+    /// The limit of concurrent taps is reached.
+    fn tap(&self, query: TapQuery) -> Result<BoxStream<'static, TapEvent>, TooManyTaps>;
+}
+
+/// The limit of concurrent taps is reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Too many clients are tapping proxies through this server; stop one of them, then try again")]
+pub struct TooManyTaps;
+
+/// Asks a server what some proxies have reported to it.
+pub const OUTCOMES: weft_calls::Call<OutcomesQuery, Vec<ProxyOutcomes>> = weft_calls::Call::new("outcomes");

@@ -1,0 +1,94 @@
+//! Why a write is refused for an invariant, as far as its author may read the reason.
+
+use weft_model::ApplyError;
+use weft_model::acl::{AccessLevel, Permission};
+use weft_model::config_entry::{Assertion, AssertionMode, Grant, Invariant, Kind};
+use weft_model::intention::DefaultPolicy;
+use weft_model::names::WILDCARD;
+use weft_state::{State, StateView};
+
+use crate::prove::{self, Breach, Proof};
+
+const INVARIANTS_MAX: usize = 1000;
+
+/// Refuses a write that adds invariants beyond their limit.
+pub fn check_count(before: &State, after: &State) -> Result<(), String> {
+    let count = |state: &State| StateView::new(state).config_entries(Kind::Invariant).len();
+    if count(after) > count(before).max(INVARIANTS_MAX) {
+        return Err(format!("a cluster can have at most {INVARIANTS_MAX} invariants"));
+    }
+    Ok(())
+}
+
+/// The error for the first breach of an invariant that is not overridden.
+pub fn refuse(
+    (before, after): (&State, &State),
+    breaches: &[Breach],
+    overrides: &[&str],
+    allows: &dyn Fn(&Permission) -> bool,
+) -> Result<(), ApplyError> {
+    let breach = breaches.iter().find(|breach| !overrides.contains(&breach.invariant.as_str()));
+    let Some(breach) = breach else { return Ok(()) };
+    let former = StateView::new(if breach.is_removed { before } else { after });
+    Err(ApplyError::Refused(refusal(&StateView::new(after), &former, breach, allows)))
+}
+
+/// The error text for a write that leads to the state of `view`. The state of `source` has the assertion.
+fn refusal(
+    view: &StateView<'_>,
+    source: &StateView<'_>,
+    breach: &Breach,
+    allows: &dyn Fn(&Permission) -> bool,
+) -> String {
+    let Breach { invariant: name, position, is_removed, proof } = breach;
+    let verb = if matches!(proof, Proof::Unknown(_)) { "may break" } else { "breaks" };
+    let removal = if *is_removed { " and removes the assertion, which needs --override" } else { "" };
+    let summary = format!("the write {verb} the invariant {name:?}{removal}");
+    let entry = source.config_entry(Kind::Invariant, name);
+    let assertion = entry.as_ref().and_then(|entry| entry.value.document::<Invariant>()?.assertions().nth(*position));
+    let reads_entry = Kind::Invariant.permission(name, AccessLevel::Read).is_none_or(|need| allows(&need));
+    let Some(assertion) = assertion.filter(|assertion| reads_entry && may_prove(view, *assertion, allows)) else {
+        let hint = if assertion.is_some_and(|one| one.except_grants && one.mode != AssertionMode::Always) {
+            ", which excepts only grants with a reason"
+        } else {
+            ""
+        };
+        return format!("{summary}{hint}; the details need mesh:read, and intentions:read for the services concerned");
+    };
+    let reason = match proof {
+        Proof::Broken(example) => format!("For example {example}, {}", example.rule.verdict),
+        Proof::Unknown(reason) => format!("No proof: {reason}"),
+        Proof::Holds { .. } => String::new(),
+    };
+    let text = format!("{summary}: {}. {reason}", prove::statement(assertion));
+    text.chars().map(|one| if one.is_control() { one.escape_default().to_string() } else { one.to_string() }).collect()
+}
+
+/// The name of each invariant for which a write from one state to the other would be refused, with the error text.
+pub fn refusals(
+    (before, after): (&State, &State),
+    default: DefaultPolicy,
+    allows: &dyn Fn(&Permission) -> bool,
+) -> Vec<(String, String)> {
+    let named = |breach: Breach| {
+        let error = refuse((before, after), std::slice::from_ref(&breach), &[], allows).err()?;
+        Some((breach.invariant, error.to_string()))
+    };
+    prove::breaches(before, after, default).into_iter().filter_map(named).collect()
+}
+
+/// Whether a token may read all intentions that the proof of an assertion depends on.
+pub fn may_prove(view: &StateView<'_>, assertion: Assertion<'_>, allows: &dyn Fn(&Permission) -> bool) -> bool {
+    let reads = |service: &str| allows(&Permission::Intention(service.to_owned(), AccessLevel::Read));
+    let reads_all = || {
+        let entries = view.config_entries(Kind::ServiceIntentions);
+        entries
+            .iter()
+            .map(|entry| entry.value.name())
+            .chain(view.documents::<Grant>().map(|grant| grant.to.as_str()))
+            .chain([WILDCARD])
+            .all(reads)
+    };
+    prove::services_of(view, assertion.calls).iter().all(|service| reads(service.as_str()))
+        && (assertion.mode != AssertionMode::NeverThrough || reads_all())
+}

@@ -1,0 +1,17 @@
+//! What the servers know beside the state: the calls that proxies have reported, and the proxies themselves.
+
+mod access_logs;
+mod edges;
+mod outcomes;
+pub mod proxies;
+mod trial;
+
+pub use access_logs::{
+    Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, ReportingProxy, RequestLine, TapEvent, TapQuery,
+    TapStatus, TappedRequest,
+};
+pub use edges::{
+    EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Figures, Incoming, ObservedEdge, ObservedService, RemoteService,
+};
+pub use outcomes::{CallCounts, ClusterOutcomes, OutcomesQuery, ProxyOutcomes, Sample};
+pub use trial::{JudgedRequests, TrialCounts, TrialPair};
