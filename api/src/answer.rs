@@ -12,9 +12,9 @@ use http::header::{AGE, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue}
 use http::{HeaderMap, StatusCode};
 use serde::Serialize;
 use weft_codec::{Encode, json};
+use weft_host::Contact;
 
 use crate::error::{ApiError, shortened};
-use crate::host::Contact;
 
 pub(crate) const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");

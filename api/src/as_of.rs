@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use weft_host::Host;
 use weft_mesh::Mesh;
 use weft_model::feature::REVISIONS;
 use weft_model::{Timestamp, rfc3339};
@@ -12,7 +13,6 @@ use weft_state::{State, StateView};
 use crate::answer::Outcome;
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::Host;
 use crate::query::Query;
 use crate::route::{Form, Param, Route};
 

@@ -1,18 +1,16 @@
 //! The author of a request's writes, and the note that a client may add to them. Both are stored in the log entry.
 
 use http::{HeaderMap, HeaderName};
+use weft_host::access::BearerName;
+use weft_host::cut;
 use weft_model::Author;
 use weft_state::StateView;
 
-use crate::access::BearerName;
 use crate::call::Call;
 use crate::query::Query;
 use crate::route::Route;
 
 const NOTE: HeaderName = HeaderName::from_static("x-weft-note");
-
-/// The size limit of an author's name and of a note in the log entry, in bytes. Longer texts are cut.
-const BYTES_MAX: usize = 512;
 
 impl Call {
     /// The author of the request's writes: the owner of its token, or the client's address if ACLs are disabled or the
@@ -42,10 +40,6 @@ pub(crate) fn note(route: &Route, query: &Query, headers: &HeaderMap) -> String 
         return cut(parameter);
     }
     headers.get(NOTE).map(|value| cut(&String::from_utf8_lossy(value.as_bytes()))).unwrap_or_default()
-}
-
-pub(crate) fn cut(text: &str) -> String {
-    text[..text.floor_char_boundary(BYTES_MAX)].to_owned()
 }
 
 #[cfg(test)]

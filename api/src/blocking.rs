@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
+use weft_host::pool::{self, Queue};
 use weft_model::Topic;
 use weft_model::mutant::{self, Mutant};
 use weft_state::{Reads, StateView, Store, Subscription};
 
 use crate::error::ApiError;
-use crate::pool::{self, Queue};
 
 /// The deadline of a blocking query. Its random jitter spreads out clients that started waiting at the same time.
 pub(crate) fn deadline(wait: Duration) -> Instant {

@@ -6,8 +6,9 @@
 
 use std::time::Duration;
 
+use weft_host::{Cluster, Contact, ReadFrom};
+
 use crate::error::ApiError;
-use crate::host::{Cluster, Contact, ReadFrom};
 use crate::options::QueryOptions;
 
 /// The last contact with the leader, as reported for a read that the leader has just confirmed.

@@ -6,8 +6,10 @@ use axum::extract::Request;
 use axum::response::Response;
 use bytes::Bytes;
 use http::Extensions;
-use http::header::{ACCEPT_ENCODING, HeaderName, HeaderValue};
+use http::header::{ACCEPT_ENCODING, HeaderValue};
 use http::request::Parts;
+use weft_host::Host;
+use weft_host::forwarded::{FOR_PRIMARY, FromDatacenter};
 use weft_model::acl::{AclOp, TokenForm};
 use weft_model::{Command, Datacenter};
 use weft_state::StateView;
@@ -15,17 +17,9 @@ use weft_state::StateView;
 use crate::answer::{Answer, Layout, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::forwarded::FromDatacenter;
-use crate::host::Host;
 use crate::query::Query;
 use crate::route::{Options, Route};
 use crate::translate;
-
-/// The header of a write that a secondary has forwarded to its primary.
-pub const FOR_PRIMARY: HeaderName = HeaderName::from_static("x-weft-for-primary");
-
-/// The header that tells a client whether its write for the primary can be read in this datacenter.
-pub const REPLICATED: HeaderName = HeaderName::from_static("x-weft-replicated");
 
 /// The endpoints with the parameters of a datacenter that this one always answers, because they are about all
 /// datacenters or about the agent.
@@ -91,7 +85,7 @@ pub(crate) async fn forward_again(host: &Host, datacenter: &str, mut head: Parts
 async fn pass_on(host: &Host, datacenter: &str, request: Request) -> Response {
     match host.server() {
         Ok(server) => server.datacenters.pass_on(datacenter, request).await,
-        Err(refusal) => refusal.into(),
+        Err(refusal) => ApiError::from(refusal).into(),
     }
 }
 

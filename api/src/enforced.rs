@@ -17,11 +17,12 @@ use http::request::Parts;
 use http::{HeaderValue, StatusCode};
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use weft_host::forwarded::REPLICATED;
+use weft_host::{Change, Host};
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::command::IntentionKey;
 use weft_model::config_entry::Kind;
-use weft_model::feature::NAMESPACES;
-use weft_model::feature::REVISIONS;
+use weft_model::feature::{NAMESPACES, REVISIONS};
 use weft_model::names::{ALL, WILDCARD};
 use weft_model::{Command, ConfigOp, ServiceName, Topic, TxnOp};
 use weft_state::State;
@@ -29,9 +30,8 @@ use weft_state::history::Subject;
 
 use crate::answer::{Answer, Layout, Outcome};
 use crate::call::Call;
-use crate::datacenter::{self, REPLICATED};
+use crate::datacenter;
 use crate::error::ApiError;
-use crate::host::{Change, Host};
 use crate::v1::changes::{ENFORCED, Wait};
 use crate::wire::changes::ChangeReport;
 

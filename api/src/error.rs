@@ -3,10 +3,9 @@
 use std::fmt;
 
 use http::StatusCode;
+use weft_host::{AuthorityError, ClusterError, HeartbeatError};
 use weft_model::{ApplyError, Datacenter, Faults};
 use weft_state::ProposeError;
-
-use crate::host::{AuthorityError, ClusterError, HeartbeatError};
 
 /// The size limit of the text of an error, which may quote the request.
 const TEXT_BYTES_MAX: usize = 32 * 1024;

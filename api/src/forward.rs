@@ -3,21 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
 use axum::extract::Request;
-use futures::future::BoxFuture;
+use weft_host::Host;
+use weft_host::forwarded::Forward;
+use weft_http::Router;
 use weft_model::GoDuration;
 
 use crate::clean_path::normalized;
-use crate::host::Host;
 use crate::router::router;
-use crate::service::Router;
-
-/// Forwards API requests from a client agent to a server.
-pub trait Forward: Send + Sync + 'static {
-    /// Forwards an API request and returns the server's response.
-    fn pass_on(&self, request: http::Request<Body>) -> BoxFuture<'static, http::Response<Body>>;
-}
 
 /// The REST API of a client agent.
 pub fn client_router(host: Host, servers: Arc<dyn Forward>) -> Router {
@@ -58,6 +51,8 @@ fn is_local(path: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use axum::body::Body;
+
     use super::*;
 
     #[test]

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use weft_host::pool::Queue;
+use weft_host::{Host, MemberStatus, RaftStats};
 use weft_metrics::{Gauge, Labels, process};
 use weft_model::Timestamp;
 use weft_model::config_entry::KINDS;
 use weft_state::{State, StateView};
 
-use crate::host::{Host, MemberStatus, RaftStats};
-use crate::pool::Queue;
 use crate::v1::operator::count_usage;
 
 /// All gauges of this agent. Only servers have those of Raft, autopilot, xDS and the replicated state.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use uuid::Uuid;
+use weft_host::pool::Queue;
 use weft_mesh::Notice;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::config_entry::{Calls, Grant, Kind};
@@ -17,7 +18,6 @@ use weft_state::{State, StateView};
 use crate::access;
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::pool::Queue;
 
 /// The name of the user event for a new or changed grant. Its payload is the name of the grant.
 const EVENT: &str = "weft:grant";

@@ -7,11 +7,11 @@ use axum::body::{Body, to_bytes};
 use futures::future::join_all;
 use http::{HeaderValue, Request, StatusCode};
 use serde::de::DeserializeOwned;
+use weft_host::access::BearerName;
 use weft_model::Datacenter;
 use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
-use crate::access::BearerName;
 use crate::call::Call;
 
 /// The limits for the answer of a datacenter: its time, its size, and the characters of its error.
@@ -42,7 +42,8 @@ pub(crate) async fn ask_chosen<T: DeserializeOwned>(
     token.set_sensitive(true);
     let request = Request::get(path).header("x-consul-token", token).body(Body::empty());
     let request = request.map_err(|error| error.to_string())?;
-    let response = call.host.server().map_err(|error| error.text)?.datacenters.pass_on(datacenter.as_str(), request);
+    let response =
+        call.host.server().map_err(|error| error.to_string())?.datacenters.pass_on(datacenter.as_str(), request);
     let reading = async {
         let (head, body) = response.await.into_parts();
         to_bytes(body, ANSWER_BYTES_MAX).await.map(|body| (head.status, body)).map_err(|error| error.to_string())

@@ -11,6 +11,7 @@ use std::iter::once;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use weft_host::pool::Queue;
 use weft_mesh::{Notice, Written, review, review_on_client};
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Service, ServiceKind};
@@ -24,7 +25,6 @@ use weft_state::{Rows, State, StateView};
 use crate::access;
 use crate::answer::Answer;
 use crate::call::Call;
-use crate::pool::Queue;
 
 /// The largest number of notice headers: some clients reject responses with about a hundred headers.
 const LINES_MAX: usize = 16;

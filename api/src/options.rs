@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use http::HeaderMap;
 use http::header::CACHE_CONTROL;
+use weft_host::http_settings::RequestLimits;
 use weft_model::GoDuration;
 
 use crate::consistency::Consistency;
 use crate::error::ApiError;
-use crate::limits::RequestLimits;
 use crate::query::Query;
 
 /// The validated query options of a read.

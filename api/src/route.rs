@@ -2,12 +2,12 @@
 
 use axum::body::Body;
 use futures::future::BoxFuture;
+use weft_host::pool::Queue;
 use weft_state::{Rows, StateView};
 
 use crate::answer::Outcome;
 use crate::call::Call;
 use crate::limits::BodyLimit;
-use crate::pool::Queue;
 
 /// A request with a larger JSON body is decoded and validated in the pool.
 const SMALL_DOCUMENT_BYTES: usize = 8 * 1024;

@@ -19,38 +19,32 @@ use tower_http::compression::Compression;
 use tower_http::compression::predicate::{DefaultPredicate, NotForContentType, Predicate as _, SizeAbove};
 use tracing::error;
 use uuid::Uuid;
+use weft_host::Host;
+use weft_host::forwarded::{Caller, OnBehalf};
+use weft_host::http_settings::RequestLimits;
+use weft_host::metrics::ApiMetrics;
+use weft_host::pool::{self, Queue};
+use weft_host::spans::Work;
+use weft_http::Router;
 use weft_metrics::{Timer, TraceParent};
 use weft_state::{Reads, StateView};
 
 use crate::accept::Accept;
-use crate::access;
 use crate::answer::{Answer, INDEX, Layout, Outcome};
-use crate::as_of;
-use crate::author;
-use crate::blocking;
-use crate::body;
 use crate::call::Call;
 use crate::clean_path::{clean, escape, has_dots, normalized};
 use crate::consistency::Freshness;
-use crate::datacenter;
 use crate::enforced::PolicyWrite;
 use crate::error::ApiError;
-use crate::forwarded::OnBehalf;
-use crate::host::Host;
-use crate::limits::RequestLimits;
-use crate::metrics::ApiMetrics;
 use crate::namespace::Scope;
 use crate::namespace::answers::Conversion;
 use crate::notice::Notices;
 use crate::options::{self, QueryOptions};
-use crate::pool::{self, Queue};
 use crate::query::{Plus, Query, unescape};
 use crate::response_cache::ResponseCache;
 use crate::route::{Options, Payload, Route, Run, Verb, View};
 use crate::routes::routes;
-use crate::serve::Caller;
-use crate::service::Router;
-use crate::spans::Work;
+use crate::{access, as_of, author, blocking, body, datacenter};
 
 const CONSISTENCY: HeaderName = HeaderName::from_static("x-consul-effective-consistency");
 const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
@@ -152,7 +146,12 @@ impl Paths {
             let empty = || Target::Routes(Pattern { fixed, endpoints: Vec::new(), shared: ResponseCache::default() });
             if let Target::Routes(pattern) = targets.entry(fixed).or_insert_with(empty) {
                 let (suffix, parameters) = (route.suffix(), route.parameters());
-                pattern.endpoints.push(Endpoint { route, suffix, parameters, timer: metrics.requests(route) });
+                pattern.endpoints.push(Endpoint {
+                    route,
+                    suffix,
+                    parameters,
+                    timer: metrics.requests(route.verb.as_str(), route.path),
+                });
             }
         }
         for fixed in routes().map(Route::fixed) {

@@ -10,13 +10,12 @@ use std::time::Duration;
 
 use axum::body::Body;
 use futures::FutureExt as _;
-use http::{Method, Version};
-use tokio::net::{TcpListener, TcpStream, UnixListener};
-use weft_http::{Builder, Handler, Server, Stream, accept, accept_unix};
-
-use crate::service::Router;
 pub use handshake::{Handshake, PlainText};
+use http::{Method, Version};
 pub use per_address::{ConnectionLimit, ConnectionPermit, PerAddress};
+use tokio::net::{TcpListener, TcpStream, UnixListener};
+use weft_host::forwarded::Caller;
+use weft_http::{Builder, Handler, Router, Server, Stream, accept, accept_unix};
 
 /// The connection and request limits of one HTTP or gRPC listener.
 #[derive(Clone, Debug)]
@@ -101,10 +100,6 @@ pub async fn serve_unix(
     drop(listener);
     connections.close().await;
 }
-
-/// Request extension: the client's IP address.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Caller(pub(crate) IpAddr);
 
 /// The handler of one connection, which holds its permit. `client` is `None` on a Unix socket.
 fn handler(router: &Router, client: Option<(IpAddr, ConnectionPermit)>) -> Handler {

@@ -11,20 +11,17 @@
 
 mod acl_filter;
 mod authorization_state;
-mod bearer;
-mod control;
 mod rule;
 mod token;
 
 pub(crate) use acl_filter::AclFilter;
 pub(crate) use authorization_state::AuthorizationState;
-pub use bearer::{Bearer, BearerName};
-pub use control::{AccessControl, AccessOff, AgentToken, LoginError, NoServer, UnknownToken, Verified};
 pub(crate) use rule::{Rule, rule};
 pub(crate) use token::of_request;
 pub(crate) use weft_model::acl::permission::{key, node, of, service, session};
 
 use http::header::HeaderName;
+use weft_host::access::{Bearer, NoServer, UnknownToken};
 use weft_model::acl::Permission;
 use weft_model::mutant::{self, Mutant};
 use weft_state::State;

@@ -21,7 +21,7 @@ mod unpack;
 pub use damage::Damage;
 pub use meta::{Configuration, Meta, Peer};
 pub use pack::{Content, pack};
-pub use seal::{SealKey, open};
+pub use seal::open;
 pub(crate) use unpack::may_begin_with;
 pub use unpack::{Unpacked, unpack};
 

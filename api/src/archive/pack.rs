@@ -4,8 +4,9 @@ use std::io::{self, Write};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use weft_host::SealKey;
 
-use super::seal::{SealKey, Sealer, sealed_size};
+use super::seal::{Sealer, sealed_size};
 use super::sums::{self, Summing, Sums};
 use super::{META, Meta, STATE, SUMS, tar};
 

@@ -10,9 +10,9 @@
 
 use std::io::{self, Read, Write};
 
-use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
+use aws_lc_rs::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
 use aws_lc_rs::rand;
+use weft_host::SealKey;
 
 use super::Damage;
 
@@ -20,36 +20,6 @@ const MAGIC: &[u8; 8] = b"weftsea1";
 const SALT: usize = 32;
 const FRAME: usize = 64 * 1024;
 const TAG: usize = 16;
-
-/// The key that encrypts a cluster's snapshots. Hidden in debug output.
-#[derive(Clone)]
-pub struct SealKey([u8; 32]);
-
-impl std::fmt::Debug for SealKey {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("SealKey(hidden)")
-    }
-}
-
-impl SealKey {
-    /// Derives the key that encrypts snapshots from a join secret.
-    #[must_use]
-    pub fn of_join_secret(secret: &[u8]) -> Option<Self> {
-        derive(b"weft", secret, b"weft snapshot v1").map(Self)
-    }
-
-    fn of_archive(&self, salt: &[u8]) -> Option<LessSafeKey> {
-        let key = derive(salt, &self.0, b"state.bin")?;
-        UnboundKey::new(&AES_256_GCM, &key).ok().map(LessSafeKey::new)
-    }
-}
-
-fn derive(salt: &[u8], secret: &[u8], purpose: &[u8]) -> Option<[u8; 32]> {
-    let mut key = [0; 32];
-    let prk = Salt::new(HKDF_SHA256, salt).extract(secret);
-    prk.expand(&[purpose], HKDF_SHA256).ok()?.fill(&mut key).ok()?;
-    Some(key)
-}
 
 /// The size of a snapshot's state after encryption; `plain` is its size before.
 pub(super) fn sealed_size(plain: u64) -> u64 {

@@ -3,6 +3,8 @@
 
 use std::io::Read as _;
 
+use weft_host::SealKey;
+
 use super::*;
 
 const MAX: u64 = 1 << 30;

@@ -26,13 +26,13 @@ mod token;
 use std::collections::BTreeMap;
 
 use weft_ca::seal::Keyring;
+use weft_host::access::AccessControl;
+use weft_host::sealing;
 use weft_model::feature::LEVEL;
 use weft_model::intention::DefaultPolicy;
 use weft_model::{Command, Datacenter, Reply, Timestamp};
 use weft_state::State;
 
-use crate::access::AccessControl;
-use crate::sealing;
 use crate::wire::snapshot::{Report, ReportRow, Treatment};
 use records::Records;
 

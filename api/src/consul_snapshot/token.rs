@@ -1,6 +1,7 @@
 //! ACL tokens, with their accessor IDs and secrets. The report names a token only by its accessor ID.
 
 use uuid::Uuid;
+use weft_host::sealing;
 use weft_model::acl::{AccessLevel, AclOp, Identities, Link, Policy, Rules, Token, TokenForm};
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::namespace::DEFAULT;
@@ -11,7 +12,6 @@ use super::acl::{Links, id};
 use super::namespace::{acl_name, identities_in};
 use super::packed::Packed;
 use super::{Import, document, records};
-use crate::sealing;
 use crate::v1::acl::body::identities;
 use crate::wire::acl_body::TokenBody;
 use crate::wire::snapshot::Treatment::{Changed, LeftOut, Lost};

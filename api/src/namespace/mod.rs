@@ -4,15 +4,15 @@
 pub(crate) mod answers;
 
 use http::HeaderMap;
+use weft_host::Host;
 use weft_model::config_entry::Kind;
 use weft_model::feature::NAMESPACES;
 use weft_model::health::Check;
-use weft_model::names::namespace::FULL_NAMES;
-use weft_model::names::{WILDCARD, namespace};
+use weft_model::names::WILDCARD;
+use weft_model::names::namespace::{self, FULL_NAMES};
 use weft_state::{State, StateView};
 
 use crate::error::ApiError;
-use crate::host::Host;
 use crate::query::Query;
 use crate::route::{Route, Verb};
 

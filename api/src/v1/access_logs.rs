@@ -10,6 +10,7 @@ use futures::StreamExt as _;
 use futures::future::{join_all, ready};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
+use weft_host::REFUSALS;
 use weft_model::acl::AccessLevel;
 use weft_model::{ServiceName, rfc3339};
 use weft_ordered::CollectOrdered as _;
@@ -25,8 +26,6 @@ use crate::error::ApiError;
 use crate::members;
 use crate::wire::access_logs::{RefusalCountRow, RefusalsAnswer, TapLine, TappedRow};
 
-/// Asks a server for the refusals that its proxies have reported.
-pub const REFUSALS: weft_calls::Call<RefusalQuery, Refusals> = weft_calls::Call::new("refusals");
 const ANSWER_MAX: Duration = Duration::from_millis(500);
 
 const WINDOW_USUAL: Duration = Duration::from_secs(3600);

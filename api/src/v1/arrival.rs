@@ -78,7 +78,7 @@ async fn all_lack(call: &Call, gateways: &[Instance], cluster: &str) -> bool {
     let (Ok(server), ..=GATEWAYS_MAX) = (call.host.server(), gateways.len()) else { return false };
     let asked = gateways.iter().map(|Instance { node, service, .. }| {
         let (node, id) = (node.value.name.to_string(), service.value.id.to_string());
-        proxies::sent(&server.all, proxies::ResourcesQuery { node, id, bodies: false })
+        proxies::sent(&server.all, weft_host::ResourcesQuery { node, id, bodies: false })
     });
     let connected: Vec<_> = join_all(asked).await.into_iter().filter_map(|(resources, _)| resources).collect();
     !connected.is_empty() && connected.iter().flatten().all(|resource| resource["Name"] != cluster)

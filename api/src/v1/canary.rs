@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::Value;
+use weft_host::canary::{observe, situation, unconfirmed};
+use weft_host::cut;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::config_entry::canary::{Phase, Progress};
 use weft_model::config_entry::{Canary, Kind};
@@ -13,9 +15,7 @@ use weft_state::{State, StateView};
 
 use super::changes::Wait;
 use crate::answer::{Answer, Outcome};
-use crate::author::cut;
 use crate::call::Call;
-use crate::canary::{observe, situation, unconfirmed};
 use crate::error::ApiError;
 use crate::invariants::prove_for_read;
 use crate::wire::canary::{CanaryRow, EventRow};

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use http::header::HeaderName;
 use http::{HeaderValue, StatusCode};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
+use weft_host::{Change, Enforcement, UnconfirmedProxy, VisibleEnforcement, WAITS_MAX};
 use weft_model::acl::AccessLevel::Read;
 use weft_model::acl::{GlobalResource, NamedResource, Permission};
 use weft_model::{Datacenter, GoDuration};
@@ -13,7 +14,6 @@ use weft_model::{Datacenter, GoDuration};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{Change, Enforcement, UnconfirmedProxy, VisibleEnforcement};
 use crate::wire::changes::{ChangeReport, DatacenterReport, OpenRow};
 
 /// The header with the numbers of enforcing and of concerned proxies: `11/12`.
@@ -21,20 +21,9 @@ pub(crate) const ENFORCED: HeaderName = HeaderName::from_static("x-weft-enforced
 
 const OPERATOR: Permission = Permission::Global(GlobalResource::Operator, Read);
 
-const WAITS_MAX: usize = 1000;
 /// The time of a wait whose parameter has no value, and the longest time.
 const WAIT_DEFAULT: Duration = Duration::from_secs(10);
 const WAIT_MAX: Duration = Duration::from_secs(600);
-
-/// Limits the number of requests that wait for proxies on one server. Clones share the limit.
-#[derive(Clone, Debug)]
-pub struct ChangeWaits(Arc<Semaphore>);
-
-impl Default for ChangeWaits {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(WAITS_MAX)))
-    }
-}
 
 /// A request's wait for proxies.
 pub(crate) struct Wait {

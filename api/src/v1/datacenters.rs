@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use weft_host::ClusterError;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::datacenter::FederationOp;
 use weft_model::{Datacenter, GoDuration};
@@ -10,7 +11,6 @@ use weft_state::StateView;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::ClusterError;
 use crate::wire::datacenters::{JoinTokenAnswer, JoinTokenRequest, Overview, SetAsideRows};
 
 /// The default and the longest time for which a join token is valid.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use uuid::Uuid;
 use weft_ca::cert::CertificateInfo;
+use weft_host::StreamStatus;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::ca::CaState;
 use weft_model::catalog::{Indexed, ServiceKind};
@@ -15,10 +16,8 @@ use weft_model::rfc3339;
 use weft_state::{Instance, StateView};
 
 use super::health::worst;
-use super::peering;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
-use crate::host::StreamStatus;
 use crate::members::ask_all;
 use crate::wire::datacenters::Overview;
 use crate::wire::links::{DatacenterRow, GatewayRow, Links, PeerRow, TrustRow};
@@ -47,7 +46,7 @@ pub(crate) async fn links(call: Call) -> Outcome {
     let (mut overviews, mut roots, streams) = futures::join!(
         ask_all::<Overview>(&call, "/v1/weft/datacenters?stale"),
         ask_all::<Roots>(&call, "/v1/connect/ca/roots?stale"),
-        peering::streams(&server.all),
+        weft_host::peering_streams(&server.all),
     );
     let state = call.host.store.current();
     let view = StateView::new(&state);

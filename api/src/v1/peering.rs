@@ -1,12 +1,9 @@
 //! `/v1/peering` and `/v1/peerings`: cluster peering.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use uuid::Uuid;
-use weft_calls::AllServers;
+use weft_host::PeeringRequest;
 use weft_model::catalog::Meta;
 use weft_model::feature::DATACENTERS;
 use weft_model::peering::{self, PeeringOp};
@@ -17,13 +14,7 @@ use weft_state::{StateView, secret_hash};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{PeeringRequest, StreamStatus};
 use crate::wire::peering::{EstablishRequest, PeeringTokenAnswer, PeeringTokenRequest, StoredPeering};
-
-/// Asks a server what it knows about the streams, by the ID of the peering.
-pub const PEERING_STREAMS: weft_calls::Call<(), BTreeMap<Uuid, StreamStatus>> =
-    weft_calls::Call::new("peering-streams");
-const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 const NO_NAME: &str = "Must specify a name to fetch.";
 
@@ -74,7 +65,9 @@ pub(crate) fn read(call: &Call, view: &StateView<'_>) -> Outcome {
         return Ok(ApiError::not_found(format!("Peering not found for {name:?}")).into());
     };
     let (stored, all) = (StoredPeering::new(view, peering), call.host.server()?.all.clone());
-    Ok(Answer::later(async move { Answer::json(stored.row(&streams(&all).await, weft_clock::now())) }))
+    Ok(Answer::later(
+        async move { Answer::json(stored.row(&weft_host::peering_streams(&all).await, weft_clock::now())) },
+    ))
 }
 
 /// Lists all peerings.
@@ -86,18 +79,9 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
     }
     let all = call.host.server()?.all.clone();
     Ok(Answer::later(async move {
-        let (streams, now) = (streams(&all).await, weft_clock::now());
+        let (streams, now) = (weft_host::peering_streams(&all).await, weft_clock::now());
         Answer::json(stored.into_iter().map(|stored| stored.row(&streams, now)).collect::<Vec<_>>())
     }))
-}
-
-/// What all servers know about the streams. A server that does not answer counts as one without streams.
-pub async fn streams(all: &AllServers) -> BTreeMap<Uuid, StreamStatus> {
-    let mut merged = BTreeMap::<Uuid, StreamStatus>::new();
-    for (id, status) in all.ask(PEERING_STREAMS, &(), ANSWER_MAX).await.split().0.into_iter().flatten() {
-        merged.entry(id).or_default().merge(status);
-    }
-    merged
 }
 
 /// Deletes a peering. Succeeds if it does not exist.

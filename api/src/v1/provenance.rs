@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use weft_host::{ServerParts, StreamsQuery};
 use weft_model::names::WILDCARD;
 use weft_model::{ServiceName, Topic};
 use weft_ordered::CollectOrdered as _;
 use weft_state::{Instance, StateView};
 
-use crate::host::{ServerParts, StreamsQuery};
 use crate::wire::explain::InForce;
 
 /// Asks all servers which proxies of a service enforce the last change of the rules that can apply to it. As in the

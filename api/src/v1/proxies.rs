@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use weft_calls::{AllServers, ServersAsked};
+use weft_host::{PROXY_RESOURCES, ProxyStream, ResourcesQuery, StreamsQuery};
 use weft_mesh::ProxyId;
 use weft_mesh::plan::{self, ListenerForm, PlannedUpstream};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
@@ -26,7 +26,6 @@ use super::stream;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{ProxyStream, StreamsQuery};
 use crate::{access, options};
 
 const OPERATOR: Permission = Permission::Global(GlobalResource::Operator, AccessLevel::Read);
@@ -109,21 +108,8 @@ fn add_streams(row: &mut ProxyRow, mut streams: Vec<ProxyStream>) {
     row.certificate_fault = stream.certificate_fault;
 }
 
-/// Asks a server for the resources of a proxy, and when the proxy's stream was opened, in milliseconds since 1970. `None`:
-/// the server has no stream of the proxy.
-pub const PROXY_RESOURCES: weft_calls::Call<ResourcesQuery, Option<(u64, Vec<Value>)>> =
-    weft_calls::Call::new("proxy-resources");
-
 /// How long a server may take to decode the resources of a proxy.
 const RESOURCES_WAIT: Duration = Duration::from_secs(3);
-
-/// Selects the resources of a proxy.
-#[derive(Serialize, Deserialize)]
-pub struct ResourcesQuery {
-    pub node: String,
-    pub id: String,
-    pub bodies: bool,
-}
 
 /// Lists the xDS resources of a proxy. They name other services, so the token needs `operator:read`, or the permission
 /// with which it could open the proxy's stream. The bodies need the latter.

@@ -23,6 +23,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::warn;
 use uuid::Uuid;
+use weft_host::pool::Queue;
+use weft_host::{RaftConfiguration, SealKey};
 use weft_mesh::Notice;
 use weft_model::Command;
 use weft_model::feature::{LEVEL, RECOVERY, REVISIONS};
@@ -31,18 +33,15 @@ use weft_state::history::REVISIONS_MAX;
 use weft_state::{DecodeError, State, StateView};
 
 use crate::answer::{Answer, INDEX, Outcome};
-use crate::archive::{self, Content, Damage, Meta, STATE_MAX_BYTES, SealKey};
-use crate::body;
+use crate::archive::{self, Content, Damage, Meta, STATE_MAX_BYTES};
 use crate::call::Call;
 use crate::consistency::Freshness;
 use crate::consul_snapshot::{self, Target};
 use crate::error::ApiError;
-use crate::host::RaftConfiguration;
-use crate::options;
-use crate::pool::Queue;
 use crate::v1::impact;
 use crate::wire::impact::KnownCalls;
 use crate::wire::snapshot::{Report, Treatment};
+use crate::{body, options};
 
 /// The largest part of a restored state in one Raft log entry, in bytes.
 const CHUNK_BYTES: usize = 1024 * 1024;

@@ -1,10 +1,10 @@
 //! `/v1/status`: the leader and the Raft peers.
 
+use weft_host::nearest_first;
 use weft_state::StateView;
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
-use crate::host::nearest_first;
 
 /// Returns the leader's address; empty if there is no leader.
 pub(crate) async fn leader(call: Call) -> Outcome {

@@ -10,10 +10,12 @@ use axum::body::Body;
 use futures::StreamExt as _;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, HeaderName};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until};
+use weft_host::STREAMS_MAX;
 use weft_model::Topic;
-use weft_model::acl::{AccessLevel::Read, AclTable, GlobalResource, NamedResource, Permission};
+use weft_model::acl::AccessLevel::Read;
+use weft_model::acl::{AclTable, GlobalResource, NamedResource, Permission};
 use weft_model::config_entry::KINDS;
 use weft_ordered::CollectOrdered as _;
 use weft_state::Subscription;
@@ -23,23 +25,12 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::options;
 
-const STREAMS_MAX: usize = 512;
 /// The shortest time between two messages. The changes within it are sent together.
 const PAUSE: Duration = Duration::from_millis(250);
 /// The interval of events for data that is not in the replicated state.
 const TICK: Duration = Duration::from_secs(2);
 /// The longest silence of a stream. Reverse proxies close idle connections.
 const HEARTBEAT: Duration = Duration::from_secs(15);
-
-/// Limits the number of an agent's event streams. Clones share the limit.
-#[derive(Clone, Debug)]
-pub struct EventStreams(Arc<Semaphore>);
-
-impl Default for EventStreams {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(STREAMS_MAX)))
-    }
-}
 
 /// A value of the parameter `topics`.
 struct StreamTopic {

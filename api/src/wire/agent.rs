@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use weft_host;
 use weft_model::catalog::{Meta, Service};
 use weft_model::health::Check;
 
 use super::check::CheckRow;
 use super::or_default;
 use super::service::AgentService;
-use crate::host;
 
 /// The response of `/v1/agent/self`.
 #[derive(Default, Serialize, Deserialize)]
@@ -123,8 +123,8 @@ pub struct Member {
     pub(crate) delegate_cur: u8,
 }
 
-impl From<host::Member> for Member {
-    fn from(member: host::Member) -> Self {
+impl From<weft_host::Member> for Member {
+    fn from(member: weft_host::Member) -> Self {
         Self {
             name: member.name.as_str().to_owned(),
             addr: member.address,

@@ -3,12 +3,12 @@
 
 use serde::Serialize;
 use serde_json::{Map, Value};
+use weft_host::IssuedLeaf;
 use weft_model::Timestamp;
 use weft_model::ca::{CaConfig, CaRoot, CaState};
 use weft_model::catalog::Indexed;
 
 use super::time;
-use crate::host::IssuedLeaf;
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]

@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use weft_calls::ServersAsked;
+use weft_host::UnconfirmedReason;
 use weft_model::{Datacenter, NodeName, ServiceId, ServiceName};
 
 use super::OpenEnum;
-use crate::host::UnconfirmedReason;
 
 /// How far a change is enforced. The numbers count all proxies of the datacenters that have answered;
 /// `open` names those that the token may read.

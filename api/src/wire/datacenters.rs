@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use weft_host::{DatacenterLink, Datacenters, Host};
 use weft_model::acl::{Identities, Link, Policy, Role, Token};
 use weft_model::datacenter::{OtherDatacenter, WanServer};
 use weft_model::replication::Row;
@@ -11,7 +12,6 @@ use weft_state::StateView;
 use super::OpenEnum;
 use super::config_entry::Entry;
 use super::impact::RevivedRow;
-use crate::host::{DatacenterLink, Datacenters, Host};
 
 /// This datacenter and all others that it knows.
 #[derive(Default, Serialize, Deserialize)]

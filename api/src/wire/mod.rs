@@ -46,7 +46,7 @@ pub(crate) use weft_state::wire::{
     Nothing, OpenEnum, check, health, is_zero, node, or_default, proxy, service, stable_hash,
 };
 
-use crate::host::Contact;
+use weft_host::Contact;
 
 /// The response with the ID of a created object.
 #[derive(Default, Serialize, Deserialize)]

@@ -4,13 +4,13 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use weft_host::{AutopilotHealth, RaftConfiguration, RaftServer, ServerHealth};
 use weft_model::autopilot::AutopilotConfig;
 use weft_model::catalog::Indexed;
 use weft_model::{GoDuration, rfc3339};
 use weft_ordered::CollectOrdered as _;
 
 use super::{QueryMeta, or_default};
-use crate::host::{AutopilotHealth, RaftConfiguration, RaftServer, ServerHealth};
 
 /// The Raft configuration.
 #[derive(Default, Serialize, Deserialize)]

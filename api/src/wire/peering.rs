@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 use uuid::Uuid;
+use weft_host::StreamStatus;
 use weft_model::catalog::{Indexed, Meta};
 use weft_model::peering::{Peering, Phase};
 use weft_model::secret::Secret;
@@ -15,7 +16,6 @@ use weft_names::server_name;
 use weft_state::StateView;
 
 use super::or_default;
-use crate::host::StreamStatus;
 
 /// For how long after its establishment a peering without a stream is not called failing.
 const ESTABLISHING_MAX: Duration = Duration::from_secs(10);

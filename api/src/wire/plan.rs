@@ -1,11 +1,11 @@
 //! The JSON of the plan of a dry run.
 
 use serde::{Deserialize, Serialize};
+use weft_host::ServiceImpact;
 use weft_model::Datacenter;
 
 use super::prove::AccessRow;
 use super::revision::{ChangeRow, RevisionRow, SubjectRow};
-use crate::host::ServiceImpact;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

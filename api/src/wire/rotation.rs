@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
+use weft_host::OpenCluster;
 use weft_model::Datacenter;
 
 use super::OpenEnum;
 use super::changes::ChangeReport;
-use crate::host::OpenCluster;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

@@ -1,7 +1,5 @@
 //! Each write through the API has an author in its log entry, and the note that the client gave.
 
-use crate::support;
-
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -10,15 +8,17 @@ use futures::future::BoxFuture;
 use support::Agent;
 use tower::ServiceExt as _;
 use uuid::Uuid;
-use weft_api::OnBehalf;
-use weft_api::access::{
+use weft_host::access::{
     AccessControl, AccessOff, AgentToken, Bearer, BearerName, LoginError, NoServer, UnknownToken, Verified,
 };
+use weft_host::forwarded::OnBehalf;
 use weft_model::acl::{AclOp, AuthMethod, Authorizer, Fallback, Rules, Token, TokenForm};
 use weft_model::intention::DefaultPolicy;
 use weft_model::secret::Secret;
 use weft_model::{Author, Command};
 use weft_state::State;
+
+use crate::support;
 
 const ACCESSOR: Uuid = Uuid::from_u128(0x1000);
 

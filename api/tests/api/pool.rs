@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::poll;
 use serde_json::json;
 use tokio::sync::{RwLock, mpsc};
-use weft_api::pool::Queue;
+use weft_host::pool::Queue;
 
 use crate::support::Agent;
 

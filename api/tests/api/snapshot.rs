@@ -1,7 +1,5 @@
 //! Saving and restoring snapshots through the API: indexes only increase, and a damaged archive changes nothing.
 
-use crate::support;
-
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
@@ -13,9 +11,11 @@ use serde_json::{Value, json};
 use support::Agent;
 use tokio::time::timeout;
 use tower::ServiceExt as _;
-use weft_api::archive::SealKey;
+use weft_host::SealKey;
 use weft_model::Command;
 use weft_model::feature::LEVEL;
+
+use crate::support;
 
 async fn save(agent: &Agent, query: &str) -> (u16, Bytes) {
     let request = Request::get(format!("/v1/snapshot{query}")).header("accept-encoding", "gzip");

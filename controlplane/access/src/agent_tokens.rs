@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use parking_lot::Mutex;
-use weft_api::access::AgentToken;
+use weft_host::access::AgentToken;
 use weft_model::acl::SecretHash;
 use weft_model::secret::Secret;
 use weft_ordered::CollectOrdered as _;

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use weft_api::access::Bearer;
+use weft_host::access::Bearer;
 use weft_model::Timestamp;
 use weft_model::acl::SecretHash;
 

@@ -1,8 +1,9 @@
 //! Tests the resolution of ACL tokens.
 
 use uuid::Uuid;
-use weft_api::access::{AccessControl as _, AgentToken, BearerName, UnknownToken};
+use weft_clock::now;
 use weft_dns::AccessControl as _;
+use weft_host::access::{AccessControl as _, AgentToken, BearerName, UnknownToken};
 use weft_model::acl::{AccessLevel, AclOp, GlobalResource, Link, NamedResource, Permission, Policy, Token, TokenForm};
 use weft_model::secret::Secret;
 use weft_model::{Command, Envelope, RequestId, Timestamp};
@@ -10,7 +11,6 @@ use weft_settings::{Config, Flags, load};
 use weft_state::{State, apply, secret_hash};
 
 use super::Acl;
-use weft_clock::now;
 
 const NODE: &str = "n1";
 

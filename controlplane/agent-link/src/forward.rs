@@ -15,7 +15,7 @@ use hyper::body::Body as _;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 use weft_access::Acl;
-use weft_api::Forward;
+use weft_host::forwarded::Forward;
 
 use crate::connection::{RequestError, SendError, Servers};
 use crate::message::{NODE, TOKEN};

@@ -37,7 +37,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
-use weft_api::host::{HeartbeatError, LocalChecks};
+use weft_host::{HeartbeatError, LocalChecks};
 use weft_model::health::CheckStatus;
 use weft_model::registration::Registration;
 use weft_model::secret::Secret;

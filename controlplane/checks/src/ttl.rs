@@ -1,6 +1,6 @@
 //! TTL checks: a check passes while heartbeats arrive within its TTL.
 
-use weft_api::host::HeartbeatError;
+use weft_host::HeartbeatError;
 use weft_model::CheckId;
 use weft_model::health::CheckStatus;
 

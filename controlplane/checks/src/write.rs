@@ -7,7 +7,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use tokio::sync::oneshot;
-use weft_api::host::HeartbeatError;
+use weft_host::HeartbeatError;
 use weft_model::command::Target;
 use weft_model::health::CheckStatus;
 use weft_model::{ApplyError, CheckId, Command, NodeName, ServiceId};

@@ -8,6 +8,7 @@ mod accept;
 mod client;
 mod grpc;
 mod handler;
+mod router;
 mod server;
 
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -17,6 +18,7 @@ pub use axum::body::Body;
 pub use client::{connect_http2, http2_client};
 pub use grpc::grpc_timeout;
 pub use handler::Handler;
+pub use router::Router;
 pub use server::{Builder, Server, Stop, builder, grpc_builder, serve_connection};
 
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use anyhow::Context;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::task::AbortOnDropHandle;
-use weft_api::host::Reload;
+use weft_host::Reload;
 use weft_settings::{ClusterConfig, Config};
 
 use crate::app::Agent;
-use crate::log::Logging;
+use crate::log::{self, Logging};
 use crate::pid_file::PidFile;
-use crate::{banner, log, systemd};
+use crate::{banner, systemd};
 
 /// Runs an agent until a signal stops it. The agent has its own runtime; if this is called within another runtime, it
 /// blocks that one's thread.

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::bail;
 use tokio::time::sleep;
-use weft_api::{ProvenWrite, Provers, sealing};
 use weft_ca::seal::Keyring;
+use weft_host::{ProvenWrite, Provers, sealing};
 use weft_model::config_entry::ConfigEntry;
 use weft_model::intention::DefaultPolicy;
 use weft_model::{Author, Command};

@@ -11,10 +11,11 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use weft_access::Acl;
-use weft_api::Router;
-use weft_api::host::{AgentInfo, Cluster, LocalChecks, Reload};
-use weft_api::{ApiMetrics, Host, Limits};
+use weft_api::Limits;
 use weft_checks::{Checks, Runner};
+use weft_host::metrics::ApiMetrics;
+use weft_host::{AgentInfo, Cluster, Host, LocalChecks, Reload};
+use weft_http::Router;
 use weft_membership::node::OwnNode;
 use weft_mesh::{Mesh, Scope};
 use weft_metrics::Metrics;
@@ -120,9 +121,9 @@ impl Common {
             access: Arc::new(self.acl.clone()),
             reload,
             logs: Arc::new(self.log.monitors.clone()),
-            event_streams: weft_api::EventStreams::default(),
-            change_waits: weft_api::ChangeWaits::default(),
-            provers: weft_api::Provers::default(),
+            event_streams: weft_host::EventStreams::default(),
+            change_waits: weft_host::ChangeWaits::default(),
+            provers: weft_host::Provers::default(),
             metrics: Arc::new(ApiMetrics::new(Arc::clone(&self.metrics))),
         }
     }
@@ -186,7 +187,7 @@ pub(crate) async fn push_metrics(host: Host) {
 /// The cache of values that the REST API and xDS derive from the state, such as discovery chains.
 pub(crate) fn mesh(config: &Config, node: &Node) -> Arc<Mesh> {
     let (datacenter, default_policy) = (node.datacenter.clone(), config.default_policy);
-    let unsealer = Arc::new(weft_api::sealing::CertificateKeys(config.ca_seal_keys.clone()));
+    let unsealer = Arc::new(weft_host::sealing::CertificateKeys(config.ca_seal_keys.clone()));
     let domains = std::iter::once(&config.dns.domain).chain(&config.dns.alt_domain);
     let dns_domains = domains.map(|name| name.to_ascii().trim_end_matches('.').to_owned()).collect();
     Arc::new(Mesh::new(Scope { datacenter, default_policy, unsealer: Some(unsealer), dns_domains }))

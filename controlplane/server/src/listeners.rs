@@ -55,7 +55,7 @@ pub(crate) type ServeGrpc =
 
 /// The services that an agent's listeners serve.
 pub(crate) struct Services {
-    pub(crate) rest: weft_api::Router,
+    pub(crate) rest: weft_http::Router,
     pub(crate) limits: Limits,
     pub(crate) grpc: ServeGrpc,
     pub(crate) names: Handler,
@@ -141,18 +141,19 @@ pub(crate) async fn failed(listeners: &mut JoinSet<anyhow::Result<()>>) -> anyho
 }
 
 /// What the agent's own HTTP ports serve: the REST API and the web UI, behind the restrictions of `http_config`.
-pub(crate) fn with_ui(http: &Http, rest: weft_api::Router) -> weft_api::Router {
-    http.front.clone().before(match http.ui.clone() {
-        Some(ui) => ui.before(rest),
+pub(crate) fn with_ui(http: &Http, rest: weft_http::Router) -> weft_http::Router {
+    let served = match http.ui.clone() {
+        Some(ui) => weft_api::with_ui(ui, rest),
         None => rest,
-    })
+    };
+    weft_api::with_http_config(http.front.clone(), served)
 }
 
 /// Serves the HTTP API on a TCP listener until `stop` is cancelled.
 pub(crate) async fn http(
     listener: TcpListener,
     handshake: impl Handshake,
-    router: weft_api::Router,
+    router: weft_http::Router,
     limits: Limits,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
@@ -164,7 +165,7 @@ pub(crate) async fn http(
 async fn at_socket(
     listener: UnixListener,
     _file: SocketFile,
-    router: weft_api::Router,
+    router: weft_http::Router,
     limits: Limits,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {

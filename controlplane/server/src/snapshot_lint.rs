@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::io::Read;
 
 use anyhow::bail;
-use weft_api::archive::{self, SealKey};
+use weft_api::archive;
+use weft_host::SealKey;
 use weft_mesh::{Mesh, Scope};
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::SERVERS;

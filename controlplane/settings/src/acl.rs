@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use weft_api::access::AgentToken;
+use weft_host::access::AgentToken;
 use weft_model::intention::DefaultPolicy;
 use weft_model::secret::Secret;
 

@@ -13,9 +13,6 @@ use weft_model::config_entry::ConfigEntry;
 use weft_model::intention::DefaultPolicy;
 use weft_model::secret::Secret;
 
-use crate::checks;
-use crate::watches::Watch;
-
 use super::advertise::AdvertiseAddresses;
 use super::diff::SetKeys;
 use super::dns::DnsDraft;
@@ -23,6 +20,8 @@ use super::http::HttpDraft;
 use super::log::LogDraft;
 use super::tls::TlsVersion;
 use super::{AclConfig, Definitions, Port};
+use crate::checks;
+use crate::watches::Watch;
 
 /// The configured value of every key that an agent reads; `None`: the key is not set.
 #[derive(Debug, Default)]
@@ -88,7 +87,7 @@ pub(super) struct Draft {
     pub(super) wan_federation_by_gateways: bool,
     pub(super) translate_wan_addrs: bool,
     pub(super) peering: Option<bool>,
-    pub(super) peer_networks: Vec<weft_api::Network>,
+    pub(super) peer_networks: Vec<weft_host::http_settings::Network>,
     pub(super) retry_interval: Option<Duration>,
     pub(super) raft_multiplier: Option<i64>,
     pub(super) raft_snapshot_threshold: Option<i64>,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::Value;
-use weft_api::{HttpConfig, Network, RequestLimits, Ui};
+use weft_host::http_settings::{HttpConfig, Network, RequestLimits, Ui};
 use weft_model::{Faults, Session};
 use weft_ordered::CollectOrdered as _;
 

@@ -3,19 +3,15 @@
 use std::path::PathBuf;
 
 use serde_json::{Map, Value};
-use weft_api::access::AgentToken;
+use weft_host::access::AgentToken;
 use weft_model::Faults;
 use weft_model::decode::{spelling_hint, unknown_key};
 use weft_model::hcl::Places;
 
-use super::dns;
 use super::documents::{self, DOCUMENTS};
 use super::draft::{Draft, TlsDraft};
-use super::http;
-use super::read;
-use super::tls;
-use super::unix_sockets;
 use super::unsupported_keys::{self, KeySupport};
+use super::{dns, http, read, tls, unix_sockets};
 use crate::watches;
 
 /// One source of settings: a file, or the command line.

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use serde_json::{Map, Value};
-use weft_api::access::AgentToken;
+use weft_host::access::AgentToken;
 use weft_model::secret::Secret;
 use weft_ordered::CollectOrdered as _;
 use weft_secret_file::Durability;

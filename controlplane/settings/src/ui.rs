@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use serde_json::Value;
-use weft_api::{Origin, Ui};
+use weft_host::http_settings::{Origin, Ui};
 use weft_model::Faults;
 
 use super::read;

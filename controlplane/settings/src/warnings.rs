@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use weft_api::access::AgentToken;
+use weft_host::access::AgentToken;
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::namespace;
 use weft_model::registration::CheckBody;

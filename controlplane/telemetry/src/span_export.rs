@@ -5,16 +5,17 @@ use std::time::Duration;
 
 use tonic::transport::Endpoint;
 use tracing::{info, warn};
-use weft_api::Host;
-use weft_api::host::AgentInfo;
-use weft_api::spans::{Span, Work};
+use weft_host::spans::{Span, Work};
+use weft_host::{AgentInfo, Host};
 use weft_proto::otlp::collector::trace::v1::ExportTraceServiceRequest;
 use weft_proto::otlp::collector::trace::v1::trace_service_client::TraceServiceClient;
-use weft_proto::otlp::common::v1::{AnyValue, KeyValue, any_value::Value};
+use weft_proto::otlp::common::v1::any_value::Value;
+use weft_proto::otlp::common::v1::{AnyValue, KeyValue};
 use weft_proto::otlp::resource::v1::Resource;
+use weft_proto::otlp::trace::v1 as wire;
 use weft_proto::otlp::trace::v1::span::SpanKind;
 use weft_proto::otlp::trace::v1::status::StatusCode;
-use weft_proto::otlp::trace::v1::{self as wire, ResourceSpans, ScopeSpans, Status};
+use weft_proto::otlp::trace::v1::{ResourceSpans, ScopeSpans, Status};
 
 const BATCH_MAX: usize = 1024;
 /// The pause between two batches. With [`BATCH_MAX`], it limits the spans that callers can cause by their `traceparent`.

@@ -5,11 +5,13 @@
 //! ```
 
 use serde_json::{Map, Value, json};
-use weft_model::acl::{BindingRule, Identities, Link, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token};
-use weft_model::acl::{is_identity_name, is_name, is_service_identity};
+use weft_host::access::Verified;
+use weft_model::acl::{
+    BindingRule, Identities, Link, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token, is_identity_name, is_name,
+    is_service_identity,
+};
 use weft_model::names::namespace;
 
-use crate::access::Verified;
 use crate::filter::{CLAIMS, Filter, SERVICE_ACCOUNT};
 
 /// Validates a binding rule against the variables that its auth method provides.

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 use weft_clock::now;
+use weft_host::access::LoginError;
 use weft_model::acl::{AclOp, Token, TokenForm};
 use weft_state::{StateView, secret_hash};
 
 use super::{binding, propose, secret, token};
-use crate::access::LoginError;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;

@@ -1,13 +1,13 @@
 //! The secrets of ACL tokens. The cluster keeps their hashes, and with `acl.reveal_secrets` also their sealed form.
 
 use weft_ca::seal::Keyring;
+use weft_host::sealing;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission, Token};
 use weft_model::secret::Secret;
 use weft_state::{StateView, secret_hash};
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::sealing;
 use crate::wire::acl::HIDDEN;
 
 /// Gives a token the stored forms of this secret.

@@ -1,6 +1,7 @@
 //! `/v1/agent/check(s)`: the checks of this agent, and heartbeats of its TTL checks.
 
 use serde::Deserialize;
+use weft_host::HeartbeatError;
 use weft_model::command::Target;
 use weft_model::health::CheckStatus;
 use weft_model::names::namespace;
@@ -14,7 +15,6 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::filter::{CHECK, retain};
-use crate::host::HeartbeatError;
 use crate::v1::catalog::authorize;
 use crate::wire::check::{AgentChecks, check_value};
 

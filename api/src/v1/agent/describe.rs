@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use weft_host::AgentInfo;
 use weft_state::StateView;
 
 use super::member::own_member;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::AgentInfo;
 use crate::wire::agent::{AgentNode, Config, SelfRow, XdsAnswer, XdsPorts, XdsRow};
 use crate::wire::coordinate::CoordinateRow;
 

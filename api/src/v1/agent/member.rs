@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use weft_host;
+use weft_host::{DatacenterLink, MemberStatus};
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::Node;
 use weft_model::datacenter::FederationOp;
@@ -15,7 +17,6 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::filter::{MEMBER, retain};
-use crate::host::{self, DatacenterLink, MemberStatus};
 use crate::wire::agent::Member;
 
 /// Lists all members of the cluster. `wan` lists the servers of all datacenters, as `node.datacenter`.
@@ -59,7 +60,7 @@ fn servers_elsewhere(call: &Call, links: &BTreeMap<Datacenter, DatacenterLink>, 
                 ("segment", ""),
                 ("vsn", "2"),
             ];
-            members.push(Member::from(host::Member {
+            members.push(Member::from(weft_host::Member {
                 name: server.name.clone(),
                 address: host.trim_matches(['[', ']']).to_owned(),
                 port: port.parse().unwrap_or(0),
@@ -81,7 +82,7 @@ pub(super) fn own_member(call: &Call) -> Member {
 fn describe(call: &Call) -> Member {
     if let Some(name) = &call.node {
         let tags = [("dc", call.host.agent.node.datacenter.as_str()), ("role", "node"), ("segment", "")];
-        return Member::from(host::Member {
+        return Member::from(weft_host::Member {
             name: name.clone(),
             address: call.caller.map(|address| address.to_string()).unwrap_or_default(),
             port: 0,
@@ -103,7 +104,7 @@ fn describe(call: &Call) -> Member {
         ("vsn", "2".to_owned()),
         ("weft_version", agent.weft_version.clone()),
     ];
-    Member::from(host::Member {
+    Member::from(weft_host::Member {
         name: node.name.clone(),
         address: node.address.clone(),
         port,

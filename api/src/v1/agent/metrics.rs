@@ -7,13 +7,13 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use http::StatusCode;
+use weft_host::Host;
 use weft_metrics::{CONTENT_TYPE, Metrics};
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::gauges::gauges;
-use crate::host::Host;
 
 const DISABLED: &str = "Prometheus is not enabled since its retention time is not positive";
 

@@ -1,6 +1,7 @@
 //! `/v1/agent/token`: the agent's own ACL tokens.
 
-use crate::access::AgentToken;
+use weft_host::access::AgentToken;
+
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;

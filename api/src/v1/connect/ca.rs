@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
+use weft_host::Authorship;
 use weft_model::Topic;
 use weft_model::ca::CaConfig;
 use weft_model::catalog::Indexed;
@@ -11,7 +12,6 @@ use weft_state::StateView;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::Authorship;
 use crate::wire::ca::{Configuration, RootList};
 
 const PEM: &str = "application/pem-certificate-chain";

@@ -2,6 +2,7 @@
 //! belong to the primary datacenter.
 
 use weft_ca::{outside, rotation};
+use weft_host::{AuthorityError, Authorship, RootChange, RootDistribution};
 use weft_model::ca::CaRoot;
 use weft_model::feature::REVISIONS;
 use weft_model::{decode, rfc3339};
@@ -10,7 +11,6 @@ use weft_state::StateView;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{AuthorityError, Authorship, RootChange, RootDistribution};
 use crate::wire::changes::ChangeReport;
 use crate::wire::rotation::{Distribution, RootRow, RotationAnswer, RotationPhase};
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use weft_host::pool::Queue;
 use weft_mesh::Mesh;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::config_entry::Kind;
@@ -16,7 +17,6 @@ use weft_state::{State, StateView};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::pool::Queue;
 use crate::v1::edges::WINDOW_MAX;
 use crate::v1::txn;
 use crate::{candidate, invariants, members};

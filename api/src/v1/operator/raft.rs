@@ -1,11 +1,11 @@
 //! The Raft configuration.
 
 use serde_json::json;
+use weft_host::PeerRef;
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::PeerRef;
 use crate::options;
 use crate::wire::operator::RaftAnswer;
 

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use uuid::Uuid;
+use weft_host::sealing;
 use weft_model::acl::{AccessLevel, GlobalResource, NamedResource, Permission};
 use weft_model::catalog::Indexed;
 use weft_model::prepared_query::{PreparedQuery, REDACTED_TOKEN};
@@ -12,7 +13,6 @@ use weft_state::StateView;
 use crate::access;
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::sealing;
 
 /// The permission to read all prepared queries, with their tokens.
 const MANAGEMENT: Permission = Permission::Global(GlobalResource::Acl, AccessLevel::Write);

@@ -15,7 +15,6 @@ use serde_json::Value;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::trial::Trial;
 use weft_model::{Command, GoDuration, ServiceName};
-use weft_policy::observed::TrialCounts;
 use weft_state::{State, StateView};
 
 use crate::answer::{Answer, Outcome};
@@ -25,9 +24,6 @@ use crate::invariants::prove_for_read;
 use crate::query::go_uint;
 use crate::wire::intention::DefaultPolicyDocument;
 use budget::Budget;
-
-/// Asks a server for its counts of the trial with this ID.
-pub const TRIAL_COUNTS: weft_calls::Call<u64, TrialCounts> = weft_calls::Call::new("trial");
 
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use weft_calls::AllServers;
+use weft_host::TRIAL_COUNTS;
 use weft_mesh::call::{CallView, Caller};
 use weft_model::acl::AccessLevel;
 use weft_model::trial::Trial;
@@ -13,7 +14,6 @@ use weft_policy::observed::{EdgeQuery, EdgeSummary, JudgedRequests, ObservedEdge
 use weft_policy::trial::{self, Coverage};
 use weft_state::{State, StateView};
 
-use super::TRIAL_COUNTS;
 use super::budget::Budget;
 use crate::access::{self, AclFilter};
 use crate::call::Call;

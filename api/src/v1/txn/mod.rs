@@ -8,6 +8,7 @@ mod kv;
 mod request;
 
 use http::StatusCode;
+use weft_host::pool::{self, Queue};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::feature::CONDITIONS;
 use weft_model::txn::TxnOutcome;
@@ -16,14 +17,12 @@ use weft_state::{Rows, StateView};
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
-use crate::candidate;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
-use crate::options;
-use crate::pool::{self, Queue};
 use crate::v1::{plan, trial};
 use crate::wire::QueryMeta;
 use crate::wire::txn::{Results, TxnAnswer};
+use crate::{candidate, options};
 
 /// Runs a transaction. A read-only one is evaluated on this server with the requested consistency; others go through
 /// the Raft log.

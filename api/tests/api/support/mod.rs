@@ -22,15 +22,15 @@ use tokio::sync::mpsc;
 use tower::ServiceExt as _;
 use tracing::Level;
 use uuid::Uuid;
-use weft_api::Router;
-use weft_api::access::{AccessControl, AccessOff};
-use weft_api::archive::SealKey;
-use weft_api::host::{
+use weft_host::access::{AccessControl, AccessOff};
+use weft_host::metrics::ApiMetrics;
+use weft_host::{
     AgentInfo, Authority, AuthorityError, Authorship, AutopilotHealth, Cluster, ClusterError, Contact, HeartbeatError,
-    IssuedLeaf, LocalChecks, Logs, Member, MemberStatus, NoLeader, PeerRef, RaftConfiguration, RaftServer, RaftStats,
-    ReadFrom, Reload, RootChange, RootDistribution, ServerCluster, ServerHealth, ServerParts, TooManyLogStreams,
+    Host, IssuedLeaf, LocalChecks, Logs, Member, MemberStatus, NoLeader, PeerRef, RaftConfiguration, RaftServer,
+    RaftStats, ReadFrom, Reload, RootChange, RootDistribution, SealKey, ServerCluster, ServerHealth, ServerParts,
+    TooManyLogStreams,
 };
-use weft_api::{ApiMetrics, Host};
+use weft_http::Router;
 use weft_mesh::{Mesh, Scope};
 use weft_metrics::Telemetry;
 use weft_model::ca::{CaConfig, CaRoot, CaState, Leaf, PrivateKeyPem};
@@ -135,9 +135,9 @@ impl Agent {
             access,
             reload: Arc::new(NoFiles),
             logs: Arc::new(TwoLines),
-            event_streams: weft_api::EventStreams::default(),
-            change_waits: weft_api::ChangeWaits::default(),
-            provers: weft_api::Provers::default(),
+            event_streams: weft_host::EventStreams::default(),
+            change_waits: weft_host::ChangeWaits::default(),
+            provers: weft_host::Provers::default(),
             metrics: Arc::new(ApiMetrics::new(Arc::default())),
         };
         store.propose(own_registration()).await.unwrap();
@@ -236,7 +236,7 @@ fn info(default_policy: DefaultPolicy) -> AgentInfo {
         dev_mode: true,
         sidecar_ports: (21000, 21255),
         default_policy,
-        limits: weft_api::RequestLimits::default(),
+        limits: weft_host::http_settings::RequestLimits::default(),
         telemetry: Telemetry { prometheus: true, ..Telemetry::default() },
         envoy_versions: vec!["1.40.0".into()],
     }

@@ -1,7 +1,7 @@
 //! The public keys that verify JWTs: configured, or fetched from a JWKS or OIDC discovery URL.
 
 use serde::Deserialize;
-use weft_api::access::LoginError;
+use weft_host::access::LoginError;
 use weft_jwt::Key;
 use weft_net::fetch;
 

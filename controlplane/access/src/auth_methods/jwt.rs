@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
-use weft_api::access::{LoginError, Verified};
+use weft_host::access::{LoginError, Verified};
 use weft_jwt::{Key, Token};
 use weft_model::Timestamp;
 use weft_model::secret::Secret;

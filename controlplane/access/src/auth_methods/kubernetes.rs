@@ -1,8 +1,8 @@
 //! The `kubernetes` auth method: the Kubernetes API server verifies service account tokens (TokenReview).
 
 use serde_json::{Map, Value, json};
-use weft_api::access::{LoginError, Verified};
 use weft_ca::seal::secret::is_sealed_text;
+use weft_host::access::{LoginError, Verified};
 use weft_model::secret::Secret;
 use weft_net::fetch;
 

@@ -9,8 +9,8 @@ mod storage;
 #[allow(clippy::unwrap_used)]
 mod tests;
 
-use weft_api::access::{LoginError, Verified};
 use weft_ca::seal::Keyring;
+use weft_host::access::{LoginError, Verified};
 use weft_model::acl::AuthMethod;
 use weft_model::secret::Secret;
 

@@ -4,11 +4,11 @@ use http::StatusCode;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use weft_api::RequestLimits;
 use weft_api::offline::{Offline, Refusal};
 use weft_api::wire::plan::Plan;
 use weft_api::wire::prove::ProofsRow;
 use weft_api::wire::txn::{CONFIG_OPS_MAX, ConfigRequest};
+use weft_host::http_settings::RequestLimits;
 use weft_model::intention::DefaultPolicy;
 use weft_policy::policy_document::DEFAULT_POLICY;
 

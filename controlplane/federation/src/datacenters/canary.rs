@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use weft_api::canary::{StepQuestion, observe_here};
 use weft_calls::{AllServers, Call};
+use weft_host::canary::{StepQuestion, observe_here};
 use weft_model::Datacenter;
 use weft_ordered::CollectOrdered as _;
 use weft_policy::canary::Observation;

@@ -7,8 +7,9 @@ use axum::body::Body;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::{Request, Response};
-use weft_api::canary::StepQuestion;
-use weft_api::host::{self, Change, ClusterError, DatacenterLink, VisibleEnforcement};
+use weft_host;
+use weft_host::canary::StepQuestion;
+use weft_host::{Change, ClusterError, DatacenterLink, VisibleEnforcement};
 use weft_model::datacenter::{Federation, FederationOp, JoinGrant};
 use weft_model::prepared_query::ServiceQuery;
 use weft_model::replication::{Feed, Origin};
@@ -22,7 +23,7 @@ use weft_state::{FailoverResult, State, secret_hash};
 use super::Datacenters;
 use super::registry::is_independent;
 
-impl host::Datacenters for Datacenters {
+impl weft_host::Datacenters for Datacenters {
     fn pass_on(&self, datacenter: &str, request: Request<Body>) -> BoxFuture<'static, Response<Body>> {
         self.clone().forward(datacenter.into(), request).boxed()
     }

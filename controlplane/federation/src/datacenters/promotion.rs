@@ -8,8 +8,8 @@
 use std::time::Duration;
 
 use tokio::time::timeout;
-use weft_api::host::ClusterError;
 use weft_calls::Call;
+use weft_host::ClusterError;
 use weft_model::datacenter::Federation;
 use weft_model::replication::Feed;
 use weft_model::secret::Secret;

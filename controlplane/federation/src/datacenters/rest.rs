@@ -11,8 +11,8 @@ use hyper::body::Body as _;
 use tokio::time::timeout;
 use tower::ServiceExt as _;
 use weft_agent_link::forward::{KEPT_MAX, add_default_token, remove_default_token};
-use weft_api::Router;
-use weft_api::{FOR_PRIMARY, Forward as _, FromDatacenter, REPLICATED};
+use weft_host::forwarded::{FOR_PRIMARY, Forward as _, FromDatacenter, REPLICATED};
+use weft_http::Router;
 use weft_model::Datacenter;
 
 use super::Datacenters;

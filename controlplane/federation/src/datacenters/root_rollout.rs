@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
-use weft_api::host::{Change, OpenCluster, StreamStatus};
 use weft_calls::{AllServers, Call};
 use weft_clock::now;
+use weft_host::{Change, OpenCluster, StreamStatus};
 use weft_model::ca::CaState;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, Topic};
@@ -103,7 +103,7 @@ impl Datacenters {
             None => stream.working > 0 && stream.last_heartbeat > Some(begun.plus(PEERS_MAX / 4)),
         };
         loop {
-            let mut streams = weft_api::v1::peering::streams(&AllServers::new(&registry.raft)).await;
+            let mut streams = weft_host::peering_streams(&AllServers::new(&registry.raft)).await;
             let open = peerings.iter().filter_map(|row| {
                 let stream = streams.remove(&row.value.id).unwrap_or_default();
                 let (datacenter, peer) = (registry.name().clone(), row.value.name.clone());

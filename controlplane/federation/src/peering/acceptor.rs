@@ -147,7 +147,7 @@ impl Peerings {
         let rebuilt = headers.get(REBUILT).and_then(|value| value.to_str().ok()?.parse().ok());
         let rebuilt = rebuilt.filter(|at| *at > 0).map(Timestamp);
         if rebuilt.is_some() {
-            let streams = weft_api::v1::peering::streams(&AllServers::new(&self.registry.raft)).await;
+            let streams = weft_host::peering_streams(&AllServers::new(&self.registry.raft)).await;
             if streams.get(&id).is_some_and(|stream| stream.working > 0 && stream.rebuilt < rebuilt) {
                 return Err(crate::duplicate::ORIGINAL_ANSWERS.to_owned());
             }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
-use weft_api::Network;
+use weft_host::http_settings::Network;
 use weft_model::health::{Check, CheckStatus};
 use weft_model::peering::ADDRESS_CHECK;
 use weft_model::replication::{Change, Listing, Row};

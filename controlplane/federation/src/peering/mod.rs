@@ -23,9 +23,10 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use uuid::Uuid;
-use weft_api::Network;
-use weft_api::host::{self, PeeringRequest};
 use weft_ca::seal::Keyring;
+use weft_host;
+use weft_host::PeeringRequest;
+use weft_host::http_settings::Network;
 use weft_mesh::Mesh;
 use weft_model::Author;
 use weft_model::peering::PeeringOp;
@@ -77,7 +78,7 @@ impl Peerings {
     }
 }
 
-impl host::Peerings for Peerings {
+impl weft_host::Peerings for Peerings {
     fn is_enabled(&self) -> bool {
         self.is_enabled
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
-use weft_api::host::Change;
+use weft_host::Change;
 use weft_model::feature::PEER_ROUTES;
 use weft_model::peering::{PeeringOp, PublishedRoutes, RoutedTarget};
 use weft_model::{ServiceName, Topic};

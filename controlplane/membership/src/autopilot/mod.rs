@@ -17,7 +17,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval};
-use weft_api::host::AutopilotHealth;
+use weft_clock::now;
+use weft_host::AutopilotHealth;
 use weft_model::Command;
 use weft_model::autopilot::AutopilotConfig;
 use weft_model::command::Target;
@@ -26,7 +27,6 @@ use weft_state::{State, StateView, Store};
 
 use plan::Step;
 use server_health::{ClusterSnapshot, HealthHistory};
-use weft_clock::now;
 
 /// How often the leader checks the health of the servers.
 const EVERY: Duration = Duration::from_millis(500);

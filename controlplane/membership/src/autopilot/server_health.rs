@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use weft_api::host::{AutopilotHealth, MemberStatus, ServerHealth};
+use weft_host::{AutopilotHealth, MemberStatus, ServerHealth};
 use weft_model::autopilot::AutopilotConfig;
 use weft_model::{NodeName, Timestamp};
 use weft_raft::{DiskState, Member};

@@ -127,7 +127,7 @@ fn health_reports_the_failure_tolerance() {
     observe(10, &mut snapshot, &mut history, &AutopilotConfig::default(), 3);
     let health = history.health(&snapshot, |_| "1".to_owned());
     assert_eq!((health.healthy, health.failure_tolerance), (false, 0));
-    assert_eq!(health.servers[1].status, weft_api::host::MemberStatus::Failed);
+    assert_eq!(health.servers[1].status, weft_host::MemberStatus::Failed);
 }
 
 /// A catalog with the server `n2`, whose `serfHealth` check has this output.

@@ -5,10 +5,11 @@
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 
-use weft_api::host::AuthorityError;
 use weft_ca::cert::CertificateInfo;
 use weft_ca::csr::{self, Grant};
 use weft_ca::renewal::Schedule;
+use weft_clock::now;
+use weft_host::AuthorityError;
 use weft_model::ca::{CaState, Leaf, PrivateKeyPem};
 use weft_model::{ServiceName, Timestamp, Topic};
 use weft_state::Subscription;
@@ -17,7 +18,6 @@ use super::issue::{KeyHolder, identity, issue};
 use super::leaf_renewal::due;
 use super::leaves::Leaves;
 use super::{LocalAuthority, current_ca};
-use weft_clock::now;
 
 /// The last line of a certificate in PEM.
 const END: &str = "-----END CERTIFICATE-----";

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use weft_api::host::{AuthorityError, Change, RootDistribution, UnconfirmedReason};
 use weft_ca::{CaError, config, rotation, succession};
 use weft_clock::now;
 use weft_clock_jumps::ClockJumps;
+use weft_host::{AuthorityError, Change, RootDistribution, UnconfirmedReason};
 use weft_model::ca::CaState;
 use weft_model::catalog::Indexed;
 use weft_model::mutant::{self, Mutant};
@@ -226,9 +226,9 @@ fn names(distribution: &RootDistribution) -> Vec<String> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use weft_api::host::{Enforcement, OpenCluster, UnconfirmedProxy};
     use weft_ca::CaKey;
     use weft_ca::rotation::PlanInputs;
+    use weft_host::{Enforcement, OpenCluster, UnconfirmedProxy};
     use weft_names::TrustDomain;
 
     use super::*;

@@ -1,18 +1,18 @@
 //! Issues one leaf: commits a record with its serial number first, then generates the key and signs the leaf.
 
-use weft_api::host::{AuthorityError, IssuedLeaf};
 use weft_ca::csr::{self, CheckedCsr, Grant};
 use weft_ca::leaf::{LeafParams, Signer};
 use weft_ca::seal::state::Decrypted;
 use weft_ca::seal::{self, Keyring};
 use weft_ca::{CaError, CaKey, config, intermediate, succession};
+use weft_clock::now;
+use weft_host::{AuthorityError, IssuedLeaf};
 use weft_model::ca::{CaRoot, CaState, Leaf, PrivateKeyPem};
 use weft_model::{Command, Datacenter, Reply, ServiceName};
 use weft_names::SpiffeId;
 
 use super::leaves::Leaves;
 use super::{current_ca, unavailable};
-use weft_clock::now;
 
 /// The SPIFFE ID of a service in this datacenter. An error if the service name is not valid in a SPIFFE ID.
 pub(super) fn identity(ca: &CaState, datacenter: &Datacenter, service: &ServiceName) -> Result<SpiffeId, CaError> {

@@ -8,9 +8,9 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use weft_api::host::IssuedLeaf;
 use weft_ca::CaKey;
 use weft_ca::cert::CertificateInfo;
+use weft_host::IssuedLeaf;
 use weft_model::ca::{CaState, Leaf};
 use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_secret_file::Durability;

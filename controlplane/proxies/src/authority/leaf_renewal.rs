@@ -5,9 +5,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use weft_api::host::{AuthorityError, IssuedLeaf};
 use weft_backoff::Backoff;
 use weft_ca::renewal::Schedule;
+use weft_clock::now;
+use weft_clock_jumps::ClockJumps;
+use weft_host::{AuthorityError, IssuedLeaf};
 use weft_model::{ServiceName, Topic};
 use weft_ordered::btree_set;
 use weft_state::{StateView, Store, Subscription};
@@ -15,8 +17,6 @@ use weft_state::{StateView, Store, Subscription};
 use super::issue::{KeyHolder, issue};
 use super::leaves::Leaves;
 use super::rate_limit::{Permit, RATE_LIMITED};
-use weft_clock::now;
-use weft_clock_jumps::ClockJumps;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
 

@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
-use weft_api::host::{AuthorityError, IssuedLeaf};
 use weft_ca::seal::Keyring;
+use weft_host::{AuthorityError, IssuedLeaf};
 use weft_model::{Datacenter, ServiceName};
 use weft_state::{StateView, Store};
 

@@ -28,9 +28,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use weft_api::host::{Authority, AuthorityError, Authorship, IssuedLeaf, OpenCluster, RootChange, RootDistribution};
 use weft_ca::seal::Keyring;
 use weft_ca::seal::state::{Condition, condition};
+use weft_host::{Authority, AuthorityError, Authorship, IssuedLeaf, OpenCluster, RootChange, RootDistribution};
 use weft_model::ca::{CaConfig, CaState};
 use weft_model::catalog::Indexed;
 use weft_model::{Datacenter, ServiceName};

@@ -5,12 +5,11 @@
 
 use std::sync::Arc;
 
-use weft_api::host::{AuthorityError, Authorship};
 use weft_ca::rotation::{self, Activation, Plan, PlanInputs};
-use weft_ca::seal;
 use weft_ca::seal::state::Decrypted;
-use weft_ca::{CaError, CaKey, config, outside};
+use weft_ca::{CaError, CaKey, config, outside, seal};
 use weft_clock::now;
+use weft_host::{AuthorityError, Authorship};
 use weft_model::ca::{CaConfig, CaState};
 use weft_model::catalog::Indexed;
 use weft_model::{ApplyError, Command};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout, timeout_at};
-use weft_api::host::Change;
 use weft_calls::Call;
+use weft_host::Change;
 use weft_model::ServiceName;
 use weft_raft::Raft;
 use weft_state::{StateView, Store};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use weft_api::host::Change;
+use weft_host::Change;
 use weft_mesh::ProxyId;
 use weft_mesh::plan::ListenerForm;
 use weft_model::catalog::{Indexed, Service};

@@ -8,7 +8,7 @@ use futures::stream::{self, BoxStream};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
-use weft_api::host::AuthorityError;
+use weft_host::AuthorityError;
 use weft_model::ServiceName;
 use weft_proto::certificate::certificate_service_server::{CertificateService, CertificateServiceServer};
 use weft_proto::certificate::{IssueRequest, IssueResponse};

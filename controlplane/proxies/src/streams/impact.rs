@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use weft_api::host::{PlanRefused, ServiceImpact};
-use weft_api::pool::Queue;
+use weft_host::pool::Queue;
+use weft_host::{PlanRefused, ServiceImpact};
 use weft_mesh::effective::is_transparent;
 use weft_mesh::plan::{ListenerForm, is_on_demand};
 use weft_mesh::replicas::Replica;
@@ -59,7 +59,7 @@ impl Planner {
         tokio::time::timeout(TIME_MAX, work).await.ok().flatten().ok_or(PlanRefused)
     }
 
-    /// See [`weft_api::host::ProxyLedger::closing`].
+    /// See [`weft_host::ProxyLedger::closing`].
     pub(super) async fn closing(
         &self,
         ledger: Ledger,

@@ -33,10 +33,10 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 use tonic::Extensions;
-use weft_api::OnBehalf;
-use weft_api::access::{AccessControl, UnknownToken};
-use weft_api::v1::proxies::PROXY_RESOURCES;
 use weft_calls::Handlers;
+use weft_host::PROXY_RESOURCES;
+use weft_host::access::{AccessControl, UnknownToken};
+use weft_host::forwarded::OnBehalf;
 use weft_mesh::plan::ListenerForm;
 use weft_mesh::{Mesh, Notice, ProxyId};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};

@@ -1,8 +1,8 @@
 //! Reports the xDS resources of a proxy that is connected to this server: what it was sent, and what it holds.
 
 use serde_json::Value;
-use weft_api::v1::proxies::ResourcesQuery;
 use weft_ca::cert::CertificateInfo;
+use weft_host::ResourcesQuery;
 use weft_model::rfc3339;
 use weft_policy::observed::proxies::{CertificateRow, ResourceRow};
 use weft_proto::Decode as _;

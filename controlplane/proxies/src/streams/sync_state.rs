@@ -1,7 +1,7 @@
 //! Reports the xDS streams of this server to the server that lists the proxies of the whole cluster.
 
-use weft_api::host::{ProxyStream, StreamsQuery};
 use weft_calls::Call;
+use weft_host::{ProxyStream, StreamsQuery};
 use weft_model::Timestamp;
 use weft_policy::observed::proxies::{ProxyRefusal, SyncState};
 use weft_xds::ledger::{Ledger, ProxyRecord};

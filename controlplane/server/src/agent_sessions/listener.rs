@@ -24,12 +24,12 @@ use weft_agent_link::message::{
     ALIAS_HEALTH, APPLY, COORDINATES, DNS, DNS_CLIENT, DNS_SETTINGS, DNS_TRANSPORT, EXPOSED_CHECK, HEADERS_MAX,
     HEARTBEAT, HELLO, JOIN, LEAVE, MESH_GATEWAY, NODE, NODE_ENTRIES, RENEW, RESOLVE_TOKEN, TOKEN,
 };
-use weft_api::OnBehalf;
-use weft_api::Router;
 use weft_calls::Message;
 use weft_dns::{Handler, Transport};
 use weft_federation::datacenters::{Datacenters, Inside};
 use weft_federation::peering::{self, Peerings};
+use weft_host::forwarded::OnBehalf;
+use weft_http::Router;
 use weft_membership::agent_tls::MachineIdentity;
 use weft_model::NodeName;
 use weft_model::secret::Secret;

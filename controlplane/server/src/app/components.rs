@@ -7,11 +7,10 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tonic::service::Routes;
 use weft_access::Acl;
-use weft_api::Host;
-use weft_api::host::{Change, Enforcement, OpenCluster, ServerParts};
 use weft_calls::{AllServers, Handlers};
 use weft_federation::datacenters::{self, Datacenters, LocalRollouts, Registry, WeakDatacenters};
 use weft_federation::peering::Peerings;
+use weft_host::{Change, Enforcement, Host, OpenCluster, ServerParts};
 use weft_mesh::Mesh;
 use weft_proxies::authority::{LocalAuthority, Secondaries};
 use weft_proxies::rate_limits;
@@ -37,7 +36,7 @@ use crate::reload::Reloader;
 pub(super) struct Components {
     pub(super) common: Common,
     pub(super) host: Host,
-    pub(super) rest: weft_api::Router,
+    pub(super) rest: weft_http::Router,
     pub(super) ads: Ads<Proxies>,
     pub(super) datacenters: Datacenters,
     pub(super) peerings: Peerings,

@@ -19,7 +19,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
-use weft_api::host::Reload;
+use weft_host::Reload;
 use weft_model::catalog::Node;
 use weft_proxies::streams::Proxies;
 use weft_raft::DiskState;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use weft_api::Host;
 use weft_checks::Runner;
+use weft_host::Host;
 use weft_membership::autopilot::Autopilot;
 use weft_membership::{coordinates, heartbeats};
 use weft_proxies::authority;
@@ -72,7 +72,7 @@ pub(super) fn after_registration(
         always("JWT keys", duties::jwt_keys::run(store(), raft())),
         always("duties", duties::run(store(), raft(), member.cluster.formation.clone(), policy, keys())),
         always("metrics", push_metrics(host.clone())),
-        always("canaries", weft_api::canary::drive(host.clone())),
+        always("canaries", crate::duties::canaries::drive(host.clone())),
         always("reloads", reloader.run()),
     ]
 }

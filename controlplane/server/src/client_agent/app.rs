@@ -96,7 +96,7 @@ impl ClientAgent {
         let way = Arc::new(Forwarder { servers, acl, to: Destination::OwnServers });
         let rest = weft_api::client_router(host.clone(), way.clone());
         let (checks, stop) = (common.checks.clone(), common.stop.clone());
-        let router = weft_api::Router::from(xds::router(way, move || checks.probe_sidecars_soon()));
+        let router = weft_http::Router::from(xds::router(way, move || checks.probe_sidecars_soon()));
         let streams = Limits { shutdown_grace: GRACE, http1: false, ..Limits::default() };
         let grpc: ServeGrpc = Box::new(move |listener, tls| {
             let (router, streams, stop) = (router.clone(), streams.clone(), stop.clone());

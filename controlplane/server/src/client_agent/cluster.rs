@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use weft_access::Acl;
 use weft_agent_link::connection::{ConnectionState, RequestError, Servers};
 use weft_agent_link::message::{APPLY, Apply, Heartbeat, LEAVE, MESH_GATEWAY};
-use weft_api::host::{Cluster, ClusterError, Contact, Member, NoLeader};
+use weft_host::{Cluster, ClusterError, Contact, Member, NoLeader};
 use weft_membership::node;
 use weft_model::ServiceName;
 use weft_model::secret::Secret;

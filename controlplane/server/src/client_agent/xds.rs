@@ -9,7 +9,7 @@ use http::Request;
 use tonic::Status;
 use tonic::server::NamedService;
 use weft_agent_link::forward::{Forwarder, is_grpc};
-use weft_api::Forward as _;
+use weft_host::forwarded::Forward as _;
 use weft_proxies::rate_limits::RateLimits;
 use weft_proxies::streams::{Certificates, Proxies};
 use weft_telemetry::access_logs::ProxyAccessLogs;

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Weak};
 
-use weft_api::host::{AutopilotHealth, ClusterError, RaftConfiguration, RaftServer};
 use weft_calls::{Call, Empty, Handlers, Message};
+use weft_host::{AutopilotHealth, ClusterError, RaftConfiguration, RaftServer};
 use weft_membership::autopilot::Health;
 use weft_model::SessionId;
 use weft_raft::{ClusterState, LeaderError, Raft};

@@ -1,6 +1,6 @@
 //! The members of the cluster: all nodes with a `serfHealth` check.
 
-use weft_api::host::{Member, MemberStatus};
+use weft_host::{Member, MemberStatus};
 use weft_membership::node::{CONSUL_VERSION_META, SERVER_SERVICE};
 use weft_model::catalog::Node;
 use weft_model::health::{CheckStatus, SERF_HEALTH};

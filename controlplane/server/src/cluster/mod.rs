@@ -15,12 +15,11 @@ use futures::future::BoxFuture;
 use serde_json::Value;
 use tokio::time::timeout;
 use uuid::Uuid;
-use weft_api::archive::SealKey;
-use weft_api::host::{
-    AutopilotHealth, Cluster, ClusterError, Contact, Member, MemberStatus, NoLeader, PeerRef, RaftConfiguration,
-    RaftStats, ReadFrom, ServerCluster,
-};
 use weft_calls::Empty;
+use weft_host::{
+    AutopilotHealth, Cluster, ClusterError, Contact, Member, MemberStatus, NoLeader, PeerRef, RaftConfiguration,
+    RaftStats, ReadFrom, SealKey, ServerCluster,
+};
 use weft_membership::agent_tls::DatacenterTls;
 use weft_membership::formation::Formation;
 use weft_membership::node;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use weft_api::host::RaftStats;
+use weft_host::RaftStats;
 use weft_model::{CONSUL_VERSION, NodeName};
 use weft_ordered::{CollectOrdered as _, btree_map};
 use weft_raft::{ClusterState, DiskState, Role, Status};

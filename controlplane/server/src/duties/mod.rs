@@ -4,6 +4,7 @@
 pub(crate) mod acl_tokens;
 mod auth_method_secrets;
 mod ca;
+pub(crate) mod canaries;
 pub(crate) mod default_policy;
 mod feature_level;
 pub(crate) mod grants;
@@ -15,9 +16,12 @@ mod trial;
 use std::sync::Arc;
 use std::time::Duration;
 
-use weft_api::pool::Queue;
-use weft_api::sealing;
 use weft_ca::seal::Keyring;
+use weft_clock::now;
+use weft_clock_jumps::ClockJumps;
+use weft_host::pool::Queue;
+use weft_host::sealing;
+use weft_membership::formation::Formation;
 use weft_model::acl::AclTable;
 use weft_model::config_entry::Kind;
 use weft_model::intention::DefaultPolicy;
@@ -25,10 +29,6 @@ use weft_model::{ApplyError, Author, Command, Timestamp, Topic};
 use weft_ordered::btree_set;
 use weft_raft::{Raft, Role};
 use weft_state::{ProposeError, State, Store};
-
-use weft_clock::now;
-use weft_clock_jumps::ClockJumps;
-use weft_membership::formation::Formation;
 
 /// The longest pause between two rounds of the leader's duties.
 const ROUND_INTERVAL: Duration = Duration::from_secs(10);

@@ -14,10 +14,10 @@ use tracing::{Event, Level, Metadata};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
-use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields as _, MakeWriter};
+use tracing_subscriber::fmt::{self, FmtContext, FormatEvent, FormatFields as _, MakeWriter};
 use tracing_subscriber::layer::Layer;
-use tracing_subscriber::{Registry, fmt, reload};
-use weft_api::host::{Logs, TooManyLogStreams};
+use tracing_subscriber::{Registry, reload};
+use weft_host::{Logs, TooManyLogStreams};
 
 use super::{Filter, disabled, filter};
 

@@ -18,7 +18,7 @@ use anyhow::anyhow;
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
-use weft_api::host::Reload;
+use weft_host::Reload;
 use weft_settings::Definitions;
 
 use crate::common::{Common, check_settings};

@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
-use weft_api::Router;
 use weft_backoff::Backoff;
+use weft_http::Router;
 use weft_settings::watches::Watch;
 
 /// The pause after a watch's failed query.

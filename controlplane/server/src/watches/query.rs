@@ -7,7 +7,7 @@ use http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
 use serde_json::Value;
 use tower::ServiceExt as _;
-use weft_api::Router;
+use weft_http::Router;
 use weft_settings::watches::Query;
 
 /// Runs the watch's query, which blocks until the result changes after `index`; returns the new index and the

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::net::IpAddr;
 
 use regex::Regex;
-use weft_api::Network;
+use weft_host::http_settings::Network;
 use weft_model::decode::spelling_hint;
 use weft_ordered::IndirectSort as _;
 

@@ -21,9 +21,8 @@ mod trial;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use weft_api::v1::access_logs::REFUSALS;
-use weft_api::v1::trial::TRIAL_COUNTS;
 use weft_calls::Handlers;
+use weft_host::{REFUSALS, TRIAL_COUNTS};
 use weft_metrics::Metrics;
 use weft_policy::observed::TrialCounts;
 use weft_state::{StateView, Store};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use weft_api::canary::{RUNNING_MAX, Reporter, StepCounts, StepQuestion};
+use weft_host::canary::{RUNNING_MAX, Reporter, StepCounts, StepQuestion};
 use weft_mesh::ProxyId;
 use weft_model::config_entry::canary::{Sample, Version};
 use weft_model::{ServiceName, Timestamp};

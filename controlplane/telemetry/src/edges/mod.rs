@@ -30,9 +30,9 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::Value;
-use weft_api::canary::STEP_COUNTS;
-use weft_api::host::{Edges, OUTCOMES};
 use weft_calls::{AllServers, Call, Handlers};
+use weft_host::canary::STEP_COUNTS;
+use weft_host::{Edges, OUTCOMES};
 use weft_model::Datacenter;
 use weft_policy::observed::{EdgeHistory, EdgeQuery, EdgeSummary};
 

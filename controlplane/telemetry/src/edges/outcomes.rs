@@ -245,6 +245,6 @@ mod tests {
 
     #[test]
     fn the_call_keeps_its_wire_format() {
-        weft_api::host::OUTCOMES.assert_wire_format();
+        weft_host::OUTCOMES.assert_wire_format();
     }
 }

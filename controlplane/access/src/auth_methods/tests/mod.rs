@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use weft_api::access::{LoginError, Verified};
 use weft_ca::seal::Keyring;
+use weft_clock::now;
+use weft_host::access::{LoginError, Verified};
 use weft_jwt::Signer;
 use weft_model::acl::AuthMethod;
 
 use super::verify;
 use endpoint::{Answer, Endpoint};
-use weft_clock::now;
 
 fn claims(issuer: &str) -> Value {
     let now = now().seconds();

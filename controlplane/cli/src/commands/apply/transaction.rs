@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use weft_api::RequestLimits;
 use weft_api::wire::plan::Plan;
 use weft_api::wire::txn::{CONFIG_OPS_MAX, ConfigRequest, ErrorRow, ResultRow, TxnAnswer};
+use weft_host::http_settings::RequestLimits;
 use weft_ordered::CollectOrdered as _;
 
 use crate::changes;

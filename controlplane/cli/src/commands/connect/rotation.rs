@@ -1,7 +1,7 @@
 //! `weft connect ca rotate`, `rotation`, `request` and `install`: the replacement of the CA root.
 
-use weft_api::host::OpenCluster;
 use weft_api::wire::rotation::{Distribution, RotationAnswer, RotationPhase};
+use weft_host::OpenCluster;
 
 use crate::changes::time;
 use crate::client::{HttpFlags, Json};

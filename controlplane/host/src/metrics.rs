@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use weft_metrics::{Counter, Labels, Metrics, Timer};
+use weft_metrics::{Counter, Metrics, Timer};
 use weft_model::Command;
 
-use crate::route::Route;
 use crate::spans::Spans;
 
 /// The names of the timers for writes, one for each area of the API.
@@ -45,24 +44,20 @@ impl ApiMetrics {
         }
     }
 
-    /// Registers the timer for requests to a route.
-    pub(crate) fn requests(&self, route: &Route) -> Timer {
-        self.all.timer("api.http", labels(route))
+    /// Registers the timer for requests with a method to the route with this pattern.
+    pub fn requests(&self, method: &str, pattern: &str) -> Timer {
+        self.all.timer("api.http", vec![("method", method.to_owned()), ("path", path(pattern))])
     }
 
     /// Records the duration of a write, no matter if it was applied, refused or not answered. `area` is the result of
     /// [`area`].
-    pub(crate) fn write(&self, area: Option<usize>, took: Duration) {
+    pub fn write(&self, area: Option<usize>, took: Duration) {
         self.applied.increment();
         self.commits.record(took);
         if let Some(timer) = area.and_then(|area| self.writes.get(area)) {
             timer.record(took);
         }
     }
-}
-
-fn labels(route: &Route) -> Labels {
-    vec![("method", route.verb.as_str().to_owned()), ("path", path(route.path))]
 }
 
 /// The path of a route as Consul labels it: `/v1/kv/{key}` is `v1/kv/`.
@@ -72,7 +67,7 @@ fn path(pattern: &str) -> String {
 }
 
 /// The position in [`WRITES`] of the timer for a command; `None` for most commands that servers propose by themselves.
-pub(crate) fn area(command: &Command) -> Option<usize> {
+pub fn area(command: &Command) -> Option<usize> {
     let name = match command {
         Command::Kv(_) => "kvs.apply",
         Command::Txn(_) => "txn.apply",

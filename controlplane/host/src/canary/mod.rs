@@ -5,12 +5,9 @@
 //!                                       ledgers: is the step enforced ─┴─> any server: status
 //! ```
 
-mod driver;
 mod observe;
 
-pub use driver::drive;
-pub use observe::{Reporter, STEP_COUNTS, StepCounts, StepQuestion, observe_here};
-pub(crate) use observe::{observe, unconfirmed};
+pub use observe::{Reporter, STEP_COUNTS, StepCounts, StepQuestion, confirm, observe, observe_here, unconfirmed};
 
 use weft_model::config_entry::Canary;
 use weft_policy::canary::{Observation, Situation};
@@ -21,7 +18,7 @@ use crate::Host;
 /// The number of canaries that can run at a time.
 pub const RUNNING_MAX: usize = 100;
 
-pub(crate) fn situation<'a>(
+pub fn situation<'a>(
     host: &Host,
     view: &'a StateView<'a>,
     canary: &'a Canary,

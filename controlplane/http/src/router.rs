@@ -1,4 +1,4 @@
-//! The REST API as a value that listeners, watches and other datacenters call.
+//! An HTTP API as a value that listeners and other callers in the process share.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,11 +17,11 @@ type Answering = BoxFuture<'static, Response>;
 pub struct Router(Arc<dyn Fn(Request) -> Answering + Send + Sync>);
 
 impl Router {
-    pub(crate) fn new(answer: impl Fn(Request) -> Answering + Send + Sync + 'static) -> Self {
+    pub fn new(answer: impl Fn(Request) -> Answering + Send + Sync + 'static) -> Self {
         Self(Arc::new(answer))
     }
 
-    pub(crate) fn answer(&self, request: Request) -> Answering {
+    pub fn answer(&self, request: Request) -> Answering {
         self.0(request)
     }
 }

@@ -12,7 +12,7 @@ use weft_policy::canary::{Observation, Windows, healthy_instances, versions};
 use weft_state::{State, StateView};
 
 use super::RUNNING_MAX;
-use crate::host::{Change, ServerParts, UnconfirmedProxy, UnconfirmedReason, VisibleEnforcement};
+use crate::{Change, ServerParts, UnconfirmedProxy, UnconfirmedReason, VisibleEnforcement};
 
 /// Asks a server for its counts of a step. The first question makes the server count.
 pub const STEP_COUNTS: Call<StepQuestion, StepCounts> = Call::new("canary-step");
@@ -60,7 +60,7 @@ pub struct Reporter {
 }
 
 /// Observes a canary that has not ended. Once its step is enforced, the servers are told so.
-pub(crate) async fn observe(server: &ServerParts, state: &State, local: &Datacenter, canary: &Canary) -> Observation {
+pub async fn observe(server: &ServerParts, state: &State, local: &Datacenter, canary: &Canary) -> Observation {
     let question = question(state, canary);
     let observed = ask_all(server, state, local, &question).await;
     if !canary.phase().is_active() {
@@ -78,7 +78,7 @@ pub(crate) async fn observe(server: &ServerParts, state: &State, local: &Datacen
 }
 
 /// Observes a step once more before it passes. A proxy that has lost its server since the step began has reported nothing.
-pub(super) async fn confirm(server: &ServerParts, state: &State, local: &Datacenter, canary: &Canary) -> Observation {
+pub async fn confirm(server: &ServerParts, state: &State, local: &Datacenter, canary: &Canary) -> Observation {
     let question = StepQuestion { max_wait: CONFIRMATION_MAX, ..question(state, canary) };
     let (observed, gap) =
         tokio::join!(ask_all(server, state, local, &question), unconfirmed(server, state, &canary.name));
@@ -150,7 +150,7 @@ fn merge(answers: &[StepCounts], service: impl Fn(&Reporter) -> Option<ServiceNa
 }
 
 /// Says who is not known to enforce the splitter and the router of a service.
-pub(crate) async fn unconfirmed(server: &ServerParts, state: &State, service: &str) -> Option<String> {
+pub async fn unconfirmed(server: &ServerParts, state: &State, service: &str) -> Option<String> {
     let written = |kind| state.touched_at(&Topic::ConfigEntry(kind, service.to_owned()));
     let change = Change::at(written(Kind::ServiceSplitter).max(written(Kind::ServiceRouter)));
     let elsewhere = server.datacenters.enforcement(change, Default::default(), ANSWER_MAX);

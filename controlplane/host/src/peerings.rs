@@ -1,10 +1,12 @@
 //! The part of the agent that talks to cluster peers.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use weft_calls::AllServers;
 use weft_model::Timestamp;
 use weft_model::catalog::Meta;
 use weft_model::peering::PeeringOp;
@@ -65,4 +67,19 @@ impl StreamStatus {
         self.last_send = self.last_send.max(other.last_send);
         self.error = self.error.take().max(other.error);
     }
+}
+
+/// Asks a server what it knows about the streams, by the ID of the peering.
+pub const PEERING_STREAMS: weft_calls::Call<(), BTreeMap<Uuid, StreamStatus>> =
+    weft_calls::Call::new("peering-streams");
+
+const ANSWER_MAX: Duration = Duration::from_secs(1);
+
+/// What all servers know about the streams. A server that does not answer counts as one without streams.
+pub async fn peering_streams(all: &AllServers) -> BTreeMap<Uuid, StreamStatus> {
+    let mut merged = BTreeMap::<Uuid, StreamStatus>::new();
+    for (id, status) in all.ask(PEERING_STREAMS, &(), ANSWER_MAX).await.split().0.into_iter().flatten() {
+        merged.entry(id).or_default().merge(status);
+    }
+    merged
 }

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
+use weft_host::canary::{confirm, observe, situation};
+use weft_host::pool::Queue;
+use weft_host::{Host, ProvenWrite, ServerParts, cut};
 use weft_model::config_entry::canary::Phase;
 use weft_model::config_entry::{Canary, Kind};
 use weft_model::{ApplyError, Author, Command, Reply, Topic};
@@ -11,19 +14,12 @@ use weft_ordered::btree_set;
 use weft_policy::canary::{Decision, Observation, Transition};
 use weft_state::{ProposeError, State, StateView};
 
-use super::observe::{confirm, observe};
-use super::situation;
-use crate::author::cut;
-use crate::host::ServerParts;
-use crate::pool::Queue;
-use crate::{Host, ProvenWrite};
-
 /// The longest pause between two decisions about a running canary, and about one that is pending or paused.
 const ROUND: Duration = Duration::from_millis(500);
 const SLOW_ROUND: Duration = Duration::from_secs(2);
 
 /// Runs for as long as the server does.
-pub async fn drive(host: Host) {
+pub(crate) async fn drive(host: Host) {
     tokio::join!(rounds(&host, Phase::Running), rounds(&host, Phase::Paused), rounds(&host, Phase::Pending));
 }
 

@@ -104,7 +104,7 @@ fn seal_query(keys: &Keyring, state: &State, query: &mut PreparedQuery) -> Resul
 }
 
 /// Refuses a secret in clear text in a cluster whose other servers have a sealing key.
-pub(crate) fn allow_clear_text(state: &State) -> Result<(), SealError> {
+pub fn allow_clear_text(state: &State) -> Result<(), SealError> {
     let ca = StateView::new(state).ca();
     let seals = ca.is_some_and(|ca| has_sealed_text(&ca.value));
     if seals { Err(SealError::Unsealed) } else { Ok(()) }
@@ -176,7 +176,7 @@ pub fn reseal_tokens(keys: &Keyring, state: &State) -> Result<Option<Command>, S
 }
 
 /// The stored form of an ACL token's secret, which is never in clear text.
-pub(crate) fn seal_secret(keys: &Keyring, token: &Token, secret: &Secret) -> Result<String, SealError> {
+pub fn seal_secret(keys: &Keyring, token: &Token, secret: &Secret) -> Result<String, SealError> {
     if keys.is_empty() {
         return Err(SealError::Unsealed);
     }
@@ -184,7 +184,7 @@ pub(crate) fn seal_secret(keys: &Keyring, token: &Token, secret: &Secret) -> Res
 }
 
 /// The secret of an ACL token; `None`: it was not kept, or its sealing key is missing.
-pub(crate) fn open_secret(keys: &Keyring, token: &Token) -> Option<Secret> {
+pub fn open_secret(keys: &Keyring, token: &Token) -> Option<Secret> {
     let opened = keys.open_field(Field::TokenSecret(&token.accessor.to_string()), &token.sealed_secret);
     opened.ok().filter(|secret| !secret.is_empty())
 }
@@ -206,6 +206,6 @@ fn seal_token(keys: &Keyring, query: &PreparedQuery, token: &Secret) -> Result<S
 }
 
 /// The token of a stored prepared query in clear text.
-pub(crate) fn open_token(keys: &Keyring, stored: &PreparedQuery) -> Result<Secret, SealError> {
+pub fn open_token(keys: &Keyring, stored: &PreparedQuery) -> Result<Secret, SealError> {
     keys.open_field(Field::QueryToken(&stored.id.to_string()), stored.token.reveal())
 }

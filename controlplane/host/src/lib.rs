@@ -1,10 +1,21 @@
-//! The interface between the API and the agent that serves it. The server crate implements these traits; the API
-//! depends on neither Raft nor xDS.
+//! What the parts of an agent know of each other: their traits, the calls between servers, and the [`Host`] that holds
+//! them. The features implement these traits and the REST API uses them, so neither imports the other.
 
+pub mod access;
+pub mod canary;
 mod datacenters;
+pub mod forwarded;
+pub mod http_settings;
+pub mod metrics;
 mod peerings;
+mod permits;
+pub mod pool;
+mod provers;
 mod proxies;
 mod reports;
+mod seal_key;
+pub mod sealing;
+pub mod spans;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -32,20 +43,18 @@ use weft_model::{Author, CheckId, Datacenter, NodeName, ServiceName, Timestamp};
 use weft_state::Store;
 
 use crate::access::AccessControl;
-use crate::archive::SealKey;
-use crate::error::ApiError;
-use crate::invariants::Provers;
-use crate::limits::RequestLimits;
+use crate::http_settings::RequestLimits;
 use crate::metrics::ApiMetrics;
-use crate::v1::changes::ChangeWaits;
-use crate::v1::stream::EventStreams;
 pub use datacenters::{DatacenterLink, Datacenters, OpenCluster, nearest_first};
-pub use peerings::{PeeringRequest, Peerings, StreamStatus};
+pub use peerings::{PEERING_STREAMS, PeeringRequest, Peerings, StreamStatus, peering_streams};
+pub use permits::{ChangeWaits, EventStreams, STREAMS_MAX, WAITS_MAX};
+pub use provers::{ProvenWrite, Provers};
 pub use proxies::{
-    Change, Enforcement, PlanRefused, ProxyLedger, ProxyStream, ServiceImpact, StreamsQuery, UnconfirmedProxy,
-    UnconfirmedReason, VisibleEnforcement,
+    Change, Enforcement, PROXY_RESOURCES, PlanRefused, ProxyLedger, ProxyStream, ResourcesQuery, ServiceImpact,
+    StreamsQuery, UnconfirmedProxy, UnconfirmedReason, VisibleEnforcement,
 };
-pub use reports::{Edges, OUTCOMES, Taps, TooManyTaps};
+pub use reports::{Edges, OUTCOMES, REFUSALS, TRIAL_COUNTS, Taps, TooManyTaps};
+pub use seal_key::SealKey;
 
 /// The parts of the agent that API handlers use. Cheap to clone.
 #[derive(Clone)]
@@ -81,10 +90,11 @@ pub struct ServerParts {
 }
 
 impl Host {
-    pub(crate) fn server(&self) -> Result<&Arc<ServerParts>, ApiError> {
-        self.server
-            .as_ref()
-            .ok_or_else(|| ApiError::failed("this is a client agent: only servers support this request"))
+    /// # Errors
+    /// This is a client agent.
+    pub fn server(&self) -> Result<&Arc<ServerParts>, ClusterError> {
+        let refused = || ClusterError::Refused("this is a client agent: only servers support this request".to_owned());
+        self.server.as_ref().ok_or_else(refused)
     }
 }
 
@@ -379,7 +389,8 @@ pub struct Contact {
 }
 
 impl Contact {
-    pub(crate) fn last_contact_ms(self) -> u64 {
+    #[must_use]
+    pub fn last_contact_ms(self) -> u64 {
         u64::try_from(self.last_contact.as_millis()).unwrap_or(u64::MAX)
     }
 }
@@ -510,3 +521,12 @@ pub enum ClusterError {
     #[error("{0}")]
     Unavailable(String),
 }
+
+/// Shortens the name of an author, or a note, to its limit.
+#[must_use]
+pub fn cut(text: &str) -> String {
+    text[..text.floor_char_boundary(NOTE_BYTES_MAX)].to_owned()
+}
+
+/// The size limit of an author's name and of a note in the log entry, in bytes. Longer texts are cut.
+const NOTE_BYTES_MAX: usize = 512;

@@ -14,8 +14,8 @@ use weft_ordered::IndirectSort as _;
 use weft_policy::canary::Observation;
 use weft_state::FailoverResult;
 
-use super::{Change, ClusterError, VisibleEnforcement};
 use crate::canary::StepQuestion;
+use crate::{Change, ClusterError, VisibleEnforcement};
 
 /// The servers of other datacenters. Errors are texts for users.
 pub trait Datacenters: Send + Sync {

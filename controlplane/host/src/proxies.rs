@@ -191,3 +191,16 @@ pub enum UnconfirmedReason {
     /// The proxy is no longer registered, and still runs with its former resources.
     Deregistered,
 }
+
+/// Asks a server for the resources of a proxy, and when the proxy's stream was opened, in milliseconds since 1970. `None`:
+/// the server has no stream of the proxy.
+pub const PROXY_RESOURCES: weft_calls::Call<ResourcesQuery, Option<(u64, Vec<Value>)>> =
+    weft_calls::Call::new("proxy-resources");
+
+/// Selects the resources of a proxy.
+#[derive(Serialize, Deserialize)]
+pub struct ResourcesQuery {
+    pub node: String,
+    pub id: String,
+    pub bodies: bool,
+}

@@ -9,7 +9,7 @@ use weft_model::acl::{AuthMethod, Authorizer, Fallback, Rules, Token};
 use weft_model::secret::Secret;
 use weft_state::State;
 
-use super::bearer::{Bearer, BearerName};
+use super::{Bearer, BearerName};
 
 /// The ACL system of an agent.
 pub trait AccessControl: Send + Sync {

@@ -22,7 +22,7 @@ pub enum BearerName {
 }
 
 impl BearerName {
-    pub(crate) fn accessor(self) -> String {
+    pub fn accessor(self) -> String {
         match self {
             Self::Token(Token::ANONYMOUS) => "anonymous".to_owned(),
             Self::Token(accessor) => accessor.to_string(),

@@ -4,7 +4,10 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use serde_json::Value;
 use weft_model::Datacenter;
-use weft_policy::observed::{EdgeHistory, EdgeQuery, EdgeSummary, OutcomesQuery, ProxyOutcomes, TapEvent, TapQuery};
+use weft_policy::observed::{
+    EdgeHistory, EdgeQuery, EdgeSummary, OutcomesQuery, ProxyOutcomes, RefusalQuery, Refusals, TapEvent, TapQuery,
+    TrialCounts,
+};
 
 /// The edges of all servers.
 pub trait Edges: Send + Sync {
@@ -34,3 +37,9 @@ pub struct TooManyTaps;
 
 /// Asks a server what some proxies have reported to it.
 pub const OUTCOMES: weft_calls::Call<OutcomesQuery, Vec<ProxyOutcomes>> = weft_calls::Call::new("outcomes");
+
+/// Asks a server for the refusals that its proxies have reported.
+pub const REFUSALS: weft_calls::Call<RefusalQuery, Refusals> = weft_calls::Call::new("refusals");
+
+/// Asks a server for its counts of the trial with this ID.
+pub const TRIAL_COUNTS: weft_calls::Call<u64, TrialCounts> = weft_calls::Call::new("trial");

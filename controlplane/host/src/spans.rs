@@ -49,7 +49,7 @@ pub enum Work {
 }
 
 /// A span that ends when it is dropped.
-pub(crate) struct ActiveSpan {
+pub struct ActiveSpan {
     span: Span,
     begun: Instant,
     recorder: Arc<Recorder>,
@@ -66,7 +66,7 @@ impl Spans {
 
     /// Begins the span of a request if it is sampled. The decision in a caller's `traceparent` holds. The header then
     /// names the new span, for the case that the request is forwarded.
-    pub(crate) fn of_request(&self, headers: &mut HeaderMap, work: impl FnOnce() -> Work) -> Option<ActiveSpan> {
+    pub fn of_request(&self, headers: &mut HeaderMap, work: impl FnOnce() -> Work) -> Option<ActiveSpan> {
         let recorder = self.0.get()?;
         let (trace_id, parent_id) =
             match headers.get(TraceParent::HEADER).and_then(|value| TraceParent::parse(value.as_bytes())) {
@@ -82,7 +82,7 @@ impl Spans {
     }
 
     /// Begins the span of a command that a request with a span proposes.
-    pub(crate) fn of_command(&self, parent: TraceParent, kind: &'static str) -> Option<ActiveSpan> {
+    pub fn of_command(&self, parent: TraceParent, kind: &'static str) -> Option<ActiveSpan> {
         Some(ActiveSpan::begin(self.0.get()?, parent.trace_id, Some(parent.id), Work::Command { kind, index: None }))
     }
 }
@@ -94,19 +94,19 @@ impl ActiveSpan {
         Self { span, begun: Instant::now(), recorder: Arc::clone(recorder) }
     }
 
-    pub(crate) fn as_parent(&self) -> TraceParent {
+    pub fn as_parent(&self) -> TraceParent {
         TraceParent { trace_id: self.span.trace_id, id: self.span.id, is_sampled: true }
     }
 
     /// Ends the span of a request with the status of its answer.
-    pub(crate) fn answered(mut self, code: u16) {
+    pub fn answered(mut self, code: u16) {
         if let Work::Request { status, .. } = &mut self.span.work {
             *status = Some(code);
         }
     }
 
     /// Ends the span of a command with its Raft index.
-    pub(crate) fn applied(mut self, at: u64) {
+    pub fn applied(mut self, at: u64) {
         if let Work::Command { index, .. } = &mut self.span.work {
             *index = Some(at);
         }

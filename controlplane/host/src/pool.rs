@@ -52,7 +52,7 @@ impl Queue {
     const COUNT: usize = Self::Duties as usize + 1;
 
     /// The queue of a read of these rows; `None` if they are few.
-    pub(crate) fn of_list(state: &State, rows: Rows<'_>) -> Option<Self> {
+    pub fn of_list(state: &State, rows: Rows<'_>) -> Option<Self> {
         match state.count(rows, LONG_LIST_ROWS) {
             ..LIST_ROWS => None,
             _ if matches!(rows, Rows::Mesh) => Some(Self::Overviews),
@@ -80,7 +80,7 @@ impl Queue {
     }
 
     /// Runs each step of a future as work of this queue. The future must not use the same queue.
-    pub(crate) async fn drive<T>(self, future: impl Future<Output = T>) -> T {
+    pub async fn drive<T>(self, future: impl Future<Output = T>) -> T {
         let mut future = pin!(future);
         loop {
             let waker = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
@@ -93,7 +93,7 @@ impl Queue {
 }
 
 /// Runs `work` in a queue, or at once without one.
-pub(crate) async fn run<T>(queue: Option<Queue>, work: impl FnOnce() -> T) -> T {
+pub async fn run<T>(queue: Option<Queue>, work: impl FnOnce() -> T) -> T {
     match queue {
         Some(queue) => queue.run(work).await,
         None => work(),

@@ -1,0 +1,7 @@
+//! How an agent resolves ACL tokens to permissions.
+
+mod bearer;
+mod control;
+
+pub use bearer::{Bearer, BearerName};
+pub use control::{AccessControl, AccessOff, AgentToken, LoginError, NoServer, UnknownToken, Verified};

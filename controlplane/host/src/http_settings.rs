@@ -1,0 +1,202 @@
+//! The settings of the HTTP listeners: Consul's `http_config` block, limits, and the web UI.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use http::HeaderMap;
+use weft_model::Session;
+
+/// The request limits of an agent's REST API.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequestLimits {
+    /// The wait time of blocking queries without `wait`: `default_query_time`.
+    pub wait_default: Duration,
+    /// The longest wait time of blocking queries: `max_query_time`.
+    pub wait_max: Duration,
+    /// The staleness allowed for catalog and health reads that choose no consistency mode: `discovery_max_stale`.
+    pub discovery_max_stale: Option<Duration>,
+    /// The shortest TTL of a session: `session_ttl_min`.
+    pub session_ttl_min: Duration,
+    /// The largest value of a key: `limits.kv_max_value_size`.
+    pub value_max_bytes: usize,
+    /// The largest body of a transaction: `limits.txn_max_req_len`.
+    pub transaction_max_bytes: usize,
+}
+
+impl Default for RequestLimits {
+    fn default() -> Self {
+        Self {
+            wait_default: Duration::from_secs(300),
+            wait_max: Duration::from_secs(600),
+            discovery_max_stale: None,
+            session_ttl_min: Session::TTL_MIN,
+            value_max_bytes: 512 * 1024,
+            // The default limit of a transaction has room for one value of the largest size, encoded in base64, with
+            // the JSON around it.
+            transaction_max_bytes: 1024 * 1024,
+        }
+    }
+}
+
+/// Restrictions on an agent's HTTP API, and extra response headers.
+#[derive(Clone, Debug, Default)]
+pub struct HttpConfig {
+    /// The path prefixes that the agent refuses to serve: `block_endpoints`.
+    pub blocked: Vec<String>,
+    /// The networks from which writes are allowed: `allow_write_http_from`. If there are none, all are allowed.
+    pub writers: Vec<Network>,
+    /// Headers added to every response. They replace existing headers of the same name.
+    pub headers: HeaderMap,
+}
+
+/// A CIDR block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Network {
+    address: IpAddr,
+    bits: u32,
+}
+
+impl Network {
+    /// Parses `ADDRESS/BITS`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (address, bits) = text.split_once('/')?;
+        let (address, bits): (IpAddr, u32) = (address.parse().ok()?, bits.parse().ok()?);
+        (bits <= if address.is_ipv4() { 32 } else { 128 }).then_some(Self { address, bits })
+    }
+
+    /// Whether the network contains an address.
+    #[must_use]
+    pub fn contains(&self, address: IpAddr) -> bool {
+        match (self.address, address) {
+            (IpAddr::V4(own), IpAddr::V4(other)) => {
+                (own.to_bits() ^ other.to_bits()).checked_shr(32 - self.bits).unwrap_or(0) == 0
+            }
+            (IpAddr::V6(own), IpAddr::V6(other)) => {
+                (own.to_bits() ^ other.to_bits()).checked_shr(128 - self.bits).unwrap_or(0) == 0
+            }
+            (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => false,
+        }
+    }
+}
+
+/// The settings of an agent's web UI.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ui {
+    /// The path of the UI, with a slash at both ends.
+    content_path: String,
+    /// A directory with files to serve instead of those in the binary.
+    pub dir: Option<PathBuf>,
+    /// The agents whose pages may use each other's API.
+    pub agents: Vec<Origin>,
+}
+
+impl Ui {
+    /// The default path of the UI. The links in `index.html` begin with it.
+    pub const CONTENT_PATH: &str = "/ui/";
+
+    /// Creates the settings. The slashes at the ends of `content_path` are optional.
+    ///
+    /// # Errors
+    /// The reason why the UI cannot be served at `content_path`.
+    pub fn new(content_path: &str, dir: Option<PathBuf>, agents: Vec<Origin>) -> Result<Self, String> {
+        let names = content_path.trim_matches('/');
+        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_');
+        if !names.split('/').all(|name| !name.is_empty() && name.chars().all(is_plain)) {
+            return Err(format!("{content_path:?} is invalid: expected a path of letters, digits, - and _, like /ui/"));
+        }
+        if names.split('/').next() == Some("v1") {
+            return Err(format!("{content_path:?} is invalid: the HTTP API is under /v1/"));
+        }
+        Ok(Self { content_path: format!("/{names}/"), dir, agents })
+    }
+
+    /// The path of the UI, with a slash at both ends.
+    #[must_use]
+    pub fn content_path(&self) -> &str {
+        &self.content_path
+    }
+}
+
+/// The scheme, host and port of an agent, as a browser writes them in the header `Origin`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Origin(String);
+
+impl Origin {
+    /// Reads a URL without a path. A content security policy cannot name an IPv6 address.
+    ///
+    /// # Errors
+    /// The reason why `url` is no origin.
+    pub fn parse(url: &str) -> Result<Self, String> {
+        let expected = "expected a URL with a DNS name or an IPv4 address and no path, like https://weft-2:8501";
+        Self::normalized(&url.to_ascii_lowercase()).ok_or_else(|| format!("{url:?} is invalid: {expected}"))
+    }
+
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    fn normalized(url: &str) -> Option<Self> {
+        let (scheme, rest) = url.strip_suffix('/').unwrap_or(url).split_once("://")?;
+        let (_, usual) = [("http", 80), ("https", 443)].into_iter().find(|(known, _)| *known == scheme)?;
+        let (host, port) = match rest.split_once(':') {
+            Some((host, port)) => (host, port.parse::<u16>().ok()?),
+            None => (rest, usual),
+        };
+        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '.');
+        let port = if port == usual { String::new() } else { format!(":{port}") };
+        (!host.is_empty() && host.chars().all(is_plain)).then(|| Self(format!("{scheme}://{host}{port}")))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_network_contains_the_addresses_with_its_prefix() {
+        let cases = [
+            ("10.0.0.0/8", "10.255.0.1", true),
+            ("10.0.0.0/8", "11.0.0.1", false),
+            ("10.1.2.3/32", "10.1.2.3", true),
+            ("10.1.2.3/32", "10.1.2.2", false),
+            ("0.0.0.0/0", "203.0.113.9", true),
+            ("0.0.0.0/0", "::1", false),
+            ("2001:db8::/32", "2001:db8:1::9", true),
+            ("2001:db8::/32", "2001:db9::", false),
+            ("::/0", "::1", true),
+        ];
+        for (network, address, within) in cases {
+            let network = Network::parse(network).unwrap();
+            assert_eq!(network.contains(address.parse().unwrap()), within, "{network:?} {address}");
+        }
+        for text in ["10.0.0.0", "10.0.0.0/33", "::/129", "a/8", "10.0.0.0/-1", ""] {
+            assert_eq!(Network::parse(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn an_origin_has_the_form_that_browsers_send() {
+        for (url, origin) in
+            [("HTTPS://Weft-2:443/", "https://weft-2"), ("http://10.0.0.2:8500", "http://10.0.0.2:8500")]
+        {
+            assert_eq!(Origin::parse(url).unwrap().as_str(), origin);
+        }
+        for url in [
+            "*",
+            "a:8500",
+            "ftp://a",
+            "http://",
+            "http://*.a",
+            "http://a/ui",
+            "http://a:x",
+            "http://a; b",
+            "http://[::1]",
+        ] {
+            assert!(Origin::parse(url).is_err(), "{url}");
+        }
+    }
+}
