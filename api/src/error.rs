@@ -3,6 +3,7 @@
 use std::fmt;
 
 use http::StatusCode;
+use weft_host::documents::catalog::Invalid;
 use weft_host::{AuthorityError, ClusterError, HeartbeatError};
 use weft_model::{ApplyError, Datacenter, Faults};
 use weft_state::ProposeError;
@@ -132,6 +133,15 @@ impl From<ClusterError> for ApiError {
             ClusterError::Refused(text) | ClusterError::NotFound(text) | ClusterError::Unavailable(text) => {
                 Self::failed(text)
             }
+        }
+    }
+}
+
+impl From<Invalid> for ApiError {
+    fn from(error: Invalid) -> Self {
+        match error {
+            Invalid::Field(text) => Self::failed(text),
+            Invalid::Oversized(faults) => Self::oversized(faults),
         }
     }
 }

@@ -3,8 +3,7 @@
 use serde_json::Value;
 
 pub(crate) use weft_model::filter::{
-    CATALOG_ROW, CHECK, CLAIMS, Filter, HEALTH_ROW, INTENTION, MEMBER, NODE, NODE_DUMP, SERVICE, SERVICE_ACCOUNT,
-    Schema, entry,
+    CATALOG_ROW, CHECK, Filter, HEALTH_ROW, INTENTION, MEMBER, NODE, NODE_DUMP, SERVICE, Schema, entry,
 };
 
 use crate::namespace::answers::Conversion;

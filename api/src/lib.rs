@@ -11,7 +11,6 @@
 mod accept;
 mod access;
 mod answer;
-pub mod archive;
 mod as_of;
 mod author;
 mod blocking;
@@ -20,7 +19,6 @@ mod call;
 mod candidate;
 mod clean_path;
 mod consistency;
-pub mod consul_snapshot;
 mod datacenter;
 mod enforced;
 mod error;

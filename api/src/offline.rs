@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::Value;
+use weft_host::documents::certificates;
 use weft_mesh::{Mesh, Scope, restrictions};
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, KINDS};
 use weft_model::intention::DefaultPolicy;
@@ -18,7 +19,7 @@ use crate::error::ApiError;
 use crate::invariants;
 use crate::query::Query;
 use crate::v1::lint::Linter;
-use crate::v1::{api_gateway, config_entry, plan, prove};
+use crate::v1::{config_entry, plan, prove};
 use crate::wire::config_entry::entry_value;
 use crate::wire::plan::Plan;
 use crate::wire::prove::ProofsRow;
@@ -138,9 +139,9 @@ impl Offline {
 
     /// The write of a certificate with a hidden key. The stored key may be hidden too, so the public keys are compared.
     fn keep_key(&self, sent: &InlineCertificate) -> Result<ConfigOp, String> {
-        let (public_key, view) = (api_gateway::leaf(sent)?.public_key, StateView::untracked(&self.state));
+        let (public_key, view) = (certificates::leaf(sent)?.public_key, StateView::untracked(&self.state));
         let stored = view.document::<InlineCertificate>(&sent.name);
-        let stored = stored.filter(|stored| api_gateway::leaf(stored).is_ok_and(|leaf| leaf.public_key == public_key));
+        let stored = stored.filter(|stored| certificates::leaf(stored).is_ok_and(|leaf| leaf.public_key == public_key));
         let holder = stored.or((!self.has_base).then_some(sent)).ok_or(config_entry::NO_STORED_KEY)?;
         let entry = ConfigEntry::from(InlineCertificate { private_key: holder.private_key.clone(), ..sent.clone() });
         restrictions::check_size(&entry).map_err(|faults| faults.to_string())?;

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::Value;
+use weft_host::documents::certificates;
+use weft_mesh::gateway::BOUND;
 use weft_mesh::restrictions;
 use weft_model::Command;
 use weft_model::acl::AccessLevel;
@@ -18,7 +20,7 @@ use weft_ordered::CollectOrdered as _;
 use weft_policy::policy_document::HIDDEN_KEY;
 use weft_state::StateView;
 
-use super::api_gateway::{self, BOUND};
+use super::api_gateway;
 use crate::answer::{Answer, Outcome};
 use crate::body;
 use crate::call::Call;
@@ -53,7 +55,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
         call.require_now(&need)?;
     }
     if let Some(certificate) = entry.document::<InlineCertificate>() {
-        api_gateway::check_certificate(certificate).map_err(ApiError::failed)?;
+        certificates::check_certificate(certificate).map_err(ApiError::failed)?;
     }
     let reply = call.propose(Command::ConfigUpsert { entry: Box::new(entry), cas }).await?;
     Ok(Answer::json(took_effect(&reply)))
@@ -95,7 +97,7 @@ pub(super) fn decode_for(
     restrictions::check_size(&entry).map_err(ApiError::oversized)?;
     let checked = entry.validate().and_then(|()| restrictions::check_entry(&entry));
     checked.map_err(|faults| ApiError::failed(faults.to_string()))?;
-    entry.document().map_or(Ok(()), api_gateway::check_authorities).map_err(ApiError::bad_request)?;
+    entry.document().map_or(Ok(()), certificates::check_authorities).map_err(ApiError::bad_request)?;
     Ok(entry)
 }
 

@@ -29,18 +29,18 @@ use weft_mesh::Notice;
 use weft_model::Command;
 use weft_model::feature::{LEVEL, RECOVERY, REVISIONS};
 use weft_model::intention::DefaultPolicy;
+use weft_snapshot::archive::{self, Content, Damage, Meta, STATE_MAX_BYTES};
+use weft_snapshot::consul::report::{Report, Treatment};
+use weft_snapshot::consul::{self, Target};
 use weft_state::history::REVISIONS_MAX;
 use weft_state::{DecodeError, State, StateView};
 
 use crate::answer::{Answer, INDEX, Outcome};
-use crate::archive::{self, Content, Damage, Meta, STATE_MAX_BYTES};
 use crate::call::Call;
 use crate::consistency::Freshness;
-use crate::consul_snapshot::{self, Target};
 use crate::error::ApiError;
 use crate::v1::impact;
-use crate::wire::impact::KnownCalls;
-use crate::wire::snapshot::{Report, Treatment};
+use crate::wire::impact::{KnownCalls, RestoreDryRun};
 use crate::{body, options};
 
 /// The largest part of a restored state in one Raft log entry, in bytes.
@@ -175,7 +175,7 @@ pub(crate) async fn dry_run(call: Call, upload: Body) -> Outcome {
             Ok::<_, ApiError>(impact::restore::judge(known, &call.host.mesh, &before, &applied.state))
         })
         .await?;
-    Ok(Answer::json(Report { impact: Some(impact), ..report }))
+    Ok(Answer::json(RestoreDryRun { rows: report.rows, impact: Some(impact) }))
 }
 
 /// An upload that has been verified.
@@ -193,7 +193,7 @@ async fn prepare(call: &Call, upload: Body) -> Result<Prepared, ApiError> {
     let (meta, mut state, is_consul) = Queue::Snapshots
         .run(move || {
             let (meta, mut state) = check(spool, &keys).map_err(|damage| ApiError::new(status, damage.to_string()))?;
-            let is_consul = consul_snapshot::is_consul(&read(&mut state, 1)?);
+            let is_consul = consul::is_consul(&read(&mut state, 1)?);
             Ok::<_, ApiError>((meta, state, is_consul))
         })
         .await?;
@@ -235,7 +235,7 @@ fn convert(call: &Call, present: &State, mut state: File) -> Result<(File, Repor
         reveals_secrets: agent.reveals_secrets,
         now: weft_clock::now(),
     };
-    let (state, report) = consul_snapshot::convert(&read(&mut state, STATE_MAX_BYTES)?, &target).map_err(refused)?;
+    let (state, report) = consul::convert(&read(&mut state, STATE_MAX_BYTES)?, &target).map_err(refused)?;
     Ok((encode(&state)?, report))
 }
 

@@ -7,12 +7,12 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
+use weft_host::documents::acl::{LinkBody, NodeIdentityBody, ServiceIdentityBody, TemplatedPolicyBody, VariablesBody};
 use weft_model::acl::{AuthMethod, BindingRule, Identities, Link, Policy, Role, Token};
 use weft_model::catalog::Indexed;
 use weft_model::{GoDuration, NEVER, rfc3339};
 use weft_state::StateView;
 
-use super::acl_body::{LinkBody, NodeIdentityBody, ServiceIdentityBody, TemplatedPolicyBody, VariablesBody};
 use super::or_default;
 
 /// The text that replaces secrets in responses.

@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use weft_model::{Datacenter, ServiceName};
+use weft_snapshot::consul::report::ReportRow;
 
 /// What an operation would do to calls.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -92,4 +93,14 @@ impl fmt::Display for RevivedRow {
         }
         if detail.is_empty() { Ok(()) } else { write!(f, " ({detail})") }
     }
+}
+
+/// The dry run of a restore.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RestoreDryRun {
+    /// What becomes of the records of a snapshot of Consul.
+    pub rows: Vec<ReportRow>,
+    /// Older servers send none.
+    pub impact: Option<Impact>,
 }

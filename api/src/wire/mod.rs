@@ -5,7 +5,6 @@
 
 pub mod access_logs;
 pub mod acl;
-pub mod acl_body;
 pub mod agent;
 pub(crate) mod arrival;
 pub(crate) mod ca;
@@ -33,7 +32,6 @@ pub mod prove;
 pub mod revision;
 pub mod rotation;
 pub mod session;
-pub mod snapshot;
 pub mod topology;
 pub mod trial;
 pub mod txn;

@@ -2,12 +2,10 @@
 
 use serde_json::{Value, json};
 use uuid::Uuid;
-use weft_api::consul_snapshot::{Target, convert, inspect};
-use weft_api::wire::snapshot::{Report, Treatment};
 use weft_ca::rotation::{self, PlanInputs};
-use weft_ca::seal::Keyring;
 use weft_ca::seal::field::Field;
-use weft_ca::{CaKey, config, seal};
+use weft_ca::seal::{self, Keyring};
+use weft_ca::{CaKey, config};
 use weft_model::acl::{
     AccessLevel, AclOp, Authorizer, Fallback, GlobalResource, Link, NamedResource, Permission, Policy, Rules, Token,
 };
@@ -16,6 +14,8 @@ use weft_model::config_entry::Kind;
 use weft_model::intention::DefaultPolicy;
 use weft_model::{Command, Timestamp};
 use weft_names::TrustDomain;
+use weft_snapshot::consul::report::{Report, Treatment};
+use weft_snapshot::consul::{Target, convert, inspect};
 use weft_state::{State, StateView, secret_hash};
 
 const REGISTRATION: u8 = 0;

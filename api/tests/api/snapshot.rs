@@ -95,8 +95,8 @@ async fn a_state_in_an_unknown_format_is_refused() {
     let agent = Agent::start().await;
     put(&agent, "k", "mine").await;
     let mut archive = Vec::new();
-    let meta = weft_api::archive::Meta { version: 1, index: 5, ..Default::default() };
-    weft_api::archive::pack(&mut archive, meta, b"a state of another program".as_slice(), None).unwrap();
+    let meta = weft_snapshot::archive::Meta { version: 1, index: 5, ..Default::default() };
+    weft_snapshot::archive::pack(&mut archive, meta, b"a state of another program".as_slice(), None).unwrap();
     let (status, text) = restore(&agent, archive).await;
     assert!(status == 500 && text.contains("but this version of weft supports only format"), "{text}");
     assert_eq!(agent.get("/v1/kv/k?raw").await.text, "mine");
@@ -108,8 +108,8 @@ async fn a_snapshot_that_a_server_cannot_read_yet_is_refused_and_names_the_serve
     put(&agent, "k", "mine").await;
     let archive_of = |level| {
         let mut archive = Vec::new();
-        let meta = weft_api::archive::Meta { version: 1, index: 5, level, ..Default::default() };
-        weft_api::archive::pack(&mut archive, meta, agent.store.current().encode().as_slice(), None).unwrap();
+        let meta = weft_snapshot::archive::Meta { version: 1, index: 5, level, ..Default::default() };
+        weft_snapshot::archive::pack(&mut archive, meta, agent.store.current().encode().as_slice(), None).unwrap();
         archive
     };
     let (status, text) = restore(&agent, archive_of(LEVEL)).await;

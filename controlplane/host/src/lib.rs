@@ -4,6 +4,7 @@
 pub mod access;
 pub mod canary;
 mod datacenters;
+pub mod documents;
 pub mod forwarded;
 pub mod http_settings;
 pub mod metrics;

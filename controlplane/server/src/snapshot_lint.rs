@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::io::Read;
 
 use anyhow::bail;
-use weft_api::archive;
 use weft_host::SealKey;
 use weft_mesh::{Mesh, Scope};
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::SERVERS;
 use weft_policy::lint::{self, Finding};
+use weft_snapshot::archive;
 use weft_state::{State, StateView};
 
 /// The findings in a snapshot archive. `join_secrets` has one secret per line. Blocks.

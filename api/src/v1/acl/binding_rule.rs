@@ -2,16 +2,17 @@
 
 use serde::Deserialize;
 use serde_json::Value;
+use weft_host::access::binding;
+use weft_host::documents::acl::VariablesBody;
 use weft_model::acl::{AclOp, BindingRule};
 use weft_model::catalog::Indexed;
 use weft_state::StateView;
 
-use super::{binding, check_same, id, propose, written_id};
+use super::{check_same, id, propose, written_id};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::acl::RuleRow;
-use crate::wire::acl_body::VariablesBody;
 
 const DECODE_FAILED: &str = "Bad request: BindingRule decoding failed";
 

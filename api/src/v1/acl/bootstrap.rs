@@ -2,6 +2,7 @@
 
 use uuid::Uuid;
 use weft_clock::now;
+use weft_host::documents::acl::BootstrapRequest;
 use weft_model::acl::{AclOp, Token, is_reserved};
 use weft_state::StateView;
 
@@ -10,7 +11,6 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::acl::TokenRow;
-use crate::wire::acl_body::BootstrapRequest;
 
 /// Creates the first management token. Needs no token itself, but works only once, unless an administrator allows
 /// another ACL bootstrap.

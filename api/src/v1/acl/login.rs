@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 use weft_clock::now;
-use weft_host::access::LoginError;
+use weft_host::access::{LoginError, binding};
+use weft_host::documents::acl::LoginRequest;
 use weft_model::acl::{AclOp, Token, TokenForm};
 use weft_state::{StateView, secret_hash};
 
-use super::{binding, propose, secret, token};
+use super::{propose, secret, token};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::wire::acl_body::LoginRequest;
 
 const DECODE_FAILED: &str = "Bad request: Failed to decode request body";
 const META_MAX: usize = 64;

@@ -2,7 +2,6 @@
 
 pub(crate) mod auth_method;
 pub(crate) mod authorize;
-pub(crate) mod binding;
 pub(crate) mod binding_rule;
 pub(crate) mod body;
 pub(crate) mod bootstrap;

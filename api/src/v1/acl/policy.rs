@@ -1,5 +1,6 @@
 //! Policies.
 
+use weft_host::documents::acl::PolicyBody;
 use weft_model::acl::{AclOp, Policy};
 use weft_model::catalog::Indexed;
 use weft_state::StateView;
@@ -9,7 +10,6 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::acl::PolicyRow;
-use crate::wire::acl_body::PolicyBody;
 
 const DECODE_FAILED: &str = "Bad request: Policy decoding failed";
 

@@ -1,15 +1,15 @@
 //! Roles.
 
+use weft_host::documents::acl::{RoleBody, identities};
 use weft_model::acl::{AclOp, Role};
 use weft_model::catalog::Indexed;
 use weft_state::StateView;
 
-use super::body::{identities, links};
+use super::body::links;
 use super::{check_same, id, propose, written_id};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::wire::acl::RoleRow;
-use crate::wire::acl_body::RoleBody;
 
 const DECODE_FAILED: &str = "Bad request: Role decoding failed";
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use uuid::Uuid;
+use weft_host::documents::acl::VariablesBody;
 use weft_model::acl::{Identities, Policy, Template, TemplatedPolicy};
 use weft_model::catalog::Indexed;
 use weft_ordered::CollectOrdered as _;
@@ -12,7 +13,6 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::acl::{PolicyRow, TemplateRow};
-use crate::wire::acl_body::VariablesBody;
 
 const NAME_SCHEMA: &str = r#"{"type":"object","properties":{"name":{"type":"string"}},"required":["name"]}"#;
 

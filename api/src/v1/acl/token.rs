@@ -3,70 +3,68 @@
 use serde_json::Value;
 use uuid::Uuid;
 use weft_clock::now;
+use weft_host::documents::acl::{CloneBody, TokenBody, identities};
 use weft_model::acl::{AclOp, Link, Token, TokenForm, is_reserved};
 use weft_model::names::parse_uuid;
 use weft_model::{GoDuration, Timestamp};
 use weft_state::{StateView, secret_hash};
 
-use super::body::{identities, links};
+use super::body::links;
 use super::{check_same, id, propose, secret};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::acl::{Expanded, HIDDEN, PolicyRow, RoleRow, TokenRow};
-use crate::wire::acl_body::{CloneBody, TokenBody};
 
 const DECODE_FAILED: &str = "Bad request: Token decoding failed";
 
-impl TokenBody {
-    fn into_token(self, accessor: Uuid, created: Timestamp) -> Result<Token, ApiError> {
-        let expires = self.expires(created)?;
-        let identities = identities(self.service_identities, self.node_identities, self.templated_policies);
-        Ok(Token {
-            accessor,
-            description: self.description,
-            policies: links("policy", self.policies)?,
-            roles: links("role", self.roles)?,
-            identities,
-            local: self.local,
-            auth_method: self.auth_method,
-            expires,
-            created,
-            ..Token::default()
-        })
-    }
+fn token_of(body: TokenBody, accessor: Uuid, created: Timestamp) -> Result<Token, ApiError> {
+    let expires = expires(&body, created)?;
+    let identities = identities(body.service_identities, body.node_identities, body.templated_policies);
+    Ok(Token {
+        accessor,
+        description: body.description,
+        policies: links("policy", body.policies)?,
+        roles: links("role", body.roles)?,
+        identities,
+        local: body.local,
+        auth_method: body.auth_method,
+        expires,
+        created,
+        ..Token::default()
+    })
+}
 
-    fn expires(&self, created: Timestamp) -> Result<Option<Timestamp>, ApiError> {
-        let refused = |text: String| ApiError::bad_request(format!("{DECODE_FAILED}: {text}"));
-        let (is_negative, ttl) = match &self.expiration_ttl {
-            Value::String(text) if !text.is_empty() => {
-                let magnitude = text.strip_prefix('-');
-                (magnitude.is_some(), GoDuration::parse(magnitude.unwrap_or(text)).map_err(refused)?)
-            }
-            Value::Number(nanos) => {
-                let magnitude = nanos.as_i64().unwrap_or(i64::MAX);
-                let ttl = GoDuration(std::time::Duration::from_nanos(magnitude.unsigned_abs()));
-                (magnitude < 0, ttl)
-            }
-            Value::Null | Value::Bool(_) | Value::String(_) | Value::Array(_) | Value::Object(_) => {
-                (false, GoDuration::default())
-            }
-        };
-        let time = match self.expiration_time.as_deref() {
-            None | Some("" | "0001-01-01T00:00:00Z") => None,
-            Some(text) => {
-                let time: jiff::Timestamp = text.parse().map_err(|error| refused(format!("{error}")))?;
-                Some(Timestamp(i64::try_from(time.as_nanosecond()).unwrap_or(i64::MAX)))
-            }
-        };
-        if is_negative {
-            return Err(ApiError::failed(format!("Token Expiration TTL '-{ttl}' should be > 0")));
+fn expires(body: &TokenBody, created: Timestamp) -> Result<Option<Timestamp>, ApiError> {
+    let refused = |text: String| ApiError::bad_request(format!("{DECODE_FAILED}: {text}"));
+    let (is_negative, ttl) = match &body.expiration_ttl {
+        Value::String(text) if !text.is_empty() => {
+            let magnitude = text.strip_prefix('-');
+            (magnitude.is_some(), GoDuration::parse(magnitude.unwrap_or(text)).map_err(refused)?)
         }
-        match (ttl.is_zero(), time) {
-            (true, time) => Ok(time),
-            (false, None) => Ok(Some(created.plus(ttl.0))),
-            (false, Some(_)) => Err(ApiError::failed("Token Expiration TTL and Expiration Time cannot both be set")),
+        Value::Number(nanos) => {
+            let magnitude = nanos.as_i64().unwrap_or(i64::MAX);
+            let ttl = GoDuration(std::time::Duration::from_nanos(magnitude.unsigned_abs()));
+            (magnitude < 0, ttl)
         }
+        Value::Null | Value::Bool(_) | Value::String(_) | Value::Array(_) | Value::Object(_) => {
+            (false, GoDuration::default())
+        }
+    };
+    let time = match body.expiration_time.as_deref() {
+        None | Some("" | "0001-01-01T00:00:00Z") => None,
+        Some(text) => {
+            let time: jiff::Timestamp = text.parse().map_err(|error| refused(format!("{error}")))?;
+            Some(Timestamp(i64::try_from(time.as_nanosecond()).unwrap_or(i64::MAX)))
+        }
+    };
+    if is_negative {
+        return Err(ApiError::failed(format!("Token Expiration TTL '-{ttl}' should be > 0")));
+    }
+    match (ttl.is_zero(), time) {
+        (true, time) => Ok(time),
+        (false, None) => Ok(Some(created.plus(ttl.0))),
+        (false, Some(_)) => Err(ApiError::failed("Token Expiration TTL and Expiration Time cannot both be set")),
     }
 }
 
@@ -88,7 +86,7 @@ async fn create(call: &Call) -> Outcome {
     if !body.auth_method.is_empty() {
         return Err(ApiError::failed("AuthMethod field is disallowed outside of Login"));
     }
-    let mut token = body.into_token(accessor, now())?;
+    let mut token = token_of(body, accessor, now())?;
     secret::set(call, &mut token, &secret)?;
     propose(call, AclOp::TokenSet { token: Box::new(token), form: TokenForm::Create }).await?;
     written(call, accessor, secret)
@@ -117,7 +115,7 @@ async fn update(call: &Call) -> Outcome {
     // A client may send back a token in which the response replaced the secret by `HIDDEN`: then the secret stays as it
     // is.
     let given = Some(body.secret_id.clone()).filter(|given| !given.is_empty() && given != HIDDEN);
-    let mut token = body.into_token(accessor, now())?;
+    let mut token = token_of(body, accessor, now())?;
     if let Some(given) = &given {
         secret::set(call, &mut token, given)?;
     }

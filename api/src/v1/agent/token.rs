@@ -1,11 +1,11 @@
 //! `/v1/agent/token`: the agent's own ACL tokens.
 
 use weft_host::access::AgentToken;
+use weft_host::documents::acl::AgentTokenRequest;
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::wire::acl_body::AgentTokenRequest;
 
 /// Replaces one of the ACL tokens that the agent itself uses.
 pub(crate) async fn set_token(call: Call) -> Outcome {

@@ -10,4 +10,4 @@ mod write;
 
 pub(crate) use gateway::gateway_services;
 pub(crate) use read::{connect, node, node_services, nodes, service, services};
-pub(crate) use write::{HealthCheck, RegisterRequest, ServiceBody, check_node_id, deregister, register};
+pub(crate) use write::{deregister, register};

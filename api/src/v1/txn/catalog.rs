@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::Value;
+use weft_host::documents::catalog::{HealthCheck, ServiceBody, check_node_id};
 use weft_model::catalog::{Locality, Meta, Node};
 use weft_model::txn::CatalogVerb;
 use weft_model::{NodeName, TxnOp};
@@ -11,7 +12,6 @@ use weft_model::{NodeName, TxnOp};
 use super::request::Op;
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::v1::catalog::{HealthCheck, ServiceBody, check_node_id};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -58,7 +58,7 @@ impl NodeRequest {
             return Ok(Op::fails(format!("unknown Node verb {:?}", self.verb), true));
         };
         if let Err(refusal) = check_node_id(&self.node.id) {
-            return Ok(Op::unfit(refusal.text, verb.is_write()));
+            return Ok(Op::unfit(refusal.to_string(), verb.is_write()));
         }
         if verb.is_write() && self.node.node.as_str().is_empty() {
             return Ok(Op::unfit("Must provide node", true));
@@ -91,7 +91,7 @@ impl ServiceRequest {
         let service = match verb {
             CatalogVerb::Set | CatalogVerb::Cas { .. } => match self.service.into_service() {
                 Ok(registration) => registration.service,
-                Err(refusal) => return Ok(Op::unfit(refusal.text, true)),
+                Err(refusal) => return Ok(Op::unfit(refusal.to_string(), true)),
             },
             CatalogVerb::Get | CatalogVerb::Delete | CatalogVerb::DeleteCas { .. } => self.service.named(),
         };
@@ -108,7 +108,7 @@ impl CheckRequest {
         let node = NodeName::from(&self.check.node);
         Ok(match self.check.into_check(&node) {
             Ok(check) => Op::good(TxnOp::Check { verb, check: Box::new(check) }),
-            Err(refusal) => Op::unfit(refusal.text, verb.is_write()),
+            Err(refusal) => Op::unfit(refusal.to_string(), verb.is_write()),
         })
     }
 }

@@ -1,6 +1,7 @@
 //! The operations of a transaction on config entries.
 
 use serde_json::Value;
+use weft_host::documents::certificates;
 use weft_model::config_entry::InlineCertificate;
 use weft_model::names::namespace;
 use weft_model::{ConfigOp, TxnOp};
@@ -9,7 +10,7 @@ use weft_policy::policy_document;
 use super::request::Op;
 use crate::call::Call;
 use crate::candidate::Target;
-use crate::v1::{api_gateway, config_entry};
+use crate::v1::config_entry;
 use crate::wire::txn::ConfigRequest;
 
 impl ConfigRequest {
@@ -40,7 +41,7 @@ fn set(target: &Target<'_>, document: Value, cas: Option<u64>) -> Result<ConfigO
         return Ok(ConfigOp::DefaultPolicy { policy: policy.map_err(|faults| faults.to_string())?, cas });
     }
     let entry = config_entry::decode_for(target, document, |_| String::new()).map_err(|error| error.text)?;
-    entry.document::<InlineCertificate>().map(api_gateway::check_certificate).transpose()?;
+    entry.document::<InlineCertificate>().map(certificates::check_certificate).transpose()?;
     Ok(ConfigOp::Set { entry: Box::new(entry), cas })
 }
 

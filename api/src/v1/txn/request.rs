@@ -76,7 +76,7 @@ pub(super) fn ops(call: &Call) -> Result<Vec<Op>, ApiError> {
         let written = call.host.agent.is_consul.then(|| item.clone());
         let mut request: OpRequest = body::decode_value(item, PARSE_FAILED)?;
         if let Some((op, written)) = request.service.as_mut().zip(written) {
-            op.service.keep_untyped(call, &written, &["Service", "Service"]);
+            op.service.keep_untyped(&call.host.store.current(), &written, &["Service", "Service"]);
         }
         let kinds = [request.kv.is_some(), request.node.is_some(), request.service.is_some(), request.check.is_some()];
         if kinds.iter().filter(|given| **given).count() > 1 {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde_json::json;
 use weft_api::wire::acl::TokenRow;
-use weft_api::wire::acl_body::LoginRequest;
+use weft_host::documents::acl::LoginRequest;
 use weft_ordered::CollectOrdered as _;
 use weft_secret_file::Durability;
 

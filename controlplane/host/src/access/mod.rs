@@ -1,6 +1,7 @@
 //! How an agent resolves ACL tokens to permissions.
 
 mod bearer;
+pub mod binding;
 mod control;
 
 pub use bearer::{Bearer, BearerName};

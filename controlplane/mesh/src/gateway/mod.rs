@@ -14,3 +14,6 @@ pub use binding::{BoundListener, bind, route_services};
 pub(crate) use binding::{accepts_http, attaches, bind_tcp, check_protocol, domains, stays_bound};
 pub use status::notices;
 pub use status::{Condition, conditions};
+
+/// The kind under which Consul shows the routes and certificates that are bound to the listeners of an API gateway.
+pub const BOUND: &str = "bound-api-gateway";

@@ -151,6 +151,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "weft-raft",
             "weft-secret-file",
             "weft-settings",
+            "weft-snapshot",
             "weft-state",
             "weft-telemetry",
             "weft-xds",
@@ -174,6 +175,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "weft-state",
         ],
     ),
+    ("weft-snapshot", &["weft-ca", "weft-clock", "weft-host", "weft-mesh", "weft-model", "weft-names", "weft-state"]),
     (
         "weft-api",
         &[
@@ -186,6 +188,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "weft-model",
             "weft-names",
             "weft-policy",
+            "weft-snapshot",
             "weft-state",
         ],
     ),

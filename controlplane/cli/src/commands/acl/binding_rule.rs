@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use serde_json::{Map, Value, json};
 use weft_api::wire::acl::RuleRow;
-use weft_api::wire::acl_body::VariablesBody;
+use weft_host::documents::acl::VariablesBody;
 
 use super::object::{AclFlags, Kind};
 use super::{grants, show};

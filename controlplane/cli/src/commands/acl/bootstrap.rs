@@ -1,7 +1,7 @@
 //! `weft acl bootstrap`.
 
 use serde_json::json;
-use weft_api::wire::acl_body::BootstrapRequest;
+use weft_host::documents::acl::BootstrapRequest;
 
 use super::object::AclFlags;
 use super::{arguments, show};

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 use weft_api::wire::acl::IdentityRows;
-use weft_api::wire::acl_body::{LinkBody, NodeIdentityBody, ServiceIdentityBody, TemplatedPolicyBody, VariablesBody};
+use weft_host::documents::acl::{LinkBody, NodeIdentityBody, ServiceIdentityBody, TemplatedPolicyBody, VariablesBody};
 
 use crate::failure::Failure;
 

@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use serde_json::{Value, json};
 use weft_api::wire::acl::PolicyRow;
-use weft_api::wire::acl_body::PolicyBody;
+use weft_host::documents::acl::PolicyBody;
 
 use super::object::{AclFlags, Kind};
 use super::{arguments, legacy, show};

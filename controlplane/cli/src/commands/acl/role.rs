@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use serde_json::{Value, json};
 use weft_api::wire::acl::RoleRow;
-use weft_api::wire::acl_body::RoleBody;
+use weft_host::documents::acl::RoleBody;
 
 use super::object::{AclFlags, Kind};
 use super::{grants, show};

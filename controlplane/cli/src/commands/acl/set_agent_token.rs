@@ -1,7 +1,7 @@
 //! `weft acl set-agent-token`.
 
 use serde_json::json;
-use weft_api::wire::acl_body::AgentTokenRequest;
+use weft_host::documents::acl::AgentTokenRequest;
 
 use super::arguments;
 use crate::client::{HttpFlags, encode_segment};

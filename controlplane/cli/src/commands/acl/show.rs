@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use weft_api::wire::acl::{IdentityRows, MethodRow, PolicyRow, RoleRow, RuleRow, TokenRow};
-use weft_api::wire::acl_body::LinkBody;
+use weft_host::documents::acl::LinkBody;
 
 use crate::output::{self, joined};
 

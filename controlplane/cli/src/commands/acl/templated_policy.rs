@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Subcommand;
 use serde_json::json;
 use weft_api::wire::acl::TemplateRow;
-use weft_api::wire::acl_body::VariablesBody;
+use weft_host::documents::acl::VariablesBody;
 
 use super::object::AclFlags;
 use super::show;

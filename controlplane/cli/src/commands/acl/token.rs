@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use serde_json::{Value, json};
 use weft_api::wire::acl::{IdentityRows, TokenRow};
-use weft_api::wire::acl_body::{CloneBody, TokenBody};
+use weft_host::documents::acl::{CloneBody, TokenBody};
 
 use super::object::{AclFlags, Kind};
 use super::{arguments, grants, legacy, show};

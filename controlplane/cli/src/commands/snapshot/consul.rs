@@ -3,9 +3,9 @@
 use std::io::{self, BufReader, Write};
 use std::path::Path;
 
-use weft_api::archive::{Meta, STATE_MAX_BYTES, unpack};
-use weft_api::consul_snapshot::is_consul;
-use weft_api::wire::snapshot::{Report, Treatment};
+use weft_snapshot::archive::{Meta, STATE_MAX_BYTES, unpack};
+use weft_snapshot::consul::is_consul;
+use weft_snapshot::consul::report::{Report, Treatment};
 
 use super::open;
 use crate::failure::{Context, Failure};

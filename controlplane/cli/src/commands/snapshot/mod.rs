@@ -9,8 +9,7 @@ use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use weft_api::archive::{Meta, unpack};
-use weft_api::consul_snapshot;
+use weft_snapshot::archive::{Meta, unpack};
 
 use crate::client::{Client, HttpFlags};
 use crate::env::Env;
@@ -69,7 +68,7 @@ fn inspect(path: &Path) -> CommandResult {
     ];
     let mut text = lines.map(|(name, value)| format!("{name:<13}{value}\n")).concat();
     if let Some(state) = of_consul {
-        let report = consul_snapshot::inspect(&state).context("Error reading the snapshot of Consul")?;
+        let report = weft_snapshot::consul::inspect(&state).context("Error reading the snapshot of Consul")?;
         text += "\nThis is a snapshot of Consul. `weft snapshot restore --dry-run` also checks it against a cluster.\n";
         text += &consul::text(&report);
     }

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use weft_api::wire::snapshot::{Report, Treatment};
+use weft_api::wire::impact::RestoreDryRun;
+use weft_snapshot::consul::report::{Report, Treatment};
 
 use super::{consul, open};
 use crate::client::{Client, HttpFlags, Request};
@@ -61,11 +62,12 @@ impl Restore {
         const FAILED: &str = "Error checking snapshot";
         let answer = self.upload(client, "/v1/weft/snapshot/dry-run")?.send_optional().await.context(FAILED)?;
         let unknown = || Failure::new(format!("{FAILED}: {} is Consul, or an older version of weft", client.address()));
-        let report: Report = answer.ok_or_else(unknown)?.read().context(FAILED)?;
+        let RestoreDryRun { rows, impact } = answer.ok_or_else(unknown)?.read().context(FAILED)?;
+        let report = Report { rows };
         if !report.rows.is_empty() {
             output::print(&consul::text(&report))?;
         }
-        if let Some(impact) = report.impact.as_ref().filter(|found| found.known > 0 || report.rows.is_empty()) {
+        if let Some(impact) = impact.as_ref().filter(|found| found.known > 0 || report.rows.is_empty()) {
             output::print(&crate::impact::text(impact))?;
         }
         if report.count(Treatment::Lost) > 0 && !self.accept_loss {

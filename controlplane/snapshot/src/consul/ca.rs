@@ -9,7 +9,7 @@ use weft_state::StateView;
 
 use super::packed::Packed;
 use super::{Import, document, records};
-use crate::wire::snapshot::Treatment::{LeftOut, Lost, Taken};
+use crate::consul::report::Treatment::{LeftOut, Lost, Taken};
 
 const CA: &str = "certificate authority";
 

@@ -22,8 +22,7 @@ pub use damage::Damage;
 pub use meta::{Configuration, Meta, Peer};
 pub use pack::{Content, pack};
 pub use seal::open;
-pub(crate) use unpack::may_begin_with;
-pub use unpack::{Unpacked, unpack};
+pub use unpack::{Unpacked, may_begin_with, unpack};
 
 /// The largest state in a snapshot archive, in bytes.
 pub const STATE_MAX_BYTES: u64 = 1 << 30;

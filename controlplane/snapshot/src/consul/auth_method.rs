@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use uuid::Uuid;
+use weft_host::access::binding;
 use weft_model::acl::{AclOp, AuthMethod, BindingRule};
 use weft_model::names::namespace::DEFAULT;
 use weft_state::StateView;
@@ -11,8 +12,7 @@ use super::acl::{Linked, Links, default_first};
 use super::namespace::{acl_name, check_template};
 use super::packed::Packed;
 use super::{Import, document, records};
-use crate::v1::acl::binding;
-use crate::wire::snapshot::Treatment::{Lost, Taken};
+use crate::consul::report::Treatment::{Lost, Taken};
 
 const METHOD: &str = "ACL auth method";
 const RULE: &str = "ACL binding rule";

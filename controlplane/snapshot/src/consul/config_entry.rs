@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use weft_host::documents::certificates::check_certificate;
+use weft_mesh::gateway::BOUND;
 use weft_mesh::{restrictions, settings_without_effect};
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, Kind, Mesh};
 use weft_model::names::{WILDCARD, namespace};
@@ -13,8 +15,7 @@ use weft_state::StateView;
 use super::document::{self, Document};
 use super::packed::Packed;
 use super::{Import, intention, records};
-use crate::v1::api_gateway::{BOUND, check_certificate};
-use crate::wire::snapshot::Treatment::{Changed, LeftOut, Lost, Taken};
+use crate::consul::report::Treatment::{Changed, LeftOut, Lost, Taken};
 
 impl Import<'_> {
     pub(super) fn config_entries(&mut self) -> Result<(), String> {

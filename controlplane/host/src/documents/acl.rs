@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use weft_model::acl::{Identities, NodeIdentity, ServiceIdentity, TemplatedPolicy};
 use weft_model::secret::Secret;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -179,4 +180,26 @@ pub struct LoginRequest {
 #[serde(rename_all = "PascalCase", default)]
 pub struct AgentTokenRequest {
     pub token: Secret,
+}
+
+/// The identities in the body of a token or role.
+#[must_use]
+pub fn identities(
+    services: Vec<ServiceIdentityBody>,
+    nodes: Vec<NodeIdentityBody>,
+    templates: Vec<TemplatedPolicyBody>,
+) -> Identities {
+    let service =
+        |body: ServiceIdentityBody| ServiceIdentity { service: body.service_name, datacenters: body.datacenters };
+    let node = |body: NodeIdentityBody| NodeIdentity { node: body.node_name, datacenter: body.datacenter };
+    let template = |body: TemplatedPolicyBody| TemplatedPolicy {
+        template: body.template_name,
+        name: body.template_variables.unwrap_or_default().name,
+        datacenters: body.datacenters,
+    };
+    Identities {
+        services: services.into_iter().map(service).collect(),
+        nodes: nodes.into_iter().map(node).collect(),
+        templates: templates.into_iter().map(template).collect(),
+    }
 }

@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use weft_host::documents::acl::LinkBody;
 use weft_model::acl::{Identities, Template};
 use weft_model::names::namespace::{self, DEFAULT};
 use weft_model::names::parse_uuid;
 
 use super::packed::Packed;
 use super::{Import, document, protobuf, records};
-use crate::wire::acl_body::LinkBody;
-use crate::wire::snapshot::Treatment::{Changed, LeftOut, Lost};
+use crate::consul::report::Treatment::{Changed, LeftOut, Lost};
 
 /// The field of a namespace's or partition's definition with its name, and the one with its description.
 const NAME: u64 = 1;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use weft_host::documents::catalog::RegisterRequest;
 use weft_model::Command;
 use weft_model::health::SERF_HEALTH;
 use weft_model::names::namespace;
@@ -9,8 +10,7 @@ use weft_model::registration::Registration;
 
 use super::packed::Packed;
 use super::{Import, document, records};
-use crate::v1::catalog::RegisterRequest;
-use crate::wire::snapshot::Treatment::{LeftOut, Lost};
+use crate::consul::report::Treatment::{LeftOut, Lost};
 
 impl Import<'_> {
     pub(super) fn catalog(&mut self) {
@@ -62,7 +62,7 @@ impl Import<'_> {
         // A stored node may lack an address.
         request.insert("SkipNodeUpdate".to_owned(), true.into());
         let datacenter = self.target.datacenter.cloned().unwrap_or_default();
-        document::decode::<RegisterRequest>(request)?.into_registration(datacenter).map_err(|error| error.text)
+        document::decode::<RegisterRequest>(request)?.into_registration(datacenter).map_err(|error| error.to_string())
     }
 }
 

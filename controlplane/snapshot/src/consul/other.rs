@@ -6,7 +6,7 @@ use weft_model::{Command, Reply};
 
 use super::packed::Packed;
 use super::{Import, document, protobuf, records};
-use crate::wire::snapshot::Treatment::{self, LeftOut, Lost};
+use crate::consul::report::Treatment::{self, LeftOut, Lost};
 
 const QUERY: &str = "prepared query";
 

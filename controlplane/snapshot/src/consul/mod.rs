@@ -21,6 +21,7 @@ mod other;
 mod packed;
 mod protobuf;
 mod records;
+pub mod report;
 mod token;
 
 use std::collections::BTreeMap;
@@ -33,7 +34,7 @@ use weft_model::intention::DefaultPolicy;
 use weft_model::{Command, Datacenter, Reply, Timestamp};
 use weft_state::State;
 
-use crate::wire::snapshot::{Report, ReportRow, Treatment};
+use crate::consul::report::{Report, ReportRow, Treatment};
 use records::Records;
 
 /// Whether a `state.bin` that is not encrypted is Consul's: that begins with a MessagePack map, and weft's with a small
@@ -141,6 +142,6 @@ impl Import<'_> {
 
     fn finish(self) -> (State, Report) {
         let row = |((treatment, kind, reason), (count, names))| ReportRow { treatment, kind, count, names, reason };
-        (self.state, Report { rows: self.rows.into_iter().map(row).collect(), impact: None })
+        (self.state, Report { rows: self.rows.into_iter().map(row).collect() })
     }
 }

@@ -1,6 +1,7 @@
 //! ACL tokens, with their accessor IDs and secrets. The report names a token only by its accessor ID.
 
 use uuid::Uuid;
+use weft_host::documents::acl::{TokenBody, identities};
 use weft_host::sealing;
 use weft_model::acl::{AccessLevel, AclOp, Identities, Link, Policy, Rules, Token, TokenForm};
 use weft_model::intention::DefaultPolicy;
@@ -12,9 +13,7 @@ use super::acl::{Links, id};
 use super::namespace::{acl_name, identities_in};
 use super::packed::Packed;
 use super::{Import, document, records};
-use crate::v1::acl::body::identities;
-use crate::wire::acl_body::TokenBody;
-use crate::wire::snapshot::Treatment::{Changed, LeftOut, Lost};
+use crate::consul::report::Treatment::{Changed, LeftOut, Lost};
 
 const TOKEN: &str = "ACL token";
 
@@ -68,7 +67,9 @@ impl Import<'_> {
             .target
             .access
             .and_then(|it| it.bearer(&Token::ANONYMOUS_SECRET.into(), &weft_state::State::default()).ok());
-        anonymous.is_some_and(|bearer| bearer.authorizer.allows(&crate::access::service("any", AccessLevel::Write)))
+        anonymous.is_some_and(|bearer| {
+            bearer.authorizer.allows(&weft_model::acl::permission::service("any", AccessLevel::Write))
+        })
     }
 
     /// Creates the anonymous token, and marks the ACL system as bootstrapped. Otherwise anybody could ask for a management

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use uuid::Uuid;
+use weft_host::documents::acl::{LinkBody, RoleBody, identities};
 use weft_model::Command;
 use weft_model::acl::{AclOp, EnterpriseRules, Link, Policy, Role, Rules};
 use weft_model::names::namespace::DEFAULT;
@@ -12,9 +13,7 @@ use weft_state::StateView;
 use super::namespace::{Defaults, acl_name, identities_in};
 use super::packed::Packed;
 use super::{Import, document, records};
-use crate::v1::acl::body::identities;
-use crate::wire::acl_body::{LinkBody, RoleBody};
-use crate::wire::snapshot::Treatment::{Changed, LeftOut};
+use crate::consul::report::Treatment::{Changed, LeftOut};
 
 const POLICY: &str = "ACL policy";
 const ROLE: &str = "ACL role";

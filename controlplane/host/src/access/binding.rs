@@ -5,17 +5,17 @@
 //! ```
 
 use serde_json::{Map, Value, json};
-use weft_host::access::Verified;
 use weft_model::acl::{
     BindingRule, Identities, Link, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token, is_identity_name, is_name,
     is_service_identity,
 };
+use weft_model::filter::{CLAIMS, Filter, SERVICE_ACCOUNT};
 use weft_model::names::namespace;
 
-use crate::filter::{CLAIMS, Filter, SERVICE_ACCOUNT};
+use crate::access::Verified;
 
 /// Validates a binding rule against the variables that its auth method provides.
-pub(crate) fn check(rule: &BindingRule, variables: &Verified) -> Result<(), String> {
+pub fn check(rule: &BindingRule, variables: &Verified) -> Result<(), String> {
     if !rule.selector.is_empty() {
         weft_mesh::restrictions::check_filter_size("Selector", &rule.selector)
             .map_err(|faults| format!("invalid Binding Rule: {faults}"))?;
@@ -31,7 +31,7 @@ pub(crate) fn check(rule: &BindingRule, variables: &Verified) -> Result<(), Stri
 
 /// Adds the grants of a binding rule to a token. A rule whose selector does not match, or whose bound name is invalid
 /// or needs a claim that the identity does not have, grants nothing.
-pub(super) fn grant(rule: &BindingRule, verified: &Verified, datacenter: &str, token: &mut Token) {
+pub fn grant(rule: &BindingRule, verified: &Verified, datacenter: &str, token: &mut Token) {
     if !holds(rule, verified) {
         return;
     }

@@ -9,9 +9,6 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "PascalCase", default)]
 pub struct Report {
     pub rows: Vec<ReportRow>,
-    /// Only in a dry run.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub impact: Option<super::impact::Impact>,
 }
 
 /// The objects of one kind that are treated alike, for the same reason.

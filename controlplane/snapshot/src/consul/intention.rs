@@ -14,7 +14,7 @@ use weft_state::StateView;
 use super::document::{self, Document};
 use super::packed::Packed;
 use super::{Import, records};
-use crate::wire::snapshot::Treatment::{Changed, LeftOut, Lost, Taken};
+use crate::consul::report::Treatment::{Changed, LeftOut, Lost, Taken};
 
 const INTENTION: &str = "intention";
 const DEFAULT_POLICY: &str = "default intention policy";

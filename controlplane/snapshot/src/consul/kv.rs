@@ -7,7 +7,7 @@ use weft_model::{Command, KvOp};
 
 use super::packed::Packed;
 use super::{Import, document, records};
-use crate::wire::snapshot::Treatment::{Changed, LeftOut};
+use crate::consul::report::Treatment::{Changed, LeftOut};
 
 const KEY: &str = "key";
 

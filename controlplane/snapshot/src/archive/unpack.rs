@@ -61,7 +61,7 @@ pub fn unpack(input: impl Read, mut state: impl Write, state_max: u64) -> Result
 }
 
 /// Whether the first kilobytes of an upload are those of a snapshot archive.
-pub(crate) fn may_begin_with(bytes: &[u8]) -> bool {
+pub fn may_begin_with(bytes: &[u8]) -> bool {
     matches!(tar::next(&mut GzDecoder::new(bytes)), Ok(Some(member)) if [META, STATE, SUMS].contains(&member.name.as_str()))
 }
 

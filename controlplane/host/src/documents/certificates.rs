@@ -1,0 +1,40 @@
+//! Checks the certificates in config entries.
+
+use weft_ca::CaKey;
+use weft_ca::cert::CertificateInfo;
+use weft_model::ca::PrivateKeyPem;
+use weft_model::config_entry::{ApiGateway, InlineCertificate};
+
+/// Checks that a gateway can serve TLS with an inline certificate.
+pub fn check_certificate(entry: &InlineCertificate) -> Result<(), String> {
+    let certificate = leaf(entry)?;
+    let key = CaKey::from_pem(&PrivateKeyPem(entry.private_key.reveal().to_owned())).map_err(|_| {
+        "PrivateKey: expected one unencrypted key, RSA with 2048, 3072 or 4096 bits or ECDSA with P-256, P-384 or P-521"
+    })?;
+    if key.public_key() == certificate.public_key {
+        Ok(())
+    } else {
+        Err("PrivateKey: the key does not belong to the first certificate in Certificate".to_owned())
+    }
+}
+
+/// The first certificate of an entry.
+pub fn leaf(entry: &InlineCertificate) -> Result<CertificateInfo, String> {
+    let leaf = entry.certificate.split_inclusive("-----END CERTIFICATE-----").next().unwrap_or_default();
+    CertificateInfo::from_pem(leaf).map_err(|why| format!("Certificate: {why}"))
+}
+
+/// Checks that Envoy can read the CA certificates of a gateway. It would reject their listener or cluster.
+pub fn check_authorities(gateway: &ApiGateway) -> Result<(), String> {
+    const END: &str = "-----END CERTIFICATE-----";
+    let check = |place: String, pem: &str| {
+        let pem: String = pem.lines().flat_map(|line| [line.trim(), "\n"]).collect();
+        let mut blocks = pem.split_inclusive(END).filter(|block| block.contains("-----"));
+        blocks.try_for_each(|block| CertificateInfo::from_pem(block).map(drop)).map_err(|why| format!("{place}: {why}"))
+    };
+    for (at, listener) in gateway.listeners.iter().enumerate() {
+        check(format!("Listeners[{at}].TLS.ClientCACertificates"), &listener.tls.client_ca_certificates)?;
+    }
+    let mut backends = gateway.tls_backends.iter().enumerate();
+    backends.try_for_each(|(at, backend)| check(format!("TLSBackends[{at}].CACertificates"), &backend.ca_certificates))
+}
