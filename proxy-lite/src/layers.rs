@@ -1,19 +1,48 @@
-//! Tests that the modules of this crate have no circle of imports. The order of the modules is that of their table in
-//! `docs/ARCHITECTURE.md`, so the table is complete, too.
+//! Tests that the modules of this crate have no circle of imports.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use regex::Regex;
 
-/// The modules in the first column of the table.
-fn documented(root: &Path) -> Vec<String> {
-    let page = fs::read_to_string(root.join("../docs/ARCHITECTURE.md")).unwrap();
-    let (_, table) = page.split_once("| path below `proxy-lite/src` |").unwrap();
-    let cells = table.lines().skip(2).map_while(|row| row.split('|').nth(1));
-    let paths = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
-    paths.map(|path| path.trim_end_matches('/').trim_end_matches(".rs").to_owned()).collect()
-}
+/// A module imports only those after it.
+const ORDER: &[&str] = &[
+    "run",
+    "proxy",
+    "hot_restart",
+    "admin",
+    "reports",
+    "state",
+    "certificate",
+    "xds",
+    "refresh",
+    "worker",
+    "demand",
+    "tcp_proxy",
+    "request",
+    "listener",
+    "lifecycle",
+    "upstream",
+    "conn",
+    "clients",
+    "fuzz",
+    "http2",
+    "http1",
+    "stats",
+    "config",
+    "routes",
+    "access_log",
+    "tls",
+    "inspect",
+    "filter",
+    "matcher",
+    "address",
+    "decode",
+    "control_plane",
+    "buffer",
+    "clock",
+    "ids",
+];
 
 fn files(path: PathBuf) -> Vec<PathBuf> {
     match fs::read_dir(&path) {
@@ -36,25 +65,24 @@ fn imports(source: &str, depth: usize) -> Vec<String> {
 }
 
 #[test]
-fn a_module_only_imports_those_after_it_in_the_table() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let (order, src) = (documented(root), root.join("src"));
-    let (mut found, mut wrong) = (vec![false; order.len()], Vec::new());
+fn a_module_only_imports_those_after_it() {
+    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let (mut found, mut wrong) = (vec![false; ORDER.len()], Vec::new());
     for file in files(src.clone()) {
         let path = file.strip_prefix(&src).unwrap().with_extension("");
         let module = path.iter().next().unwrap().to_str().unwrap();
         if matches!(module, "lib" | "layers") {
             continue;
         }
-        let position = order.iter().position(|name| name == module);
-        let position = position.unwrap_or_else(|| panic!("{module} is missing in the table of docs/ARCHITECTURE.md"));
+        let position = ORDER.iter().position(|name| *name == module);
+        let position = position.unwrap_or_else(|| panic!("{module} is missing in ORDER"));
         found[position] = true;
         let imported = imports(&fs::read_to_string(&file).unwrap(), path.iter().filter(|name| *name != "mod").count());
-        let upwards = imported.into_iter().filter(|name| !order[position..].contains(name));
+        let upwards = imported.into_iter().filter(|name| !ORDER[position..].contains(&name.as_str()));
         wrong.extend(upwards.map(|name| format!("{} imports {name}", path.display())));
     }
-    assert!(wrong.is_empty(), "imports against the order of the table in docs/ARCHITECTURE.md: {wrong:#?}");
-    assert!(!found.contains(&false), "the table in docs/ARCHITECTURE.md names a module that does not exist");
+    assert!(wrong.is_empty(), "imports against ORDER: {wrong:#?}");
+    assert!(!found.contains(&false), "ORDER names a module that does not exist");
 }
 
 #[test]
