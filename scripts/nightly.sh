@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the checks that take too long for every change, each stage to its end, and prints a table of results and times.
 # usage: nightly.sh nightly|soak [--resume STAGE | STAGE...]
-# `soak` runs the long forms. --resume keeps the results of the stages before STAGE.
+# `soak` runs the long forms. --resume keeps the results of the stages before STAGE, and runs those without a result.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/env.sh
@@ -112,13 +112,18 @@ fi
 for name in "$@"; do
     [[ " ${stages[*]} " = *" $name "* ]] || { echo "$name: expected one of ${stages[*]}" >&2; exit 2; }
 done
+results=$WEFT_CACHE/$form
 if [ -n "$resume" ]; then
-    while [ "${stages[0]}" != "$resume" ]; do stages=("${stages[@]:1}"); done
+    unfinished=()
+    while [ "${stages[0]}" != "$resume" ]; do
+        grep -qs "^${stages[0]} " "$results/table" || unfinished+=("${stages[0]}")
+        stages=("${stages[@]:1}")
+    done
+    stages=("${unfinished[@]}" "${stages[@]}")
 elif [ $# -gt 0 ]; then
     stages=("$@")
 fi
 
-results=$WEFT_CACHE/$form
 [ -n "$resume" ] || rm -rf "$results"
 mkdir -p "$results"
 touch "$results/table"

@@ -2,6 +2,9 @@
 # Runs named stages and prints a table of their results and times. .ci/run and nightly.sh source this file, and set
 # `results` to a folder, which gets the table's rows and a log for each stage.
 
+# Stages in the background ignore Ctrl-C.
+trap 'trap - INT; kill 0' INT
+
 # Runs a command as a stage: stage NAME COMMAND... Each line of output begins with the name, because stages may overlap.
 stage() {
     local name=$1 start=$SECONDS result=passed
