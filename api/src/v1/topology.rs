@@ -9,6 +9,7 @@ use weft_model::catalog::{Service, ServiceKind};
 use weft_model::discovery_chain::protocol;
 use weft_model::health::CheckStatus;
 use weft_model::names::SERVERS;
+use weft_model::replication::Origin;
 use weft_model::{NodeName, ServiceId, ServiceName, Topic};
 use weft_policy::suggest;
 use weft_policy::topology::{self, Calls, Pair, Reason, Verdict};
@@ -29,6 +30,10 @@ pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> Outcome {
     let (mesh, acl_filter) = (&call.host.mesh, call.acl_filter(view.state())?);
     let tables = [Topic::Services, Topic::Checks, Topic::Queries, Topic::Datacenters, Topic::Peerings, Topic::JwtKeys];
     stream::configuration().chain(tables).for_each(|topic| view.note(topic));
+    // The health of other clusters' instances decides where calls fail over to.
+    let datacenters = view.datacenters().keys().cloned().map(Origin::Datacenter).collect::<Vec<_>>();
+    let origins = datacenters.into_iter().chain(view.peers().into_keys().map(Origin::Peer));
+    origins.for_each(|origin| view.note(Topic::Imports(origin)));
     let view = &StateView::untracked(view.state());
     let services =
         instances(&acl_filter, view).into_iter().filter_map(|(name, all)| service(view, name.clone(), &all)).collect();

@@ -177,7 +177,7 @@ pub fn calls_alike(one: &Proxy, other: &Proxy) -> bool {
             == (&other.mesh_gateway, &other.access_logs, &other.envoy_extensions)
 }
 
-fn has_same_upstreams(one: &Proxy, other: &Proxy) -> bool {
+pub(crate) fn has_same_upstreams(one: &Proxy, other: &Proxy) -> bool {
     let is_same = |(one, other): (&Upstream, &Upstream)| match (one.local_bind_port, other.local_bind_port) {
         (own @ 1.., local_bind_port @ 1..) if own != local_bind_port => {
             Upstream { local_bind_port, ..one.clone() } == *other

@@ -139,13 +139,13 @@ impl Topology<'_> {
         };
         for end in &ends {
             let Outcome::Target { target, forward, leg } = end.outcome() else { continue };
-            let taken = self.taken(end).unwrap_or(target);
-            let own = match () {
-                () if *target == leg.target => self.at(&call.from, taken, Reason::Upstream),
-                () if target == taken => self.at(&call.from, target, Reason::Failover),
-                () => self.at(&call.from, target, Reason::Standby),
-            };
-            self.add(&call.from, target, own);
+            let taken = self.taken(end);
+            if *target == leg.target {
+                taken.iter().for_each(|at| self.add(&call.from, target, self.at(&call.from, at, Reason::Upstream)));
+            } else {
+                let reason = if taken.contains(&target) { Reason::Failover } else { Reason::Standby };
+                self.add(&call.from, target, self.at(&call.from, target, reason));
+            }
             for mirror in &forward.mirrors {
                 self.add(&call.from, &mirror.target, self.at(&call.from, &mirror.target, Reason::Upstream));
             }
@@ -162,7 +162,7 @@ impl Topology<'_> {
         for port in self.calls.guard(to).ports.names() {
             let call = caller.calling(to, port);
             let (named, ends) = (named_target(&call), self.follow(&call).unwrap_or_default());
-            let mut taken: Vec<_> = ends.iter().filter_map(|end| self.taken(end)).collect();
+            let mut taken: Vec<_> = ends.iter().flat_map(|end| self.taken(end)).collect();
             taken.extend(taken.is_empty().then_some(&named));
             taken.into_iter().for_each(|target| self.add(&caller, &named, self.at(&caller, target, Reason::Intention)));
         }
@@ -176,16 +176,24 @@ impl Topology<'_> {
         is_routed.then(|| self.calls.follow(call).ok()).flatten()
     }
 
-    /// The target that gets the calls of an end's leg now.
-    fn taken<'e>(&self, end: &'e End) -> Option<&'e Target> {
-        let Outcome::Target { leg, .. } = end.outcome() else { return None };
+    /// The targets that can get the calls of an end's leg now: the first one that is up, and the next one after each that
+    /// [refuses the handshake](weft_mesh::call::Guard::refuses_handshake).
+    fn taken<'e>(&self, end: &'e End) -> Vec<&'e Target> {
+        let Outcome::Target { leg, .. } = end.outcome() else { return Vec::new() };
         let (view, local) = (self.calls.router.view, &self.mesh.scope().datacenter);
-        let targets: Vec<_> = end.table.targets_of(leg).collect();
-        let is_up = |target: &&&Target| {
+        let is_up = |target: &&Target| {
             let mode = GatewayMode::of(view, local, target, None);
             endpoints::count(view, local, target).healthy > 0 && Outage::on_way(self.mesh, view, target, mode).is_none()
         };
-        targets.iter().filter(|_| targets.len() > 1).find(is_up).or(targets.first()).copied()
+        let (has_failover, mut taken) = (end.table.targets_of(leg).nth(1).is_some(), Vec::new());
+        for target in end.table.targets_of(leg).filter(|_| has_failover).filter(is_up) {
+            taken.push(target);
+            let is_guarded = target.peer.is_empty() && !target.is_plain();
+            if !is_guarded || !self.calls.guard(&target.service).refuses_handshake(&end.from, &target.port) {
+                break;
+            }
+        }
+        if taken.is_empty() { vec![&leg.target] } else { taken }
     }
 
     /// The calls that a target gets.

@@ -102,13 +102,14 @@ impl Declared {
         Self(upstreams.chain(of_peers).collect_ordered())
     }
 
-    pub(super) fn contains(&self, ends: &(CallEnd, CallEnd)) -> bool {
-        self.0.contains_key(ends)
+    /// Whether `former` provides for these calls and this does not. A failover target does not replace an upstream.
+    pub(super) fn lacks(&self, former: &Self, ends: &(CallEnd, CallEnd)) -> bool {
+        let [was, is] = [former, self].map(|all| all.0.get(ends).map(|(reason, _)| *reason));
+        was.is_some() && (is.is_none() || (was == Some(Reason::Upstream) && is != was))
     }
 
-    /// Whether all these calls are refused where they end.
-    pub(super) fn refuses(&self, ends: &(CallEnd, CallEnd)) -> bool {
-        self.0.get(ends).is_some_and(|(_, action)| *action == Some(Action::Deny))
+    pub(super) fn contains(&self, ends: &(CallEnd, CallEnd)) -> bool {
+        self.0.contains_key(ends)
     }
 
     /// The calls that can be made now, and that are allowed at least in part.

@@ -30,17 +30,15 @@ pub(crate) fn judge(known: KnownCalls, mesh: &Mesh, before: &State, after: &Stat
         let (from, to) = (&call.from, &call.to);
         let (ends, of_all) =
             ((from.clone(), to.clone()), (CallEnd { service: WILDCARD.into(), ..from.clone() }, to.clone()));
-        let is_gone = was_declared.contains(&ends) && !is_declared.contains(&ends) && !is_declared.contains(&of_all);
+        let is_gone = is_declared.lacks(&was_declared, &ends) && !is_declared.contains(&of_all);
         let caller = Caller { peer: from.peer.clone(), service: from.service.clone() };
         let is_ruled = to.peer.is_empty() && !topology::is_unguarded(&new, &to.service);
         let [was, is] = [&old_calls, &new_calls].map(|calls| match is_here(from) {
             true => calls.ruling(&from.service, &to.service).action,
             false => calls.ruling_at_any_port(&caller, &to.service).action,
         });
-        let is_denied = match is_declared.contains(&ends) {
-            true => is_declared.refuses(&ends),
-            false => !call.has_peer() && is_ruled && is == Some(Action::Deny),
-        };
+        // The health in the snapshot does not last, so no failover counts. A call that is denied now works by a failover.
+        let is_denied = !call.has_peer() && is_ruled && is == Some(Action::Deny) && was != is;
         let rules = |calls: &CallView<'_>| {
             let guard = calls.guard(&to.service);
             (guard.default, guard.ports.has_tcp(), guard.written(&caller, Protocol::Http).contents())

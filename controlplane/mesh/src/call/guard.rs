@@ -184,6 +184,13 @@ impl Guard {
         self.policy(caller, Protocol::Tcp).verdict(None).action == Action::Allow
     }
 
+    /// Whether sidecars refuse a caller in the TLS handshake of a port. Its proxy takes that for a failure of the instance,
+    /// and may eject the instance and fail over.
+    #[must_use]
+    pub fn refuses_handshake(&self, caller: &Caller, port: &str) -> bool {
+        !self.ports.strictest(port).is_http() && !self.allows_connections(caller)
+    }
+
     /// The decision about a request by the [written](Self::written) rules, on the strictest sidecar of a port. `None` if
     /// there is no request and the decision depends on it.
     #[must_use]

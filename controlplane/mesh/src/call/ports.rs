@@ -7,7 +7,6 @@ use weft_model::ServiceName;
 use weft_model::catalog::{ServiceKind, setting};
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::protocol;
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::effective;
@@ -26,6 +25,8 @@ pub enum Basis {
 pub struct Ports {
     /// The protocol of each sidecar on each port; without sidecars, that of the config entries.
     protocols: BTreeMap<String, Vec<Protocol>>,
+    /// The same without repetitions, because a service can have thousands of sidecars.
+    distinct: BTreeMap<String, BTreeSet<Protocol>>,
 }
 
 impl Ports {
@@ -33,7 +34,7 @@ impl Ports {
     pub fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> Self {
         let defaults = view.service_defaults(service.as_str()).unwrap_or_default();
         let configured = Protocol::parse(&protocol(view, service.as_str()));
-        let mut ports = Self { protocols: BTreeMap::new() };
+        let mut ports = Self { protocols: BTreeMap::new(), distinct: BTreeMap::new() };
         let instances = (basis == Basis::Registrations).then(|| view.mesh_registrations(service)).into_iter().flatten();
         for (_, sidecar) in instances.filter(|(_, sidecar)| sidecar.kind == ServiceKind::ConnectProxy) {
             let with_protocol = sidecar.proxy.as_ref().filter(|proxy| setting(&proxy.config, "protocol").is_some());
@@ -54,6 +55,7 @@ impl Ports {
 
     fn add(&mut self, port: &str, protocol: Protocol) {
         self.protocols.entry(port.to_ascii_lowercase()).or_default().push(protocol);
+        self.distinct.entry(port.to_ascii_lowercase()).or_default().insert(protocol);
     }
 
     /// The names of the ports in lower case, the default port first.
@@ -71,7 +73,8 @@ impl Ports {
     /// The different protocols on a port; one unless the registrations of sidecars disagree.
     #[must_use]
     pub fn protocols(&self, port: &str) -> BTreeSet<Protocol> {
-        self.of_sidecars(port).iter().copied().collect_ordered()
+        let own = self.distinct.get(&port.to_ascii_lowercase());
+        own.or_else(|| self.distinct.get("")).cloned().unwrap_or_default()
     }
 
     /// The protocol of a port. If the sidecars have different ones, TCP counts: it refuses all that HTTP refuses.
@@ -82,11 +85,11 @@ impl Ports {
 
     #[must_use]
     pub fn has_http(&self) -> bool {
-        self.protocols.values().flatten().any(|protocol| protocol.is_http())
+        self.distinct.values().flatten().any(|protocol| protocol.is_http())
     }
 
     #[must_use]
     pub fn has_tcp(&self) -> bool {
-        self.protocols.values().flatten().any(|protocol| !protocol.is_http())
+        self.distinct.values().flatten().any(|protocol| !protocol.is_http())
     }
 }

@@ -93,8 +93,8 @@ impl<'a> Router<'a> {
             Some(Lookup::Chain(datacenter)) if !datacenter.is_empty() => self.routing_in(datacenter, to, is_http)?,
             Some(Lookup::Chain(_)) | None => self.routing(to, is_http)?,
         };
-        let resolver =
-            view.document::<ServiceResolver>(to.as_str()).filter(|_| call.port.is_empty() && call.uses_chain());
+        let is_local = call.uses_chain() && (upstream.datacenter.is_empty() || upstream.datacenter == *local);
+        let resolver = view.document::<ServiceResolver>(to.as_str()).filter(|_| call.port.is_empty() && is_local);
         let of_port = |port: &VirtualPort| {
             let protocol = Protocol::parse(&port.protocol);
             let routing = self.mesh.port_chain(view, to, port.port, protocol).value.requests.clone().ok()?;

@@ -4,14 +4,14 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use weft_model::catalog::ServiceKind;
+use weft_model::catalog::{Proxy, ServiceKind};
 use weft_model::intention::{DefaultPolicy, GrantId};
 use weft_model::{ServiceName, Timestamp};
 use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{Basis, Call, Caller, End, Guard, Router, Ruling, Table};
-use crate::{Mesh, effective};
+use crate::{Mesh, effective, replicas};
 
 /// Follows calls in one state. It reads the routes and the rules of each service once.
 pub struct CallView<'a> {
@@ -23,13 +23,23 @@ pub struct CallView<'a> {
     default: DefaultPolicy,
     now: Option<Timestamp>,
     guards: RefCell<BTreeMap<ServiceName, Rc<Guard>>>,
+    /// The declared calls by their caller.
+    declared: RefCell<BTreeMap<ServiceName, Rc<BTreeSet<Call>>>>,
 }
 
 impl<'a> CallView<'a> {
     /// A view in which all stored grants count, except for `ignored_grants`.
     #[must_use]
     pub fn new(router: Router<'a>, default: DefaultPolicy, basis: Basis, ignored_grants: BTreeSet<String>) -> Self {
-        Self { router, basis, ignored_grants, default, now: None, guards: RefCell::default() }
+        Self {
+            router,
+            basis,
+            ignored_grants,
+            default,
+            now: None,
+            guards: RefCell::default(),
+            declared: RefCell::default(),
+        }
     }
 
     /// The calls in the datacenter of `mesh`. With `now`, grants end by the clock, as they do in proxies, even if no
@@ -91,24 +101,31 @@ impl<'a> CallView<'a> {
         if at_any_port.action.is_some() || !guard.ports.has_http() || !guard.ports.has_tcp() {
             return at_any_port;
         }
-        let ends = self.calls_of(from).unwrap_or_default().into_iter().flat_map(|call| self.follow(&call)).flatten();
+        let calls =
+            Rc::clone(self.declared.borrow_mut().entry(from.clone()).or_insert_with(|| self.calls_of(from).into()));
+        let may_arrive = |call: &&Call| call.to == *to || self.router.has_chain(&call.to);
+        let ends = calls.iter().filter(may_arrive).flat_map(|call| self.follow(call)).flatten();
         let ends: Vec<_> = ends.filter(|end| end.service() == Some(to)).collect();
         if ends.is_empty() { at_any_port } else { guard.ruling(&caller, &Vec::from_iter(ends.iter().map(End::port))) }
     }
 
-    /// The declared calls of a service or gateway; `None` if it can make others too.
-    fn calls_of(&self, from: &ServiceName) -> Option<BTreeSet<Call>> {
+    /// The declared calls of a service or gateway; none if it can make others too.
+    fn calls_of(&self, from: &ServiceName) -> BTreeSet<Call> {
         let view = self.router.view;
         if self.router.is_gateway(from) {
-            return Some(
-                self.router.gateway_calls().into_iter().filter(|it| it.from.service == *from).collect_ordered(),
-            );
+            return self.router.gateway_calls().into_iter().filter(|it| it.from.service == *from).collect_ordered();
         }
-        let mut calls = BTreeSet::new();
+        let (mut calls, mut last) = (BTreeSet::new(), None::<&Proxy>);
         for (_, sidecar) in view.mesh_registrations(from).filter(|(_, own)| own.kind == ServiceKind::ConnectProxy) {
-            let proxy = sidecar.proxy.as_deref().filter(|_| !effective::is_transparent(view, sidecar))?;
+            let Some(proxy) = sidecar.proxy.as_deref() else { continue };
+            if last.replace(proxy).is_some_and(|it| it.mode == proxy.mode && replicas::has_same_upstreams(it, proxy)) {
+                continue;
+            }
+            if effective::is_transparent(view, sidecar) {
+                return BTreeSet::new();
+            }
             calls.extend(self.router.of_upstreams(proxy));
         }
-        Some(calls)
+        calls
     }
 }

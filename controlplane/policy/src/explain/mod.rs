@@ -514,6 +514,21 @@ impl<'a> Explainer<'a> {
             .collect_ordered();
         let is_reached = |target| remote.get(target).is_none_or(|reach: &Reach| reach.outage.is_none());
         let taken = targets.iter().position(|(target, count)| count.healthy > 0 && is_reached(target)).unwrap_or(0);
+        let refuses = |target: &Target| {
+            let guard = self.guards.get(&(target.service.clone(), target.port.clone()));
+            target.peer.is_empty()
+                && !target.is_plain()
+                && guard.is_some_and(|(guard, _)| guard.refuses_handshake(&self.call.from, &target.port))
+        };
+        let mut later =
+            targets.iter().skip(taken + 1).filter(|(target, count)| count.healthy > 0 && is_reached(target));
+        let ejection = (refuses(&targets[taken].0) && later.any(|(next, _)| !refuses(next))).then(|| {
+            let (service, from) = (&targets[taken].0.service, &self.call.from.service);
+            let text = format!(
+                "{service} refuses the connections of {from}, whose proxy may then eject its instances and fail over"
+            );
+            Obstacle::possible(service, text)
+        });
         let (target, count) = &mut targets[taken];
         let call = RoutedCall { target: target.clone(), request: received };
         let Arrival { count: at_target, terminated, outage, decision, obstacle } = self.arrival(&call, *count);
@@ -525,7 +540,9 @@ impl<'a> Explainer<'a> {
         let outage = self.entry_outage.clone().or(on_way).or(outage);
         let service = target.peer.is_empty().then(|| target.service.clone());
         let failure = outage.as_ref().map(|outage| Obstacle { service, text: outage.reason.clone(), is_certain: true });
-        Leg { share: leg.share, targets, remote, call, terminated, outage, decision, obstacle: failure.or(obstacle) }
+        let decision = decision.filter(|_| ejection.is_none());
+        let obstacle = failure.or(ejection).or(obstacle);
+        Leg { share: leg.share, targets, remote, call, terminated, outage, decision, obstacle }
     }
 
     /// The end of a call: as its datacenter has told it, else as far as this state shows it.

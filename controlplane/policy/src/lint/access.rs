@@ -58,7 +58,7 @@ fn on_tcp_ports(context: &Context<'_>, shows: &dyn Fn(&ServiceName) -> bool) -> 
         let Some(intention) = guard.deciding(&end.from) else { continue };
         let (from, to, port) = (&end.from.service, &guard.service, end.port());
         if intention.needs_http()
-            && Protocol::parse(&protocol(view, to.as_str())).is_http()
+            && (guard.ports.strictest("").is_http() || Protocol::parse(&protocol(view, to.as_str())).is_http())
             && guard.ports.protocols(port).contains(&Protocol::Tcp)
             && seen.insert((from.clone(), to.clone(), port.to_owned()))
         {

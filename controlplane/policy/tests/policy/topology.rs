@@ -8,6 +8,7 @@ use weft_model::config_entry::Kind;
 use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::registration::ServiceDefinition;
 use weft_model::{Command, Timestamp};
+use weft_policy::explain::{Question, answer};
 use weft_policy::suggest;
 use weft_policy::topology::{self, Verdict};
 use weft_state::{State, StateView};
@@ -61,6 +62,20 @@ fn a_failover_target_decides_while_it_gets_the_calls() {
         "web store Upstream Some(Allow) web → store",
     ];
     assert_eq!(pairs(&state(&services, &entries)), expected);
+}
+
+#[test]
+fn a_refused_handshake_may_lead_to_the_failover_target() {
+    let state = state(
+        &[caller("web", &json!({"DestinationName": "store"})), native("backup"), native("store")],
+        &[
+            json!({"Kind": "service-resolver", "Name": "store", "Failover": {"*": {"Service": "backup"}}}),
+            json!({"Kind": "service-intentions", "Name": "backup", "Sources": [{"Name": "web", "Action": "allow"}]}),
+        ],
+    );
+    assert_eq!(pairs(&state), ["web backup Failover Some(Allow) web → backup", "web store Upstream None web → backup"]);
+    let found = answer(&mesh(), &StateView::new(&state), Question::new(&"web".into(), &"store".into()));
+    assert!(found.decision.is_none() && found.obstacle.is_some_and(|it| !it.is_certain && it.text.contains("eject")));
 }
 
 #[test]

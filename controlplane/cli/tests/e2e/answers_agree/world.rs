@@ -73,6 +73,8 @@ impl World {
                 upstreams.push(json!({
                     "DestinationName": to, "DestinationNamespace": "default", "DestinationPort": port,
                     "LocalBindPort": probe.local,
+                    // An ejection after refused handshakes would outlast the policy that has caused it.
+                    "Config": {"passive_health_check": {"max_failures": 1_000_000}},
                 }));
                 probes.extend(if TCP.contains(&to) == port.is_empty() { vec![probe] } else { probe.requests() });
             }
