@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use weft_host;
 use weft_host::{DatacenterLink, MemberStatus};
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::Node;

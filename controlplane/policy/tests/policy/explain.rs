@@ -85,7 +85,7 @@ fn sidecars_with_the_upstream_are_counted() {
 #[test]
 fn a_verdict_names_the_first_permission_that_matches() {
     let state = shop();
-    let intentions = StateView::new(&state).intentions_to(&"payments".into());
+    let intentions = weft_mesh::call::Guard::stored(&StateView::new(&state), &"payments".into());
     let by = |source: &str, permission: Option<usize>| {
         Some(RuleId { source: source.into(), destination: "payments".into(), permission, grant: None })
     };
