@@ -66,7 +66,7 @@ fn path(pattern: &str) -> String {
     parts.map(|part| if part.starts_with('{') { "" } else { part }).collect::<Vec<_>>().join("/")
 }
 
-/// The position in [`WRITES`] of the timer for a command; `None` for most commands that servers propose by themselves.
+/// The position in `WRITES` of the timer for a command; `None` for most commands that servers propose by themselves.
 pub fn area(command: &Command) -> Option<usize> {
     let name = match command {
         Command::Kv(_) => "kvs.apply",

@@ -17,7 +17,7 @@ pub trait Edges: Send + Sync {
     /// The sum of the selected edges for each step of a window.
     fn history(&self, query: EdgeQuery) -> BoxFuture<'_, EdgeHistory>;
 
-    /// The counts of the edges to another datacenter, for its [`Incoming`].
+    /// The counts of the edges to another datacenter, for its [`weft_policy::observed::Incoming`].
     fn outgoing(&self, query: EdgeQuery, to: Datacenter) -> BoxFuture<'_, Value>;
 }
 

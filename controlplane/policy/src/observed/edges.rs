@@ -29,7 +29,7 @@ pub struct EdgeQuery {
 /// The calls that enter this datacenter.
 #[derive(Clone, Debug, Default)]
 pub struct Incoming {
-    /// The [`Edges::outgoing`] of other datacenters, or why they are missing.
+    /// The `Edges::outgoing` of other datacenters, or why they are missing.
     pub reports: BTreeMap<Datacenter, Result<Value, String>>,
     /// The mesh gateways, which report the connections of the same calls.
     pub mesh_gateways: BTreeSet<ServiceName>,
