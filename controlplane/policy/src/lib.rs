@@ -5,7 +5,8 @@
 //!                                   with what proxies have observed ─> diagnoses, verdicts about traffic
 //! ```
 //!
-//! No report reads the intentions of a service itself (`clippy.toml`), so that all of them agree.
+//! The reports get the rules of a service from its `Guard` (`clippy.toml`), so that they agree. Only the search for chains
+//! of calls reads the precedence of stored entries itself, because it can cover the whole mesh.
 
 pub mod affected;
 pub mod canary;

@@ -25,7 +25,7 @@ pub struct Pair {
     pub peer: String,
 }
 
-/// What provides for the calls of a pair. Each variant includes those before it.
+/// Why a pair is listed. If several reasons apply, the last one counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
     /// An intention or a grant names both services.
@@ -169,7 +169,7 @@ impl Topology<'_> {
     }
 
     /// The ends of a call; `None` if it ends at the [service that it names](named_target). Most services have no routes,
-    /// and compiling their chains would double the time.
+    /// so their chains are not compiled.
     fn follow(&self, call: &Call) -> Option<Vec<End>> {
         let router = &self.calls.router;
         let is_routed = !call.uses_chain() || router.has_chain(&call.to) || router.is_gateway(&call.from.service);

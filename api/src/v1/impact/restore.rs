@@ -37,7 +37,8 @@ pub(crate) fn judge(known: KnownCalls, mesh: &Mesh, before: &State, after: &Stat
             true => calls.ruling(&from.service, &to.service).action,
             false => calls.ruling_at_any_port(&caller, &to.service).action,
         });
-        // The health in the snapshot does not last, so no failover counts. A call that is denied now works by a failover.
+        // The health in the snapshot does not last, so no failover counts. If the service denies a known call already, that
+        // call works through a failover target, and the restore does not change it.
         let is_denied = !call.has_peer() && is_ruled && is == Some(Action::Deny) && was != is;
         let rules = |calls: &CallView<'_>| {
             let guard = calls.guard(&to.service);

@@ -4,8 +4,9 @@
 //! Call ─ Router ─> Tables ─ routes, splits, redirects, failover ─> Ends: route, target, Guard ─> Ruling
 //! ```
 //!
-//! Tables depend only on config entries, except for the wildcard of an ingress gateway. The health of instances does
-//! not count: each failover target is a possible end.
+//! Without [`UpstreamSettings`], tables depend only on config entries, except for the wildcard of an ingress gateway. With
+//! them, prepared queries and the routes of peers count too. The health of instances does not count: each failover target
+//! is a possible end.
 
 mod end;
 mod gateways;
