@@ -82,9 +82,10 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
     let replaced = async {
         until_replaced(&mut proxy, &control_plane, state_dir.as_deref(), admin.into()).await;
         drop(interface);
-        tracing::info!("another process has taken over; this one ends with its last connection");
         lifecycle::drain(&lifecycle, Listeners::All, None);
         proxy.apply_config(None).await;
+        // From this line on, the other process accepts all connections.
+        tracing::info!("another process has taken over; this one ends with its last connection");
         // Keep applying new configuration of the control plane: new intentions apply to open connections until they
         // end.
         tokio::select! {
