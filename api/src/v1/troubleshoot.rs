@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use serde_json::Value;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 use weft_host::pool::Queue;
 use weft_host::{OUTCOMES, REFUSALS};
 use weft_mesh::{Mesh, ProxyId};
@@ -65,7 +65,7 @@ struct Way {
 pub(crate) async fn troubleshoot(call: Call) -> Outcome {
     let (wait, index) = (wait(&call)?, call.host.store.current().index());
     let (inquiry, detour) = Inquiry::read(call)?;
-    let (mut reports, deadline) = (0, inquiry.begun + wait);
+    let (mut reports, mut has_refusals, deadline) = (0, false, inquiry.begun + wait);
     loop {
         let way = inquiry.way().await?;
         let (seen, query) = inquiry.observe(&way).await?;
@@ -79,13 +79,18 @@ pub(crate) async fn troubleshoot(call: Call) -> Outcome {
         let is_settling = seen.waited <= ACKNOWLEDGE_MAX + POLL && seen.proxies.iter().any(is_lagging);
         let is_open =
             reports == 0 || (reports == 1 && found.verdict != Verdict::Works && diagnosis::may_change(&seen, index));
-        if Instant::now() >= deadline || !(is_settling || (needs_calls && is_open)) {
+        let is_explained = found.verdict == Verdict::Works || found.steps.iter().any(|step| step.code == "intention");
+        let due = diagnosis::refusals_due(&seen).filter(|_| !has_refusals && !is_explained);
+        if Instant::now() >= deadline || !(is_settling || (needs_calls && (is_open || due.is_some()))) {
             found.steps.splice(..0, detour);
             return Ok(Answer::json(found));
         }
         drop((way, seen));
         if is_settling {
             sleep(POLL).await;
+        } else if let Some(due) = due.filter(|_| !is_open) {
+            sleep_until(deadline.min(Instant::now() + due)).await;
+            has_refusals = true;
         } else {
             inquiry.next_reports(&query, deadline).await?;
             reports += 1;

@@ -14,6 +14,9 @@ use super::{Case, Observations, routes};
 use crate::observed::{CallCounts, ClusterOutcomes, ProxyOutcomes, Sample};
 use crate::verdicts::Health;
 
+/// Envoy sends its refusals once a second, on another timer than its reports.
+const REFUSAL_DELAY: Duration = Duration::from_millis(1500);
+
 /// The reports of one proxy about one cluster.
 pub(super) struct Series<'a> {
     pub(super) proxy: Instance,
@@ -104,6 +107,13 @@ pub fn may_change(seen: &Observations, changed: u64) -> bool {
     })
 }
 
+/// How long it can take until the refusals arrive that the last reports may have counted.
+pub fn refusals_due(seen: &Observations) -> Option<Duration> {
+    let latest = seen.outcomes.iter().flat_map(|proxy| &proxy.clusters).filter_map(|cluster| cluster.samples.first());
+    let refusing = latest.filter(|sample| (sample.counts.client_errors | sample.counts.grpc_errors) > 0);
+    refusing.filter_map(|sample| REFUSAL_DELAY.checked_sub(sample.age)).max()
+}
+
 pub(super) fn reports<'a>(case: &Case<'a>, proxy: &Instance) -> Option<&'a ProxyOutcomes> {
     case.seen.outcomes.iter().find(|one| one.id == proxy.service.value.id && one.node == proxy.node.value.name)
 }
@@ -189,6 +199,18 @@ mod tests {
         let begun = CallCounts { connections: 1, ..CallCounts::default() };
         let ended = [CallCounts { bytes_received: 1, ..begun }, CallCounts { connect_failures: 1, ..begun }];
         assert!(begun.lacks_answer() && !ended.iter().any(CallCounts::lacks_answer));
+    }
+
+    #[test]
+    fn a_refusal_can_arrive_after_the_report_that_counts_it() {
+        let due = |client_errors, age| {
+            let counts = CallCounts { requests: 1, client_errors, ..CallCounts::default() };
+            let samples = vec![Sample { age: Duration::from_millis(age), counts, ..Sample::default() }];
+            let clusters = vec![ClusterOutcomes { samples, ..ClusterOutcomes::default() }];
+            let outcomes = vec![ProxyOutcomes { clusters, ..ProxyOutcomes::default() }];
+            refusals_due(&Observations { outcomes, ..Observations::default() })
+        };
+        assert_eq!([due(1, 200), due(1, 2000), due(0, 200)], [Some(Duration::from_millis(1300)), None, None]);
     }
 
     #[test]

@@ -44,7 +44,7 @@ use crate::observed::{ProxyOutcomes, Refusal};
 
 pub use caller::called_name;
 pub use cure::quoted;
-pub use evidence::may_change;
+pub use evidence::{may_change, refusals_due};
 
 /// The largest number of targets that are followed.
 const TARGETS_MAX: usize = 32;
