@@ -9,7 +9,7 @@ ENV := source scripts/env.sh
 BUILD := cargo build --workspace --locked --test published_descriptors
 # cargo locks a target directory, so checks have their own and can run beside builds and tests.
 CHECKED := --workspace --locked --target-dir "$$CARGO_TARGET_DIR/check"
-DEPLOY_TESTS := controlplane/cli/tests/deploy
+DEPLOY_TESTS := controlplane/tests/deploy
 
 .PHONY: help setup build build-tests dist package image release install demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check code-size fix bench compare jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
 

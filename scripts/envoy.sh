@@ -9,7 +9,7 @@ version=1.40.0
 
 # Prints the minor version of the OLDEST or NEWEST Envoy that weft supports.
 bound() {
-    sed -n "s/^pub const $1: EnvoyVersion = .* minor: \([0-9]*\) };$/\1/p" controlplane/model/src/envoy.rs
+    sed -n "s/^pub const $1: EnvoyVersion = .* minor: \([0-9]*\) };$/\1/p" controlplane/core/model/src/envoy.rs
 }
 
 version_of() {

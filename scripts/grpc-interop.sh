@@ -16,7 +16,7 @@ echo "building grpc-go's interop programs into $cached" >&2
 go=$(scripts/go.sh)
 python=$(scripts/venv.sh grpcio==1.86.1)
 export GOPATH="$WEFT_CACHE/go" GOCACHE="$WEFT_CACHE/go-build" GOFLAGS=-modcacherw GOTOOLCHAIN=local
-cd controlplane/cli/tests/deploy/clients/grpc
+cd controlplane/tests/deploy/clients/grpc
 "$go" vet ./... >&2
 "$go" build -buildvcs=false -o "$cached/busy-stream" . >&2
 "$go" build -buildvcs=false -o "$cached/" google.golang.org/grpc/interop/{client,server} ./proxyless >&2

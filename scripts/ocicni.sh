@@ -13,7 +13,7 @@ cached=$WEFT_CACHE/ocicni
 echo "building ocicni and CNI plugins into $cached" >&2
 go=$(scripts/go.sh 1.26.8)
 export GOPATH="$WEFT_CACHE/go" GOCACHE="$WEFT_CACHE/go-build" GOFLAGS=-modcacherw GOTOOLCHAIN=local
-cd controlplane/cli/tests/deploy/clients/ocicni
+cd controlplane/tests/deploy/clients/ocicni
 "$go" vet . >&2
 "$go" build -buildvcs=false -o "$cached/" . tool >&2
 echo "$cached"

@@ -3,7 +3,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-for recorded in controlplane/cli/tests/released/*/state.txt; do
+for recorded in controlplane/tests/released/*/state.txt; do
     commit=$(basename "$(dirname "$recorded")")
     ancestors=$(git rev-list --count "$commit")
     echo "$ancestors $commit"

@@ -71,7 +71,7 @@ export function ruleName(id) {
 export const byText = new Intl.Collator('en', { numeric: true }).compare;
 
 /**
- * The namespace and the local name in a full name, as in `controlplane/names/src/namespace.rs`.
+ * The namespace and the local name in a full name, as in `controlplane/core/names/src/namespace.rs`.
  * @param {string} full
  * @returns {[string, string]}
  */
@@ -90,7 +90,7 @@ export const isWildcard = (name) => splitName(name)[1] === '*';
 export const withWildcards = (name) => [name, fullName(splitName(name)[0], '*'), '*/*'];
 
 /**
- * The SPIFFE ID of the service of a discovery chain, with the escapes of `controlplane/names/src/spiffe.rs`.
+ * The SPIFFE ID of the service of a discovery chain, with the escapes of `controlplane/core/names/src/spiffe.rs`.
  * @param {string} trustDomain
  * @param {{ Namespace: string, Datacenter: string, ServiceName: string }} chain
  */

@@ -7,7 +7,7 @@ source scripts/env.sh
 mkdir -p "$1"
 out=$(cd "$1" && pwd)
 full=${2:-}
-tests=controlplane/cli/tests/deploy
+tests=controlplane/tests/deploy
 
 scripts/setup.sh mmdebstrap python3-yaml runc skopeo umoci
 scripts/dist.sh weft

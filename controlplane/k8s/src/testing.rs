@@ -36,7 +36,7 @@ pub(crate) fn documents(yaml: &str) -> Vec<Value> {
 /// The settings that the chart writes with its default values, and with the sync turned on.
 pub(crate) fn settings() -> Settings {
     let rendered =
-        std::fs::read_to_string(repository().join("controlplane/cli/tests/deploy/helm/values/default.golden.yaml"))
+        std::fs::read_to_string(repository().join("controlplane/tests/deploy/helm/values/default.golden.yaml"))
             .unwrap();
     let documents = documents(&rendered);
     let written = documents.iter().find_map(|document| document["data"]["settings.json"].as_str());

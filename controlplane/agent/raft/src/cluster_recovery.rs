@@ -1,0 +1,230 @@
+//! Replaces the members of a cluster in the data directory of a stopped server.
+//!
+//! A cluster that has lost its quorum, or all of its addresses, cannot commit a membership change. Instead,
+//! the new members are written to the log of one stopped server, with which the cluster continues. On its
+//! next start that server replicates them to the others. All entries in its log are kept, even those that
+//! were not known to be committed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use openraft::{EntryPayload, Membership};
+use weft_model::{Command, Envelope, RequestId, Timestamp};
+use weft_ordered::CollectOrdered as _;
+
+use crate::data_dir::DataDir;
+use crate::disk::{Disk, RecordBatch, RecordChange, Records};
+use crate::error::StartError;
+use crate::log_store::{
+    Durability, Recovered, ends, entry_record, log_membership, purged_record, skip_entry, vote_record,
+};
+use crate::member::Server;
+use crate::request::Request;
+use crate::snapshot::{LogBounds, SnapshotStore};
+use crate::storage::RealDisk;
+use crate::types::{Entry, LeaderId, LogId, Vote};
+
+/// A stopped server and the cluster as it last knew it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoppedServer {
+    /// The server's Raft id.
+    pub id: u64,
+    /// The cluster's members, including this server.
+    pub members: BTreeMap<u64, Server>,
+    /// The index of the last entry in this server's log.
+    pub last_index: u64,
+    /// The index of an entry that this server's log lacks, and that no raft snapshot covers.
+    pub missing_entry: Option<u64>,
+}
+
+/// Reads the data directory of a stopped server.
+///
+/// # Errors
+/// The directory is in use, is damaged, or has not been used by a server.
+pub fn inspect(dir: &Path) -> Result<StoppedServer, StartError> {
+    OfflineDataDir::open(dir).map(|kept| kept.offline)
+}
+
+/// Replaces the members of a stopped server's cluster. The change is durable when this returns. A missing
+/// entry of the log is skipped.
+///
+/// # Errors
+/// As [`inspect`]; also when the server itself is not among the voters, or when an entry is missing and other members
+/// remain.
+pub fn recover(dir: &Path, members: BTreeMap<u64, Server>) -> Result<StoppedServer, StartError> {
+    let kept = OfflineDataDir::open(dir)?;
+    let voters: BTreeSet<u64> =
+        members.iter().filter(|(_, server)| !server.read_replica).map(|(id, _)| *id).collect_ordered();
+    if !voters.contains(&kept.offline.id) {
+        let why = format!("server {} must be among the voters, because it has the data", kept.offline.id);
+        return Err(StartError::Config(why));
+    }
+    if let (Some(index), 2..) = (kept.offline.missing_entry, members.len()) {
+        let why = format!("no other server can stay a member: they have the log entry {index}, and this one lacks it");
+        return Err(StartError::Config(why));
+    }
+    let membership = Membership::new(vec![voters], members.clone());
+    let membership = membership.map_err(|error| StartError::Config(error.to_string()))?;
+    let index = kept.last.map_or(0, |last| last.index + 1);
+    // A new term, so that no other server can have an entry with the same log id.
+    let term = kept.term + 1;
+    let retired = kept.offline.members.keys().filter(|id| !members.contains_key(id)).copied().collect_ordered();
+    let payloads = [EntryPayload::Normal(retire(retired, term)?), EntryPayload::Membership(membership)];
+    let to_entry = |(payload, index)| Entry { log_id: LogId::new(LeaderId::new(term), index), payload };
+    let entries: Vec<_> = payloads.into_iter().zip(index..).map(to_entry).collect();
+    let last_index = entries.last().map_or(0, |entry| entry.log_id.index);
+    kept.append(&entries, term)?;
+    Ok(StoppedServer { id: kept.offline.id, members, last_index, missing_entry: None })
+}
+
+/// Marks the removed servers' ids as retired, so that they cannot be used again. The log entry has no random id and no
+/// time: several survivors with equal logs must write equal entries, because they have the same log id.
+fn retire(servers: BTreeSet<u64>, term: u64) -> Result<Request, StartError> {
+    let id = RequestId { origin: u64::MAX - term, sequence: 1 };
+    let envelope = Envelope::new(id, 1, Timestamp::default(), Command::Retire(servers));
+    Request::new(envelope).map_err(|error| StartError::Config(error.to_string()))
+}
+
+/// The opened data directory of a stopped server.
+struct OfflineDataDir {
+    records: Arc<dyn Records>,
+    offline: StoppedServer,
+    last: Option<LogId>,
+    /// The entry up to which the log must be purged, because the newest raft snapshot covers entries that the log lacks.
+    purge: Option<LogId>,
+    /// The place of a missing entry that no raft snapshot covers.
+    missing: Option<LogId>,
+    term: u64,
+}
+
+impl OfflineDataDir {
+    fn open(dir: &Path) -> Result<Self, StartError> {
+        let data = DataDir::existing(dir)?;
+        let id = data.node_id();
+        let disk = RealDisk::new(Arc::new(data), Durability::Synced);
+        let records = disk.records()?;
+        let Recovered { vote, purged, last, gap, .. } = ends(&*records, disk.metadata())?;
+        let (_, start) = SnapshotStore::open(disk.snapshots(), LogBounds { purged, last })?;
+        let (base, base_members) = start
+            .map_or_else(Default::default, |(meta, _)| (meta.last_log_id, meta.last_membership.membership().clone()));
+        let from = purged.map_or(0, |purged| purged.index + 1);
+        let membership = log_membership(&*records, from).map_err(StartError::io(records.path()))?;
+        let members = membership.unwrap_or(base_members);
+        let members: BTreeMap<_, _> = members.nodes().map(|(id, server)| (*id, server.clone())).collect_ordered();
+        let purge = if base > last { base } else { gap.and_then(|gap| gap.closed_by_purge(base)) };
+        // The term of a missing entry is known only if the entry was the last one.
+        let missing = gap.filter(|_| purge.is_none()).and_then(|gap| match gap.next {
+            Some(next) => Some(LogId::new(next.leader_id, gap.index)),
+            None => last,
+        });
+        let last = last.max(base);
+        let term = vote.map_or(0, |vote| vote.leader_id.term).max(last.map_or(0, |last| last.leader_id.term));
+        let (last_index, missing_entry) = (last.map_or(0, |last| last.index), missing.map(|missing| missing.index));
+        let offline = StoppedServer { id, members, last_index, missing_entry };
+        Ok(Self { records, offline, last, purge, missing, term })
+    }
+
+    fn append(&self, entries: &[Entry], term: u64) -> Result<(), StartError> {
+        let written = || {
+            let mut batch = RecordBatch::default();
+            if let Some(upto) = self.purge {
+                batch.add(purged_record(&upto)?);
+                batch.add(RecordChange::Remove(0..upto.index + 1));
+            }
+            if let Some(missing) = self.missing {
+                skip_entry(&*self.records, missing)?.into_iter().for_each(|change| batch.add(change));
+            }
+            batch.add(vote_record(&Vote::new(term, self.offline.id))?);
+            for entry in entries {
+                batch.add(entry_record(entry)?);
+            }
+            self.records.write(batch)?;
+            self.records.sync()
+        };
+        written().map_err(StartError::io(self.records.path()))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::log_store::replayed;
+    use crate::testing::{Cluster, Server as Running, kept, member};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_last_of_three_servers_continues_alone_with_all_data() {
+        let mut cluster = Cluster::start(3).await;
+        let leader = cluster.leader().await;
+        cluster.node(leader).write("before").await.unwrap();
+        cluster.settle().await;
+        let path = cluster.path(2);
+        assert!(matches!(recover(&path, BTreeMap::new()), Err(StartError::Locked(_))));
+        for id in 1..=3 {
+            let node = cluster.node(id);
+            cluster.kill(id);
+            node.raft.shutdown().await;
+        }
+        let known = inspect(&path).unwrap();
+        assert_eq!((known.id, known.members.len()), (2, 3));
+        let error = recover(&path, BTreeMap::from([(1, member(1))])).unwrap_err();
+        assert!(error.to_string().contains("must be among the voters"), "{error}");
+        recover(&path, BTreeMap::from([(2, member(2))])).unwrap();
+
+        let server = Running::start(crate::Config { node_id: 2, ..kept(&path) }).await.unwrap();
+        assert_eq!(server.store.current().retired().collect::<Vec<_>>(), [1, 3]);
+        assert!(server.names().contains(&"before".to_owned()));
+        server.write("after").await;
+        assert_eq!(server.raft.cluster_state().members.len(), 1);
+        server.raft.shutdown().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn survivors_with_equal_logs_recover_to_equal_states() {
+        let mut cluster = Cluster::start(3).await;
+        let leader = cluster.leader().await;
+        cluster.node(leader).write("before").await.unwrap();
+        cluster.settle().await;
+        let survivors = [1, 2].map(|id| cluster.path(id));
+        // All servers are cut off before one shuts down: meanwhile the others would elect a leader and append its entry.
+        let nodes = [1, 2, 3].map(|id| cluster.node(id));
+        (1..=3).for_each(|id| cluster.kill(id));
+        for node in nodes {
+            node.raft.shutdown().await;
+        }
+        let members = BTreeMap::from([(1, member(1)), (2, member(2))]);
+        let [one, two] = survivors.map(|path| {
+            let last = recover(&path, members.clone()).unwrap().last_index;
+            let records = OfflineDataDir::open(&path).unwrap().records;
+            (last, replayed(&*records, last).unwrap().hash())
+        });
+        assert_eq!(one, two);
+    }
+
+    /// Servers of two versions apply the same log during an upgrade and compare their states. The test data holds the
+    /// data directory of each released version, and the hash of its state.
+    #[test]
+    fn a_released_log_gives_the_state_that_the_released_version_had() {
+        let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released");
+        let releases = std::fs::read_dir(released).unwrap().map(|entry| entry.unwrap().path());
+        for release in releases.filter(|path| path.is_dir()) {
+            let dir = tempfile::tempdir().unwrap();
+            let archive = std::fs::File::open(release.join("data.tar.gz")).unwrap();
+            tar::Archive::new(flate2::read::GzDecoder::new(archive)).unpack(dir.path()).unwrap();
+            let known = std::fs::read_to_string(release.join("state.txt")).unwrap();
+            let (index, hash) = known.trim().split_once(' ').unwrap();
+            let state = replayed(&*OfflineDataDir::open(dir.path()).unwrap().records, index.parse().unwrap()).unwrap();
+            let found: String = state.hash().iter().map(|byte| format!("{byte:02x}")).collect();
+            assert_eq!(found, hash, "{}: see core/model/src/feature.rs", release.display());
+        }
+    }
+
+    #[test]
+    fn an_unused_directory_is_refused_and_left_unchanged() {
+        let dir = tempfile::tempdir().unwrap();
+        let error = recover(dir.path(), BTreeMap::from([(1, member(1))])).unwrap_err();
+        assert!(error.to_string().contains("no weft server has used it"), "{error}");
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+}

@@ -1,0 +1,157 @@
+#!/usr/bin/env bash
+# Tests the package in a container with a minimal Debian and systemd: an agent, two sidecars, a gateway, calls and
+# intentions, then an upgrade and a downgrade during calls, removal and purge.
+# usage: test.sh BINARY [SUITE]        needs root
+set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+root=$here/../../../..
+binary=$1
+suite=${2:-bookworm}
+source "$root/scripts/env.sh"
+"$root/scripts/setup.sh" mmdebstrap systemd-container
+
+work=$(mktemp -d /var/tmp/weft-package.XXXXXX)
+machine=
+finish() {
+    status=$?
+    if [ -n "$machine" ]; then
+        [ $status = 0 ] || { tail -n 20 "$work/boot.log"; inside journalctl --no-pager -n 60 || true; } >&2
+        inside systemctl poweroff >/dev/null 2>&1 || true
+        timeout 20 tail --pid="$machine" -f /dev/null || kill -KILL "$machine" || true
+    fi
+    # systemd-nspawn leaves these cgroups behind if this machine does not run systemd.
+    rmdir /sys/fs/cgroup/{,systemd/}{payload,supervisor} 2>/dev/null || true
+    rm -rf "$work"
+    exit $status
+}
+trap finish EXIT
+
+inside() { nsenter -t "$(pgrep -P "$machine" | head -n 1)" -m -u -i -n -p -C -r -w -- "$@"; }
+say() { echo "  $*"; }
+fails() { if "$@"; then echo "expected a failure, but this succeeded: $*" >&2; return 1; fi; }
+# Runs a command until it succeeds, for up to 30 seconds.
+until_ok() {
+    for _ in $(seq 150); do "$@" >/dev/null 2>&1 && return; sleep 0.2; done
+    echo "not within 30 s: $*" >&2
+    "$@"
+}
+
+debian=$WEFT_CACHE/debian-$suite.tar
+if [ ! -s "$debian" ]; then
+    packages=systemd,systemd-sysv,dbus,adduser,ca-certificates,procps,iproute2,curl,busybox
+    mmdebstrap --quiet --format=tar --variant=minbase --include=$packages "$suite" "$debian.new" >&2
+    mv "$debian.new" "$debian"
+fi
+mkdir "$work/root"
+tar -xf "$debian" -C "$work/root"
+# Debug information makes the dev build 10 times larger.
+strip -o "$work/weft" "$binary"
+binary=$work/weft
+version=$("$binary" version | sed -n 's/^weft v//p')
+COMPRESSION=none "$root/deploy/debian/build.sh" "$binary" "$work/root/srv" >/dev/null
+COMPRESSION=none "$root/deploy/debian/build.sh" "$binary" "$work/root/srv" "$version+next" >/dev/null
+
+systemd-nspawn -q --register=no --keep-unit --private-network -D "$work/root" --boot </dev/null >"$work/boot.log" 2>&1 &
+machine=$!
+if ! until_ok grep -q "Multi-User System" "$work/boot.log"; then
+    tail -n 20 "$work/boot.log" >&2
+    echo "NOT RUN: systemd-nspawn cannot boot a container on this machine: the package was built, but not tested"
+    [ -z "${WEFT_NO_SKIP:-}" ]
+    exit
+fi
+is() { [ "$(inside systemctl show -P "$2" "$1")" = "$3" ]; }
+
+old=/srv/weft_${version}_$(dpkg --print-architecture).deb
+new=/srv/weft_$version+next_$(dpkg --print-architecture).deb
+inside dpkg -i "$old" >/dev/null
+[ "$(inside systemctl is-enabled weft || true)" = disabled ]
+is weft ActiveState inactive
+[ "$(inside stat -c %U:%G:%a /etc/weft.d)" = root:weft:750 ]
+say "the package is installed, and the agent is not started before it is configured"
+
+inside tee /etc/weft.d/server.hcl >/dev/null <<'HCL'
+server           = true
+bootstrap_expect = 1
+bind_addr        = "127.0.0.1"
+HCL
+inside systemctl enable --quiet --now weft
+inside curl -sSf 127.0.0.1:8500/v1/status/leader | grep -q 8300
+inside weft kv put kept before >/dev/null
+exposure=$(inside systemd-analyze security --no-pager weft | sed -n 's/.*exposure level for weft.service: \([0-9.]*\).*/\1/p')
+awk -v exposure="$exposure" 'BEGIN { exit !(exposure != "" && exposure <= 1.5) }'
+say "the started agent answers; systemd-analyze security: $exposure"
+
+inside mkdir /srv/www
+inside tee /srv/www/index.html >/dev/null <<<hello
+inside systemd-run --quiet --unit api busybox httpd -f -p 127.0.0.1:9001 -h /srv/www
+inside tee /srv/services.hcl >/dev/null <<'HCL'
+service { name = "api" port = 9001 connect { sidecar_service {} } }
+service { name = "web" port = 9000 connect { sidecar_service { proxy { upstreams = [{ destination_name = "api", local_bind_port = 5000 }] } } } }
+HCL
+inside weft services register /srv/services.hcl >/dev/null
+inside systemctl enable --quiet --now weft-proxies
+call() { inside curl -sSf -m 10 127.0.0.1:5000; }
+until_ok call
+inside weft intention create --deny web api >/dev/null
+until_ok fails call
+inside weft intention create --allow --replace web api >/dev/null
+until_ok call
+say "weft-proxies runs both sidecars; intentions deny and allow the call"
+
+inside weft connect expose --service api --ingress-gateway front --port 80 >/dev/null
+inside tee /etc/default/weft-gateway-ingress >/dev/null <<<'WEFT_GATEWAY_ARGS="--service front"'
+inside systemctl enable --quiet --now weft-gateway@ingress
+until_ok inside curl -sSf -m 10 127.0.0.1:80
+say "weft-gateway@ingress registers a gateway, which listens on port 80"
+
+inside tee /srv/calls >/dev/null <<'SH'
+until [ -e /srv/enough ]; do
+    curl -sS -m 10 127.0.0.1:5000 127.0.0.1:80 2>&1 || true
+    sleep 0.01
+done >/srv/answers
+SH
+calls_made() { [ "$(grep -c '' "$work/root/srv/answers")" -ge "$1" ]; }
+during_calls() {
+    inside rm -f /srv/enough
+    inside sh /srv/calls &
+    local calls=$!
+    "$@"
+    until_ok calls_made 50
+    inside touch /srv/enough
+    wait $calls
+    if grep -vx hello "$work/root/srv/answers" | sort | uniq -c | grep . >&2; then return 1; fi
+    say "$(grep -c '' "$work/root/srv/answers") calls meanwhile, none failed"
+}
+pid() { inside systemctl show -P MainPID "$1"; }
+install_version() {
+    local agent sidecar gateway
+    gateway=$(inside pgrep -P "$(pid weft-gateway@ingress)")
+    agent=$(pid weft) sidecar=$(inside pgrep -o -f 'connect proxy.*--proxy-id=web')
+    inside dpkg --force-confold -i "$1" >/dev/null 2>"$work/dpkg.log"
+    [ "$(pid weft)" != "$agent" ] && is weft ActiveState active
+    until_ok fails inside test -e "/proc/$sidecar"
+    until_ok fails inside test -e "/proc/$gateway"
+    is weft-proxies ActiveState active
+    [ "$(inside weft kv get kept)" = before ]
+}
+say "systemctl restart weft"
+during_calls inside systemctl restart weft
+say "upgrade"
+inside sh -c 'echo "# mine" >>/etc/weft.d/weft.hcl'
+during_calls install_version "$new"
+inside grep -q '# mine' /etc/weft.d/weft.hcl
+say "downgrade"
+during_calls install_version "$old"
+
+inside tee /etc/weft.d/server.hcl >/dev/null <<<'server = 7'
+fails inside systemctl restart weft 2>/dev/null
+say "the agent does not start with an invalid configuration, and logs the reason:"
+inside journalctl --no-pager -o cat -n 40 -u weft | grep -m 1 "server.hcl"
+
+inside dpkg -r weft >/dev/null 2>&1
+fails inside pgrep -x weft >/dev/null
+inside test -d /var/lib/weft
+inside dpkg -P weft >/dev/null 2>&1
+fails inside test -e /var/lib/weft
+inside test -e /etc/weft.d/server.hcl
+say "removal stops the agent and keeps its data; purge deletes all files except the administrator's own"
