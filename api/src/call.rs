@@ -75,7 +75,7 @@ pub(crate) struct Call {
 impl Call {
     /// The time by which grants end; `None` for a question about a former state.
     pub(crate) fn grant_time(&self) -> Option<Timestamp> {
-        self.query.text("as-of").is_empty().then(weft_clock::now)
+        self.query.text("as-of").is_empty().then(weft_host::now)
     }
 
     /// Follows the calls between services in a state.

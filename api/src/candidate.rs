@@ -44,7 +44,7 @@ pub(crate) fn after(before: &State, ops: &[TxnOp]) -> Result<State, Vec<TxnError
     if !errors.is_empty() {
         return Err(errors);
     }
-    let after = before.with(ops, weft_clock::now())?;
+    let after = before.with(ops, weft_host::now())?;
     weft_policy::invariants::check_count(before, &after).map_err(|what| {
         let last = ops.iter().rposition(|op| matches!(subject(op), Subject::Entry(Kind::Invariant, _)));
         vec![TxnError { op: last.unwrap_or_default(), what }]

@@ -86,5 +86,5 @@ fn of_state(state: &Arc<State>, datacenter: &str) -> Vec<Gauge> {
 /// The seconds from now until a time; negative if the time has passed.
 #[allow(clippy::cast_precision_loss)]
 fn left(until: Timestamp) -> f64 {
-    until.0.saturating_sub(weft_clock::now().0) as f64 / 1e9
+    until.0.saturating_sub(weft_host::now().0) as f64 / 1e9
 }

@@ -31,14 +31,14 @@ pub(crate) fn with_end(call: &Call, mut document: Value) -> Result<Value, ApiErr
         return Err(invalid("an entry of the kind grant without Until"));
     }
     let duration = GoDuration::parse(text).ok().filter(|duration| duration.0.as_secs() > 0);
-    let end = weft_clock::now().plus(duration.ok_or_else(|| invalid("a duration of at least 1s, such as 2h"))?.0);
+    let end = weft_host::now().plus(duration.ok_or_else(|| invalid("a duration of at least 1s, such as 2h"))?.0);
     fields.insert("Until".to_owned(), rfc3339(end.plus(Duration::from_nanos(999_999_999))).into());
     Ok(document)
 }
 
 /// Checks the `max` of the ACL rule for a grant.
 pub(crate) fn check_duration(call: &Call, grant: &Grant) -> Result<(), ApiError> {
-    call.require_now(&Permission::Grant(grant.to.to_string(), AccessLevel::Write, grant.remaining(weft_clock::now())))
+    call.require_now(&Permission::Grant(grant.to.to_string(), AccessLevel::Write, grant.remaining(weft_host::now())))
 }
 
 /// The reason of the grant that a command writes, if it writes nothing else.

@@ -57,7 +57,7 @@ impl Offline {
     pub fn new(datacenter: Datacenter, default_policy: DefaultPolicy) -> Self {
         let commands =
             [Command::Level(feature::LEVEL), Command::DefaultPolicySet { policy: default_policy, cas: None }];
-        let state = commands.into_iter().fold(State::default(), |state, one| state.after(one, weft_clock::now()).state);
+        let state = commands.into_iter().fold(State::default(), |state, one| state.after(one, weft_host::now()).state);
         let mesh = Mesh::new(Scope { datacenter, default_policy, unsealer: None, dns_domains: Vec::new() });
         Self { state: Arc::new(state), mesh, has_base: false }
     }

@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tonic::transport::Channel;
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
 use weft_ordered::CollectOrdered as _;
 use weft_proto::certificate::OWN_KEY;
 use weft_proto::envoy::core::Node;

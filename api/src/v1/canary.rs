@@ -43,7 +43,7 @@ pub(crate) async fn get(call: Call) -> Outcome {
     let mut row = row(&StateView::untracked(&state), canary);
     if canary.phase().has_ended() {
         let last = canary.progress.iter().filter(|it| it.routing.is_some()).find_map(|progress| progress.events.last());
-        if last.is_some_and(|last| weft_clock::now().since(last.at) < SETTLING) {
+        if last.is_some_and(|last| weft_host::now().since(last.at) < SETTLING) {
             row.waiting = unconfirmed(server, &state, &canary.name).await;
         }
         return Ok(Answer::json(row));

@@ -56,7 +56,7 @@ pub(crate) async fn summary(call: Call) -> Outcome {
         mesh_gateways: &query.incoming.mesh_gateways,
         filter: call.acl_filter(&state)?,
     };
-    let unused = unused::intentions(&view, (&query, &summary), weft_clock::now(), &|need| judge.filter.allows(need));
+    let unused = unused::intentions(&view, (&query, &summary), weft_host::now(), &|need| judge.filter.allows(need));
     let EdgeSummary { since, servers, omitted, edges, services, total, incoming, remote_services, not_known } = summary;
     Ok(Answer::json(EdgesAnswer {
         window: query.window.as_millis(),

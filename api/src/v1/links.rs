@@ -113,7 +113,7 @@ fn trust(own: &CaState, theirs: Roots) -> TrustRow {
 }
 
 fn peer(view: &StateView<'_>, peering: Indexed<Peering>, streams: &BTreeMap<Uuid, StreamStatus>) -> PeerRow {
-    let (now, cluster, stream) = (weft_clock::now(), peering.value.peer().cloned(), streams.get(&peering.value.id));
+    let (now, cluster, stream) = (weft_host::now(), peering.value.peer().cloned(), streams.get(&peering.value.id));
     let copies = view.imported(&Origin::Peer(peering.value.name.clone()), &Listing::MeshGateways);
     let trust = cluster.as_ref().map(|cluster| {
         let roots: Vec<_> = cluster.roots.iter().filter_map(|pem| CertificateInfo::from_pem(pem).ok()).collect();

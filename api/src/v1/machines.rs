@@ -39,7 +39,7 @@ pub(crate) fn list(_: &Call, view: &StateView<'_>) -> Outcome {
         .machines()
         .iter()
         .map(|(node, machine)| MachineRow { joined_at: Some(rfc3339(machine.joined)), ..row(node, &machine.services) });
-    let unused = view.machine_grants().iter().filter(|(_, grant)| grant.expires > weft_clock::now());
+    let unused = view.machine_grants().iter().filter(|(_, grant)| grant.expires > weft_host::now());
     let unused = unused.map(|(node, grant)| MachineRow {
         token_expires_at: Some(rfc3339(grant.expires)),
         ..row(node, &grant.services)
@@ -66,7 +66,7 @@ pub(crate) async fn token(call: Call) -> Outcome {
         )));
     }
     let secret = Secret::from(Uuid::new_v4().to_string().as_str());
-    let grant = MachineGrant { secret: secret_hash(&secret), services, expires: weft_clock::now().plus(ttl) };
+    let grant = MachineGrant { secret: secret_hash(&secret), services, expires: weft_host::now().plus(ttl) };
     let token = call.host.server()?.cluster.machine_token(node.clone(), secret).map_err(conflict)?;
     call.propose(MachineOp::Invite { node, grant }.into()).await?;
     Ok(Answer::json(JoinTokenAnswer { token }))

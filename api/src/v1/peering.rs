@@ -66,7 +66,7 @@ pub(crate) fn read(call: &Call, view: &StateView<'_>) -> Outcome {
     };
     let (stored, all) = (StoredPeering::new(view, peering), call.host.server()?.all.clone());
     Ok(Answer::later(
-        async move { Answer::json(stored.row(&weft_host::peering_streams(&all).await, weft_clock::now())) },
+        async move { Answer::json(stored.row(&weft_host::peering_streams(&all).await, weft_host::now())) },
     ))
 }
 
@@ -79,7 +79,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
     }
     let all = call.host.server()?.all.clone();
     Ok(Answer::later(async move {
-        let (streams, now) = (weft_host::peering_streams(&all).await, weft_clock::now());
+        let (streams, now) = (weft_host::peering_streams(&all).await, weft_host::now());
         Answer::json(stored.into_iter().map(|stored| stored.row(&streams, now)).collect::<Vec<_>>())
     }))
 }

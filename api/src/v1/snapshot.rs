@@ -164,7 +164,7 @@ pub(crate) async fn dry_run(call: Call, upload: Body) -> Outcome {
         .run(move || {
             let mut copy = State::clone(&before);
             let bytes = Bytes::from(read(&mut state, STATE_MAX_BYTES)?);
-            let (id, now, mut chunks) = (Uuid::new_v4(), weft_clock::now(), 0);
+            let (id, now, mut chunks) = (Uuid::new_v4(), weft_host::now(), 0);
             for chunk in bytes.chunks(CHUNK_BYTES) {
                 copy = copy.after(Command::RestoreChunk { id, seq: chunks, bytes: bytes.slice_ref(chunk) }, now).state;
                 chunks += 1;
@@ -233,7 +233,7 @@ fn convert(call: &Call, present: &State, mut state: File) -> Result<(File, Repor
         stated_policy: stated_policy(call)?,
         keys: &agent.sealing_keys,
         reveals_secrets: agent.reveals_secrets,
-        now: weft_clock::now(),
+        now: weft_host::now(),
     };
     let (state, report) = consul::convert(&read(&mut state, STATE_MAX_BYTES)?, &target).map_err(refused)?;
     Ok((encode(&state)?, report))

@@ -209,7 +209,7 @@ impl Inquiry {
         let ((outcomes, servers), mut refusals) = (outcomes.split(), Refusals::merge(refusals.split().0).recent);
         refusals.retain(|one| one.pair.peer.as_deref().unwrap_or_default() == asked.peer);
         let seen = Observations {
-            now: weft_clock::now(),
+            now: weft_host::now(),
             waited: self.begun.elapsed(),
             proxies: streams.proxies,
             resources: resources

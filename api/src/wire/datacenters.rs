@@ -113,7 +113,7 @@ impl Overview {
             configured_primary: host.agent.primary_datacenter.clone(),
             epoch: place.epoch,
             in_step_at: in_step_at.map(rfc3339),
-            lag_ms: in_step_at.and_then(|at| weft_clock::now().since(at).as_millis().try_into().ok()),
+            lag_ms: in_step_at.and_then(|at| weft_host::now().since(at).as_millis().try_into().ok()),
             own_data,
             set_aside: view.set_aside().len(),
             problems: datacenters.problems(),

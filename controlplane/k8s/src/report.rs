@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
 use weft_ordered::CollectOrdered as _;
 
 use crate::controller::Context;

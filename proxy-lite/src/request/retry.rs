@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
 
 use super::failure::Failure;
 use super::forward::Forwarding;

@@ -6,7 +6,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt 
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
-use weft_secret_file::{Durability, remove, replace};
+use weft_base::secret_file::{Durability, remove, replace};
 
 use super::file::Saved;
 

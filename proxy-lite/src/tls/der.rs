@@ -2,7 +2,7 @@
 
 use rustls::SignatureScheme;
 use rustls::pki_types::SignatureVerificationAlgorithm;
-use weft_tls_signatures::ALGORITHMS;
+use weft_base::tls_signatures::ALGORITHMS;
 use x509_parser::asn1_rs::{Any, FromDer as _};
 
 /// The first value of `der`, and what follows it.

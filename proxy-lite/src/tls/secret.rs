@@ -9,13 +9,12 @@ use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
+use weft_base::tls_signatures::ALGORITHMS;
 use weft_proto::envoy::core::DataSource;
 use weft_proto::envoy::core::data_source::Specifier;
-use weft_proto::envoy::extension::tls::secret;
 use weft_proto::envoy::extension::tls::{
-    CertificateValidationContext, Secret, SpiffeCertValidatorConfig, TlsCertificate,
+    CertificateValidationContext, Secret, SpiffeCertValidatorConfig, TlsCertificate, secret,
 };
-use weft_tls_signatures::ALGORITHMS;
 use x509_parser::oid_registry::OID_PKCS1_RSASSAPSS;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 

@@ -10,7 +10,7 @@ use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{Error, RootCertStore};
-use weft_tls_signatures::signature_methods;
+use weft_base::signature_methods;
 
 pub(super) struct ChainOnly {
     roots: Arc<RootCertStore>,

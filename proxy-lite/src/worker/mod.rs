@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_local;
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
-use weft_clock_jumps::ClockJumps;
+use weft_base::clock_jumps::ClockJumps;
 use weft_ordered::CollectOrdered as _;
 
 use crate::clients::Clients;

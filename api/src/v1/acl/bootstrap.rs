@@ -1,8 +1,8 @@
 //! Creates the first ACL token.
 
 use uuid::Uuid;
-use weft_clock::now;
 use weft_host::documents::acl::BootstrapRequest;
+use weft_host::now;
 use weft_model::acl::{AclOp, Token, is_reserved};
 use weft_state::StateView;
 

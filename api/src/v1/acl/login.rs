@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use uuid::Uuid;
-use weft_clock::now;
 use weft_host::access::{LoginError, binding};
 use weft_host::documents::acl::LoginRequest;
+use weft_host::now;
 use weft_model::acl::{AclOp, Token, TokenForm};
 use weft_state::{StateView, secret_hash};
 

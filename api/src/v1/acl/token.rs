@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 use uuid::Uuid;
-use weft_clock::now;
 use weft_host::documents::acl::{CloneBody, TokenBody, identities};
+use weft_host::now;
 use weft_model::acl::{AclOp, Link, Token, TokenForm, is_reserved};
 use weft_model::names::parse_uuid;
 use weft_model::{GoDuration, Timestamp};

@@ -11,7 +11,7 @@ const ROOT: &str = "/";
 
 /// Returns memory, CPUs, operating system and disk usage.
 pub(crate) async fn host(_: Call) -> Outcome {
-    let now = weft_clock::now();
+    let now = weft_host::now();
     let uptime = read("/proc/uptime").await;
     Ok(Answer::json(json!({
         "Memory": memory(&read("/proc/meminfo").await),

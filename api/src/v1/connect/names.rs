@@ -45,5 +45,5 @@ pub(crate) fn service(call: &Call, parameter: &str, text: &str) -> Result<Servic
 /// The rules of a service, without the ended grants that no leader has removed yet.
 pub(crate) fn guard(call: &Call, view: &StateView<'_>, service: &ServiceName) -> Guard {
     let default = call.host.mesh.scope().default_policy;
-    Guard::of(view, default, (service, Basis::Entries), &|grant| weft_clock::now() < grant.end)
+    Guard::of(view, default, (service, Basis::Entries), &|grant| weft_host::now() < grant.end)
 }

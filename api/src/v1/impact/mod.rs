@@ -141,7 +141,7 @@ pub(crate) async fn force_rotation(call: Call) -> Outcome {
     let retention = rotation::retention(&ca).map_err(|error| ApiError::failed(error.to_string()))?;
     let when = match succession::is_cross_signed(root) {
         true => {
-            format!("from {} on, when the cross-signing root is removed", rfc3339(weft_clock::now().plus(retention)))
+            format!("from {} on, when the cross-signing root is removed", rfc3339(weft_host::now().plus(retention)))
         }
         false => "at once".to_owned(),
     };

@@ -20,7 +20,7 @@ use crate::wire::impact::{CallEnd, Impact, KnownCalls};
 pub(crate) fn judge(known: KnownCalls, mesh: &Mesh, before: &State, after: &State) -> Impact {
     let [old_mesh, new_mesh] = [(); 2].map(|()| Mesh::new(mesh.scope().clone()));
     let (old, new, own) = (StateView::new(before), StateView::new(after), &mesh.scope().datacenter);
-    let [old_calls, new_calls] = [&old, &new].map(|view| CallView::of(mesh, view, Some(weft_clock::now())));
+    let [old_calls, new_calls] = [&old, &new].map(|view| CallView::of(mesh, view, Some(weft_host::now())));
     let (was_declared, is_declared) = (Declared::of(&old_mesh, &old_calls), Declared::of(&new_mesh, &new_calls));
     let domain = |view: &StateView<'_>| view.ca().map(|ca| ca.value.trust_domain.clone());
     let loses = |has: &dyn Fn(&StateView<'_>) -> bool| has(&old) && !has(&new);

@@ -46,7 +46,7 @@ pub(crate) async fn lint(call: Call) -> Outcome {
         let state = call.host.store.current();
         let (mut found, acl_filter) = (findings(&call, &state, &others)?, call.acl_filter(&state)?);
         let view = StateView::new(&state);
-        let unused = unused::intentions(&view, (&query, &edges), weft_clock::now(), &|need| acl_filter.allows(need));
+        let unused = unused::intentions(&view, (&query, &edges), weft_host::now(), &|need| acl_filter.allows(need));
         found.extend(unused.unwrap_or_default().into_iter().filter_map(|one| {
             let message = format!("{} may call {}, but has not in the last hour", one.from, one.to);
             Code::UnusedIntention.in_entry(&view.config_entry(Kind::ServiceIntentions, one.to.as_str())?.value, message)

@@ -49,7 +49,7 @@ pub(crate) async fn rollback(mut call: Call) -> Outcome {
         }
     }
     let ops = state.rollback(&changes, later).map_err(|error| refused(&error))?;
-    let after = state.with(&ops, weft_clock::now()).map_err(|errors| failed(&errors))?;
+    let after = state.with(&ops, weft_host::now()).map_err(|errors| failed(&errors))?;
     let younger = changes.iter().filter(|change| after.lost_age(change).is_some());
     let younger: Vec<_> = younger.take(NAMED_MAX).map(|change| change.subject.to_string()).collect();
     let with_notice = |answer: Answer| match younger.is_empty() {
@@ -81,7 +81,7 @@ pub(crate) async fn rollback(mut call: Call) -> Outcome {
 /// Whether the value before a change is a grant whose end has passed.
 fn has_ended(change: &Difference) -> bool {
     let Some(Setting::Entry(former)) = &change.before else { return false };
-    former.value.document::<Grant>().is_some_and(|grant| grant.end() <= weft_clock::now())
+    former.value.document::<Grant>().is_some_and(|grant| grant.end() <= weft_host::now())
 }
 
 fn refused(error: &RollbackError) -> ApiError {

@@ -62,7 +62,7 @@ pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outc
     if !weft_codec::json::to_vec(&services).is_ok_and(|json| json.len() <= BYTES_MAX) {
         return Err(ApiError::bad_request("the intentions of the trial's services exceed 1 MiB: try a smaller change"));
     }
-    let since = weft_clock::now();
+    let since = weft_host::now();
     let trial = Trial { services, default_policy, based_on, since, until: since.plus(duration + GRACE) };
     require(call, &trial, AccessLevel::Write)?;
     call.propose(Command::TrialStart(Box::new(trial.clone()))).await?;
@@ -77,7 +77,7 @@ pub(crate) async fn of_default_policy(call: Call) -> Outcome {
     let DefaultPolicyDocument { default_policy: policy }: DefaultPolicyDocument = call.decode()?;
     call.require_primary()?;
     let before = call.caught_up().await?;
-    let after = before.after(Command::DefaultPolicySet { policy, cas: None }, weft_clock::now()).state;
+    let after = before.after(Command::DefaultPolicySet { policy, cas: None }, weft_host::now()).state;
     start(&call, before, after).await
 }
 

@@ -45,7 +45,7 @@ struct Observed {
 /// The report for a candidate that no trial can judge. Its ID is 0.
 pub(super) fn not_started(mut reasons: Vec<String>) -> TrialReport {
     reasons.truncate(REASONS_MAX);
-    let (until, result) = (rfc3339(weft_clock::now()), TrialResult::Unknown.into());
+    let (until, result) = (rfc3339(weft_host::now()), TrialResult::Unknown.into());
     TrialReport { id: Some(0), until, result, reasons, ..TrialReport::default() }
 }
 
@@ -246,6 +246,6 @@ impl<'a> TcpPorts<'a> {
     /// Whether the reports of all proxies of a caller cover the beginning of the trial.
     fn has_reported(&self, caller: &ServiceName) -> bool {
         self.reporting.get(caller).is_some_and(|count| *count >= self.view.connect_instances(caller).len().max(1))
-            && weft_clock::now().since(self.trial.since) >= REPORT_DELAY
+            && weft_host::now().since(self.trial.since) >= REPORT_DELAY
     }
 }

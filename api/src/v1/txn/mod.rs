@@ -84,7 +84,7 @@ async fn write(call: &Call, ops: Vec<request::Op>) -> Outcome {
         ops.extend(conditions);
     } else if !conditions.is_empty() && !state.is_secondary() {
         // Older servers cannot apply conditions, so they are checked just before the write.
-        if let Err(errors) = call.caught_up().await?.with(&[ops.clone(), conditions].concat(), weft_clock::now()) {
+        if let Err(errors) = call.caught_up().await?.with(&[ops.clone(), conditions].concat(), weft_host::now()) {
             return Ok(answer(Err(errors), None));
         }
     }

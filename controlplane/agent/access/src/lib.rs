@@ -36,7 +36,7 @@ use agent_tokens::AgentTokens;
 use cache::Cache;
 use remote_tokens::RemoteTokens;
 pub use remote_tokens::{Known, TokenSource};
-use weft_clock::now;
+use weft_host::now;
 
 /// The file in the data directory that allows the ACL system to be bootstrapped again. It contains the reset index from
 /// the error message of the refused bootstrap.

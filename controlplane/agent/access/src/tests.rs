@@ -1,9 +1,9 @@
 //! Tests the resolution of ACL tokens.
 
 use uuid::Uuid;
-use weft_clock::now;
 use weft_dns::AccessControl as _;
 use weft_host::access::{AccessControl as _, AgentToken, BearerName, UnknownToken};
+use weft_host::now;
 use weft_model::acl::{AccessLevel, AclOp, GlobalResource, Link, NamedResource, Permission, Policy, Token, TokenForm};
 use weft_model::secret::Secret;
 use weft_model::{Command, Envelope, RequestId, Timestamp};

@@ -40,7 +40,7 @@ impl Rig {
     }
 
     fn start_with(state: State, settings: CheckSettings) -> Self {
-        let (store, order) = weft_state::Store::without_raft(state, weft_clock::now);
+        let (store, order) = weft_state::Store::without_raft(state, weft_host::now);
         let order = tokio::spawn(order);
         let (checks, mut runner) = Checks::new(NODE.into(), Arc::clone(&store), settings);
         runner.deregister_min = Duration::from_millis(1000);

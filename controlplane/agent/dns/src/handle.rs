@@ -1,11 +1,11 @@
 //! Handles DNS requests: parses a request, answers it from the state, and forwards names outside weft's domain to
 //! recursors.
 
-use arc_swap::ArcSwap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use arc_swap::ArcSwap;
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::opt::{ClientSubnet, EdnsCode, EdnsOption};
 use hickory_proto::rr::{DNSClass, Name, RData, RecordType};
@@ -16,13 +16,12 @@ use weft_state::{FailoverResult, State, StateView};
 use crate::answer::Question;
 use crate::elsewhere::OtherDatacenters;
 use crate::question::{ParsedName, parse_name, parse_name_in};
-use crate::record;
-use crate::recursor;
 use crate::relay::Relay;
 use crate::response_cache::{Basis, Context, ResponseCache};
 use crate::settings::{Settings, Staleness};
 use crate::source::{AccessControl, Readable, Source};
 use crate::truncate::{PAYLOAD_MAX, SizeLimit, Transport, truncate};
+use crate::{record, recursor};
 
 /// The RA flag (recursion available) in the fourth byte of a DNS message (RFC 1035, 4.1.1).
 const RECURSION_AVAILABLE: u8 = 0x80;
@@ -512,5 +511,5 @@ fn malformed(request: &[u8]) -> Option<Vec<u8>> {
 
 /// The serial number of the SOA record: the Unix time in seconds, truncated to 32 bits.
 fn serial() -> u32 {
-    weft_clock::now().seconds() as u32
+    weft_model::Timestamp::from(std::time::SystemTime::now()).seconds() as u32
 }

@@ -18,5 +18,5 @@ pub(crate) fn gives_up(state: &State, from: Origin, refusal: &str) -> bool {
     let feed = Feed::Instances(from);
     refusal == ORIGINAL_ANSWERS
         && state.awaited().any(|awaited| *awaited == feed)
-        && state.rebuilt_at().is_some_and(|at| weft_clock::now().since(at) > LINGER_MAX)
+        && state.rebuilt_at().is_some_and(|at| weft_host::now().since(at) > LINGER_MAX)
 }

@@ -531,3 +531,9 @@ pub fn cut(text: &str) -> String {
 
 /// The size limit of an author's name and of a note in the log entry, in bytes. Longer texts are cut.
 const NOTE_BYTES_MAX: usize = 512;
+
+/// The time of the system clock. Commands carry it, because applying them must not depend on the local time.
+#[must_use]
+pub fn now() -> weft_model::Timestamp {
+    std::time::SystemTime::now().into()
+}

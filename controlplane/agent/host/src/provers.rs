@@ -77,7 +77,7 @@ impl Provers {
         let _turn = self.0.acquire().await;
         for _ in 0..ATTEMPTS_MAX {
             let before = store.current();
-            let after = Arc::new(before.after(write.command.clone(), weft_clock::now()).state);
+            let after = Arc::new(before.after(write.command.clone(), crate::now()).state);
             // A command without effect in this state may have one in the log, which no proof has seen.
             let proven_on = (after.proof_index() > before.proof_index()).then(|| before.index());
             if proven_on.is_some() {

@@ -90,7 +90,7 @@ impl Spans {
 impl ActiveSpan {
     fn begin(recorder: &Arc<Recorder>, trace_id: u128, parent_id: Option<u64>, work: Work) -> Self {
         let id = rand::random::<NonZeroU64>().get();
-        let span = Span { trace_id, id, parent_id, start: weft_clock::now(), duration: Duration::ZERO, work };
+        let span = Span { trace_id, id, parent_id, start: crate::now(), duration: Duration::ZERO, work };
         Self { span, begun: Instant::now(), recorder: Arc::clone(recorder) }
     }
 

@@ -7,12 +7,12 @@ use std::time::Duration;
 use anyhow::Context;
 use parking_lot::RwLock;
 use uuid::Uuid;
+use weft_base::secret_file::Durability;
 use weft_model::catalog::{LOCALITY_META, Meta, Node, Service};
 use weft_model::health::{Check, CheckStatus, Definition, SERF_HEALTH};
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::{ApplyError, CONSUL_VERSION, Command, NodeName, ServiceName, WEFT_VERSION_META, decode};
 use weft_ordered::CollectOrdered as _;
-use weft_secret_file::Durability;
 use weft_settings::NodeConfig;
 use weft_state::{ProposeError, StateView, Store};
 
@@ -98,7 +98,7 @@ pub fn id(config: &NodeConfig, data_dir: Option<&Path>) -> anyhow::Result<String
             Ok(id.to_string())
         }
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            weft_secret_file::replace(&path, made.as_bytes(), Durability::Synced)
+            weft_base::secret_file::replace(&path, made.as_bytes(), Durability::Synced)
                 .with_context(|| path.display().to_string())?;
             Ok(made)
         }

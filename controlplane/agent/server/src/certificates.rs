@@ -7,8 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
+use weft_base::clock_jumps::ClockJumps;
+use weft_host::now;
 use weft_membership::agent_tls;
 use weft_model::Timestamp;
+use weft_net::pem_files;
 use weft_ordered::CollectOrdered as _;
 use weft_settings::{CertificateFiles, Config, TlsSettings};
 use x509_parser::certificate::X509Certificate;
@@ -16,9 +19,6 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer as _;
 
 use crate::listener_tls::TlsListeners;
-use weft_clock::now;
-use weft_clock_jumps::ClockJumps;
-use weft_net::pem_files;
 
 const DAY: i64 = 24 * 3600;
 

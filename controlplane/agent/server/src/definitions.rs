@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use serde::{Deserialize, Serialize};
+use weft_base::secret_file::Durability;
 use weft_mesh::{Mesh, Scope, Written, review, review_on_client};
 use weft_model::catalog::Node;
 use weft_model::command::Target;
@@ -16,7 +17,6 @@ use weft_model::registration::{CheckBody, Registration, ServiceDefinition};
 use weft_model::{CheckId, Command, ServiceId};
 use weft_ordered::CollectOrdered as _;
 use weft_raft::disk::is_no_space;
-use weft_secret_file::Durability;
 use weft_settings::Definitions;
 use weft_state::{ProposeError, StateView};
 
@@ -74,7 +74,8 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
     match path {
         Some(path) if named != kept => {
             let bytes = weft_codec::json::to_vec(&named)?;
-            weft_secret_file::replace(&path, &bytes, Durability::Synced).with_context(|| path.display().to_string())
+            weft_base::secret_file::replace(&path, &bytes, Durability::Synced)
+                .with_context(|| path.display().to_string())
         }
         Some(_) | None => Ok(()),
     }

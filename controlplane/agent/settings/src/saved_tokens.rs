@@ -6,10 +6,10 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use serde_json::{Map, Value};
+use weft_base::secret_file::Durability;
 use weft_host::access::AgentToken;
 use weft_model::secret::Secret;
 use weft_ordered::CollectOrdered as _;
-use weft_secret_file::Durability;
 
 pub const FILE: &str = "acl-tokens.json";
 
@@ -53,5 +53,5 @@ pub fn write(path: &Path, tokens: &BTreeMap<AgentToken, Secret>) -> std::io::Res
         Some((name.to_owned(), Value::from(token.reveal())))
     });
     let text = Value::Object(named.collect()).to_string();
-    weft_secret_file::replace(path, text.as_bytes(), Durability::Synced)
+    weft_base::secret_file::replace(path, text.as_bytes(), Durability::Synced)
 }

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use serde_json::json;
 use weft_api::wire::acl::TokenRow;
+use weft_base::secret_file::Durability;
 use weft_host::documents::acl::LoginRequest;
 use weft_ordered::CollectOrdered as _;
-use weft_secret_file::Durability;
 
 use crate::client::HttpFlags;
 use crate::env::Env;
@@ -67,7 +67,7 @@ impl Login {
             .await
             .context(format!("Error logging in with the method {:?}", self.method))?;
         let secret = token.secret_id.ok_or_else(|| Failure::new("Error logging in: no SecretID in the answer"))?;
-        weft_secret_file::replace(&self.token_sink_file, secret.as_bytes(), Durability::Replaceable)
+        weft_base::secret_file::replace(&self.token_sink_file, secret.as_bytes(), Durability::Replaceable)
             .map_err(|error| Failure::new(format!("Error writing token to file sink: {}", plain_io(&error))))?;
         Ok(DONE)
     }

@@ -8,7 +8,7 @@ use clap::ArgAction;
 use serde_json::Value;
 use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
 
 use crate::client::{Client, ClientError, HttpFlags, Request, encode_key, encode_segment};
 use crate::env::Env;

@@ -13,7 +13,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use weft_tls_signatures::signature_methods;
+use weft_base::signature_methods;
 
 use crate::{pem_files, system_roots};
 

@@ -9,7 +9,7 @@ use futures::FutureExt as _;
 use futures::future::RemoteHandle;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
 
 use crate::http::Error;
 

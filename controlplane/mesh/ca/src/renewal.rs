@@ -5,7 +5,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
 use weft_model::Timestamp;
 use weft_model::ca::Leaf;
 

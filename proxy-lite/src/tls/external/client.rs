@@ -11,7 +11,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use tokio::net::TcpStream;
-use weft_tls_signatures::ALGORITHMS;
+use weft_base::tls_signatures::ALGORITHMS;
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 
 use super::path::{Authorities, Role};

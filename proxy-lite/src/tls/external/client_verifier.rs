@@ -4,7 +4,7 @@ use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
-use weft_tls_signatures::ALGORITHMS;
+use weft_base::tls_signatures::ALGORITHMS;
 
 use super::path::{Authorities, Role};
 use super::{verify_tls12_signature, verify_tls13_signature};

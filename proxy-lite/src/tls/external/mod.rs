@@ -11,13 +11,13 @@ use std::sync::Arc;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::CertificateDer;
 use rustls::{CertificateError, CipherSuite, DigitallySignedStruct, Error};
+use weft_base::tls_signatures::ALGORITHMS;
 use weft_proto::Message as _;
 use weft_proto::envoy::core::config_source::ConfigSourceSpecifier;
 use weft_proto::envoy::extension::tls::common_tls_context::ValidationContextType;
 use weft_proto::envoy::extension::tls::subject_alt_name_matcher::SanType;
 use weft_proto::envoy::extension::tls::{CommonTlsContext, SdsSecretConfig, SubjectAltNameMatcher};
 use weft_proto::envoy::matcher::string_matcher::MatchPattern;
-use weft_tls_signatures::ALGORITHMS;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 pub(crate) use client::ExternalClient;

@@ -17,7 +17,7 @@ use weft_model::secret::Secret;
 use jwt::JwtConfig;
 use kubernetes::KubernetesConfig;
 pub(super) use storage::stored;
-use weft_clock::now;
+use weft_host::now;
 
 fn check(method: &AuthMethod) -> Result<(), String> {
     method_config::check_spellings(&method.config)?;

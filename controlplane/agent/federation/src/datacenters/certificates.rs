@@ -3,14 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
+use weft_base::clock_jumps::ClockJumps;
 use weft_ca::cross_sign::CrossSignParams;
 use weft_ca::rotation::PlanInputs;
 use weft_ca::{CaError, CaKey, config, intermediate, seal};
 use weft_calls::Call;
-use weft_clock::now;
-use weft_clock_jumps::ClockJumps;
-use weft_host::Change;
+use weft_host::{Change, now};
 use weft_model::ca::CaState;
 use weft_model::datacenter::FederationOp;
 use weft_model::replication::Feed;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::body::Body;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
 use weft_host::pool::Queue;
 use weft_model::catalog::ServiceKind;
 use weft_model::datacenter::OtherDatacenter;
@@ -153,7 +153,7 @@ impl Datacenters {
         if let Some(known) = known {
             registry.raft.read_index().await.map_err(|error| error.to_string())?;
             self.learn(&secondary, known).await.map_err(|error| format!("{error:#}"))?;
-        } else if registry.store.current().is_catching_up(weft_clock::now())
+        } else if registry.store.current().is_catching_up(weft_host::now())
             && registry.store.current().awaited().any(|feed| *feed == Feed::Primary(secondary.clone()))
         {
             return Err("the primary was rebuilt, and waits until the secondary has stored that".to_owned());

@@ -10,7 +10,7 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use weft_agent_link::connection::{Connection, Greeting, RequestError, Servers};
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
 use weft_calls::Call;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, Topic};

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use weft_access::Acl;
 use weft_agent_link::connection::{Connection, RequestError, Servers, refusal};
 use weft_agent_link::forward::{Destination, Forwarder};
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
 use weft_calls::{Call, Message};
 use weft_host::DatacenterLink;
 use weft_model::datacenter::OtherDatacenter;
@@ -108,7 +108,7 @@ impl Link {
 
     async fn introduce(&self) -> Result<(), RequestError> {
         let connection = self.servers.connection().await?;
-        let (begun, at) = (Instant::now(), weft_clock::now());
+        let (begun, at) = (Instant::now(), weft_host::now());
         let other = self.greeting.exchange(&connection).await.inspect_err(|error| {
             if matches!(error, RequestError::Refused(..)) {
                 self.servers.close(&connection);

@@ -40,7 +40,7 @@ impl weft_host::Datacenters for Datacenters {
         if state.revived().len() > 0 || state.other_members().iter().any(has_revived) {
             all.push("deleted tokens or rules have come back: see `weft operator revived`".to_owned());
         }
-        if state.is_catching_up(weft_clock::now()) {
+        if state.is_catching_up(weft_host::now()) {
             let names = state.awaited().map(|feed| match feed {
                 Feed::Primary(name) | Feed::Instances(Origin::Datacenter(name)) => name.to_string(),
                 Feed::Instances(Origin::Peer(name)) => format!("the peer {name}"),
@@ -143,7 +143,7 @@ impl Datacenters {
         }
         let (secret, described) =
             (Secret::from(weft_settings::join_secret::generate().as_str()), registry.own()?.datacenter);
-        let grant = JoinGrant { datacenter: secondary.clone(), expires: weft_clock::now().plus(ttl), used_by: None };
+        let grant = JoinGrant { datacenter: secondary.clone(), expires: weft_host::now().plus(ttl), used_by: None };
         registry.propose(FederationOp::Invite { secret: secret_hash(&secret), grant }).await?;
         let addresses = described.addresses();
         Ok(JoinToken { primary: own.clone(), secondary, addresses, roots: described.roots, secret }.encode())

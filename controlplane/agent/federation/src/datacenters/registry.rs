@@ -92,7 +92,7 @@ impl Registry {
             trust_domain,
             epoch: place.map_or(0, |place| place.epoch),
             primary_index: state.primary_index(),
-            at: weft_clock::now(),
+            at: weft_host::now(),
             revived: state.revived().len(),
         })
     }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use weft_ca::rotation::{self, Activation, PlanInputs};
 use weft_ca::{CaError, CaKey, config, seal, succession};
 use weft_calls::Call;
-use weft_clock::now;
+use weft_host::now;
 use weft_model::Datacenter;
 use weft_model::ca::{CaRoot, CaState};
 use weft_model::catalog::Indexed;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
 use weft_ca::cert::CertificateInfo;
 use weft_host::Change;
 use weft_model::Topic;

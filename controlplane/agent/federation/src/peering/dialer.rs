@@ -14,7 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 use weft_agent_link::connection::{Connection, Greeting, RequestError, Servers, refusal};
 use weft_agent_link::message::TOKEN;
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
 use weft_host::PeeringRequest;
 use weft_model::peering::{Dialer, PeerCluster, Peering, PeeringOp, Phase};
 use weft_model::replication::Origin;
@@ -199,7 +199,7 @@ impl Peerings {
         };
         match told.await {
             Ok(()) => {}
-            Err(why) if weft_clock::now().since(since) < DELETING_MAX => return Err(why),
+            Err(why) if weft_host::now().since(since) < DELETING_MAX => return Err(why),
             Err(why) => tracing::warn!(peer = peering.name, why, "cannot tell a peer that its peering was deleted"),
         }
         self.propose(PeeringOp::Purge(peering.id)).await

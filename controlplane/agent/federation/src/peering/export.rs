@@ -52,7 +52,7 @@ impl Export for PeerExport {
         let (view, name) = (StateView::new(state), &self.session.name);
         self.session.check(&view)?;
         // The snapshot may lack the root of the leaves in use. The peer keeps that root until it gets a new description.
-        if state.is_catching_up(weft_clock::now()) && state.awaited().any(|feed| matches!(feed, Feed::Primary(_))) {
+        if state.is_catching_up(weft_host::now()) && state.awaited().any(|feed| matches!(feed, Feed::Primary(_))) {
             return Err("the datacenter was rebuilt, and waits for the CA roots of its federation".to_owned());
         }
         let mut cluster = match self.session.is_acceptor() {

@@ -24,5 +24,5 @@ pub fn situation<'a>(
     canary: &'a Canary,
     observed: &'a Observation,
 ) -> Situation<'a> {
-    Situation { view, default: host.mesh.scope().default_policy, canary, observed, now: weft_clock::now() }
+    Situation { view, default: host.mesh.scope().default_policy, canary, observed, now: crate::now() }
 }

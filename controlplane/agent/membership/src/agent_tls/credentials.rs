@@ -12,7 +12,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, DistinguishedName, OtherError, RootCertStore, SignatureScheme};
-use weft_tls_signatures::signature_methods;
+use weft_base::signature_methods;
 
 use super::role::Role;
 

@@ -16,11 +16,11 @@ use rustls::pki_types::{CertificateDer, Der, ServerName, TrustAnchor, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, DistinguishedName, RootCertStore};
+use weft_base::signature_methods;
 use weft_model::Datacenter;
 use weft_ordered::CollectOrdered as _;
 use weft_raft::peer::{self, Tls};
 use weft_state::{StateView, Store};
-use weft_tls_signatures::signature_methods;
 
 use super::credentials::{CredentialStore, refused};
 use super::{client_config, role};

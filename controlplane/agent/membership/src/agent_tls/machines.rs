@@ -11,6 +11,7 @@ use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DistinguishedName, RootCertStore};
+use weft_base::signature_methods;
 use weft_model::NodeName;
 use weft_ordered::btree_set;
 use weft_raft::peer::{self, Tls};
@@ -18,7 +19,6 @@ use weft_settings::Config;
 use weft_settings::join_secret::JoinSecret;
 use weft_settings::machine::Credentials;
 use weft_state::{State, StateView, Store};
-use weft_tls_signatures::signature_methods;
 
 use super::credentials::CallerVerifier;
 use super::datacenters::{decode, encode, verifier_of};

@@ -33,9 +33,9 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
-use weft_clock_jumps::ClockJumps;
+use weft_base::clock_jumps::ClockJumps;
+use weft_base::secret_file::Durability;
 use weft_raft::peer::{self, Tls};
-use weft_secret_file::Durability;
 use weft_settings::join_secret::JoinSecret;
 use weft_settings::{CertificateFiles, Config};
 use weft_state::Store;
@@ -162,7 +162,11 @@ fn kept_secret_file(config: &Config) -> Option<PathBuf> {
 fn kept_secret(file: &Path) -> anyhow::Result<JoinSecret> {
     let read = || {
         if !file.try_exists()? {
-            weft_secret_file::replace(file, weft_settings::join_secret::generate().as_bytes(), Durability::Synced)?;
+            weft_base::secret_file::replace(
+                file,
+                weft_settings::join_secret::generate().as_bytes(),
+                Durability::Synced,
+            )?;
         }
         JoinSecret::read(std::fs::read_to_string(file)?.trim()).map_err(anyhow::Error::msg)
     };

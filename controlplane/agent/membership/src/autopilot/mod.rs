@@ -17,8 +17,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval};
-use weft_clock::now;
-use weft_host::AutopilotHealth;
+use weft_host::{AutopilotHealth, now};
 use weft_model::Command;
 use weft_model::autopilot::AutopilotConfig;
 use weft_model::command::Target;

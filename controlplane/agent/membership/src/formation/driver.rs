@@ -304,7 +304,7 @@ impl Driver {
     }
 
     fn now(&self) -> Now {
-        Now { monotonic: self.started.elapsed(), wall: weft_clock::now(), random: rand::random() }
+        Now { monotonic: self.started.elapsed(), wall: weft_host::now(), random: rand::random() }
     }
 }
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
+use weft_base::secret_file::Durability;
 use weft_raft::Server;
-use weft_secret_file::Durability;
 
 /// The state of cluster formation that a server keeps on disk.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -102,6 +102,6 @@ impl IdentityFile {
     pub(crate) fn save(&self, identity: &Identity) -> anyhow::Result<()> {
         let Some(path) = &self.path else { return Ok(()) };
         let bytes = weft_codec::json::indented(&weft_codec::json::to_vec(identity)?, 2);
-        weft_secret_file::replace(path, &bytes, Durability::Synced).with_context(|| path.display().to_string())
+        weft_base::secret_file::replace(path, &bytes, Durability::Synced).with_context(|| path.display().to_string())
     }
 }

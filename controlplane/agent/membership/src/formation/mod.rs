@@ -102,7 +102,7 @@ impl Bootstrap {
         }
         let retry_join = retry_join.iter().cloned().collect_ordered();
         let local = LocalServer { server, version, level: LEVEL, nonce: rand::random(), expect, retry_join };
-        let now = Now { wall: weft_clock::now(), random: rand::random(), ..Now::default() };
+        let now = Now { wall: weft_host::now(), random: rand::random(), ..Now::default() };
         let machine = Machine::new(local, opened.identity.clone(), driver::view(&raft), now);
         let (status, shown) = watch::channel(FormationStatus::default());
         let driver = Driver {

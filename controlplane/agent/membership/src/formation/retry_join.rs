@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
 
 /// How often an address that answers is contacted: while the cluster forms, and afterwards.
 const FORMING: Duration = Duration::from_millis(300);

@@ -5,12 +5,11 @@ use uuid::Uuid;
 use weft_ca::CaKey;
 use weft_ca::rotation::{self, PlanInputs};
 use weft_ca::seal::{self, Keyring};
+use weft_host::now;
 use weft_model::ca::{CaConfig, CaState};
 use weft_model::{ApplyError, Command};
 use weft_names::TrustDomain;
 use weft_state::{ProposeError, StateView, Store};
-
-use weft_clock::now;
 
 /// Creates the trust domain and the first root, unless the cluster already has them.
 ///

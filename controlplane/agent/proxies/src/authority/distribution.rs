@@ -10,10 +10,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use weft_base::clock_jumps::ClockJumps;
 use weft_ca::{CaError, config, rotation, succession};
-use weft_clock::now;
-use weft_clock_jumps::ClockJumps;
-use weft_host::{AuthorityError, Change, RootDistribution, UnconfirmedReason};
+use weft_host::{AuthorityError, Change, RootDistribution, UnconfirmedReason, now};
 use weft_model::ca::CaState;
 use weft_model::catalog::Indexed;
 use weft_model::mutant::{self, Mutant};

@@ -7,11 +7,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
+use weft_base::clock_jumps::ClockJumps;
 use weft_ca::csr::{self, CheckedCsr, Grant};
 use weft_ca::renewal::Schedule;
 use weft_ca::{CaError, CaKey, KeySpec};
-use weft_clock_jumps::ClockJumps;
 use weft_host::{AuthorityError, IssuedLeaf};
 use weft_model::ca::{Leaf, PrivateKeyPem};
 use weft_model::{ServiceName, Topic};

@@ -8,12 +8,12 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use weft_base::secret_file::Durability;
 use weft_ca::CaKey;
 use weft_ca::cert::CertificateInfo;
 use weft_host::IssuedLeaf;
 use weft_model::ca::{CaState, Leaf};
 use weft_model::{Datacenter, ServiceName, Timestamp};
-use weft_secret_file::Durability;
 
 use super::issue::identity;
 
@@ -43,7 +43,7 @@ impl LeafFiles {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.path)?;
         let stored = Stored { leaf: (*issued.leaf).clone(), index: issued.index, create_index: issued.create_index };
         let path = self.file(&issued.leaf.service);
-        weft_secret_file::replace(&path, &weft_codec::json::to_vec(&stored)?, Durability::Replaceable)
+        weft_base::secret_file::replace(&path, &weft_codec::json::to_vec(&stored)?, Durability::Replaceable)
     }
 
     /// Removes the saved leaf certificate of a service. Blocks.

@@ -5,11 +5,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
+use weft_base::clock_jumps::ClockJumps;
 use weft_ca::renewal::Schedule;
-use weft_clock::now;
-use weft_clock_jumps::ClockJumps;
-use weft_host::{AuthorityError, IssuedLeaf};
+use weft_host::{AuthorityError, IssuedLeaf, now};
 use weft_model::{ServiceName, Topic};
 use weft_ordered::btree_set;
 use weft_state::{StateView, Store, Subscription};

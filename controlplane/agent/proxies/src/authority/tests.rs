@@ -27,7 +27,7 @@ impl Rig {
     }
 
     async fn sealed(state: State, data_dir: Option<&TempDir>, keys: Keyring) -> Self {
-        let (store, log) = weft_state::Store::without_raft(state, weft_clock::now);
+        let (store, log) = weft_state::Store::without_raft(state, weft_host::now);
         let log = tokio::spawn(log);
         create_first_root(&store, None, &config::default_config(), &keys).await.unwrap();
         let data_dir = data_dir.map(|dir| dir.path().to_owned());

@@ -40,7 +40,7 @@ impl HeldLeaves {
 
     /// A function for the ledger that returns the first fault of these leaves.
     pub(super) fn reader(all: [Self; 2]) -> source::CertificateFault {
-        Arc::new(move || all.iter().find_map(|leaves| leaves.fault(weft_clock::now())))
+        Arc::new(move || all.iter().find_map(|leaves| leaves.fault(weft_host::now())))
     }
 
     fn fault(&self, now: Timestamp) -> Option<String> {

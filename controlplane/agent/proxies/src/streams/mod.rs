@@ -223,7 +223,7 @@ impl Shared {
             return false;
         }
         let state = self.store.current();
-        StateView::new(&state).ca().is_none() || state.is_catching_up(weft_clock::now())
+        StateView::new(&state).ca().is_none() || state.is_catching_up(weft_host::now())
     }
 
     /// Waits until this server's state is current, for at most [`CATCH_UP_MAX`].

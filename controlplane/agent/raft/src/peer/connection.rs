@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use futures::future::{BoxFuture, FutureExt, Shared, ready};
 use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
 use weft_model::mutant::{Mutant, active};
 
 use super::Tls;

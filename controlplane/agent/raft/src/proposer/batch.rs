@@ -62,7 +62,7 @@ impl ProposalBatch {
     /// Encodes proposals into a new batch until it is full. A command that cannot be encoded is refused at once.
     pub(super) fn new(proposals: &mut Drain<'_, Proposal>, allocator: &Arc<RequestIdAllocator>) -> Self {
         let request_ids = allocator.take(proposals.len());
-        let at = weft_clock::now();
+        let at = std::time::SystemTime::now().into();
         let mut writes = Vec::with_capacity(proposals.len());
         let mut bytes = 0;
         for (position, Proposal { command, author, note, proven_on, reply }) in proposals.enumerate() {

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use serde_json::{Value, json};
+use weft_base::secret_file::{Durability, replace};
 use weft_membership::formation::data_dir_check::{CLIENT_FILE, lock};
-use weft_secret_file::{Durability, replace};
 
 /// Files that only a server's data directory has.
 const SERVER_FILES: [&str; 3] = ["server.json", "raft", "snapshots"];

@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 use weft_access::Acl;
+use weft_base::secret_file::Durability;
+use weft_host::now;
 use weft_model::acl::SecretHash;
 use weft_model::catalog::Node;
 use weft_model::command::Target;
@@ -18,13 +20,11 @@ use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::secret::Secret;
 use weft_model::{Command, Envelope, NodeName, RequestId};
 use weft_ordered::CollectOrdered as _;
+use weft_raft::disk::is_no_space;
 use weft_state::{Committed, Proposal, ProposeError, State, StateView, Store, apply, secret_hash};
 use weft_tasks::spawn_blocking;
 
 use super::registration_files::{Key, RegistrationFiles, SavedRegistration};
-use weft_clock::now;
-use weft_raft::disk::is_no_space;
-use weft_secret_file::Durability;
 
 /// Changed check outputs are saved to disk this long after the first change, together with later ones. A changed status
 /// is saved at once: a restarted agent begins with the saved status, and an outdated one could make a healthy service

@@ -2,18 +2,17 @@
 //! File names are digests, because IDs may contain any character.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use weft_base::secret_file::{Durability, replace};
 use weft_model::catalog::Service;
 use weft_model::health::Check;
 use weft_model::secret::Secret;
 use weft_model::{CheckId, NodeName, ServiceId};
-use weft_secret_file::{Durability, replace};
 use weft_state::StateView;
 
 /// The folder in the data directory with the registration files.

@@ -4,15 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use uuid::Uuid;
+use weft_base::clock_jumps::ClockJumps;
+use weft_host::now;
 use weft_model::acl::{AclOp, AclTable, Token};
 use weft_model::secret::Secret;
 use weft_model::{Command, Topic};
 use weft_ordered::btree_set;
 use weft_raft::{Raft, Role};
 use weft_state::{State, StateView, Store, secret_hash};
-
-use weft_clock::now;
-use weft_clock_jumps::ClockJumps;
 
 /// The interval for deleting expired tokens. Expired tokens are refused at once, but may be listed for this long.
 const EVERY: Duration = Duration::from_secs(5);

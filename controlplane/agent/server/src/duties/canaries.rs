@@ -87,7 +87,7 @@ async fn commit(
     change: &Transition,
 ) -> Result<(), String> {
     let ops = situation(host, &StateView::untracked(state), canary, observed).operations(change)?;
-    if let Some(error) = state.with(&ops, weft_clock::now()).err().and_then(|errors| errors.into_iter().next()) {
+    if let Some(error) = state.with(&ops, weft_host::now()).err().and_then(|errors| errors.into_iter().next()) {
         return Err(error.what);
     }
     let (name, note) = (&canary.name, change.note(canary));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
-use weft_clock::now;
+use weft_host::now;
 use weft_model::config_entry::{Grant, Kind};
 use weft_model::{Author, Command, Timestamp, Topic};
 use weft_ordered::btree_set;

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
-use weft_clock_jumps::ClockJumps;
+use weft_base::clock_jumps::ClockJumps;
 use weft_jwt::Key;
 use weft_model::config_entry::{FetchedKeys, JwtProvider, Kind, RemoteKeySet};
 use weft_model::feature::ENTRY_ADDITIONS;

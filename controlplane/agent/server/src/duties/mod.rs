@@ -16,11 +16,10 @@ mod trial;
 use std::sync::Arc;
 use std::time::Duration;
 
+use weft_base::clock_jumps::ClockJumps;
 use weft_ca::seal::Keyring;
-use weft_clock::now;
-use weft_clock_jumps::ClockJumps;
 use weft_host::pool::Queue;
-use weft_host::sealing;
+use weft_host::{now, sealing};
 use weft_membership::formation::Formation;
 use weft_model::acl::AclTable;
 use weft_model::config_entry::Kind;

@@ -3,6 +3,7 @@
 use serde_json::json;
 use weft_ca::CaKey;
 use weft_ca::rotation::{self, Activation, PlanInputs};
+use weft_host::now;
 use weft_mesh::Unsealer as _;
 use weft_model::ca::CaState;
 use weft_model::config_entry::ConfigEntry;
@@ -12,7 +13,6 @@ use weft_model::{Envelope, RequestId};
 use weft_state::StateView;
 
 use super::*;
-use weft_clock::now;
 
 const HOUR: Duration = Duration::from_secs(3600);
 

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
 use weft_http::Router;
 use weft_settings::watches::Watch;
 

@@ -50,7 +50,7 @@ pub fn is_consul(state: &[u8]) -> bool {
 /// The state is damaged or exceeds a limit.
 pub fn inspect(state: &[u8]) -> Result<Report, String> {
     let (present, keys) = (State::default(), Keyring::default());
-    Ok(convert(state, &Target::unknown(&present, &keys, weft_clock::now()))?.1)
+    Ok(convert(state, &Target::unknown(&present, &keys, weft_host::now()))?.1)
 }
 
 /// The cluster into which the snapshot is restored. `None` means that the cluster is not known.

@@ -47,7 +47,7 @@ pub struct LocalAccessLogs {
 impl LocalAccessLogs {
     pub fn new(store: Arc<Store>, ledger: Ledger, metrics: Arc<Metrics>) -> Self {
         let refusals = Arc::new(Mutex::new(RefusalTable::new(metrics)));
-        let trial = Arc::new(Mutex::new(TrialTable::new(weft_clock::now())));
+        let trial = Arc::new(Mutex::new(TrialTable::new(weft_host::now())));
         Self { refusals, taps: Taps::new(Arc::clone(&store), ledger), trial, store }
     }
 
@@ -63,7 +63,7 @@ impl LocalAccessLogs {
 
     /// Tells other servers what this one has received.
     pub fn serve(&self, member: &mut Handlers) {
-        member.add(REFUSALS, self, async |logs, query| Ok(logs.refusals.lock().select(&query, weft_clock::now())));
+        member.add(REFUSALS, self, async |logs, query| Ok(logs.refusals.lock().select(&query, weft_host::now())));
         member.add(POLL_TAP, self, async |logs, poll| Ok(logs.taps.poll(poll)));
         member.add(TRIAL_COUNTS, self, async |logs, id| Ok(logs.trial_counts(id)));
     }

@@ -106,7 +106,7 @@ impl Receiver {
         let state = self.store.current();
         let proxy = ReportingProxy { node: proxy.node, id: proxy.id.to_string() };
         let view = StateView::new(&state);
-        let reader = Reader::new(&self.mesh, &view, proxy, &service, weft_clock::now());
+        let reader = Reader::new(&self.mesh, &view, proxy, &service, weft_host::now());
         match (sender.log, entries) {
             (Log::Refusals, Some(LogEntries::HttpLogs(logs))) => {
                 self.record(logs.log_entry.iter().filter_map(|entry| reader.refused_request(entry)).collect());
@@ -141,7 +141,7 @@ impl Receiver {
 
     /// Counts refusals, and logs those that are due.
     fn record(&self, refusals: Vec<Refusal>) {
-        let now = weft_clock::now();
+        let now = weft_host::now();
         for refusal in refusals {
             let Some(count) = self.logs.refusals.lock().add(refusal.clone(), now) else { continue };
             let Refusal { pair, revision, address, proxy, .. } = refusal;

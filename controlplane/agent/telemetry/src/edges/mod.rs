@@ -58,7 +58,7 @@ pub struct LocalEdges {
 impl Default for LocalEdges {
     fn default() -> Self {
         Self {
-            table: Arc::new(Mutex::new(Table::new(weft_clock::now()))),
+            table: Arc::new(Mutex::new(Table::new(weft_host::now()))),
             canaries: Arc::default(),
             outcomes: Arc::default(),
         }
@@ -70,9 +70,9 @@ impl LocalEdges {
     pub fn serve(&self, member: &mut Handlers) {
         member.add(EDGES, self, async |edges, question| Ok(edges.table.lock().summary(&question)));
         member.add(EDGE_HISTORY, self, async |edges, question| Ok(edges.table.lock().history(&question)));
-        member.add(OUTCOMES, self, async |edges, query| Ok(edges.outcomes.lock().select(&query, weft_clock::now())));
+        member.add(OUTCOMES, self, async |edges, query| Ok(edges.outcomes.lock().select(&query, weft_host::now())));
         member.add(STEP_COUNTS, self, async |edges, question| {
-            let now = weft_clock::now();
+            let now = weft_host::now();
             edges.canaries.lock().answer(&question, || edges.table.lock().before_step(&question.versions, now), now)
         });
     }
@@ -84,7 +84,7 @@ pub struct ClusterEdges(pub AllServers);
 impl Edges for ClusterEdges {
     fn summary(&self, query: EdgeQuery) -> BoxFuture<'_, EdgeSummary> {
         async move {
-            let question = Question::with_trend(query, weft_clock::now());
+            let question = Question::with_trend(query, weft_host::now());
             let (answers, servers) = self.0.ask(EDGES, &question, ANSWER_MAX).await.split();
             merge::summary(&question, answers, servers)
         }
@@ -93,7 +93,7 @@ impl Edges for ClusterEdges {
 
     fn history(&self, query: EdgeQuery) -> BoxFuture<'_, EdgeHistory> {
         async move {
-            let mut question = Question::new(query, weft_clock::now());
+            let mut question = Question::new(query, weft_host::now());
             // A step is a gap if none of the callers has reported. One server may not know all of them.
             if question.query.from.is_some() || question.query.to.is_some() {
                 let (answers, _) = self.0.ask(EDGES, &question, ANSWER_MAX).await.split();
@@ -107,7 +107,7 @@ impl Edges for ClusterEdges {
 
     fn outgoing(&self, query: EdgeQuery, to: Datacenter) -> BoxFuture<'_, Value> {
         async move {
-            let question = Question { datacenter: Some(to), ..Question::new(query, weft_clock::now()) };
+            let question = Question { datacenter: Some(to), ..Question::new(query, weft_host::now()) };
             let (sums, points) = futures::join!(
                 self.0.ask(EDGES, &question, ANSWER_MAX),
                 self.0.ask(EDGE_HISTORY, &question, ANSWER_MAX)

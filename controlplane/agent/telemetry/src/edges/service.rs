@@ -117,14 +117,14 @@ impl Receiver {
             let metrics =
                 resource.metrics().filter(|it| it.as_ref().is_none_or(|(name, point)| !outcomes.takes(name, point)));
             let (report, own) = (Report::read(metrics), view.own_service(&proxy.node, &proxy.id));
-            self.edges.outcomes.lock().record(&view, &proxy, (outcomes, report.interval()), weft_clock::now());
+            self.edges.outcomes.lock().record(&view, &proxy, (outcomes, report.interval()), weft_host::now());
             rejected += report.rejected;
             interval_ms = own.as_ref().and_then(|own| report_interval::of_proxy(&view, &own.value));
             let calls = self.calls(&view, (&proxy, own.map(|own| own.value.kind)), caller, report);
             self.edges
                 .table
                 .lock()
-                .record(Calls { next: interval_ms.map(Duration::from_millis), ..calls }, weft_clock::now());
+                .record(Calls { next: interval_ms.map(Duration::from_millis), ..calls }, weft_host::now());
         }
         let partial_success = (rejected > 0).then(|| ExportMetricsPartialSuccess {
             rejected_data_points: rejected,
@@ -168,10 +168,10 @@ impl Receiver {
         // The refusals of a denied caller say nothing about a version, and its reports must not decide about one.
         let is_allowed = |to: &ServiceName| {
             kind != Some(ServiceKind::MeshGateway)
-                && CallView::of(&self.mesh, view, Some(weft_clock::now())).ruling(&caller, to).action
+                && CallView::of(&self.mesh, view, Some(weft_host::now())).ruling(&caller, to).action
                     != Some(Action::Deny)
         };
-        self.edges.canaries.lock().record((proxy, report.interval()), &targets, is_allowed, weft_clock::now());
+        self.edges.canaries.lock().record((proxy, report.interval()), &targets, is_allowed, weft_host::now());
         let id = proxy.clone();
         let digest = Sha256::digest(proxy.to_string());
         let proxy = digest.iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte));

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use tokio::process::Command;
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
 use weft_k8s::{BOOTSTRAP_FILE, CA_FILE, TOKEN_FILE, log_in};
 
 use crate::env::Env;
@@ -75,7 +75,7 @@ impl Login {
 
     fn save(&self, name: &str, content: &str) -> Result<(), Failure> {
         let path = self.dir.join(name);
-        weft_secret_file::replace(&path, content.as_bytes(), weft_secret_file::Durability::Replaceable)
+        weft_base::secret_file::replace(&path, content.as_bytes(), weft_base::secret_file::Durability::Replaceable)
             .context(path.display())
     }
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::time::{Instant, sleep, timeout_at};
-use weft_clock_jumps::ClockJumps;
+use weft_base::clock_jumps::ClockJumps;
 use weft_model::GoDuration;
 
 use super::save_to;

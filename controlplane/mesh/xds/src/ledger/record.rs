@@ -222,5 +222,5 @@ impl ProxyRecord {
 
 /// The current time, in milliseconds since 1970.
 pub fn unix_ms() -> u64 {
-    u64::try_from(weft_clock::now().0 / 1_000_000).unwrap_or_default()
+    u64::try_from(weft_model::Timestamp::from(std::time::SystemTime::now()).0 / 1_000_000).unwrap_or_default()
 }

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use weft_ca::seal::Keyring;
-use weft_clock::now;
 use weft_host::access::{LoginError, Verified};
+use weft_host::now;
 use weft_jwt::Signer;
 use weft_model::acl::AuthMethod;
 

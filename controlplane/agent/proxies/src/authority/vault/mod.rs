@@ -15,8 +15,7 @@ use weft_ca::config::{self, CheckedConfig};
 use weft_ca::rotation::{self, PlanInputs};
 use weft_ca::vault::{self, secrets};
 use weft_ca::{CaError, seal};
-use weft_clock::now;
-use weft_host::{AuthorityError, Authorship};
+use weft_host::{AuthorityError, Authorship, now};
 use weft_model::ca::{CaConfig, CaState};
 
 use super::root_rotation::{contended, refused};

@@ -7,7 +7,7 @@ use weft_ca::config::{self, CheckedConfig};
 use weft_ca::rotation::PlanInputs;
 use weft_ca::vault::{Credentials, Issuer, Signed};
 use weft_ca::{CaKey, KeySpec, outside};
-use weft_clock::now;
+use weft_host::now;
 use weft_model::ca::{CaRoot, CaSettings};
 use weft_model::secret::Secret;
 use weft_names::{SpiffeId, TrustDomain};

@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
+use weft_base::clock_jumps::ClockJumps;
 use weft_ca::intermediate;
 use weft_ca::vault::{self, Credentials};
-use weft_clock::now;
-use weft_clock_jumps::ClockJumps;
-use weft_host::AuthorityError;
+use weft_host::{AuthorityError, now};
 use weft_model::Topic;
 use weft_model::ca::CaState;
 use weft_ordered::btree_set;

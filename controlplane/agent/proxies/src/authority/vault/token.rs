@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 use tokio::io::AsyncReadExt as _;
 use weft_ca::vault::{Login, Param, VaultSettings};
-use weft_clock::now;
+use weft_host::now;
 use weft_model::secret::Secret;
 
 use super::client::Client;

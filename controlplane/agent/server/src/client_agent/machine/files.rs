@@ -6,9 +6,9 @@ use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::Path;
 
 use anyhow::Context as _;
+use weft_base::secret_file::{Durability, replace};
 use weft_model::secret::Secret;
 use weft_ordered::CollectOrdered as _;
-use weft_secret_file::{Durability, replace};
 use weft_settings::machine::{Credentials, SERVICE_TOKEN_EXTENSION};
 
 pub(super) fn save(file: &Path, credentials: &Credentials) -> anyhow::Result<()> {
@@ -32,7 +32,7 @@ fn write_tokens(dir: &Path, tokens: &BTreeMap<String, Secret>) -> std::io::Resul
     for entry in fs::read_dir(dir)? {
         let file = entry?.path();
         if file.extension().is_some_and(|found| found == SERVICE_TOKEN_EXTENSION) && !wanted.contains_key(&file) {
-            weft_secret_file::remove(&file)?;
+            weft_base::secret_file::remove(&file)?;
         }
     }
     for (file, token) in wanted {

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use uuid::Uuid;
 use weft_agent_link::connection::{Connection, Greeting, RequestError, Servers};
 use weft_agent_link::message::{JOIN, JoinRequest};
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
 use weft_host::access::AgentToken;
 use weft_membership::agent_tls::MachineTls;
 use weft_model::acl::MachineRequest;
@@ -62,7 +62,7 @@ async fn join(config: &Config, machine: &MachineConfig, token: &MachineToken) ->
     while let Err(error) = servers.connection().await {
         let is_refused = matches!(error, RequestError::Refused(StatusCode::FORBIDDEN, _));
         if is_refused {
-            weft_secret_file::remove(&pending)?;
+            weft_base::secret_file::remove(&pending)?;
         }
         // An agent that has joined before must start without servers too, unless the join may have revoked its credentials.
         may_have_joined |= !matches!(error, RequestError::Unreachable(_));
@@ -72,7 +72,7 @@ async fn join(config: &Config, machine: &MachineConfig, token: &MachineToken) ->
         sleep(backoff.pause()).await;
     }
     files::save(&machine.data_dir.join(CREDENTIALS_FILE), &credentials)?;
-    weft_secret_file::remove(&pending)?;
+    weft_base::secret_file::remove(&pending)?;
     tracing::info!("joined with the token, which is no longer needed");
     Ok(credentials)
 }

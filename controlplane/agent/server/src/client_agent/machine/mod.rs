@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use weft_access::Acl;
 use weft_agent_link::connection::Servers;
 use weft_agent_link::message::{HeldTokens, RENEW, Renewal};
-use weft_clock_jumps::ClockJumps;
+use weft_base::clock_jumps::ClockJumps;
 use weft_host::access::AgentToken;
 use weft_membership::agent_tls::MachineTls;
 use weft_model::acl::is_service_identity;

@@ -124,7 +124,7 @@ fn a_command_that_was_not_applied_is_proposed_again() {
 /// Session timers with a store of their own. The last returned value sets the Raft term in which they lead; 0: they do
 /// not lead.
 fn timers(state: State) -> (Arc<Timers>, Arc<Store>, Arc<AtomicU64>) {
-    let (store, log) = weft_state::Store::without_raft(state, weft_clock::now);
+    let (store, log) = weft_state::Store::without_raft(state, weft_host::now);
     tokio::spawn(log);
     let term = Arc::new(AtomicU64::new(1));
     let shown = Arc::clone(&term);

@@ -7,7 +7,7 @@ use std::os::unix::fs::{DirBuilderExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use weft_secret_file::Durability;
+use weft_base::secret_file::Durability;
 
 const LINK: &str = "tls";
 /// The link leads to these directories in turn.
@@ -41,10 +41,10 @@ impl Certificates {
         let next = DIRECTORIES[usize::from(is_first_in_use)];
         DirBuilder::new().recursive(true).mode(0o700).create(dir.join(next))?;
         for (name, text) in FILES.into_iter().zip([&self.chain, &self.key, &self.roots]) {
-            weft_secret_file::replace(&dir.join(next).join(name), text.as_bytes(), Durability::Replaceable)?;
+            weft_base::secret_file::replace(&dir.join(next).join(name), text.as_bytes(), Durability::Replaceable)?;
         }
         let temporary = dir.join(LINK).with_extension("tmp");
-        weft_secret_file::remove(&temporary)?;
+        weft_base::secret_file::remove(&temporary)?;
         symlink(next, &temporary)?;
         fs::rename(temporary, dir.join(LINK))
     }

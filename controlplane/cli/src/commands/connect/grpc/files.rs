@@ -7,6 +7,7 @@ use std::{fs, io};
 use serde_json::json;
 use tokio::net::UnixListener;
 use tokio::time::{Instant, sleep};
+use weft_base::secret_file::Durability;
 use weft_ca::CaKey;
 use weft_model::ca::PrivateKeyPem;
 use weft_proto::Decode as _;
@@ -14,7 +15,6 @@ use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::core::{DataSource, Node};
 use weft_proto::envoy::extension::tls::{Secret, secret};
 use weft_proxy_lite::StateDir;
-use weft_secret_file::Durability;
 use weft_xds::resources::proxyless::{CERTIFICATE_PROVIDER, server_name};
 use weft_xds::set::{ResourceSet, ResourceType};
 
@@ -54,7 +54,7 @@ impl Files {
     }
 
     pub(super) fn listen(&self) -> io::Result<UnixListener> {
-        weft_secret_file::remove(&self.path(SOCKET))?;
+        weft_base::secret_file::remove(&self.path(SOCKET))?;
         UnixListener::bind(self.path(SOCKET))
     }
 
@@ -136,7 +136,7 @@ impl Files {
         if former.as_deref() == Some(text) {
             return Ok(false);
         }
-        weft_secret_file::replace(&self.path(name), text.as_bytes(), Durability::Replaceable)?;
+        weft_base::secret_file::replace(&self.path(name), text.as_bytes(), Durability::Replaceable)?;
         Ok(former.is_some())
     }
 

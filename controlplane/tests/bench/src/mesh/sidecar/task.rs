@@ -4,14 +4,15 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU8};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use prost::Message;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
-use weft_backoff::Backoff;
+use weft_base::backoff::Backoff;
 use weft_proto::certificate::{IssueRequest, IssueResponse};
 
 use super::grpc::{self, Channel, Responses};

@@ -23,7 +23,7 @@ macro_rules! signature_methods {
             if !$allows_tls12 {
                 return Err(rustls::PeerIncompatible::Tls13RequiredForQuic.into());
             }
-            rustls::crypto::verify_tls12_signature(message, certificate, signature, &$crate::ALGORITHMS)
+            rustls::crypto::verify_tls12_signature(message, certificate, signature, &$crate::tls_signatures::ALGORITHMS)
         }
 
         fn verify_tls13_signature(
@@ -32,11 +32,11 @@ macro_rules! signature_methods {
             certificate: &rustls::pki_types::CertificateDer<'_>,
             signature: &rustls::DigitallySignedStruct,
         ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
-            rustls::crypto::verify_tls13_signature(message, certificate, signature, &$crate::ALGORITHMS)
+            rustls::crypto::verify_tls13_signature(message, certificate, signature, &$crate::tls_signatures::ALGORITHMS)
         }
 
         fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
-            $crate::ALGORITHMS.supported_schemes()
+            $crate::tls_signatures::ALGORITHMS.supported_schemes()
         }
     };
 }

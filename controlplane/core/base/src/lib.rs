@@ -1,0 +1,6 @@
+//! What agents, commands and weft's own proxy need of the operating system and of TLS, and that knows no service mesh.
+
+pub mod backoff;
+pub mod clock_jumps;
+pub mod secret_file;
+pub mod tls_signatures;
