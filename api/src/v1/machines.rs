@@ -10,13 +10,14 @@ use weft_model::command::Target;
 use weft_model::names::{SERVERS, namespace};
 use weft_model::secret::Secret;
 use weft_model::{Command, GoDuration, NodeName, rfc3339};
+use weft_state::wire::service::ServiceTokensAnswer;
 use weft_state::{StateView, secret_hash};
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::datacenters::JoinTokenAnswer;
-use crate::wire::machine::{MachineRow, MachineTokenRequest, ServiceTokensAnswer};
+use crate::wire::machine::{MachineRow, MachineTokenRequest};
 
 const TTL_DEFAULT: GoDuration = GoDuration(Duration::from_secs(3600));
 

@@ -28,10 +28,3 @@ pub struct MachineRow {
     pub joined_at: Option<String>,
     pub token_expires_at: Option<String>,
 }
-
-/// Where an agent writes the tokens of its services; nowhere unless it has joined with a token.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct ServiceTokensAnswer {
-    pub directory: Option<String>,
-}

@@ -6,10 +6,10 @@ use serde_json::Value;
 use weft_api::wire::plan::Plan;
 use weft_api::wire::prove::AccessRow;
 use weft_api::wire::revision::{ChangeRow, RevisionRow, SubjectRow};
+use weft_client::{Client, Request};
 use weft_state::history::Cause;
 use weft_state::wire::OpenEnum;
 
-use crate::client::{Client, Request};
 use crate::labels;
 use crate::output::{self, joined, printable};
 

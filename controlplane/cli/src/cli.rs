@@ -2,18 +2,15 @@
 
 use clap::{Parser, Subcommand};
 use futures::future::LocalBoxFuture;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
 
 use crate::commands::{
-    acl, agent, catalog, completion, config, connect, container, datacenter, debug, event, exec, explain, force_leave,
-    info, intention, join, keygen, keyring, kv, leave, lock, login, logout, maint, man, members, monitor, operator,
-    peering, proxies, reload, rtt, services, session, snapshot, tap, tls, validate, version, watch,
+    acl, agent, apply, catalog, completion, config, connect, container, datacenter, debug, edges, event, exec, explain,
+    force_leave, history, info, init, intention, join, keygen, keyring, kv, leave, lint, lock, login, logout, machine,
+    maint, man, members, monitor, operator, peering, prove, proxies, proxy, reload, rollback, rtt, services, session,
+    snapshot, stat, tap, tls, troubleshoot, validate, version, watch,
 };
-use crate::commands::{apply, history, rollback};
-use crate::commands::{edges, stat};
-use crate::commands::{init, machine};
-use crate::commands::{lint, prove, proxy, troubleshoot};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 
 const FIRST_STEPS: &str = "\
 First steps:

@@ -1,9 +1,9 @@
 //! Requests, errors and latency in the tables of `weft stat` and `weft edges`.
 
 use weft_api::wire::edges::EdgesAnswer;
+use weft_client::{Client, Request};
 use weft_policy::observed::Figures;
 
-use crate::client::{Client, Request};
 use crate::labels;
 
 /// The flags that select calls.

@@ -1,9 +1,9 @@
 //! Prints the dry run of a dangerous operation: the calls that would stop.
 
 use weft_api::wire::impact::Impact;
+use weft_client::Request;
+use weft_client::failure::{CommandResult, Context, DONE};
 
-use crate::client::Request;
-use crate::failure::{CommandResult, Context, DONE};
 use crate::output::{self, printable};
 use crate::view::FOUND_FAULT;
 

@@ -3,8 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use weft_api::wire::kv::KvRow;
-
-use crate::client::{ClientError, Request, encode_key};
+use weft_client::{ClientError, Request, encode_key};
 
 /// The API path of a key in the key/value store.
 pub(crate) fn path(name: &str) -> String {

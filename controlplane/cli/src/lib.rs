@@ -8,26 +8,21 @@
 mod argv;
 mod changes;
 mod cli;
-mod client;
 mod commands;
 mod document;
-mod env;
-mod envoy_bootstrap;
-mod failure;
 mod figures;
 mod folder;
 mod impact;
-mod input;
 mod kv;
 mod labels;
 mod lock;
 mod output;
-mod process;
 mod usage;
 mod view;
 mod wait;
 
-use crate::env::Env;
+use weft_client::env::Env;
+
 use crate::usage::Parsed;
 
 /// Runs the command that the arguments of this process name, and returns its exit code.

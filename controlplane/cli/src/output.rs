@@ -7,11 +7,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::ser::{PrettyFormatter, Serializer};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::{HttpFlags, Json};
 use weft_model::catalog::Meta;
-
-use crate::client::{HttpFlags, Json};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
 
 /// The output format of commands that print data of the API.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]

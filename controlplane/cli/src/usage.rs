@@ -4,10 +4,10 @@ use std::ffi::OsString;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches};
+use weft_client::failure::{DONE, FAILED, NO_COMMAND};
 
 use crate::argv;
 use crate::cli::Cli;
-use crate::failure::{DONE, FAILED, NO_COMMAND};
 
 /// The result of parsing the command line.
 pub(crate) enum Parsed {

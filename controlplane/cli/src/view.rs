@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tokio::time::sleep;
+use weft_client::failure::{CommandResult, DONE, Failure};
 
-use crate::failure::{CommandResult, DONE, Failure};
 use crate::output::{self, Format, FormatFlag};
 
 /// The exit code if a command has found something wrong.

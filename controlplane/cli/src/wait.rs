@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use weft_api::wire::changes::{ChangeReport, DatacenterReport, OpenRow};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::{Client, ClientError, HttpFlags, Json};
 use weft_model::GoDuration;
 
 use crate::changes::NoteFlag;
-use crate::client::{Client, ClientError, HttpFlags, Json};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output::{self, Format, printable};
 use crate::view::FOUND_FAULT;
 

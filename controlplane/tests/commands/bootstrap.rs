@@ -7,7 +7,8 @@ use weft_testkit::envoy_binary;
 
 #[test]
 fn envoy_accepts_every_recorded_bootstrap() {
-    let cases = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/bootstrap")).unwrap();
+    let cases =
+        std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../launcher/testdata/bootstrap")).unwrap();
     let files = cases.map(|case| case.unwrap().path().join("bootstrap.json")).filter(|file| file.exists());
     let refused: Vec<_> = files.filter_map(|file| refusal(&file)).collect();
     assert!(refused.is_empty(), "{}", refused.join("\n"));

@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod agent_flags;
+mod answers;
 mod bootstrap;
 mod certificates;
 mod debug;

@@ -1,9 +1,9 @@
 //! `weft completion`.
 
 use clap_complete::{Shell, generate};
+use weft_client::failure::CommandResult;
 
 use crate::cli::Cli;
-use crate::failure::CommandResult;
 use crate::output;
 
 /// Print a completion script for a shell

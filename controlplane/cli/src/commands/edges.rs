@@ -3,13 +3,13 @@
 use serde_json::json;
 use weft_api::wire::access_logs::RefusalsAnswer;
 use weft_api::wire::edges::{EdgeRow, EdgesAnswer};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{Client, HttpFlags, Json, retain_rows};
 use weft_model::ServiceName;
 use weft_policy::verdicts::Health;
 use weft_policy::verdicts::unused::UnusedRow;
 
-use crate::client::{Client, HttpFlags, Json, retain_rows};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::figures::{self, CallFlags};
 use crate::labels;
 use crate::output::{self, printable};

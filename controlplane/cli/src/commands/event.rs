@@ -1,10 +1,10 @@
 //! `weft event`.
 
 use weft_api::wire::event::EventRow;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{HttpFlags, encode_segment};
 
-use crate::client::{HttpFlags, encode_segment};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 const EXAMPLES: &str = "\

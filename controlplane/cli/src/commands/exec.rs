@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use crate::failure::{CommandResult, Failure};
+use weft_client::failure::{CommandResult, Failure};
 
 const REASON: &str = "\
 weft does not run commands on other nodes: anyone who may write a key would be root on all of them. Use ssh, or run

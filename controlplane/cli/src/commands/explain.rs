@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use weft_api::wire::explain::{By, ExplanationRow, InForce, LegRow, RouteRow, RuleRow, TargetRow, UpstreamRow};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE};
+use weft_client::{HttpFlags, Request};
 use weft_model::GoDuration;
 use weft_model::intention::Action;
 use weft_ordered::CollectOrdered as _;
 
 use crate::changes::{self, AsOfFlag};
-use crate::client::{HttpFlags, Request};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
 use crate::labels;
 use crate::output::{FormatFlag, or_empty, printable};
 

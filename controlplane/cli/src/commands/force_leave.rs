@@ -1,8 +1,8 @@
 //! `weft force-leave`.
 
-use crate::client::{HttpFlags, encode_segment};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE};
+use weft_client::{HttpFlags, encode_segment};
 
 /// Force a failed member into the state "left"
 #[derive(Debug, clap::Args)]

@@ -2,15 +2,15 @@
 
 use clap::Subcommand;
 use serde_json::json;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{Client, ClientError, Request, encode_segment};
 use weft_model::GoDuration;
 use weft_model::catalog::Meta;
 use weft_model::config_entry::Grant;
 use weft_names::namespace;
 
-use crate::client::{Client, ClientError, Request, encode_segment};
 use crate::commands::intention::service;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::output::{self, QueryFlags, printable};
 use crate::wait::CutFlags;
 

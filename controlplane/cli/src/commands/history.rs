@@ -1,11 +1,11 @@
 //! `weft history`: who changed which policy, when and why.
 
 use weft_api::wire::revision::{DiffAnswer, HistoryAnswer, ListedRevision, RevisionAnswer, SubjectRow};
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
 
 use crate::changes;
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::output::{self, FormatFlag};
 
 /// The largest number of objects that the row of a revision names.
@@ -113,7 +113,7 @@ impl Diff {
         let client = self.http.client(env)?;
         let doing = "Error reading the history";
         let Some(to) = self.to.as_deref() else {
-            let request = client.get(format!("/v1/weft/revisions/{}", crate::client::encode_segment(&self.from)));
+            let request = client.get(format!("/v1/weft/revisions/{}", weft_client::encode_segment(&self.from)));
             let text = |one: &RevisionAnswer| changes::revision(&one.revision) + "\n" + &changes::listing(&one.changes);
             return self.format.print(&request.read_json().await.context(doing)?, text);
         };

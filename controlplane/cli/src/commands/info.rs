@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 use weft_api::wire::agent::SelfRow;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
+use weft_client::{HttpFlags, Json};
 
-use crate::client::{HttpFlags, Json};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::output::FormatFlag;
 
 /// Print runtime statistics of an agent

@@ -1,8 +1,9 @@
 //! `weft join`.
 
-use crate::client::{HttpFlags, encode_segment};
-use crate::env::Env;
-use crate::failure::{CommandResult, Failure};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Failure};
+use weft_client::{HttpFlags, encode_segment};
+
 use crate::output;
 
 /// Join an agent to a cluster

@@ -1,6 +1,7 @@
 //! `weft keygen`.
 
-use crate::failure::CommandResult;
+use weft_client::failure::CommandResult;
+
 use crate::output;
 
 const EXAMPLES: &str = "\

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use crate::failure::{CommandResult, Failure};
+use weft_client::failure::{CommandResult, Failure};
 
 const REASON: &str = "\
 there is no keyring, because weft has no gossip. Agents use TLS 1.3 between each other. Their certificates are based on

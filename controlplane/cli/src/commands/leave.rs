@@ -1,8 +1,9 @@
 //! `weft leave`.
 
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
+
 use crate::output;
 
 /// Make an agent leave its cluster and shut down

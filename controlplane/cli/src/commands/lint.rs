@@ -5,19 +5,18 @@ use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure, plain_io};
+use weft_client::{Client, HttpFlags, Json, input};
 use weft_policy::lint::{Code, Severity};
 use weft_server::snapshot_lint;
 use weft_state::wire::OpenEnum;
 
-use crate::client::{Client, HttpFlags, Json};
 use crate::commands::apply::transaction::{Step, one_line};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure, plain_io};
 use crate::folder::files::{self, Invalid};
 use crate::folder::marks::{self, MarkFlags};
 use crate::folder::target::{OfflineFlags, Target, Unanswered};
 use crate::folder::{Write, kind_and_name};
-use crate::input;
 use crate::output::printable;
 use crate::view::{View, ViewFlags};
 

@@ -8,13 +8,13 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, timeout};
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, FAILED, Failure, NO_ANSWER};
+use weft_client::process::{stop_signal, user_command};
 use weft_model::GoDuration;
 
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, FAILED, Failure, NO_ANSWER};
 use crate::lock::{Lock as HeldLock, LockOptions};
-use crate::process::{stop_signal, user_command};
 
 /// How long the command that `weft lock` started may take to exit after SIGTERM, before it gets SIGKILL.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,13 +5,11 @@ use std::path::PathBuf;
 use serde_json::json;
 use weft_api::wire::acl::TokenRow;
 use weft_base::secret_file::Durability;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure, plain_io};
+use weft_client::{HttpFlags, input};
 use weft_host::documents::acl::LoginRequest;
 use weft_ordered::CollectOrdered as _;
-
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure, plain_io};
-use crate::input;
 
 /// Log in with an auth method, and save the token
 #[derive(Debug, clap::Args)]

@@ -1,8 +1,8 @@
 //! `weft logout`.
 
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE};
 
 /// Destroy a token that `weft login` created
 #[derive(Debug, clap::Args)]

@@ -3,11 +3,11 @@
 use serde_json::json;
 use weft_api::wire::datacenters::JoinTokenAnswer;
 use weft_api::wire::machine::{MachineRow, MachineTokenRequest};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
+use weft_client::{HttpFlags, encode_segment};
 use weft_ordered::CollectOrdered as _;
 
-use crate::client::{HttpFlags, encode_segment};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::output::{self, QueryFlags};
 
 const MACHINES: &str = "/v1/weft/machines";

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{HttpFlags, encode_segment};
 use weft_state::wire::check::CheckRow;
 
-use crate::client::{HttpFlags, encode_segment};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 const EXAMPLES: &str = "\

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap_mangen::generate_to;
+use weft_client::failure::{CommandResult, DONE, Failure};
 
 use crate::cli::Cli;
-use crate::failure::{CommandResult, DONE, Failure};
 
 /// Write a manual page for each command
 #[derive(Debug, clap::Args)]

@@ -2,11 +2,11 @@
 
 use regex::Regex;
 use weft_api::wire::agent::Member;
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, NO_ANSWER};
 use weft_ordered::IndirectSort as _;
 
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, NO_ANSWER};
 use crate::output;
 
 /// List the members of the cluster, which are its agents

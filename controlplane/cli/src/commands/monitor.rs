@@ -1,8 +1,8 @@
 //! `weft monitor`.
 
-use crate::client::{ClientError, HttpFlags};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::{ClientError, HttpFlags};
 
 /// Stream the log of an agent
 #[derive(Debug, clap::Args)]

@@ -1,11 +1,11 @@
 //! `weft prove`: whether intentions never allow, or always allow, a set of calls.
 
 use weft_api::wire::prove::{ProofResult, ProofRow, ProofsRow};
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
 
 use super::explain::decided;
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::folder::marks::MarkFlags;
 use crate::folder::target::OfflineFlags;
 use crate::folder::{Write, files};

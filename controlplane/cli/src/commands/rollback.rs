@@ -1,12 +1,11 @@
 //! `weft rollback`.
 
 use weft_api::wire::revision::RollbackAnswer;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
 
-use crate::changes;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
-use crate::output;
 use crate::wait::WriteFlags;
+use crate::{changes, output};
 
 /// Undo a revision of config entries, intentions or the default policy
 ///

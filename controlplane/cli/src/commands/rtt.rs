@@ -2,11 +2,11 @@
 
 use weft_api::wire::agent::SelfRow;
 use weft_api::wire::coordinate::DatacenterRow;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{Client, HttpFlags};
 use weft_model::coordinate::{Coordinate, NodeCoordinate};
 
-use crate::client::{Client, HttpFlags};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 /// Estimate the round trip time between two nodes

@@ -3,13 +3,13 @@
 use serde_json::{Value, json};
 use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::topology::{ServiceRow, Topology};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{Client, HttpFlags, Json};
 use weft_model::config_entry::Protocol;
 use weft_policy::observed::Figures;
 use weft_policy::verdicts::Health;
 
-use crate::client::{Client, HttpFlags, Json};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::figures::{self, CallFlags};
 use crate::labels;
 use crate::output::{self, or_empty};

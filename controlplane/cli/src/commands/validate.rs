@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_model::Faults;
 use weft_server::certificates::{self, Report};
 use weft_settings::{Config, Flags};
 
 use crate::commands::agent::Format;
-use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output;
 
 const EXAMPLES: &str = "\

@@ -1,10 +1,10 @@
 //! `weft version`.
 
 use serde_json::json;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, DONE};
 use weft_model::CONSUL_VERSION;
 
-use crate::env::Env;
-use crate::failure::{CommandResult, DONE};
 use crate::output::{self, Format, FormatFlag};
 
 /// Print the version

@@ -9,12 +9,12 @@ use serde_json::Value;
 use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 use weft_base::backoff::Backoff;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, FAILED, Failure};
+use weft_client::process::user_command;
+use weft_client::{Client, ClientError, HttpFlags, Request, encode_key, encode_segment};
 
-use crate::client::{Client, ClientError, HttpFlags, Request, encode_key, encode_segment};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, FAILED, Failure};
 use crate::output;
-use crate::process::user_command;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -3,14 +3,14 @@
 use std::path::Path;
 
 use serde_json::Value;
+use weft_client::failure::{Context, Failure};
+use weft_client::input;
 use weft_model::config_entry::KINDS;
 use weft_model::decode::spelling_hint;
 use weft_model::hcl;
 use weft_policy::policy_document::DEFAULT_POLICY;
 
 use super::{Document, field, title, yaml};
-use crate::failure::{Context, Failure};
-use crate::input;
 
 /// Keys by which a document with a `Name` is an entry whose `Kind` is missing or wrong.
 const ENTRY_KEYS: [&str; 8] = ["Sources", "Protocol", "Routes", "Splits", "Subsets", "Parents", "Never", "Always"];

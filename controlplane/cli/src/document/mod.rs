@@ -6,12 +6,10 @@ mod yaml;
 
 use http::StatusCode;
 use serde_json::Value;
+use weft_client::failure::{Context, Failure};
+use weft_client::{ClientError, input};
 use weft_model::Faults;
 use weft_model::hcl::{self, Places};
-
-use crate::client::ClientError;
-use crate::failure::{Context, Failure};
-use crate::input;
 
 /// A parsed document, with the position of each value.
 #[derive(Clone, Debug)]

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use weft_client::failure::{Context, Failure, plain_io};
+use weft_client::input;
 use weft_model::Faults;
 use weft_model::config_entry::namespaces;
 use weft_ordered::IndirectSort as _;
 use weft_policy::policy_document::{self, DEFAULT_POLICY};
 
 use crate::document::{Document, entries};
-use crate::failure::{Context, Failure, plain_io};
-use crate::input;
 use crate::output::{joined, printable};
 
 const EXTENSIONS: [&str; 5] = ["hcl", "json", "toml", "yaml", "yml"];

@@ -11,10 +11,10 @@ pub(crate) mod target;
 
 use serde_json::{Value, json};
 use weft_api::wire::txn::ConfigRequest;
+use weft_client::Client;
+use weft_client::failure::Failure;
 
-use crate::client::Client;
 use crate::commands::apply::transaction::{self, Step};
-use crate::failure::Failure;
 use crate::output::printable;
 use files::Entries;
 use marks::MarkFlags;

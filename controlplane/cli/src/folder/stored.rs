@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use weft_api::wire::config_entry::{EntryRow, Intentions};
+use weft_client::failure::{Context, Failure};
+use weft_client::{Client, ClientError, parse_value};
 use weft_model::config_entry::{ConfigEntry, KINDS};
 use weft_ordered::CollectOrdered as _;
-
-use crate::client::{Client, ClientError, parse_value};
-use crate::failure::{Context, Failure};
 
 /// The stored entries as the API returns them, by `kind/name`.
 #[derive(Default, PartialEq)]

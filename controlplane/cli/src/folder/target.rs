@@ -8,6 +8,9 @@ use weft_api::offline::{Offline, Refusal};
 use weft_api::wire::plan::Plan;
 use weft_api::wire::prove::ProofsRow;
 use weft_api::wire::txn::{CONFIG_OPS_MAX, ConfigRequest};
+use weft_client::env::Env;
+use weft_client::failure::Failure;
+use weft_client::{Client, ClientError, HttpFlags, Json};
 use weft_host::http_settings::RequestLimits;
 use weft_model::intention::DefaultPolicy;
 use weft_policy::policy_document::DEFAULT_POLICY;
@@ -15,10 +18,7 @@ use weft_policy::policy_document::DEFAULT_POLICY;
 use super::files::{self, Entries, Purpose};
 use super::marks::{self, MarkFlags};
 use super::stored::Stored;
-use crate::client::{Client, ClientError, HttpFlags, Json};
 use crate::commands::apply::transaction::{self, Step};
-use crate::env::Env;
-use crate::failure::Failure;
 use crate::output::printable;
 
 /// The flags for checks without a cluster.

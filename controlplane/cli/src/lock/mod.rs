@@ -15,9 +15,9 @@ mod session;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use weft_client::failure::Failure;
+use weft_client::{Client, ClientError};
 
-use crate::client::{Client, ClientError};
-use crate::failure::Failure;
 use mutex::Mutex;
 use semaphore::Semaphore;
 use session::Session;

@@ -2,10 +2,10 @@
 
 use tokio::time::{Instant, sleep};
 use weft_api::wire::kv::KvRow;
+use weft_client::failure::{Context, Failure};
+use weft_client::{Client, ClientError};
 
 use super::{RETRY, WAIT, remaining};
-use crate::client::{Client, ClientError};
-use crate::failure::{Context, Failure};
 use crate::kv::path;
 
 /// The value of `Flags` by which Consul's clients recognize the key of a lock.
@@ -71,7 +71,7 @@ impl Mutex {
 }
 
 /// Sends a query for the lock's key. Returns the key's entry, if there is one, and the response's `X-Consul-Index`.
-async fn read_entry(request: crate::client::Request<'_>) -> Result<(Option<KvRow<'static>>, u64), ClientError> {
+async fn read_entry(request: weft_client::Request<'_>) -> Result<(Option<KvRow<'static>>, u64), ClientError> {
     match request.send_optional().await? {
         Some(answer) => Ok((answer.read::<Vec<_>>()?.pop(), answer.index())),
         None => Ok((None, 0)),

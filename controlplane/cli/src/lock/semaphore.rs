@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use weft_api::wire::kv::KvRow;
+use weft_client::failure::{Context, Failure};
+use weft_client::{Client, ClientError, Request};
 
 use super::{WAIT, remaining};
-use crate::client::{Client, ClientError, Request};
-use crate::failure::{Context, Failure};
 use crate::kv::path;
 
 /// The value of `Flags` by which Consul's clients recognize the keys of a semaphore.

@@ -8,9 +8,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use weft_api::wire::Identified;
 use weft_api::wire::session::CreateRequest;
-
-use crate::client::{Client, ClientError};
-use crate::failure::{Context, Failure};
+use weft_client::failure::{Context, Failure};
+use weft_client::{Client, ClientError};
 
 const TTL: Duration = Duration::from_secs(15);
 const RENEWED_EVERY: Duration = Duration::from_secs(5);

@@ -11,7 +11,7 @@ const GROUPS: &[&[&str]] = &[
     &["proto", "controlplane/core", "controlplane/patches"],
     &["controlplane/mesh", "proxy-lite"],
     &["controlplane/agent", "controlplane/k8s", "api"],
-    &["controlplane/cli"],
+    &["controlplane/client", "controlplane/launcher", "controlplane/cli"],
     &["controlplane/tests", "jepsen"],
 ];
 

@@ -2,10 +2,9 @@
 
 use std::path::Path;
 
+use weft_client::failure::{Context, Failure};
+use weft_client::input;
 use weft_model::acl::Rules;
-
-use crate::failure::{Context, Failure};
-use crate::input;
 
 /// Returns the text of a command-line argument: `@file`, `-` for standard input, or the text itself.
 pub(super) fn text(given: &str) -> Result<String, Failure> {

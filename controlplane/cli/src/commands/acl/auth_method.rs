@@ -3,13 +3,13 @@
 use clap::Subcommand;
 use serde_json::{Map, Value, json};
 use weft_api::wire::acl::MethodRow;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{HttpFlags, Json};
 use weft_model::hcl;
 
 use super::object::{AclFlags, Kind};
 use super::{arguments, grants, show};
-use crate::client::{HttpFlags, Json};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 
 const METHOD: Kind<MethodRow> = Kind {
     noun: "auth method",

@@ -3,13 +3,13 @@
 use clap::Subcommand;
 use serde_json::{Map, Value, json};
 use weft_api::wire::acl::RuleRow;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Failure};
+use weft_client::{HttpFlags, Json};
 use weft_host::documents::acl::VariablesBody;
 
 use super::object::{AclFlags, Kind};
 use super::{grants, show};
-use crate::client::{HttpFlags, Json};
-use crate::env::Env;
-use crate::failure::{CommandResult, Failure};
 
 const RULE: Kind<RuleRow> = Kind {
     noun: "binding rule",

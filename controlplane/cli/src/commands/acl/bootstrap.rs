@@ -1,12 +1,12 @@
 //! `weft acl bootstrap`.
 
 use serde_json::json;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
 use weft_host::documents::acl::BootstrapRequest;
 
 use super::object::AclFlags;
 use super::{arguments, show};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 
 /// Create the first ACL token, which has all permissions
 #[derive(Debug, clap::Args)]

@@ -2,9 +2,8 @@
 
 use serde_json::{Map, Value, json};
 use weft_api::wire::acl::IdentityRows;
+use weft_client::failure::Failure;
 use weft_host::documents::acl::{LinkBody, NodeIdentityBody, ServiceIdentityBody, TemplatedPolicyBody, VariablesBody};
-
-use crate::failure::Failure;
 
 /// The flags for the permissions of an ACL token or role.
 #[derive(Clone, Debug, Default, clap::Args)]

@@ -1,6 +1,6 @@
 //! Consul's flags that migrate legacy ACL tokens, from before Consul 1.4. They are refused: weft has no such tokens.
 
-use crate::failure::Failure;
+use weft_client::failure::Failure;
 
 const NONE: &str = "there are no legacy tokens from before Consul 1.4";
 

@@ -16,9 +16,8 @@ mod token;
 mod translate_rules;
 
 use clap::Subcommand;
-
-use crate::env::Env;
-use crate::failure::CommandResult;
+use weft_client::env::Env;
+use weft_client::failure::CommandResult;
 
 /// Manage ACL tokens, policies, roles and auth methods
 #[derive(Debug, Subcommand)]

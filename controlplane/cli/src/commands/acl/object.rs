@@ -2,10 +2,10 @@
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{Client, HttpFlags, Json, Request, encode_segment};
 
 use super::show::MetaFields;
-use crate::client::{Client, HttpFlags, Json, Request, encode_segment};
-use crate::failure::{CommandResult, Context, Failure};
 use crate::output::{self, FormatFlag, joined};
 
 /// The flags of commands that print ACL objects.

@@ -3,13 +3,13 @@
 use clap::Subcommand;
 use serde_json::{Value, json};
 use weft_api::wire::acl::PolicyRow;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Failure};
+use weft_client::{Client, HttpFlags, Json};
 use weft_host::documents::acl::PolicyBody;
 
 use super::object::{AclFlags, Kind};
 use super::{arguments, legacy, show};
-use crate::client::{Client, HttpFlags, Json};
-use crate::env::Env;
-use crate::failure::{CommandResult, Failure};
 
 const POLICY: Kind<PolicyRow> = Kind {
     noun: "policy",

@@ -1,12 +1,12 @@
 //! `weft acl set-agent-token`.
 
 use serde_json::json;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
+use weft_client::{HttpFlags, encode_segment};
 use weft_host::documents::acl::AgentTokenRequest;
 
 use super::arguments;
-use crate::client::{HttpFlags, encode_segment};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::output;
 
 /// Set a token that the agent uses for its own requests

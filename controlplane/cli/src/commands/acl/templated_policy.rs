@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use clap::Subcommand;
 use serde_json::json;
 use weft_api::wire::acl::TemplateRow;
+use weft_client::encode_segment;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
 use weft_host::documents::acl::VariablesBody;
 
 use super::object::AclFlags;
 use super::show;
-use crate::client::encode_segment;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::output::{QueryFlags, joined};
 
 /// List, print and preview templated ACL policies

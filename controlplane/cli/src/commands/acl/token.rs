@@ -3,13 +3,13 @@
 use clap::Subcommand;
 use serde_json::{Value, json};
 use weft_api::wire::acl::{IdentityRows, TokenRow};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{Client, HttpFlags};
 use weft_host::documents::acl::{CloneBody, TokenBody};
 
 use super::object::{AclFlags, Kind};
 use super::{arguments, grants, legacy, show};
-use crate::client::{Client, HttpFlags};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 
 const TOKEN: Kind<TokenRow> = Kind {
     noun: "token",

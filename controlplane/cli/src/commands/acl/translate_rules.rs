@@ -1,9 +1,10 @@
 //! `weft acl translate-rules`.
 
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
+
 use super::{arguments, legacy};
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::output;
 
 /// Translate legacy ACL rules, from before Consul 1.4, to the current syntax

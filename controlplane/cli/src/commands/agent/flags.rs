@@ -4,9 +4,8 @@
 use std::path::PathBuf;
 
 use serde_json::{Map, Value, json};
+use weft_client::env::Env;
 use weft_settings::{FileFormat, FlagValue};
-
-use crate::env::Env;
 
 /// The flags of `weft agent` that set a configuration key.
 #[derive(Debug, clap::Args)]

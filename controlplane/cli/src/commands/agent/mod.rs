@@ -4,11 +4,11 @@ mod flags;
 
 use std::path::PathBuf;
 
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, DONE, Failure};
 use weft_model::secret::Secret;
 use weft_settings::Flags;
 
-use crate::env::Env;
-use crate::failure::{CommandResult, DONE, Failure};
 use flags::ConfigFlags;
 pub(crate) use flags::Format;
 

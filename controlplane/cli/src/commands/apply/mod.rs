@@ -9,12 +9,12 @@ pub(crate) mod transaction;
 pub(crate) mod trial;
 
 use weft_api::wire::plan::{Plan, PlannedChange};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, FAILED, Failure};
+use weft_client::{Client, HttpFlags, Json, Request};
 use weft_model::txn::KUBERNETES_OWNER;
 
 use crate::changes::{self, NoteFlag};
-use crate::client::{Client, HttpFlags, Json, Request};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, FAILED, Failure};
 use crate::folder::marks::{self, MarkFlags};
 use crate::folder::target::{OfflineFlags, Target};
 use crate::folder::{Write, files, is_chosen, stored};

@@ -7,15 +7,13 @@ use serde_json::{Value, json};
 use weft_api::wire::config_entry::Intentions;
 use weft_api::wire::plan::{Plan, PlannedChange};
 use weft_api::wire::prove::AccessRow;
+use weft_client::failure::{Context, Failure};
+use weft_client::{Json, input, parse_value};
 use weft_model::config_entry::Kind;
 use weft_model::intention::Action;
 
 use super::transaction::Step;
-use crate::changes;
-use crate::client::{Json, parse_value};
-use crate::failure::{Context, Failure};
-use crate::input;
-use crate::output;
+use crate::{changes, output};
 
 /// The fields of a plan that are no effects on calls. All others are reviewed, also those that a later server adds.
 const NOT_EFFECTS: [&str; 4] = ["Index", "Changes", "Proxies", "Marked"];

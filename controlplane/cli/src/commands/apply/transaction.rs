@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use weft_api::wire::plan::Plan;
 use weft_api::wire::txn::{CONFIG_OPS_MAX, ConfigRequest, ErrorRow, ResultRow, TxnAnswer};
+use weft_client::failure::Failure;
+use weft_client::{Client, ClientError, Json, Request, parse};
 use weft_host::http_settings::RequestLimits;
 use weft_ordered::CollectOrdered as _;
 
 use crate::changes;
-use crate::client::{Client, ClientError, Json, Request, parse};
-use crate::failure::Failure;
 use crate::output::printable;
 
 /// An operation of a transaction, with the `kind/name` of its entry.

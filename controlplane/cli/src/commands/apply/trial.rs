@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 use weft_api::wire::trial::{TrialPairRow, TrialReport, TrialResult};
+use weft_client::failure::{Context, Failure};
+use weft_client::process::stop_signal;
+use weft_client::{Client, Json, Request};
 use weft_model::GoDuration;
 use weft_state::wire::OpenEnum;
 
-use crate::client::{Client, Json, Request};
-use crate::failure::{Context, Failure};
-use crate::labels;
-use crate::output;
-use crate::process::stop_signal;
+use crate::{labels, output};
 
 /// How long the proxies may take to begin reporting, and how often the command asks for that.
 const START_MAX: Duration = Duration::from_secs(15);

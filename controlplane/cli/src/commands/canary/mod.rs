@@ -4,12 +4,12 @@ mod progress;
 mod start;
 
 use weft_api::wire::canary::CanaryRow;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::{Client, HttpFlags, Json};
 use weft_model::config_entry::canary::Phase;
 
 use crate::changes::NoteFlag;
-use crate::client::{Client, HttpFlags, Json};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output;
 use crate::view::{View, ViewFlags};
 

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use http::StatusCode;
 use tokio::time::sleep;
 use weft_api::wire::canary::{CanaryRow, EventRow};
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::{Client, ClientError};
 use weft_model::config_entry::canary::Phase;
 
-use crate::client::{Client, ClientError};
-use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output::{self, printable};
 use crate::view::FOUND_FAULT;
 

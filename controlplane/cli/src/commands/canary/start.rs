@@ -1,13 +1,13 @@
 //! `weft canary start`.
 
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
 use weft_model::GoDuration;
 use weft_model::config_entry::canary::Phase;
 use weft_model::config_entry::{Canary, RouteHeader};
 
 use crate::changes::NoteFlag;
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 
 /// Move the calls of a service to a new version in steps, and roll back if it has errors or is slow
 ///

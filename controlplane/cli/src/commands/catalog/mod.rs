@@ -4,10 +4,10 @@ mod nodes;
 mod services;
 
 use clap::Subcommand;
+use weft_client::Request;
+use weft_client::env::Env;
+use weft_client::failure::CommandResult;
 
-use crate::client::Request;
-use crate::env::Env;
-use crate::failure::CommandResult;
 use crate::output::QueryFlags;
 
 /// List datacenters, nodes and services

@@ -4,14 +4,14 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 use weft_api::wire::catalog::CatalogRow;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
+use weft_client::{Client, ClientError, HttpFlags, Json, encode_segment, retain_rows};
 use weft_model::catalog::Meta;
 use weft_state::wire::node::NodeRow;
 
 use super::with_node_meta;
-use crate::client::{Client, ClientError, HttpFlags, Json, encode_segment, retain_rows};
 use crate::commands::key_value;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::output::{self, FormatFlag};
 
 /// List nodes

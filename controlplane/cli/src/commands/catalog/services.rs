@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 use weft_api::wire::catalog::NodeServicesRow;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE};
+use weft_client::{Client, ClientError, HttpFlags, encode_segment};
 use weft_ordered::CollectOrdered as _;
 use weft_state::wire::service::ServiceRow;
 
 use super::with_node_meta;
-use crate::client::{Client, ClientError, HttpFlags, encode_segment};
 use crate::commands::key_value;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
 use crate::output::{self, Format, FormatFlag};
 
 /// List services

@@ -1,8 +1,9 @@
 //! `weft config delete`.
 
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+
 use super::{CasFlags, EntryFlags};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 use crate::wait::WriteFlags;
 

@@ -1,11 +1,11 @@
 //! `weft config list`.
 
 use weft_api::wire::config_entry::EntryRow;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
+use weft_client::{HttpFlags, encode_segment};
 
 use crate::changes::AsOfFlag;
-use crate::client::{HttpFlags, encode_segment};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::output::{FormatFlag, joined};
 
 /// List the names of the config entries of a kind

@@ -8,10 +8,9 @@ mod read;
 mod write;
 
 use clap::Subcommand;
-
-use crate::client::encode_segment;
-use crate::env::Env;
-use crate::failure::CommandResult;
+use weft_client::encode_segment;
+use weft_client::env::Env;
+use weft_client::failure::CommandResult;
 
 /// Write, read, list, delete and export config entries
 #[derive(Debug, Subcommand)]

@@ -2,12 +2,12 @@
 
 use serde_json::json;
 use weft_api::wire::config_entry::EntryRow;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::parse_value;
 
 use super::EntryFlags;
-use crate::client::parse_value;
 use crate::commands::patch_flags::PatchFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 use crate::wait::CutFlags;
 

@@ -1,10 +1,11 @@
 //! `weft config read`.
 
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE};
+
 use super::EntryFlags;
 use crate::changes::AsOfFlag;
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
 use crate::output;
 
 /// Print a config entry as JSON

@@ -1,14 +1,14 @@
 //! `weft config write`.
 
+use weft_client::Client;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
 use weft_model::config_entry::{ConfigEntry, namespaces};
 use weft_policy::policy_document;
 
 use super::CasFlags;
-use crate::client::Client;
 use crate::commands::apply::transaction::{self, Step};
 use crate::document::{self, Document, entries};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::folder::files;
 use crate::output;
 use crate::wait::CutFlags;

@@ -1,14 +1,13 @@
 //! `weft connect ca`: the configuration of the mesh's certificate authority.
 
 use clap::Subcommand;
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
 
 use super::rotation::{Install, Request, Rotate, Rotation};
-use crate::client::HttpFlags;
-use crate::document;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
-use crate::output;
 use crate::wait::WaitFlags;
+use crate::{document, output};
 
 const CONFIGURATION: &str = "/v1/connect/ca/configuration";
 

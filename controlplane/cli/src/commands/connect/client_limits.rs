@@ -3,10 +3,9 @@
 use std::fs;
 use std::time::Duration;
 
+use weft_client::failure::Failure;
 use weft_model::GoDuration;
 use weft_proxy_lite::ClientLimits;
-
-use crate::failure::Failure;
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
 #[command(next_help_heading = "Limits for the clients of a gateway")]

@@ -6,11 +6,10 @@ use std::path::{Path, PathBuf};
 use futures::FutureExt as _;
 use futures::future::select_ok;
 use weft_api::wire::agent::XdsAnswer;
+use weft_client::failure::{Context, Failure};
+use weft_client::{Address, GRPC, Security, Tls, check_control_plane};
 use weft_model::decode;
 use weft_net::system_roots;
-
-use crate::client::{Address, GRPC, Security, Tls, check_control_plane};
-use crate::failure::{Context, Failure};
 
 /// Returns the control plane's gRPC addresses: those in `given`, else the agent's gRPC port on the host of its HTTP
 /// API. If the agent has gRPC ports with and without TLS, the one with TLS is used if its certificate can be verified
@@ -100,7 +99,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::client::{HTTP, parse_value};
+    use weft_client::{HTTP, parse_value};
 
     fn found(given: Option<&str>, http: &str, agent: Value) -> Result<String, String> {
         found_by(given, http, agent, false)

@@ -1,10 +1,10 @@
 //! `weft connect expose`: adds a service to an ingress gateway, and allows the gateway to call it.
 
 use serde_json::{Value, json};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{Client, HttpFlags, encode_segment};
 
-use crate::client::{Client, HttpFlags, encode_segment};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 use crate::wait::WaitFlags;
 

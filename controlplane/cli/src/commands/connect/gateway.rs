@@ -4,15 +4,15 @@
 use std::net::IpAddr;
 
 use serde_json::{Map, Value, json};
+use weft_client::env::Env;
+use weft_client::failure::{Context, Failure};
+use weft_client::{Client, is_local, non_empty};
 use weft_model::catalog::ServiceKind;
 use weft_names::namespace;
 use weft_settings::expand_addresses;
 
 use super::lookup;
 use super::sidecar::{ResolvedProxy, SidecarFlags};
-use crate::client::{Client, is_local, non_empty};
-use crate::env::Env;
-use crate::failure::{Context, Failure};
 
 /// The port of a gateway whose address has none.
 const PORT: u16 = 8443;

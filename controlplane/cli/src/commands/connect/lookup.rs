@@ -5,16 +5,15 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 use weft_api::wire::agent::XdsAnswer;
 use weft_api::wire::catalog::NodeServicesRow;
+use weft_client::failure::{Context, Failure};
+use weft_client::{Client, ClientError, Request, encode_segment};
+use weft_launcher::envoy::bootstrap::Proxy;
 use weft_model::catalog::ServiceKind;
 use weft_state::wire::OpenEnum;
 use weft_state::wire::service::{AgentService, ServiceRow};
 
-use crate::client::{Client, ClientError, Request, encode_segment};
-use crate::envoy_bootstrap::Proxy;
-use crate::failure::{Context, Failure};
-
 /// The service instances of an agent, by ID.
-pub(super) type Services = BTreeMap<String, AgentService<'static>>;
+type Services = BTreeMap<String, AgentService<'static>>;
 
 /// The client and the ID with which to find an instance. An ID may begin with a namespace, also with `default` or another
 /// one than the client's, unless an instance in the client's namespace has exactly that ID.
@@ -163,7 +162,7 @@ mod tests {
     fn sidecars_are_found_by_their_service_instance() {
         let proxy = |of: &str| json!({"Kind": "connect-proxy", "Proxy": {"DestinationServiceID": of}});
         let services = json!({"web": {"Kind": ""}, "b": proxy("web"), "a": proxy("web"), "c": proxy("api")});
-        let services = crate::client::parse_value(&services).unwrap();
+        let services = weft_client::parse_value(&services).unwrap();
         assert_eq!(sidecars(&services, "web"), ["a", "b"]);
         assert!(sidecars(&services, "other").is_empty());
     }

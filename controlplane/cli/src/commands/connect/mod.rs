@@ -13,13 +13,11 @@ pub(super) mod redirect_traffic;
 mod rotation;
 mod saved_config;
 mod sidecar;
-mod supervisor;
 mod unsupported_flags;
 
 use clap::Subcommand;
-
-use crate::env::Env;
-use crate::failure::CommandResult;
+use weft_client::env::Env;
+use weft_client::failure::CommandResult;
 
 /// Run sidecar proxies and gateways, and configure the mesh's certificate authority
 #[derive(Debug, Subcommand)]

@@ -15,6 +15,12 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt as _;
+use weft_client::Address;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::process::stop_signal;
+use weft_launcher::envoy::bootstrap;
+use weft_launcher::supervisor::{self, Sidecars};
 use weft_proto::envoy::core::Node;
 use weft_proto::envoy::core::node::UserAgentVersionType;
 use weft_proto::google::protobuf::value::Kind;
@@ -26,13 +32,7 @@ use super::control_plane;
 use super::gateway::GatewayFlags;
 use super::saved_config::{SavedConfig, default_dir};
 use super::sidecar::{ResolvedProxy, SidecarFlags, admin_address};
-use super::supervisor::{self, Sidecars};
 use super::unsupported_flags::UnregisteredFlags;
-use crate::client::Address;
-use crate::env::Env;
-use crate::envoy_bootstrap;
-use crate::failure::{CommandResult, Context, DONE, Failure};
-use crate::process::stop_signal;
 
 const ADMIN: &str = "127.0.0.1:19000";
 
@@ -225,7 +225,7 @@ fn open_state(path: &Path) -> Option<StateDir> {
 }
 
 /// The xDS node, which identifies the proxy to the control plane.
-pub(super) fn node(proxy: &envoy_bootstrap::Proxy) -> Node {
+pub(super) fn node(proxy: &bootstrap::Proxy) -> Node {
     let text = |value: &str| Value { kind: Some(Kind::StringValue(value.to_owned())) };
     let metadata = [
         ("namespace", proxy.namespace()),

@@ -1,15 +1,15 @@
 //! `weft connect ca rotate`, `rotation`, `request` and `install`: the replacement of the CA root.
 
 use weft_api::wire::rotation::{Distribution, RotationAnswer, RotationPhase};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE};
+use weft_client::{HttpFlags, Json, input};
 use weft_host::OpenCluster;
 
 use crate::changes::time;
-use crate::client::{HttpFlags, Json};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
 use crate::output::{self, printable};
 use crate::view::{FOUND_FAULT, View, ViewFlags};
-use crate::{impact, input, wait};
+use crate::{impact, wait};
 
 const ROTATION: &str = "/v1/weft/rotation";
 

@@ -4,12 +4,12 @@
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use weft_client::env::Env;
+use weft_client::{Address, encode_segment};
 use weft_model::catalog::ServiceKind;
 use weft_proxy_lite::StateDir;
 
 use super::sidecar::ResolvedProxy;
-use crate::client::{Address, encode_segment};
-use crate::env::Env;
 
 /// The file with the saved registration, in the proxy's state directory.
 const FILE: &str = "registration";

@@ -5,14 +5,14 @@ use std::path::PathBuf;
 
 use serde_json::Map;
 use weft_api::wire::agent::XdsAnswer;
+use weft_client::env::Env;
+use weft_client::failure::Failure;
+use weft_client::{Address, Client, ClientError, GRPC, HttpFlags, Tls, TlsSettings, non_empty};
+use weft_launcher::envoy::bootstrap::Proxy;
 use weft_model::catalog::ServiceKind;
 
 use super::saved_config::SavedConfig;
 use super::{control_plane, lookup};
-use crate::client::{Address, Client, ClientError, GRPC, HttpFlags, Tls, TlsSettings, non_empty};
-use crate::env::Env;
-use crate::envoy_bootstrap::Proxy;
-use crate::failure::Failure;
 
 /// The flags that select a proxy and its control plane.
 #[derive(Debug, clap::Args)]

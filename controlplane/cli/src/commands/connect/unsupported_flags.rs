@@ -1,7 +1,8 @@
 //! The flags of Consul's `connect` that weft does not support, and the reasons.
 
+use weft_client::failure::Failure;
+
 use super::gateway::GatewayFlags;
-use crate::failure::Failure;
 
 const UNREGISTERED: &str =
     "a proxy is configured by its registration: register the service with a sidecar, and give --sidecar-for ID";

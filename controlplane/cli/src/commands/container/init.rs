@@ -12,8 +12,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process, kill_process_group, wait};
 use rustix::termios::tcsetpgrp;
 use tokio::signal::unix::{SignalKind, signal};
-
-use crate::failure::{CommandResult, Context, FAILED, Failure, plain_io};
+use weft_client::failure::{CommandResult, Context, FAILED, Failure, plain_io};
 
 /// The signals that are forwarded to the container's command. PID 1 ignores every signal for which it has no handler.
 const PASSED_ON: [Signal; 6] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2];

@@ -14,9 +14,10 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure, plain_io};
+
 use crate::cli::run_async;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure, plain_io};
 
 const DATA_DIR: &str = "/var/lib/weft";
 const CONFIG_DIR: &str = "/etc/weft.d";

@@ -1,11 +1,11 @@
 //! `weft datacenter forget`.
 
 use weft_api::wire::datacenters::{DatacenterRole, Overview};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{HttpFlags, encode_segment};
 
 use super::OVERVIEW;
-use crate::client::{HttpFlags, encode_segment};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::{impact, output};
 
 /// Remove a datacenter that no longer exists

@@ -6,13 +6,13 @@ use serde_json::Value;
 use weft_api::wire::config_entry::EntryRow;
 use weft_api::wire::plan::Plan;
 use weft_api::wire::txn::{ConfigRequest, ResultRow};
+use weft_client::failure::{Context, Failure};
+use weft_client::{Client, Json, encode_segment};
 use weft_model::config_entry::{KINDS, Kind};
 use weft_model::names::namespace;
 use weft_ordered::CollectOrdered as _;
 
-use crate::client::{Client, Json, encode_segment};
 use crate::commands::apply::transaction::{self, Step, refused};
-use crate::failure::{Context, Failure};
 
 /// The kinds of which a federation has one entry for all its services.
 const GLOBAL_KINDS: [Kind; 3] = [Kind::ProxyDefaults, Kind::Mesh, Kind::ExportedServices];

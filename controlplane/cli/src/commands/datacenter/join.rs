@@ -7,12 +7,12 @@
 use http::StatusCode;
 use weft_api::wire::datacenters::{DatacenterRole, Overview, OwnData};
 use weft_api::wire::intention::DefaultPolicyDocument;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::{Client, ClientError, HttpFlags};
 
 use super::OVERVIEW;
 use super::import::{self, Import};
-use crate::client::{Client, ClientError, HttpFlags};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output::{self, printable};
 use crate::{changes, impact};
 

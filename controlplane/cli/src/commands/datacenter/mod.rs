@@ -8,8 +8,9 @@ mod promote;
 mod set_aside;
 mod token;
 
-use crate::env::Env;
-use crate::failure::CommandResult;
+use weft_client::env::Env;
+use weft_client::failure::CommandResult;
+
 use crate::output::QueryFlags;
 
 /// The description of the agent's datacenter and of all others.

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use weft_api::wire::datacenters::{DatacenterRole, Overview};
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
 
 use super::OVERVIEW;
 use super::list::copy_age;
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::{impact, output};
 
 /// How long the datacenters may take to hand over.

@@ -1,8 +1,9 @@
 //! `weft datacenter set-aside`.
 
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE};
+
 use crate::output;
 
 const SET_ASIDE: &str = "/v1/weft/federation/set-aside";

@@ -2,10 +2,10 @@
 
 use serde_json::json;
 use weft_api::wire::datacenters::{JoinTokenAnswer, JoinTokenRequest};
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
 
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::output;
 
 /// Create a token with which a new datacenter joins the primary once

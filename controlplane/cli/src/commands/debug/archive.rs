@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-
-use crate::failure::{Failure, plain_io};
+use weft_client::failure::{Failure, plain_io};
 
 /// The path of the archive for an output directory: the directory's path with `.tar.gz`.
 pub(super) fn path(folder: &Path) -> PathBuf {

@@ -6,9 +6,9 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use weft_client::Client;
+use weft_client::failure::{Context, Failure, plain_io};
 
-use crate::client::Client;
-use crate::failure::{Context, Failure, plain_io};
 use crate::output;
 
 /// The output directory of `weft debug`.

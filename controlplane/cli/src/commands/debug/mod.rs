@@ -17,14 +17,14 @@ use clap::{ArgAction, ValueEnum};
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 use weft_api::wire::agent::SelfRow;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::process::stop_signal;
+use weft_client::{Client, HttpFlags};
 use weft_model::GoDuration;
 use weft_ordered::CollectOrdered as _;
 
-use crate::client::{Client, HttpFlags};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
-use crate::process::stop_signal;
 use capture::CaptureDir;
 
 /// The minimum of `--duration` and `--interval`: capturing the data takes some time itself.

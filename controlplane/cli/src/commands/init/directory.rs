@@ -5,11 +5,11 @@ use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
+use weft_client::failure::{Context, Failure};
 use weft_model::intention::DefaultPolicy;
 use weft_settings::Flags;
 
 use super::files::{File, Installation};
-use crate::failure::{Context, Failure};
 
 pub(super) fn write(installation: &Installation, files: &[File]) -> Result<(), Failure> {
     let Installation { config_dir, data_dir, .. } = installation;

@@ -6,12 +6,13 @@ mod files;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::input;
 use weft_model::Datacenter;
 use weft_ordered::CollectOrdered as _;
 use weft_settings::{JoinToken, check_token_path, join};
 
-use crate::failure::{CommandResult, Context, Failure};
-use crate::{input, output};
+use crate::output;
 use files::{Installation, MANAGEMENT_TOKEN};
 
 /// Write the configuration and the secrets for the servers of a new, secured datacenter

@@ -1,11 +1,11 @@
 //! `weft intention check`.
 
 use weft_api::wire::intention::CheckAnswer;
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, FAILED, Failure, NO_ANSWER};
 
 use super::selector::with_services;
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, FAILED, Failure, NO_ANSWER};
 use crate::output;
 
 /// Check whether the service SRC may connect to DST

@@ -3,18 +3,17 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{Client, ClientError, parse_value};
 use weft_ordered::CollectOrdered as _;
 
 use super::selector::{IntentionSelector, service, with_services};
 use super::show;
-use crate::client::{Client, ClientError, parse_value};
 use crate::commands::grant::GrantFlags;
 use crate::commands::key_value;
-use crate::document;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
-use crate::output;
 use crate::wait::CutFlags;
+use crate::{document, output};
 
 /// Create an intention that allows connections, or denies them with --deny
 ///

@@ -1,9 +1,10 @@
 //! `weft intention delete`.
 
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
+
 use super::selector::IntentionSelector;
 use crate::commands::grant;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::output;
 use crate::wait::CutFlags;
 

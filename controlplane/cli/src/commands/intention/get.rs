@@ -1,11 +1,12 @@
 //! `weft intention get`.
 
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
+
 use super::selector::IntentionSelector;
 use super::show;
-use crate::client::HttpFlags;
 use crate::commands::grant;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::output::{self, FormatFlag, or_empty};
 
 /// Show one intention, by its two services or by its ID

@@ -1,11 +1,12 @@
 //! `weft intention list`.
 
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
+
 use super::show;
 use crate::changes::AsOfFlag;
-use crate::client::HttpFlags;
 use crate::commands::grant;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::output::{self, Format, FormatFlag};
 
 /// List all intentions, in order of precedence

@@ -1,9 +1,10 @@
 //! `weft intention match`.
 
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{HttpFlags, Json};
+
 use super::show;
-use crate::client::{HttpFlags, Json};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::output::{FormatFlag, joined};
 
 /// Show the intentions that match a service, in order of precedence

@@ -11,10 +11,9 @@ mod show;
 mod suggest;
 
 use clap::Subcommand;
-
-use crate::env::Env;
-use crate::failure::CommandResult;
 pub(crate) use selector::service;
+use weft_client::env::Env;
+use weft_client::failure::CommandResult;
 
 /// Manage intentions, which allow or deny connections between services
 #[derive(Debug, Subcommand)]

@@ -1,10 +1,10 @@
 //! Selects an intention by its two services or by its ID.
 
+use weft_client::failure::Failure;
+use weft_client::{Client, ClientError, Json, Request, encode_segment};
 use weft_names::{PARTITION, namespace};
 
 use super::show::Intention;
-use crate::client::{Client, ClientError, Json, Request, encode_segment};
-use crate::failure::Failure;
 
 /// How the command line selects an intention.
 #[derive(Clone, Debug, PartialEq, Eq)]

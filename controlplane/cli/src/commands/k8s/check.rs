@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::{Instant, sleep};
+use weft_client::failure::{CommandResult, DONE, FAILED, Failure};
+use weft_client::non_empty;
 use weft_k8s::Kubernetes;
 use weft_k8s::check::{self, Line};
 use weft_model::GoDuration;
 
 use super::ContextFlag;
-use crate::client::non_empty;
-use crate::failure::{CommandResult, DONE, FAILED, Failure};
 use crate::output::{self, Format, FormatFlag, printable};
 
 /// The number of details that are printed for one check.

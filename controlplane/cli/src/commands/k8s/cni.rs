@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use futures::FutureExt as _;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, FAILED, Failure};
+use weft_client::process::stop_signal;
 use weft_k8s::cni::{self, Invocation};
 
 use super::{ContextFlag, LogFlag};
 use crate::commands::connect::redirect_traffic::RedirectTraffic;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, FAILED, Failure};
 use crate::output;
-use crate::process::stop_signal;
 
 /// Run the parts of the CNI plugin, which redirects the connections of pods that have no privileges
 #[derive(Debug, clap::Subcommand)]

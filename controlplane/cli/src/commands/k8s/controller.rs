@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::input;
+use weft_client::process::stop_signal;
 use weft_k8s::{Replica, Settings};
 
 use super::{ContextFlag, LogFlag};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
-use crate::input;
-use crate::process::stop_signal;
 
 /// Run the controller that injects sidecars, registers pods and writes config entries; the chart runs this command
 #[derive(Debug, clap::Args)]

@@ -4,13 +4,13 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use tokio::process::Command;
+use weft_client::failure::{CommandResult, Context, DONE, FAILED, Failure, plain_io};
+use weft_client::non_empty;
 use weft_k8s::{chart, check};
 use weft_model::GoDuration;
 
 use super::ContextFlag;
 use super::check::{has_failed, text, until_healthy};
-use crate::client::non_empty;
-use crate::failure::{CommandResult, Context, DONE, FAILED, Failure, plain_io};
 use crate::output;
 
 /// Install or upgrade weft in Kubernetes with the Helm chart of this version, and wait until it works

@@ -6,11 +6,10 @@ use std::time::{Duration, Instant};
 
 use tokio::process::Command;
 use weft_base::backoff::Backoff;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::input;
 use weft_k8s::{BOOTSTRAP_FILE, CA_FILE, TOKEN_FILE, log_in};
-
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
-use crate::input;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(3));
 /// The time after which the command prints why it waits.
@@ -66,7 +65,7 @@ impl Login {
             let ended = weft.spawn().context("cannot run weft")?.wait_with_output().await.context("cannot run weft")?;
             if !ended.status.success() {
                 // The command has printed its reason.
-                return Ok(crate::failure::FAILED);
+                return Ok(weft_client::failure::FAILED);
             }
             self.save(BOOTSTRAP_FILE, &String::from_utf8_lossy(&ended.stdout))?;
         }

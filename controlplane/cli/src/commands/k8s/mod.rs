@@ -13,12 +13,12 @@ use clap::Subcommand;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Failure};
+use weft_client::non_empty;
 use weft_k8s::Kubernetes;
 
 use crate::cli::run_async;
-use crate::client::non_empty;
-use crate::env::Env;
-use crate::failure::{CommandResult, Failure};
 
 /// Install weft in a Kubernetes cluster, and check the installation
 #[derive(Debug, Subcommand)]

@@ -1,11 +1,10 @@
 //! `weft k8s prober`.
 
 use tokio::task::JoinSet;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::process::stop_signal;
 use weft_k8s::prober::{self, VARIABLE};
-
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
-use crate::process::stop_signal;
 
 /// Run the probes and lifecycle hooks of this pod for the kubelet; an injected container runs this command beside Envoy
 ///

@@ -1,8 +1,9 @@
 //! `weft kv delete`.
 
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+
 use crate::kv::path;
 use crate::output;
 

@@ -1,8 +1,9 @@
 //! `weft kv get`.
 
-use crate::client::{Client, HttpFlags};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::{Client, HttpFlags};
+
 use crate::kv::{self, entries, path};
 use crate::output;
 

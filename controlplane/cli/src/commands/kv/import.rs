@@ -6,13 +6,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_model::decode::{self, DecodeError, Flavor};
 use weft_model::hcl;
 
 use super::data;
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::kv::path;
 use crate::output;
 

@@ -11,10 +11,9 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use clap::Subcommand;
-
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
-use crate::input;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::input;
 
 /// Read and write the key/value store
 #[derive(Debug, Subcommand)]

@@ -3,11 +3,11 @@
 use weft_api::wire::agent::Member;
 use weft_api::wire::datacenters::Overview;
 use weft_api::wire::peering::PeeringRow;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
+use weft_client::{ClientError, HttpFlags};
 
-use crate::client::{ClientError, HttpFlags};
 use crate::commands::datacenter::OVERVIEW;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::output::{self, printable};
 use crate::view::FOUND_FAULT;
 

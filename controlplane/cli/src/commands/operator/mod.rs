@@ -7,9 +7,8 @@ mod raft;
 mod revived;
 
 use clap::Subcommand;
-
-use crate::env::Env;
-use crate::failure::CommandResult;
+use weft_client::env::Env;
+use weft_client::failure::CommandResult;
 
 /// Manage the cluster: Raft peers, Autopilot, the default intention policy and recovery
 #[derive(Debug, Subcommand)]

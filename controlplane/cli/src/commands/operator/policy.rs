@@ -3,11 +3,11 @@
 use clap::Subcommand;
 use serde_json::json;
 use weft_api::wire::intention::DefaultPolicyDocument;
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
 
-use crate::client::HttpFlags;
 use crate::commands::apply::trial::{self, TrialFlags};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::output;
 use crate::view::FOUND_FAULT;
 use crate::wait::WriteFlags;

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use weft_api::wire::config_entry::{EntryRow, Intentions};
 use weft_api::wire::datacenters::{DatacenterRole, Overview};
 use weft_api::wire::impact::RevivedRow;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::{Client, HttpFlags, Json, encode_segment};
 
-use crate::client::{Client, HttpFlags, Json, encode_segment};
 use crate::commands::datacenter::OVERVIEW;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output::{self, printable};
 use crate::view::FOUND_FAULT;
 

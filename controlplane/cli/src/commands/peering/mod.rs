@@ -4,12 +4,12 @@ mod show;
 
 use serde_json::json;
 use weft_api::wire::peering::{EstablishRequest, PeeringRow, PeeringTokenAnswer, PeeringTokenRequest};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
+use weft_client::{Client, HttpFlags, encode_segment};
 use weft_ordered::CollectOrdered as _;
 
-use crate::client::{Client, HttpFlags, encode_segment};
 use crate::commands::key_value;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::output::{self, FormatFlag, QueryFlags};
 
 /// Manage peerings with other clusters

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::{Instant, sleep};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{Client, HttpFlags, Json, Request, parse_value};
 use weft_model::GoDuration;
 use weft_policy::observed::proxies::{AllProxies, ProxyRow, SyncState};
 
-use crate::client::{Client, HttpFlags, Json, Request, parse_value};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::output::printable;
 use crate::view::{View, ViewFlags};
 use crate::{labels, wait};

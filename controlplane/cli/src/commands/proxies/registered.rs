@@ -1,8 +1,8 @@
 //! Formats the list of all registered proxies.
 
+use weft_client::{Json, retain_rows};
 use weft_policy::observed::proxies::{AllProxies, ProxyRow, SyncState};
 
-use crate::client::{Json, retain_rows};
 use crate::output::{self, or_empty, printable};
 use crate::view::View;
 use crate::{changes, labels};

@@ -152,7 +152,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::client::parse_value;
+    use weft_client::parse_value;
 
     #[test]
     fn a_rejection_is_shown_with_its_reason() {

@@ -1,13 +1,13 @@
 //! `weft proxy config`.
 
 use serde_json::json;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Failure};
+use weft_client::{Client, HttpFlags, Json, retain_rows};
 use weft_policy::observed::proxies::{ProxyRow, ResourceRow};
 
 use super::{diff, resources};
-use crate::client::{Client, HttpFlags, Json, retain_rows};
 use crate::commands::proxies;
-use crate::env::Env;
-use crate::failure::{CommandResult, Failure};
 use crate::labels;
 use crate::output::{self, or_empty, printable};
 use crate::view::{View, ViewFlags};

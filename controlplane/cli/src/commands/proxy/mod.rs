@@ -4,11 +4,10 @@ mod config;
 mod diff;
 
 use clap::Subcommand;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{Client, Json, encode_segment};
 use weft_policy::observed::proxies::{ProxyResources, ProxyRow};
-
-use crate::client::{Client, Json, encode_segment};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 
 /// Show the configuration of one proxy
 #[derive(Debug, Subcommand)]

@@ -2,13 +2,13 @@
 //! definitions.
 
 use serde_json::Value;
+use weft_client::failure::Failure;
 use weft_model::Faults;
 use weft_model::catalog::Node;
 use weft_model::decode::{self, spelling_hint};
 use weft_model::registration::ServiceDefinition;
 
 use crate::document;
-use crate::failure::Failure;
 
 /// A service definition: as JSON to send to the agent, and parsed.
 #[derive(Clone, Debug)]

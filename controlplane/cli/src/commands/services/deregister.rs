@@ -1,11 +1,11 @@
 //! `weft services deregister`.
 
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::{Client, HttpFlags, encode_segment};
 use weft_state::wire::service::AgentService;
 
 use super::definitions;
-use crate::client::{Client, HttpFlags, encode_segment};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output;
 
 /// Deregister services that were registered with this agent

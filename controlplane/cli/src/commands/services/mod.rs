@@ -6,9 +6,8 @@ mod patch;
 mod register;
 
 use clap::Subcommand;
-
-use crate::env::Env;
-use crate::failure::CommandResult;
+use weft_client::env::Env;
+use weft_client::failure::CommandResult;
 
 /// Register services with the agent, and deregister them
 #[derive(Debug, Subcommand)]

@@ -1,11 +1,11 @@
 //! `weft services patch`.
 
 use serde_json::json;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE};
+use weft_client::{HttpFlags, encode_segment};
 
-use crate::client::{HttpFlags, encode_segment};
 use crate::commands::patch_flags::PatchFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
 use crate::output;
 
 /// Change single fields of a registered service, and keep the others

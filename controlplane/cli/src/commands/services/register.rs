@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::{Client, HttpFlags};
 use weft_ordered::CollectOrdered as _;
 
 use super::definitions;
-use crate::client::{Client, HttpFlags};
 use crate::commands::key_value;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output;
 
 /// Register services, from files or from flags

@@ -3,10 +3,10 @@
 use serde_json::json;
 use weft_api::wire::Identified;
 use weft_api::wire::session::{CreateRequest, ServiceCheckRequest};
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
 
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 /// Create a session and print its ID

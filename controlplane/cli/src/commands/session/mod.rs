@@ -4,10 +4,10 @@ mod create;
 
 use clap::Subcommand;
 use weft_api::wire::session::SessionRow;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
+use weft_client::{HttpFlags, encode_segment};
 
-use crate::client::{HttpFlags, encode_segment};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::output::{self, QueryFlags};
 
 /// Create, renew, list and destroy sessions, which hold locks

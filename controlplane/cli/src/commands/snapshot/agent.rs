@@ -5,14 +5,14 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::time::{Instant, sleep, timeout_at};
 use weft_base::clock_jumps::ClockJumps;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, DONE, Failure, plain_io};
+use weft_client::process::stop_signal;
+use weft_client::{Client, HttpFlags};
 use weft_model::GoDuration;
 
 use super::save_to;
-use crate::client::{Client, HttpFlags};
-use crate::env::Env;
-use crate::failure::{CommandResult, DONE, Failure, plain_io};
 use crate::lock::{Lock, LockOptions};
-use crate::process::stop_signal;
 
 const ENDING: &str = ".snap";
 

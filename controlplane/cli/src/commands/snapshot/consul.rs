@@ -3,12 +3,12 @@
 use std::io::{self, BufReader, Write};
 use std::path::Path;
 
+use weft_client::failure::{Context, Failure};
 use weft_snapshot::archive::{Meta, STATE_MAX_BYTES, unpack};
 use weft_snapshot::consul::is_consul;
 use weft_snapshot::consul::report::{Report, Treatment};
 
 use super::open;
-use crate::failure::{Context, Failure};
 use crate::output;
 
 const FAILED: &str = "Error verifying snapshot";

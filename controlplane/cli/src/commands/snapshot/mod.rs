@@ -9,11 +9,11 @@ use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure, plain_io};
+use weft_client::{Client, HttpFlags};
 use weft_snapshot::archive::{Meta, unpack};
 
-use crate::client::{Client, HttpFlags};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure, plain_io};
 use crate::output;
 
 /// Save, restore and inspect snapshots

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use clap::Args;
 use weft_api::wire::impact::RestoreDryRun;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{Client, HttpFlags, Request};
 use weft_snapshot::consul::report::{Report, Treatment};
 
 use super::{consul, open};
-use crate::client::{Client, HttpFlags, Request};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 /// The timeout of a snapshot's restore request: a large state takes long to pass through the Raft log.

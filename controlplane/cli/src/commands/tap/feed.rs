@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use weft_api::wire::access_logs::TapLine;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::{HttpFlags, Json};
 use weft_model::GoDuration;
 use weft_policy::observed::TapStatus;
 
-use crate::client::{HttpFlags, Json};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::labels;
 
 /// The flags that select the requests of a tap.

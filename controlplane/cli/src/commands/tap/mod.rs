@@ -3,12 +3,12 @@
 mod feed;
 mod top;
 
-use crate::client::Json;
-use crate::env::Env;
-use crate::failure::CommandResult;
-use crate::figures;
-use crate::labels;
+use weft_client::Json;
+use weft_client::env::Env;
+use weft_client::failure::CommandResult;
+
 use crate::output::{self, Format, FormatFlag, printable};
+use crate::{figures, labels};
 use feed::{FeedFlags, status_line};
 pub(crate) use top::Top;
 use weft_api::wire::access_logs::{TapLine, TappedRow};
@@ -81,6 +81,6 @@ mod tests {
             "Status": 403, "Duration": 41.2, "Details": "rbac", "Rule": "web~api#0", "Revision": 4182,
         });
         let expected = "12:04:11.300  web → api  GET /a\\u{1b}[2J\\n  403  41ms  refused by web~api#0@4182";
-        assert_eq!(request_line(&crate::client::parse_value(&request).unwrap()), expected);
+        assert_eq!(request_line(&weft_client::parse_value(&request).unwrap()), expected);
     }
 }

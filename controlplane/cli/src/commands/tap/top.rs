@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use weft_api::wire::access_logs::{TapLine, TappedRow};
+use weft_client::Json;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, DONE};
 use weft_ordered::IndirectSort as _;
 use weft_policy::observed::TapStatus;
 
 use super::called;
 use super::feed::{FeedFlags, status_line};
-use crate::client::Json;
-use crate::env::Env;
-use crate::failure::{CommandResult, DONE};
 use crate::output::{self, Format, FormatFlag};
 use crate::{figures, labels, view};
 

@@ -1,10 +1,10 @@
 //! `weft tls ca create`.
 
 use rcgen::{BasicConstraints, GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose, NameConstraints};
+use weft_client::failure::{CommandResult, Context};
 
 use super::files::{self, Readers};
 use super::{check_name, params};
-use crate::failure::{CommandResult, Context};
 use crate::output;
 
 const EXAMPLES: &str = "\

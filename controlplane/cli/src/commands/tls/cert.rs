@@ -5,13 +5,13 @@ use std::path::Path;
 
 use rcgen::string::Ia5String;
 use rcgen::{ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType};
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::input;
 use weft_model::decode;
 use weft_net::pem_files;
 
 use super::files::{self, Readers};
 use super::{check_name, params};
-use crate::failure::{CommandResult, Context, Failure};
-use crate::input;
 use crate::output;
 
 const EXAMPLES: &str = "\

@@ -8,8 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Subcommand;
 use rcgen::{CertificateParams, DistinguishedName, DnType, date_time_ymd};
-
-use crate::failure::{CommandResult, Context, Failure};
+use weft_client::failure::{CommandResult, Context, Failure};
 
 /// Create a CA and certificates for agents and their clients
 #[derive(Debug, Subcommand)]

@@ -1,9 +1,9 @@
 //! The text of a diagnosis.
 
+use weft_client::HttpFlags;
 use weft_policy::diagnosis::quoted;
 use weft_policy::diagnosis::report::{Diagnosis, Outcome, Step, Verdict};
 
-use crate::client::HttpFlags;
 use crate::output::printable;
 
 /// The steps up to the first cause.

@@ -5,15 +5,15 @@ mod proxy;
 mod upstreams;
 
 use clap::Subcommand;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{Client, ClientError, HttpFlags, Json, non_empty};
 use weft_model::GoDuration;
 use weft_policy::diagnosis::report::{Diagnosis, Verdict};
 use weft_policy::observed::proxies::ProxyRow;
 
-use crate::client::{Client, ClientError, HttpFlags, Json, non_empty};
 use crate::commands::explain::CallFlags;
 use crate::commands::proxies;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::view::{View, ViewFlags};
 
 const PATH: &str = "/v1/weft/troubleshoot";

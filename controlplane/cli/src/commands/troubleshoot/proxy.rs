@@ -5,6 +5,9 @@ use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{Client, HttpFlags, non_empty};
 use weft_model::Timestamp;
 use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_policy::diagnosis::proxy as checks;
@@ -12,10 +15,7 @@ use weft_policy::diagnosis::report::{Diagnosis, Outcome, Step};
 use weft_policy::observed::proxies::{ProxyResources, ProxyRow};
 
 use super::{PATH, Sidecar, SidecarFlags, listing};
-use crate::client::{Client, HttpFlags, non_empty};
 use crate::commands::proxy::resources;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::labels;
 use crate::view::{View, ViewFlags};
 

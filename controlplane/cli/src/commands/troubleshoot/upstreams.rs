@@ -1,12 +1,12 @@
 //! `weft troubleshoot upstreams`.
 
+use weft_client::env::Env;
+use weft_client::failure::CommandResult;
+use weft_client::{HttpFlags, Json};
 use weft_policy::observed::proxies::UpstreamRow;
 
 use super::SidecarFlags;
-use crate::client::{HttpFlags, Json};
 use crate::commands::proxy::resources;
-use crate::env::Env;
-use crate::failure::CommandResult;
 use crate::output::{self, joined};
 use crate::view::{View, ViewFlags};
 

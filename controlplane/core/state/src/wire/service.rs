@@ -201,3 +201,10 @@ impl Serialize for HashedService {
         shown.serialize(serializer)
     }
 }
+
+/// Where an agent writes the tokens of its services; nowhere unless it has joined with a token.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ServiceTokensAnswer {
+    pub directory: Option<String>,
+}

@@ -2,7 +2,6 @@
 
 #[cfg(feature = "k8s")]
 mod pod;
-mod rules;
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -10,16 +9,16 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use super::lookup;
-use crate::client::{Client, HttpFlags, encode_segment};
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
-use crate::output;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::{Client, HttpFlags, encode_segment};
+use weft_launcher::nftables::{MARK, ROUTES, Rules, is_network, removal};
 use weft_model::catalog::{ProxyMode, ServiceKind, TransparentProxy};
 use weft_ordered::CollectOrdered as _;
 use weft_state::wire::service::AgentService;
 
-use rules::{MARK, ROUTES, Rules, is_network, removal};
+use super::lookup;
+use crate::output;
 
 /// Redirect the TCP connections of applications to their transparent proxy
 ///

@@ -3,10 +3,10 @@
 use std::net::Ipv4Addr;
 
 use clap::{Args as _, FromArgMatches as _};
+use weft_client::failure::Failure;
+use weft_launcher::nftables::TABLE;
 
 use super::RedirectTraffic;
-use super::rules::TABLE;
-use crate::failure::Failure;
 
 impl RedirectTraffic {
     /// Parses the flags in a pod. Its author has fewer rights than the agent, so they may only describe rules.

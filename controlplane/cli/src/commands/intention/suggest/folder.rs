@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use weft_client::failure::{CommandResult, Context, Failure, plain_io};
 use weft_model::config_entry::{ConfigEntry, ServiceIntentions};
 
 use super::Rules;
 use crate::commands::config::export;
 use crate::document::render::Syntax;
 use crate::document::{self, entries};
-use crate::failure::{CommandResult, Context, Failure, plain_io};
 use crate::folder::files::{self, Purpose};
 use crate::output::{self, printable};
 

@@ -11,16 +11,16 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::topology::ServiceRow;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::{Client, HttpFlags};
 use weft_model::ServiceName;
 use weft_model::config_entry::{ConfigEntry, ServiceIntentions};
 use weft_ordered::CollectOrdered as _;
 use weft_policy::suggest::Need;
 
-use crate::client::{Client, HttpFlags};
 use crate::commands::config::export;
 use crate::document::render::Syntax;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::{document, figures, output};
 
 /// Write the intentions that the observed calls need, as files for "weft apply"

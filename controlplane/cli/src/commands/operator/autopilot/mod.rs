@@ -5,10 +5,10 @@ mod show;
 
 use clap::Subcommand;
 use weft_api::wire::operator::{AutopilotRow, StateAnswer};
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, FAILED};
 
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, FAILED};
 use crate::output::{self, QueryFlags};
 
 const CONFIGURATION: &str = "/v1/operator/autopilot/configuration";

@@ -1,13 +1,13 @@
 //! `weft operator autopilot set-config`.
 
 use weft_api::wire::operator::AutopilotRow;
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
 use weft_model::GoDuration;
 use weft_model::autopilot::AutopilotConfig;
 
 use super::CONFIGURATION;
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 /// Change the Autopilot configuration

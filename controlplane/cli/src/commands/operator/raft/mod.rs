@@ -5,10 +5,10 @@ mod remove_peer;
 
 use clap::Subcommand;
 use weft_api::wire::operator::RaftAnswer;
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context};
 
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
 use crate::output::{self, QueryFlags};
 
 /// Show and change the Raft peers

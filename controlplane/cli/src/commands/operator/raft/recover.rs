@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_raft::Server;
 
-use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output;
 
 /// Recover a cluster that has lost its quorum, or whose servers all have new addresses

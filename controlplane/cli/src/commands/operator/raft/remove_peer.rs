@@ -1,8 +1,9 @@
 //! `weft operator raft remove-peer`.
 
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
+use weft_client::HttpFlags;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, Failure};
+
 use crate::output;
 
 /// Remove a server from the Raft peers, even if it does not respond

@@ -1,0 +1,91 @@
+//! Advice for an agent's error responses whose text, which is Consul's, does not say how to fix the problem.
+
+use http::StatusCode;
+
+use crate::TokenSource;
+
+const ANOTHER_TOKEN: &str = "with --token or WEFT_HTTP_TOKEN";
+
+/// Returns advice on how to fix an error response, in complete sentences, or an empty text if the agent's error message
+/// is enough.
+pub(super) fn of(target: &str, status: StatusCode, text: &str, token_source: &TokenSource) -> String {
+    match status {
+        StatusCode::FORBIDDEN => forbidden(target, text, token_source),
+        StatusCode::UNAUTHORIZED if text == "ACL support disabled" => {
+            "ACLs are disabled on this agent: enable them with acl { enabled = true } in its configuration.".to_owned()
+        }
+        _ if text.contains("UUID must be 36 characters") => {
+            "Give the full ID, like 5f4e1c2d-0b6a-4d4e-9c55-1f0a3b9d7e21: the \"list\" command shows it.".to_owned()
+        }
+        _ if text.to_lowercase().starts_with("unknown service id") => {
+            "An agent knows only its own services: choose the service's agent with --http-addr.".to_owned()
+        }
+        _ => String::new(),
+    }
+}
+
+fn forbidden(target: &str, text: &str, token_source: &TokenSource) -> String {
+    // Consul returns "ACL not found" for all missing ACL objects, not only for tokens.
+    let missing = text.contains("ACL not found");
+    match &token_source.token {
+        _ if missing && target.contains("/v1/acl/login") => {
+            "There is no auth method with this name: \"weft acl auth-method list\" shows all.".to_owned()
+        }
+        Some(_) if missing && target.contains("/v1/acl/token/") && !target.contains("/v1/acl/token/self") => {
+            format!(
+                "There is no token with this accessor ID, or the token from {} is not known in this cluster.",
+                token_source.source
+            )
+        }
+        Some(_) if missing => format!(
+            "The token from {} is not known in this cluster: it was deleted, has expired or is from another \
+             cluster. Give another one {ANOTHER_TOKEN}.",
+            token_source.source
+        ),
+        Some(_) if target.contains("/v1/acl/logout") => {
+            "Logout works only for tokens from \"weft login\"; \"weft acl token delete\" deletes others.".to_owned()
+        }
+        // A login needs no token, so a missing token is not the cause of the error.
+        None if target.contains("/v1/acl/login") => {
+            "No binding rule of the auth method applies to this identity: \"weft acl binding-rule list\" shows all."
+                .to_owned()
+        }
+        None if missing => format!("No token was sent: give one {ANOTHER_TOKEN}."),
+        None if text == "Permission denied" || text.contains("lacks permission") => {
+            format!("No token was sent: give one {ANOTHER_TOKEN}.")
+        }
+        Some(_) | None => String::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_says_what_was_sent_and_what_is_missing() {
+        let sent = TokenSource { token: Some("t".into()), source: "--token".to_owned() };
+        let none = TokenSource::default();
+        for (target, status, text, token_source, hint) in [
+            ("/v1/kv/a", 403, "ACL not found", &sent, "The token from --token"),
+            ("/v1/acl/token/self", 403, "ACL not found", &sent, "The token from --token"),
+            ("/v1/acl/token/5f4e", 403, "ACL not found", &sent, "no token with this accessor ID"),
+            ("/v1/acl/login", 403, "rpc error: ACL not found", &none, "no auth method"),
+            ("/v1/acl/logout", 403, "Permission denied", &sent, "weft login"),
+            ("/v1/acl/logout", 403, "ACL not found", &none, "No token was sent"),
+            ("/v1/acl/login", 403, "Permission denied", &none, "No binding rule"),
+            ("/v1/kv/a", 403, "Permission denied", &none, "No token was sent"),
+            ("/v1/acl/tokens", 401, "ACL support disabled", &none, "acl { enabled = true }"),
+            ("/v1/session/renew/1", 500, "index error: UUID must be 36 characters", &none, "Give the full ID"),
+            ("/v1/agent/service/a", 404, "unknown service ID: a", &none, "--http-addr"),
+        ] {
+            let status = StatusCode::from_u16(status).unwrap_or_default();
+            assert!(of(target, status, text, token_source).contains(hint), "{target}: {text}");
+        }
+        for (text, token_source) in
+            [("Permission denied", &sent), ("Permission denied: ACL bootstrap no longer allowed", &none)]
+        {
+            assert_eq!(of("/v1/acl/bootstrap", StatusCode::FORBIDDEN, text, token_source), "");
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! Sends a request to an agent over a new connection, with timeouts.
+
+use std::io::{self, Write};
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{StatusCode, header};
+use http_body_util::BodyExt;
+use tokio::net::{TcpStream, UnixStream};
+use tokio::time::timeout;
+use weft_http::Stream;
+use weft_model::names::namespace::FULL_NAMES;
+use weft_net::http_client::{self, ResponseBody};
+
+use crate::body::HyperBody;
+use crate::connect_error::ConnectError;
+use crate::failure::plain_io;
+use crate::{Address, Answer, ClientError, Request, hints};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const INDEX: &str = "x-consul-index";
+const CHANGE: &str = "x-weft-change";
+const CUT: &str = "x-weft-cut";
+const SINCE: &str = "x-weft-change-since";
+
+/// Sends the request to the agent and reads the whole response.
+pub(super) async fn exchange(request: &Request<'_>) -> Result<Answer, ClientError> {
+    let exchange = async {
+        let response = connect_and_send(request).await?;
+        let is_filtered = crate::notice::is_filtered(response.headers());
+        let (answer, index) = check_status(request, response).await?;
+        Ok(Answer { index, is_filtered, body: read_body(request, answer).await? })
+    };
+    timeout(request.timeout, exchange).await.unwrap_or_else(|_| Err(timed_out(request, request.timeout)))
+}
+
+/// Sends the request to the agent, streams the response body to `out` and returns the response's `X-Consul-Index`.
+/// `pause` is the maximum time between two chunks of the body.
+pub(super) async fn download(
+    request: &Request<'_>,
+    out: &mut (impl Write + Send),
+    pause: Duration,
+) -> Result<u64, ClientError> {
+    let begun = timeout(request.timeout, async { check_status(request, connect_and_send(request).await?).await });
+    let (mut body, index) = begun.await.unwrap_or_else(|_| Err(timed_out(request, request.timeout)))?;
+    loop {
+        let Ok(frame) = timeout(pause, body.frame()).await else { return Err(timed_out(request, pause)) };
+        let Some(frame) = frame else { return Ok(index) };
+        let frame = frame.map_err(|error| no_response(request, error.to_string()))?;
+        if let Ok(piece) = frame.into_data() {
+            out.write_all(&piece).map_err(|error| ClientError::WriteFailed(plain_io(&error)))?;
+        }
+    }
+}
+
+/// Returns the body and the `X-Consul-Index` of an agent's response with status 200; another status is an error.
+async fn check_status(
+    request: &Request<'_>,
+    answer: http::Response<ResponseBody>,
+) -> Result<(ResponseBody, u64), ClientError> {
+    let token_source = &request.client.token_source;
+    request.client.notices.print_new(answer.headers(), token_source);
+    let number = |name| answer.headers().get(name).and_then(|number| number.to_str().ok()?.parse::<u64>().ok());
+    {
+        let mut changes = request.client.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        changes.writes.extend(number(CHANGE).map(|index| (index, number(SINCE))));
+        changes.cuts.extend(number(CUT));
+    }
+    let index = number(INDEX).unwrap_or(0);
+    let status = answer.status();
+    if status == StatusCode::OK {
+        return Ok((answer.into_body(), index));
+    }
+    let text = answer.into_body().collect().await.map(http_body_util::Collected::to_bytes).unwrap_or_default();
+    let text = String::from_utf8_lossy(&text).trim().to_owned();
+    let hint = hints::of(&request.target, status, &text, token_source);
+    Err(ClientError::Status { status, text, index, hint })
+}
+
+async fn read_body(request: &Request<'_>, body: ResponseBody) -> Result<Bytes, ClientError> {
+    let collected = body.collect().await.map_err(|error| no_response(request, error.to_string()))?;
+    Ok(collected.to_bytes())
+}
+
+async fn connect_and_send(request: &Request<'_>) -> Result<http::Response<ResponseBody>, ClientError> {
+    let address = &request.client.address;
+    match address {
+        Address::Tcp { host, port, .. } => {
+            let found = tokio::net::lookup_host((host.as_str(), *port)).await;
+            let found: Vec<_> =
+                found.map_err(|error| unreachable(address, ConnectError::unresolved_host(host, &error)))?.collect();
+            let stream = with_connect_timeout(address, TcpStream::connect(found.as_slice())).await?;
+            match &request.client.tls {
+                None => send_over(Box::new(stream), request).await,
+                Some(tls) => {
+                    let stream = with_handshake_timeout(address, tls.handshake(stream, address, host)).await?;
+                    send_over(Box::new(stream), request).await
+                }
+            }
+        }
+        Address::Unix(path) => {
+            send_over(Box::new(with_connect_timeout(address, UnixStream::connect(path)).await?), request).await
+        }
+    }
+}
+
+pub(super) async fn is_absent(address: &Address) -> bool {
+    let Address::Tcp { host, port, .. } = address else { return false };
+    matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect((host.as_str(), *port))).await, Ok(Err(_)))
+}
+
+async fn with_connect_timeout<S>(
+    address: &Address,
+    connecting: impl Future<Output = io::Result<S>>,
+) -> Result<S, ClientError> {
+    let error = match timeout(CONNECT_TIMEOUT, connecting).await {
+        Ok(Ok(stream)) => return Ok(stream),
+        Ok(Err(error)) => ConnectError::connect_failed(address, &error),
+        Err(_) => ConnectError::connect_timed_out(CONNECT_TIMEOUT.as_secs()),
+    };
+    Err(unreachable(address, error))
+}
+
+/// Waits for the TLS handshake with an agent. In TLS 1.3 the handshake succeeds even if the server then rejects the
+/// client certificate.
+async fn with_handshake_timeout<S>(
+    address: &Address,
+    handshake: impl Future<Output = Result<S, ConnectError>>,
+) -> Result<S, ClientError> {
+    let no_handshake =
+        || Err(ConnectError::new(format!("no TLS handshake within {} seconds", CONNECT_TIMEOUT.as_secs()), ""));
+    let shaken = timeout(CONNECT_TIMEOUT, handshake).await.unwrap_or_else(|_| no_handshake());
+    shaken.map_err(|error| unreachable(address, error))
+}
+
+async fn send_over(stream: Stream, request: &Request<'_>) -> Result<http::Response<ResponseBody>, ClientError> {
+    let client = request.client;
+    let has_client_certificate = client.tls.as_ref().is_some_and(|tls| tls.has_client_certificate);
+    let failed = |error: hyper::Error| ClientError::NoResponse {
+        address: client.address.to_string(),
+        error: ConnectError::request_failed(&client.address, &error, has_client_certificate),
+    };
+    http_client::send_over(stream, build_request(request)?.map(weft_http::Body::new)).await.map_err(failed)
+}
+
+fn build_request(request: &Request<'_>) -> Result<http::Request<HyperBody>, ClientError> {
+    let host = request.client.address.authority();
+    let mut builder = http::Request::builder().method(&request.method).uri(&request.target).header(header::HOST, host);
+    builder = builder.header(FULL_NAMES.0, FULL_NAMES.1);
+    if let Some(token) = request.client.token() {
+        builder = builder.header("X-Consul-Token", token.reveal());
+    }
+    if let Some(authorization) = &request.client.authorization {
+        builder = builder.header(header::AUTHORIZATION, authorization.reveal());
+    }
+    if request.body.is_json() {
+        builder = builder.header(header::CONTENT_TYPE, "application/json");
+    }
+    builder.body(request.body.to_hyper()).map_err(|error| no_response(request, error.to_string()))
+}
+
+fn unreachable(address: &Address, error: ConnectError) -> ClientError {
+    ClientError::Unreachable { address: address.to_string(), error }
+}
+
+fn timed_out(request: &Request<'_>, limit: Duration) -> ClientError {
+    no_response(request, format!("timed out after {} seconds", limit.as_secs()))
+}
+
+fn no_response(request: &Request<'_>, why: String) -> ClientError {
+    ClientError::NoResponse { address: request.client.address.to_string(), error: ConnectError::new(why, "") }
+}

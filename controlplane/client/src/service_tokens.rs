@@ -1,0 +1,73 @@
+//! The tokens that an agent keeps for its services after it has joined with a token. Commands about one service use
+//! them if the user gives no token. The agent only names their directory, whose permissions decide who may read them.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use weft_settings::machine::SERVICE_TOKEN_EXTENSION;
+use weft_state::wire::service::ServiceTokensAnswer;
+
+use crate::failure::Failure;
+use crate::{Address, Client, credentials, is_local};
+
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+
+impl Client {
+    /// The client with the token of any service of this machine, which may read all registrations. Unchanged if the user
+    /// gave a token, or if the agent keeps none.
+    pub async fn with_service_tokens(self) -> Result<Self, Failure> {
+        let is_here = match &self.address {
+            Address::Tcp { host, .. } => host == "localhost" || is_local(host),
+            Address::Unix(_) => true,
+        };
+        if self.token().is_some() || !is_here {
+            return Ok(self);
+        }
+        // Older agents lack the endpoint, and the command's next request reports any other error.
+        let answer = self.get("/v1/agent/service-tokens").timeout(ANSWER_MAX).read::<ServiceTokensAnswer>().await;
+        self.with_token_dir(answer.ok().and_then(|answer| answer.directory).map(PathBuf::from))
+    }
+
+    /// As [`Self::with_service_tokens`], with a directory that the agent has named before.
+    pub fn with_token_dir(self, dir: Option<PathBuf>) -> Result<Self, Failure> {
+        let Some(dir) = dir.filter(|_| self.token().is_none()) else { return Ok(self) };
+        let any = services(&dir)?.pop();
+        let client = Self { token_dir: Some(dir), ..self };
+        any.map_or_else(|| Ok(client.clone()), |service| client.for_service(&service))
+    }
+
+    /// The directory of the agent's tokens, if this client uses them.
+    pub fn token_dir(&self) -> Option<&Path> {
+        self.token_dir.as_deref()
+    }
+
+    /// The client with the token of this service, if it uses the agent's tokens.
+    pub fn for_service(&self, service: &str) -> Result<Self, Failure> {
+        let Some(dir) = &self.token_dir else { return Ok(self.clone()) };
+        let (known, service) = (services(dir)?, &*self.qualify(service));
+        let mut names = [service].into_iter().chain(service.strip_suffix("-sidecar-proxy"));
+        let Some(name) = names.find(|name| known.iter().any(|known| known == name)) else {
+            return Err(Failure::new(format!(
+                "the join token of this machine did not name the service {service:?}: give a token with --token-file, or \
+                 restart the agent with a new token from `weft machine token --replace`"
+            )));
+        };
+        let file = dir.join(name.replace('/', ".")).with_added_extension(SERVICE_TOKEN_EXTENSION);
+        let token_source = credentials::from_file(file.to_str(), "service_token_dir")?.unwrap_or_default();
+        Ok(Self { token_source, ..self.clone() })
+    }
+}
+
+/// The services that have a token in the directory.
+fn services(dir: &Path) -> Result<Vec<String>, Failure> {
+    let entries = std::fs::read_dir(dir).map_err(|error| {
+        Failure::new(format!(
+            "cannot read the tokens of this machine's services in {}: {error}: run the command as a user who may read \
+             the agent's service_token_dir, or give a token with --token-file",
+            dir.display()
+        ))
+    })?;
+    let files = entries.flatten().map(|entry| entry.path());
+    let tokens = files.filter(|file| file.extension().is_some_and(|found| found == SERVICE_TOKEN_EXTENSION));
+    Ok(tokens.filter_map(|file| Some(file.file_stem()?.to_str()?.replace('.', "/"))).collect())
+}

@@ -1,0 +1,196 @@
+//! Envoy's bootstrap configuration: node identity, control plane address and statistics. ADS delivers everything else.
+//!
+//! ```text
+//! Proxy (from the agent) + EnvoySettings (flags) -> Options (its envoy_* keys) -> build -> JSON
+//! ```
+
+mod edges;
+mod endpoint;
+mod essential_stats;
+mod options;
+mod static_listener;
+mod stats;
+mod transport;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use serde_json::{Map, Value, json};
+use weft_client::Address;
+use weft_client::env::Env;
+use weft_model::envoy::LISTENER_FORM;
+use weft_model::secret::Secret;
+use weft_names::namespace;
+
+use options::Options;
+
+/// The registered proxy that Envoy runs as.
+#[derive(Clone, Debug)]
+pub struct Proxy {
+    /// The proxy's service ID, by which the control plane identifies it.
+    pub id: String,
+    /// The name of the service that the proxy serves.
+    pub service: String,
+    /// The node that the proxy is registered on.
+    pub node: String,
+    pub datacenter: String,
+    /// `Proxy.Config` of the registration, merged over `Config` of the proxy-defaults.
+    pub config: Map<String, Value>,
+}
+
+/// The bootstrap settings of an Envoy from the command line.
+#[derive(Clone, Debug)]
+pub struct EnvoySettings {
+    pub admin: SocketAddr,
+    pub admin_access_log: String,
+    /// The gRPC addresses of the control plane's servers. Envoy can use any of them.
+    pub control_plane: Vec<Address>,
+    /// The Unix socket through which Envoy gets its xDS resources, if it does not ask the control plane itself.
+    pub relay: Option<PathBuf>,
+    pub tls: ControlPlaneTls,
+    pub token: Secret,
+}
+
+/// The settings for TLS connections from Envoy to the control plane.
+#[derive(Clone, Debug, Default)]
+pub struct ControlPlaneTls {
+    /// The CA certificates that verify the control plane's certificate, in PEM.
+    pub ca_certificates: String,
+    /// The files of Envoy's client certificate and of its private key.
+    pub client_certificate: Option<(PathBuf, PathBuf)>,
+    /// The expected name in the control plane's certificate; `None` means the host of its address.
+    pub server_name: Option<String>,
+}
+
+pub(crate) const AGENT_CLUSTER: &str = "local_agent";
+pub(crate) const RELAY_CLUSTER: &str = "local_agent_relay";
+
+/// Builds Envoy's bootstrap configuration.
+///
+/// # Errors
+/// Names the key of the proxy's config that is invalid or not supported.
+pub fn build(proxy: &Proxy, settings: &EnvoySettings, env: &Env) -> Result<Value, String> {
+    let options = Options::read(&proxy.config, env)?;
+    let mut bootstrap = json!({
+        "admin": {
+            "access_log": [{
+                "name": "envoy.access_loggers.file",
+                "typed_config": {
+                    "@type": "type.googleapis.com/envoy.extensions.access_loggers.file.v3.FileAccessLog",
+                    "path": settings.admin_access_log,
+                },
+            }],
+            "address": endpoint::socket(settings.admin),
+        },
+        "node": node(proxy),
+        "static_resources": static_resources(settings, &options),
+        "stats_config": options.stats_config.clone().unwrap_or_else(|| stats::config(proxy, &options)),
+        "dynamic_resources": dynamic_resources(settings),
+        "layered_runtime": {
+            "layers": [{
+                "name": "base",
+                // Intentions compile to regular expressions that exceed Envoy's default program size.
+                "static_layer": { "re2.max_program_size.error_level": 1_048_576 },
+            }, {
+                "name": "weft",
+                "rtds_layer": {
+                    "name": "weft",
+                    // Agents of version 0.1.0 do not answer.
+                    "rtds_config": { "ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": "1s" },
+                },
+            }],
+        },
+    });
+    if !options.keeps_all_stats && options.stats_config.is_none() {
+        bootstrap["deferred_stat_options"] = json!({ "enable_deferred_creation_stats": true });
+    }
+    bootstrap["stats_sinks"] =
+        options.stats_sinks.into_iter().chain([edges::sink(proxy, settings.token.reveal())]).collect();
+    // A transparent proxy passes its first connections to an address through an internal listener.
+    bootstrap["bootstrap_extensions"] = json!([{
+        "name": "envoy.bootstrap.internal_listener",
+        "typed_config": { "@type": "type.googleapis.com/envoy.extensions.bootstrap.internal_listener.v3.InternalListener" },
+    }]);
+    if let Some(interval) = options.stats_flush_interval {
+        bootstrap["stats_flush_interval"] = json!(interval);
+    }
+    if let Some(tracing) = options.tracing {
+        bootstrap["tracing"] = tracing;
+    }
+    Ok(bootstrap)
+}
+
+impl Proxy {
+    /// The namespace of the proxy's registration.
+    pub fn namespace(&self) -> &str {
+        let (of_service, _) = namespace::split(&self.service);
+        if namespace::split(&self.id).0 == of_service { of_service } else { namespace::DEFAULT }
+    }
+}
+
+fn node(proxy: &Proxy) -> Value {
+    json!({
+        "id": proxy.id,
+        "cluster": proxy.service,
+        "metadata": {
+            "namespace": proxy.namespace(),
+            "partition": weft_names::PARTITION,
+            "node_name": proxy.node,
+            LISTENER_FORM: 5,
+            weft_names::on_demand::METADATA: "",
+        },
+    })
+}
+
+fn static_resources(settings: &EnvoySettings, options: &Options) -> Value {
+    let mut control_plane = endpoint::http2_cluster(AGENT_CLUSTER, &settings.control_plane);
+    endpoint::add_token(&mut control_plane, settings.token.reveal());
+    if settings.control_plane.iter().any(Address::is_secure) {
+        control_plane["transport_socket"] = transport::socket(&settings.control_plane, &settings.tls);
+    }
+    let mut clusters = vec![control_plane];
+    clusters.extend(settings.relay.clone().map(|path| endpoint::http2_cluster(RELAY_CLUSTER, &[Address::Unix(path)])));
+    let mut listeners: Vec<_> = options.exposed_pages.iter().map(static_listener::listener).collect();
+    if !listeners.is_empty() {
+        clusters.push(static_listener::admin_cluster(settings.admin));
+    }
+    clusters.extend(options.clusters.iter().cloned());
+    listeners.extend(options.listeners.iter().cloned());
+    if listeners.is_empty() {
+        return json!({ "clusters": clusters });
+    }
+    json!({ "clusters": clusters, "listeners": listeners })
+}
+
+fn dynamic_resources(settings: &EnvoySettings) -> Value {
+    // Envoy waits without a timeout for its first listeners and clusters, because it serves nothing without them.
+    let over_ads = json!({ "ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": "0s" });
+    // By default, Envoy waits up to 30 seconds between attempts, and keeps its old intentions that long after an outage.
+    let mut agent = agent_service(settings.token.reveal());
+    if settings.relay.is_some() {
+        agent["envoy_grpc"]["cluster_name"] = json!(RELAY_CLUSTER);
+    }
+    agent["envoy_grpc"]["retry_policy"] = json!({"retry_back_off": {"base_interval": "0.5s", "max_interval": "5s"}});
+    json!({
+        "lds_config": over_ads,
+        "cds_config": over_ads,
+        "ads_config": {
+            "api_type": "DELTA_GRPC",
+            // The node lists Envoy's extensions in 60 KB, which each acknowledgement would repeat.
+            "set_node_on_first_message_only": true,
+            "transport_api_version": "V3",
+            "grpc_services": [agent],
+        },
+    })
+}
+
+/// Envoy's JSON for a gRPC service of the control plane.
+fn agent_service(token: &str) -> Value {
+    json!({
+        "initial_metadata": [{ "key": "x-consul-token", "value": token }],
+        "envoy_grpc": { "cluster_name": AGENT_CLUSTER },
+    })
+}
+
+#[cfg(test)]
+mod tests;

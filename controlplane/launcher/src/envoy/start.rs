@@ -1,0 +1,139 @@
+//! Replaces this process with Envoy.
+//!
+//! The bootstrap contains the ACL token, so it has no name in the file system: it is a deleted temporary file that
+//! Envoy inherits as standard input and opens as `/dev/fd/0`.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, ErrorKind, Seek, Write};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+use weft_client::failure::{Failure, plain_io};
+
+use super::drain::Drain;
+use super::relay::{Relay, Socket};
+
+/// Arguments that only make sense with Envoy's hot restart.
+const HOT_RESTART: &[&str] =
+    &["--restart-epoch", "--hot-restart-version", "--parent-shutdown-time-s", "--base-id", "--use-dynamic-base-id"];
+
+const ADMIN_FILE: &str = "--admin-address-path";
+
+const DRAIN_TIME: &str = "--drain-time-s";
+/// How long connections stay open after the listener that accepted them was replaced. With Envoy's default of ten
+/// minutes, a TCP connection would survive the intention that denies it for as long.
+const DRAIN_SECONDS: &str = "1";
+const DRAIN_STRATEGY: &str = "--drain-strategy";
+/// Envoy's drain strategy. With `gradual` and a drain time of one second, Envoy would tell no HTTP client to reconnect,
+/// and requests in progress at the end of the drain time would fail.
+const AT_ONCE: &str = "immediate";
+
+/// Replaces this process with Envoy. Returns only on failure.
+pub fn replace_process(
+    binary: &str,
+    bootstrap: &str,
+    extra: &[OsString],
+    drain: &Drain,
+    relay: Option<&(Relay, Socket)>,
+) -> Failure {
+    let file = match inheritable(bootstrap) {
+        Ok(file) => file,
+        Err(error) => return Failure::new(format!("==> cannot pass the bootstrap to Envoy: {}", plain_io(&error))),
+    };
+    let mut arguments = arguments(extra);
+    // After a hot restart, the old Envoy gets SIGTERM, and the admin interface belongs to the new one.
+    if !drain.grace_period.is_zero() && !names(extra, HOT_RESTART) {
+        match drain.start() {
+            Ok(path) if drain.admin.port() == 0 && !names(extra, &[ADMIN_FILE]) => {
+                arguments.extend([ADMIN_FILE.into(), path.into()])
+            }
+            Ok(_) => {}
+            Err(error) => eprintln!("==> SIGTERM will end Envoy's running calls: {}", plain_io(&error)),
+        }
+    }
+    // The relay inherits the blocked SIGTERM, so it lasts as long as the drain.
+    if let Some(Err(error)) = relay.map(|(relay, socket)| relay.start(socket)) {
+        return Failure::new(format!("==> cannot start the relay of Envoy's configuration: {}", plain_io(&error)));
+    }
+    let error = Command::new(binary).args(arguments).stdin(file).exec();
+    if error.kind() == ErrorKind::NotFound && !binary.contains('/') {
+        return Failure::new(format!(
+            "==> Couldn't find {binary} on PATH: install Envoy, or name it with --envoy-binary"
+        ));
+    }
+    Failure::new(format!("==> Failed to exec {binary}: {}", plain_io(&error)))
+}
+
+fn inheritable(bootstrap: &str) -> io::Result<File> {
+    let mut file = memory_file()?;
+    file.write_all(bootstrap.as_bytes())?;
+    file.rewind()?;
+    Ok(file)
+}
+
+/// A file without a name that takes no space on a disk.
+pub(crate) fn memory_file() -> io::Result<File> {
+    Ok(rustix::fs::memfd_create("weft", rustix::fs::MemfdFlags::CLOEXEC)?.into())
+}
+
+/// Envoy's arguments: those of the user, and defaults for what the user did not set.
+fn arguments(extra: &[OsString]) -> Vec<OsString> {
+    let mut arguments: Vec<OsString> = vec!["--config-path".into(), "/dev/fd/0".into()];
+    // Hot restart shares memory between all Envoys of a host, so it is off unless the user sets it up.
+    if !names(extra, HOT_RESTART) && !names(extra, &["--disable-hot-restart"]) {
+        arguments.push("--disable-hot-restart".into());
+    }
+    if !names(extra, &[DRAIN_TIME]) {
+        arguments.extend([DRAIN_TIME.into(), DRAIN_SECONDS.into()]);
+        if !names(extra, &[DRAIN_STRATEGY]) {
+            arguments.extend([DRAIN_STRATEGY.into(), AT_ONCE.into()]);
+        }
+    }
+    arguments.extend_from_slice(extra);
+    arguments
+}
+
+/// Whether one of these flags is among Envoy's arguments.
+fn names(arguments: &[OsString], flags: &[&str]) -> bool {
+    let is = |argument: &OsString, flag: &str| {
+        argument
+            .to_str()
+            .and_then(|argument| argument.strip_prefix(flag))
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('='))
+    };
+    arguments.iter().any(|argument| flags.iter().any(|flag| is(argument, flag)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ffi::OsStr;
+
+    use super::*;
+
+    fn given(extra: &[&str]) -> String {
+        let extra: Vec<_> = extra.iter().map(OsString::from).collect();
+        arguments(&extra)[2..].join(OsStr::new(" ")).into_string().unwrap_or_default()
+    }
+
+    #[test]
+    fn hot_restart_is_off_unless_asked_for() {
+        assert_eq!(
+            given(&["-l", "debug"]),
+            "--disable-hot-restart --drain-time-s 1 --drain-strategy immediate -l debug"
+        );
+        assert_eq!(given(&["--base-id=7"]), "--drain-time-s 1 --drain-strategy immediate --base-id=7");
+        assert_eq!(
+            given(&["--disable-hot-restart"]),
+            "--drain-time-s 1 --drain-strategy immediate --disable-hot-restart"
+        );
+    }
+
+    #[test]
+    fn the_drain_time_is_short_unless_another_is_given() {
+        assert_eq!(given(&["--drain-time-s", "60"]), "--disable-hot-restart --drain-time-s 60");
+        assert_eq!(given(&["--drain-time-s=60"]), "--disable-hot-restart --drain-time-s=60");
+        let gradual = "--disable-hot-restart --drain-time-s 1 --drain-strategy gradual";
+        assert_eq!(given(&["--drain-strategy", "gradual"]), gradual);
+    }
+}
