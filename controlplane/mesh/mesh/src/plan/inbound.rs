@@ -9,7 +9,7 @@ use weft_model::config_entry::Protocol;
 use weft_state::StateView;
 
 use super::filters::Extensions;
-use super::raised_limits::TCP_IDLE_MS;
+use super::listener_limits::{ListenerLimits, TCP_IDLE_MS};
 use super::{
     Authorizer, ConnectionFilter, ExtensionFilterRef, ListenerForm, Listeners, OtlpLog, Part, Plan, RateLimits,
     SharedLimit, Tokens, Tracing, extensions, keeps_header_case,
@@ -36,8 +36,7 @@ pub struct Inbound {
     pub bind: Bind,
     /// The time limit of a request to the local application. `None` or 0: no limit.
     pub request_timeout_ms: Option<u64>,
-    pub idle_timeout_ms: Option<u64>,
-    pub max_request_headers_kb: Option<u32>,
+    pub limits: ListenerLimits,
     /// How long a connection gets new requests; `None`: always.
     pub max_age_ms: Option<u64>,
     /// Whether HTTP/1.1 headers keep the upper and lower case of their names.
@@ -223,7 +222,7 @@ pub(super) fn of_linked(
 /// In Consul, `local_idle_timeout_ms` is meant for HTTP, so with its defaults the value closes no TCP connection sooner.
 fn with_defaults(mut inbound: Inbound, defaults: Defaults) -> Inbound {
     if defaults.are_consuls() && !inbound.protocol.is_http() {
-        inbound.idle_timeout_ms.take_if(|ms| (1..TCP_IDLE_MS).contains(ms));
+        inbound.limits.idle_ms.take_if(|ms| (1..TCP_IDLE_MS).contains(ms));
     }
     inbound
 }
@@ -324,12 +323,6 @@ fn max_connections(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Option<u32
     config.number("max_inbound_connections", notices).and_then(|max| u32::try_from(max).ok()).filter(|max| *max > 0)
 }
 
-/// Ignores size limits for request headers that Envoy rejects: it accepts 1 to 8192 KiB.
-pub(super) fn max_request_headers_kb(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Option<u32> {
-    let size = config.number("max_request_headers_kb", notices).and_then(|kb| u32::try_from(kb).ok());
-    size.filter(|kb| (1..=8192).contains(kb))
-}
-
 fn listener(
     (service, keeps_header_case): (ServiceName, bool),
     bind: Bind,
@@ -344,8 +337,7 @@ fn listener(
         form: ListenerForm::default(),
         bind,
         request_timeout_ms: config.number("local_request_timeout_ms", notices),
-        idle_timeout_ms: config.number("local_idle_timeout_ms", notices),
-        max_request_headers_kb: max_request_headers_kb(config, notices),
+        limits: ListenerLimits::of_service(config, notices),
         max_age_ms: None,
         keeps_header_case,
         balance: config.is("balance_inbound_connections", EXACT, notices).unwrap_or_default(),

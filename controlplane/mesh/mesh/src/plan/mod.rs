@@ -20,11 +20,11 @@ mod instances;
 mod isolation;
 mod jwt;
 mod listener_form;
+mod listener_limits;
 mod on_demand;
 mod outbound;
 mod peers;
 mod proxyless;
-mod raised_limits;
 mod rate_limits;
 mod remote_targets;
 mod server_names;
@@ -64,12 +64,12 @@ pub use inbound::{Inbound, Linked, LocalApp, application_cluster};
 pub use isolation::ISOLATED;
 pub use jwt::{TokenLocation, TokenProvider, Tokens, VerificationKeys};
 pub use listener_form::ListenerForm;
+pub use listener_limits::ListenerLimits;
 pub use on_demand::{Asked, Coverage, is_on_demand};
 pub(crate) use on_demand::{OnDemandSettings, Owners, owners};
 pub use outbound::{Outbound, RouteTable};
 pub use peers::{PeerService, TrustBundle};
 pub use proxyless::{GrpcServer, ProxylessPart};
-pub use raised_limits::RaisedLimits;
 pub use rate_limits::{CallerKey, Limited, RateLimit, RateLimits, SharedLimit};
 pub use remote_targets::Pings;
 pub use server_names::ServerNameListener;
@@ -178,7 +178,7 @@ struct Listeners {
     form: ListenerForm,
     tracing: Option<Tracing>,
     extensions: Extensions,
-    raised: RaisedLimits,
+    raised: ListenerLimits,
     is_sidecar: bool,
 }
 

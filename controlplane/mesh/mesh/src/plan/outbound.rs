@@ -13,7 +13,7 @@ use weft_state::StateView;
 use super::cluster::UpstreamPolicy;
 use super::{
     ClusterId, ConnectionFilter, ConnectionPool, ExtensionFilterRef, HealthCheck, HealthRequest, Limits, ListenerForm,
-    Listeners, OtlpLog, OutlierDetection, Part, Plan, ProxyId, RaisedLimits, RetryBudget, Tracing, extensions,
+    ListenerLimits, Listeners, OtlpLog, OutlierDetection, Part, Plan, ProxyId, RetryBudget, Tracing, extensions,
     isolation, keeps_header_case, peers, remote_targets,
 };
 use crate::address::Bind;
@@ -43,7 +43,7 @@ pub struct Outbound {
     /// If not empty, the clusters of the connections with their weights, in place of `cluster`.
     pub split: Vec<(ClusterId, u32)>,
     pub keeps_header_case: bool,
-    pub raised: RaisedLimits,
+    pub raised: ListenerLimits,
     /// Whether a route may inject delays or errors.
     pub has_faults: bool,
     /// The filters that the user added.
@@ -244,9 +244,9 @@ pub(super) fn prepare_chain(
     let cluster = (!policy.protocol.is_http()).then(|| table.routing.targets.keys().next()).flatten();
     let has_backends = cluster.is_some() && table.routing.targets.keys().any(|target| target.selection.is_some());
     let split = table.routing.connection_legs().iter().filter(|_| has_backends);
-    let of_pool = RaisedLimits { tcp_idle_ms: policy.pool.idle_ms, ..RaisedLimits::default() };
+    let of_pool = ListenerLimits { idle_ms: policy.pool.idle_ms, ..ListenerLimits::default() };
     // The routes do not count, because a change of them must not replace the listener.
-    let of_service = RaisedLimits::of(&effective::central_config(view, service.as_str(), &RaisedLimits::KEYS));
+    let of_service = ListenerLimits::raised(&effective::central_config(view, service.as_str(), &ListenerLimits::KEYS));
     let outbound = Outbound {
         name,
         raised: listeners.raised.max_with(of_service).max_with(of_pool).in_form(listeners.form),

@@ -8,7 +8,7 @@ use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{
-    Asked, ListenerForm, Listeners, Plan, RaisedLimits, about_upstream, exposed, extensions, filters, identity,
+    Asked, ListenerForm, ListenerLimits, Listeners, Plan, about_upstream, exposed, extensions, filters, identity,
     inbound, outbound, peers, server_names, telemetry, transparent,
 };
 use crate::opaque::Opaque;
@@ -52,7 +52,7 @@ pub(super) fn listeners(
         form,
         tracing: telemetry::add_tracing(plan, &Opaque::new(&format!("proxy {}", service.id), [&effective.config])),
         extensions: filters::of_sidecar(plan, mesh, view, (&service, effective), form),
-        raised: RaisedLimits::of(&effective.config),
+        raised: ListenerLimits::raised(&effective.config),
         is_sidecar: true,
     }
 }

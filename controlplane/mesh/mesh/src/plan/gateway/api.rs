@@ -92,10 +92,9 @@ fn chain(
     let (names, traffic) = if let Some(first) = listeners.iter().find(|bound| bound.listener.protocol == "http") {
         let (names, mut traffic) = routes.add_table(edge, (table, first.listener), choices);
         if let EdgeTraffic::Http(http) = &mut traffic {
-            let sizes = listeners
-                .iter()
-                .filter_map(|bound| bound.listener.max_request_headers_kb.or(http.max_request_headers_kb));
-            http.max_request_headers_kb = sizes.min();
+            let general = http.limits.request_headers_kb;
+            http.limits =
+                http.limits.with_lowest(listeners.iter().map(|it| it.listener.max_request_headers_kb.or(general)));
         }
         (names, traffic)
     } else {

@@ -24,7 +24,7 @@ use crate::gateway::hosts;
 use crate::opaque::Opaque;
 use crate::plan::filters::Extensions;
 use crate::plan::{
-    Cluster, ExtensionKind, ListenerForm, Listeners, Outbound, Part, Plan, RaisedLimits, RouteTable, outbound,
+    Cluster, ExtensionKind, ListenerForm, ListenerLimits, Listeners, Outbound, Part, Plan, RouteTable, outbound,
     telemetry,
 };
 use crate::routing::{Action, Criteria, DefaultTimeout, PathCriterion, Respond, Route};
@@ -71,7 +71,7 @@ impl<'a> Edge<'a> {
         let tracing = telemetry::add_tracing(plan, &config);
         let extensions = Extensions { outbound: gateway.filters.clone(), ..Extensions::default() };
         let listeners =
-            Listeners { form: gateway.form, tracing, extensions, raised: RaisedLimits::default(), is_sidecar: false };
+            Listeners { form: gateway.form, tracing, extensions, raised: ListenerLimits::default(), is_sidecar: false };
         Self {
             plan,
             mesh,
@@ -202,7 +202,7 @@ impl<'a> Edge<'a> {
             form: self.listeners.form,
             has_tokens,
             keeps_header_case,
-            max_request_headers_kb: self.gateway.max_request_headers_kb,
+            limits: self.gateway.limits,
             trusted_hops: self.trusted_hops,
             extensions: filters.http.clone(),
             connection_filters: filters.of_connections(Protocol::Http),

@@ -29,7 +29,7 @@ use weft_model::config_entry::{Document, Protocol};
 use weft_state::StateView;
 
 use super::filters::{self, Filters};
-use super::{ListenerForm, Part, Plan, inbound};
+use super::{ListenerForm, ListenerLimits, Part, Plan};
 use crate::defaults::Defaults;
 use crate::opaque::Opaque;
 use crate::restrictions::limits;
@@ -52,7 +52,7 @@ pub struct Gateway<'a> {
     /// The addresses on which the gateway listens.
     pub addresses: Vec<GatewayAddress>,
     pub form: ListenerForm,
-    pub max_request_headers_kb: Option<u32>,
+    pub limits: ListenerLimits,
     /// The filters for all calls through the gateway.
     filters: Filters,
 }
@@ -79,8 +79,8 @@ pub(super) fn add(
     if let Err(reason) = own.and_then(|()| limits::GATEWAY_HEADERS.check(&config, protocol)) {
         filters.refuse(reason);
     }
-    let max_request_headers_kb = inbound::max_request_headers_kb(&Opaque::new(&about, [&config]), &mut plan.notices);
-    let gateway = Gateway { service, about, config, addresses, form, max_request_headers_kb, filters };
+    let limits = ListenerLimits::of_gateway(&Opaque::new(&about, [&config]), &mut plan.notices);
+    let gateway = Gateway { service, about, config, addresses, form, limits, filters };
     match service.kind {
         ServiceKind::MeshGateway => mesh::add(plan, mesh, view, &gateway),
         ServiceKind::Typical | ServiceKind::ConnectProxy => {}

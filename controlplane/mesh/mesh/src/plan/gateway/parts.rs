@@ -14,7 +14,8 @@ use super::TokenRequirement;
 use crate::address::Bind;
 use crate::authz::Expr;
 use crate::plan::{
-    Cluster, ClusterId, ConnectionFilter, ExtensionFilterRef, Inbound, ListenerForm, OtlpLog, Outbound, Tokens, Tracing,
+    Cluster, ClusterId, ConnectionFilter, ExtensionFilterRef, Inbound, ListenerForm, ListenerLimits, OtlpLog, Outbound,
+    Tokens, Tracing,
 };
 use crate::routing::{Balance, DefaultTimeout, HeaderEdits, Route};
 use crate::settings::TlsRules;
@@ -110,7 +111,7 @@ pub struct EdgeHttp {
     /// Whether routes may require JWTs.
     pub has_tokens: bool,
     pub keeps_header_case: bool,
-    pub max_request_headers_kb: Option<u32>,
+    pub limits: ListenerLimits,
     /// The number of proxies before the gateway whose `x-forwarded-` headers are believed.
     pub trusted_hops: u32,
     /// The HTTP filters of the gateway's own service.

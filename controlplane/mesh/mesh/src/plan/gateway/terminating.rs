@@ -132,7 +132,7 @@ impl Planner<'_> {
             tracing: self.tracing.clone(),
             has_tokens,
             has_separate_callers: self.gateway.form.separates_callers(inbound.protocol),
-            max_request_headers_kb: of_service.into_iter().chain(self.gateway.max_request_headers_kb).min(),
+            limits: inbound.limits.with_lowest([of_service, self.gateway.limits.request_headers_kb]),
             connection_filters: filters.of_connections(inbound.protocol),
             extensions: filters.http,
             logs: filters.logs,

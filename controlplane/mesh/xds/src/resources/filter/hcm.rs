@@ -57,7 +57,7 @@ pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization,
     let rules = &settings.http;
     any(&HttpConnectionManager {
         stat_prefix: inbound_stat_prefix(spec),
-        max_request_headers_kb: spec.max_request_headers_kb.map(uint),
+        max_request_headers_kb: spec.limits.request_headers_kb.map(uint),
         common_http_protocol_options: Some(HttpProtocolOptions {
             headers_with_underscores_action: underscores(rules, authorization.refuse_underscores).into(),
             max_connection_duration: spec.max_age_ms.map(millis),
@@ -108,7 +108,7 @@ pub(super) fn edge(spec: &EdgeHttp, settings: &Settings) -> Any {
         // Appends the client's address to `x-forwarded-for`, and sets `x-forwarded-proto`.
         use_remote_address: Some(boolean(true)),
         xff_num_trusted_hops: spec.trusted_hops,
-        max_request_headers_kb: spec.max_request_headers_kb.map(uint),
+        max_request_headers_kb: spec.limits.request_headers_kb.map(uint),
         request_headers_timeout: Some(millis(HEADERS_TIMEOUT_MS)),
         normalize_path: Some(boolean(rules.normalize_path)),
         merge_slashes: rules.merge_slashes,

@@ -21,7 +21,7 @@ const EARLY_BYTES_MAX: u32 = 64 << 10;
 
 /// The TCP proxy filter of a public listener, which forwards to the local application.
 pub(super) fn inbound(spec: &Inbound, filters: &[ConnectionFilter], settings: &Settings) -> Any {
-    let idle_timeout = spec.idle_timeout_ms.map(millis);
+    let idle_timeout = spec.limits.idle_ms.map(millis);
     let hashes_source = spec.linked.iter().flat_map(|linked| &linked.hash).any(|it| it.hashed == Hashed::Connection);
     let hash_policy = (hashes_source && spec.form.hashes_source()).then(source_ip).into_iter().collect();
     any(&TcpProxy {
@@ -44,7 +44,7 @@ pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings)
         let split = WeightedCluster { clusters: clusters.collect() };
         proxy.cluster_specifier = Some(ClusterSpecifier::WeightedClusters(split));
     }
-    let idle_timeout = spec.raised.tcp_idle_ms.map(millis);
+    let idle_timeout = spec.raised.idle_ms.map(millis);
     any(&TcpProxy {
         idle_timeout,
         hash_policy: spec.hashes_source.then(source_ip).into_iter().collect(),
@@ -67,7 +67,7 @@ pub(super) fn split(first: &Outbound, legs: &[(Arc<Outbound>, u32)], trust_domai
     let raised = legs.iter().fold(first.raised, |all, (leg, _)| all.max_with(leg.raised));
     any(&TcpProxy {
         cluster_specifier: Some(ClusterSpecifier::WeightedClusters(WeightedCluster { clusters: clusters.collect() })),
-        idle_timeout: raised.tcp_idle_ms.map(millis),
+        idle_timeout: raised.idle_ms.map(millis),
         hash_policy: legs.iter().any(|(leg, _)| leg.hashes_source).then(source_ip).into_iter().collect(),
         ..after(&first.connection_filters, proxy(first.stat_prefix.clone(), String::new(), settings))
     })

@@ -36,7 +36,7 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
         // The caller's proxy limits the time of a request. A second limit here would end requests for which the caller
         // allows more time.
         timeout: Some(inbound.request_timeout_ms.map(millis).unwrap_or_default()),
-        idle_timeout: inbound.idle_timeout_ms.map(millis),
+        idle_timeout: inbound.limits.idle_ms.map(millis),
         max_stream_duration: deadlines(
             inbound.protocol,
             inbound.request_timeout_ms,
