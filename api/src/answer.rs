@@ -13,6 +13,7 @@ use http::{HeaderMap, StatusCode};
 use serde::Serialize;
 use weft_codec::{Encode, json};
 use weft_host::Contact;
+use weft_model::ErrorCode;
 
 use crate::error::{ApiError, shortened};
 
@@ -20,6 +21,7 @@ pub(crate) const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
 const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
 const CACHE: HeaderName = HeaderName::from_static("x-cache");
+const ERROR: HeaderName = HeaderName::from_static(ErrorCode::HEADER);
 const NOTICE: HeaderName = HeaderName::from_static("x-weft-notice");
 
 /// The number of headers for which a response reserves space: those of a read, including the ones that every response
@@ -260,7 +262,10 @@ impl EncodedAnswer {
 
 impl From<ApiError> for Answer {
     fn from(refusal: ApiError) -> Self {
-        Self::text(shortened(refusal.text)).status(refusal.status)
+        let code = refusal.code().map(|code| (ERROR, HeaderValue::from_static(code.name())));
+        let mut answer = Self::text(shortened(refusal.text)).status(refusal.status);
+        answer.headers.extend(code);
+        answer
     }
 }
 

@@ -5,7 +5,7 @@ use std::fmt;
 use http::StatusCode;
 use weft_host::documents::catalog::Invalid;
 use weft_host::{AuthorityError, ClusterError, HeartbeatError};
-use weft_model::{ApplyError, Datacenter, Faults};
+use weft_model::{ApplyError, Datacenter, ErrorCode, Faults};
 use weft_state::ProposeError;
 
 /// The size limit of the text of an error, which may quote the request.
@@ -21,6 +21,10 @@ pub(crate) struct ApiError {
 impl ApiError {
     pub(crate) fn new(status: StatusCode, text: impl Into<String>) -> Self {
         Self { status, text: text.into() }
+    }
+
+    pub(crate) fn code(&self) -> Option<ErrorCode> {
+        ErrorCode::of(&self.text).or((self.status == StatusCode::NOT_FOUND).then_some(ErrorCode::NotFound))
     }
 
     /// 400: the request is malformed at the HTTP level.
@@ -53,16 +57,17 @@ impl ApiError {
     pub(crate) fn too_early(what: &str, level: u32, behind: &[String]) -> Self {
         let servers = if behind.is_empty() { "the older servers".to_owned() } else { behind.join(", ") };
         Self::bad_request(format!(
-            "{what}: every server must support feature level {level}. Upgrade {servers} first, then try again"
+            "{what}: every server must support {} {level}. Upgrade {servers} first, then try again",
+            ErrorCode::TooEarly
         ))
     }
 
     pub(crate) fn acl_disabled() -> Self {
-        Self::new(StatusCode::UNAUTHORIZED, "ACL support disabled")
+        Self::new(StatusCode::UNAUTHORIZED, ErrorCode::AclDisabled)
     }
 
     pub(crate) fn no_leader() -> Self {
-        Self::failed("No cluster leader")
+        Self::failed(ErrorCode::NoLeader)
     }
 
     /// The request must be answered by this other datacenter. The router forwards it, so clients never see this error.

@@ -446,7 +446,7 @@ fn unknown_path(request: &Request) -> Response {
     } else {
         "if attempting to use the HTTP API, ensure the path starts with '/v1/'"
     };
-    ApiError::not_found(format!("Invalid URL path: {hint}")).into()
+    ApiError::not_found(format!("{}: {hint}", weft_model::ErrorCode::UnknownPath)).into()
 }
 
 /// A redirect to the cleaned path; `None` if the path is already clean.

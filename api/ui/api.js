@@ -12,10 +12,12 @@ export class ApiError extends Error {
   /**
    * @param {number} status
    * @param {string} message
+   * @param {string | null} code the header `X-Weft-Error`
    */
-  constructor(status, message) {
+  constructor(status, message, code = null) {
     super(message);
     this.status = status;
+    this.code = code;
   }
 }
 
@@ -48,7 +50,10 @@ export async function send({ url, method, body }, signal = AbortSignal.timeout(D
   const response = await sent.catch(() => {
     throw new ApiError(0, 'The agent does not answer.');
   });
-  if (!response.ok) throw new ApiError(response.status, (await response.text()).trim() || `Status ${response.status}`);
+  if (!response.ok) {
+    const message = (await response.text()).trim() || `Status ${response.status}`;
+    throw new ApiError(response.status, message, response.headers.get('X-Weft-Error'));
+  }
   return response;
 }
 

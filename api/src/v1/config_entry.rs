@@ -265,7 +265,7 @@ fn ask(call: &Call, view: &StateView<'_>, kind: Kind, name: &str, wanted: Access
 }
 
 pub(super) fn kind(name: &str) -> Result<Kind, String> {
-    Kind::parse(name).ok_or_else(|| format!("invalid config entry kind: {name}"))
+    Kind::parse(name).ok_or_else(|| format!("{}: {name}", weft_model::ErrorCode::UnknownKind))
 }
 
 fn cas(call: &Call) -> Result<Option<u64>, ApiError> {

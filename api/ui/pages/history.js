@@ -85,7 +85,7 @@ function rollBack(index, overwrites) {
   const effects = () => {
     const answer = endpoints.rollbackPlan(index, force);
     const overwrite = html`<p><button @click=${() => rollBack(index, true)}>Overwrite the later changes</button></p>`;
-    return html`${shown(answer, plan)}${answer.error?.message.includes('--force') ? overwrite : nothing}`;
+    return html`${shown(answer, plan)}${answer.error?.code === 'changed-again' ? overwrite : nothing}`;
   };
   propose({
     subject: `revision ${index}`,

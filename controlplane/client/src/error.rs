@@ -3,6 +3,7 @@
 use std::fmt;
 
 use http::StatusCode;
+use weft_model::ErrorCode;
 
 use crate::connect_error::ConnectError;
 
@@ -15,7 +16,7 @@ pub enum ClientError {
     NoResponse { address: String, error: ConnectError },
     /// The agent answered with an error status and the message `text`. `index` is the header `X-Consul-Index`, or 0
     /// without one.
-    Status { status: StatusCode, text: String, index: u64, hint: String },
+    Status { status: StatusCode, text: String, code: Option<ErrorCode>, index: u64, hint: String },
     /// The agent's response could not be written to the output file or to standard output.
     WriteFailed(String),
     /// The agent's response is not the JSON that the API specifies.

@@ -1,6 +1,7 @@
 //! Advice for an agent's error responses whose text, which is Consul's, does not say how to fix the problem.
 
 use http::StatusCode;
+use weft_model::ErrorCode;
 
 use crate::TokenSource;
 
@@ -8,25 +9,25 @@ const ANOTHER_TOKEN: &str = "with --token or WEFT_HTTP_TOKEN";
 
 /// Returns advice on how to fix an error response, in complete sentences, or an empty text if the agent's error message
 /// is enough.
-pub(super) fn of(target: &str, status: StatusCode, text: &str, token_source: &TokenSource) -> String {
-    match status {
-        StatusCode::FORBIDDEN => forbidden(target, text, token_source),
-        StatusCode::UNAUTHORIZED if text == "ACL support disabled" => {
+pub(super) fn of(target: &str, status: StatusCode, code: Option<ErrorCode>, token_source: &TokenSource) -> String {
+    match (status, code) {
+        (StatusCode::FORBIDDEN, _) => forbidden(target, code, token_source),
+        (StatusCode::UNAUTHORIZED, Some(ErrorCode::AclDisabled)) => {
             "ACLs are disabled on this agent: enable them with acl { enabled = true } in its configuration.".to_owned()
         }
-        _ if text.contains("UUID must be 36 characters") => {
+        (_, Some(ErrorCode::InvalidUuid)) => {
             "Give the full ID, like 5f4e1c2d-0b6a-4d4e-9c55-1f0a3b9d7e21: the \"list\" command shows it.".to_owned()
         }
-        _ if text.to_lowercase().starts_with("unknown service id") => {
+        (_, Some(ErrorCode::UnknownService)) => {
             "An agent knows only its own services: choose the service's agent with --http-addr.".to_owned()
         }
         _ => String::new(),
     }
 }
 
-fn forbidden(target: &str, text: &str, token_source: &TokenSource) -> String {
+fn forbidden(target: &str, code: Option<ErrorCode>, token_source: &TokenSource) -> String {
     // Consul returns "ACL not found" for all missing ACL objects, not only for tokens.
-    let missing = text.contains("ACL not found");
+    let missing = code == Some(ErrorCode::AclNotFound);
     match &token_source.token {
         _ if missing && target.contains("/v1/acl/login") => {
             "There is no auth method with this name: \"weft acl auth-method list\" shows all.".to_owned()
@@ -50,10 +51,7 @@ fn forbidden(target: &str, text: &str, token_source: &TokenSource) -> String {
             "No binding rule of the auth method applies to this identity: \"weft acl binding-rule list\" shows all."
                 .to_owned()
         }
-        None if missing => format!("No token was sent: give one {ANOTHER_TOKEN}."),
-        None if text == "Permission denied" || text.contains("lacks permission") => {
-            format!("No token was sent: give one {ANOTHER_TOKEN}.")
-        }
+        None if missing || code == Some(ErrorCode::Denied) => format!("No token was sent: give one {ANOTHER_TOKEN}."),
         Some(_) | None => String::new(),
     }
 }
@@ -80,12 +78,12 @@ mod tests {
             ("/v1/agent/service/a", 404, "unknown service ID: a", &none, "--http-addr"),
         ] {
             let status = StatusCode::from_u16(status).unwrap_or_default();
-            assert!(of(target, status, text, token_source).contains(hint), "{target}: {text}");
+            assert!(of(target, status, ErrorCode::of(text), token_source).contains(hint), "{target}: {text}");
         }
         for (text, token_source) in
             [("Permission denied", &sent), ("Permission denied: ACL bootstrap no longer allowed", &none)]
         {
-            assert_eq!(of("/v1/acl/bootstrap", StatusCode::FORBIDDEN, text, token_source), "");
+            assert_eq!(of("/v1/acl/bootstrap", StatusCode::FORBIDDEN, ErrorCode::of(text), token_source), "");
         }
     }
 }

@@ -32,6 +32,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use weft_model::ErrorCode;
 use weft_model::secret::Secret;
 use weft_names::namespace;
 
@@ -324,15 +325,15 @@ impl Request<'_> {
         }
     }
 
-    /// Sends the request, and parses the response as JSON. Returns `None` for a 404 that says "not found"; another 404
-    /// is an error, because it comes from an agent without this endpoint.
+    /// Sends the request, and parses the response as JSON. Returns `None` if the object does not exist. The 404 of an
+    /// agent without this endpoint is an error.
     ///
     /// # Errors
     /// As [`Request::fetch`].
     pub async fn fetch_optional(self) -> Result<Option<Value>, ClientError> {
         match self.fetch().await {
-            Err(ClientError::Status { status: http::StatusCode::NOT_FOUND, text, .. })
-                if text.to_lowercase().contains("not found") =>
+            Err(ClientError::Status { status: http::StatusCode::NOT_FOUND, code: Some(code), .. })
+                if code != ErrorCode::UnknownPath =>
             {
                 Ok(None)
             }

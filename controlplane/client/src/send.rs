@@ -10,6 +10,7 @@ use http_body_util::BodyExt;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 use weft_http::Stream;
+use weft_model::ErrorCode;
 use weft_model::names::namespace::FULL_NAMES;
 use weft_net::http_client::{self, ResponseBody};
 
@@ -72,10 +73,12 @@ async fn check_status(
     if status == StatusCode::OK {
         return Ok((answer.into_body(), index));
     }
+    let header = answer.headers().get(ErrorCode::HEADER).cloned();
     let text = answer.into_body().collect().await.map(http_body_util::Collected::to_bytes).unwrap_or_default();
     let text = String::from_utf8_lossy(&text).trim().to_owned();
-    let hint = hints::of(&request.target, status, &text, token_source);
-    Err(ClientError::Status { status, text, index, hint })
+    let code = ErrorCode::of_response(header.as_ref().map(AsRef::as_ref), &text);
+    let hint = hints::of(&request.target, status, code, token_source);
+    Err(ClientError::Status { status, text, code, index, hint })
 }
 
 async fn read_body(request: &Request<'_>, body: ResponseBody) -> Result<Bytes, ClientError> {

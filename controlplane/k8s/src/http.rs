@@ -10,6 +10,7 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use weft_model::ErrorCode;
 
 /// The time for a request with its response. A write to weft may wait for the election of a leader.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -29,6 +30,8 @@ pub enum Error {
         status: StatusCode,
         /// The body of the response, or the message in it.
         text: String,
+        /// The code of an error of weft's API.
+        code: Option<ErrorCode>,
     },
     /// No response has arrived.
     #[error("{0}")]
@@ -42,6 +45,10 @@ impl Error {
     /// Whether the other side refuses this request, so that repeating it would not help.
     pub(crate) fn is_refusal(&self) -> bool {
         matches!(self, Self::Status { status, .. } if matches!(status.as_u16(), 400 | 403 | 413 | 414 | 422))
+    }
+
+    pub(crate) fn has(&self, wanted: ErrorCode) -> bool {
+        matches!(self, Self::Status { code, .. } if *code == Some(wanted))
     }
 
     pub(crate) fn is(&self, wanted: StatusCode) -> bool {
@@ -117,9 +124,13 @@ impl Http {
         let built = built.map_err(|error| Error::Invalid(format!("{}: {error}", request.name())))?;
         let exchange = async {
             let (head, body) = self.client.send(built).await?.into_parts();
-            Ok::<_, kube::Error>((head.status, body.collect().await?.to_bytes()))
+            Ok::<_, kube::Error>((
+                head.status,
+                head.headers.get(ErrorCode::HEADER).cloned(),
+                body.collect().await?.to_bytes(),
+            ))
         };
-        let (status, body) = match tokio::time::timeout(TIMEOUT, exchange).await {
+        let (status, code, body) = match tokio::time::timeout(TIMEOUT, exchange).await {
             Ok(Ok(response)) => response,
             Ok(Err(error)) => {
                 return Err(Error::Unreachable(format!("cannot reach {}: {}", self.url, with_causes(&error))));
@@ -131,7 +142,8 @@ impl Http {
         }
         let message = serde_json::from_slice(&body).ok().and_then(|it: Value| Some(it["message"].as_str()?.to_owned()));
         let text = message.unwrap_or_else(|| String::from_utf8_lossy(&body).trim().to_owned());
-        Err(Error::Status { request: request.name(), status, text })
+        let code = ErrorCode::of_response(code.as_ref().map(AsRef::as_ref), &text);
+        Err(Error::Status { request: request.name(), status, text, code })
     }
 }
 

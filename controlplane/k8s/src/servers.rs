@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
+use weft_model::ErrorCode;
 use weft_model::names::namespace::FULL_NAMES;
 use weft_model::secret::Secret;
 
@@ -99,11 +100,11 @@ impl Servers {
     /// and when they refuse some writes. This function returns that status only if servers that work have repeated it.
     async fn write<T: DeserializeOwned>(&self, method: &Method, path: &str, body: &[u8]) -> Result<T, Error> {
         let first = match self.send(method, path, body).await {
-            Err(error) if error.is(StatusCode::INTERNAL_SERVER_ERROR) => error.to_string(),
+            Err(error) if error.is(StatusCode::INTERNAL_SERVER_ERROR) => error,
             outcome => return outcome,
         };
-        if first.contains("timed out") || self.get::<IgnoredAny>("/v1/catalog/service/consul?consistent").await.is_err()
-        {
+        let (has_timed_out, first) = (first.has(ErrorCode::TimedOut), first.to_string());
+        if has_timed_out || self.get::<IgnoredAny>("/v1/catalog/service/consul?consistent").await.is_err() {
             return Err(Error::Unreachable(first));
         }
         self.send(method, path, body).await.map_err(|error| match error.is(StatusCode::INTERNAL_SERVER_ERROR) {
@@ -121,10 +122,7 @@ impl Servers {
         };
         let outcome = client.send(request).await;
         // A server that is cut off from the others answers that it has no leader.
-        let is_cut_off = |text: &str| text.contains("No cluster leader");
-        if matches!(&outcome, Err(Error::Unreachable(_)))
-            || matches!(&outcome, Err(Error::Status { text, .. }) if is_cut_off(text))
-        {
+        if matches!(&outcome, Err(Error::Unreachable(_) | Error::Status { code: Some(ErrorCode::NoLeader), .. })) {
             // With one address for all servers, a new client has new connections, which may reach another server.
             let next = (self.connect)(number + 1)?;
             let mut current = self.current.lock();

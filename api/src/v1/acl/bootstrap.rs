@@ -3,6 +3,7 @@
 use uuid::Uuid;
 use weft_host::documents::acl::BootstrapRequest;
 use weft_host::now;
+use weft_model::ErrorCode;
 use weft_model::acl::{AclOp, Token, is_reserved};
 use weft_state::StateView;
 
@@ -35,7 +36,7 @@ pub(crate) async fn bootstrap(call: Call) -> Outcome {
     propose(&call, AclOp::Bootstrap { token: Box::new(token), reset: call.host.access.bootstrap_reset() }).await?;
     let state = call.host.store.current();
     let view = StateView::new(&state);
-    let token = view.token(accessor).ok_or_else(|| ApiError::forbidden("ACL not found"))?;
+    let token = view.token(accessor).ok_or_else(|| ApiError::forbidden(ErrorCode::AclNotFound))?;
     tracing::warn!(target: "weft::audit", %accessor, "ACL system bootstrapped");
     let mut row = TokenRow::new(&view, &token, Some(secret.clone()));
     row.id = Some(secret);

@@ -6,6 +6,7 @@ use uuid::Uuid;
 use weft_host::access::{LoginError, binding};
 use weft_host::documents::acl::LoginRequest;
 use weft_host::now;
+use weft_model::ErrorCode;
 use weft_model::acl::{AclOp, Token, TokenForm};
 use weft_state::{StateView, secret_hash};
 
@@ -27,7 +28,7 @@ pub(crate) async fn login(call: Call) -> Outcome {
     }
     let state = call.caught_up().await?;
     let method = StateView::new(&state).auth_method(&request.auth_method);
-    let method = method.ok_or_else(|| ApiError::forbidden("ACL not found"))?.value;
+    let method = method.ok_or_else(|| ApiError::forbidden(ErrorCode::AclNotFound))?.value;
     let verified = call.host.access.verify((*method).clone(), request.bearer_token).await;
     let verified = verified.map_err(|error| refused(&call, &method.name, error))?;
     let created = now();
@@ -65,7 +66,7 @@ fn refused(call: &Call, method: &str, error: LoginError) -> ApiError {
         "login refused"
     );
     match error {
-        LoginError::Denied(text) => ApiError::forbidden(format!("Permission denied: {text}")),
+        LoginError::Denied(text) => ApiError::forbidden(format!("{}: {text}", ErrorCode::Denied)),
         LoginError::Failed(text) => ApiError::failed(text),
     }
 }
@@ -83,9 +84,9 @@ pub(crate) async fn logout(call: Call) -> Outcome {
     let state = call.host.store.current();
     let token = StateView::new(&state).token_by_secret(&secret_hash(&call.token));
     let token = token.filter(|token| token.value.accessor != Token::ANONYMOUS && !call.token.is_empty());
-    let token = token.ok_or_else(|| ApiError::forbidden("ACL not found"))?.value;
+    let token = token.ok_or_else(|| ApiError::forbidden(ErrorCode::AclNotFound))?.value;
     if token.auth_method.is_empty() {
-        return Err(ApiError::forbidden("Permission denied"));
+        return Err(ApiError::forbidden(ErrorCode::Denied));
     }
     call.mark_authorized();
     propose(&call, AclOp::TokenDelete(token.accessor)).await?;

@@ -15,9 +15,9 @@ pub(crate) mod token;
 pub(crate) mod translate;
 
 use uuid::Uuid;
-use weft_model::Command;
 use weft_model::acl::AclOp;
 use weft_model::names::parse_uuid;
+use weft_model::{Command, ErrorCode};
 
 use crate::call::Call;
 use crate::error::ApiError;
@@ -46,9 +46,8 @@ fn written_id(call: &Call, noun: &str) -> Result<Uuid, ApiError> {
 
 async fn propose(call: &Call, op: AclOp) -> Result<(), ApiError> {
     let outcome = call.propose(Command::Acl(Box::new(op))).await;
-    outcome.map(drop).map_err(|refusal| match refusal.text.as_str() {
-        "Permission denied" | "ACL not found" => ApiError::forbidden(refusal.text),
-        text if text.starts_with("Permission denied: ACL bootstrap") => ApiError::forbidden(refusal.text),
+    outcome.map(drop).map_err(|refusal| match refusal.code() {
+        Some(ErrorCode::Denied | ErrorCode::AclNotFound | ErrorCode::Bootstrapped) => ApiError::forbidden(refusal.text),
         _ => refusal,
     })
 }

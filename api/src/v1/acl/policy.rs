@@ -1,6 +1,7 @@
 //! Policies.
 
 use weft_host::documents::acl::PolicyBody;
+use weft_model::ErrorCode;
 use weft_model::acl::{AclOp, Policy};
 use weft_model::catalog::Indexed;
 use weft_state::StateView;
@@ -39,7 +40,7 @@ fn shown(call: &Call, policy: Option<Indexed<Policy>>) -> Outcome {
         None if call.host.agent.is_consul => {
             Ok(ApiError::not_found("Requested policy does not exist: ACL not found").into())
         }
-        None => Ok(ApiError::forbidden("ACL not found").into()),
+        None => Ok(ApiError::forbidden(ErrorCode::AclNotFound).into()),
     }
 }
 

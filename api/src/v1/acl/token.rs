@@ -6,7 +6,7 @@ use weft_host::documents::acl::{CloneBody, TokenBody, identities};
 use weft_host::now;
 use weft_model::acl::{AclOp, Link, Token, TokenForm, is_reserved};
 use weft_model::names::parse_uuid;
-use weft_model::{GoDuration, Timestamp};
+use weft_model::{ErrorCode, GoDuration, Timestamp};
 use weft_state::{StateView, secret_hash};
 
 use super::body::links;
@@ -122,7 +122,7 @@ async fn update(call: &Call) -> Outcome {
     propose(call, AclOp::TokenSet { token: Box::new(token), form: TokenForm::Update }).await?;
     let state = call.host.store.current();
     let view = StateView::new(&state);
-    let stored = view.token(accessor).ok_or_else(|| ApiError::forbidden("ACL not found"))?;
+    let stored = view.token(accessor).ok_or_else(|| ApiError::forbidden(ErrorCode::AclNotFound))?;
     let secret = given.unwrap_or_else(|| secret::shown(call, &view, &stored.value));
     Ok(Answer::json(TokenRow::new(&view, &stored, Some(secret))))
 }
@@ -131,7 +131,7 @@ async fn update(call: &Call) -> Outcome {
 pub(super) fn written(call: &Call, accessor: Uuid, secret: String) -> Outcome {
     let state = call.host.store.current();
     let view = StateView::new(&state);
-    let stored = view.token(accessor).ok_or_else(|| ApiError::forbidden("ACL not found"))?;
+    let stored = view.token(accessor).ok_or_else(|| ApiError::forbidden(ErrorCode::AclNotFound))?;
     Ok(Answer::json(TokenRow::new(&view, &stored, Some(secret))))
 }
 
@@ -141,7 +141,7 @@ pub(crate) async fn clone(call: Call) -> Outcome {
     let accessor = accessor(&call.rest)?;
     let state = call.host.store.current();
     let former = StateView::new(&state).token(accessor).filter(|token| !token.value.is_expired(now()));
-    let former = former.ok_or_else(|| ApiError::forbidden("ACL not found"))?.value;
+    let former = former.ok_or_else(|| ApiError::forbidden(ErrorCode::AclNotFound))?.value;
     if former.accessor == Token::ANONYMOUS {
         return Err(ApiError::failed("Cannot clone the anonymous token"));
     }
@@ -172,7 +172,7 @@ pub(crate) async fn clone(call: Call) -> Outcome {
 pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
     let token = view.token(id(call, "token", "token ID")?).filter(|token| !token.value.is_expired(now()));
     // A missing token is an `Ok` response with status 403, so that the response carries the index.
-    let Some(token) = token else { return Ok(ApiError::forbidden("ACL not found").into()) };
+    let Some(token) = token else { return Ok(ApiError::forbidden(ErrorCode::AclNotFound).into()) };
     let mut row = TokenRow::new(view, &token, Some(secret::shown(call, view, &token.value)));
     if call.flag("expanded")? {
         row.expanded = Some(expanded(call, view, &token.value));
@@ -202,7 +202,7 @@ pub(crate) fn itself(call: &Call, view: &StateView<'_>) -> Outcome {
     let found = if call.token.is_empty() { None } else { view.token_by_secret(&secret_hash(&call.token)) };
     // The anonymous token may be stored too, but belongs to no client.
     let Some(token) = found.filter(|token| token.value.accessor != Token::ANONYMOUS) else {
-        return Ok(ApiError::forbidden("ACL not found").into());
+        return Ok(ApiError::forbidden(ErrorCode::AclNotFound).into());
     };
     let secret = (!call.query.has("hide-secret")).then(|| call.token.reveal().to_owned());
     Ok(Answer::json(TokenRow::new(view, &token, secret)))

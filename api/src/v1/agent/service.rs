@@ -70,7 +70,7 @@ pub(crate) async fn service(call: Call) -> Outcome {
 }
 
 fn unknown(id: &ServiceId) -> ApiError {
-    ApiError::not_found(format!("unknown service ID: {id}"))
+    ApiError::not_found(format!("{}: {id}", weft_model::ErrorCode::UnknownService))
 }
 
 /// Registers or replaces a service instance with its checks and, if requested, its sidecar.

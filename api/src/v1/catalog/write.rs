@@ -6,7 +6,7 @@ use weft_host::documents::catalog::RegisterRequest;
 use weft_model::command::Target;
 use weft_model::names::namespace;
 use weft_model::registration::Registration;
-use weft_model::{Command, NodeName};
+use weft_model::{Command, ErrorCode, NodeName};
 use weft_state::StateView;
 
 use super::{authorize, node_name};
@@ -43,7 +43,7 @@ pub(crate) async fn register(call: Call) -> Outcome {
     authorize::write(&call, &command)?;
     refuse_reserved(&call, &registration)?;
     let outcome = call.propose(command).await;
-    outcome.map_err(|refusal| match refusal.text.starts_with("Missing service registration") {
+    outcome.map_err(|refusal| match refusal.code() == Some(ErrorCode::MissingService) {
         true => ApiError::failed(format!("failed inserting check: {refusal}")),
         false => refusal,
     })?;

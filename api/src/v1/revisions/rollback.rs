@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use weft_mesh::Notice;
+use weft_model::ErrorCode::ChangedAgain;
 use weft_model::acl::AccessLevel;
 use weft_model::config_entry::Grant;
 use weft_model::{Command, Reply, TxnError, rfc3339};
@@ -89,7 +90,7 @@ fn refused(error: &RollbackError) -> ApiError {
     let line = |(subject, revision): &(Subject, Revision)| {
         let author = revision.author.as_ref().map(|author| author.name.as_str()).filter(|name| !name.is_empty());
         let by = author.map(|name| format!(" by {name:?}")).unwrap_or_default();
-        format!("{subject} was changed again in revision {}{by} at {}", revision.index, rfc3339(revision.at))
+        format!("{subject} {ChangedAgain} {}{by} at {}", revision.index, rfc3339(revision.at))
     };
     let lines: Vec<_> = later.iter().take(NAMED_MAX).map(line).collect();
     conflict(&format!("{}. Roll back the later revisions first, or overwrite them with --force", lines.join("; ")))

@@ -378,7 +378,7 @@ pub struct RaftStats {
 
 /// The error if no leader confirmed the read index in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("No cluster leader")]
+#[error("{}", weft_model::ErrorCode::NoLeader)]
 pub struct NoLeader;
 
 /// The last contact of a server with the leader.
@@ -510,7 +510,7 @@ pub struct ServerHealth {
 /// An error of a cluster operation, such as joining or removing a server.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClusterError {
-    #[error("No cluster leader")]
+    #[error("{}", weft_model::ErrorCode::NoLeader)]
     NoLeader,
     /// The cluster operation was refused, for the reason in the text.
     #[error("{0}")]

@@ -52,7 +52,7 @@ impl StartError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// No leader confirmed its leadership in time.
-    #[error("No cluster leader")]
+    #[error("{}", weft_model::ErrorCode::NoLeader)]
     NoLeader,
     /// This server did not apply the leader's entries in time.
     #[error("this server is too far behind the leader")]
@@ -65,7 +65,7 @@ pub enum ReadError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeaderError {
     /// There is no leader, so the call had no effect.
-    #[error("No cluster leader")]
+    #[error("{}", weft_model::ErrorCode::NoLeader)]
     NoLeader,
     /// The leader refused the call, which had no effect.
     #[error("{0}")]

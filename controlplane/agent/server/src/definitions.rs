@@ -14,16 +14,13 @@ use weft_model::command::Target;
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::namespace;
 use weft_model::registration::{CheckBody, Registration, ServiceDefinition};
-use weft_model::{CheckId, Command, ServiceId};
+use weft_model::{CheckId, Command, ErrorCode, ServiceId};
 use weft_ordered::CollectOrdered as _;
 use weft_raft::disk::is_no_space;
 use weft_settings::Definitions;
 use weft_state::{ProposeError, StateView};
 
 use crate::common::Common;
-
-/// The beginning of the error of a write for which a client agent's disk has no space.
-pub(crate) const DISK_FULL: &str = "the disk of this agent is full";
 
 /// The pause between two attempts to register on a full disk.
 const RETRY: Duration = Duration::from_secs(1);
@@ -84,7 +81,7 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
 /// Registers a client agent's definitions when it starts. Returns false if its disk has no space for their changes.
 pub(crate) async fn try_register(common: &Common) -> anyhow::Result<bool> {
     let Err(error) = register(common, None).await else { return Ok(true) };
-    let is_refused = matches!(error.downcast_ref(), Some(ProposeError::Unavailable(why)) if why.starts_with(DISK_FULL));
+    let is_refused = matches!(error.downcast_ref(), Some(ProposeError::Unavailable(why)) if ErrorCode::of(why) == Some(ErrorCode::DiskFull));
     if is_refused || error.downcast_ref().is_some_and(is_no_space) { Ok(false) } else { Err(error) }
 }
 

@@ -5,9 +5,9 @@ use serde_json::json;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
 use weft_client::{Client, ClientError, Request, encode_segment};
-use weft_model::GoDuration;
 use weft_model::catalog::Meta;
 use weft_model::config_entry::Grant;
+use weft_model::{ErrorCode, GoDuration};
 use weft_names::namespace;
 
 use crate::commands::intention::service;
@@ -165,7 +165,7 @@ fn full_name(client: &Client, word: &str) -> Result<String, Failure> {
 /// The answer to a request for [`PATH`]. Older servers and Consul do not know the kind, and have no grants.
 pub(crate) async fn read(request: Request<'_>) -> Result<Vec<Grant>, Failure> {
     match request.read().await {
-        Err(ClientError::Status { text, .. }) if text.contains("invalid config entry kind") => Ok(Vec::new()),
+        Err(ClientError::Status { code: Some(ErrorCode::UnknownKind), .. }) => Ok(Vec::new()),
         other => other.context("Error listing the grants"),
     }
 }

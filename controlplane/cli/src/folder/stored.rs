@@ -6,6 +6,7 @@ use serde_json::Value;
 use weft_api::wire::config_entry::{EntryRow, Intentions};
 use weft_client::failure::{Context, Failure};
 use weft_client::{Client, ClientError, parse_value};
+use weft_model::ErrorCode;
 use weft_model::config_entry::{ConfigEntry, KINDS};
 use weft_ordered::CollectOrdered as _;
 
@@ -25,7 +26,7 @@ impl Stored {
             let doing = format!("Error listing the entries of kind {kind}");
             let answer = match client.get(format!("/v1/config/{kind}")).send().await {
                 // The server is older than the kind.
-                Err(ClientError::Status { text, .. }) if text.contains("invalid config entry kind") => continue,
+                Err(ClientError::Status { code: Some(ErrorCode::UnknownKind), .. }) => continue,
                 answer => answer.context(&doing)?,
             };
             stored.is_partial |= answer.is_filtered();

@@ -131,7 +131,7 @@ impl Target {
         }
         let send = |body| self.client.post("/v1/weft/lint").json(body).read();
         let findings = match send(transaction::body(steps)).await {
-            // An older server takes only entries.
+            // A released server that takes only entries sends no codes.
             Err(ClientError::Status { text, .. })
                 if text.starts_with("Config entry 0 is invalid")
                     && steps.iter().all(|step| step.config.verb == "set") =>

@@ -19,6 +19,7 @@ pub mod datacenter;
 pub mod decode;
 pub mod discovery_chain;
 pub mod envoy;
+mod error_code;
 pub mod event;
 pub mod failpoint;
 pub mod faults;
@@ -52,6 +53,7 @@ pub const CONSUL_VERSION: &str = "1.21.0";
 pub const WEFT_VERSION_META: &str = "weft-version";
 
 pub use command::{ApplyError, Author, Command, Envelope, Reply, RequestId};
+pub use error_code::ErrorCode;
 pub use faults::{Fault, Faults};
 pub use kv::{Key, KvEntry, KvOp, KvVerb};
 pub use names::{CheckId, Datacenter, NodeName, ServiceId, ServiceName};

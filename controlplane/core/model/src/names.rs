@@ -21,7 +21,7 @@ pub fn parse_uuid(text: &str) -> Result<Uuid, String> {
     /// The length of a UUID in text form, including the hyphens.
     const LENGTH: usize = 36;
     if text.len() != LENGTH {
-        return Err("index error: UUID must be 36 characters".into());
+        return Err(format!("index error: {}", crate::ErrorCode::InvalidUuid));
     }
     let hyphens = text.matches('-').count();
     if hyphens > 4 {

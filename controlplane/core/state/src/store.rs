@@ -49,13 +49,13 @@ pub struct Committed {
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ProposeError {
     /// The cluster has no leader. The command was not applied.
-    #[error("No cluster leader")]
+    #[error("{}", weft_model::ErrorCode::NoLeader)]
     NoLeader,
     /// The proposal of the command failed; the text has the reason. The command may or may not have been applied.
     #[error("{0}")]
     Unavailable(String),
     /// The result of the command did not arrive in time. The command may or may not have been applied.
-    #[error("timed out waiting for the log")]
+    #[error("{} waiting for the log", weft_model::ErrorCode::TimedOut)]
     TimedOut,
     /// This server shuts down before it has the result of the command. The command may or may not have been applied.
     #[error("the server is shutting down")]

@@ -3,6 +3,7 @@
 use http::StatusCode;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
+use weft_model::ErrorCode;
 use weft_model::secret::Secret;
 
 use crate::http::{Error, unless};
@@ -62,15 +63,17 @@ pub(super) async fn create(management: &Servers, settings: &Settings, role: &str
     let id = policies.iter().find(|stored| stored["Name"] == name).map(|stored| format!("/{}", text(&stored["ID"])));
     let path = format!("/v1/acl/policy{}", id.as_deref().unwrap_or_default());
     match management.put::<IgnoredAny>(&path, &policy(&namespace_rules(role))).await {
-        // The servers are older, or in the middle of their upgrade. The maintenance tries again.
-        Err(Error::Status { text, .. }) if text.contains("feature level") || text.contains("namespace") => match id {
-            Some(_) => {}
-            None if settings.mirrors_namespaces() => {
-                let remedy = "upgrade the servers, or set connectInject.consulNamespaces.mirroringK8S to false";
-                return Err(Error::Invalid(format!("the servers have no namespaces ({text}): {remedy}")));
+        // The servers are older, or in the middle of their upgrade. The maintenance tries again. `f6b08cca` has no code.
+        Err(Error::Status { text, code, .. }) if code == Some(ErrorCode::TooEarly) || text.contains("namespace") => {
+            match id {
+                Some(_) => {}
+                None if settings.mirrors_namespaces() => {
+                    let remedy = "upgrade the servers, or set connectInject.consulNamespaces.mirroringK8S to false";
+                    return Err(Error::Invalid(format!("the servers have no namespaces ({text}): {remedy}")));
+                }
+                None => drop(management.put::<IgnoredAny>(&path, &policy("")).await?),
             }
-            None => drop(management.put::<IgnoredAny>(&path, &policy("")).await?),
-        },
+        }
         outcome => drop(outcome?),
     }
     let own = management.with_token(Some(secret.clone()));

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use weft_model::ErrorCode;
 use weft_model::config_entry::{KINDS, Kind};
 use weft_ordered::CollectOrdered as _;
 
@@ -57,7 +58,7 @@ impl Writer {
     /// Servers that are older than the controller have no entries of the kinds that they do not know.
     async fn list<T: serde::de::DeserializeOwned>(&self, kind: Kind) -> Result<Vec<T>, Error> {
         match self.servers.get(&format!("/v1/config/{}", kind.as_str())).await {
-            Err(Error::Status { text, .. }) if text.starts_with("invalid config entry kind") => Ok(Vec::new()),
+            Err(error) if error.has(ErrorCode::UnknownKind) => Ok(Vec::new()),
             listed => listed,
         }
     }
@@ -187,7 +188,7 @@ impl Writer {
         let answer: Value = match self.servers.transact(&operations, &note).await {
             Ok(Ok(answer)) => answer,
             // Somebody has changed an entry since it was read, so the next round may succeed.
-            Ok(Err(refusals)) if refusals.iter().any(|it| it.what.contains("index is stale")) => {
+            Ok(Err(refusals)) if refusals.iter().any(|it| ErrorCode::of(&it.what) == Some(ErrorCode::StaleIndex)) => {
                 return Err(Error::Invalid(format!("an entry of {note} has changed while it was written")));
             }
             Ok(Err(refusals)) => {

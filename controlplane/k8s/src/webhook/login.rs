@@ -4,7 +4,7 @@
 use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-
+use weft_model::ErrorCode;
 use weft_model::acl::{Template, is_service_identity};
 use weft_model::catalog::ServiceKind;
 use weft_model::names::namespace::{join, split};
@@ -97,9 +97,8 @@ async fn create_token(context: &Context, (pod, uid): (&Key, &str), services: &[S
     servers.delete_token(uid).await?;
     let token: Value = match servers.put("/v1/acl/token", &wanted).await {
         // Older servers lack the templated policy.
-        Err(Error::Status { text, .. })
-            if is_in_default(&services[0])
-                && (text.contains("feature level") || text.contains("no such ACL templated")) =>
+        Err(Error::Status { code: Some(ErrorCode::TooEarly | ErrorCode::UnknownTemplate), .. })
+            if is_in_default(&services[0]) =>
         {
             servers.put("/v1/acl/token", &plain).await?
         }

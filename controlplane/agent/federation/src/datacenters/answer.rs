@@ -13,6 +13,7 @@ use weft_calls::Message;
 use weft_dns::Handler;
 use weft_http::Router;
 use weft_model::Datacenter;
+use weft_model::ErrorCode::Unsupported;
 use weft_model::datacenter::{FederationOp, OtherDatacenter};
 use weft_model::secret::Secret;
 use weft_state::secret_hash;
@@ -28,9 +29,6 @@ use super::promotion::HANDOVER;
 use super::rollout::{CUT, ROLLOUT};
 use super::root_rollout::{ROOT_PEERS, ROOT_ROLLOUT};
 use super::succession::CROSS_SIGN;
-
-/// A part of the answer of every version of weft to a message that it does not know.
-pub(super) const UNSUPPORTED: &str = "does not support";
 
 /// The HTTP path prefix of the messages between datacenters. Other paths belong to the REST API.
 const MESSAGES: &str = "/weft/datacenter/";
@@ -146,7 +144,7 @@ impl Datacenters {
                 let names = names.with_access(self.machine_access(caller));
                 MACHINE_DNS.answer(&body, |question| self.answer_dns(names, question)).await
             }
-            _ => Err(format!("datacenter {} {UNSUPPORTED} {path}: upgrade its servers", self.registry().name())),
+            _ => Err(format!("datacenter {} {Unsupported} {path}: upgrade its servers", self.registry().name())),
         };
         answer.map(Body::from)
     }

@@ -15,11 +15,10 @@ use weft_model::acl::{AccessLevel, Authorizer, Fallback, NamedResource, Permissi
 use weft_model::prepared_query::ServiceQuery;
 use weft_model::replication::{ImportedInstance, Origin};
 use weft_model::secret::Secret;
-use weft_model::{Datacenter, NodeName};
+use weft_model::{Datacenter, ErrorCode, NodeName};
 use weft_state::{FailoverResult, Instance, State, StateView, secret_hash};
 
 use super::Datacenters;
-use super::answer::UNSUPPORTED;
 
 /// Asks a datacenter for the response to a DNS request.
 pub(super) const DNS: Call<DnsQuestion, Vec<u8>> = Call::new("/weft/datacenter/dns");
@@ -82,7 +81,7 @@ impl Datacenters {
                 return link.ask(usual, question, token, LOOKUP_MAX).await;
             }
             match link.ask(of_machine, question, &no_token, LOOKUP_MAX).await {
-                Err(why) if why.contains(UNSUPPORTED) => {}
+                Err(why) if ErrorCode::of(&why) == Some(ErrorCode::Unsupported) => {}
                 answer => return answer,
             }
         }
@@ -163,7 +162,8 @@ impl Datacenters {
     /// Runs a prepared query of another datacenter, with the permissions of its caller's token.
     pub(super) fn answer_query(&self, query: &ServiceQuery, token: &Secret) -> Result<Vec<ImportedInstance>, String> {
         let (state, acl) = (self.registry().store.current(), &self.0.parts.acl);
-        let bearer = acl.enabled().then(|| acl.bearer(token, &state)).transpose().map_err(|_| "ACL not found")?;
+        let bearer =
+            acl.enabled().then(|| acl.bearer(token, &state)).transpose().map_err(|_| ErrorCode::AclNotFound)?;
         Ok(self.readable_instances(query, bearer.map(|bearer| bearer.authorizer).as_deref()))
     }
 

@@ -8,11 +8,10 @@ use weft_calls::{AllServers, Call};
 use weft_host::{Change, OpenCluster, StreamStatus, now};
 use weft_model::ca::CaState;
 use weft_model::secret::Secret;
-use weft_model::{Datacenter, Topic};
+use weft_model::{Datacenter, ErrorCode, Topic};
 use weft_ordered::btree_set;
 use weft_state::StateView;
 
-use super::answer::UNSUPPORTED;
 use super::{Datacenters, RETRY_MIN};
 
 /// Asks a secondary to wait until its proxies trust a root. The question is the root's ID; the answer says
@@ -46,7 +45,12 @@ impl Datacenters {
             link.ask(ROOT_ROLLOUT, &root_id, &no_token, within),
             link.ask(ROOT_PEERS, &root_id, &no_token, within)
         );
-        match (proxies, peers.or_else(|why| if why.contains(UNSUPPORTED) { Ok(Vec::new()) } else { Err(why) })) {
+        match (
+            proxies,
+            peers.or_else(
+                |why| if ErrorCode::of(&why) == Some(ErrorCode::Unsupported) { Ok(Vec::new()) } else { Err(why) },
+            ),
+        ) {
             (Ok(true), Ok(peers)) => peers,
             (Ok(false), Ok(peers)) => [vec![itself(true)], peers].concat(),
             (Err(_), _) | (_, Err(_)) => vec![itself(false)],

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use uuid::Uuid;
+use weft_model::ErrorCode::Denied;
 use weft_model::acl::{Authorizer, Permission, Token};
 
 /// The owner of an ACL token, with its permissions.
@@ -37,13 +38,13 @@ impl Bearer {
     pub fn lacks(&self, need: &Permission) -> String {
         match self.name {
             BearerName::Token(Token::ANONYMOUS) => format!(
-                "Permission denied: anonymous token lacks permission {need}. The anonymous token is used implicitly when \
+                "{Denied}: anonymous token lacks permission {need}. The anonymous token is used implicitly when \
                  a request does not specify a token."
             ),
             BearerName::Token(accessor) => {
-                format!("Permission denied: token with AccessorID '{accessor}' lacks permission {need}")
+                format!("{Denied}: token with AccessorID '{accessor}' lacks permission {need}")
             }
-            BearerName::Recovery => format!("Permission denied: the agent recovery token lacks permission {need}"),
+            BearerName::Recovery => format!("{Denied}: the agent recovery token lacks permission {need}"),
         }
     }
 }

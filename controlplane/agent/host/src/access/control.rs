@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use weft_model::ErrorCode;
 use weft_model::acl::{AuthMethod, Authorizer, Fallback, Rules, Token};
 use weft_model::secret::Secret;
 use weft_state::State;
@@ -116,7 +117,7 @@ impl AccessControl for AccessOff {
     }
 
     fn set_token(&self, _: AgentToken, _: Secret) -> Result<(), String> {
-        Err("ACL support disabled".to_owned())
+        Err(ErrorCode::AclDisabled.into())
     }
 
     fn bootstrap_reset(&self) -> u64 {
@@ -124,7 +125,7 @@ impl AccessControl for AccessOff {
     }
 
     fn check_method(&self, _: AuthMethod, _: &State) -> Result<AuthMethod, String> {
-        Err("ACL support disabled".to_owned())
+        Err(ErrorCode::AclDisabled.into())
     }
 
     fn variables(&self, _: &AuthMethod) -> Verified {
@@ -132,6 +133,6 @@ impl AccessControl for AccessOff {
     }
 
     fn verify(&self, _: AuthMethod, _: Secret) -> BoxFuture<'_, Result<Verified, LoginError>> {
-        futures::future::ready(Err(LoginError::Failed("ACL support disabled".to_owned()))).boxed()
+        futures::future::ready(Err(LoginError::Failed(ErrorCode::AclDisabled.into()))).boxed()
     }
 }

@@ -56,7 +56,7 @@ impl PendingResults {
         match &mut self.results {
             Outcomes::Pending(results) => match timeout_at(deadline, results.next()).await {
                 Ok(result) => ForwardResult::new(result),
-                Err(_) => ForwardResult::Unknown("timed out waiting for the log".to_owned()),
+                Err(_) => ForwardResult::Unknown(weft_state::ProposeError::TimedOut.to_string()),
             },
             Outcomes::Stopped(why) => ForwardResult::Unknown(why.clone()),
             Outcomes::NoSpace => ForwardResult::NotAppended,

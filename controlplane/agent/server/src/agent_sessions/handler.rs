@@ -21,7 +21,7 @@ use weft_model::catalog::Node;
 use weft_model::command::Target;
 use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::secret::Secret;
-use weft_model::{ApplyError, CheckId, Command, Datacenter, NodeName, ServiceName, Topic};
+use weft_model::{ApplyError, CheckId, Command, Datacenter, ErrorCode, NodeName, ServiceName, Topic};
 use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_raft::Raft;
 use weft_state::{ProposeError, State, StateView, Store};
@@ -193,7 +193,7 @@ impl AgentHandler {
         if !self.acl.enabled() {
             return Ok(());
         }
-        let bearer = self.acl.bearer(token, state).map_err(|UnknownToken| "ACL not found".to_owned())?;
+        let bearer = self.acl.bearer(token, state).map_err(|UnknownToken| ErrorCode::AclNotFound.to_string())?;
         let view = StateView::new(state);
         let mut permissions = view.catalog_permissions(command).ok_or("client agents may not send this command")?;
         if let Command::UpdateCheck { node, status: CheckStatus::Critical, .. } = command {
@@ -232,7 +232,7 @@ impl AgentHandler {
         }
         let denied = |why: String| AgentError(StatusCode::FORBIDDEN, why);
         let bearer: Bearer =
-            self.acl.bearer(token, state).map_err(|UnknownToken| denied("ACL not found".to_owned()))?;
+            self.acl.bearer(token, state).map_err(|UnknownToken| denied(ErrorCode::AclNotFound.into()))?;
         if bearer.authorizer.allows(need) { Ok(()) } else { Err(denied(bearer.lacks(need))) }
     }
 }

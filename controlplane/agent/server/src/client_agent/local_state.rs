@@ -221,7 +221,7 @@ impl LocalStateWriter {
         self.results.extend(keys);
         self.due.get_or_insert(Instant::now() + RESULTS_AFTER);
         ProposeError::Unavailable(match is_no_space(error) {
-            true => format!("{}: the write was refused", crate::definitions::DISK_FULL),
+            true => format!("{}: the write was refused", weft_model::ErrorCode::DiskFull),
             false => format!("cannot write to the data directory: {error}"),
         })
     }

@@ -15,7 +15,7 @@ use weft_model::catalog::{Node, Service};
 use weft_model::health::CheckStatus;
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::secret::Secret;
-use weft_model::{CheckId, Command, Topic};
+use weft_model::{CheckId, Command, ErrorCode, Topic};
 use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::{StateView, Store};
 
@@ -231,7 +231,9 @@ impl StateSyncer {
         let lent = owners.iter().zip(&commands).enumerate().filter(|(_, (owner, _))| is_lent(owner));
         let mut lent: Vec<(usize, Command)> = lent.map(|(place, (_, command))| (place, command.clone())).collect();
         let mut written = self.apply(token, commands).await?;
-        lent.retain(|(place, _)| matches!(written.outcomes.get(*place), Some(Some(why)) if why.starts_with(DENIED)));
+        lent.retain(|(place, _)| {
+            written.outcomes.get(*place).and_then(|why| ErrorCode::of(why.as_ref()?)) == Some(ErrorCode::Denied)
+        });
         if lent.is_empty() {
             return Ok(written);
         }
@@ -290,11 +292,8 @@ impl StateSyncer {
     }
 }
 
-/// The beginning of error messages for a missing permission.
-const DENIED: &str = "Permission denied";
-
 fn is_about_token(why: &str) -> bool {
-    [DENIED, "ACL not found"].iter().any(|text| why.starts_with(text))
+    matches!(ErrorCode::of(why), Some(ErrorCode::Denied | ErrorCode::AclNotFound))
 }
 
 /// Adds to the refusal of a catalog write its service or check, and the setting that resolves it. Writes about the node

@@ -10,6 +10,7 @@ use weft_api::wire::txn::{CONFIG_OPS_MAX, ConfigRequest, ErrorRow, ResultRow, Tx
 use weft_client::failure::Failure;
 use weft_client::{Client, ClientError, Json, Request, parse};
 use weft_host::http_settings::RequestLimits;
+use weft_model::ErrorCode;
 use weft_ordered::CollectOrdered as _;
 
 use crate::changes;
@@ -81,7 +82,7 @@ pub(crate) fn errors(error: &ClientError) -> Vec<(usize, String)> {
     let reason = |error: &ErrorRow| {
         let position = error.op_index.unwrap_or(usize::MAX);
         let what = one_line(&error.what);
-        let is_stale = what.ends_with("index is stale");
+        let is_stale = ErrorCode::of(&what) == Some(ErrorCode::StaleIndex);
         (position, if is_stale { "the entry has changed since the plan was made".to_owned() } else { what })
     };
     outcome.errors.iter().flatten().map(reason).collect()

@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
 use weft_client::{Client, ClientError, parse_value};
+use weft_model::ErrorCode;
 use weft_ordered::CollectOrdered as _;
 
 use super::selector::{IntentionSelector, service, with_services};
@@ -155,7 +156,7 @@ async fn create(client: &Client, intention: Value, replace: bool) -> Result<(), 
     if plain && !replace {
         match client.post("/v1/connect/intentions").json(intention.clone()).send().await {
             // An intention for these services exists: it is looked up and shown below.
-            Err(ClientError::Status { text, .. }) if text.starts_with("duplicate intention found") => {}
+            Err(ClientError::Status { code: Some(ErrorCode::DuplicateIntention), .. }) => {}
             outcome => return Ok(outcome.map(drop)?),
         }
     }

@@ -151,7 +151,7 @@ impl TemplatedPolicy {
             return Err("templated policy is missing the template name field on this token".to_owned());
         }
         let Some(template) = Template::parse(&self.template) else {
-            return Err(format!("no such ACL templated policy with Name {:?}", self.template));
+            return Err(format!("{} with Name {:?}", crate::ErrorCode::UnknownTemplate, self.template));
         };
         let is_valid = if template == Template::Node { is_identity_name } else { is_service_identity };
         match (template.needs_name(), self.name.is_empty()) {

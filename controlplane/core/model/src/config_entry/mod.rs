@@ -206,7 +206,7 @@ fn take_kind(document: &mut serde_json::Map<String, Value>) -> Option<Value> {
 
 fn unknown_kind(kind: &str) -> String {
     let hint = spelling_hint(kind, KINDS.iter().map(|row| row.name)).map(|name| format!(" (did you mean {name:?}?)"));
-    format!("invalid config entry kind: {kind}{}", hint.unwrap_or_default())
+    format!("{}: {kind}{}", crate::ErrorCode::UnknownKind, hint.unwrap_or_default())
 }
 
 fn text_of(value: &Value) -> String {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use weft_model::catalog::Indexed;
 use weft_model::health::{Check, CheckStatus};
 use weft_model::registration::Registration;
-use weft_model::{ApplyError, CheckId, NodeName, Reply, ServiceId, ServiceName, Topic};
+use weft_model::{ApplyError, CheckId, ErrorCode, NodeName, Reply, ServiceId, ServiceName, Topic};
 
 use super::Txn;
 
@@ -29,7 +29,7 @@ impl Txn {
         if !check.service_id.is_empty() {
             let service =
                 self.state.services.get(&(check.node.clone(), check.service_id.clone())).ok_or_else(|| {
-                    ApplyError::Refused(format!("Missing service registration on node {:?}", check.node.as_str()))
+                    ApplyError::Refused(format!("{} on node {:?}", ErrorCode::MissingService, check.node.as_str()))
                 })?;
             check.service_id = service.value.id.clone();
             check.service_name = service.value.name.clone();

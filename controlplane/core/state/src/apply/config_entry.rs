@@ -1,5 +1,6 @@
 //! Writes config entries, unless a discovery chain would no longer compile. Writing an unchanged entry changes nothing.
 
+use weft_model::ErrorCode::StaleIndex;
 use weft_model::catalog::Indexed;
 use weft_model::command::ApplyError;
 use weft_model::config_entry::{ConfigEntry, Grant, JwtProvider, Kind, ServiceIntentions};
@@ -36,7 +37,7 @@ impl Txn {
     /// Runs an operation of a transaction. [`Txn::finish_config_ops`] checks the result of all operations.
     pub(super) fn config_op(&mut self, op: &ConfigOp) -> OpOutcome {
         let stale = |verb: &str, kind: Kind, name: &str| {
-            Err(format!("failed to {verb} config entry {}/{name}, index is stale", kind.as_str()))
+            Err(format!("failed to {verb} config entry {}/{name}, {StaleIndex}", kind.as_str()))
         };
         match op {
             ConfigOp::Set { entry, cas } | ConfigOp::Restore { entry, cas, .. } => {
@@ -59,7 +60,7 @@ impl Txn {
             }
             ConfigOp::DefaultPolicy { policy, cas } => {
                 let is_set = self.default_policy_set(*policy, *cas) == Reply::Swapped(true);
-                if is_set { Ok(vec![]) } else { Err("failed to set the default policy, index is stale".into()) }
+                if is_set { Ok(vec![]) } else { Err(format!("failed to set the default policy, {StaleIndex}")) }
             }
             ConfigOp::Unchanged { since, mark } => self.state.check_unchanged(*since, mark.as_deref()).map(|()| vec![]),
         }

@@ -1,5 +1,6 @@
 //! Writes single intentions: each write edits one source in the destination's `service-intentions` entry.
 
+use weft_model::ErrorCode::DuplicateIntention;
 use weft_model::command::{IntentionForm, IntentionKey, IntentionWrite};
 use weft_model::config_entry::{Kind, ServiceIntentions, Source};
 use weft_model::feature::CONSUL_FORMS;
@@ -121,7 +122,7 @@ fn duplicate(known: &Source, destination: &ServiceName) -> String {
     let action = known.action.map_or("", weft_model::intention::Action::as_str).to_uppercase();
     let id = known.legacy.as_ref().map_or("", |legacy| legacy.id.as_str());
     format!(
-        "duplicate intention found: {action} {} => {} (ID: {id}, Precedence: {})",
+        "{DuplicateIntention}: {action} {} => {} (ID: {id}, Precedence: {})",
         explicit(known.name.as_str()),
         explicit(destination.as_str()),
         known.precedence

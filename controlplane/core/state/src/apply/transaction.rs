@@ -1,6 +1,7 @@
 //! Applies transactions. The operations of a transaction run in order, each on the result of those before it. If any
 //! fails, the errors of all failed operations are returned and the state stays unchanged.
 
+use weft_model::ErrorCode::StaleIndex;
 use weft_model::catalog::{Node, Service};
 use weft_model::health::Check;
 use weft_model::kv::KvVerb;
@@ -81,7 +82,7 @@ impl Txn {
             } else if let KvVerb::Unlock { .. } = op.verb {
                 format!("failed to unlock key {key:?}, lock isn't held, or is held by another session")
             } else {
-                format!("failed to {} key {key:?}, index is stale", if op.verb.is_delete() { "delete" } else { "set" })
+                format!("failed to {} key {key:?}, {StaleIndex}", if op.verb.is_delete() { "delete" } else { "set" })
             });
         }
         if op.verb.is_delete() {
@@ -91,7 +92,7 @@ impl Txn {
     }
 
     fn node_op(&mut self, verb: CatalogVerb, node: &Node) -> OpOutcome {
-        let stale = |what: &str| Err(format!("failed to {what} node {:?}, index is stale", node.name));
+        let stale = |what: &str| Err(format!("failed to {what} node {:?}, {StaleIndex}", node.name));
         let index = self.state.nodes.get(&node.name).map(|node| node.modify_index);
         match verb {
             CatalogVerb::Get => return self.state.read_node(node),
@@ -112,7 +113,7 @@ impl Txn {
             service.id = service.name.as_str().into();
         }
         let id = &service.id.clone();
-        let stale = |what: &str| Err(format!("failed to {what} service {id:?} on node {node:?}, index is stale"));
+        let stale = |what: &str| Err(format!("failed to {what} service {id:?} on node {node:?}, {StaleIndex}"));
         let index = self.state.services.get(&(node.clone(), id.clone())).map(|service| service.modify_index);
         match verb {
             CatalogVerb::Get => {}
@@ -139,7 +140,7 @@ impl Txn {
             check.id = check.name.as_str().into();
         }
         let (node, id) = (&check.node.clone(), &check.id.clone());
-        let stale = |what: &str| Err(format!("failed to {what} check {id:?} on node {node:?}, index is stale"));
+        let stale = |what: &str| Err(format!("failed to {what} check {id:?} on node {node:?}, {StaleIndex}"));
         let index = self.state.checks.get(&(node.clone(), id.clone())).map(|check| check.modify_index);
         match verb {
             CatalogVerb::Get => {}

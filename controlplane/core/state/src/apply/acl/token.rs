@@ -1,6 +1,7 @@
 //! Creates, updates and deletes ACL tokens.
 
 use uuid::Uuid;
+use weft_model::ErrorCode;
 use weft_model::acl::{AclTable, Link, Policy, Token, TokenForm, is_reserved};
 
 use super::{Changed, no_such, put};
@@ -26,7 +27,7 @@ impl Txn {
     pub(super) fn bootstrap(&mut self, token: &Token, reset: u64) -> Changed {
         let before = self.state.acl.bootstrapped_at;
         if before != 0 && before != reset {
-            return Err(format!("Permission denied: ACL bootstrap no longer allowed (reset index: {before})"));
+            return Err(format!("{} (reset index: {before})", ErrorCode::Bootstrapped));
         }
         self.check_unused(token)?;
         self.put_token(Token { policies: vec![Link::to(Policy::MANAGEMENT)], ..token.clone() });
@@ -99,7 +100,7 @@ impl Txn {
     fn log_in(&mut self, token: &Token) -> Changed {
         self.check_unused(token)?;
         if !self.state.acl.methods.contains_key(&token.auth_method) {
-            return Err("ACL not found".to_owned());
+            return Err(ErrorCode::AclNotFound.into());
         }
         let mut stored = token.clone();
         let each = |links: &[Link]| links.iter().map(|link| vec![link.clone()]).collect::<Vec<_>>();
@@ -114,7 +115,7 @@ impl Txn {
         let has_identity =
             !(identities.services.is_empty() && identities.nodes.is_empty() && identities.templates.is_empty());
         if stored.roles.is_empty() && stored.policies.is_empty() && !has_identity {
-            return Err("Permission denied".to_owned());
+            return Err(ErrorCode::Denied.into());
         }
         self.put_token(stored);
         Ok(())
