@@ -20,6 +20,7 @@ pub(crate) const PARAM: Param = Param {
     name: "as-of",
     form: Form::Text,
     about: "Read the policy as it was at this revision or time (RFC 3339). Status 410 if the history is shorter.",
+    names: None,
 };
 
 /// Whether a route has the parameter.

@@ -23,8 +23,8 @@ use crate::answer::Layout;
 use crate::enforced::WrittenPolicy;
 use crate::error::ApiError;
 use crate::filter::{Filter, RowFilter, Schema};
-use crate::namespace::Scope;
 use crate::namespace::answers::Conversion;
+use crate::namespace::{Namespaces, Scope};
 use crate::notice::{self, Notices};
 use crate::options::QueryOptions;
 use crate::query::Query;
@@ -41,6 +41,7 @@ pub(crate) struct Call {
     pub(crate) rest: String,
     pub(crate) query: Query,
     pub(crate) scope: Scope,
+    pub(crate) namespaces: Namespaces,
     /// Whether the path contains `//`. If a read with such a path finds nothing, the client is redirected to the
     /// cleaned path.
     pub(crate) may_move: bool,
@@ -116,6 +117,11 @@ impl Call {
         body::value(&self.body, prefix)
     }
 
+    /// How the response gets the names of Consul's form; `None` if it stays as it is.
+    pub(crate) fn conversion(&self) -> Option<Conversion> {
+        Conversion::of(self.namespaces, &self.scope, &self.host)
+    }
+
     /// Parses the `filter` parameter and checks it against the type of the list elements.
     pub(crate) fn filter(&self, schema: &'static Schema) -> Result<Option<RowFilter>, ApiError> {
         let text = self.query.text("filter");
@@ -124,7 +130,7 @@ impl Call {
         }
         check_filter_size("filter", text).map_err(ApiError::oversized)?;
         let invalid = |reason| ApiError::failed(format!("Failed to create boolean expression evaluator: {reason}"));
-        Ok(Some(RowFilter(Filter::parse(text, schema).map_err(invalid)?, Conversion::of(self))))
+        Ok(Some(RowFilter(Filter::parse(text, schema).map_err(invalid)?, self.conversion())))
     }
 
     /// The boolean query parameter `name`: false if absent, true without a value, otherwise one of Go's spellings.

@@ -8,6 +8,7 @@ use weft_state::{Rows, StateView};
 use crate::answer::Outcome;
 use crate::call::Call;
 use crate::limits::BodyLimit;
+use crate::namespace::{Named, Namespaces};
 
 /// A request with a larger JSON body is decoded and validated in the pool.
 const SMALL_DOCUMENT_BYTES: usize = 8 * 1024;
@@ -169,10 +170,18 @@ pub(crate) struct Param {
     pub(crate) name: &'static str,
     pub(crate) form: Form,
     pub(crate) about: &'static str,
+    /// What the value names, if that has a namespace.
+    pub(crate) names: Option<Named>,
+}
+
+impl Param {
+    pub(crate) const fn names(self, named: Named) -> Self {
+        Self { names: Some(named), ..self }
+    }
 }
 
 pub(crate) const fn param(name: &'static str, form: Form, about: &'static str) -> Param {
-    Param { name, form, about }
+    Param { name, form, about, names: None }
 }
 
 /// The type of a query parameter.
@@ -234,6 +243,7 @@ pub(crate) struct Route {
     pub(crate) path: &'static str,
     pub(crate) run: Run,
     pub(crate) access: Access,
+    pub(crate) namespaces: Namespaces,
     pub(crate) options: Options,
     pub(crate) params: &'static [Param],
     pub(crate) body: Payload,
@@ -253,12 +263,19 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    const fn new(verb: Verb, path: &'static str, access: Access, run: Run, options: Options) -> Self {
+    const fn new(
+        verb: Verb,
+        path: &'static str,
+        (access, namespaces): (Access, Namespaces),
+        run: Run,
+        options: Options,
+    ) -> Self {
         Self {
             verb,
             path,
             run,
             access,
+            namespaces,
             options,
             params: &[],
             body: Payload::Nothing,
@@ -273,35 +290,53 @@ impl Route {
         }
     }
 
-    pub(crate) const fn read(path: &'static str, access: Access, view: View) -> Self {
-        Self::new(Verb::Get, path, access, Run::Read(view), Options::Blocking)
+    pub(crate) const fn read(path: &'static str, access: Access, namespaces: Namespaces, view: View) -> Self {
+        Self::new(Verb::Get, path, (access, namespaces), Run::Read(view), Options::Blocking)
     }
 
     /// Defines the route of a read with a request body.
-    pub(crate) const fn ask(path: &'static str, access: Access, view: View) -> Self {
-        Self::new(Verb::Post, path, access, Run::Read(view), Options::Blocking)
+    pub(crate) const fn ask(path: &'static str, access: Access, namespaces: Namespaces, view: View) -> Self {
+        Self::new(Verb::Post, path, (access, namespaces), Run::Read(view), Options::Blocking)
     }
 
-    pub(crate) const fn look(path: &'static str, access: Access, view: View) -> Self {
-        Self::new(Verb::Get, path, access, Run::Look(view), Options::Datacenter)
+    pub(crate) const fn look(path: &'static str, access: Access, namespaces: Namespaces, view: View) -> Self {
+        Self::new(Verb::Get, path, (access, namespaces), Run::Look(view), Options::Datacenter)
     }
 
     /// As [`Route::look`], without the query parameter `dc` and the consistency modes.
-    pub(crate) const fn local_look(path: &'static str, access: Access, view: View) -> Self {
-        Self::new(Verb::Get, path, access, Run::Look(view), Options::Agent)
+    pub(crate) const fn local_look(path: &'static str, access: Access, namespaces: Namespaces, view: View) -> Self {
+        Self::new(Verb::Get, path, (access, namespaces), Run::Look(view), Options::Agent)
     }
 
-    pub(crate) const fn act(verb: Verb, path: &'static str, access: Access, task: Task) -> Self {
-        Self::new(verb, path, access, Run::Act(task), Options::Datacenter)
+    pub(crate) const fn act(
+        verb: Verb,
+        path: &'static str,
+        access: Access,
+        namespaces: Namespaces,
+        task: Task,
+    ) -> Self {
+        Self::new(verb, path, (access, namespaces), Run::Act(task), Options::Datacenter)
     }
 
     /// As [`Route::act`], without the query parameter `dc` and the consistency modes.
-    pub(crate) const fn local_act(verb: Verb, path: &'static str, access: Access, task: Task) -> Self {
-        Self::new(verb, path, access, Run::Act(task), Options::Agent)
+    pub(crate) const fn local_act(
+        verb: Verb,
+        path: &'static str,
+        access: Access,
+        namespaces: Namespaces,
+        task: Task,
+    ) -> Self {
+        Self::new(verb, path, (access, namespaces), Run::Act(task), Options::Agent)
     }
 
-    pub(crate) const fn upload(verb: Verb, path: &'static str, access: Access, task: UploadTask) -> Self {
-        Self::new(verb, path, access, Run::Upload(task), Options::Datacenter)
+    pub(crate) const fn upload(
+        verb: Verb,
+        path: &'static str,
+        access: Access,
+        namespaces: Namespaces,
+        task: UploadTask,
+    ) -> Self {
+        Self::new(verb, path, (access, namespaces), Run::Upload(task), Options::Datacenter)
     }
 
     /// Lets the endpoint accept the query options of blocking queries. Its handler must implement the waiting itself.

@@ -37,7 +37,6 @@ use crate::consistency::Freshness;
 use crate::enforced::PolicyWrite;
 use crate::error::ApiError;
 use crate::namespace::Scope;
-use crate::namespace::answers::Conversion;
 use crate::notice::Notices;
 use crate::options::{self, QueryOptions};
 use crate::query::{Plus, Query, unescape};
@@ -256,12 +255,12 @@ async fn run(
     host: Arc<Host>,
     route: &'static Route,
     pattern: &Pattern,
-    query: Query,
+    mut query: Query,
     layout: Layout,
     request: Request,
 ) -> Outcome {
     let (head, content) = request.into_parts();
-    let scope = Scope::of(route, &query, &head.headers)?;
+    let scope = Scope::of(route.namespaces, route.verb == Verb::Get, &query, &head.headers)?;
     datacenter::check_caller(route, &head.extensions)?;
     let rest = head.uri.path().strip_prefix(pattern.fixed).unwrap_or_default();
     let may_move = clean(head.uri.path()).is_some();
@@ -276,12 +275,16 @@ async fn run(
     let accept = Accept::of(&head.headers);
     let body = Bytes::new();
     let collected = Arc::clone(&notices);
-    let rest = scope.qualify_path(route, &host, rest);
+    let rest = scope.qualify_path(route.path, &host, rest);
+    for (name, named) in route.params.iter().filter_map(|it| Some((it.name, it.names?))) {
+        scope.qualify_parameter(&mut query, name, named);
+    }
     let mut call = Call {
         host: as_of::host(host, route, &query),
         rest,
-        query: scope.qualify_query(route, query),
+        query,
         scope,
+        namespaces: route.namespaces,
         may_move,
         options,
         body,
@@ -321,7 +324,7 @@ async fn run(
     let (enabled, authorization) = (call.host.access.enabled(), Arc::clone(&call.authorization));
     let (host, body) = (Arc::clone(&call.host), call.body.clone());
     let write = PolicyWrite::of(&call)?;
-    let conversion = Conversion::of(&call);
+    let conversion = call.conversion();
     let mut outcome = answer(route, &pattern.shared, call).await;
     if let Some(conversion) = conversion {
         let queue =

@@ -4,11 +4,12 @@
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
+use weft_host::Host;
 use weft_model::config_entry::namespaces::to_consul_form;
 use weft_model::names::namespace::{self, DEFAULT};
 use weft_state::State;
 
-use crate::call::Call;
+use super::{Namespaces, Scope};
 
 /// The fields with the name of a service, each with the field for its namespace.
 const NAMES: [(&str, &str); 4] = [
@@ -26,41 +27,9 @@ const LOCAL: [&str; 6] =
 const OPAQUE: [&str; 8] =
     ["Meta", "NodeMeta", "ServiceMeta", "Config", "Header", "EnvoyExtensions", "Permissions", "Match"];
 
-/// The endpoints that return an object whose keys are names or IDs, with the JSON pointer to it.
-const KEYED: [(&str, &str); 4] = [
-    ("/v1/catalog/services", ""),
-    ("/v1/agent/services", ""),
-    ("/v1/agent/checks", ""),
-    ("/v1/catalog/node/{node}", "/Services"),
-];
-
-/// The beginnings of the paths of the endpoints with services in their responses.
-const OF_CATALOG: [&str; 9] = [
-    "/v1/agent/check",
-    "/v1/agent/connect/ca/leaf/",
-    "/v1/agent/health/",
-    "/v1/agent/service",
-    "/v1/catalog/",
-    "/v1/health/",
-    "/v1/internal/ui/",
-    "/v1/query",
-    "/v1/txn",
-];
-
-/// Likewise for those whose responses name services of other namespaces than the request's.
-const OF_POLICY: [&str; 4] =
-    ["/v1/connect/intentions", "/v1/discovery-chain/", "/v1/exported-services", "/v1/imported-services"];
-
-/// Likewise for those that list the services of a gateway, which may be in any namespace.
-const OF_GATEWAYS: [&str; 2] = ["/v1/catalog/gateway-services/", "/v1/internal/ui/gateway-services-nodes/"];
-
-/// Likewise for those that return ACL objects.
-const OF_ACLS: [&str; 5] =
-    ["/v1/acl/auth-method", "/v1/acl/binding-rule", "/v1/acl/polic", "/v1/acl/role", "/v1/acl/token"];
-
 /// How the response to one request is converted.
 pub(crate) struct Conversion {
-    path: &'static str,
+    namespaces: Namespaces,
     /// Whether the request names another namespace than `default`, or all.
     is_asked: bool,
     /// Whether full names are split.
@@ -75,30 +44,31 @@ pub(crate) struct Conversion {
 
 impl Conversion {
     /// `None` if the response stays as it is.
-    pub(crate) fn of(call: &Call) -> Option<Self> {
-        let (path, is_asked) = (call.path, !namespace::is_default(&call.scope.given));
-        let is_below = |all: &[&str]| all.iter().any(|begin| path.starts_with(begin));
-        let (names_default, names_partition) = (call.scope.given == DEFAULT, call.scope.names_partition);
-        let splits = path.starts_with("/v1/config/")
-            || (is_asked && is_below(&OF_CATALOG))
-            || (names_default && is_below(&OF_GATEWAYS))
-            || (is_below(&OF_POLICY) && (is_asked || call.host.store.current().uses_namespaces()));
-        let applies = splits || ((names_default || names_partition) && (is_below(&OF_CATALOG) || is_below(&OF_ACLS)));
-        (applies && !call.scope.has_full_names).then(|| Self {
-            path,
-            is_asked,
-            splits,
-            names_default,
-            names_partition,
-            own: call.scope.name().to_owned(),
-            state: call.host.store.current(),
-        })
+    pub(crate) fn of(namespaces: Namespaces, scope: &Scope, host: &Host) -> Option<Self> {
+        let is_asked = !namespace::is_default(&scope.given);
+        let (names_default, names_partition) = (scope.given == DEFAULT, scope.names_partition);
+        let (splits, labels) = match namespaces {
+            Namespaces::Ignored | Namespaces::Refused | Namespaces::FullNames | Namespaces::EntryWrite => return None,
+            Namespaces::AclObjects => (false, true),
+            Namespaces::Catalog | Namespaces::Keyed | Namespaces::NodeServices | Namespaces::Summaries => {
+                (is_asked, true)
+            }
+            Namespaces::Gateway => (is_asked || names_default, true),
+            Namespaces::Policy => (is_asked || host.store.current().uses_namespaces(), false),
+            Namespaces::Entries => (true, false),
+        };
+        let applies = !scope.has_full_names && (splits || (labels && (names_default || names_partition)));
+        let (own, state) = applies.then(|| (scope.name().to_owned(), host.store.current()))?;
+        Some(Self { namespaces, is_asked, splits, names_default, names_partition, own, state })
     }
 
     /// Converts a whole response.
     pub(crate) fn response(&self, value: &mut Value) {
         self.rows(value);
-        let keyed = KEYED.iter().find(|(path, _)| *path == self.path).and_then(|(_, at)| value.pointer_mut(at));
+        let keyed = match self.namespaces == Namespaces::NodeServices {
+            true => value.get_mut("Services"),
+            false => Some(value).filter(|_| self.namespaces == Namespaces::Keyed),
+        };
         if let Some(Value::Object(rows)) = keyed {
             *rows = std::mem::take(rows).into_iter().map(|(key, row)| (local(&self.own, &key).into(), row)).collect();
         }
@@ -108,12 +78,12 @@ impl Conversion {
     pub(crate) fn rows(&self, value: &mut Value) {
         match value {
             Value::Array(rows) => rows.iter_mut().for_each(|row| self.rows(row)),
-            _ if self.path.starts_with("/v1/config/") => {
+            _ if self.namespaces == Namespaces::Entries => {
                 to_consul_form(value, self.is_asked);
                 let name = value["Name"].as_str().unwrap_or_default().to_owned();
                 value.as_object_mut().into_iter().for_each(|entry| self.label(entry, Some(&name)));
             }
-            Value::Object(row) if self.path.starts_with("/v1/acl/") => self.label(row, Some("")),
+            Value::Object(row) if self.namespaces == Namespaces::AclObjects => self.label(row, Some("")),
             Value::Object(row) => {
                 if self.splits {
                     self.object(row, "", DEFAULT);
@@ -160,7 +130,7 @@ impl Conversion {
         let pairs: &[_] = match key {
             "Upstreams" => &[("DestinationName", "DestinationNamespace")],
             "Gateway" | "Service" if object.contains_key("Name") => &[("Name", "Namespace")],
-            "" if self.path == "/v1/internal/ui/services" => &[("Name", "Namespace")],
+            "" if self.namespaces == Namespaces::Summaries => &[("Name", "Namespace")],
             _ => &NAMES,
         };
         let mut own = outer.to_owned();

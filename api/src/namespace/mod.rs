@@ -14,31 +14,56 @@ use weft_state::{State, StateView};
 
 use crate::error::ApiError;
 use crate::query::Query;
-use crate::route::{Route, Verb};
 
 /// The headers that [`Scope::of`] reads. Most requests have none of them.
 const HEADERS: [&str; 3] = ["x-consul-namespace", "x-consul-partition", FULL_NAMES.0];
 
-/// Paths of endpoints that have no namespaces in Consul either. They ignore the namespace and partition of a request.
-const WITHOUT: [&str; 6] =
-    ["/v1/catalog/nodes", "/v1/coordinate/", "/v1/event/", "/v1/namespaces", "/v1/operator/", "/v1/status/"];
+/// How an endpoint treats namespaces. In the path, `{service}`, `{gateway}`, `{service_id}` and `{check_id}` get that of the
+/// request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Namespaces {
+    /// Consul has none here either, and ignores the namespace and the partition of a request.
+    Ignored,
+    /// Only Consul has them here. A request with one is refused, because tenants would share their data.
+    Refused,
+    /// Likewise, and the response has ACL objects.
+    AclObjects,
+    /// The response names no service, or has full names.
+    FullNames,
+    /// The response has instances or checks.
+    Catalog,
+    /// Likewise, and its keys are names or IDs.
+    Keyed,
+    /// Likewise for the keys of its field `Services`.
+    NodeServices,
+    /// The response has a row for each service, with its `Name`.
+    Summaries,
+    /// The response has the services of a gateway, which may be in any namespace.
+    Gateway,
+    /// The response names services of other namespaces than the request's.
+    Policy,
+    /// The response has config entries.
+    Entries,
+    /// The request has a config entry.
+    EntryWrite,
+}
 
-/// Paths of endpoints that have namespaces only in Consul. They refuse one, because tenants would share their data.
-const GLOBAL: [&str; 3] = ["/v1/acl/", "/v1/kv/", "/v1/session/"];
+impl Namespaces {
+    /// Whether the endpoint reads the namespace of a request.
+    pub(crate) const fn apply(self) -> bool {
+        !matches!(self, Self::Ignored | Self::Refused | Self::AclObjects)
+    }
+}
 
-/// The parameters that name a service, for the endpoints whose paths begin with the first text.
-const PARAMETERS: [(&str, &[&str]); 6] = [
-    ("/v1/weft/edges", &["service", "from", "to"]),
-    ("/v1/weft/refusals", &["service", "from", "to"]),
-    ("/v1/weft/tap", &["service", "from", "to"]),
-    ("/v1/weft/prove", &["from", "except", "to"]),
-    ("/v1/weft/proxies", &["service"]),
-    ("/v1/weft/revisions", &["name"]),
-];
-
-/// Whether an endpoint reads the namespace of a request.
-pub(crate) fn applies_to(route: &Route) -> bool {
-    !WITHOUT.iter().chain(&GLOBAL).any(|begin| route.path.starts_with(begin))
+/// What a query parameter names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Named {
+    /// A service, or with `*` all of them.
+    Service,
+    /// A config entry of the kind in the parameter `kind`.
+    Entry,
+    /// A service whose name may begin with a peer or a partition, so that its handler makes the full name.
+    InHandler,
 }
 
 /// The namespaces that a request is about, and the form of names in its response.
@@ -51,13 +76,19 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
-    pub(crate) fn of(route: &Route, query: &Query, headers: &HeaderMap) -> Result<Self, ApiError> {
+    pub(crate) fn of(
+        namespaces: Namespaces,
+        is_read: bool,
+        query: &Query,
+        headers: &HeaderMap,
+    ) -> Result<Self, ApiError> {
         let is_named =
             query.has("ns") || query.has("partition") || headers.keys().any(|name| HEADERS.contains(&name.as_str()));
-        if !is_named || WITHOUT.iter().any(|begin| route.path.starts_with(begin)) {
+        if !is_named || namespaces == Namespaces::Ignored {
             return Ok(Self::default());
         }
-        let takes_wildcard = |key| route.verb == Verb::Get || (key == "ns" && route.path.starts_with("/v1/config"));
+        let takes_wildcard =
+            |key| is_read || (key == "ns" && matches!(namespaces, Namespaces::Entries | Namespaces::EntryWrite));
         let read = |parameter: &'static str, header: &str, check: &dyn Fn(&str) -> Result<(), String>| {
             let of_header =
                 headers.get(header).map(|name| String::from_utf8_lossy(name.as_bytes())).unwrap_or_default();
@@ -72,9 +103,9 @@ impl Scope {
             )
         };
         let given = read("ns", "X-Consul-Namespace", &|name| {
-            match GLOBAL.iter().any(|it| route.path.starts_with(it)) {
-                true => Err("Namespaces are a Consul Enterprise feature for keys, sessions and ACL objects: only services have them in weft".to_owned()),
-                false => namespace::check(name),
+            match namespaces.apply() {
+                false => Err("Namespaces are a Consul Enterprise feature for keys, sessions and ACL objects: only services have them in weft".to_owned()),
+                true => namespace::check(name),
             }
         })?;
         let refuse = |_: &str| Err("Partitions are a Consul Enterprise feature".to_owned());
@@ -137,8 +168,8 @@ impl Scope {
     }
 
     /// The rest of a request's path with the full name or ID.
-    pub(crate) fn qualify_path(&self, route: &Route, host: &Host, rest: String) -> String {
-        let ends_with = |ends: [&str; 2]| ends.iter().any(|end| route.path.ends_with(end));
+    pub(crate) fn qualify_path(&self, path: &str, host: &Host, rest: String) -> String {
+        let ends_with = |ends: [&str; 2]| ends.iter().any(|end| path.ends_with(end));
         let (is_name, is_id) = (ends_with(["{service}", "{gateway}"]), ends_with(["{service_id}", "{check_id}"]));
         if let Some(local) = self.in_default(&rest).filter(|_| is_name || is_id)
             && !is_registered(host, &namespace::join(self.name(), &rest))
@@ -146,7 +177,7 @@ impl Scope {
             return local.to_owned();
         }
         match (self.name(), rest.split_once('/')) {
-            (_, Some((kind, name))) if route.path == "/v1/config/{kind}/{name}" => match Kind::parse(kind) {
+            (_, Some((kind, name))) if path == "/v1/config/{kind}/{name}" => match Kind::parse(kind) {
                 Some(known) if !known.has_namespaces() => rest,
                 _ if self.given == WILDCARD && name == WILDCARD => format!("{kind}/{}", namespace::ALL),
                 Some(known) if self.name().is_empty() && known.is_of_service() => {
@@ -168,16 +199,17 @@ impl Scope {
         full.strip_prefix("default/").filter(|local| self.has_full_names && !local.is_empty() && !local.contains('/'))
     }
 
-    /// The parameters of a request with full names.
-    pub(crate) fn qualify_query(&self, route: &Route, mut query: Query) -> Query {
-        let is_global = || Kind::parse(query.text("kind")).is_some_and(|kind| !kind.has_namespaces());
-        if let Some((_, names)) = PARAMETERS.iter().find(|(begin, _)| route.path.starts_with(begin) && !is_global()) {
-            query
-                .values_mut(names)
-                .filter(|value| *value != WILDCARD || route.path.starts_with("/v1/weft/revisions"))
-                .for_each(|value| *value = namespace::qualify(self.name(), value));
+    /// Gives the values of a parameter their full names.
+    pub(crate) fn qualify_parameter(&self, query: &mut Query, name: &'static str, named: Named) {
+        let applies = match named {
+            Named::Service => true,
+            Named::Entry => Kind::parse(query.text("kind")).is_none_or(Kind::has_namespaces),
+            Named::InHandler => false,
+        };
+        for value in query.values_mut(&[name]).filter(|value| applies && (*value != WILDCARD || named == Named::Entry))
+        {
+            *value = namespace::qualify(self.name(), value);
         }
-        query
     }
 }
 

@@ -62,7 +62,7 @@ fn options(route: &Route) -> Vec<Param> {
     if route.options == Options::Blocking {
         options.extend([INDEX, WAIT, MAX_STALE]);
     }
-    if crate::namespace::applies_to(route) {
+    if route.namespaces.apply() {
         options.push(NS);
     }
     if route.policy {

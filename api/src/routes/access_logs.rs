@@ -1,13 +1,15 @@
 //! Routes: single calls between services.
 
 use super::{FROM, LOCAL, SERVICE, TO, param, task};
+use crate::namespace::Named;
+use crate::namespace::Namespaces::FullNames;
 use crate::route::Access::{ServiceRead, ServiceWrite};
 use crate::route::Verb::Get;
 use crate::route::{Form, Route};
 use crate::v1::access_logs;
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::act(Get, "/v1/weft/refusals", ServiceRead, task!(access_logs::refusals))
+    Route::act(Get, "/v1/weft/refusals", ServiceRead, FullNames, task!(access_logs::refusals))
         .params(&[
             param("window", Form::Duration, "The time until now, from 10s to 1h; by default 1h."),
             SERVICE,
@@ -17,9 +19,9 @@ pub(super) const ROUTES: &[Route] = &[
         ])
         .answers("Refusals")
         .about("Show which callers the proxies have refused, and by which rule"),
-    Route::act(Get, "/v1/weft/tap", ServiceWrite, task!(access_logs::tap))
+    Route::act(Get, "/v1/weft/tap", ServiceWrite, FullNames, task!(access_logs::tap))
         .params(&[
-            param("service", Form::Required, "The service whose proxies are tapped."),
+            param("service", Form::Required, "The service whose proxies are tapped.").names(Named::Service),
             FROM,
             TO,
             param("method", Form::Text, "Only requests with this HTTP method."),

@@ -1,13 +1,14 @@
 //! Routes: events.
 
 use super::{param, task};
+use crate::namespace::Namespaces::Ignored;
 use crate::route::Access::{EventRead, EventWrite};
 use crate::route::Verb::{Get, Put};
 use crate::route::{Form, Route};
 use crate::v1::event;
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::act(Put, "/v1/event/fire/{event}", EventWrite, task!(event::fire))
+    Route::act(Put, "/v1/event/fire/{event}", EventWrite, Ignored, task!(event::fire))
         .params(&[
             param("node", Form::Text, "Only for agents whose node name matches this regular expression."),
             param("service", Form::Text, "Only for agents with a service whose name matches this regular expression."),
@@ -16,7 +17,7 @@ pub(super) const ROUTES: &[Route] = &[
         .bytes("application/octet-stream")
         .answers("Event")
         .about("Fire a user event"),
-    Route::act(Get, "/v1/event/list", EventRead, task!(event::list))
+    Route::act(Get, "/v1/event/list", EventRead, Ignored, task!(event::list))
         .blocking()
         .params(&[param("name", Form::Text, "Only events with this name.")])
         .answers("Events")

@@ -2,6 +2,7 @@
 
 use super::{param, task};
 use crate::limits::BodyLimit;
+use crate::namespace::Namespaces::Refused;
 use crate::route::Access::{KeyRead, KeyWrite};
 use crate::route::Verb::{Delete, Put};
 use crate::route::{Form, Param, Route, Scans};
@@ -14,7 +15,7 @@ const INDEX: Param = param(
 );
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::read("/v1/kv/{key}", KeyRead, kv::get)
+    Route::read("/v1/kv/{key}", KeyRead, Refused, kv::get)
         .scans(Scans::Keys)
         .params(&[
             param("raw", Form::Flag, "Return only the value, without JSON."),
@@ -25,7 +26,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers_or("KeysOrNames", "text/plain")
         .statuses(&[404])
         .about("Read a key, all keys with a prefix, or only their names"),
-    Route::act(Put, "/v1/kv/{key}", KeyWrite, task!(kv::put))
+    Route::act(Put, "/v1/kv/{key}", KeyWrite, Refused, task!(kv::put))
         .params(&[
             param("flags", Form::Number, "A number stored with the key, for use by clients."),
             INDEX,
@@ -36,7 +37,7 @@ pub(super) const ROUTES: &[Route] = &[
         .body_max(BodyLimit::Value)
         .answers("Bool")
         .about("Write a key; optionally check its ModifyIndex, or acquire or release its lock"),
-    Route::act(Delete, "/v1/kv/{key}", KeyWrite, task!(kv::delete))
+    Route::act(Delete, "/v1/kv/{key}", KeyWrite, Refused, task!(kv::delete))
         .params(&[INDEX, param("recurse", Form::Flag, "Delete all keys with this prefix.")])
         .answers("Bool")
         .about("Delete a key, or all keys with a prefix"),

@@ -31,6 +31,7 @@ mod virtual_ip;
 mod weft;
 
 use crate::as_of::PARAM as AS_OF;
+use crate::namespace::Named;
 use crate::route::{Form, Param, Route, param};
 
 /// Wraps an async handler for [`Route::act`].
@@ -68,11 +69,11 @@ const CAS: Param =
     param("cas", Form::Number, "Write only if the ModifyIndex still has this value; 0: only if nothing is stored yet.");
 const DRY_RUN: Param = param("dry-run", Form::Bool, "Write nothing, and answer with the plan of what would change.");
 const PEM: Param = param("pem", Form::Bool, "Return only the certificates, PEM-encoded.");
-const SERVICE: Param = param("service", Form::Text, "Only calls from or to this service.");
-const FROM: Param = param("from", Form::Text, "Only calls from this service.");
+const SERVICE: Param = param("service", Form::Text, "Only calls from or to this service.").names(Named::Service);
+const FROM: Param = param("from", Form::Text, "Only calls from this service.").names(Named::Service);
 const LOCAL: Param = param("local", Form::Flag, "Do not ask the other datacenters of the federation.");
 const NEEDS: Param = param("needs", Form::Flag, "Tell for each pair of services whether it needs a new intention.");
-const TO: Param = param("to", Form::Text, "Only calls to this service.");
+const TO: Param = param("to", Form::Text, "Only calls to this service.").names(Named::Service);
 
 /// The rows of the route table, by area of the API.
 static AREAS: &[&[Route]] = &[
@@ -110,4 +111,21 @@ static AREAS: &[&[Route]] = &[
 /// All routes.
 pub(crate) fn routes() -> impl Iterator<Item = &'static Route> {
     AREAS.iter().copied().flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_parameter_that_may_name_a_service_says_whether_it_does() {
+        let others = ["/v1/event/fire/{name} service", "/v1/event/list name", "/v1/weft/diff from", "/v1/weft/diff to"];
+        let words = ["service", "from", "to", "except", "source", "destination", "caller", "gateway", "name"];
+        let open = routes().flat_map(|route| {
+            let may_name = |it: &&Param| words.iter().any(|word| it.name.trim_end_matches('s') == *word);
+            let open = route.params.iter().filter(may_name).filter(|it| it.names.is_none());
+            open.map(|it| format!("{} {}", route.path, it.name))
+        });
+        assert_eq!(Vec::from_iter(open), others, "a parameter that names a service needs Param::names");
+    }
 }

@@ -3,29 +3,31 @@
 use weft_state::Rows;
 
 use super::{param, task};
+use crate::namespace::Namespaces::Catalog;
 use crate::route::Access::{QueryRead, QueryWrite, ServiceRead};
 use crate::route::Verb::{Delete, Post, Put};
 use crate::route::{Form, Route};
 use crate::v1::query;
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::read("/v1/query", QueryRead, query::list)
+    Route::read("/v1/query", QueryRead, Catalog, query::list)
         .scans_all(Rows::Queries)
         .answers("PreparedQueries")
         .about("List all prepared queries"),
-    Route::act(Post, "/v1/query", QueryWrite, task!(query::create))
+    Route::act(Post, "/v1/query", QueryWrite, Catalog, task!(query::create))
         .body("PreparedQueryRequest")
         .answers("Identified")
         .about("Create a prepared query"),
-    Route::read("/v1/query/{query_id}", QueryRead, query::get)
+    Route::read("/v1/query/{query_id}", QueryRead, Catalog, query::get)
         .answers("PreparedQueries")
         .statuses(&[404])
         .about("Show a prepared query"),
-    Route::act(Put, "/v1/query/{query_id}", QueryWrite, task!(query::update))
+    Route::act(Put, "/v1/query/{query_id}", QueryWrite, Catalog, task!(query::update))
         .body("PreparedQueryRequest")
         .about("Replace a prepared query"),
-    Route::act(Delete, "/v1/query/{query_id}", QueryWrite, task!(query::delete)).about("Delete a prepared query"),
-    Route::read("/v1/query/{query}/execute", ServiceRead, query::execute)
+    Route::act(Delete, "/v1/query/{query_id}", QueryWrite, Catalog, task!(query::delete))
+        .about("Delete a prepared query"),
+    Route::read("/v1/query/{query}/execute", ServiceRead, Catalog, query::execute)
         .params(&[
             param(
                 "near",
@@ -39,7 +41,7 @@ pub(super) const ROUTES: &[Route] = &[
         .statuses(&[404])
         .cacheable()
         .about("Execute a prepared query, given by ID or name"),
-    Route::read("/v1/query/{query}/explain", QueryRead, query::explain)
+    Route::read("/v1/query/{query}/explain", QueryRead, Catalog, query::explain)
         .answers("QueryExplained")
         .statuses(&[404])
         .about("Show a prepared query as it would be executed, with its template rendered"),

@@ -3,13 +3,15 @@
 use weft_state::Rows;
 
 use super::{DRY_RUN, param, task};
+use crate::namespace::Named;
+use crate::namespace::Namespaces::FullNames;
 use crate::route::Access::{ConfigRead, ConfigWrite};
 use crate::route::Verb::Put;
 use crate::route::{Form, Route};
 use crate::v1::revisions;
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::read("/v1/weft/revisions", ConfigRead, revisions::list)
+    Route::read("/v1/weft/revisions", ConfigRead, FullNames, revisions::list)
         .scans_all(Rows::Config)
         .params(&[
             param(
@@ -17,18 +19,18 @@ pub(super) const ROUTES: &[Route] = &[
                 Form::Text,
                 "Only objects of this kind of config entry, `default-policy`, `ca-config` or `ca-root`.",
             ),
-            param("name", Form::Text, "Only config entries with this name."),
+            param("name", Form::Text, "Only config entries with this name.").names(Named::Entry),
             param("before", Form::Number, "Only revisions with a lower index, for the next page."),
             param("limit", Form::Number, "The largest number of revisions, up to 1000; by default 50."),
         ])
         .answers("Revisions")
         .about("List who changed config entries, intentions, the default policy or the CA's settings, newest first"),
-    Route::read("/v1/weft/revisions/{revision}", ConfigRead, revisions::get)
+    Route::read("/v1/weft/revisions/{revision}", ConfigRead, FullNames, revisions::get)
         .scans_all(Rows::Config)
         .answers("Revision")
         .statuses(&[404, 410])
         .about("Show a revision with the values before and after it"),
-    Route::read("/v1/weft/diff", ConfigRead, revisions::diff)
+    Route::read("/v1/weft/diff", ConfigRead, FullNames, revisions::diff)
         .scans_all(Rows::Config)
         .params(&[
             param("from", Form::Required, "A revision, or a time (RFC 3339)."),
@@ -37,7 +39,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("PolicyDiff")
         .statuses(&[410])
         .about("Show the differences between the policy at two revisions or times"),
-    Route::act(Put, "/v1/weft/rollback/{revision}", ConfigWrite, task!(revisions::rollback))
+    Route::act(Put, "/v1/weft/rollback/{revision}", ConfigWrite, FullNames, task!(revisions::rollback))
         .policy()
         .params(&[param("force", Form::Bool, "Also overwrite the changes of later revisions."), DRY_RUN])
         .answers("Plan")

@@ -1,6 +1,7 @@
 //! Routes: snapshots.
 
 use super::{task, upload};
+use crate::namespace::Namespaces::FullNames;
 use crate::route::Access::Management;
 use crate::route::Verb::{Get, Put};
 use crate::route::{Form, Param, Route, param};
@@ -14,15 +15,15 @@ const ISOLATED: Param =
     param("isolated", Form::Bool, "Leave out the other datacenters and the peerings of the snapshot.");
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::act(Get, "/v1/snapshot", Management, task!(snapshot::save))
+    Route::act(Get, "/v1/snapshot", Management, FullNames, task!(snapshot::save))
         .answers_bytes("application/x-gzip")
         .about("Save the cluster's state as a snapshot archive"),
-    Route::upload(Put, "/v1/snapshot", Management, upload!(snapshot::restore))
+    Route::upload(Put, "/v1/snapshot", Management, FullNames, upload!(snapshot::restore))
         .bytes("application/x-gzip")
         .params(&[ACCEPT_LOSS, DEFAULT_POLICY, ISOLATED])
         .about("Replace the cluster's state with that of a snapshot archive of weft or Consul"),
     // Not a parameter of the restore: Consul and older servers would ignore that, and replace their state.
-    Route::upload(Put, "/v1/weft/snapshot/dry-run", Management, upload!(snapshot::dry_run))
+    Route::upload(Put, "/v1/weft/snapshot/dry-run", Management, FullNames, upload!(snapshot::dry_run))
         .bytes("application/x-gzip")
         .params(&[DEFAULT_POLICY, ISOLATED])
         .answers("SnapshotReport")

@@ -2,12 +2,13 @@
 
 use super::{DRY_RUN, param, task};
 use crate::limits::BodyLimit;
+use crate::namespace::Namespaces::Catalog;
 use crate::route::Access::Transaction;
 use crate::route::Verb::Put;
 use crate::route::{Form, Route};
 use crate::v1::txn;
 
-pub(super) const ROUTES: &[Route] = &[Route::act(Put, "/v1/txn", Transaction, task!(txn::run))
+pub(super) const ROUTES: &[Route] = &[Route::act(Put, "/v1/txn", Transaction, Catalog, task!(txn::run))
     .policy()
     .params(&[
         DRY_RUN,

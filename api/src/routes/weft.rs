@@ -1,6 +1,8 @@
 //! Routes: weft's own endpoints.
 
 use super::{AS_OF, param, task};
+use crate::namespace::Named;
+use crate::namespace::Namespaces::FullNames;
 use crate::route::Access::{IntentionRead, Open, OperatorRead, OperatorWrite};
 use crate::route::Verb::{Get, Post, Put};
 use crate::route::{Form, Param, Route};
@@ -8,8 +10,10 @@ use crate::v1::connect::rotation;
 use crate::v1::{arrival, explain, troubleshoot, weft};
 
 const FROM: Param =
-    param("from", Form::Required, "The calling service or gateway; `peer/service` for a service of a peer.");
-const TO: Param = param("to", Form::Required, "The called service; `peer/service` for a service of a peer.");
+    param("from", Form::Required, "The calling service or gateway; `peer/service` for a service of a peer.")
+        .names(Named::InHandler);
+const TO: Param =
+    param("to", Form::Required, "The called service; `peer/service` for a service of a peer.").names(Named::InHandler);
 const TO_DC: Param = param("to-dc", Form::Text, "The called datacenter; by default that of the caller's upstream.");
 const PORT: Param = param("port", Form::Text, "The name of the called port; by default that of the caller's upstream.");
 const METHOD: Param = param("method", Form::Text, "The method of an HTTP request; by default GET.");
@@ -20,7 +24,7 @@ const CLAIM: Param =
     param("claim", Form::Texts, "A valid JWT of the request, as `provider` or `provider:claim=value`.");
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::act(Get, "/v1/weft/troubleshoot", IntentionRead, task!(troubleshoot::troubleshoot))
+    Route::act(Get, "/v1/weft/troubleshoot", IntentionRead, FullNames, task!(troubleshoot::troubleshoot))
         .params(&[
             FROM,
             TO,
@@ -36,7 +40,7 @@ pub(super) const ROUTES: &[Route] = &[
         ])
         .answers("Diagnosis")
         .about("Find the cause of a failing call, and its cure"),
-    Route::look("/v1/weft/explain", IntentionRead, explain::explain)
+    Route::look("/v1/weft/explain", IntentionRead, FullNames, explain::explain)
         .params(&[
             FROM,
             TO,
@@ -51,10 +55,10 @@ pub(super) const ROUTES: &[Route] = &[
         ])
         .answers("Explanation")
         .about("Explain which rule allows or refuses a request between two services, and which route it takes"),
-    Route::act(Get, "/v1/weft/explain/arrival", IntentionRead, task!(arrival::arrival))
+    Route::act(Get, "/v1/weft/explain/arrival", IntentionRead, FullNames, task!(arrival::arrival))
         .params(&[
-            param("from", Form::Required, "The calling service or gateway, in any datacenter."),
-            param("to", Form::Required, "The service that gets the call."),
+            param("from", Form::Required, "The calling service or gateway, in any datacenter.").names(Named::InHandler),
+            param("to", Form::Required, "The service that gets the call.").names(Named::InHandler),
             param("subset", Form::Text, "The subset that gets the call."),
             param("port", Form::Text, "The name of the called port."),
             METHOD,
@@ -64,37 +68,37 @@ pub(super) const ROUTES: &[Route] = &[
         ])
         .answers("Anything")
         .about("Explain the end of a call in this datacenter, after the caller's routes; also needs service:read"),
-    Route::look("/v1/weft/operator/default-policy", OperatorRead, weft::default_policy)
+    Route::look("/v1/weft/operator/default-policy", OperatorRead, FullNames, weft::default_policy)
         .answers("DefaultPolicy")
         .about("Show the default intention policy, which decides if no intention matches"),
-    Route::act(Put, "/v1/weft/operator/default-policy", OperatorWrite, task!(weft::set_default_policy))
+    Route::act(Put, "/v1/weft/operator/default-policy", OperatorWrite, FullNames, task!(weft::set_default_policy))
         .policy()
         .body("DefaultPolicy")
         .answers("Bool")
         .about("Change the default intention policy of the cluster"),
-    Route::act(Get, "/v1/weft/rotation", OperatorRead, task!(rotation::get))
+    Route::act(Get, "/v1/weft/rotation", OperatorRead, FullNames, task!(rotation::get))
         .answers("Rotation")
         .about("Show the CA roots, and the proxies that do not trust a new one yet"),
-    Route::act(Post, "/v1/weft/rotation", OperatorWrite, task!(rotation::rotate))
+    Route::act(Post, "/v1/weft/rotation", OperatorWrite, FullNames, task!(rotation::rotate))
         .params(&[param("force", Form::Bool, "Activate the staged root now, although proxies may not trust it.")])
         .answers("Rotation")
         .about("Replace the CA root by a generated one, once all proxies trust that"),
-    Route::act(Post, "/v1/weft/ca/request", OperatorWrite, task!(rotation::request))
+    Route::act(Post, "/v1/weft/ca/request", OperatorWrite, FullNames, task!(rotation::request))
         .params(&[param("new-key", Form::Bool, "Replace the key of the pending request.")])
         .answers_bytes("application/pkcs10")
         .about("Create the request for a CA certificate from an outside CA, in PEM"),
-    Route::act(Put, "/v1/weft/ca/chain", OperatorWrite, task!(rotation::install))
+    Route::act(Put, "/v1/weft/ca/chain", OperatorWrite, FullNames, task!(rotation::install))
         .bytes("application/pem-certificate-chain")
         .answers("Rotation")
         .about("Replace the CA root by the certificate that an outside CA has signed, once all proxies trust that"),
-    Route::local_look("/v1/weft/debug/raft", OperatorRead, weft::debug_raft)
+    Route::local_look("/v1/weft/debug/raft", OperatorRead, FullNames, weft::debug_raft)
         .answers("Anything")
         .statuses(&[403])
         .about("Show this server's internal Raft state, for tests; only for clients on this host"),
-    Route::local_look("/v1/weft/openapi.json", Open, weft::description)
+    Route::local_look("/v1/weft/openapi.json", Open, FullNames, weft::description)
         .answers("Anything")
         .about("Show this OpenAPI document"),
-    Route::local_look("/v1/openapi.json", Open, weft::description)
+    Route::local_look("/v1/openapi.json", Open, FullNames, weft::description)
         .answers("Anything")
         .about("Show this OpenAPI document"),
 ];
