@@ -2,33 +2,31 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use uuid::Uuid;
-use weft_host::{Host, metrics, pool, sealing};
+use weft_host::Host;
 use weft_mesh::call::CallView;
 use weft_mesh::restrictions::check_filter_size;
 use weft_metrics::TraceParent;
-use weft_model::mutant::{self, Mutant};
 use weft_model::secret::Secret;
-use weft_model::{Command, Datacenter, NodeName, Reply, Timestamp};
-use weft_state::{ProposeError, State, StateView};
+use weft_model::{Datacenter, NodeName, Timestamp};
+use weft_state::{State, StateView};
 
 use crate::accept::Accept;
-use crate::access::AuthorizationState;
 use crate::answer::Layout;
-use crate::enforced::WrittenPolicy;
+use crate::authorization_state::AuthorizationState;
+use crate::body;
 use crate::error::ApiError;
 use crate::filter::{Filter, RowFilter, Schema};
 use crate::namespace::answers::Conversion;
 use crate::namespace::{Namespaces, Scope};
-use crate::notice::{self, Notices};
+use crate::notice::Notices;
 use crate::options::QueryOptions;
 use crate::query::Query;
-use crate::{body, datacenter};
+use crate::written_policy::WrittenPolicy;
 
 /// The beginning of the error text for most request bodies that cannot be decoded.
 const DECODE_FAILED: &str = "Request decode failed";
@@ -161,15 +159,6 @@ impl Call {
         }
     }
 
-    /// Proposes a command as [`Call::propose`] does, but at most once per `request_id`. Only for handlers that build
-    /// their response from the reply alone.
-    pub(crate) async fn propose_once(&self, command: Command) -> Result<Reply, ApiError> {
-        match self.request_id {
-            Some(id) => self.propose(Command::Once { id, command: Box::new(command) }).await,
-            None => self.propose(command).await,
-        }
-    }
-
     /// Waits until the local state contains every write acknowledged before this call, and returns it. A server that
     /// has just started or joined lags behind; without this wait it would report existing objects as missing.
     ///
@@ -186,53 +175,6 @@ impl Call {
             Some(place) => Err(ApiError::for_primary(&place.primary)),
             None => Ok(()),
         }
-    }
-
-    /// Proposes a command and waits until this agent has applied it. If the primary datacenter owns what the command
-    /// writes, that answers the request instead.
-    pub(crate) async fn propose(&self, command: Command) -> Result<Reply, ApiError> {
-        if let Some(policy) = &self.policy {
-            policy.proposing(&command)?;
-        }
-        if self.host.store.current().is_for_primary(&command)
-            && !mutant::active(Mutant::CopyAcceptsWrites)
-            && !datacenter::is_never_forwarded(&command)
-        {
-            self.require_primary()?;
-        }
-        let command = sealing::seal(&self.host.agent.sealing_keys, &self.host.store.current(), command)
-            .map_err(|error| ApiError::failed(error.to_string()))?;
-        let (area, begun) = (metrics::area(&command), Instant::now());
-        let subjects = notice::subjects(&command);
-        let topics = crate::enforced::topics(&command);
-        let before = (!topics.is_empty()).then(|| self.host.store.current());
-        let span = self.span.and_then(|parent| self.host.metrics.spans.of_command(parent, command.kind()));
-        let outcome = self.propose_proven(command, self.overrides()?).await;
-        self.host.metrics.write(area, begun.elapsed());
-        if let (Some(span), Ok((index, _))) = (span, &outcome) {
-            span.applied(*index);
-        }
-        if let (Some(policy), Ok((index, reply))) = (&self.policy, &outcome)
-            && notice::took_effect(reply)
-        {
-            policy.committed(*index);
-        }
-        let reply = match outcome {
-            Ok((_, reply)) => reply,
-            Err(ProposeError::TooEarly { feature, level }) => return Err(self.too_early(feature, level)),
-            Err(error @ ProposeError::Refused(weft_model::ApplyError::Refused(_))) => {
-                return Err(ApiError::new(self.status_of_mistake(), error.to_string()));
-            }
-            Err(error) => return Err(error.into()),
-        };
-        if !subjects.is_empty() && notice::took_effect(&reply) {
-            pool::run(notice::queue(self, &subjects), || self.notices.review(self, &subjects)).await;
-        }
-        if let Some(before) = before.filter(|_| notice::took_effect(&reply)) {
-            Box::pin(crate::grants::review(self, &before, &topics)).await;
-            self.notices.add_closed_connections(self, before).await;
-        }
-        Ok(reply)
     }
 
     /// The error for a write that older servers cannot read. It names these servers.

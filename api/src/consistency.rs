@@ -6,44 +6,13 @@
 
 use std::time::Duration;
 
-use weft_host::{Cluster, Contact, ReadFrom};
+use weft_host::{Cluster, Contact};
 
 use crate::error::ApiError;
-use crate::options::QueryOptions;
+use crate::options::{Consistency, QueryOptions};
 
 /// The last contact with the leader, as reported for a read that the leader has just confirmed.
 pub(crate) const CONFIRMED: Contact = Contact { known_leader: true, last_contact: Duration::ZERO };
-
-/// The consistency mode of a read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Consistency {
-    /// Consul's default mode. In weft it is linearizable too.
-    #[default]
-    Leader,
-    /// Linearizable: the result includes every write acknowledged before the request.
-    Consistent,
-    /// The read returns the local state of the server that receives the request.
-    Stale,
-}
-
-impl Consistency {
-    /// The value of `X-Consul-Effective-Consistency`.
-    pub(crate) const fn as_str(self) -> &'static str {
-        match self {
-            Self::Leader => "leader",
-            Self::Consistent => "consistent",
-            Self::Stale => "stale",
-        }
-    }
-
-    /// The server whose Raft configuration is read in this consistency mode.
-    pub(crate) const fn read_from(self) -> ReadFrom {
-        match self {
-            Self::Leader | Self::Consistent => ReadFrom::Leader,
-            Self::Stale => ReadFrom::Local,
-        }
-    }
-}
 
 /// The consistency mode in which a read is evaluated, and the contact with the leader at that time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,18 +15,13 @@ use bytes::Bytes;
 use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
-use parking_lot::Mutex;
 use tokio::time::Instant;
 use weft_host::forwarded::REPLICATED;
 use weft_host::{Change, Host};
 use weft_model::acl::{AccessLevel, Permission};
-use weft_model::command::IntentionKey;
-use weft_model::config_entry::Kind;
-use weft_model::feature::{NAMESPACES, REVISIONS};
-use weft_model::names::{ALL, WILDCARD};
-use weft_model::{Command, ConfigOp, ServiceName, Topic, TxnOp};
-use weft_state::State;
-use weft_state::history::Subject;
+use weft_model::feature::REVISIONS;
+use weft_model::names::ALL;
+use weft_model::{Command, ServiceName};
 
 use crate::answer::{Answer, Layout, Outcome};
 use crate::call::Call;
@@ -34,11 +29,11 @@ use crate::datacenter;
 use crate::error::ApiError;
 use crate::v1::changes::{ENFORCED, Wait};
 use crate::wire::changes::ChangeReport;
+use crate::written_policy::{CUT, WrittenPolicy};
 
 const CHANGE: HeaderName = HeaderName::from_static("x-weft-change");
 const SINCE: HeaderName = HeaderName::from_static("x-weft-change-since");
 const PARAMETER: &str = "enforced";
-const CUT: &str = "cut";
 const CUT_INDEX: HeaderName = HeaderName::from_static("x-weft-cut");
 
 /// How long a cut waits for proxies that lack the new rules.
@@ -46,136 +41,6 @@ const CUT_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// The largest response of a write that a report repeats.
 const RESULT_MAX: usize = 1 << 20;
-
-/// The policy that one request writes.
-#[derive(Debug, Default)]
-pub(crate) struct WrittenPolicy(Mutex<Written>);
-
-#[derive(Debug, Default)]
-struct Written {
-    topics: Vec<Topic>,
-    /// What the request names besides, and finds written already.
-    relied_on: Vec<Topic>,
-    /// The mark of the entries that the client prunes. The request also names those that were deleted earlier.
-    mark: Option<String>,
-    /// An upper bound of the write's Raft index; `None` if the write has not taken effect.
-    committed_until: Option<u64>,
-    /// Whether the request asks for a cut of connections.
-    cuts: bool,
-}
-
-impl WrittenPolicy {
-    /// Records the policy that a command names. Refuses a cut of connections if that is no intention.
-    pub(crate) fn proposing(&self, command: &Command) -> Result<(), ApiError> {
-        let mut written = self.0.lock();
-        written.topics = topics(command);
-        if written.cuts && written.guarded_services().is_empty() {
-            let expected = "a write of the default policy, or of intentions by the name of their destination";
-            return Err(ApiError::bad_request(format!("Invalid ?{CUT}: expected {expected}")));
-        }
-        Ok(())
-    }
-
-    /// Records the policy that the operations of a dry run name.
-    pub(crate) fn planning(&self, ops: &[TxnOp]) {
-        self.0.lock().topics = ops.iter().filter_map(topic_of_operation).collect();
-    }
-
-    /// Records that the request also waits for the last changes of these topics.
-    pub(crate) fn relying_on(&self, topics: Vec<Topic>) {
-        self.0.lock().relied_on = topics;
-    }
-
-    /// Records that the request also waits for the deletions of the entries with this mark.
-    pub(crate) fn pruning(&self, mark: &str) {
-        self.0.lock().mark = Some(mark.to_owned());
-    }
-
-    /// Records that the command has taken effect at this Raft index.
-    pub(crate) fn committed(&self, index: u64) {
-        self.0.lock().committed_until = Some(index);
-    }
-
-    /// Records that these topics have the wanted values, so that the request waits for their last change.
-    pub(crate) fn found_written(&self, topics: Vec<Topic>) {
-        self.0.lock().topics = topics;
-        self.committed(u64::MAX);
-    }
-
-    /// The last changes of what the write names. So a write that is repeated waits for the effect of the first one. `None`
-    /// if the request has written no policy.
-    fn change(&self, state: &State) -> Option<Change> {
-        let written = self.0.lock();
-        let committed_until = written.committed_until?;
-        let pruned: Vec<_> = written.mark.iter().flat_map(|mark| state.pruned(mark)).map(Subject::topic).collect();
-        let indexes =
-            || written.topics.iter().chain(&written.relied_on).chain(&pruned).map(|topic| state.touched_at(topic));
-        let newest = indexes().max()?;
-        let oldest = indexes().filter(|index| *index > 0).min();
-        // A follower that lags can learn of the commit without the entry, and then does not know what it has changed.
-        if committed_until != u64::MAX && state.index() < committed_until {
-            return Some(Change { index: committed_until, since: oldest.unwrap_or(state.index() + 1) });
-        }
-        // What has never existed has no index.
-        let index = if newest == 0 { state.index() } else { newest }.min(committed_until);
-        Some(Change { index, since: oldest.map_or(index, |oldest| oldest.min(index)) })
-    }
-}
-
-impl Written {
-    /// The services whose connections are cut. `*` includes the other namespaces if the writer may decide about them.
-    fn cut_services(&self, call: &Call) -> Vec<ServiceName> {
-        let (mut services, state) = (self.guarded_services(), call.host.store.current());
-        let decides = self.topics.contains(&Topic::DefaultPolicy)
-            || call
-                .acl_filter(&state)
-                .is_ok_and(|filter| filter.allows(&Permission::Intention(ALL.into(), AccessLevel::Write)));
-        if decides && state.level() >= NAMESPACES && services.contains(&WILDCARD.into()) {
-            services.push(ALL.into());
-        }
-        services
-    }
-
-    /// The services whose intentions the write names. The default policy stands for all services.
-    fn guarded_services(&self) -> Vec<ServiceName> {
-        self.topics.iter().filter_map(guarded_service).collect()
-    }
-}
-
-/// The service whose callers a topic decides about.
-#[allow(clippy::wildcard_enum_match_arm, reason = "the other topics do not decide who may call")]
-pub(crate) fn guarded_service(topic: &Topic) -> Option<ServiceName> {
-    match topic {
-        Topic::Intentions(service) => Some(service.clone()),
-        // No grant has a wildcard as its destination, so the permission for grants must not cut the connections of one.
-        Topic::ConfigEntry(kind, name) => kind.destination(name).filter(|to| *kind != Kind::Grant || !to.is_wildcard()),
-        Topic::DefaultPolicy => Some(WILDCARD.into()),
-        _ => None,
-    }
-}
-
-#[allow(clippy::wildcard_enum_match_arm, reason = "the other commands write no policy")]
-pub(crate) fn topics(command: &Command) -> Vec<Topic> {
-    match command {
-        Command::Once { command, .. } => topics(command),
-        Command::ConfigUpsert { entry, .. } => vec![Topic::ConfigEntry(entry.kind(), entry.name().to_owned())],
-        Command::ConfigDelete { kind, name, .. } => vec![Topic::ConfigEntry(*kind, name.clone())],
-        Command::IntentionUpsert(write) => vec![Topic::Intentions(write.destination.clone())],
-        Command::IntentionDelete(IntentionKey::Exact { destination, .. }) => {
-            vec![Topic::Intentions(destination.clone())]
-        }
-        Command::IntentionDelete(IntentionKey::Legacy(_)) => vec![Topic::AllIntentions],
-        Command::DefaultPolicySet { .. } => vec![Topic::DefaultPolicy],
-        Command::Txn(ops) => ops.iter().filter_map(topic_of_operation).collect(),
-        _ => Vec::new(),
-    }
-}
-
-fn topic_of_operation(op: &TxnOp) -> Option<Topic> {
-    let TxnOp::Config(op) = op else { return None };
-    let entry = op.entry().map(|(kind, name)| Topic::ConfigEntry(kind, name.to_owned()));
-    entry.or_else(|| matches!(op, ConfigOp::DefaultPolicy { .. }).then_some(Topic::DefaultPolicy))
-}
 
 /// A request to a route that can write policy.
 pub(crate) struct PolicyWrite {
@@ -199,7 +64,7 @@ impl PolicyWrite {
         if cuts && call.host.store.current().level() < REVISIONS {
             return Err(call.too_early("a cut of connections", REVISIONS));
         }
-        written.0.lock().cuts = cuts;
+        written.cutting(cuts);
         let reports = call.query.has(PARAMETER);
         let wait = (reports || cuts).then(|| Wait::of(call, PARAMETER)).transpose()?;
         let wait = wait.map(|wait| (wait, Box::new(call.clone())));
@@ -237,7 +102,10 @@ impl PolicyWrite {
         if self.cuts() {
             // The cut follows the new rules, so that a caller who connects again meets them.
             let has_rules = ChangeReport::of(call, change, CUT_DELAY_MAX.min(wait.duration / 2)).await.complete;
-            let services = self.written.0.lock().cut_services(call);
+            let (state, all) = (self.host.store.current(), Permission::Intention(ALL.into(), AccessLevel::Write));
+            let services =
+                self.written.cut_services(&state, || call.acl_filter(&state).is_ok_and(|it| it.allows(&all)));
+            drop(state);
             let Some(index) = self.cut(call, services.clone()).await else {
                 let report = ChangeReport::incomplete(change.index);
                 return if self.reports { incomplete(answer, report).await } else { answer };
@@ -259,7 +127,7 @@ impl PolicyWrite {
 
     /// Whether a cut of connections has to follow the write, even if the client disconnects.
     pub(crate) fn cuts(&self) -> bool {
-        self.written.0.lock().cuts
+        self.written.cuts()
     }
 
     /// Commits the cut in this datacenter, and returns its index.
@@ -288,17 +156,4 @@ async fn incomplete(answer: Answer, mut report: ChangeReport) -> Answer {
     let mut answer = Answer::json(report).status(StatusCode::ACCEPTED);
     answer.headers = head.headers;
     answer
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_server_that_lacks_the_committed_entry_names_no_earlier_change() {
-        let written = WrittenPolicy::default();
-        written.found_written(vec![Topic::DefaultPolicy]);
-        written.committed(7);
-        assert_eq!(written.change(&State::default()), Some(Change { index: 7, since: 1 }));
-    }
 }

@@ -48,7 +48,7 @@ pub(crate) fn reason(command: &Command) -> Option<&str> {
         entry
     } else if let Command::Txn(ops) = command
         && let [TxnOp::Config(ConfigOp::Set { entry, .. }), ..] = ops.as_slice()
-        && crate::enforced::topics(command).len() == 1
+        && crate::written_policy::topics(command).len() == 1
     {
         entry
     } else {
@@ -101,7 +101,7 @@ pub(crate) async fn review(call: &Call, before: &State, topics: &[Topic]) {
 fn note<'a>(call: &Call, (before, after): (&State, &'a State), topics: &[Topic]) -> Vec<&'a Grant> {
     let (before, view, mut written) = (StateView::untracked(before), StateView::untracked(after), Vec::new());
     let allows = |need: Permission| call.acl_filter(after).is_ok_and(|filter| filter.allows(&need));
-    let destinations: Vec<_> = topics.iter().filter_map(crate::enforced::guarded_service).collect();
+    let destinations: Vec<_> = topics.iter().filter_map(crate::written_policy::guarded_service).collect();
     for grant in view.documents::<Grant>().filter(|grant| destinations.iter().any(|name| name.covers(&grant.to))) {
         let Grant { name, from, to, until, .. } = grant;
         if topics.contains(&Topic::ConfigEntry(Kind::Grant, name.clone())) {

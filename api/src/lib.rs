@@ -13,6 +13,7 @@ mod access;
 mod answer;
 mod as_of;
 mod author;
+mod authorization_state;
 mod blocking;
 mod body;
 mod call;
@@ -34,8 +35,9 @@ mod members;
 mod namespace;
 mod notice;
 pub mod offline;
-pub mod openapi;
+mod openapi;
 mod options;
+mod propose;
 mod query;
 mod response_cache;
 mod route;
@@ -46,11 +48,14 @@ mod translate;
 mod ui;
 mod v1;
 pub mod wire;
+mod write_notices;
+mod written_policy;
 
 pub use forward::client_router;
 pub use gauges::gauges;
 pub use http_config::with_http_config;
 pub use router::router;
+pub use routes::openapi_document;
 pub use serve::{
     ConnectionLimit, ConnectionPermit, Handshake, Limits, PerAddress, PlainText, serve, serve_unix, serve_with,
 };

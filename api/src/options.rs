@@ -4,12 +4,43 @@ use std::time::Duration;
 
 use http::HeaderMap;
 use http::header::CACHE_CONTROL;
+use weft_host::ReadFrom;
 use weft_host::http_settings::RequestLimits;
 use weft_model::GoDuration;
 
-use crate::consistency::Consistency;
 use crate::error::ApiError;
 use crate::query::Query;
+
+/// The consistency mode of a read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Consistency {
+    /// Consul's default mode. In weft it is linearizable too.
+    #[default]
+    Leader,
+    /// Linearizable: the result includes every write acknowledged before the request.
+    Consistent,
+    /// The read returns the local state of the server that receives the request.
+    Stale,
+}
+
+impl Consistency {
+    /// The value of `X-Consul-Effective-Consistency`.
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Leader => "leader",
+            Self::Consistent => "consistent",
+            Self::Stale => "stale",
+        }
+    }
+
+    /// The server whose Raft configuration is read in this consistency mode.
+    pub(crate) const fn read_from(self) -> ReadFrom {
+        match self {
+            Self::Leader | Self::Consistent => ReadFrom::Leader,
+            Self::Stale => ReadFrom::Local,
+        }
+    }
+}
 
 /// The validated query options of a read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use weft_host::access::Bearer;
+use weft_model::acl::permission::{node, service};
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::catalog::Indexed;
 use weft_model::health::Check;
 use weft_state::{Instance, State};
 
-use super::authorization_state::AuthorizationState;
-use super::{node, service};
+use crate::authorization_state::AuthorizationState;
 
 /// Filters lists by the permissions of a token, and records whether it removed anything.
 pub(crate) struct AclFilter<'a> {

@@ -10,12 +10,10 @@
 //! of a handler that checked no permission.
 
 mod acl_filter;
-mod authorization_state;
 mod rule;
 mod token;
 
 pub(crate) use acl_filter::AclFilter;
-pub(crate) use authorization_state::AuthorizationState;
 pub(crate) use rule::{Rule, rule};
 pub(crate) use token::of_request;
 pub(crate) use weft_model::acl::permission::{key, node, of, service, session};
@@ -27,6 +25,7 @@ use weft_model::mutant::{self, Mutant};
 use weft_state::State;
 
 use crate::answer::Outcome;
+use crate::authorization_state::AuthorizationState;
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::route::{Access, Options, Route, Run, Verb};

@@ -6,15 +6,13 @@ use serde_json::{Map, Value, json};
 
 use crate::as_of;
 use crate::route::{Access, Options, Payload, Route, Run, Shape};
-use crate::routes::routes;
 
 const SCHEMAS: &str = include_str!("schemas.json");
 
 /// The complete OpenAPI document.
-#[must_use]
-pub fn document(version: &str) -> Value {
+pub(crate) fn of(routes: impl Iterator<Item = &'static Route>, version: &str) -> Value {
     let mut paths = Map::new();
-    for route in routes() {
+    for route in routes {
         let path = paths.entry(route.path).or_insert_with(|| Value::Object(Map::new()));
         path[route.verb.as_str().to_lowercase()] = operation(route);
     }
@@ -167,6 +165,7 @@ mod tests {
     use weft_names::{Identity, SpiffeId};
 
     use super::*;
+    use crate::routes::{openapi_document as document, routes};
 
     #[test]
     fn the_document_lists_every_route_once() {

@@ -113,6 +113,12 @@ pub(crate) fn routes() -> impl Iterator<Item = &'static Route> {
     AREAS.iter().copied().flatten()
 }
 
+/// The OpenAPI document of all routes.
+#[must_use]
+pub fn openapi_document(version: &str) -> serde_json::Value {
+    crate::openapi::of(routes(), version)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,7 +8,7 @@ use crate::namespace::Namespaces::FullNames;
 use crate::route::Access::{ConfigRead, ConfigWrite};
 use crate::route::Verb::Put;
 use crate::route::{Form, Route};
-use crate::v1::revisions;
+use crate::v1::{revisions, rollback};
 
 pub(super) const ROUTES: &[Route] = &[
     Route::read("/v1/weft/revisions", ConfigRead, FullNames, revisions::list)
@@ -39,7 +39,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("PolicyDiff")
         .statuses(&[410])
         .about("Show the differences between the policy at two revisions or times"),
-    Route::act(Put, "/v1/weft/rollback/{revision}", ConfigWrite, FullNames, task!(revisions::rollback))
+    Route::act(Put, "/v1/weft/rollback/{revision}", ConfigWrite, FullNames, task!(rollback::rollback))
         .policy()
         .params(&[param("force", Form::Bool, "Also overwrite the changes of later revisions."), DRY_RUN])
         .answers("Plan")

@@ -1,6 +1,10 @@
 //! Routes: weft's own endpoints.
 
+use weft_state::StateView;
+
 use super::{AS_OF, param, task};
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
 use crate::namespace::Named;
 use crate::namespace::Namespaces::FullNames;
 use crate::route::Access::{IntentionRead, Open, OperatorRead, OperatorWrite};
@@ -95,10 +99,14 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("Anything")
         .statuses(&[403])
         .about("Show this server's internal Raft state, for tests; only for clients on this host"),
-    Route::local_look("/v1/weft/openapi.json", Open, FullNames, weft::description)
+    Route::local_look("/v1/weft/openapi.json", Open, FullNames, describe)
         .answers("Anything")
         .about("Show this OpenAPI document"),
-    Route::local_look("/v1/openapi.json", Open, FullNames, weft::description)
+    Route::local_look("/v1/openapi.json", Open, FullNames, describe)
         .answers("Anything")
         .about("Show this OpenAPI document"),
 ];
+
+fn describe(call: &Call, _: &StateView<'_>) -> Outcome {
+    Ok(Answer::json(super::openapi_document(&call.host.agent.weft_version)))
+}

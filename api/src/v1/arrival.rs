@@ -7,7 +7,7 @@ use weft_model::discovery_chain::Target;
 use weft_policy::explain::{self, Outage, RoutedCall};
 use weft_state::{Instance, StateView};
 
-use super::explain::{intentions, named, request};
+use super::question::{intentions, named, request};
 use super::{provenance, proxies};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;

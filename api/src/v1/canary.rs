@@ -6,7 +6,7 @@ use http::StatusCode;
 use serde_json::Value;
 use weft_host::canary::{observe, situation, unconfirmed};
 use weft_host::cut;
-use weft_model::acl::{AccessLevel, Permission};
+use weft_model::acl::AccessLevel;
 use weft_model::config_entry::canary::{Phase, Progress};
 use weft_model::config_entry::{Canary, Kind};
 use weft_model::{Command, Reply, rfc3339};
@@ -103,22 +103,6 @@ pub(crate) async fn act(call: Call) -> Outcome {
         }
     };
     write(&call, |state| find(&call, state).cloned(), |situation| situation.act(action)).await
-}
-
-/// The status of a canary has figures and callers of its versions, so its author must be able to read them.
-pub(super) fn check_versions(call: &Call, canary: &Canary) -> Result<(), ApiError> {
-    let state = call.host.store.current();
-    let view = StateView::untracked(&state);
-    for service in canary.possible_services() {
-        // A subset can be defined or deleted later, so only the name counts.
-        let is_known =
-            view.is_in_mesh(&service) || view.config_entry(Kind::ServiceIntentions, service.as_str()).is_some();
-        if service != *canary.name && is_known {
-            call.require(&state, &access::service(&service, AccessLevel::Read))?;
-            call.require(&state, &Permission::Intention(service.to_string(), AccessLevel::Read))?;
-        }
-    }
-    Ok(())
 }
 
 /// Makes the change that `decide` wants for the canary that `choose` returns, and answers with the result.

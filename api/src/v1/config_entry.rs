@@ -8,10 +8,10 @@ use weft_host::documents::certificates;
 use weft_mesh::gateway::BOUND;
 use weft_mesh::restrictions;
 use weft_model::Command;
-use weft_model::acl::AccessLevel;
+use weft_model::acl::{AccessLevel, Permission};
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::{
-    ConfigEntry, ENTERPRISE_KINDS, InlineCertificate, Kind, MESH_NAME, ServiceDefaults, ServiceIntentions,
+    Canary, ConfigEntry, ENTERPRISE_KINDS, InlineCertificate, Kind, MESH_NAME, ServiceDefaults, ServiceIntentions,
     ServiceResolver, Spelling, namespaces,
 };
 use weft_model::decode::DecodeError;
@@ -22,15 +22,15 @@ use weft_state::StateView;
 
 use super::api_gateway;
 use crate::answer::{Answer, Outcome};
-use crate::body;
 use crate::call::Call;
 use crate::candidate::Target;
 use crate::error::ApiError;
 use crate::filter::{self, retain};
-use crate::notice::took_effect;
 use crate::query::go_uint;
 use crate::wire::Nothing;
 use crate::wire::config_entry::{Entry, entry_value};
+use crate::write_notices::took_effect;
+use crate::{access, body};
 
 const DECODE_FAILED: &str = "Bad request: Request decoding failed";
 
@@ -105,7 +105,7 @@ pub(super) fn decode_for(
 /// settings of the whole mesh. So do the backends of a resolver, which can lead callers to any address. A grant needs
 /// the permission for its duration.
 pub(super) fn check_destination(call: &Call, entry: &ConfigEntry) -> Result<(), ApiError> {
-    entry.document().map_or(Ok(()), |canary| super::canary::check_versions(call, canary))?;
+    entry.document().map_or(Ok(()), |canary| check_versions(call, canary))?;
     if let Some(grant) = entry.document() {
         return crate::grants::check_duration(call, grant);
     }
@@ -273,4 +273,20 @@ fn cas(call: &Call) -> Result<Option<u64>, ApiError> {
         "" => Ok(None),
         text => go_uint(text).map(Some).map_err(ApiError::failed),
     }
+}
+
+/// The status of a canary has figures and callers of its versions, so its author must be able to read them.
+fn check_versions(call: &Call, canary: &Canary) -> Result<(), ApiError> {
+    let state = call.host.store.current();
+    let view = StateView::untracked(&state);
+    for service in canary.possible_services() {
+        // A subset can be defined or deleted later, so only the name counts.
+        let is_known =
+            view.is_in_mesh(&service) || view.config_entry(Kind::ServiceIntentions, service.as_str()).is_some();
+        if service != *canary.name && is_known {
+            call.require(&state, &access::service(&service, AccessLevel::Read))?;
+            call.require(&state, &Permission::Intention(service.to_string(), AccessLevel::Read))?;
+        }
+    }
+    Ok(())
 }

@@ -9,7 +9,7 @@ use weft_model::{NodeName, ServiceName};
 use weft_ordered::CollectOrdered as _;
 use weft_state::{Instance, StateView};
 
-use super::imported::Catalog;
+use super::catalog::imported::Catalog;
 use super::select::{node_fits, sort_near, tags_fit};
 use crate::answer::Outcome;
 use crate::call::Call;

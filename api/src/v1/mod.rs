@@ -1,6 +1,4 @@
 //! The endpoint handlers, one module per API area. Reads are pure functions of a view of the state.
-//!
-//! A handler that asks all servers declares its call beside it. The modules are public for the features that answer.
 
 pub(crate) mod access_logs;
 pub(crate) mod acl;
@@ -10,6 +8,7 @@ pub(crate) mod arrival;
 pub(crate) mod canary;
 pub(crate) mod catalog;
 pub(crate) mod changes;
+mod conditions;
 pub(crate) mod config_entry;
 pub(crate) mod connect;
 pub(crate) mod coordinate;
@@ -22,7 +21,6 @@ pub(crate) mod exported;
 pub(crate) mod federation;
 pub(crate) mod health;
 pub(crate) mod impact;
-mod imported;
 pub(crate) mod internal_ui;
 pub(crate) mod kv;
 pub(crate) mod links;
@@ -38,8 +36,10 @@ pub(crate) mod prove;
 pub(crate) mod provenance;
 pub(crate) mod proxies;
 pub(crate) mod query;
+mod question;
 pub(crate) mod revisions;
 pub(crate) mod revived;
+pub(crate) mod rollback;
 mod select;
 pub(crate) mod session;
 pub(crate) mod snapshot;

@@ -1,23 +1,24 @@
 //! The plan of a dry run: which objects a write would change, and which proxies would get other resources.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use http::StatusCode;
 use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
-use weft_model::config_entry::Invariant;
+use weft_model::config_entry::{Calls, Invariant};
 use weft_model::intention::DefaultPolicy;
-use weft_policy::prove::access_changes;
-use weft_state::State;
+use weft_ordered::CollectOrdered as _;
+use weft_policy::prove::{access_changes, unknown_names};
 use weft_state::history::{Difference, Setting, Subject};
+use weft_state::{State, StateView};
 
 use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::invariants::prove_for_read;
-use crate::v1::txn::conditions;
-use crate::v1::{overwritten, revisions};
+use crate::v1::{conditions, overwritten, revisions};
 use crate::wire::plan::{Plan, PlannedChange, PlannedProxies};
 use crate::wire::prove::AccessRow;
 use crate::wire::revision::{ChangeRow, RevisionRow, SubjectRow};
@@ -34,7 +35,7 @@ pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Out
         Some(Setting::Entry(entry)) => entry.value.document::<Invariant>(),
         Some(Setting::DefaultPolicy(_) | Setting::CaConfig(_) | Setting::CaRoot { .. }) | None => None,
     });
-    super::prove::note_unknown_names(call, &after, written.flat_map(Invariant::assertions).map(|one| one.calls))?;
+    note_unknown_names(call, &after, written.flat_map(Invariant::assertions).map(|one| one.calls))?;
     let plan = prove_for_read(|| {
         let acl_filter = call.acl_filter(&before)?;
         let (allows, shows) = (|need: &Permission| acl_filter.allows(need), |need: &Permission| acl_filter.shows(need));
@@ -85,4 +86,17 @@ pub(crate) fn of_policy(
         access: access.into_iter().take(ACCESS_MAX).map(AccessRow::from).collect(),
         ..Plan::default()
     }
+}
+
+/// Adds a notice for each service of these assertions that is not registered.
+pub(super) fn note_unknown_names<'a>(
+    call: &Call,
+    state: &State,
+    all: impl Iterator<Item = &'a Calls>,
+) -> Result<(), ApiError> {
+    let (view, acl_filter) = (StateView::new(state), call.acl_filter(state)?);
+    let may_see = |name: &ServiceName| acl_filter.allows(&access::service(name.as_str(), AccessLevel::Read));
+    let notices: BTreeSet<_> = all.flat_map(|calls| unknown_names(&view, calls, &may_see)).collect_ordered();
+    notices.into_iter().for_each(|notice| call.notices.note(notice));
+    Ok(())
 }

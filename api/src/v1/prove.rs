@@ -1,26 +1,24 @@
 //! `/v1/weft/prove`: whether intentions never allow, or always allow, a set of calls.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use weft_mesh::authz::space::Unknown;
+use weft_model::Faults;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::{Assertion, AssertionMode, Calls, Invariant, Kind};
 use weft_model::intention::{DefaultPolicy, HeaderPermission};
-use weft_model::{Faults, ServiceName};
-use weft_ordered::CollectOrdered as _;
 use weft_policy::invariants::may_prove;
-use weft_policy::prove::{Proof, prove_with_sidecars, statement, unknown_names};
+use weft_policy::prove::{Proof, prove_with_sidecars, statement};
 use weft_state::{State, StateView};
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
+use crate::candidate;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
 use crate::invariants::prove_for_read;
 use crate::query::Query;
 use crate::wire::prove::{ProofRow, ProofsRow};
-use crate::{access, candidate};
 
 /// The parameters that describe an assertion.
 const PARAMETERS: [&str; 10] =
@@ -70,7 +68,7 @@ async fn answer(call: Call, state: Arc<State>, base: Option<u64>) -> Outcome {
     let default = call.host.mesh.scope().default_policy;
     let is_asked = PARAMETERS.iter().any(|name| call.query.has(name));
     let (questions, hidden) = if is_asked { asked(&call, &state)? } else { stored(&call, &state)? };
-    note_unknown_names(&call, &state, questions.iter().map(|(_, _, calls, _)| calls))?;
+    super::plan::note_unknown_names(&call, &state, questions.iter().map(|(_, _, calls, _)| calls))?;
     let (index, mut rows) = (state.index(), Vec::new());
     // Each proof waits for its turn, and none follows after the client has disconnected.
     for (invariant, mode, calls, except_grants) in questions {
@@ -88,19 +86,6 @@ async fn answer(call: Call, state: Arc<State>, base: Option<u64>) -> Outcome {
     }
     rows.extend(hidden);
     Ok(Answer::json(ProofsRow::new(base.unwrap_or(index), rows)))
-}
-
-/// Adds a notice for each service of these assertions that is not registered.
-pub(super) fn note_unknown_names<'a>(
-    call: &Call,
-    state: &State,
-    all: impl Iterator<Item = &'a Calls>,
-) -> Result<(), ApiError> {
-    let (view, acl_filter) = (StateView::new(state), call.acl_filter(state)?);
-    let may_see = |name: &ServiceName| acl_filter.allows(&access::service(name.as_str(), AccessLevel::Read));
-    let notices: BTreeSet<_> = all.flat_map(|calls| unknown_names(&view, calls, &may_see)).collect_ordered();
-    notices.into_iter().for_each(|notice| call.notices.note(notice));
-    Ok(())
 }
 
 /// The assertions of the invariants, and rows that stand for those about intentions that the token may not read.

@@ -27,7 +27,7 @@ use weft_policy::observed::{Incoming, OutcomesQuery, ProxyOutcomes, RefusalQuery
 use weft_state::{State, StateView};
 
 use super::explain::{self, Asked};
-use super::proxies;
+use super::{proxies, question};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
@@ -133,7 +133,7 @@ impl Inquiry {
         });
         let (proxy, filter) = (proxy.transpose()?, call.acl_filter(&state)?);
         let other = diagnosis::called_name(&call.host.mesh, &view, &asked.from, &asked.to).filter(|name| {
-            let needs = [explain::intentions(name), access::service(name, AccessLevel::Read)];
+            let needs = [question::intentions(name), access::service(name, AccessLevel::Read)];
             end.is_none() && proxy.is_none() && asked.peer.is_empty() && needs.iter().all(|need| filter.allows(need))
         });
         let detour = other.map(|name| {
@@ -248,7 +248,7 @@ impl Inquiry {
 }
 
 fn authorize(call: &Call, state: &State, asked: &Asked) -> Result<(), ApiError> {
-    call.require(state, &explain::intentions(&asked.to))?;
+    call.require(state, &question::intentions(&asked.to))?;
     let mut names = [&asked.to].into_iter().chain(asked.peer.is_empty().then_some(&asked.from));
     names.try_for_each(|name| call.require(state, &access::service(name, AccessLevel::Read)))
 }

@@ -7,7 +7,6 @@ use weft_state::StateView;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::openapi;
 use crate::wire::intention::DefaultPolicyDocument;
 
 /// Returns the default intention policy.
@@ -32,9 +31,4 @@ pub(crate) fn debug_raft(call: &Call, _: &StateView<'_>) -> Outcome {
         ));
     }
     Ok(Answer::json(call.host.cluster.debug()))
-}
-
-/// Returns the OpenAPI document of this API.
-pub(crate) fn description(call: &Call, _: &StateView<'_>) -> Outcome {
-    Ok(Answer::json(openapi::document(&call.host.agent.weft_version)))
 }

@@ -63,7 +63,7 @@ fn the_index_of_endpoints_is_current() {
         bodies and statuses of all endpoints. The permission applies while [access control](acl.md) is on; lists omit \
         what the token may not read.\n\n| endpoint | what it does | permission |\n|---|---|---|\n"
             .to_owned();
-    let document = weft_api::openapi::document("");
+    let document = weft_api::openapi_document("");
     let mut paths = Vec::from_iter(document["paths"].as_object().unwrap());
     paths.sort_by_key(|(path, _)| *path);
     for (path, methods) in paths.into_iter().filter(|(path, _)| path.starts_with("/v1/weft/")) {

@@ -3,6 +3,7 @@
 pub(crate) mod authorize;
 pub(crate) mod central;
 pub(crate) mod gateway;
+pub(super) mod imported;
 pub(super) mod node_name;
 mod read;
 pub(crate) mod tagged;

@@ -7,11 +7,11 @@ use weft_model::{NodeName, ServiceName};
 use weft_ordered::CollectOrdered as _;
 use weft_state::{Instance, StateView};
 
+use super::imported::Catalog;
 use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::filter::{CATALOG_ROW, NODE, SERVICE, retain};
-use crate::v1::imported::Catalog;
 use crate::v1::select::{node_fits, sort_near, tags_fit};
 use crate::wire::catalog::{CatalogRows, Form, NodeServices, catalog_value};
 use crate::wire::node::{NodeRows, node_value};

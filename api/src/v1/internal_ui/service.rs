@@ -12,7 +12,7 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::filter::{HEALTH_ROW, retain};
 use crate::v1::catalog::gateway;
-use crate::v1::imported::Catalog;
+use crate::v1::catalog::imported::Catalog;
 use crate::wire::health::health_value;
 use crate::wire::ui::Summary;
 

@@ -7,8 +7,8 @@ use super::refuse_conflicts;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::notice::took_effect;
 use crate::query::go_uint;
+use crate::write_notices::took_effect;
 
 /// Writes a key; optionally only if its index is unchanged, or while acquiring or releasing its lock.
 pub(crate) async fn put(call: Call) -> Outcome {

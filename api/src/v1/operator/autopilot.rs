@@ -9,9 +9,9 @@ use crate::answer::{Answer, Outcome};
 use crate::body;
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::notice::took_effect;
 use crate::query::go_uint;
 use crate::wire::operator::{AutopilotRow, HealthAnswer, StateAnswer};
+use crate::write_notices::took_effect;
 
 const PARSE_FAILED: &str = "Bad request: Error parsing autopilot config";
 

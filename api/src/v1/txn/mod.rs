@@ -2,7 +2,6 @@
 
 mod authorize;
 mod catalog;
-pub(super) mod conditions;
 mod config;
 mod kv;
 mod request;
@@ -15,6 +14,7 @@ use weft_model::txn::TxnOutcome;
 use weft_model::{Command, KvOp, KvVerb, Reply, TxnError, TxnOp};
 use weft_state::{Rows, StateView};
 
+use super::conditions;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::consistency::Freshness;

@@ -81,8 +81,19 @@ fn crates_that_must_not_know_each_other_stay_apart() {
 
 #[test]
 fn the_modules_of_the_server_import_each_other_in_no_circle() {
-    let mut left = module_imports(&root().join("controlplane/agent/server/src"));
-    assert!(left["agent"].contains("app") && left["app"].contains("duties"), "{left:#?}");
+    let imports = module_imports(&root().join("controlplane/agent/server/src"));
+    assert!(imports["agent"].contains("app") && imports["app"].contains("duties"), "{imports:#?}");
+    assert_no_circle(imports);
+}
+
+#[test]
+fn the_modules_of_the_api_import_each_other_in_no_circle() {
+    let imports = module_imports(&root().join("api/src"));
+    assert!(imports["routes"].contains("v1::kv") && imports["v1::arrival"].contains("v1::question"), "{imports:#?}");
+    assert_no_circle(imports);
+}
+
+fn assert_no_circle(mut left: BTreeMap<String, BTreeSet<String>>) {
     // A module that imports none of the remaining ones is in no circle.
     while let Some(free) = left.keys().find(|name| !left[*name].iter().any(|other| left.contains_key(other))).cloned() {
         left.remove(&free);
@@ -244,22 +255,27 @@ fn the_book_names_the_supported_versions_of_envoy() {
     }
 }
 
-/// For each top-level module of a crate, the first segments of the paths after `crate::` in its code, without its tests.
+/// The modules that each top-level module of a crate names, without its tests. Each area of `v1` counts as one.
 fn module_imports(directory: &Path) -> BTreeMap<String, BTreeSet<String>> {
     let tests = regex::Regex::new(r"(?s)#\[cfg\(test\)\]\n(#[^\n]*\n)*mod \w+ \{.*|//[^\n]*").unwrap();
-    let paths = regex::Regex::new(r"crate::(?:\{([^;]*)|(\w+))").unwrap();
+    let paths = regex::Regex::new(r"(crate::|(?:super::)+)((?:\w+::)*)(?:\{([^;]*)|(\w+))").unwrap();
+    let unit = |path: &[&str]| path[..path.len().min(if path.first() == Some(&"v1") { 2 } else { 1 })].join("::");
     let mut imports = BTreeMap::<String, BTreeSet<String>>::new();
     for file in sources(directory) {
         let path = file.strip_prefix(directory).unwrap().with_extension("");
-        if path.iter().any(|part| part == "tests") {
+        let own: Vec<_> = path.iter().map(|part| part.to_str().unwrap()).filter(|part| *part != "mod").collect();
+        if own.contains(&"tests") {
             continue;
         }
-        let module = path.iter().next().unwrap().to_str().unwrap();
-        let text = fs::read_to_string(&file).unwrap();
-        let code = tests.replace_all(&text, "");
-        let lists = paths.captures_iter(&code).map(|found| found.get(1).or(found.get(2)).unwrap().as_str());
-        let names = lists.flat_map(|list| list.split(',')).filter_map(|path| path.trim().split([':', '}']).next());
-        imports.entry(module.to_owned()).or_default().extend(names.filter(|name| *name != module).map(str::to_owned));
+        let (text, found) = (fs::read_to_string(&file).unwrap(), imports.entry(unit(&own)).or_default());
+        for path in paths.captures_iter(&tests.replace_all(&text, "")) {
+            let kept = if &path[1] == "crate::" { 0 } else { own.len() - path[1].matches("super").count() };
+            for last in path.get(3).or(path.get(4)).unwrap().as_str().split(',') {
+                let rest = path[2].split("::").chain(last.split([':', '}']).map(str::trim)).filter(|it| !it.is_empty());
+                found.insert(unit(&Vec::from_iter(own[..kept].iter().copied().chain(rest))));
+            }
+        }
+        found.remove(&unit(&own));
     }
     imports
 }

@@ -8,7 +8,7 @@ use weft_model::config_entry::Grant;
 use weft_model::{Command, Reply, TxnError, rfc3339};
 use weft_state::history::{Difference, LaterChanges, Revision, RollbackError, Setting, Subject};
 
-use super::{Reader, find, permission};
+use super::revisions::{Reader, find, permission};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;

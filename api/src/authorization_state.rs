@@ -11,17 +11,17 @@ pub(crate) struct AuthorizationState {
 
 impl AuthorizationState {
     /// Forgets that ACLs removed elements in the previous evaluation of a blocking query.
-    pub(super) fn reset(&self) {
+    pub(crate) fn reset(&self) {
         self.filtered.store(false, Relaxed);
     }
 
     /// Records that the handler has checked an ACL permission.
-    pub(super) fn mark_checked(&self) {
+    pub(crate) fn mark_checked(&self) {
         self.checked.store(true, Relaxed);
     }
 
     /// Records that ACLs removed an element from the response.
-    pub(super) fn mark_filtered(&self) {
+    pub(crate) fn mark_filtered(&self) {
         self.filtered.store(true, Relaxed);
     }
 
@@ -32,7 +32,7 @@ impl AuthorizationState {
         self.filtered.store(filtered, Relaxed);
     }
 
-    pub(super) fn is_checked(&self) -> bool {
+    pub(crate) fn is_checked(&self) -> bool {
         self.checked.load(Relaxed)
     }
 

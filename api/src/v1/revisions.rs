@@ -1,7 +1,5 @@
 //! `/v1/weft/revisions` and `/v1/weft/diff`: who changed which policy, when and why.
 
-mod rollback;
-
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::{KINDS, Kind};
 use weft_model::{Topic, rfc3339};
@@ -16,7 +14,6 @@ use crate::error::ApiError;
 use crate::wire::revision::{
     ChangeRow, DiffAnswer, FloorRow, HistoryAnswer, ListedRevision, RevisionAnswer, RevisionRow, SubjectRow,
 };
-pub(crate) use rollback::rollback;
 
 /// The default and the maximum of `limit`.
 const LIMIT_USUAL: usize = 50;
@@ -73,7 +70,11 @@ pub(crate) fn diff(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// The revision in the path, and all its changes. A revision of which the token may read nothing is not found.
-fn find<'a>(call: &Call, state: &'a State, reader: &Reader<'_>) -> Result<(&'a Revision, Vec<Difference>), ApiError> {
+pub(super) fn find<'a>(
+    call: &Call,
+    state: &'a State,
+    reader: &Reader<'_>,
+) -> Result<(&'a Revision, Vec<Difference>), ApiError> {
     let (index, floor) = (index("revision", &call.rest)?, as_of::floor(call, state)?);
     if index <= floor.index {
         return Err(as_of::gone(floor));
@@ -109,7 +110,7 @@ pub(super) fn row(acl_filter: &AclFilter<'_>, revision: &Revision) -> RevisionRo
 }
 
 /// Converts the history to JSON, without the objects that the token may not read.
-struct Reader<'a>(AclFilter<'a>);
+pub(super) struct Reader<'a>(pub(super) AclFilter<'a>);
 
 impl<'a> Reader<'a> {
     /// Also notes the topics whose changes make revisions.
@@ -119,11 +120,11 @@ impl<'a> Reader<'a> {
         call.acl_filter(view.state()).map(Self)
     }
 
-    fn shows(&self, subject: &Subject) -> bool {
+    pub(super) fn shows(&self, subject: &Subject) -> bool {
         self.0.shows(&permission(subject, AccessLevel::Read))
     }
 
-    fn changes(&self, changes: &[Difference]) -> Vec<ChangeRow> {
+    pub(super) fn changes(&self, changes: &[Difference]) -> Vec<ChangeRow> {
         changes.iter().filter(|change| self.shows(&change.subject)).map(ChangeRow::from).collect()
     }
 }

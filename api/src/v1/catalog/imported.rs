@@ -9,7 +9,7 @@ use weft_model::health::Check;
 use weft_model::{NodeName, ServiceName};
 use weft_state::{Instance, StateView};
 
-use super::catalog::{central, tagged};
+use super::{central, tagged};
 use crate::access::AclFilter;
 use crate::answer::Answer;
 use crate::call::Call;
@@ -17,19 +17,19 @@ use crate::error::ApiError;
 use crate::wire::peering::OfPeer;
 
 /// The catalog of this cluster or of one peer.
-pub(super) struct Catalog<'a, 's> {
+pub(crate) struct Catalog<'a, 's> {
     call: &'a Call,
     view: &'a StateView<'s>,
     peer: Option<String>,
 }
 
 impl<'a, 's> Catalog<'a, 's> {
-    pub(super) fn of(call: &'a Call, view: &'a StateView<'s>) -> Self {
+    pub(crate) fn of(call: &'a Call, view: &'a StateView<'s>) -> Self {
         let peer = Some(call.query.text("peer")).filter(|peer| !peer.is_empty()).map(str::to_ascii_lowercase);
         Self { call, view, peer }
     }
 
-    pub(super) const fn is_imported(&self) -> bool {
+    pub(crate) const fn is_imported(&self) -> bool {
         self.peer.is_some()
     }
 
@@ -37,11 +37,11 @@ impl<'a, 's> Catalog<'a, 's> {
         self.peer.as_ref().map(|peer| self.view.peer_catalog(peer).into_iter())
     }
 
-    pub(super) fn acl_filter(&self) -> Result<AclFilter<'a>, ApiError> {
+    pub(crate) fn acl_filter(&self) -> Result<AclFilter<'a>, ApiError> {
         Ok(self.call.acl_filter(self.view.state())?.for_imported(self.is_imported()))
     }
 
-    pub(super) fn nodes(&self) -> Vec<Indexed<Node>> {
+    pub(crate) fn nodes(&self) -> Vec<Indexed<Node>> {
         let Some(all) = self.imported() else { return self.view.nodes() };
         let mut nodes: Vec<_> = all.map(|instance| instance.node).collect();
         // The node of a mesh gateway is exported without its ID and metadata, unless it also has an exported instance.
@@ -50,7 +50,7 @@ impl<'a, 's> Catalog<'a, 's> {
         nodes
     }
 
-    pub(super) fn node(&self, name: &NodeName) -> Option<Indexed<Node>> {
+    pub(crate) fn node(&self, name: &NodeName) -> Option<Indexed<Node>> {
         match self.peer {
             Some(_) => self.nodes().into_iter().find(|node| node.value.name == *name),
             None => self.view.node(name),
@@ -58,7 +58,7 @@ impl<'a, 's> Catalog<'a, 's> {
     }
 
     /// All service names with the tags of their instances on the nodes that `keep` selects.
-    pub(super) fn services(&self, keep: impl Fn(&Node) -> bool) -> BTreeMap<ServiceName, BTreeSet<String>> {
+    pub(crate) fn services(&self, keep: impl Fn(&Node) -> bool) -> BTreeMap<ServiceName, BTreeSet<String>> {
         let Some(all) = self.imported() else { return self.view.services(keep) };
         let mut tags = BTreeMap::<ServiceName, BTreeSet<String>>::new();
         for Instance { service, .. } in all.filter(|instance| keep(&instance.node.value)) {
@@ -67,7 +67,7 @@ impl<'a, 's> Catalog<'a, 's> {
         tags
     }
 
-    pub(super) fn instances(&self, name: &ServiceName) -> Vec<Instance> {
+    pub(crate) fn instances(&self, name: &ServiceName) -> Vec<Instance> {
         let Some(peer) = &self.peer else { return self.view.instances(name) };
         let mut found = self.view.peer_instances(peer, name, false);
         if let Some(service) = name.as_str().strip_suffix("-sidecar-proxy") {
@@ -76,23 +76,23 @@ impl<'a, 's> Catalog<'a, 's> {
         found
     }
 
-    pub(super) fn connect_instances(&self, name: &ServiceName) -> Vec<Instance> {
+    pub(crate) fn connect_instances(&self, name: &ServiceName) -> Vec<Instance> {
         match &self.peer {
             Some(peer) => self.view.peer_instances(peer, name, true),
             None => self.view.connect_instances(name),
         }
     }
 
-    pub(super) fn node_services(&self, node: &NodeName) -> Vec<Indexed<Service>> {
+    pub(crate) fn node_services(&self, node: &NodeName) -> Vec<Indexed<Service>> {
         let Some(all) = self.imported() else { return self.view.node_services(node) };
         all.filter(|instance| instance.node.value.name == *node).map(|instance| instance.service).collect()
     }
 
-    pub(super) fn checks(&self) -> Vec<Indexed<Check>> {
+    pub(crate) fn checks(&self) -> Vec<Indexed<Check>> {
         self.imported().map_or_else(|| self.view.checks(), |all| all.flat_map(|instance| instance.checks).collect())
     }
 
-    pub(super) fn node_checks(&self, node: &NodeName) -> Vec<Indexed<Check>> {
+    pub(crate) fn node_checks(&self, node: &NodeName) -> Vec<Indexed<Check>> {
         match self.peer {
             Some(_) => self.checks().into_iter().filter(|check| check.value.node == *node).collect(),
             None => self.view.node_checks(node),
@@ -100,14 +100,14 @@ impl<'a, 's> Catalog<'a, 's> {
     }
 
     /// Adds the central configuration and the virtual IPs to instances of this cluster.
-    pub(super) fn complete<T>(&self, rows: &mut [T], service: impl Fn(&mut T) -> &mut Indexed<Service>) {
+    pub(crate) fn complete<T>(&self, rows: &mut [T], service: impl Fn(&mut T) -> &mut Indexed<Service>) {
         if !self.is_imported() {
             central::merge(self.call, self.view, rows.iter_mut().map(&service));
             tagged::add_virtual(self.view, rows.iter_mut().map(&service));
         }
     }
 
-    pub(super) fn answer(self, rows: impl Serialize + Send + 'static) -> Answer {
+    pub(crate) fn answer(self, rows: impl Serialize + Send + 'static) -> Answer {
         match self.peer {
             Some(peer) => Answer::json(OfPeer(peer, rows)),
             None => Answer::json(rows),
