@@ -207,6 +207,39 @@ mod tests {
     }
 
     #[test]
+    fn each_argument_that_names_a_service_has_the_type_for_it() {
+        // These have IDs, addresses, patterns, versions, revisions or identities, or are read with the files and IDs of intentions.
+        let others = [
+            "service_identity SERVICE[:DC,...]",
+            "service_addr SERVICE_ADDR",
+            "service ID",
+            "service REGEX",
+            "from VERSION",
+            "to VERSION",
+            "from REVISION",
+            "diff to",
+            "gateway KIND",
+            "gateway KIND[=NAME]",
+            "services SRC",
+        ];
+        let words = ["service", "services", "from", "to", "source", "destination", "caller", "except", "gateway"];
+        let (root, mut open) = (Cli::command(), Vec::new());
+        for command in leaves(&root) {
+            for argument in command.get_arguments().filter(|it| it.get_action().takes_values()) {
+                let (id, value) = (argument.get_id().as_str(), argument.get_value_names().map_or("", |all| &all[0]));
+                let names = [format!("{id} {value}"), format!("{} {id}", command.get_name())];
+                let is_typed =
+                    argument.get_value_parser().type_id() == std::any::TypeId::of::<weft_client::ServiceArg>();
+                let may_name = words.contains(&id) || value.starts_with("SERVICE");
+                if may_name && !is_typed && !names.iter().any(|name| others.contains(&name.as_str())) {
+                    open.push(names);
+                }
+            }
+        }
+        assert!(open.is_empty(), "give these arguments the type ServiceArg: {open:?}");
+    }
+
+    #[test]
     fn every_command_says_what_it_does_and_shows_examples() {
         for command in leaves(&Cli::command()) {
             let name = command.get_name();

@@ -1,7 +1,7 @@
 //! Requests, errors and latency in the tables of `weft stat` and `weft edges`.
 
 use weft_api::wire::edges::EdgesAnswer;
-use weft_client::{Client, Request};
+use weft_client::{Client, Request, ServiceArg};
 use weft_policy::observed::Figures;
 
 use crate::labels;
@@ -11,10 +11,10 @@ use crate::labels;
 pub(crate) struct CallFlags {
     /// Only calls from this service
     #[arg(long, value_name = "SERVICE")]
-    pub(crate) from: Option<String>,
+    pub(crate) from: Option<ServiceArg>,
     /// Only calls to this service
     #[arg(long, value_name = "SERVICE")]
-    pub(crate) to: Option<String>,
+    pub(crate) to: Option<ServiceArg>,
     /// Time window that ends now, from 10s to 1h [default: 5m]
     #[arg(long, value_name = "DURATION")]
     pub(crate) window: Option<String>,
@@ -24,7 +24,7 @@ impl CallFlags {
     /// A request for this path with the flags as parameters.
     pub(crate) fn request<'a>(&self, client: &'a Client, path: &str) -> Request<'a> {
         let request = client.get(path).param_if("window", self.window.as_deref());
-        request.param_if("from", self.from.as_deref()).param_if("to", self.to.as_deref())
+        request.service("from", self.from.as_ref()).service("to", self.to.as_ref())
     }
 }
 

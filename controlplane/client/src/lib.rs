@@ -20,6 +20,7 @@ mod notice;
 mod probe;
 pub mod process;
 mod send;
+mod service_arg;
 mod service_tokens;
 mod tls;
 mod url;
@@ -44,6 +45,7 @@ pub use flags::{HttpFlags, non_empty};
 pub use json::{Json, parse, parse_value, retain_rows};
 use notice::Notices;
 pub use probe::{check_control_plane, fails_handshake};
+pub use service_arg::ServiceArg;
 pub use tls::{Tls, TlsSettings};
 pub use url::{encode_key, encode_segment};
 
@@ -235,6 +237,11 @@ impl Request<'_> {
             Some(value) => self.param(name, value),
             None => self,
         }
+    }
+
+    /// Adds a query parameter with a service, if one is given.
+    pub fn service(self, name: &str, service: Option<&ServiceArg>) -> Self {
+        self.param_if(name, service.map(ServiceArg::given))
     }
 
     /// Sets a JSON body.

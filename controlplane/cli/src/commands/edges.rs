@@ -5,7 +5,7 @@ use weft_api::wire::access_logs::RefusalsAnswer;
 use weft_api::wire::edges::{EdgeRow, EdgesAnswer};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
-use weft_client::{Client, HttpFlags, Json, retain_rows};
+use weft_client::{Client, HttpFlags, Json, ServiceArg, retain_rows};
 use weft_model::ServiceName;
 use weft_policy::verdicts::Health;
 use weft_policy::verdicts::unused::UnusedRow;
@@ -84,9 +84,10 @@ impl Edges {
             json["UnusedNotKnown"] = json!(answer.unused_not_known);
         }
         let mut unused = answer.unused.take().unwrap_or_default();
-        let is = |wanted: Option<&str>, name: &ServiceName| wanted.is_none_or(|wanted| name.as_str() == wanted);
+        let is =
+            |wanted: Option<&ServiceArg>, name: &ServiceName| wanted.is_none_or(|it| name.as_str() == it.full(client));
         retain_rows(&mut unused, &mut json["Unused"], |one| {
-            is(self.calls.from.as_deref(), &one.from) && is(self.calls.to.as_deref(), &one.to)
+            is(self.calls.from.as_ref(), &one.from) && is(self.calls.to.as_ref(), &one.to)
         });
         let text = match &answer.unused_not_known {
             Some(reason) => format!("It is not known which intentions are unused: {}.\n", printable(reason)),

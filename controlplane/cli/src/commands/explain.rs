@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use weft_api::wire::explain::{By, ExplanationRow, InForce, LegRow, RouteRow, RuleRow, TargetRow, UpstreamRow};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE};
-use weft_client::{HttpFlags, Request};
+use weft_client::{HttpFlags, Request, ServiceArg};
 use weft_model::GoDuration;
 use weft_model::intention::Action;
 use weft_ordered::CollectOrdered as _;
@@ -35,10 +35,10 @@ Examples:
 pub(crate) struct Explain {
     /// Name of the calling service or gateway; PEER/SERVICE for a service of a peer
     #[arg(value_name = "FROM")]
-    from: String,
+    from: ServiceArg,
     /// Name of the called service; PEER/SERVICE for a service of a peer
     #[arg(value_name = "TO")]
-    to: String,
+    to: ServiceArg,
     #[command(flatten)]
     call: CallFlags,
     #[command(flatten)]
@@ -92,7 +92,9 @@ type Line = (&'static str, String);
 impl Explain {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        let request = self.call.add_to(client.get("/v1/weft/explain").param("from", &self.from).param("to", &self.to));
+        let request = self
+            .call
+            .add_to(client.get("/v1/weft/explain").param("from", self.from.given()).param("to", self.to.given()));
         let request = self.as_of.add_to(request).param("in-force", "");
         let explanation = request.read_json().await.context("Error explaining the call")?;
         let (result, code) = self.result(&explanation.typed);
@@ -145,7 +147,7 @@ impl Explain {
     }
 
     fn route(&self, route: &RouteRow, is_decided: bool) -> Vec<Line> {
-        let name = if route.name.is_empty() { &self.to } else { &route.name };
+        let name = if route.name.is_empty() { self.to.given() } else { &route.name };
         if let Some(unmet) = &route.unmet {
             return vec![("skipped", format!("{name}: needs {unmet}"))];
         }
@@ -184,7 +186,7 @@ impl Explain {
         let name = match (&target.service, target.service_subset.as_str()) {
             (None, _) => "a service that the token may not read".to_owned(),
             (Some(service), "") => service.to_string(),
-            (Some(service), subset) if service.as_str() == self.to => format!("subset {subset}"),
+            (Some(service), subset) if service.as_str() == self.to.given() => format!("subset {subset}"),
             (Some(service), subset) => format!("subset {subset} of {service}"),
         };
         let routed = target.routed_to.as_ref().map(|service| format!(", which routes it to {service}"));

@@ -5,7 +5,7 @@ use weft_api::wire::datacenters::JoinTokenAnswer;
 use weft_api::wire::machine::{MachineRow, MachineTokenRequest};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context};
-use weft_client::{HttpFlags, encode_segment};
+use weft_client::{HttpFlags, ServiceArg, encode_segment};
 use weft_ordered::CollectOrdered as _;
 
 use crate::output::{self, QueryFlags};
@@ -37,7 +37,7 @@ pub(crate) struct Token {
     node: String,
     /// Service that the machine may run, with its sidecar; may be given several times
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
-    service: Vec<String>,
+    service: Vec<ServiceArg>,
     /// Gateway that the machine may run: mesh, api, ingress or terminating, with its service name unless that is
     /// KIND-gateway; may be given several times
     #[arg(long, value_name = "KIND[=NAME]", value_parser = gateway)]
@@ -83,7 +83,7 @@ impl Token {
     async fn run(&self, env: &Env) -> CommandResult {
         let body = MachineTokenRequest {
             node: self.node.clone(),
-            services: self.service.clone(),
+            services: self.service.iter().map(|name| name.given().to_owned()).collect(),
             gateways: self.gateway.iter().cloned().collect_ordered(),
             ttl: self.ttl.clone(),
             replace: self.replace,

@@ -1,9 +1,9 @@
 //! `weft prove`: whether intentions never allow, or always allow, a set of calls.
 
 use weft_api::wire::prove::{ProofResult, ProofRow, ProofsRow};
-use weft_client::HttpFlags;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::{HttpFlags, ServiceArg};
 
 use super::explain::decided;
 use crate::folder::marks::MarkFlags;
@@ -38,7 +38,7 @@ pub(crate) struct Prove {
     through: bool,
     /// Service that counts neither as a caller nor as a hop in a chain of calls; may be given several times
     #[arg(long, value_name = "SERVICE", requires = "words")]
-    except: Vec<String>,
+    except: Vec<ServiceArg>,
     /// Only requests with this method; may be given several times
     #[arg(long, value_name = "METHOD", requires = "words")]
     method: Vec<String>,
@@ -110,8 +110,8 @@ impl Prove {
         };
         let mut parameters = vec![("from", from), ("assert", assert), ("to", to)];
         parameters.extend(self.through.then_some(("through", "true")));
+        parameters.extend(self.except.iter().map(|name| ("except", name.given())));
         for (name, values) in [
-            ("except", self.except.as_slice()),
             ("method", self.method.as_slice()),
             ("path-exact", self.path_exact.as_slice()),
             ("path-prefix", self.path_prefix.as_slice()),

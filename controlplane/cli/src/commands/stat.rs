@@ -5,7 +5,7 @@ use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::topology::{ServiceRow, Topology};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
-use weft_client::{Client, HttpFlags, Json};
+use weft_client::{Client, HttpFlags, Json, ServiceArg};
 use weft_model::config_entry::Protocol;
 use weft_policy::observed::Figures;
 use weft_policy::verdicts::Health;
@@ -29,7 +29,7 @@ Examples:
 pub(crate) struct Stat {
     /// Names of the services [default: all services of the mesh]
     #[arg(value_name = "SERVICE")]
-    services: Vec<String>,
+    services: Vec<ServiceArg>,
     #[command(flatten)]
     calls: CallFlags,
     #[command(flatten)]
@@ -87,7 +87,7 @@ impl Stat {
     fn remote_services(&self, client: &Client, edges: &Json<EdgesAnswer>) -> Vec<Row> {
         let all = edges.typed.remote_services.iter().enumerate();
         all.filter(|(_, one)| {
-            self.services.is_empty() || self.services.iter().any(|name| one.name == *client.qualify(name))
+            self.services.is_empty() || self.services.iter().any(|name| one.name == *name.full(client))
         })
         .map(|(at, one)| Row {
             name: labels::placed(one.name.as_str(), Some(&one.datacenter), Some(&one.peer)),
@@ -102,7 +102,7 @@ impl Stat {
     /// The figures of the selected services, each with its state and instances.
     fn services(&self, client: &Client, edges: &Json<EdgesAnswer>, topology: &Topology) -> Result<Vec<Row>, Failure> {
         let (observed, registered) = (&edges.typed.services, &topology.services);
-        let mut names = Vec::from_iter(self.services.iter().map(|name| client.qualify(name)));
+        let mut names = Vec::from_iter(self.services.iter().map(|name| name.full(client)));
         if names.is_empty() {
             let is_filtered = self.calls.from.is_some() || self.calls.to.is_some();
             let in_mesh = registered.iter().filter(|service| service.mesh && !is_filtered).map(|service| &service.name);

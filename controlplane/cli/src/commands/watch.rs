@@ -12,7 +12,7 @@ use weft_base::backoff::Backoff;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, FAILED, Failure};
 use weft_client::process::user_command;
-use weft_client::{Client, ClientError, HttpFlags, Request, encode_key, encode_segment};
+use weft_client::{Client, ClientError, HttpFlags, Request, ServiceArg, encode_key, encode_segment};
 
 use crate::output;
 
@@ -46,7 +46,7 @@ pub(crate) struct Watch {
     prefix: Option<String>,
     /// With the types service and checks: the name of the service
     #[arg(long, value_name = "NAME")]
-    service: Option<String>,
+    service: Option<ServiceArg>,
     /// With the type service: only instances with this tag; may be given several times
     #[arg(long, value_name = "TAG")]
     tag: Vec<String>,
@@ -112,14 +112,17 @@ impl Watch {
             "services" => of("/v1/catalog/services".to_owned()),
             "nodes" => of("/v1/catalog/nodes".to_owned()),
             "service" => {
-                let path = format!("/v1/health/service/{}", encode_segment(&given(&self.service, "service")?));
+                let path = format!(
+                    "/v1/health/service/{}",
+                    encode_segment(&given(&self.service.as_ref().map(ToString::to_string), "service")?)
+                );
                 let tags = self.tag.iter().map(|tag| ("tag", tag.clone()));
                 let passing = self.passingonly.then(|| ("passing", "1".to_owned()));
                 WatchQuery { params: tags.chain(passing).collect(), ..of(path) }
             }
             "checks" => match (&self.service, &self.state) {
                 (Some(_), Some(_)) => return Err(Failure::new("Cannot specify service and state")),
-                (Some(service), None) => of(format!("/v1/health/checks/{}", encode_segment(service))),
+                (Some(service), None) => of(format!("/v1/health/checks/{}", encode_segment(service.given()))),
                 (None, state) => of(format!("/v1/health/state/{}", encode_segment(state.as_deref().unwrap_or("any")))),
             },
             "event" => {

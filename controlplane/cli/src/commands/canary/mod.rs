@@ -6,7 +6,7 @@ mod start;
 use weft_api::wire::canary::CanaryRow;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
-use weft_client::{Client, HttpFlags, Json};
+use weft_client::{Client, HttpFlags, Json, ServiceArg};
 use weft_model::config_entry::canary::Phase;
 
 use crate::changes::NoteFlag;
@@ -44,7 +44,7 @@ Examples:
   weft canary status api --wait")]
 pub(crate) struct Status {
     /// Name of the service [default: list all canaries]
-    service: Option<String>,
+    service: Option<ServiceArg>,
     /// Show the progress until the canary has ended
     #[arg(long, requires = "service", conflicts_with_all = ["watch", "format"])]
     wait: bool,
@@ -57,7 +57,7 @@ pub(crate) struct Status {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Action {
     /// Name of the service
-    service: String,
+    service: ServiceArg,
     /// Wait until the canary has ended, and all proxies enforce its last weights
     #[arg(long)]
     wait: bool,
@@ -126,6 +126,6 @@ async fn list(client: &Client) -> Result<View, Failure> {
     Ok(View { json: raw, text, has_fault: false })
 }
 
-fn path(service: &str) -> String {
+fn path(service: &impl std::fmt::Display) -> String {
     format!("{PATH}/{service}")
 }

@@ -1,8 +1,8 @@
 //! `weft canary start`.
 
-use weft_client::HttpFlags;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context};
+use weft_client::{HttpFlags, ServiceArg};
 use weft_model::GoDuration;
 use weft_model::config_entry::canary::Phase;
 use weft_model::config_entry::{Canary, RouteHeader};
@@ -21,7 +21,7 @@ Examples:
   weft canary start api --from api --to api-next --header x-canary=yes --max-latency 250ms")]
 pub(crate) struct Start {
     /// Name of the service that callers call
-    service: String,
+    service: ServiceArg,
     /// Old version: a subset of the service, or a service
     #[arg(long, value_name = "VERSION")]
     from: String,

@@ -6,7 +6,7 @@ use serde_json::Value;
 use weft_api::wire::catalog::CatalogRow;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context};
-use weft_client::{Client, ClientError, HttpFlags, Json, encode_segment, retain_rows};
+use weft_client::{Client, ClientError, HttpFlags, Json, ServiceArg, encode_segment, retain_rows};
 use weft_model::catalog::Meta;
 use weft_state::wire::node::NodeRow;
 
@@ -36,7 +36,7 @@ pub(crate) struct Nodes {
     node_meta: Vec<(String, String)>,
     /// List only nodes with an instance of this service
     #[arg(long, value_name = "NAME")]
-    service: Option<String>,
+    service: Option<ServiceArg>,
     #[command(flatten)]
     format: FormatFlag,
     #[command(flatten)]
@@ -53,7 +53,7 @@ impl Nodes {
     /// The cells of each node. A node with several instances of the service is listed once.
     async fn query(&self, client: &Client) -> Result<Json<Vec<Vec<String>>>, ClientError> {
         let path = match &self.service {
-            Some(service) => format!("/v1/catalog/service/{}", encode_segment(service)),
+            Some(service) => format!("/v1/catalog/service/{}", encode_segment(service.given())),
             None => "/v1/catalog/nodes".to_owned(),
         };
         let request = with_node_meta(client.get(path), &self.node_meta);

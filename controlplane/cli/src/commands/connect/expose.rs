@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
-use weft_client::{Client, HttpFlags, encode_segment};
+use weft_client::{Client, HttpFlags, ServiceArg, encode_segment};
 
 use crate::output;
 use crate::wait::WaitFlags;
@@ -19,10 +19,10 @@ Examples:
 pub(crate) struct Expose {
     /// Service to expose
     #[arg(long, value_name = "NAME")]
-    service: String,
+    service: ServiceArg,
     /// Service name of the ingress gateway
     #[arg(long, value_name = "NAME")]
-    ingress_gateway: String,
+    ingress_gateway: ServiceArg,
     /// Port of the gateway's listener
     #[arg(long, value_name = "PORT")]
     port: u16,
@@ -41,7 +41,7 @@ pub(crate) struct Expose {
 impl Expose {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        let [gateway, service] = &[&self.ingress_gateway, &self.service].map(|name| client.qualify(name));
+        let [gateway, service] = &[&self.ingress_gateway, &self.service].map(|name| name.full(&client));
         let client = client.without_namespace();
         let found =
             client.get(format!("/v1/config/ingress-gateway/{}", encode_segment(gateway))).fetch_optional().await;

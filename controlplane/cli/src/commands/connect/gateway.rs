@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use serde_json::{Map, Value, json};
 use weft_client::env::Env;
 use weft_client::failure::{Context, Failure};
-use weft_client::{Client, is_local, non_empty};
+use weft_client::{Client, ServiceArg, is_local, non_empty};
 use weft_model::catalog::ServiceKind;
 use weft_names::namespace;
 use weft_settings::expand_addresses;
@@ -33,7 +33,7 @@ pub(super) struct GatewayFlags {
     register: bool,
     /// Service name of the gateway, which is also the name of its config entry [default: KIND-gateway]
     #[arg(long, value_name = "NAME")]
-    service: Option<String>,
+    service: Option<ServiceArg>,
     /// Address to register for callers in this datacenter; may be a go-sockaddr template [default: the node's address,
     /// port 8443]
     #[arg(long, value_name = "IP:PORT")]
@@ -70,9 +70,7 @@ impl GatewayFlags {
     ) -> Result<ResolvedProxy, Failure> {
         let Some(kind) = self.kind()? else { return proxy.resolve(env, central).await };
         let mut client = proxy.client(env)?.with_service_tokens().await?;
-        if non_empty(&self.service)
-            .is_some_and(|name| name.contains('/') && client.qualify(name) != client.full_name(name))
-        {
+        if self.service().is_some_and(|name| name.contains('/') && client.qualify(name) != client.full_name(name)) {
             client = client.without_namespace();
         }
         let mut id = self.select(&client, kind, proxy.gateway_id(env)?).await?;
@@ -102,6 +100,10 @@ impl GatewayFlags {
     pub(super) fn flag_of_builtin_proxy(&self) -> Option<&'static str> {
         let flag = self.service.as_ref().map(|_| "--service").or(self.register.then_some("--register"));
         flag.filter(|_| non_empty(&self.gateway).is_none() && !self.mesh_gateway)
+    }
+
+    fn service(&self) -> Option<&str> {
+        self.service.as_ref().map(ServiceArg::given).filter(|name| !name.is_empty())
     }
 
     /// The kind of the gateway; `None` if the flags name none.
@@ -139,7 +141,7 @@ impl GatewayFlags {
             }
             return match id {
                 Some(id) => Ok(id.to_owned()),
-                None => lookup::gateway(client, kind, non_empty(&self.service)).await,
+                None => lookup::gateway(client, kind, self.service()).await,
             };
         }
         let (name, id) = self.name_and_id(kind, id);
@@ -158,7 +160,7 @@ impl GatewayFlags {
 
     /// The service name and the ID with which the gateway is registered. `id` is the ID that the user gave.
     fn name_and_id(&self, kind: ServiceKind, id: Option<&str>) -> (&str, String) {
-        let name = non_empty(&self.service).unwrap_or(kind.as_str());
+        let name = self.service().unwrap_or(kind.as_str());
         let name = name.strip_prefix("default/").unwrap_or(name);
         (name, namespace::join(namespace::split(name).0, id.unwrap_or(name)))
     }

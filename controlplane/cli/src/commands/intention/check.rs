@@ -1,9 +1,9 @@
 //! `weft intention check`.
 
 use weft_api::wire::intention::CheckAnswer;
-use weft_client::HttpFlags;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, FAILED, Failure, NO_ANSWER};
+use weft_client::{HttpFlags, ServiceArg};
 
 use super::selector::with_services;
 use crate::output;
@@ -17,7 +17,7 @@ use crate::output;
 pub(crate) struct Check {
     /// Names of the source and the destination service
     #[arg(value_names = ["SRC", "DST"], num_args = 0..)]
-    services: Vec<String>,
+    services: Vec<ServiceArg>,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -34,7 +34,7 @@ impl Check {
             return Err(Failure::new("Error: command requires exactly two arguments: src and dst"));
         };
         let client = self.http.client(env)?;
-        let request = with_services(client.get("/v1/connect/intentions/check"), source, destination);
+        let request = with_services(client.get("/v1/connect/intentions/check"), source.given(), destination.given());
         let answer: CheckAnswer = request.read().await.context("Error checking the connection")?;
         answer.allowed.ok_or_else(|| Failure::new("Error checking the connection: expected \"Allowed\" in the answer"))
     }

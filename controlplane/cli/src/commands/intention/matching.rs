@@ -2,7 +2,7 @@
 
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
-use weft_client::{HttpFlags, Json};
+use weft_client::{HttpFlags, Json, ServiceArg};
 
 use super::show;
 use crate::output::{FormatFlag, joined};
@@ -13,7 +13,7 @@ use crate::output::{FormatFlag, joined};
 pub(crate) struct Match {
     /// Name of the service
     #[arg(value_name = "SERVICE")]
-    service: Option<String>,
+    service: Option<ServiceArg>,
     /// Show intentions whose source is the service
     #[arg(long)]
     source: bool,
@@ -36,10 +36,10 @@ impl Match {
         };
         let by = if self.source { "source" } else { "destination" };
         let client = self.http.client(env)?;
-        let request = client.get("/v1/connect/intentions/match").param("by", by).param("name", service);
+        let request = client.get("/v1/connect/intentions/match").param("by", by).param("name", service.given());
         let matched = request.fetch().await.context("Error matching the connection")?;
         let intentions =
-            Json::<Vec<_>>::of(matched[service.as_str()].clone()).context("Error matching the connection")?;
+            Json::<Vec<_>>::of(matched[service.given()].clone()).context("Error matching the connection")?;
         self.format.print(&intentions, |all| joined(all.iter().map(show::line), "\n"))
     }
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
-use weft_client::{Client, HttpFlags, Json, Request, parse_value};
+use weft_client::{Client, HttpFlags, Json, Request, ServiceArg, parse_value};
 use weft_model::GoDuration;
 use weft_policy::observed::proxies::{AllProxies, ProxyRow, SyncState};
 
@@ -53,7 +53,7 @@ pub(crate) struct Proxies {
     timeout: GoDuration,
     /// Like --all, but list only the proxies of this service
     #[arg(long, value_name = "NAME")]
-    service: Option<String>,
+    service: Option<ServiceArg>,
     #[command(flatten)]
     view: ViewFlags,
     #[command(flatten)]
@@ -80,7 +80,7 @@ impl Proxies {
     }
 
     async fn fetch(&self, request: Request<'_>) -> Result<Json<AllProxies>, Failure> {
-        all(request.param_if("service", self.service.as_deref())).await
+        all(request.service("service", self.service.as_ref())).await
     }
 
     async fn connected(&self, client: &Client) -> Result<View, Failure> {

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 use weft_api::wire::access_logs::TapLine;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
-use weft_client::{HttpFlags, Json};
+use weft_client::{HttpFlags, Json, ServiceArg};
 use weft_model::GoDuration;
 use weft_policy::observed::TapStatus;
 
@@ -17,13 +17,13 @@ use crate::labels;
 #[derive(Debug, clap::Args)]
 pub(super) struct FeedFlags {
     /// The service or gateway whose proxies are tapped
-    service: String,
+    service: ServiceArg,
     /// Only requests from this service
     #[arg(long, value_name = "SERVICE")]
-    from: Option<String>,
+    from: Option<ServiceArg>,
     /// Only requests to this service
     #[arg(long, value_name = "SERVICE")]
-    to: Option<String>,
+    to: Option<ServiceArg>,
     /// Only requests with this HTTP method
     #[arg(long)]
     method: Option<String>,
@@ -50,14 +50,9 @@ impl FeedFlags {
     ) -> CommandResult {
         let client = self.http.client(env)?;
         let request =
-            client.get("/v1/weft/tap").param("service", &self.service).param("max-rps", &rate_max.to_string());
-        let filters = [
-            ("from", &self.from),
-            ("to", &self.to),
-            ("method", &self.method),
-            ("path", &self.path),
-            ("status", &self.status),
-        ];
+            client.get("/v1/weft/tap").param("service", self.service.given()).param("max-rps", &rate_max.to_string());
+        let request = request.service("from", self.from.as_ref()).service("to", self.to.as_ref());
+        let filters = [("method", &self.method), ("path", &self.path), ("status", &self.status)];
         let request =
             filters.into_iter().fold(request, |request, (name, value)| request.param_if(name, value.as_deref()));
         let mut lines = Lines { unfinished: Vec::new(), receive, stopped: None };

@@ -7,7 +7,7 @@ mod upstreams;
 use clap::Subcommand;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
-use weft_client::{Client, ClientError, HttpFlags, Json, non_empty};
+use weft_client::{Client, ClientError, HttpFlags, Json, ServiceArg, non_empty};
 use weft_model::GoDuration;
 use weft_policy::diagnosis::report::{Diagnosis, Verdict};
 use weft_policy::observed::proxies::ProxyRow;
@@ -35,10 +35,10 @@ pub(crate) struct Troubleshoot {
     command: Option<OfSidecar>,
     /// Name of the calling service or gateway; PEER/SERVICE for a service of a peer
     #[arg(value_name = "FROM", required = true)]
-    from: Option<String>,
+    from: Option<ServiceArg>,
     /// Name of the called service; PEER/SERVICE for a service of a peer
     #[arg(value_name = "TO", required = true)]
-    to: Option<String>,
+    to: Option<ServiceArg>,
     #[command(flatten)]
     call: CallFlags,
     /// How long to wait at most for the next reports of the proxies
@@ -67,7 +67,7 @@ impl Troubleshoot {
 
     async fn diagnose(&self, client: &Client) -> CommandResult {
         let read = async || {
-            let request = client.get(PATH).param_if("from", self.from.as_deref()).param_if("to", self.to.as_deref());
+            let request = client.get(PATH).service("from", self.from.as_ref()).service("to", self.to.as_ref());
             let request = self.call.add_to(request).wait(self.timeout.0);
             let Json { typed, raw } = request.read_json::<Diagnosis>().await.context("Error following the call")?;
             Ok(View {

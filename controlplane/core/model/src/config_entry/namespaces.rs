@@ -86,6 +86,13 @@ const fn references(kind: Kind) -> &'static [Reference] {
 }
 
 impl Kind {
+    /// The paths of the fields that get the namespace of their entry.
+    pub fn references(self) -> impl Iterator<Item = String> {
+        references(self)
+            .iter()
+            .map(|Reference(path, key, _)| format!("{path}.{key}").replace(".*", "").trim_matches('.').into())
+    }
+
     /// Whether an entry of this kind belongs to a namespace, and not to the whole mesh.
     #[must_use]
     pub const fn has_namespaces(self) -> bool {

@@ -52,6 +52,26 @@ fn each_field_has_exactly_one_treatment() {
 }
 
 #[test]
+fn each_field_that_names_a_service_gets_the_namespace_of_its_entry() {
+    let words = ["Service", "From", "To", "Except", "Callers"];
+    let lists = ["Services", "Sources", "Parents", "Overrides", "Callers", "Certificates", "TLSBackends"];
+    let mut open = Vec::new();
+    for row in KINDS {
+        let known = Vec::from_iter(row.kind.references());
+        for path in leaves(row.kind.shape(), &[]).iter().map(|steps| written(steps)) {
+            let may_name = match Vec::from_iter(path.split('.'))[..] {
+                [.., list, "Name"] => lists.contains(&list),
+                [.., last] => words.contains(&last),
+                [] => false,
+            };
+            open.extend((may_name && !known.contains(&path)).then(|| format!("{} {path}", row.name)));
+        }
+    }
+    // The versions of a canary may be subsets.
+    assert_eq!(open, ["canary From", "canary To"], "a field that names a service needs a row in namespaces.rs");
+}
+
+#[test]
 fn each_enforced_field_names_tests_with_real_proxies() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let sources = ["tests", "mesh/xds/tests/xds/envoy"].map(|folder| source(&crates.join(folder))).concat();

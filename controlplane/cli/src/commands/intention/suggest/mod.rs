@@ -13,7 +13,7 @@ use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::topology::ServiceRow;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
-use weft_client::{Client, HttpFlags};
+use weft_client::{Client, HttpFlags, ServiceArg};
 use weft_model::ServiceName;
 use weft_model::config_entry::{ConfigEntry, ServiceIntentions};
 use weft_ordered::CollectOrdered as _;
@@ -47,10 +47,10 @@ pub(crate) struct Suggest {
     window: String,
     /// Only calls from this service
     #[arg(long, value_name = "SERVICE")]
-    from: Option<String>,
+    from: Option<ServiceArg>,
     /// Only calls to this service
     #[arg(long, value_name = "SERVICE")]
-    to: Option<String>,
+    to: Option<ServiceArg>,
     /// Also allow the calls that the default policy refuses now
     #[arg(long)]
     refused: bool,
@@ -144,8 +144,8 @@ impl Suggest {
         edges: &'a EdgesAnswer,
         declared: &'a [DeclaredCall],
     ) -> (Pairs<'a>, Pairs<'a>) {
-        let is = |wanted: &Option<String>, name: &ServiceName| {
-            wanted.as_ref().is_none_or(|wanted| client.qualify(wanted) == name.as_str())
+        let is = |wanted: &Option<ServiceArg>, name: &ServiceName| {
+            wanted.as_ref().is_none_or(|wanted| wanted.full(client) == name.as_str())
         };
         let is_selected =
             |from, to: &ServiceName| is(&self.from, from) && is(&self.to, to) && client.includes(to.as_str());
