@@ -90,7 +90,7 @@ fn service(view: &StateView<'_>, name: ServiceName, instances: &[(&Service, Chec
 
 /// With `needs`, the row also tells whether the pair needs a new intention.
 fn call_row(acl_filter: &AclFilter<'_>, (pair, calls): (Pair, Calls), needs: Option<&CallView<'_>>) -> Option<CallRow> {
-    let (Pair { from, to, datacenter, peer }, Calls { reason, verdict, decided_at }) = (pair, calls);
+    let (Pair { from, to, datacenter, peer }, Calls { reason, verdict, decided_at, refused_at }) = (pair, calls);
     let intentions = |name: &ServiceName| Permission::Intention(name.to_string(), Read);
     // The name of a peer's service means nothing to ACL rules.
     let reads_callee = peer.is_empty() && acl_filter.allows(&access::service(&to, Read));
@@ -112,8 +112,9 @@ fn call_row(acl_filter: &AclFilter<'_>, (pair, calls): (Pair, Calls), needs: Opt
     Some(CallRow {
         upstream: reason != Reason::Intention,
         failover: match reason {
-            Reason::Failover => Some("active"),
-            Reason::Standby => Some("standby"),
+            // A failover after a refusal would tell about the intentions of the first target.
+            Reason::Failover if refused_at.iter().all(|at| acl_filter.shows(&intentions(at))) => Some("active"),
+            Reason::Failover | Reason::Standby => Some("standby"),
             Reason::Intention | Reason::Upstream => None,
         },
         decision: reads_rule.then(|| verdict.action().map_or("depends", |action| action.as_str())),

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use weft_mesh::call::{CallView, Caller};
+use weft_mesh::call::{Basis, CallView, Caller};
 use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{DestinationType, Proxy, ServiceKind};
@@ -37,13 +37,11 @@ pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> Outcome {
     }
     call.require(view.state(), &access::service(name, AccessLevel::Read))?;
     let name = ServiceName::from(name);
-    let context = TopologyContext {
-        call,
-        view,
-        calls: call.calls(view),
-        acl_filter: call.acl_filter(view.state())?,
-        sidecars: sidecars(view),
-    };
+    // The summaries have intentions, which do not depend on the protocols of sidecars.
+    let mut calls = call.calls(view);
+    calls.basis = Basis::Entries;
+    let context =
+        TopologyContext { call, view, calls, acl_filter: call.acl_filter(view.state())?, sidecars: sidecars(view) };
     let is_gateway = kind == "ingress-gateway";
     let upstreams = if is_gateway { context.gateway_services(&name) } else { context.upstreams(&name) };
     let downstreams = if is_gateway { BTreeMap::new() } else { context.downstreams(&name) };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_mesh::call::{Call, CallView, Caller, End, Lookup, Outcome, Ruling};
+use weft_mesh::call::{self, Call, CallView, Caller, End, Lookup, Outcome, Ruling};
 use weft_mesh::mesh_gateways::GatewayMode;
 use weft_mesh::{Mesh, endpoints, peers};
 use weft_model::config_entry::{Grant, ServiceIntentions, ServiceResolver};
@@ -46,6 +46,8 @@ pub struct Calls {
     /// The services of this mesh whose intentions give the verdict. They differ from the called one after a failover, and
     /// for an intention whose destination is routed elsewhere.
     pub decided_at: BTreeSet<ServiceName>,
+    /// The services because of whose refusal the calls fail over.
+    pub refused_at: BTreeSet<ServiceName>,
 }
 
 /// Who decides about the calls of a pair, and how.
@@ -79,6 +81,7 @@ impl Calls {
         } else if other.reason == self.reason || other.reason > Reason::Standby {
             self.reason = self.reason.max(other.reason);
             self.decided_at.extend(other.decided_at);
+            self.refused_at.extend(other.refused_at);
             if self.verdict.action() != other.verdict.action() {
                 let intention = [&self.verdict, &other.verdict].into_iter().find_map(|verdict| match verdict {
                     Verdict::Ruled(ruling) => ruling.intention.clone(),
@@ -139,12 +142,14 @@ impl Topology<'_> {
         };
         for end in &ends {
             let Outcome::Target { target, forward, leg } = end.outcome() else { continue };
-            let taken = self.taken(end);
+            let taken = self.taken(call, end);
             if *target == leg.target {
                 taken.iter().for_each(|at| self.add(&call.from, target, self.at(&call.from, at, Reason::Upstream)));
             } else {
-                let reason = if taken.contains(&target) { Reason::Failover } else { Reason::Standby };
-                self.add(&call.from, target, self.at(&call.from, target, reason));
+                let place = taken.iter().position(|one| *one == target);
+                let refused_at = taken[..place.unwrap_or(0)].iter().map(|one| one.service.clone()).collect_ordered();
+                let reason = if place.is_some() { Reason::Failover } else { Reason::Standby };
+                self.add(&call.from, target, Calls { refused_at, ..self.at(&call.from, target, reason) });
             }
             for mirror in &forward.mirrors {
                 self.add(&call.from, &mirror.target, self.at(&call.from, &mirror.target, Reason::Upstream));
@@ -162,7 +167,7 @@ impl Topology<'_> {
         for port in self.calls.guard(to).ports.names() {
             let call = caller.calling(to, port);
             let (named, ends) = (named_target(&call), self.follow(&call).unwrap_or_default());
-            let mut taken: Vec<_> = ends.iter().flat_map(|end| self.taken(end)).collect();
+            let mut taken: Vec<_> = ends.iter().flat_map(|end| self.taken(&call, end)).collect();
             taken.extend(taken.is_empty().then_some(&named));
             taken.into_iter().for_each(|target| self.add(&caller, &named, self.at(&caller, target, Reason::Intention)));
         }
@@ -176,23 +181,17 @@ impl Topology<'_> {
         is_routed.then(|| self.calls.follow(call).ok()).flatten()
     }
 
-    /// The targets that can get the calls of an end's leg now: the first one that is up, and the next one after each that
-    /// [refuses the handshake](weft_mesh::call::Guard::refuses_handshake).
-    fn taken<'e>(&self, end: &'e End) -> Vec<&'e Target> {
+    /// The targets that can get the calls of an end's leg now.
+    fn taken<'e>(&self, call: &Call, end: &'e End) -> Vec<&'e Target> {
         let Outcome::Target { leg, .. } = end.outcome() else { return Vec::new() };
         let (view, local) = (self.calls.router.view, &self.mesh.scope().datacenter);
         let is_up = |target: &&Target| {
-            let mode = GatewayMode::of(view, local, target, None);
+            let mode = GatewayMode::of(view, local, target, self.calls.gateway_mode(call));
             endpoints::count(view, local, target).healthy > 0 && Outage::on_way(self.mesh, view, target, mode).is_none()
         };
-        let (has_failover, mut taken) = (end.table.targets_of(leg).nth(1).is_some(), Vec::new());
-        for target in end.table.targets_of(leg).filter(|_| has_failover).filter(is_up) {
-            taken.push(target);
-            let is_guarded = target.peer.is_empty() && !target.is_plain();
-            if !is_guarded || !self.calls.guard(&target.service).refuses_handshake(&end.from, &target.port) {
-                break;
-            }
-        }
+        let has_failover = end.table.targets_of(leg).nth(1).is_some();
+        let refuses = |target: &Target| self.calls.guard(&target.service).refuses_handshake(&end.from, &target.port);
+        let taken = call::taken(&mut end.table.targets_of(leg).filter(|_| has_failover).filter(is_up), &refuses);
         if taken.is_empty() { vec![&leg.target] } else { taken }
     }
 
@@ -204,7 +203,7 @@ impl Topology<'_> {
             () => Verdict::Ruled(self.calls.guard(&target.service).ruling(from, &[&target.port])),
         };
         let decided_at = (verdict != Verdict::AtPeer).then(|| target.service.clone()).into_iter().collect_ordered();
-        Calls { reason, verdict, decided_at }
+        Calls { reason, verdict, decided_at, refused_at: BTreeSet::new() }
     }
 
     fn add(&mut self, from: &Caller, Target { service, datacenter, peer, .. }: &Target, calls: Calls) {

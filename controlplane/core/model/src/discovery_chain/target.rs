@@ -125,6 +125,12 @@ impl Target {
         self.selection.as_ref().is_some_and(|selection| selection.backend.service.is_empty())
     }
 
+    /// Whether the intentions of this mesh decide about the calls.
+    #[must_use]
+    pub fn is_guarded(&self) -> bool {
+        self.peer.is_empty() && !self.is_plain()
+    }
+
     fn labels(&self) -> Labels {
         let (port, subset) = (self.port.clone(), self.subset.clone());
         Labels { port, subset, is_escaped: self.is_escaped, service: self.service.to_string() }

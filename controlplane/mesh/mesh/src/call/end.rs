@@ -39,7 +39,7 @@ impl<'a> Outcome<'a> {
     #[must_use]
     pub fn service(self) -> Option<&'a ServiceName> {
         match self {
-            Self::Target { target, .. } => (target.peer.is_empty() && !target.is_plain()).then_some(&target.service),
+            Self::Target { target, .. } => target.is_guarded().then_some(&target.service),
             Self::Answer(_) => None,
         }
     }

@@ -6,9 +6,10 @@
 //!
 //! Without [`UpstreamSettings`], tables depend only on config entries, except for the wildcard of an ingress gateway. With
 //! them, prepared queries and the routes of peers count too. The health of instances does not count: each failover target
-//! is a possible end.
+//! is a possible end, and [`taken`] chooses among them.
 
 mod end;
+mod failover;
 mod gateways;
 mod guard;
 mod ports;
@@ -24,6 +25,7 @@ use weft_model::{Datacenter, ServiceName};
 use weft_state::{Instance, StateView};
 
 pub use end::{End, Outcome};
+pub use failover::taken;
 pub use guard::{Decision, Guard, Ruling};
 pub use ports::{Basis, Ports};
 pub use router::Router;

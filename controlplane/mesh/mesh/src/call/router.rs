@@ -278,7 +278,7 @@ impl<'a> Router<'a> {
 }
 
 /// The upstream of a call, without its `Config`.
-fn upstream(call: &Call) -> Upstream {
+pub(super) fn upstream(call: &Call) -> Upstream {
     let own =
         Upstream { destination_name: call.to.clone(), destination_port: call.port.clone(), ..Upstream::default() };
     match call.upstream.as_ref().map(|settings| settings.lookup.clone()) {

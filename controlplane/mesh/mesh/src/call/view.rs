@@ -11,6 +11,7 @@ use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{Basis, Call, Caller, End, Guard, Router, Ruling, Table};
+use crate::mesh_gateways::GatewayMode;
 use crate::{Mesh, effective, replicas};
 
 /// Follows calls in one state. It reads the routes and the rules of each service once.
@@ -75,6 +76,13 @@ impl<'a> CallView<'a> {
     #[must_use]
     pub fn declared_ends(&self) -> Vec<End> {
         self.router.declared().iter().flat_map(|call| self.follow(call).unwrap_or_default()).collect()
+    }
+
+    /// The mesh gateway mode that the caller's sidecars have chosen for a call.
+    #[must_use]
+    pub fn gateway_mode(&self, call: &Call) -> Option<GatewayMode> {
+        let (_, sidecar) = self.router.view.mesh_registrations(&call.from.service).next()?;
+        effective::chosen_gateway_mode(self.router.view, sidecar, &super::router::upstream(call))
     }
 
     /// The rules of a service.

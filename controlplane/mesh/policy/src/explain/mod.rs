@@ -513,16 +513,15 @@ impl<'a> Explainer<'a> {
             .filter_map(|(target, _)| Some((target.clone(), self.remote.get(target)?.clone())))
             .collect_ordered();
         let is_reached = |target| remote.get(target).is_none_or(|reach: &Reach| reach.outage.is_none());
-        let taken = targets.iter().position(|(target, count)| count.healthy > 0 && is_reached(target)).unwrap_or(0);
         let refuses = |target: &Target| {
             let guard = self.guards.get(&(target.service.clone(), target.port.clone()));
-            target.peer.is_empty()
-                && !target.is_plain()
+            target.is_guarded()
                 && guard.is_some_and(|(guard, _)| guard.refuses_handshake(&self.call.from, &target.port))
         };
-        let mut later =
-            targets.iter().skip(taken + 1).filter(|(target, count)| count.healthy > 0 && is_reached(target));
-        let ejection = (refuses(&targets[taken].0) && later.any(|(next, _)| !refuses(next))).then(|| {
+        let up = targets.iter().filter(|(target, count)| count.healthy > 0 && is_reached(target));
+        let all = call::taken(&mut up.map(|(target, _)| target), &refuses);
+        let taken = targets.iter().position(|(target, _)| all.first() == Some(&target)).unwrap_or(0);
+        let ejection = all.last().is_some_and(|last| all.len() > 1 && !refuses(last)).then(|| {
             let (service, from) = (&targets[taken].0.service, &self.call.from.service);
             let text = format!(
                 "{service} refuses the connections of {from}, whose proxy may then eject its instances and fail over"

@@ -70,7 +70,7 @@ fn of_chain(context: &Context<'_>, service: &ServiceName) -> Vec<(Code, String)>
     }
     let Ok(routing) = chain::chain(context.view, service, local).requests else { return Vec::new() };
     let is_checked = |target: &&Target| target.datacenter != *local || !context.may_run_elsewhere(&target.service);
-    let own = routing.all_targets().filter(|target| target.peer.is_empty() && !target.is_plain()).filter(is_checked);
+    let own = routing.all_targets().filter(|target| target.is_guarded()).filter(is_checked);
     own.filter_map(|target| of_target(context, "target", target)).collect()
 }
 
