@@ -5,13 +5,15 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use weft_host::documents::certificates;
+use weft_mesh::call::CallView;
 use weft_mesh::{Mesh, Scope, restrictions};
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, KINDS};
 use weft_model::intention::DefaultPolicy;
-use weft_model::{Command, ConfigOp, Datacenter, TxnError, TxnOp, feature};
+use weft_model::{Command, ConfigOp, Datacenter, ServiceName, TxnError, TxnOp, feature};
 use weft_ordered::CollectOrdered as _;
 use weft_policy::lint::{Finding, OtherCatalogs};
 use weft_policy::policy_document;
+use weft_policy::suggest::{self, Need};
 use weft_state::{State, StateView};
 
 use crate::candidate::{self, Target};
@@ -117,6 +119,12 @@ impl Offline {
     pub fn prove(&self, requests: Vec<ConfigRequest>, parameters: &[(&str, String)]) -> Result<ProofsRow, Refusal> {
         let query = parameters.iter().fold(Query::default(), |query, (name, value)| query.with(name, value));
         Ok(prove::offline(&self.after(requests)?, self.mesh.scope().default_policy, &query)?)
+    }
+
+    /// What the calls between two services need.
+    #[must_use]
+    pub fn need(&self, from: &ServiceName, to: &ServiceName) -> Need {
+        suggest::need(&CallView::of(&self.mesh, &StateView::untracked(&self.state), None), from, to)
     }
 
     fn after(&self, requests: Vec<ConfigRequest>) -> Result<State, Vec<TxnError>> {

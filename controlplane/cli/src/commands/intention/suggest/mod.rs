@@ -9,13 +9,16 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
+use weft_api::offline::Offline;
 use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::topology::ServiceRow;
+use weft_api::wire::txn::ConfigRequest;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
-use weft_client::{Client, HttpFlags, ServiceArg};
-use weft_model::ServiceName;
+use weft_client::{Client, ClientError, HttpFlags, ServiceArg};
 use weft_model::config_entry::{ConfigEntry, ServiceIntentions};
+use weft_model::intention::DefaultPolicy;
+use weft_model::{ErrorCode, ServiceName};
 use weft_ordered::CollectOrdered as _;
 use weft_policy::suggest::Need;
 
@@ -87,7 +90,7 @@ impl Suggest {
         let client = self.http.client(env)?;
         // Callers and wildcards of all namespaces count.
         let all = client.clone().without_namespace();
-        let edges: EdgesAnswer = all
+        let mut edges: EdgesAnswer = all
             .get("/v1/weft/edges")
             .param("window", &self.window)
             .param("needs", "")
@@ -95,12 +98,15 @@ impl Suggest {
             .await
             .context("Error reading the calls")?;
         let proxies = all.get("/v1/weft/proxies").param("all", "").read().await.context("Error reading the proxies")?;
-        let topology: Topology =
+        let mut topology: Topology =
             all.get("/v1/weft/topology").param("needs", "").read().await.context("Error reading the services")?;
         let stored: Vec<Value> =
             all.get("/v1/config/service-intentions").read().await.context("Error reading the intentions")?;
-        if edges.edges.iter().chain(&edges.incoming).any(|edge| edge.allowed.is_some() && edge.need.is_none()) {
-            return Err(Failure::new("The servers are too old to suggest intentions for this version of weft"));
+        let rows = edges.edges.iter_mut().chain(&mut edges.incoming).map(|it| (&it.from, &it.to, &mut it.need));
+        let rows = Vec::from_iter(rows.chain(topology.calls.iter_mut().map(|it| (&it.from, &it.to, &mut it.need))));
+        if !rows.is_empty() && rows.iter().all(|(.., need)| need.is_none()) {
+            let offline = stored_rules(&all, &stored).await?;
+            rows.into_iter().for_each(|(from, to, need)| *need = Some(offline.need(from, to)));
         }
         let mut rules = Rules::new();
         for document in &stored {
@@ -185,6 +191,22 @@ impl Suggest {
         };
         (traffic.into_iter().map(|(pair, counts)| (pair, text(counts))).collect_ordered(), left_out)
     }
+}
+
+/// The intentions and grants in a state of this process, for older servers, which do not tell what calls need.
+async fn stored_rules(client: &Client, intentions: &[Value]) -> Result<Offline, Failure> {
+    let mut entries = vec![json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}})];
+    entries.extend_from_slice(intentions);
+    for kind in ["grant", "jwt-provider"] {
+        match client.get(format!("/v1/config/{kind}")).read::<Vec<Value>>().await {
+            Err(ClientError::Status { code: Some(ErrorCode::UnknownKind), .. }) => {}
+            listed => entries.extend(listed.context(format!("Error listing the entries of kind {kind}"))?),
+        }
+    }
+    let set = |entry| Ok(ConfigRequest { verb: "set".to_owned(), index: 0, entry: export::document::shortest(entry)? });
+    let requests = entries.iter().map(set).collect::<Result<_, String>>().context("Error reading the intentions")?;
+    let offline = Offline::new("dc1".into(), DefaultPolicy::Deny).with_base(requests);
+    offline.map_err(|refusal| Failure::new(format!("Error reading the intentions: {refusal:?}")))
 }
 
 /// The entries of the destinations of `added`: the stored documents with the new sources.
