@@ -80,8 +80,7 @@ async fn rounds(count: usize, seed: u64) -> Confirmed {
         let mut regressions = Vec::new();
         for ((probe, was), is) in world.probes.iter().zip(&before).zip(&after) {
             let names = [&policy, &changed].map(|policy| called(policy, probe));
-            confirmed.access_lines +=
-                check_plan(&plan, probe, &names, [was, is], policy.shares_grant(&changed, probe.from));
+            confirmed.access_lines += check_plan(&plan, probe, &names, [was, is], policy.shares_grant(&changed, probe));
             regressions.extend((was.is_certain && !was.seen.refused && is.seen.refused).then_some(probe));
         }
         if regressions.is_empty() {
@@ -176,8 +175,9 @@ fn check_plan(
     let exceeds = |one: Seen, other: Seen| (one.allowed && !other.allowed) || (one.refused && !other.refused);
     let differs = (was.is_certain && exceeds(is.seen, was.seen)) || (is.is_certain && exceeds(was.seen, is.seen));
     let own = rows(probe.from);
+    let wildcards = if probe.from.starts_with("shop/") { &["shop/*", "*", "*/*"][..] } else { &["*"] };
     assert!(
-        !differs || !own.is_empty() || ["*", "shop/*", "*/*"].iter().any(|any| !rows(any).is_empty()),
+        !differs || !own.is_empty() || wildcards.iter().any(|any| !rows(any).is_empty()),
         "{probe:?}: {was:?}, {is:?}, but {}",
         plan["Access"]
     );

@@ -8,6 +8,8 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use serde_json::{Value, json};
 
+use super::world::Probe;
+
 /// The services with the protocol `http`, whose port `side` uses TCP. Each may route calls to the later ones.
 pub(super) const HTTP: [&str; 3] = ["a", "b", "team/c"];
 /// The services with the protocol `tcp`, whose port `side` uses HTTP.
@@ -76,9 +78,12 @@ impl Policy {
             || self.0.get(&("service-resolver", name)).is_some_and(|resolver| resolver["Redirect"].is_object())
     }
 
-    /// Whether both policies have the same grant for a caller.
-    pub(super) fn shares_grant(&self, other: &Self, from: &str) -> bool {
-        self.0.iter().any(|(slot, entry)| entry["From"] == from && other.0.get(slot) == Some(entry))
+    /// Whether both policies have the same grant for a caller, to a service that its call can reach.
+    pub(super) fn shares_grant(&self, other: &Self, Probe { from, to, .. }: &Probe) -> bool {
+        let leads_on = |policy: &Self| policy.reroutes(to) || policy.0.contains_key(&("service-resolver", *to));
+        let applies =
+            |grant: &Value| grant["From"] == *from && (grant["To"] == *to || leads_on(self) || leads_on(other));
+        self.0.iter().any(|(slot, entry)| applies(entry) && other.0.get(slot) == Some(entry))
     }
 
     /// The services that the gateway's rule for a path names. With routers, a request can go on to the next rule.
@@ -180,7 +185,8 @@ fn route(draw: &mut StdRng, name: &str, target: &str) -> Value {
 
 fn rule(draw: &mut StdRng, path: &str) -> Value {
     let count = if draw.random_bool(0.3) { 2 } else { 1 };
-    let services: Vec<_> = [VIRTUAL, "a", "b"].sample(draw, count).map(|name| json!({"Name": name})).collect();
+    let services: Vec<_> =
+        [VIRTUAL, "a", "b", "team/c"].sample(draw, count).map(|name| json!({"Name": name})).collect();
     let filters = if path == "/x" && draw.random_bool(0.3) { json!({"URLRewrite": {"Path": "/y"}}) } else { json!({}) };
     json!({"Matches": [{"Path": {"Match": "prefix", "Value": path}}], "Services": services, "Filters": filters})
 }
