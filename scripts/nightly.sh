@@ -14,7 +14,7 @@ form=${1:-}
 case $form in
     nightly)
         stages=(build release clients ui-endurance real-servers slow-tests gateways kubernetes conformance conformance-envoy
-            without-k8s sim fuzz-api fuzz measuring-tests upgrades jepsen wan-outage enforced recovery selftest compare)
+            without-k8s sim fuzz-api fuzz measuring-tests deadlines upgrades jepsen wan-outage enforced recovery selftest compare)
         ;;
     soak)
         stages=(build release ui-endurance slow-tests gateways sim fuzz-api fuzz upgrades enforced random-faults selftest
@@ -43,6 +43,7 @@ run() {
             ;;
         slow-tests) export_programs && $(size shipped '') ignored_tests "not $measuring$(size " and not $longest" '')" ;;
         measuring-tests) shipped ignored_tests "$measuring" --no-capture ;;
+        deadlines) WEFT_DEADLINES=1 shipped scripts/test.sh --test-threads 1 -E "binary(e2e) & test(/^($(timed_modules))::/)" ;;
         gateways) for proxies in weft envoy swapped; do $(size shipped '') gateway_tests $proxies || return; done ;;
         without-k8s) cargo clippy -p weft --no-default-features --locked --target-dir "$CARGO_TARGET_DIR/check" -- -D warnings ;;
         upgrades) make upgrades FROM="$(size "$(scripts/releases.sh | tail -n 1)" '')" ;;
@@ -96,6 +97,11 @@ export_programs() {
 # Runs the tests marked #[ignore] that need no Kubernetes cluster: ignored_tests FILTER [FLAG...]
 ignored_tests() {
     scripts/test.sh --status-level pass --run-ignored only -E "($1) and not binary(kubernetes)" "${@:2}"
+}
+
+# Prints the modules of the e2e tests that expect something within a second, separated by `|`.
+timed_modules() {
+    (cd controlplane/tests/e2e && grep -rlE ', SECOND, async' -- *) | sed 's/\(\/mod\)\?\.rs$//; s/\//::/g' | paste -sd '|'
 }
 
 # Runs the tests that have gateways with another combination of proxies: gateway_tests weft|envoy|swapped

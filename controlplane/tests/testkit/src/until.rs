@@ -11,7 +11,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(4);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// A test fails only after this time, or after the promised time if that is longer. Shorter delays can have their cause
-/// in other load of the machine; they are printed.
+/// in other load of the machine; they are printed. With `WEFT_DEADLINES`, on an idle machine, each delay fails.
 const FAIL_AFTER: Duration = Duration::from_secs(60);
 
 /// Repeats `probe` until it returns `Ok`, and returns the value and the time that this took. Prints a message if that
@@ -27,7 +27,9 @@ pub async fn until_ok<T>(
             Ok(value) => {
                 let took = start.elapsed();
                 if took > within {
-                    eprintln!("took {took:?}, expected at most {within:?}: {what}");
+                    let late = format!("took {took:?}, expected at most {within:?}: {what}");
+                    assert!(std::env::var_os("WEFT_DEADLINES").is_none(), "{late}");
+                    eprintln!("{late}");
                 }
                 return (value, took);
             }
@@ -45,8 +47,7 @@ pub async fn until(what: &str, within: Duration, mut probe: impl AsyncFnMut() ->
     until_ok(what, within, probe).await.1
 }
 
-/// Prints the times from writes until they took effect on traffic. No test asserts them, because they depend on other
-/// load of the machine.
+/// Prints the times from writes until they took effect on traffic.
 pub fn print_times(what: &str, mut times: Vec<Duration>) {
     times.sort();
     let (median, longest) = (times[times.len() / 2], times[times.len() - 1]);

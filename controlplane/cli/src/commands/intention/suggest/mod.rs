@@ -17,6 +17,7 @@ use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::{Client, ClientError, HttpFlags, ServiceArg};
 use weft_model::config_entry::{ConfigEntry, ServiceIntentions};
+use weft_model::decode::DecodeError;
 use weft_model::intention::DefaultPolicy;
 use weft_model::{ErrorCode, ServiceName};
 use weft_ordered::CollectOrdered as _;
@@ -204,7 +205,8 @@ async fn stored_rules(client: &Client, intentions: &[Value]) -> Result<Offline, 
         }
     }
     let set = |entry| Ok(ConfigRequest { verb: "set".to_owned(), index: 0, entry: export::document::shortest(entry)? });
-    let requests = entries.iter().map(set).collect::<Result<_, String>>().context("Error reading the intentions")?;
+    let requests =
+        entries.iter().map(set).collect::<Result<_, DecodeError>>().context("Error reading the intentions")?;
     let offline = Offline::new("dc1".into(), DefaultPolicy::Deny).with_base(requests);
     offline.map_err(|refusal| Failure::new(format!("Error reading the intentions: {refusal:?}")))
 }

@@ -50,6 +50,24 @@ fn lines(rows: &Value, fields: &[&str]) -> Vec<String> {
 }
 
 #[tokio::test]
+async fn a_failover_tells_of_a_refusal_only_if_the_token_may_read_the_intention() {
+    let (_agent, client, _dir) = start().await;
+    for (name, upstreams) in [("web", json!([upstream("store", 9000)])), ("store", json!([])), ("backup", json!([]))] {
+        register(&client, &service(name, &upstreams)).await;
+    }
+    let entries = json!([
+        {"Kind": "service-resolver", "Name": "store", "Failover": {"*": {"Service": "backup"}}},
+        {"Kind": "service-intentions", "Name": "store", "Sources": [{"Name": "web", "Action": "deny"}]},
+    ]);
+    write(&client, &entries).await;
+    let secret = token_with(&client, "web", &format!("service \"web\" {{ policy = \"read\" }} {NODES}")).await;
+    for (secret, failover) in [(ROOT, "backup active"), (&secret, "backup standby")] {
+        let topology = client.get(&format!("/v1/weft/topology?token={secret}")).await.json();
+        assert_eq!(lines(&topology["Calls"], &["To", "Failover"])[0], failover);
+    }
+}
+
+#[tokio::test]
 async fn a_report_counts_all_open_proxies_and_names_those_that_the_token_may_read() {
     let (agent, client, _dir) = start().await;
     for name in ["web", "api"] {
