@@ -10,8 +10,8 @@ use toml::{Table, Value};
 const GROUPS: &[&[&str]] = &[
     &["proto", "controlplane/core", "controlplane/patches"],
     &["controlplane/mesh", "proxy-lite"],
-    &["controlplane/agent", "controlplane/k8s", "api"],
-    &["controlplane/client", "controlplane/launcher", "controlplane/cli"],
+    &["controlplane/agent", "api"],
+    &["controlplane/k8s", "controlplane/client", "controlplane/launcher", "controlplane/cli"],
     &["controlplane/tests", "jepsen"],
 ];
 
