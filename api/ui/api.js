@@ -7,12 +7,15 @@ import { state } from './store.js';
 
 const DEADLINE_MS = 15_000;
 
+/** The texts of the error codes that pages act on, for servers that send no code. */
+const PHRASES = { 'acl-not-found': 'ACL not found', 'changed-again': 'was changed again in revision' };
+
 /** A request that failed; `status` is 0 if the agent did not answer. */
 export class ApiError extends Error {
   /**
    * @param {number} status
    * @param {string} message
-   * @param {string | null} code the header `X-Weft-Error`
+   * @param {string | null} [code] the header `X-Weft-Error`
    */
   constructor(status, message, code = null) {
     super(message);
@@ -52,7 +55,8 @@ export async function send({ url, method, body }, signal = AbortSignal.timeout(D
   });
   if (!response.ok) {
     const message = (await response.text()).trim() || `Status ${response.status}`;
-    throw new ApiError(response.status, message, response.headers.get('X-Weft-Error'));
+    const ofOlderServer = Object.entries(PHRASES).find(([, phrase]) => message.includes(phrase))?.[0];
+    throw new ApiError(response.status, message, response.headers.get('X-Weft-Error') ?? ofOlderServer);
   }
   return response;
 }

@@ -37,10 +37,15 @@ pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> Outcome {
     let view = &StateView::untracked(view.state());
     let services =
         instances(&acl_filter, view).into_iter().filter_map(|(name, all)| service(view, name.clone(), &all)).collect();
-    let (followed, with_needs) = (call.calls(view), call.query.has("needs"));
+    let (followed, has_needs) = (call.calls(view), call.query.has("needs"));
     let pairs = topology::pairs(mesh, &followed).into_iter();
-    let calls = pairs.filter_map(|pair| call_row(&acl_filter, pair, with_needs.then_some(&followed)));
-    Ok(Answer::json(Topology { default_policy: Some(mesh.default_policy(view)), services, calls: calls.collect() }))
+    let calls = pairs.filter_map(|pair| call_row(&acl_filter, pair, has_needs.then_some(&followed)));
+    Ok(Answer::json(Topology {
+        default_policy: Some(mesh.default_policy(view)),
+        services,
+        calls: calls.collect(),
+        has_needs,
+    }))
 }
 
 /// The instances that the token may read, by service. Each has the worst status of itself, its node and its sidecars.

@@ -16,6 +16,9 @@ pub struct Topology {
     pub services: Vec<ServiceRow>,
     #[serde(skip_deserializing)]
     pub(crate) calls: Vec<CallRow>,
+    /// Whether the calls tell what they need. Older servers ignore the parameter that asks for it.
+    #[serde(skip_serializing_if = "weft_model::is_default")]
+    pub(crate) has_needs: bool,
 }
 
 /// A registered service.

@@ -25,10 +25,10 @@ export function shown(answer, view) {
  * @param {import('../api.js').ApiError} error
  * @param {import('../api.js').Request} request
  */
-export function problem({ status, message }, request) {
+export function problem({ status, message, code }, request) {
   const endpoint = request.url.split('?')[0];
   if (status === 404 && /^\/v1\/weft\/[a-z/]+$/.test(endpoint)) return olderServer(endpoint);
-  if (status === 403 && message.includes('ACL not found')) {
+  if (status === 403 && code === 'acl-not-found') {
     return note(
       'degraded',
       html`<p>The agent does not know this token. It may have expired.</p><button @click=${logOut}>Log out</button>`,

@@ -48,10 +48,12 @@ impl ErrorCode {
         CODES[self as usize].1
     }
 
-    /// The code whose phrase comes first in a message, in any case. Quoted values are users' text, and do not count.
+    /// The code whose phrase comes first in a message, in any case. Quoted values are users' text, and do not count;
+    /// nor does the operating system's refusal of a file.
     #[must_use]
     pub fn of(message: &str) -> Option<Self> {
-        let plain = message.replace("\\\\", "").replace("\\\"", "").to_ascii_lowercase();
+        let plain =
+            message.replace("\\\\", "").replace("\\\"", "").replace("denied (os error", "").to_ascii_lowercase();
         plain.split('"').step_by(2).find_map(|part| {
             let place = |phrase: &str| Some((part.find(&phrase.to_ascii_lowercase())?, usize::MAX - phrase.len()));
             let found = CODES.iter().filter_map(|(code, _, phrase)| Some((place(phrase)?, *code)));
@@ -101,6 +103,7 @@ mod tests {
             let message = format!("failed to set key {key:?}, index is stale");
             assert_eq!(ErrorCode::of(&message), Some(ErrorCode::StaleIndex), "{message}");
         }
+        assert_eq!(ErrorCode::of("cannot write: Permission denied (os error 13)"), None);
         assert_eq!(ErrorCode::of("invalid config entry kind: No cluster leader"), Some(ErrorCode::UnknownKind));
     }
 }

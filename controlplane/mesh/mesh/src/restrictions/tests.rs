@@ -67,8 +67,12 @@ fn each_field_that_names_a_service_gets_the_namespace_of_its_entry() {
             open.extend((may_name && !known.contains(&path)).then(|| format!("{} {path}", row.name)));
         }
     }
-    // The versions of a canary may be subsets.
-    assert_eq!(open, ["canary From", "canary To"], "a field that names a service needs a row in namespaces.rs");
+    // gRPC has services of its own, and the versions of a canary may be subsets.
+    assert_eq!(
+        open,
+        ["service-router Routes.Match.HTTP.GRPC.Service", "canary From", "canary To"],
+        "a field that names a service needs a row in namespaces.rs"
+    );
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use weft_api::offline::Offline;
+use weft_api::offline::{Offline, Refusal};
 use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::topology::ServiceRow;
 use weft_api::wire::txn::ConfigRequest;
@@ -19,7 +19,7 @@ use weft_client::{Client, ClientError, HttpFlags, ServiceArg};
 use weft_model::config_entry::{ConfigEntry, ServiceIntentions};
 use weft_model::decode::DecodeError;
 use weft_model::intention::DefaultPolicy;
-use weft_model::{ErrorCode, ServiceName};
+use weft_model::{ErrorCode, ServiceName, TxnError};
 use weft_ordered::CollectOrdered as _;
 use weft_policy::suggest::Need;
 
@@ -68,6 +68,7 @@ pub(crate) struct Suggest {
 struct Topology {
     services: Vec<ServiceRow>,
     calls: Vec<DeclaredCall>,
+    has_needs: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -103,11 +104,14 @@ impl Suggest {
             all.get("/v1/weft/topology").param("needs", "").read().await.context("Error reading the services")?;
         let stored: Vec<Value> =
             all.get("/v1/config/service-intentions").read().await.context("Error reading the intentions")?;
-        let rows = edges.edges.iter_mut().chain(&mut edges.incoming).map(|it| (&it.from, &it.to, &mut it.need));
-        let rows = Vec::from_iter(rows.chain(topology.calls.iter_mut().map(|it| (&it.from, &it.to, &mut it.need))));
-        if !rows.is_empty() && rows.iter().all(|(.., need)| need.is_none()) {
+        if !topology.has_needs {
             let offline = stored_rules(&all, &stored).await?;
-            rows.into_iter().for_each(|(from, to, need)| *need = Some(offline.need(from, to)));
+            edges
+                .edges
+                .iter_mut()
+                .chain(&mut edges.incoming)
+                .for_each(|it| it.need = Some(offline.need(&it.from, &it.to)));
+            topology.calls.iter_mut().for_each(|it| it.need = Some(offline.need(&it.from, &it.to)));
         }
         let mut rules = Rules::new();
         for document in &stored {
@@ -204,11 +208,19 @@ async fn stored_rules(client: &Client, intentions: &[Value]) -> Result<Offline, 
             listed => entries.extend(listed.context(format!("Error listing the entries of kind {kind}"))?),
         }
     }
+    entries.retain(|entry| document::text(entry, "Until").is_none_or(|end| age(end).is_zero()));
     let set = |entry| Ok(ConfigRequest { verb: "set".to_owned(), index: 0, entry: export::document::shortest(entry)? });
     let requests =
         entries.iter().map(set).collect::<Result<_, DecodeError>>().context("Error reading the intentions")?;
     let offline = Offline::new("dc1".into(), DefaultPolicy::Deny).with_base(requests);
-    offline.map_err(|refusal| Failure::new(format!("Error reading the intentions: {refusal:?}")))
+    let reason = |error: &TxnError| {
+        format!("{}: {}", document::text(&entries[error.op], "Name").unwrap_or_default(), error.what)
+    };
+    let reasons = |refusal| match refusal {
+        Refusal::Operations(errors) => output::joined(errors.iter().map(reason), "; "),
+        Refusal::Request(text) => text,
+    };
+    offline.map_err(reasons).context("The servers are older, and have entries that this version of weft refuses")
 }
 
 /// The entries of the destinations of `added`: the stored documents with the new sources.
