@@ -5,7 +5,6 @@
 //! GET /v1/weft/trial/<id> <─ counts of all servers <─ access logs with the result of the shadow rules ─┘
 //! ```
 
-mod budget;
 mod report;
 
 use std::sync::Arc;
@@ -23,7 +22,6 @@ use crate::error::ApiError;
 use crate::invariants::prove_for_read;
 use crate::query::go_uint;
 use crate::wire::intention::DefaultPolicyDocument;
-use budget::Budget;
 
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
 
@@ -36,7 +34,7 @@ const BYTES_MAX: usize = 1 << 20;
 /// Starts a trial of the candidate `after`, and answers with its first report, or with `null` if no service would
 /// enforce other intentions. No trial starts if calls can fail in a way that it would not see. The token has the permissions for the write.
 pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outcome {
-    let (duration, budget, based_on) = (duration(call.query.text("trial"))?, Budget::of(call)?, before.index());
+    let (duration, budget, based_on) = (duration(call.query.text("trial"))?, report::budget(call)?, before.index());
     if let Some(reason) = budget.unjudged_datacenters(&before) {
         return Err(ApiError::bad_request(reason));
     }
@@ -83,7 +81,7 @@ pub(crate) async fn of_default_policy(call: Call) -> Outcome {
 
 /// Returns the counts of the running trial, and whether they keep the budget in the query.
 pub(crate) async fn get(call: Call) -> Outcome {
-    let budget = Budget::of(&call)?;
+    let budget = report::budget(&call)?;
     let (state, id, trial) = running(&call, AccessLevel::Read).await?;
     Ok(Answer::json(report::report(&call, &state, id, &trial, &budget).await?))
 }

@@ -1,48 +1,31 @@
 //! The refusals that a trial may have.
 
-use weft_policy::observed::JudgedRequests;
 use weft_state::{State, StateView};
 
-use crate::call::Call;
-use crate::error::ApiError;
-use crate::query::go_uint;
-
-const REQUESTS_USUAL: u64 = 1000;
+use crate::observed::JudgedRequests;
 
 /// The conditions under which a trial passes.
-pub(super) struct Budget {
-    refused_max: Limit,
+pub struct Budget {
+    pub refused_max: Limit,
     /// Whether `refused_max` applies to each pair of services, instead of all together.
-    is_per_pair: bool,
-    pub(super) requests_min: u64,
+    pub is_per_pair: bool,
+    pub requests_min: u64,
     /// Whether a trial may pass although secondary datacenters enforce the intentions too.
-    is_primary_only: bool,
+    pub is_primary_only: bool,
 }
 
 #[derive(Clone, Copy)]
-enum Limit {
+pub enum Limit {
     Count(u64),
     Percent(f64),
 }
 
 impl Budget {
-    /// Parses the parameters `max-refused`, `per-pair`, `min-requests` and `primary-only`.
-    pub(super) fn of(call: &Call) -> Result<Self, ApiError> {
-        let invalid = |name: &str, expected: &str| {
-            ApiError::bad_request(format!("{name} {:?} is invalid: expected {expected}", call.query.text(name)))
-        };
-        let refused_max = call.query.get("max-refused").map_or(Some(Limit::Count(0)), Limit::parse);
-        let requests_min = call.query.get("min-requests").map_or(Ok(REQUESTS_USUAL), go_uint);
-        Ok(Self {
-            refused_max: refused_max.ok_or_else(|| invalid("max-refused", "a number, or a share from 0% to 100%"))?,
-            is_per_pair: call.flag("per-pair")?,
-            requests_min: requests_min.map_err(|_| invalid("min-requests", "a number"))?,
-            is_primary_only: call.flag("primary-only")?,
-        })
-    }
+    /// The default of `requests_min`.
+    pub const REQUESTS_USUAL: u64 = 1000;
 
     /// Why a trial cannot pass with the datacenters of this state, if that is so.
-    pub(super) fn unjudged_datacenters(&self, state: &State) -> Option<String> {
+    pub fn unjudged_datacenters(&self, state: &State) -> Option<String> {
         let has_secondaries = StateView::new(state).datacenters().values().any(|other| other.is_member());
         let reason = "the calls in secondary datacenters are not judged, which --primary-only accepts";
         (has_secondaries && !self.is_primary_only).then(|| reason.to_owned())
@@ -71,7 +54,7 @@ impl Budget {
 }
 
 impl Limit {
-    fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         match text.strip_suffix('%') {
             Some(percent) => {
                 percent.parse::<f64>().ok().filter(|percent| (0.0..=100.0).contains(percent)).map(Self::Percent)

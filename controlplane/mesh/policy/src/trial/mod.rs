@@ -1,4 +1,7 @@
-//! Which services a trial of a candidate state concerns, and how it judges the calls to TCP ports.
+//! Which services a trial of a candidate state concerns, and what it has to see.
+
+mod budget;
+mod judge;
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +18,9 @@ use weft_ordered::CollectOrdered as _;
 use weft_state::{ROUTE_TOPICS, State, StateView};
 
 use crate::{openings, prove};
+
+pub use budget::{Budget, Limit};
+pub use judge::{Judgement, Reports, judge};
 
 /// The services with instances in the mesh that enforce other intentions in `after` than in `before`, or depend on a
 /// default policy that differs.
