@@ -122,13 +122,14 @@ impl OutcomeTable {
         &mut self,
         view: &StateView<'_>,
         id: &ProxyId,
-        (reported, interval): (Reported<'_>, Duration),
+        (reported, told): (Reported<'_>, Option<Duration>),
         now: Timestamp,
     ) {
         self.sweep(now);
         let Some(own) = view.own_service(&id.node, &id.id) else { return };
         let Some(service) = own.value.proxy_identity() else { return };
         let proxy = self.proxies.entry(id.clone()).or_default();
+        let interval = told.unwrap_or_else(|| idle_interval(proxy.interval, now.since(proxy.heard)));
         let (mut since, until) = (proxy.index.max(own.create_index), view.state().index());
         if now.since(proxy.heard) > interval * 3 / 2 {
             // This server has not got the report before.
@@ -194,6 +195,11 @@ impl OutcomeTable {
     }
 }
 
+/// The interval of a proxy whose report tells none, as that of an idle Envoy does.
+fn idle_interval(former: Duration, elapsed: Duration) -> Duration {
+    if elapsed < former * 3 { former } else { super::report::USUAL_INTERVAL }
+}
+
 fn has_calls(counts: &CallCounts) -> bool {
     CallCounts { bytes_received: 0, resets: 0, ..*counts } != CallCounts::default()
 }
@@ -241,6 +247,13 @@ mod tests {
         assert!(!reported.takes("cluster.api.default.dc1.internal.x.consul.upstream_rq_4xx", &point));
         assert!(!reported.takes("server.live", &point));
         assert_eq!(reported.0["local_app"].0.grpc_errors, u32::MAX);
+    }
+
+    #[test]
+    fn an_idle_proxy_keeps_its_interval_while_it_reports_that_often() {
+        let seconds =
+            |(former, elapsed)| idle_interval(Duration::from_secs(former), Duration::from_secs(elapsed)).as_secs();
+        assert_eq!([(1, 1), (30, 30), (1, 5), (0, 0)].map(seconds), [1, 30, 5, 5]);
     }
 
     #[test]

@@ -19,7 +19,7 @@ use super::counts::{Count, Counts};
 use super::otlp::{Histogram, Number, Point};
 
 /// The interval of a report that does not tell a plausible one, such as Envoy's first: Envoy's default.
-const USUAL_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const USUAL_INTERVAL: Duration = Duration::from_secs(5);
 const INTERVAL_MAX: Duration = Duration::from_secs(600);
 
 /// The gauge that a proxy sends in each report, also without traffic.
@@ -28,7 +28,7 @@ const HEARTBEAT: &str = "server.live";
 /// What a proxy has counted in one interval.
 #[derive(Debug, Default)]
 pub(super) struct Report {
-    interval: Option<Duration>,
+    pub(super) interval: Option<Duration>,
     /// By the name of the cluster.
     pub(super) clusters: BTreeMap<String, ClusterReport>,
     /// The number of metrics that are not about edges.

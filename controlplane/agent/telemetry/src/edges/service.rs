@@ -117,7 +117,7 @@ impl Receiver {
             let metrics =
                 resource.metrics().filter(|it| it.as_ref().is_none_or(|(name, point)| !outcomes.takes(name, point)));
             let (report, own) = (Report::read(metrics), view.own_service(&proxy.node, &proxy.id));
-            self.edges.outcomes.lock().record(&view, &proxy, (outcomes, report.interval()), weft_host::now());
+            self.edges.outcomes.lock().record(&view, &proxy, (outcomes, report.interval), weft_host::now());
             rejected += report.rejected;
             interval_ms = own.as_ref().and_then(|own| report_interval::of_proxy(&view, &own.value));
             let calls = self.calls(&view, (&proxy, own.map(|own| own.value.kind)), caller, report);
