@@ -1,5 +1,8 @@
 //! Proofs about the whole mesh, and the invariants that writes have to keep.
 
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
 use serde_json::{Value, json};
 use weft_model::config_entry::{ConfigEntry, Invariant, Kind};
 use weft_model::feature::{self, CONDITIONS, REVISIONS};
@@ -94,6 +97,37 @@ fn a_write_is_refused_for_the_callers_that_it_adds_to_a_breach() {
         ),
     );
     assert!(breaks(&needed, Command::ConfigDelete { kind: Kind::ServiceDefaults, name: "payments".into(), cas: None }));
+}
+
+proptest! {
+    /// Without grants and namespaces, the search for chains reads the entries in place. With a grant, it asks the guards.
+    #[test]
+    fn both_searches_find_the_same_chains(
+        rules in prop::collection::btree_map((0..5_usize, 0..5_usize), 0..5, 0..12),
+        default in prop::sample::select(&[Allow, Deny][..]),
+    ) {
+        let (names, mut entries) = (["a", "b", "c", "d", "*"], BTreeMap::<_, Vec<_>>::new());
+        for ((from, to), form) in rules {
+            let permission = |action: &str| json!({"Permissions": [{"Action": action, "HTTP": {"PathPrefix": "/x"}}]});
+            let mut source = match form {
+                0 if to < 4 => permission("allow"),
+                1 if to < 4 => permission("deny"),
+                2 => json!({"Action": "allow"}),
+                3 if to < 4 => json!({"Action": "deny", "Audit": true}),
+                _ => json!({"Action": "deny"}),
+            };
+            source["Name"] = names[from].into();
+            entries.entry(names[to]).or_default().push(source);
+        }
+        let http = entry(json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}));
+        let level = Command::Level(feature::LEVEL);
+        let commands = entries.iter().map(|(to, sources)| intentions(to, &json!(sources)));
+        let state = [level, http].into_iter().chain(commands).fold(State::default(), |state, one| after(&state, one));
+        let grant = json!({"Kind": "grant", "Name": "y.one", "From": "x", "To": "y", "Until": "1970-01-01T01:00:00Z"});
+        let answers = [after(&state, entry(grant)), state]
+            .map(|state| proven(&state, default, json!({"Never": [{"From": "a", "To": "d"}], "Through": true})));
+        prop_assert_eq!(answers[0].starts_with("holds"), answers[1].starts_with("holds"), "{:?}", answers);
+    }
 }
 
 #[test]
