@@ -49,12 +49,17 @@ async fn exact_names_take_precedence_over_wildcards() {
 
 #[tokio::test]
 async fn intentions_of_other_services_do_not_affect_calls() {
-    let mesh = Plan::of(Protocol::Tcp).start().await;
+    let mesh = Plan::of(Protocol::Tcp).with_all_stats().start().await;
     let background = BackgroundCalls::tcp(mesh.upstream);
     for round in 0..20 {
         let action = if round % 2 == 0 { "deny" } else { "allow" };
         mesh.agent.intend("someone", "api", action).await;
-        mesh.call().await.unwrap();
+        if let Err(error) = mesh.call().await {
+            let causes = "fail|missing|denied|error|no_filter|none_healthy|not_ready";
+            let mut stats = [mesh.web.stats(causes).await, mesh.api.envoy.stats(causes).await];
+            stats.iter_mut().for_each(|all| all.retain(|_, count| *count > 0));
+            panic!("round {round}: {error}; the proxies have counted {stats:?}");
+        }
     }
     background.end_after(50).await.assert_none_failed();
 }
