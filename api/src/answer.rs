@@ -152,6 +152,13 @@ impl Answer {
         if let Content::Forwarded(response) = &mut self.content { response.headers_mut() } else { &mut self.headers }
     }
 
+    /// Adds the code of an error, if it has one.
+    #[must_use]
+    pub(crate) fn code(mut self, code: Option<ErrorCode>) -> Self {
+        self.headers.extend(code.map(|code| (ERROR, HeaderValue::from_static(code.name()))));
+        self
+    }
+
     /// Adds a header with a numeric value.
     #[must_use]
     pub(crate) fn number(mut self, name: HeaderName, value: u64) -> Self {
@@ -262,10 +269,8 @@ impl EncodedAnswer {
 
 impl From<ApiError> for Answer {
     fn from(refusal: ApiError) -> Self {
-        let code = refusal.code().map(|code| (ERROR, HeaderValue::from_static(code.name())));
-        let mut answer = Self::text(shortened(refusal.text)).status(refusal.status);
-        answer.headers.extend(code);
-        answer
+        let code = refusal.code();
+        Self::text(shortened(refusal.text)).status(refusal.status).code(code)
     }
 }
 

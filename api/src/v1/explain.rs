@@ -3,8 +3,9 @@
 use futures::future::{OptionFuture, join_all};
 use weft_mesh::call::{Decision, Guard};
 use weft_mesh::endpoints::InstanceCount;
+use weft_mesh::mesh_gateways::origin;
 use weft_mesh::request::Request;
-use weft_mesh::{Mesh, peers};
+use weft_mesh::{Mesh, Notice, peers};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::config_entry::Kind;
 use weft_model::discovery_chain::Target;
@@ -46,6 +47,17 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
     let explanation = answer(&call.host.mesh, view, asked.question(call));
     let reader = Reader::new(call, view.state())?;
     let mut row = described(call, view, &reader, (asked.question(call), explanation.clone()), &[]);
+    for target in explanation
+        .legs()
+        .map(|leg| &leg.call.target)
+        .filter(|it| reader.0.allows(&access::service(&it.service, AccessLevel::Read)))
+    {
+        let (Target { service, port, .. }, mut all) = (target, view.mesh_registrations(&target.service).peekable());
+        let is_asked = !port.is_empty() && origin(target, &call.host.mesh.scope().datacenter).is_none();
+        if is_asked && all.peek().is_some() && all.all(|(_, one)| one.port_named(port).is_none()) {
+            call.notices.note(Notice::new(format!("service {service}"), format!("no instance has the port {port:?}")));
+        }
+    }
     // Proxies and other datacenters have the current intentions, not former ones.
     if !call.query.text("as-of").is_empty() {
         return Ok(Answer::json(row));

@@ -73,6 +73,32 @@ async fn every_kind_of_write_reports_settings_without_effect() {
 }
 
 #[tokio::test]
+async fn an_explanation_names_a_port_that_no_instance_has() {
+    let agent = Agent::start().await;
+    let ports = json!([{"Name": "main", "Port": 1, "Default": true}, {"Name": "rest", "Port": 2}]);
+    agent
+        .done("/v1/agent/service/register", json!({"Name": "api", "Ports": ports, "Connect": {"SidecarService": {}}}))
+        .await;
+    for (port, wanted) in [("rest", vec![]), ("nope", vec!["service api: no instance has the port \"nope\""])] {
+        assert_eq!(notices(&agent.get(&format!("/v1/weft/explain?from=web&to=api&port={port}")).await), wanted);
+    }
+}
+
+#[tokio::test]
+async fn errors_of_requests_and_transactions_have_codes() {
+    let agent = Agent::start().await;
+    let stale = json!([{"KV": {"Verb": "cas", "Key": "ACL not found", "Index": 5}}]);
+    for (answer, code) in [
+        (agent.put("/v1/txn", stale).await, "stale-index"),
+        (agent.get("/v1/config/nothing").await, "unknown-kind"),
+        (agent.get("/v1/config/service-defaults/web").await, "not-found"),
+        (agent.get("/v1/nothing").await, "unknown-path"),
+    ] {
+        assert_eq!(answer.headers["x-weft-error"], code, "{}", answer.text);
+    }
+}
+
+#[tokio::test]
 async fn a_write_that_took_no_effect_has_no_notices() {
     let agent = Agent::start().await;
     let resolver = json!({ "Kind": "service-resolver", "Name": "api", "ConnectTimeout": "5s" });

@@ -133,9 +133,11 @@ pub(super) fn answer(outcome: TxnOutcome, read: Option<QueryMeta>) -> Answer {
     match outcome {
         Ok(results) => Answer::json(TxnAnswer { results: Some(Results(results)), errors: None, read }),
         Err(errors) => {
+            let code = errors.first().and_then(|first| weft_model::ErrorCode::of(&first.what));
             let errors = errors.into_iter().map(Into::into).collect();
             Answer::json(TxnAnswer::<Results> { results: None, errors: Some(errors), read })
                 .status(StatusCode::CONFLICT)
+                .code(code)
         }
     }
 }

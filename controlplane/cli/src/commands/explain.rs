@@ -97,11 +97,21 @@ impl Explain {
             .add_to(client.get("/v1/weft/explain").param("from", self.from.given()).param("to", self.to.given()));
         let request = self.as_of.add_to(request).param("in-force", "");
         let explanation = request.read_json().await.context("Error explaining the call")?;
-        let (result, code) = self.result(&explanation.typed);
-        self.format.print(&explanation, |explanation| self.listing(result, explanation))?;
+        let asked = Asked { from: self.from.full(&client), to: self.to.full(&client), call: &self.call };
+        let (result, code) = asked.result(&explanation.typed);
+        self.format.print(&explanation, |explanation| asked.listing(result, explanation))?;
         Ok(code)
     }
+}
 
+/// The call of a question, with full names.
+struct Asked<'a> {
+    from: String,
+    to: String,
+    call: &'a CallFlags,
+}
+
+impl Asked<'_> {
     /// Whether the call is allowed, and the exit code.
     fn result(&self, explanation: &ExplanationRow) -> (Line, u8) {
         for (reason, word) in [(&explanation.fails, "fails"), (&explanation.unknown, "not known")] {
@@ -135,19 +145,20 @@ impl Explain {
 
     /// A line if some or all sidecars of the caller lack the upstream.
     fn upstream(&self, UpstreamRow { sidecars, configured, datacenter }: &UpstreamRow) -> Option<Line> {
+        let port = self.call.port.as_ref().map(|port| format!("the port {port} of ")).unwrap_or_default();
         let text = match (sidecars, datacenter) {
             (0, None) => format!("{} has no sidecar", self.from),
             (0, Some(name)) => {
                 format!("{} has no proxy in {name}: --datacenter names where the call begins", self.from)
             }
             _ if sidecars == configured => return None,
-            _ => format!("{} is an upstream of {configured} of {sidecars} sidecars of {}", self.to, self.from),
+            _ => format!("{port}{} is an upstream of {configured} of {sidecars} sidecars of {}", self.to, self.from),
         };
         Some(("upstream", text))
     }
 
     fn route(&self, route: &RouteRow, is_decided: bool) -> Vec<Line> {
-        let name = if route.name.is_empty() { self.to.given() } else { &route.name };
+        let name = if route.name.is_empty() { &self.to } else { &route.name };
         if let Some(unmet) = &route.unmet {
             return vec![("skipped", format!("{name}: needs {unmet}"))];
         }
@@ -186,7 +197,7 @@ impl Explain {
         let name = match (&target.service, target.service_subset.as_str()) {
             (None, _) => "a service that the token may not read".to_owned(),
             (Some(service), "") => service.to_string(),
-            (Some(service), subset) if service.as_str() == self.to.given() => format!("subset {subset}"),
+            (Some(service), subset) if service.as_str() == self.to => format!("subset {subset}"),
             (Some(service), subset) => format!("subset {subset} of {service}"),
         };
         let routed = target.routed_to.as_ref().map(|service| format!(", which routes it to {service}"));

@@ -77,7 +77,9 @@ fn upstreams(sidecar: &Instance) -> &[Upstream] {
 
 fn without_upstream(case: &Case<'_>, sidecar: &Instance, replicas: &[Instance]) -> Step {
     let (Question { to, port, place, .. }, document) = (case.question, Document::Registration(sidecar));
-    let lacks = format!("{} has no upstream {to}", placed(sidecar));
+    let with_port =
+        port.filter(|port| !port.is_empty()).map(|port| format!(" with the port {port}")).unwrap_or_default();
+    let lacks = format!("{} has no upstream {to}{with_port}", placed(sidecar));
     let is_unknown = |name: &ServiceName| {
         let kinds = [Kind::ServiceResolver, Kind::ServiceSplitter, Kind::ServiceRouter];
         case.is_unknown(name) && kinds.iter().all(|kind| case.view.config_entry(*kind, name.as_str()).is_none())
