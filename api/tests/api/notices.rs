@@ -75,11 +75,10 @@ async fn every_kind_of_write_reports_settings_without_effect() {
 #[tokio::test]
 async fn an_explanation_names_a_port_that_no_instance_has() {
     let agent = Agent::start().await;
-    let ports = json!([{"Name": "main", "Port": 1, "Default": true}, {"Name": "rest", "Port": 2}]);
     agent
-        .done("/v1/agent/service/register", json!({"Name": "api", "Ports": ports, "Connect": {"SidecarService": {}}}))
+        .done("/v1/agent/service/register", json!({"Name": "api", "Port": 80, "Connect": {"SidecarService": {}}}))
         .await;
-    for (port, wanted) in [("rest", vec![]), ("nope", vec!["service api: no instance has the port \"nope\""])] {
+    for (port, wanted) in [("", vec![]), ("nope", vec!["service api: no instance has the port \"nope\""])] {
         assert_eq!(notices(&agent.get(&format!("/v1/weft/explain?from=web&to=api&port={port}")).await), wanted);
     }
 }
