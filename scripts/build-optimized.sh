@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 source scripts/env.sh
 
 # The CPU time from "Build times" in CONTRIBUTING.md, and an estimate of the part that more cores cannot shorten.
-cpu_minutes=24
+cpu_minutes=22
 serial_minutes=5
 
 cores=${CARGO_BUILD_JOBS:-$(nproc)}
