@@ -170,6 +170,10 @@ async fn virtual_addresses_lead_to_services(own: OwnProxy, uses_tproxy: bool) {
     sidecar.arg(binary()).args(["connect", "proxy", "--sidecar-for", "api", "--state-dir", ""]);
     sidecar.args(["--http-addr", &addresses[0], "--grpc-addr", &addresses[1]]);
     let _sidecar = Process::start("sidecar-api", &mut sidecar, scratch.path());
+    until_ok("the sidecar of api listens", 5 * SECOND, async || {
+        TcpStream::connect(format!("{THERE}:{listener}")).await.map(drop).map_err(|error| error.to_string())
+    })
+    .await;
 
     // Its caller.
     let transparent = json!({ "Mode": "transparent", "TransparentProxy": { "TPROXY": uses_tproxy } });
