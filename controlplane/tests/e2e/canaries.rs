@@ -6,7 +6,7 @@ use http_body_util::Full;
 use serde_json::json;
 use weft_testkit::{
     Agent, Backend, BackgroundCalls, Failure, Http1, ProxyKind, SECOND, Scratch, Sidecar, call_once, callee, free_port,
-    run, until, with_both_proxies,
+    run, until, until_ok, with_both_proxies,
 };
 
 const START: &str =
@@ -31,16 +31,18 @@ impl Release {
         agent.write_config(&json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": [listener]})).await;
         agent.register(&callee("api", "api", old.port, free_port())).await;
         agent.register(&callee("next", "next", new.port, free_port())).await;
-        let proxies = [
-            gateway.gateway(&scratch, &agent, "ingress", "edge", free_port(), &[]).await,
-            Sidecar::own_sidecar_for(&scratch, &agent, "api").await,
-            Sidecar::own_sidecar_for(&scratch, &agent, "next").await,
-        ];
+        let of_old = Sidecar::own_sidecar_for(&scratch, &agent, "api").await;
+        let of_new = Sidecar::own_sidecar_for(&scratch, &agent, "next").await;
+        // The gateway starts last. A call that it refuses for lack of an endpoint would be in its first report, which the
+        // first step may count.
         until("both versions run", 20 * SECOND, async || {
-            agent.get("/v1/health/connect/next?passing").await[0].is_object()
-                && call_once(port).await.is_ok_and(|reply| reply.status == 200)
+            let passes = async |name| agent.get(&format!("/v1/health/connect/{name}?passing")).await[0].is_object();
+            passes("api").await && passes("next").await
         })
         .await;
+        let proxies = [gateway.gateway(&scratch, &agent, "ingress", "edge", free_port(), &[]).await, of_old, of_new];
+        let (first, _) = until_ok("the gateway listens", 20 * SECOND, async || call_once(port).await).await;
+        assert_eq!(first.status, 200, "{first:?}");
         Self { port, _proxies: proxies, _old: old, agent, _scratch: scratch }
     }
 
