@@ -175,7 +175,10 @@ fn add_listener(
             plan.parts.insert(extensions::replaced(Part::Inbound(Arc::new(inbound)), listener));
             plan.parts.insert(extensions::replaced(Part::LocalApp(Arc::new(app)), cluster));
         }
-        Err(reason) => plan.notice(&about, format!("{reason}; the proxy accepts no connections")),
+        Err(reason) => {
+            plan.notice(&about, format!("{reason}; the proxy accepts no connections"));
+            plan.closed = plan.notices.last().cloned();
+        }
     }
 }
 

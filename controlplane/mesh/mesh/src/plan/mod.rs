@@ -108,6 +108,8 @@ pub struct Plan {
     pub of_entries: Vec<Notice>,
     /// The upstreams that have no listener, by name, each with its element of `notices`.
     pub omitted: BTreeMap<String, Notice>,
+    /// The notice that says why a port of a sidecar has no public listener.
+    pub closed: Option<Notice>,
     /// Keeps the virtual hosts of an API gateway cached for its next plan.
     http_routes: Option<CachedRoutes>,
 }
@@ -282,6 +284,7 @@ impl Plan {
             notices: Vec::new(),
             of_entries: Vec::new(),
             omitted: BTreeMap::new(),
+            closed: None,
             http_routes: None,
         })
     }

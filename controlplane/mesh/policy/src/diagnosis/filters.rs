@@ -36,8 +36,7 @@ pub(super) fn check(case: &Case<'_>, leg: &Leg) -> Option<Step> {
 fn closed_listener(case: &Case<'_>, target: &Target) -> Option<String> {
     let may_read = (case.allows)(&permission::service(&target.service, weft_model::acl::AccessLevel::Write));
     let sidecar = id(case.sidecars(target).first().filter(|_| may_read)?);
-    let notices = plan::plan(case.mesh, case.view, &sidecar, ListenerForm::default())?.notices;
-    notices.into_iter().rfind(|notice| notice.about.starts_with("public listener")).map(|notice| notice.reason)
+    plan::plan(case.mesh, case.view, &sidecar, ListenerForm::default())?.closed.map(|notice| notice.reason)
 }
 
 /// The field that names the authorization service of a target.

@@ -31,8 +31,7 @@ pub(super) fn of_leg(case: &Case<'_>, leg: &Leg) -> Vec<Step> {
         remote.map(|step| Step { message: format!("In {}: {}", target.datacenter, step.message), ..step.clone() });
     if let Some(outage) = &leg.outage {
         let step = Step::failed("unreachable", format!("Calls to {name} fail: {}", outage.reason), &outage.advice);
-        let lacks_instance = outage.reason.contains(" instance ");
-        steps.push(match remote.find(|step| step.outcome == Outcome::Failed).filter(|_| lacks_instance) {
+        steps.push(match remote.find(|step| step.outcome == Outcome::Failed).filter(|_| leg.lacks_instance()) {
             Some(cause) => Step { message: format!("{}. {}", step.message, cause.message), ..cause },
             None if case.is_local(target) || is_known_place(case, target) => step,
             None => routes::rerouted(case, step, target),

@@ -144,6 +144,15 @@ pub struct Leg {
     pub obstacle: Option<Obstacle>,
 }
 
+impl Leg {
+    /// Whether the outage is that the called target has no healthy instance, and not one of a gateway or a peering.
+    pub(crate) fn lacks_instance(&self) -> bool {
+        self.outage.is_some()
+            && self.remote.get(&self.call.target).is_none_or(|reach| reach.outage.is_none())
+            && self.terminated.is_none_or(|behind| behind.healthy == 0)
+    }
+}
+
 /// How a caller reaches a target in another datacenter or at a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reach {
