@@ -9,13 +9,15 @@ pub struct Notice {
     pub about: String,
     /// Why the setting is ignored or replaced, and the behavior instead.
     pub reason: String,
+    /// Whether the setting is in force and needs no correction, so that the notice only tells its writer of a consequence.
+    pub is_advisory: bool,
 }
 
 impl Notice {
     /// Creates a notice.
     #[must_use]
     pub fn new(about: impl Into<String>, reason: impl Into<String>) -> Self {
-        Self { about: about.into(), reason: reason.into() }
+        Self { about: about.into(), reason: reason.into(), is_advisory: false }
     }
 
     /// Creates a notice about an unsupported setting.

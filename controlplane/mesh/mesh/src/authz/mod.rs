@@ -152,6 +152,7 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
             "permissions and JWTs need an HTTP protocol; the intention applies to the HTTP ports of the service, and \
              denies the connections to its TCP ports"
                 .clone_into(&mut notice.reason);
+            notice.is_advisory = true;
         }
     }
     if intentions.iter().any(Intention::has_audit) {
