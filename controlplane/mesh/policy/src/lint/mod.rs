@@ -194,7 +194,8 @@ impl Context<'_> {
     }
 
     fn notices(&self, written: &Written) -> Vec<Notice> {
-        review(self.mesh, self.view, written, &|service| self.may_see(service))
+        let all = review(self.mesh, self.view, written, &|service| self.may_see(service));
+        all.into_iter().filter(|notice| !notice.is_advisory).collect()
     }
 }
 

@@ -228,6 +228,8 @@ fn permissions_refuse_the_callers_of_a_tcp_port() {
     assert_eq!([None, Some("http")].map(|port| explained(&after, "cron", port, &[])), ["deny", "allow"]);
     assert!(findings(&after)[0].starts_with("permissions-on-tcp: cron calls the port db of api"));
     assert_eq!(findings(&before), [""; 0]);
+    let all = lint::lint(&mesh(), &StateView::new(&after), &lint::OtherCatalogs::new(), &|_| true);
+    assert!(all.iter().all(|finding| finding.code != "ignored-setting"), "the HTTP port enforces them: {all:?}");
     let as_http = with(&before, [json!({"Kind": "service-defaults", "Name": "api"})]);
     assert!(trial::services(&before, &as_http).unwrap_err().contains("change of protocol"));
 }
