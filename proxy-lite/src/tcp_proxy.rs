@@ -140,7 +140,9 @@ pub(crate) async fn serve(
 async fn serve_called(mut down: Conn, (live, target): (&ActiveListener, &Target), tcp: &Tcp, current: &ListenerHandle) {
     let log = Log::begin(live, target, down.ends, None);
     let Some(address) = down.called.map(NetAddr::Ip) else { return };
-    let mut up = match connect(target, &address, None, Want::Raw).await {
+    let connected = connect(target, &address, None, Want::Raw).await;
+    target.stats.connected(connected.is_ok());
+    let mut up = match connected {
         Ok(Connected::Single(up) | Connected::Shared(up, _)) => up,
         Err(why) => {
             tracing::debug!(listener = live.name, "a connection to {address} cannot be forwarded: {why}");

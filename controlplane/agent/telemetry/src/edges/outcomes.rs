@@ -10,6 +10,7 @@ use weft_policy::observed::{CallCounts, ClusterOutcomes, OutcomesQuery, ProxyOut
 use weft_state::StateView;
 
 use super::otlp::Point;
+use super::report::FORWARDED;
 
 /// How long a report is kept, and how often old ones are removed.
 const KEPT: Duration = Duration::from_secs(300);
@@ -19,9 +20,6 @@ const SWEEP_EVERY: Duration = Duration::from_secs(60);
 const CLUSTERS_MAX: usize = 50_000;
 const OF_SERVICE_MAX: usize = 5000;
 const NAME_BYTES_MAX: usize = 512;
-
-/// The TCP connections that weft's own proxy has forwarded. Its tunnels share connections.
-const FORWARDED: &str = "upstream_cx_forwarded";
 
 /// The size of the frame with which a proxy closes an idle HTTP/2 connection.
 const GOAWAY_BYTES: u64 = 17;
@@ -87,7 +85,7 @@ impl<'a> Reported<'a> {
             "failure" => add(&mut counts.grpc_errors),
             _ => {}
         }
-        is_application || stat == FORWARDED
+        is_application
     }
 }
 

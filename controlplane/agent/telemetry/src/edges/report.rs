@@ -25,6 +25,9 @@ const INTERVAL_MAX: Duration = Duration::from_secs(600);
 /// The gauge that a proxy sends in each report, also without traffic.
 const HEARTBEAT: &str = "server.live";
 
+/// The TCP connections that weft's own proxy has forwarded. Its tunnels share the connections that it opens.
+pub(super) const FORWARDED: &str = "upstream_cx_forwarded";
+
 /// What a proxy has counted in one interval.
 #[derive(Debug, Default)]
 pub(super) struct Report {
@@ -48,6 +51,7 @@ pub(super) struct ClusterReport {
     server_errors: u64,
     grpc_failures: u64,
     failed_connections: u64,
+    forwarded_connections: u64,
     without_endpoint: u64,
 }
 
@@ -132,6 +136,7 @@ impl ClusterReport {
             "upstream_cx_rx_bytes_total" => counts.count(Count::BytesReceived, more),
             "upstream_rq_total" => add(&mut self.attempts),
             "upstream_cx_connect_fail" => add(&mut self.failed_connections),
+            FORWARDED => add(&mut self.forwarded_connections),
             "upstream_cx_none_healthy" => add(&mut self.without_endpoint),
             _ if stat.starts_with("grpc.") && stat.ends_with(".failure") => add(&mut self.grpc_failures),
             _ => return None,
@@ -151,6 +156,8 @@ impl ClusterReport {
     /// Counts each failed call once. A proxy answers a reset, a timeout or a failed connection with a status of 5xx,
     /// and for gRPC counts this answer as a failure, too.
     fn count_errors(&mut self) {
+        let of_clients = self.forwarded_connections.saturating_add(self.failed_connections);
+        self.counts.count(Count::ConnectionsOpened, of_clients.saturating_sub(self.counts[Count::ConnectionsOpened]));
         let (calls, errors) = match self.counts[Count::Requests] {
             0 => (
                 self.counts[Count::ConnectionsOpened].saturating_add(self.without_endpoint),
@@ -223,5 +230,25 @@ impl Callee {
 
     pub(super) fn is_local(&self) -> bool {
         self.datacenter.is_empty() && self.peer.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_count_as_calls_also_if_they_share_a_tunnel() {
+        for (opened, forwarded) in [(202, 0), (4, 200)] {
+            let mut cluster = ClusterReport::default();
+            for (stat, count) in
+                [("upstream_cx_total", opened), (FORWARDED, forwarded), ("upstream_cx_connect_fail", 2)]
+            {
+                cluster.count(stat, count);
+            }
+            cluster.count_errors();
+            let found = [Count::Calls, Count::ConnectionsOpened, Count::Errors].map(|count| cluster.counts[count]);
+            assert_eq!(found, [202, 202, 2]);
+        }
     }
 }
