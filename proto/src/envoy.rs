@@ -102,6 +102,7 @@ pub mod extension {
     pub use v3::retry::host::previous_hosts::v3 as previous_hosts;
     pub use v3::tracers::opentelemetry::samplers::v3 as trace_samplers;
     pub use v3::transport_sockets::internal_upstream::v3 as internal_upstream;
+    pub use v3::transport_sockets::proxy_protocol::v3 as proxy_protocol;
     pub use v3::transport_sockets::raw_buffer::v3 as raw_buffer;
     pub use v3::transport_sockets::tls::v3 as tls;
     pub use v3::upstreams::http::v3 as upstream_http;

@@ -97,8 +97,10 @@ pub(crate) async fn serve(
         }
     }
     let hash = down.ends.filter(|_| tcp.proxy.hashes_source).map(|(remote, _)| hash_of_source(remote.ip()));
-    let (choice, tries_max) =
-        (Choice { hash, ..Choice::default() }, tcp.proxy.tries_max.map_or(TRIES_MAX, |most| most as usize));
+    let (choice, tries_max) = (
+        Choice { hash, client: down.ends, ..Choice::default() },
+        tcp.proxy.tries_max.map_or(TRIES_MAX, |most| most as usize),
+    );
     // HTTP servers get a connection without requests of others.
     let want = if target.speaks() == Protocol::Tcp { Want::Fresh } else { Want::Raw };
     let mut up = match pools.take_within(target, want, &choice, tries_max).await {
@@ -140,7 +142,7 @@ pub(crate) async fn serve(
 async fn serve_called(mut down: Conn, (live, target): (&ActiveListener, &Target), tcp: &Tcp, current: &ListenerHandle) {
     let log = Log::begin(live, target, down.ends, None);
     let Some(address) = down.called.map(NetAddr::Ip) else { return };
-    let connected = connect(target, &address, None, Want::Raw).await;
+    let connected = connect(target, (&address, None), Want::Raw, None).await;
     target.stats.connected(connected.is_ok());
     let mut up = match connected {
         Ok(Connected::Single(up) | Connected::Shared(up, _)) => up,

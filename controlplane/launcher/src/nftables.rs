@@ -4,10 +4,16 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 
+use weft_names::caller_address::{HOP_LIMIT, OF_PROXY, PROBE, REPLY_HOP_LIMIT};
+
 /// The name of the table, and the mark and the routing table of connections that reach the proxy by TPROXY.
 pub const TABLE: &str = "weft";
 pub const MARK: &str = "0x77656674";
 pub const ROUTES: &str = "30566";
+
+/// Matches the first packet of a TCP connection. The kernel also shows a chain of type `nat` a later packet of a connection
+/// that is older than the rules, and a redirection would break that connection.
+pub(crate) const SYN: &str = "tcp flags & (syn | ack) == syn";
 
 /// What is redirected.
 #[derive(Debug, Default)]
@@ -39,60 +45,129 @@ pub fn removal(with_ipv6: bool) -> String {
 impl Rules {
     /// The script that replaces all rules, for `nft -f`.
     pub fn script(&self) -> String {
-        let mut chains = Vec::new();
-        let dns = self
-            .dns
-            .into_iter()
-            .flat_map(|dns| ["tcp", "udp"].map(|protocol| format!("{protocol} dport 53 dnat to {dns}")));
-        let own = format!("meta skuid {{ {} }} return", listed(&self.uids));
-        let local = "ip daddr 127.0.0.0/8 return".to_owned();
-        let ports = excluded("tcp dport", &self.excluded_outbound_ports);
-        let cidrs = excluded("ip daddr", &self.excluded_cidrs);
-        let kept: Vec<String> = std::iter::once(local).chain(cidrs).chain(ports).collect();
-        let port = self.outbound_port;
-        if self.uses_tproxy {
-            let mark = format!("meta l4proto tcp meta mark set {MARK}");
-            let rules = std::iter::once(own.clone()).chain(kept).chain([mark]);
-            chains.push(chain("outbound", "type route hook output priority mangle", rules));
-            let take = format!("meta mark {MARK} meta l4proto tcp tproxy to 127.0.0.1:{port} accept");
-            chains.push(chain("taken", "type filter hook prerouting priority mangle", [take]));
-            if self.dns.is_some() {
-                chains.push(chain("dns", "type nat hook output priority -100", std::iter::once(own).chain(dns)));
-            }
-        } else {
-            let redirect = format!("meta l4proto tcp redirect to :{port}");
-            let rules = std::iter::once(own).chain(dns).chain(kept).chain([redirect]);
-            chains.push(chain("outbound", "type nat hook output priority -100", rules));
-        }
-        if let Some(port) = self.inbound_port {
-            let own = std::iter::once(port).chain(self.inbound_ports.values().copied());
-            let kept: Vec<u16> = own.chain(self.excluded_inbound_ports.iter().copied()).collect();
-            let named = self.inbound_ports.iter().map(|(port, to)| format!("tcp dport {port} redirect to :{to}"));
-            let all = format!("meta l4proto tcp redirect to :{port}");
-            // Connections through this machine, such as those of containers, are not for its applications.
-            let passing = "fib daddr type != local return".to_owned();
-            let rules = [passing].into_iter().chain(excluded("tcp dport", &kept)).chain(named).chain([all]);
-            chains.push(chain("inbound", "type nat hook prerouting priority -100", rules));
-        }
-        let mut script = format!("{}table ip {TABLE} {{\n{}}}\n", removal(self.refuses_ipv6), chains.concat());
+        let mut script =
+            format!("{}table ip {TABLE} {{\n{}}}\n", removal(self.refuses_ipv6), self.chains(Family::Ipv4));
         if self.refuses_ipv6 {
             let kept = excluded("tcp dport", &self.excluded_inbound_ports);
-            let rules = ["iif lo return".to_owned()]
-                .into_iter()
-                .chain(kept)
-                .chain(["tcp flags & (syn | ack) == syn drop".to_owned()]);
+            let rules = ["iif lo return".to_owned()].into_iter().chain(kept).chain([format!("{SYN} drop")]);
             script +=
                 &format!("table ip6 {TABLE} {{\n{}}}\n", chain("inbound", "type filter hook input priority 0", rules));
         }
         script
     }
+
+    fn chains(&self, family: Family) -> String {
+        let (mut chains, ip) = (Vec::new(), family.name());
+        let dns = self.dns.filter(|_| family == Family::Ipv4).into_iter();
+        let dns = dns.flat_map(|dns| ["tcp", "udp"].map(|protocol| format!("{protocol} dport 53 dnat to {dns}")));
+        let proxy = format!("meta skuid {{ {} }}", listed(&self.uids));
+        let own = format!("{proxy} return");
+        let local = format!("{ip} daddr {} return", family.loopback());
+        let ports = excluded("tcp dport", &self.excluded_outbound_ports);
+        let cidrs =
+            Vec::from_iter(self.excluded_cidrs.iter().filter(|it| it.contains(':') == (family == Family::Ipv6)));
+        let cidrs = excluded(&format!("{ip} daddr"), &cidrs);
+        let kept: Vec<String> = std::iter::once(local).chain(cidrs).chain(ports).collect();
+        let port = self.outbound_port;
+        let first = exchange(&[family], &proxy).into_iter().chain([own.clone()]).chain(dns);
+        if self.uses_tproxy {
+            let mark = format!("meta l4proto tcp meta mark set {MARK}");
+            // The application's replies to the proxy have the address of the caller.
+            let replies = "ct direction reply ct status snat return".to_owned();
+            let rules = [own, replies].into_iter().chain(kept).chain([mark]);
+            chains.push(chain("outbound", "type route hook output priority mangle", rules));
+            let take = format!("meta mark {MARK} meta l4proto tcp tproxy to 127.0.0.1:{port} accept");
+            chains.push(chain("taken", "type filter hook prerouting priority mangle", [take]));
+            chains.push(chain("translated", "type nat hook output priority -100", first));
+        } else {
+            let rules = first.chain(kept).chain([format!("{SYN} redirect to :{port}")]);
+            chains.push(chain("outbound", "type nat hook output priority -100", rules));
+        }
+        let mut arriving = exchanged_replies(&[family]);
+        if let Some(port) = self.inbound_port {
+            let own = std::iter::once(port).chain(self.inbound_ports.values().copied());
+            let kept: Vec<u16> = own.chain(self.excluded_inbound_ports.iter().copied()).collect();
+            let named = self.inbound_ports.iter().map(|(port, to)| format!("tcp dport {port} {SYN} redirect to :{to}"));
+            let all = format!("{SYN} redirect to :{port}");
+            // Connections through this machine, such as those of containers, are not for its applications.
+            let passing = "fib daddr type != local return".to_owned();
+            let rules = [passing].into_iter().chain(excluded("tcp dport", &kept)).chain(named).chain([all]);
+            chains.push(chain("inbound", "type nat hook prerouting priority -100", rules));
+            // Another packet has made the entry of this connection, so that no rule of `inbound` has seen its beginning.
+            let known = "ct status & (confirmed | dnat) == confirmed";
+            arriving.push(format!("{SYN} iif != lo tcp dport != {{ {} }} {known} drop", listed(&kept)));
+        }
+        chains.extend([exchanged_source(&[family]), chain("arriving", "type filter hook input priority 0", arriving)]);
+        chains.concat()
+    }
 }
 
-fn excluded<T: Display>(what: &str, values: &[T]) -> Option<String> {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Family {
+    Ipv4,
+    Ipv6,
+}
+
+impl Family {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Ipv4 => "ip",
+            Self::Ipv6 => "ip6",
+        }
+    }
+
+    pub(crate) const fn loopback(self) -> &'static str {
+        match self {
+            Self::Ipv4 => "127.0.0.0/8",
+            Self::Ipv6 => "::1",
+        }
+    }
+
+    const fn hop_limit(self) -> &'static str {
+        match self {
+            Self::Ipv4 => "ip ttl",
+            Self::Ipv6 => "ip6 hoplimit",
+        }
+    }
+}
+
+/// The first rules of a chain for the destinations of local packets. With [`exchanged_source`], they exchange the addresses
+/// of the connections that the user `proxy` opens [for an application](weft_names::caller_address).
+pub(crate) fn exchange(families: &[Family], proxy: &str) -> Vec<String> {
+    let probe =
+        families.contains(&Family::Ipv4).then(|| format!("ip daddr {} udp dport {} drop", PROBE.ip(), PROBE.port()));
+    let of_family = families.iter().map(|family| {
+        let (ip, limit) = (family.name(), family.hop_limit());
+        format!("{limit} {HOP_LIMIT} {proxy} {SYN} dnat {ip} to {ip} saddr")
+    });
+    probe.into_iter().chain(of_family).collect()
+}
+
+/// The chain that gives these connections the address of the caller, or that of the proxy instead of 127.0.0.1.
+pub(crate) fn exchanged_source(families: &[Family]) -> String {
+    let rules = families.iter().flat_map(|family| {
+        let ip = family.name();
+        let is_exchanged = format!("{} {HOP_LIMIT} meta l4proto tcp", family.hop_limit());
+        let local = (*family == Family::Ipv4)
+            .then(|| format!("{is_exchanged} ct original ip daddr 127.0.0.0/8 snat ip to {OF_PROXY}"));
+        local
+            .into_iter()
+            .chain([format!("{is_exchanged} ct status dnat fib daddr type local snat {ip} to ct original {ip} daddr")])
+    });
+    chain("exchanged", "type nat hook postrouting priority 100", rules)
+}
+
+/// The rules for arriving packets that mark the replies on these connections.
+pub(crate) fn exchanged_replies(families: &[Family]) -> Vec<String> {
+    let rule = |family: &Family| format!("iif lo ct direction reply {} set {REPLY_HOP_LIMIT}", family.hop_limit());
+    families.iter().map(rule).collect()
+}
+
+pub(crate) fn excluded<T: Display>(what: &str, values: &[T]) -> Option<String> {
     (!values.is_empty()).then(|| format!("{what} {{ {} }} return", listed(values)))
 }
 
-fn chain(name: &str, hook: &str, rules: impl IntoIterator<Item = String>) -> String {
+pub(crate) fn chain(name: &str, hook: &str, rules: impl IntoIterator<Item = String>) -> String {
     let rules: String = rules.into_iter().map(|rule| format!("    {rule}\n")).collect();
     format!("  chain {name} {{\n    {hook}; policy accept;\n{rules}  }}\n")
 }
@@ -103,7 +178,7 @@ pub fn is_network(text: &str) -> bool {
     address.parse::<IpAddr>().is_ok_and(|ip| ip.is_ipv4()) && length.parse::<u8>().is_ok_and(|length| length <= 32)
 }
 
-fn listed(values: &[impl ToString]) -> String {
+pub(crate) fn listed(values: &[impl ToString]) -> String {
     values.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
@@ -131,20 +206,32 @@ delete table ip weft
 table ip weft {
   chain outbound {
     type nat hook output priority -100; policy accept;
+    ip daddr 127.0.0.6 udp dport 9 drop
+    ip ttl 1 meta skuid { 5678, 0 } tcp flags & (syn | ack) == syn dnat ip to ip saddr
     meta skuid { 5678, 0 } return
     tcp dport 53 dnat to 127.0.0.1:8600
     udp dport 53 dnat to 127.0.0.1:8600
     ip daddr 127.0.0.0/8 return
     ip daddr { 10.0.0.0/8 } return
     tcp dport { 5432 } return
-    meta l4proto tcp redirect to :15001
+    tcp flags & (syn | ack) == syn redirect to :15001
   }
   chain inbound {
     type nat hook prerouting priority -100; policy accept;
     fib daddr type != local return
     tcp dport { 21000, 21001, 22 } return
-    tcp dport 9090 redirect to :21001
-    meta l4proto tcp redirect to :21000
+    tcp dport 9090 tcp flags & (syn | ack) == syn redirect to :21001
+    tcp flags & (syn | ack) == syn redirect to :21000
+  }
+  chain exchanged {
+    type nat hook postrouting priority 100; policy accept;
+    ip ttl 1 meta l4proto tcp ct original ip daddr 127.0.0.0/8 snat ip to 127.0.0.6
+    ip ttl 1 meta l4proto tcp ct status dnat fib daddr type local snat ip to ct original ip daddr
+  }
+  chain arriving {
+    type filter hook input priority 0; policy accept;
+    iif lo ct direction reply ip ttl set 255
+    tcp flags & (syn | ack) == syn iif != lo tcp dport != { 21000, 21001, 22 } ct status & (confirmed | dnat) == confirmed drop
   }
 }
 ";

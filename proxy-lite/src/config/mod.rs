@@ -20,7 +20,7 @@ mod tracer;
 pub(crate) use cluster::RetryLimit;
 pub(crate) use cluster::{
     Cluster, ConnectionSettings, Discovery, HealthCheck, HealthRequest, Keepalive, Limits, Outliers, Policy, Protocol,
-    Rate,
+    Rate, Source,
 };
 pub(crate) use endpoints::{Endpoint, Endpoints};
 pub(crate) use http::{ClientCert, HttpSettings, Underscores};

@@ -89,3 +89,15 @@ fn malformed_headers_of_the_proxy_protocol_are_invalid() {
         assert_eq!(proxy_header::read(header.as_bytes()), Err(Invalid), "{header:?}");
     }
 }
+
+#[test]
+fn a_written_header_of_the_proxy_protocol_is_read_again() {
+    let ends = |from: &str, to: &str| Some((from.parse().unwrap(), to.parse().unwrap()));
+    for ends in [None, ends("10.0.0.2:50000", "10.0.0.1:21000"), ends("[fd00::2]:1", "[fd00::1]:2")] {
+        for is_binary in [false, true] {
+            let written = super::proxy_header::write(is_binary, ends);
+            let read = super::proxy_header::read(&written).unwrap();
+            assert_eq!((read.ends, read.length), (ends, written.len()));
+        }
+    }
+}

@@ -17,7 +17,7 @@ use crate::access_log::agent::{self, RequestLine};
 use crate::address::NetAddr;
 use crate::clock;
 use crate::config::ClientCert;
-use crate::conn::Conn;
+use crate::conn::{Conn, Ends};
 use crate::filter::jwt::InvalidToken;
 use crate::filter::{RateLimits, Verdict};
 use crate::http1::request::{ForwardedRequest, Request, line};
@@ -29,6 +29,8 @@ use crate::tls::{Peer, TlsSession};
 pub(crate) struct Caller {
     pub(super) peer: Option<Rc<Peer>>,
     /// The remote and the local address of the connection.
+    pub(super) ends: Option<Ends>,
+    /// The same for the access log.
     pub(super) addresses: Option<(NetAddr, NetAddr)>,
     /// The remote IP address as text, for the headers of a gateway.
     source_text: OnceCell<String>,
@@ -60,6 +62,7 @@ impl Caller {
         };
         Rc::new(Self {
             peer,
+            ends: conn.ends,
             addresses,
             source_text: OnceCell::new(),
             tls: conn.tls().cloned(),

@@ -16,8 +16,9 @@ const LITTLE_TIME: Duration = Duration::from_secs(5);
 
 impl Forwarding<'_> {
     pub(super) async fn connect(&mut self, want: Want) -> Result<PooledConn, Failure> {
-        let Self { client, request, state, pools, outcome, .. } = self;
-        let any = Choice::default();
+        let Self { client, request, state, pools, outcome, caller, .. } = self;
+        let any = Choice { client: caller.ends, ..Choice::default() };
+        state.iter_mut().for_each(|state| state.choice.client = caller.ends);
         let choice = state.as_ref().map_or(&any, |state| &state.choice);
         let ready = std::future::poll_fn(|cx| {
             Poll::Ready((want == Want::Any).then(|| pools.at_once(cx, &request.target, choice)).flatten())

@@ -104,7 +104,7 @@ pub(super) struct Forwarding<'a> {
     pub(super) client: &'a mut Conn,
     pub(super) request: &'a mut ForwardRequest,
     pub(super) state: Option<&'a mut RouteState>,
-    caller: &'a Caller,
+    pub(super) caller: &'a Caller,
     current: &'a ListenerHandle,
     pub(super) pools: &'a Rc<Pools>,
     pub(super) outcome: &'a mut Outcome,

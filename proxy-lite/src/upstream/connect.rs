@@ -5,15 +5,18 @@ use std::fmt;
 use rustls::CertificateError::NotValidForName;
 use rustls::Error::InvalidCertificate;
 use socket2::SockRef;
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
+use weft_proto::envoy::core::proxy_protocol_config::Version;
 
-use super::internal;
 use super::pool::Want;
 use super::target::Target;
+use super::{application, internal};
 use crate::address::NetAddr;
-use crate::config::Protocol;
-use crate::conn::{Conn, Stream, prepare};
+use crate::config::{Protocol, Source};
+use crate::conn::{Conn, Ends, Stream, prepare};
+use crate::inspect::proxy_header;
 use crate::stats::UpstreamEvent;
 use crate::tls::{HTTP_1, HTTP_2, HandshakeError, TUNNELS, TlsStream};
 
@@ -54,11 +57,11 @@ fn offered(target: &Target, want: Want) -> Vec<Vec<u8>> {
 /// a frozen process, and a mesh gateway accepts them for instances that it cannot reach.
 pub(crate) async fn connect(
     target: &Target,
-    address: &NetAddr,
-    host: Option<&str>,
+    (address, host): (&NetAddr, Option<&str>),
     want: Want,
+    client: Option<Ends>,
 ) -> Result<Connected, ConnectError> {
-    match timeout(target.cluster.connect_timeout, establish(target, address, host, want)).await {
+    match timeout(target.cluster.connect_timeout, establish(target, (address, host), want, client)).await {
         Ok(connected) => connected.map_err(ConnectError::Failed),
         Err(_) => {
             target.stats.happened(UpstreamEvent::ConnectTimeout);
@@ -67,20 +70,37 @@ pub(crate) async fn connect(
     }
 }
 
-async fn establish(target: &Target, address: &NetAddr, host: Option<&str>, want: Want) -> Result<Connected, String> {
-    let open = target.stats.connection();
+async fn establish(
+    target: &Target,
+    (address, host): (&NetAddr, Option<&str>),
+    want: Want,
+    client: Option<Ends>,
+) -> Result<Connected, String> {
+    let (open, source) = (target.stats.connection(), target.cluster.source);
     let stream = match address {
+        NetAddr::Ip(address) if source != Source::Any => {
+            Box::pin(application::connect(source, *address, client)).await.map(Stream::Tcp)
+        }
         NetAddr::Ip(address) => TcpStream::connect(address).await.map(Stream::Tcp),
         NetAddr::Name(host, port) => TcpStream::connect((host.as_str(), *port)).await.map(Stream::Tcp),
         NetAddr::Path(path, _) => UnixStream::connect(path).await.map(Stream::Unix),
         NetAddr::Internal(listener) => internal::connect(listener).map(Stream::Tcp),
     };
-    let stream = stream.map_err(|error| error.to_string())?;
+    let mut stream = stream.map_err(|error| error.to_string())?;
     if let Stream::Tcp(stream) = &stream
         && !matches!(address, NetAddr::Internal(_))
     {
         let prepared = prepare(&SockRef::from(stream), address, target.cluster.connections.keepalive.as_ref());
         prepared.map_err(|error| error.to_string())?;
+    }
+    if let Some(version) = target.cluster.proxy_header {
+        let header = proxy_header::write(version == Version::V2, client);
+        let written = match &mut stream {
+            Stream::Tcp(stream) => stream.write_all(&header).await,
+            Stream::Unix(stream) => stream.write_all(&header).await,
+            Stream::Tls(_) | Stream::Http2(_) | Stream::Own(_) => Ok(()),
+        };
+        written.map_err(|error| error.to_string())?;
     }
     let stream = match (stream, &target.external_tls) {
         (stream, None) => stream,

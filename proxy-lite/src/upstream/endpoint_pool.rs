@@ -18,7 +18,7 @@ use super::pool::Want;
 use super::target::{Target, same};
 use crate::clock;
 use crate::config::{ConnectionSettings, Protocol};
-use crate::conn::{Conn, Connection, Event};
+use crate::conn::{Conn, Connection, Ends, Event};
 use crate::http2::Keepalive;
 use crate::tls::Identity;
 
@@ -44,6 +44,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 pub(super) struct EndpointPool {
     /// The number of this proxy's worker threads, each of which has such a pool; `None`: the pool is for health checks.
     threads: Option<usize>,
+    /// The client for which the connections are, if they tell its address.
+    client: Option<Ends>,
     idle: IdleConnections,
     shared: RefCell<Vec<Shared>>,
     /// The number of streams so far.
@@ -128,8 +130,8 @@ impl<F: Future> Drop for Attempt<F> {
 
 impl EndpointPool {
     /// The pool of one of this number of worker threads.
-    pub(super) fn new(threads: usize) -> Rc<Self> {
-        Rc::new(Self { threads: Some(threads), ..Self::default() })
+    pub(super) fn new(threads: usize, client: Option<Ends>) -> Rc<Self> {
+        Rc::new(Self { threads: Some(threads), client, ..Self::default() })
     }
 
     pub(super) fn for_health_checks() -> Rc<Self> {
@@ -384,7 +386,7 @@ impl Connecting {
         let (pool, load) = (Rc::clone(&self.0), Arc::clone(target.balance.load(endpoint)));
         let begun = Instant::now();
         let endpoint = &target.endpoints.list[endpoint];
-        let connected = connect(&target, &endpoint.address, endpoint.host.as_deref(), want).await;
+        let connected = connect(&target, (&endpoint.address, endpoint.host.as_deref()), want, pool.client).await;
         target.stats.connected(connected.is_ok());
         match connected {
             Ok(_) => load.set_silent(false),

@@ -71,7 +71,7 @@ async fn request(
     if matches!(check.request, HealthRequest::Connect) {
         // A stream of an open connection would not show that the endpoint is gone.
         let checked = &target.endpoints.list[endpoint];
-        let connected = connect(target, &checked.address, checked.host.as_deref(), Want::Raw).await;
+        let connected = connect(target, (&checked.address, checked.host.as_deref()), Want::Raw, None).await;
         return connected.map(|_| target.balance.load(endpoint).set_silent(false)).map_err(|why| why.to_string());
     }
     let (opened, _) = pool.take(target, endpoint, Want::Fresh).await.map_err(|why| why.to_string())?;

@@ -1,6 +1,7 @@
 //! The endpoints of clusters: which of them are healthy, which one gets a request, and the connections to them. All worker
 //! threads share what is known about health and load. Each thread has its own connection pools.
 
+mod application;
 mod balance;
 mod connect;
 mod endpoint_pool;

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::task::Context;
@@ -17,8 +18,8 @@ use super::load::Load;
 use super::target::Target;
 use crate::address::NetAddr;
 use crate::clock;
-use crate::config::{Cluster, Endpoints, Protocol};
-use crate::conn::Conn;
+use crate::config::{Cluster, Endpoints, Protocol, Source};
+use crate::conn::{Conn, Ends};
 use crate::ids::IdMap;
 use crate::stats::{Active, ClusterStats, UpstreamEvent};
 use crate::tls::Identity;
@@ -39,6 +40,8 @@ pub(crate) struct Choice {
     pub(crate) hash: Option<u64>,
     /// Endpoints that get the request only if there is no other one.
     pub(crate) tried: Vec<NetAddr>,
+    /// The ends of the client's connection, for a cluster that shows them to its endpoints.
+    pub(crate) client: Option<Ends>,
 }
 
 /// Why a request gets no connection to an endpoint.
@@ -77,6 +80,8 @@ pub(crate) struct Pools {
     /// The pools of each cluster (`Target`), in the order of its endpoints. The key is the location of the `Target` in
     /// memory, which stays unique while the `Target` exists.
     by_target: RefCell<IdMap<*const Target, Rc<Slots>>>,
+    /// The same for each client of the HTTP clusters that show their clients, with the address that it has called.
+    by_client: RefCell<HashMap<(*const Target, IpAddr, IpAddr), Rc<Slots>>>,
 }
 
 /// What the connections of a pool have in common.
@@ -88,6 +93,7 @@ struct PoolKey {
     /// HTTP/2 connections from before this setting would go on with names in lower case.
     keeps_header_case: bool,
     tls_generation: Option<u64>,
+    source: Source,
 }
 
 struct Slots {
@@ -229,7 +235,13 @@ impl PooledConn {
 
 impl Pools {
     pub(crate) fn new(threads: usize) -> Rc<Self> {
-        Rc::new(Self { threads, all: RefCell::default(), freed: Rc::default(), by_target: RefCell::default() })
+        Rc::new(Self {
+            threads,
+            all: RefCell::default(),
+            freed: Rc::default(),
+            by_target: RefCell::default(),
+            by_client: RefCell::default(),
+        })
     }
 
     /// Takes a connection to an endpoint that is already open, as most requests can; `None`: [`Pools::take`] has to
@@ -239,7 +251,7 @@ impl Pools {
         if !is_admitted(target) {
             return None;
         }
-        let slots = self.slots(target);
+        let slots = self.slots(target, choice.client, Want::Any);
         let chosen = slots.choose(choice, &[])?;
         let pool = &slots.pools[chosen];
         let Opened { conn, usage } = pool.at_once(cx, target, Want::Any)?;
@@ -268,7 +280,7 @@ impl Pools {
         tries_max: usize,
     ) -> Result<PooledConn, PoolError> {
         let request = self.admit(target).await?;
-        let slots = self.slots(target);
+        let slots = self.slots(target, choice.client, want);
         let mut tried: Vec<usize> = Vec::new();
         let mut failure = PoolError::NoneHealthy;
         while tried.len() < tries_max {
@@ -312,7 +324,23 @@ impl Pools {
         }
     }
 
-    fn slots(&self, target: &Arc<Target>) -> Rc<Slots> {
+    fn slots(&self, target: &Arc<Target>, client: Option<Ends>, want: Want) -> Rc<Slots> {
+        if target.cluster.shows_clients()
+            && let Some((remote, local)) = client
+        {
+            let own = || {
+                self.with_pools(
+                    target,
+                    target.endpoints.list.iter().map(|_| EndpointPool::new(self.threads, client)).collect(),
+                )
+            };
+            // No other request can use such a connection, and its header of the PROXY protocol has the client's port.
+            if want == Want::Raw || target.speaks() == Protocol::Tcp {
+                return own();
+            }
+            let key = (Arc::as_ptr(target), remote.ip(), local.ip());
+            return Rc::clone(self.by_client.borrow_mut().entry(key).or_insert_with(own));
+        }
         if let Some(known) = self.by_target.borrow().get(&Arc::as_ptr(target)) {
             return Rc::clone(known);
         }
@@ -324,26 +352,35 @@ impl Pools {
                 host: endpoint.host.clone(),
                 keeps_header_case: target.cluster.keeps_header_case,
                 tls_generation: target.external_tls.as_ref().map(|tls| tls.generation),
+                source: target.cluster.source,
             };
-            Rc::clone(all.entry(key).or_insert_with(|| EndpointPool::new(self.threads)))
+            Rc::clone(all.entry(key).or_insert_with(|| EndpointPool::new(self.threads, None)))
         });
-        let slots = Rc::new(Slots {
+        let slots = self.with_pools(target, pools.collect());
+        self.by_target.borrow_mut().insert(Arc::as_ptr(target), Rc::clone(&slots));
+        slots
+    }
+
+    fn with_pools(&self, target: &Arc<Target>, pools: Vec<Rc<EndpointPool>>) -> Rc<Slots> {
+        Rc::new(Slots {
             target: Arc::downgrade(target),
             endpoints: Arc::clone(&target.endpoints),
             cluster: Arc::clone(&target.cluster),
             stats: Arc::clone(&target.stats),
             identity: target.identity.clone(),
-            pools: pools.collect(),
+            pools,
             balancer: Balancer::new(&target.balance),
             freed: Rc::clone(&self.freed),
-        });
-        self.by_target.borrow_mut().insert(Arc::as_ptr(target), Rc::clone(&slots));
-        slots
+        })
     }
 
     /// Closes connections to endpoints that were idle for too long, and removes unused connection pools.
     pub(crate) fn tidy(&self) {
         self.by_target.borrow_mut().retain(|_, slots| slots.target.strong_count() > 0);
+        self.by_client.borrow_mut().retain(|_, slots| {
+            let has_connections = slots.pools.iter().filter(|pool| pool.tidy()).count() > 0;
+            Rc::strong_count(slots) > 1 || (has_connections && slots.target.strong_count() > 0)
+        });
         self.all.borrow_mut().retain(|_, pool| pool.tidy() || Rc::strong_count(pool) > 1);
     }
 }

@@ -124,6 +124,10 @@ pub const SPELLINGS: u32 = VERSION_0_3;
 /// later one, that timeout ends when the response begins.
 pub const LONG_RESPONSES: u32 = VERSION_0_3;
 
+/// In a cluster that was created with this feature level or a later one, sidecars do not connect to their applications from
+/// 127.0.0.1, and transparent proxies call the own addresses of instances with mutual TLS.
+pub const ORIGINAL_ADDRESSES: u32 = VERSION_0_3;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers

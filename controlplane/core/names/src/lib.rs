@@ -8,6 +8,7 @@
 //!
 //! [`patterns`] and [`stats`] have the regular expressions with which Envoy reads these names.
 
+pub mod caller_address;
 pub mod cluster_name;
 pub mod namespace;
 pub mod on_demand;

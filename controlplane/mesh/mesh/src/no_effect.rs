@@ -103,6 +103,7 @@ fn values(config: &Opaque<'_>, notices: &mut Vec<Notice>) {
     check_tracing(config, notices);
     report_interval::check(config, notices);
     crate::plan::OnDemandSettings::read(config, notices);
+    crate::plan::application::check(config, notices);
     let stats = config.parsed("weft_stats", notices, |text| Ok(text.to_owned()));
     if let Some(other) = stats.filter(|text| !["", "essential", "all"].contains(&text.as_str())) {
         let reason = format!("Config weft_stats is {other:?}, so no Envoy starts: expected \"essential\" or \"all\"");

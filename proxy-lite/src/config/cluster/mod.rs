@@ -1,5 +1,6 @@
 //! A cluster: where its endpoints come from, and how requests and connections are distributed to them.
 
+mod application;
 mod connections;
 mod health_check;
 mod limits;
@@ -13,6 +14,7 @@ use std::time::Duration;
 use weft_proto::envoy::cluster::Cluster as Wire;
 use weft_proto::envoy::cluster::cluster::{ClusterDiscoveryType, CommonLbConfig, CustomClusterType, DiscoveryType};
 use weft_proto::envoy::core::http1_protocol_options::header_key_format::HeaderFormat;
+use weft_proto::envoy::core::proxy_protocol_config::Version;
 use weft_proto::envoy::extension::aggregate_cluster::ClusterConfig;
 use weft_proto::envoy::extension::upstream_http::HttpProtocolOptions;
 use weft_proto::envoy::extension::upstream_http::http_protocol_options::UpstreamProtocolOptions;
@@ -23,6 +25,7 @@ use crate::decode::refuse::{only, refuse};
 use crate::decode::{Fault, duration, unpack};
 use crate::tls::{ExternalTls, TlsSettings, Transport};
 
+pub(crate) use application::Source;
 pub(crate) use connections::{ConnectionSettings, Keepalive};
 pub(crate) use health_check::{HealthCheck, HealthRequest};
 pub(crate) use limits::Limits;
@@ -77,6 +80,9 @@ pub(crate) struct Cluster {
     pub(crate) health_check: Option<HealthCheck>,
     /// Whether the names of headers keep their upper and lower case. HTTP/2 has only lower case.
     pub(crate) keeps_header_case: bool,
+    pub(crate) source: Source,
+    /// The version of the PROXY protocol with whose header each connection begins.
+    pub(crate) proxy_header: Option<Version>,
 }
 
 impl Cluster {
@@ -104,12 +110,15 @@ impl Cluster {
         };
         let http = wire.typed_extension_protocol_options.get(PROTOCOL_OPTIONS);
         let http: Option<HttpProtocolOptions> = http.map(unpack).transpose()?;
-        let tls = TlsSettings::upstream(wire.transport_socket.as_ref())?;
+        let proxy_header = application::proxy_header(wire.transport_socket.as_ref())?;
+        let tls = TlsSettings::upstream(wire.transport_socket.as_ref().filter(|_| proxy_header.is_none()))?;
         let (protocol, keeps_header_case) = http.as_ref().map_or(Ok((Protocol::Tcp, false)), protocol)?;
         Ok(Self {
             name: wire.name.clone(),
             protocol,
             keeps_header_case,
+            source: Source::read(wire),
+            proxy_header,
             discovery,
             policy,
             panic_percent: panic_percent(wire.common_lb_config.as_ref())?,
@@ -129,6 +138,11 @@ impl Cluster {
     pub(super) fn rejected(name: &str) -> Result<Self, Fault> {
         let empty = Wire { name: name.to_owned(), load_assignment: Some(Default::default()), ..Wire::default() };
         Ok(Self { protocol: Protocol::Http1, ..Self::read(&empty)? })
+    }
+
+    /// Whether a connection tells the address of a client, so that it cannot serve others.
+    pub(crate) const fn shows_clients(&self) -> bool {
+        matches!(self.source, Source::Caller) || self.proxy_header.is_some()
     }
 
     /// The endpoints that are a part of the cluster itself.

@@ -21,7 +21,9 @@ pub use locality::{LOCALITY_META, Locality};
 pub use ports::{
     EXCLUDED_PORTS_META, REDIRECTED_PORTS_META, STABLE_PORTS_META, ServicePort, find_port, settle as settle_ports,
 };
-pub use proxy::{DestinationType, Expose, ExposePath, MeshGateway, Proxy, ProxyMode, TransparentProxy, Upstream};
+pub use proxy::{
+    CALLER_ADDRESS, DestinationType, Expose, ExposePath, MeshGateway, Proxy, ProxyMode, TransparentProxy, Upstream,
+};
 pub use settings::{as_whole_number, is_same_setting, setting};
 
 /// The metadata key that has the value `1` for mesh gateways that forward connections to servers.

@@ -73,6 +73,9 @@ impl TransparentProxy {
     }
 }
 
+/// The key in the `Config` of a sidecar that chooses the address from which it connects to its application.
+pub const CALLER_ADDRESS: &str = "caller_address";
+
 /// `MeshGateway`: the gateways through which traffic to other datacenters goes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

@@ -13,7 +13,7 @@ use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::gateway::Gateway;
-use super::{ListenerForm, Part, Plan};
+use super::{ListenerForm, Part, Plan, Source};
 use crate::address::{Bind, Local};
 use crate::routing::DefaultTimeout;
 use crate::{Mesh, names};
@@ -29,6 +29,8 @@ pub struct ExposedPort {
     pub default_timeout: DefaultTimeout,
     /// The addresses from which clients may connect, besides loopback; `None`: all.
     pub sources: Option<BTreeSet<IpAddr>>,
+    /// The address from which the proxy connects to an application on 127.0.0.1.
+    pub source: Source,
 }
 
 /// A path that can be called.
@@ -114,11 +116,12 @@ fn add_paths(
     (ip, form): (IpAddr, ListenerForm),
 ) {
     let mut ports = BTreeMap::<u16, ExposedPort>::new();
+    let source = if plan.registration.kind.is_gateway() { Source::Localhost } else { Source::of_exposed(view, proxy) };
     for (path, sources) in paths {
         let added = exposed(&path, proxy).and_then(|first| {
             let (bind, default_timeout) = (Bind::Tcp { ip, port: path.listener_port }, DefaultTimeout::of(view));
             plan.check_bind(&bind)?;
-            let port = ExposedPort { bind, first, others: Vec::new(), form, default_timeout, sources };
+            let port = ExposedPort { bind, first, others: Vec::new(), form, default_timeout, sources, source };
             match ports.entry(path.listener_port) {
                 Entry::Occupied(mut known) => known.get_mut().merge(port)?,
                 Entry::Vacant(free) => _ = free.insert(port),

@@ -11,8 +11,8 @@ use weft_state::StateView;
 use super::filters::Extensions;
 use super::listener_limits::{ListenerLimits, TCP_IDLE_MS};
 use super::{
-    Authorizer, ConnectionFilter, ExtensionFilterRef, ListenerForm, Listeners, OtlpLog, Part, Plan, RateLimits,
-    SharedLimit, Tokens, Tracing, extensions, keeps_header_case,
+    Authorizer, ConnectionFilter, ExtensionFilterRef, ListenerForm, Listeners, LocalApp, OtlpLog, Part, Plan,
+    RateLimits, SharedLimit, Source, Tokens, Tracing, extensions, keeps_header_case,
 };
 use crate::address::{Bind, Local};
 use crate::defaults::Defaults;
@@ -45,6 +45,8 @@ pub struct Inbound {
     pub balance: bool,
     /// Whether connections without TLS are forwarded to the application, without any check: for migrations.
     pub is_permissive: bool,
+    /// Whether the listener tells Envoy's cluster the address of the caller; see [`Source::Caller`].
+    pub passes_caller: bool,
     /// Whether the proxy verifies JWTs; their providers are a resource of their own.
     pub has_tokens: bool,
     /// Whether the number of requests is limited; the limits are a resource of their own.
@@ -87,18 +89,6 @@ impl Inbound {
     pub fn cluster(&self) -> String {
         self.linked.as_ref().map_or_else(|| names::local_app(&self.port), |linked| linked.cluster.clone())
     }
-}
-
-/// The application behind a sidecar.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LocalApp {
-    /// The name of the port. Empty for the default port.
-    pub port: String,
-    pub local: Local,
-    pub protocol: Protocol,
-    pub connect_timeout_ms: u64,
-    pub max_connections: Option<u32>,
-    pub keeps_header_case: bool,
 }
 
 /// Adds the public listeners of a proxy to its plan, one for each port of the service, with the clusters of the local
@@ -170,8 +160,12 @@ fn add_listener(
             let (listener, cluster) = (custom("envoy_public_listener_json"), custom("envoy_local_cluster_json"));
             // The name of a filter chain of the user would not change with a revocation.
             let is_own = listener.is_none() && listeners.extensions.patches.is_empty();
-            let inbound =
-                Inbound { has_separate_callers: is_own && inbound.form.separates_callers(inbound.protocol), ..inbound };
+            let app = app.of_sidecar(view, (service, proxy), (inbound.form, listener.is_none()));
+            let inbound = Inbound {
+                has_separate_callers: is_own && inbound.form.separates_callers(inbound.protocol),
+                passes_caller: app.source == Source::Caller && !app.is_for_own_proxy,
+                ..inbound
+            };
             plan.parts.insert(extensions::replaced(Part::Inbound(Arc::new(inbound)), listener));
             plan.parts.insert(extensions::replaced(Part::LocalApp(Arc::new(app)), cluster));
         }
@@ -312,13 +306,12 @@ fn parts(
     let inbound = listener((service, keeps_header_case), bind, config, notices);
     let connect_timeout_ms = config.number("local_connect_timeout_ms", notices).filter(|ms| *ms > 0);
     let app = LocalApp {
-        port: String::new(),
-        local,
-        protocol: inbound.protocol,
         connect_timeout_ms: connect_timeout_ms.unwrap_or(CONNECT_TIMEOUT_MS),
         max_connections: max_connections(config, notices),
         keeps_header_case,
+        ..LocalApp::at(local, inbound.protocol)
     };
+    super::application::check(config, notices);
     (inbound, app)
 }
 
@@ -345,6 +338,7 @@ fn listener(
         keeps_header_case,
         balance: config.is("balance_inbound_connections", EXACT, notices).unwrap_or_default(),
         is_permissive: false,
+        passes_caller: false,
         has_tokens: false,
         has_rate_limits: false,
         has_authorizer: false,

@@ -6,6 +6,7 @@
 //! effective configuration, chains of upstreams ─> Plan { parts, notices }
 //! ```
 
+pub(crate) mod application;
 mod authorizer;
 mod cluster;
 mod denied;
@@ -50,6 +51,7 @@ use crate::{Mesh, Notice, names};
 
 use filters::Extensions;
 
+pub use application::{LocalApp, ProxyHeader, Source, hides_callers};
 pub use authorizer::{AuthorizationService, Authorizer, CheckHeaders, LocalAuthorizer};
 pub use cluster::{AggregateCluster, Cluster, ClusterId, ConnectionPool, Limits, OutlierDetection, RetryBudget};
 pub use denied::{called_service, denying_rule};
@@ -60,7 +62,7 @@ pub use filters::ConnectionFilter;
 pub use gateway::*;
 pub use health_check::{HealthCheck, HealthRequest};
 pub use inbound::is_permissive;
-pub use inbound::{Inbound, Linked, LocalApp, application_cluster};
+pub use inbound::{Inbound, Linked, application_cluster};
 pub use isolation::ISOLATED;
 pub use jwt::{TokenLocation, TokenProvider, Tokens, VerificationKeys};
 pub use listener_form::ListenerForm;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use weft_mesh::effective::{self, protocol_in};
+use weft_mesh::plan::hides_callers;
 use weft_mesh::replicas::Replica;
 use weft_mesh::write_notices::{Neighbours, of_address, of_settings};
 use weft_model::NodeName;
@@ -71,6 +72,10 @@ fn of_calls(context: &Context<'_>, node: &NodeName, proxy: &Service) -> Vec<(Cod
     let mut found = remote::of_proxy(context, node, proxy);
     let extensions = proxy.proxy.iter().flat_map(|proxy| upgrade::of_extensions(&proxy.envoy_extensions));
     found.extend(extensions.map(|message| (Code::ChangedByUpgrade, message)));
+    if proxy.kind == ServiceKind::ConnectProxy && hides_callers(context.view, proxy) {
+        let risk = "the application sees 127.0.0.1 for every caller, and may trust that address without a password";
+        found.push((Code::LocalhostCaller, risk.to_owned()));
+    }
     let local = &context.mesh.scope().datacenter;
     for upstream in effective::proxy(context.view, proxy).upstreams {
         let is_here =

@@ -65,6 +65,8 @@ pub enum Code {
     UnknownPeer,
     /// Another datacenter has not listed its services.
     NotChecked,
+    /// An application sees 127.0.0.1 as the address of every caller.
+    LocalhostCaller,
 }
 
 /// How sure it is that a finding needs a change.
@@ -128,6 +130,11 @@ impl Code {
                 "not-checked",
                 Info,
                 "Names are checked once it answers, for a global token that may read all services",
+            ),
+            Self::LocalhostCaller => (
+                "localhost-caller",
+                Info,
+                "Set caller_address to \"original\" or \"proxy\" in the Config of the proxy-defaults, or to \"localhost\" to keep this",
             ),
             Self::PortClash => ("port-clash", Warning, "Change one of the ports"),
             Self::IgnoredSetting => ("ignored-setting", Warning, "Correct or remove the setting"),

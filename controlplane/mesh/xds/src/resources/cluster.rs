@@ -6,8 +6,8 @@ use weft_mesh::address::Local;
 use weft_mesh::endpoints::Endpoints;
 use weft_mesh::names;
 use weft_mesh::plan::{
-    self, AggregateCluster, Cluster as Spec, Collector, CollectorProtocol, ConnectionPool, DnsDiscovery, ExposedPath,
-    HealthRequest, Limits, LocalApp, LocalAuthorizer, Passthrough, Pings, RetryBudget,
+    self, AggregateCluster, Cluster as Spec, Collector, CollectorProtocol, ConnectionPool, DnsDiscovery, HealthRequest,
+    Limits, LocalApp, LocalAuthorizer, Passthrough, Pings, RetryBudget,
 };
 use weft_mesh::routing::{Balance, SlowStart};
 use weft_mesh::settings::TlsRules;
@@ -52,41 +52,13 @@ const GATEWAY_CONNECT_TIMEOUT_MS: u64 = 1000;
 /// A mesh gateway connects to ejected endpoints only if no other one is left.
 const GATEWAY_PANIC_PERCENT: u32 = 1;
 
-/// The cluster for the local application behind a sidecar.
-pub(super) fn local_app(app: &LocalApp) -> Resource {
-    Resource::of(&local(&names::local_app(&app.port), app))
-}
-
-/// The cluster for the application behind an exposed path.
-pub(super) fn exposed(name: &str, exposed: &ExposedPath) -> Resource {
-    let (local, protocol) = (exposed.local.clone(), exposed.protocol);
-    Resource::of(&self::local(
-        name,
-        &LocalApp {
-            port: String::new(),
-            local,
-            protocol,
-            connect_timeout_ms: 5000,
-            max_connections: None,
-            keeps_header_case: false,
-        },
-    ))
-}
-
 /// The cluster for a collector of spans or access logs. Its default limits bound the requests that wait for the collector.
 pub(super) fn collector(collector: &Collector) -> Resource {
     let protocol = match collector.protocol {
         CollectorProtocol::Otlp => Protocol::Grpc,
         CollectorProtocol::Zipkin => Protocol::Http,
     };
-    let app = LocalApp {
-        port: String::new(),
-        local: Local::Tcp { host: collector.address.host.clone(), port: collector.address.port },
-        protocol,
-        connect_timeout_ms: 5000,
-        max_connections: None,
-        keeps_header_case: false,
-    };
+    let app = LocalApp::at(Local::Tcp { host: collector.address.host.clone(), port: collector.address.port }, protocol);
     Resource::of(&Cluster {
         circuit_breakers: None,
         // A proxy starts without waiting for the collector's name to be resolved.
@@ -98,18 +70,12 @@ pub(super) fn collector(collector: &Collector) -> Resource {
 
 /// The cluster for an authorization service on the machine of the proxy.
 pub(super) fn authorizer(spec: &LocalAuthorizer) -> Resource {
-    let app = LocalApp {
-        port: String::new(),
-        local: Local::Tcp { host: spec.address.ip().to_string(), port: spec.address.port() },
-        protocol: if spec.is_grpc { Protocol::Grpc } else { Protocol::Http },
-        connect_timeout_ms: 5000,
-        max_connections: None,
-        keeps_header_case: false,
-    };
-    Resource::of(&local(&spec.cluster(), &app))
+    let address = Local::Tcp { host: spec.address.ip().to_string(), port: spec.address.port() };
+    let protocol = if spec.is_grpc { Protocol::Grpc } else { Protocol::Http };
+    Resource::of(&local(&spec.cluster(), &LocalApp::at(address, protocol)))
 }
 
-fn local(name: &str, app: &LocalApp) -> Cluster {
+pub(super) fn local(name: &str, app: &LocalApp) -> Cluster {
     let discovery = if app.local.is_name() { DiscoveryType::StrictDns } else { DiscoveryType::Static };
     // Envoy's default limits of 1024 connections and requests per cluster are too low for some applications, which have
     // their own limits.

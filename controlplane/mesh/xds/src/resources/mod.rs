@@ -11,6 +11,7 @@
 
 mod access_log;
 pub mod agent_log;
+mod application;
 mod built_parts;
 mod callers;
 mod cluster;

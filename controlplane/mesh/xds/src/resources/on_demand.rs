@@ -28,7 +28,6 @@ use weft_proto::envoy::extension::filter_state::filter_state_value::{self, Key, 
 use weft_proto::envoy::extension::internal_upstream::InternalUpstreamTransport;
 use weft_proto::envoy::extension::network_inputs::DestinationIpInput;
 use weft_proto::envoy::extension::raw_buffer::RawBuffer;
-use weft_proto::envoy::filter::network::set_filter_state;
 use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy;
 use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::{ClusterSpecifier, OnDemand};
 use weft_proto::envoy::listener::listener::{InternalListenerConfig, ListenerSpecifier};
@@ -45,7 +44,7 @@ use weft_proto::xds::r#type::matcher::v3::{Matcher, StringMatcher};
 
 use super::cluster::circuit_breakers;
 use super::common::{ads, millis};
-use super::filter::{network, separate};
+use super::filter::{network, separate, set_filter_state};
 use super::transparent::{self, extension, select};
 use crate::set::Resource;
 
@@ -142,24 +141,12 @@ fn internal(mut listener: Listener) -> Listener {
 
 /// This chain depends on no setting, because a change would close its connections to all destinations.
 fn asking_chain() -> FilterChain {
-    let value = |key: &str, format: &str, shared: SharedWithUpstream| {
-        let specifier = Some(data_source::Specifier::InlineString(format.to_owned()));
-        let format = Some(Format::TextFormatSource(DataSource { specifier, ..DataSource::default() }));
-        let format = SubstitutionFormatString { format, ..SubstitutionFormatString::default() };
-        FilterStateValue {
-            key: Some(Key::ObjectKey(key.to_owned())),
-            value: Some(filter_state_value::Value::FormatString(format)),
-            shared_with_upstream: shared.into(),
-            ..FilterStateValue::default()
-        }
-    };
     let cluster = on_demand::resource("%DOWNSTREAM_LOCAL_ADDRESS_WITHOUT_PORT%");
-    let on_new_connection = vec![
-        value("envoy.tcp_proxy.cluster", &cluster, SharedWithUpstream::None),
-        value("envoy.filters.listener.original_dst.local_ip", "%DOWNSTREAM_LOCAL_ADDRESS%", SharedWithUpstream::Once),
-        value("envoy.filters.listener.original_dst.remote_ip", "%DOWNSTREAM_REMOTE_ADDRESS%", SharedWithUpstream::Once),
-    ];
-    let state = set_filter_state::Config { on_new_connection, ..Default::default() };
+    let state = set_filter_state::filter(&[
+        ("envoy.tcp_proxy.cluster", &cluster, SharedWithUpstream::None),
+        ("envoy.filters.listener.original_dst.local_ip", "%DOWNSTREAM_LOCAL_ADDRESS%", SharedWithUpstream::Once),
+        ("envoy.filters.listener.original_dst.remote_ip", "%DOWNSTREAM_REMOTE_ADDRESS%", SharedWithUpstream::Once),
+    ]);
     let proxy = TcpProxy {
         stat_prefix: STATS.to_owned(),
         cluster_specifier: Some(ClusterSpecifier::Cluster(STATS.to_owned())),
@@ -168,10 +155,7 @@ fn asking_chain() -> FilterChain {
         idle_timeout: Some(millis(0)),
         ..TcpProxy::default()
     };
-    let filters = vec![
-        network("envoy.filters.network.set_filter_state", any(&state)),
-        network("envoy.filters.network.tcp_proxy", any(&proxy)),
-    ];
+    let filters = vec![state, network("envoy.filters.network.tcp_proxy", any(&proxy))];
     FilterChain { name: CHAIN.to_owned(), filters, ..FilterChain::default() }
 }
 

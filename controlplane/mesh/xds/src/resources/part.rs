@@ -8,8 +8,8 @@ use weft_state::StateView;
 
 use super::filter::{denied, ext_authz, extension, jwt_authn, local_ratelimit, ratelimit};
 use super::{
-    callers, cluster, endpoint, gateway, listener, mesh_gateway, on_demand, property_override, route, runtime, secret,
-    spans,
+    application, callers, cluster, endpoint, gateway, listener, mesh_gateway, on_demand, property_override, route,
+    runtime, secret, spans,
 };
 use crate::set::Resource;
 
@@ -36,10 +36,10 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
         Part::TrustBundle(bundle) => {
             Built::of(mesh.trust(view).value.as_ref().and_then(|trust| secret::trust_bundle(view, bundle, trust)))
         }
-        Part::LocalApp(app) => Built::of([cluster::local_app(app)]),
+        Part::LocalApp(app) => Built::of([application::cluster(app)]),
         Part::Exposed(exposed) => {
             let (name, settings) = (exposed.name(), mesh.listener_settings(view, exposed.form));
-            let clusters = exposed.clusters().map(|(name, path)| cluster::exposed(&name, path));
+            let clusters = exposed.clusters().map(|(name, path)| application::exposed(&name, exposed, path));
             Built::of(clusters.chain([listener::exposed(&name, exposed, &settings), route::exposed(&name, exposed)]))
         }
         Part::RateLimits(limits) => {

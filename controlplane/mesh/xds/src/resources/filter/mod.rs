@@ -16,6 +16,7 @@ pub(super) mod ratelimit;
 pub(super) mod rbac;
 pub(super) mod router;
 pub(super) mod rule;
+pub(super) mod set_filter_state;
 mod tcp_proxy;
 mod websocket;
 
@@ -30,6 +31,7 @@ use weft_proto::envoy::core::{ExtensionConfigSource, TypedExtensionConfig};
 use weft_proto::envoy::filter::network::http_connection_manager::{HttpFilter, http_filter};
 use weft_proto::envoy::listener::{Filter, FilterChain, filter};
 
+use super::application;
 use super::common::ads;
 use crate::set::Resource;
 
@@ -117,21 +119,20 @@ const AFTER_EXTENSIONS: [(&str, Configure); 5] = [
 
 /// The network filters of the public listener `name`. Its route configuration has the same name.
 pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization, settings: &Settings) -> Vec<Filter> {
-    if spec.protocol.is_http() {
-        connection::before(
-            &spec.connection_filters,
-            network(hcm::NAME, hcm::inbound(name, spec, authorization, settings)),
-        )
+    let (intentions, last) = if spec.protocol.is_http() {
+        (None, network(hcm::NAME, hcm::inbound(name, spec, authorization, settings)))
     } else {
         let proxy = network(tcp_proxy::NAME, tcp_proxy::inbound(spec, &spec.connection_filters, settings));
-        let intentions = network(rbac::NETWORK, rbac::network(authorization, spec.form));
-        [vec![intentions], connection::before(&spec.connection_filters, proxy)].concat()
-    }
+        (Some(network(rbac::NETWORK, rbac::network(authorization, spec.form))), proxy)
+    };
+    let first = intentions.into_iter().chain(spec.passes_caller.then(application::pass_caller));
+    first.chain(connection::before(&spec.connection_filters, last)).collect()
 }
 
 /// The network filters of the public listener for connections without TLS.
 pub(super) fn plain_text(spec: &Inbound, settings: &Settings) -> Vec<Filter> {
-    vec![network(tcp_proxy::NAME, tcp_proxy::inbound(spec, &[], settings))]
+    let proxy = network(tcp_proxy::NAME, tcp_proxy::inbound(spec, &[], settings));
+    spec.passes_caller.then(application::pass_caller).into_iter().chain([proxy]).collect()
 }
 
 /// The network filters of an upstream's listener.

@@ -1,0 +1,151 @@
+//! How a sidecar connects to its application, which decides what the application sees as the address of its caller.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use weft_model::catalog::{CALLER_ADDRESS, Proxy, REDIRECTED_PORTS_META, Service};
+use weft_model::config_entry::Protocol;
+use weft_model::feature::ORIGINAL_ADDRESSES;
+use weft_state::StateView;
+
+use super::ListenerForm;
+use super::inbound::CONNECT_TIMEOUT_MS;
+use crate::address::Local;
+use crate::opaque::Opaque;
+use crate::{Notice, effective};
+
+/// The application behind a sidecar.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct LocalApp {
+    /// The name of the port. Empty for the default port.
+    pub port: String,
+    pub local: Local,
+    pub protocol: Protocol,
+    pub connect_timeout_ms: u64,
+    pub max_connections: Option<u32>,
+    pub keeps_header_case: bool,
+    pub source: Source,
+    pub is_for_own_proxy: bool,
+    /// The header of the PROXY protocol with which each connection begins.
+    pub proxy_header: Option<ProxyHeader>,
+}
+
+/// The address from which a proxy connects to a program on its machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Source {
+    /// The address that the kernel chooses, usually 127.0.0.1.
+    Localhost,
+    /// [`weft_names::caller_address::OF_PROXY`].
+    Proxy,
+    /// The address of the caller, by the rules of nftables. Without these, weft's own proxy uses [`Self::Proxy`].
+    Caller,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum ProxyHeader {
+    V1,
+    V2,
+}
+
+impl LocalApp {
+    /// A program at this address, with the default settings.
+    #[must_use]
+    pub const fn at(local: Local, protocol: Protocol) -> Self {
+        Self {
+            port: String::new(),
+            local,
+            protocol,
+            connect_timeout_ms: CONNECT_TIMEOUT_MS,
+            max_connections: None,
+            keeps_header_case: false,
+            source: Source::Localhost,
+            is_for_own_proxy: false,
+            proxy_header: None,
+        }
+    }
+
+    /// The same with the source that a sidecar's settings choose, as far as its proxy can use it. `is_listener_ours` is
+    /// false for a listener of the user, which does not tell Envoy the caller's address.
+    pub(super) fn of_sidecar(
+        self,
+        view: &StateView<'_>,
+        (sidecar, proxy): (&Service, &Proxy),
+        (form, is_listener_ours): (ListenerForm, bool),
+    ) -> Self {
+        let (config, is_for_own_proxy) = (Opaque::new("", [&proxy.config]), form == ListenerForm::OwnProxy);
+        // Envoy cannot find out whether the rules exist, and those of a pod do.
+        let has_rules = is_for_own_proxy || sidecar.meta.contains_key(REDIRECTED_PORTS_META);
+        let wanted = Source::read(&config, &mut Vec::new()).unwrap_or_else(|| match Source::of_cluster(view) {
+            Source::Proxy if proxy.is_transparent() && has_rules => Source::Caller,
+            source @ (Source::Localhost | Source::Proxy | Source::Caller) => source,
+        });
+        let host = match &self.local {
+            Local::Tcp { host, .. } if host == "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
+            Local::Tcp { host, .. } => host.parse::<IpAddr>().ok(),
+            Local::Pipe { .. } => None,
+        };
+        let is_default = host.is_some_and(|ip| ip == Ipv4Addr::LOCALHOST || sidecar.address.parse() == Ok(ip));
+        let source = match wanted {
+            Source::Caller if host.is_some() && (is_for_own_proxy || (is_default && is_listener_ours)) => {
+                Source::Caller
+            }
+            Source::Caller | Source::Proxy if host.is_some_and(|ip| ip.is_ipv4() && ip.is_loopback()) => Source::Proxy,
+            Source::Caller | Source::Proxy | Source::Localhost => Source::Localhost,
+        };
+        // A source of IPv4 cannot reach the other address of `localhost`.
+        let local = match (self.local, host.filter(|_| source != Source::Localhost)) {
+            (Local::Tcp { port, .. }, Some(ip)) => Local::Tcp { host: ip.to_string(), port },
+            (local, _) => local,
+        };
+        Self { local, source, is_for_own_proxy, proxy_header: ProxyHeader::read(&config, &mut Vec::new()), ..self }
+    }
+}
+
+impl Source {
+    fn read(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Option<Self> {
+        config.parsed(CALLER_ADDRESS, notices, |text| match text {
+            "original" => Ok(Self::Caller),
+            "proxy" => Ok(Self::Proxy),
+            "localhost" => Ok(Self::Localhost),
+            _ => Err(format!("expected \"original\", \"proxy\" or \"localhost\", found {text:?}")),
+        })
+    }
+
+    fn of_cluster(view: &StateView<'_>) -> Self {
+        if view.state().first_level() >= ORIGINAL_ADDRESSES { Self::Proxy } else { Self::Localhost }
+    }
+
+    /// The source for the exposed paths of a sidecar.
+    pub(super) fn of_exposed(view: &StateView<'_>, proxy: &Proxy) -> Self {
+        let chosen = Self::read(&Opaque::new("", [&proxy.config]), &mut Vec::new());
+        chosen.unwrap_or_else(|| Self::of_cluster(view)).min(Self::Proxy)
+    }
+}
+
+impl ProxyHeader {
+    fn read(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Option<Self> {
+        let version = config.parsed("local_proxy_protocol", notices, |text| match text {
+            "v1" => Ok(Some(Self::V1)),
+            "v2" => Ok(Some(Self::V2)),
+            "" => Ok(None),
+            _ => Err(format!("expected \"v1\" or \"v2\", found {text:?}")),
+        });
+        version.flatten()
+    }
+}
+
+/// Reports invalid values of this module's keys.
+pub(crate) fn check(config: &Opaque<'_>, notices: &mut Vec<Notice>) {
+    Source::read(config, notices);
+    ProxyHeader::read(config, notices);
+}
+
+/// Whether the application of a sidecar sees 127.0.0.1 for all callers only because the cluster is an upgraded one.
+#[must_use]
+pub fn hides_callers(view: &StateView<'_>, sidecar: &Service) -> bool {
+    Source::of_cluster(view) == Source::Localhost && view.state().level() >= ORIGINAL_ADDRESSES && {
+        let proxy = effective::without_upstreams(view, sidecar);
+        proxy.local_service_socket_path.is_empty()
+            && ["", "127.0.0.1", "localhost"].contains(&proxy.local_service_address.as_str())
+            && Source::read(&Opaque::new("", [&proxy.config]), &mut Vec::new()).is_none()
+    }
+}

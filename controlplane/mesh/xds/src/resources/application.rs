@@ -1,0 +1,118 @@
+//! Builds the clusters for the application of a sidecar, with the address from which the proxy connects.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use weft_mesh::address::Local;
+use weft_mesh::names;
+use weft_mesh::plan::{ExposedPath, ExposedPort, ListenerForm, LocalApp, ProxyHeader, Source};
+use weft_names::caller_address::{CALLER_METADATA, HOP_LIMIT, OF_PROXY, PROXY_METADATA, REPLY_HOP_LIMIT};
+use weft_proto::any;
+use weft_proto::envoy::cluster::Cluster;
+use weft_proto::envoy::cluster::cluster::{
+    ClusterDiscoveryType, DiscoveryType, LbConfig, LbPolicy, OriginalDstLbConfig,
+};
+use weft_proto::envoy::core::proxy_protocol_config::Version;
+use weft_proto::envoy::core::{
+    BindConfig, ExtraSourceAddress, Metadata, ProxyProtocolConfig, SocketAddress, SocketOption, SocketOptionsOverride,
+    TransportSocket, socket_address, socket_option, transport_socket,
+};
+use weft_proto::envoy::extension::filter_state::filter_state_value::SharedWithUpstream;
+use weft_proto::envoy::extension::proxy_protocol::ProxyProtocolUpstreamTransport;
+use weft_proto::envoy::extension::raw_buffer::RawBuffer;
+use weft_proto::envoy::listener::Filter;
+
+use super::cluster::local;
+use super::common::uint;
+use super::filter::set_filter_state;
+use crate::set::Resource;
+
+/// The levels and numbers of Linux's socket options.
+const IP_TTL: (i64, i64) = (0, 2);
+const IP_MINTTL: (i64, i64) = (0, 21);
+const IP_BIND_ADDRESS_NO_PORT: (i64, i64) = (0, 24);
+const IPV6_UNICAST_HOPS: (i64, i64) = (41, 16);
+const IPV6_MINHOPCOUNT: (i64, i64) = (41, 73);
+
+/// The cluster for a port of the application.
+pub(super) fn cluster(app: &LocalApp) -> Resource {
+    named(&names::local_app(&app.port), app)
+}
+
+/// The cluster for the application behind an exposed path.
+pub(super) fn exposed(name: &str, port: &ExposedPort, path: &ExposedPath) -> Resource {
+    let is_on_loopback = matches!(&path.local, Local::Tcp { host, .. } if host == "127.0.0.1");
+    let app = LocalApp {
+        source: if is_on_loopback { port.source } else { Source::Localhost },
+        is_for_own_proxy: port.form == ListenerForm::OwnProxy,
+        ..LocalApp::at(path.local.clone(), path.protocol)
+    };
+    named(name, &app)
+}
+
+/// The filter of a public listener that makes the caller's address the destination of Envoy's connections.
+pub(super) fn pass_caller() -> Filter {
+    let key = "envoy.network.transport_socket.original_dst_address";
+    set_filter_state::filter(&[(key, "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS%", SharedWithUpstream::None)])
+}
+
+fn named(name: &str, app: &LocalApp) -> Resource {
+    let cluster = Cluster { transport_socket: app.proxy_header.map(with_header), ..local(name, app) };
+    let marked =
+        |key: &str| Metadata { filter_metadata: [(key.into(), Default::default())].into(), ..Metadata::default() };
+    Resource::of(&match (app.source, &app.local) {
+        (Source::Localhost, _) | (_, Local::Pipe { .. }) => cluster,
+        // Earlier versions of weft's own proxy ignore metadata, but would reject a cluster with Envoy's settings.
+        (Source::Proxy, _) if app.is_for_own_proxy => Cluster { metadata: Some(marked(PROXY_METADATA)), ..cluster },
+        (Source::Caller, _) if app.is_for_own_proxy => Cluster { metadata: Some(marked(CALLER_METADATA)), ..cluster },
+        (Source::Proxy, _) => Cluster { upstream_bind_config: Some(bound(OF_PROXY.into(), &[])), ..cluster },
+        (Source::Caller, Local::Tcp { port, .. }) => to_caller(cluster, *port),
+    })
+}
+
+/// The cluster that connects to this port at the address from [`pass_caller`].
+fn to_caller(cluster: Cluster, port: u16) -> Cluster {
+    let of_ipv4 = bound(Ipv4Addr::UNSPECIFIED.into(), &[(IP_TTL, HOP_LIMIT), (IP_MINTTL, REPLY_HOP_LIMIT)]);
+    let of_ipv6 =
+        bound(Ipv6Addr::UNSPECIFIED.into(), &[(IPV6_UNICAST_HOPS, HOP_LIMIT), (IPV6_MINHOPCOUNT, REPLY_HOP_LIMIT)]);
+    let socket_options = Some(SocketOptionsOverride { socket_options: of_ipv6.socket_options });
+    let extra_source_addresses = vec![ExtraSourceAddress { address: of_ipv6.source_address, socket_options }];
+    let at_port = OriginalDstLbConfig { upstream_port_override: Some(uint(port.into())), ..Default::default() };
+    Cluster {
+        cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::OriginalDst.into())),
+        lb_policy: LbPolicy::ClusterProvided.into(),
+        lb_config: Some(LbConfig::OriginalDstLbConfig(at_port)),
+        load_assignment: None,
+        upstream_bind_config: Some(BindConfig { extra_source_addresses, ..of_ipv4 }),
+        ..cluster
+    }
+}
+
+fn bound(source: IpAddr, options: &[((i64, i64), u8)]) -> BindConfig {
+    let port_specifier = Some(socket_address::PortSpecifier::PortValue(0));
+    // Without the last option, each connection would keep a port for itself until a minute after its end.
+    let options = options.iter().copied().chain([(IP_BIND_ADDRESS_NO_PORT, 1)]).map(|((level, name), value)| {
+        SocketOption { level, name, value: Some(socket_option::Value::IntValue(value.into())), ..Default::default() }
+    });
+    BindConfig {
+        source_address: Some(SocketAddress { address: source.to_string(), port_specifier, ..Default::default() }),
+        socket_options: options.collect(),
+        ..BindConfig::default()
+    }
+}
+
+fn with_header(header: ProxyHeader) -> TransportSocket {
+    let socket = |name: &str, config| TransportSocket {
+        name: format!("envoy.transport_sockets.{name}"),
+        config_type: Some(transport_socket::ConfigType::TypedConfig(config)),
+    };
+    let version = match header {
+        ProxyHeader::V1 => Version::V1,
+        ProxyHeader::V2 => Version::V2,
+    };
+    let config = ProxyProtocolUpstreamTransport {
+        config: Some(ProxyProtocolConfig { version: version.into(), ..ProxyProtocolConfig::default() }),
+        transport_socket: Some(socket("raw_buffer", any(&RawBuffer::default()))),
+        ..ProxyProtocolUpstreamTransport::default()
+    };
+    socket("upstream_proxy_protocol", any(&config))
+}

@@ -1,0 +1,26 @@
+//! The network filter that stores values of a new connection for later filters and for clusters.
+
+use weft_proto::any;
+use weft_proto::envoy::core::substitution_format_string::Format;
+use weft_proto::envoy::core::{DataSource, SubstitutionFormatString, data_source};
+use weft_proto::envoy::extension::filter_state::FilterStateValue;
+use weft_proto::envoy::extension::filter_state::filter_state_value::{Key, SharedWithUpstream, Value};
+use weft_proto::envoy::filter::network::set_filter_state::Config;
+use weft_proto::envoy::listener::Filter;
+
+/// Each value has a key, a format string, and whether internal listeners get it too.
+pub(in crate::resources) fn filter(values: &[(&str, &str, SharedWithUpstream)]) -> Filter {
+    let value = |(key, format, shared): &(&str, &str, SharedWithUpstream)| {
+        let specifier = Some(data_source::Specifier::InlineString((*format).to_owned()));
+        let format = Some(Format::TextFormatSource(DataSource { specifier, ..DataSource::default() }));
+        let format = SubstitutionFormatString { format, ..SubstitutionFormatString::default() };
+        FilterStateValue {
+            key: Some(Key::ObjectKey((*key).to_owned())),
+            value: Some(Value::FormatString(format)),
+            shared_with_upstream: (*shared).into(),
+            ..FilterStateValue::default()
+        }
+    };
+    let config = Config { on_new_connection: values.iter().map(value).collect(), ..Config::default() };
+    super::network("envoy.filters.network.set_filter_state", any(&config))
+}

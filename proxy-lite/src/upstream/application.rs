@@ -1,0 +1,81 @@
+//! Connects to the application of a sidecar so that it sees the address of its caller, or at least not 127.0.0.1.
+//! [`weft_names::caller_address`] explains how.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket};
+use std::sync::OnceLock;
+
+use nix::sys::socket::setsockopt;
+use nix::sys::socket::sockopt::IpBindAddressNoPort;
+use socket2::SockRef;
+use tokio::net::{TcpSocket, TcpStream};
+use weft_names::caller_address::{HOP_LIMIT, OF_PROXY, PROBE};
+
+use crate::config::Source;
+use crate::conn::Ends;
+
+/// Connects to `application` for a client with these ends. With [`Source::Caller`], the application may listen on the
+/// address that the client has called, on `application`, or on both.
+pub(super) async fn connect(source: Source, application: SocketAddr, client: Option<Ends>) -> io::Result<TcpStream> {
+    let client = client.map(|(remote, local)| (remote.ip().to_canonical(), local.ip().to_canonical()));
+    let Some((caller, called)) = client.filter(|_| source == Source::Caller) else {
+        return from_proxy(application).await;
+    };
+    let own = if application.ip().is_loopback() { called } else { application.ip() };
+    let is_possible = !caller.is_loopback() && !own.is_loopback() && caller.is_ipv4() == own.is_ipv4();
+    // Another firewall may drop all such datagrams.
+    if is_possible && is_dropped(PROBE) && !is_dropped(SocketAddrV4::new(Ipv4Addr::LOCALHOST, PROBE.port())) {
+        // Without the rules, the connection would lead to the caller's machine.
+        match exchanged(own, (caller, application.port()).into()).await {
+            Ok(stream) if is_dropped(PROBE) => return Ok(stream),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    match from_proxy(application).await {
+        Err(error)
+            if error.kind() == io::ErrorKind::ConnectionRefused && !own.is_loopback() && own != application.ip() =>
+        {
+            from(own.is_ipv4().then_some(OF_PROXY.into()), (own, application.port()).into(), None).await
+        }
+        connected => connected,
+    }
+}
+
+async fn from_proxy(application: SocketAddr) -> io::Result<TcpStream> {
+    let is_reachable = application.is_ipv4() && application.ip().is_loopback();
+    from(is_reachable.then_some(OF_PROXY.into()), application, None).await
+}
+
+async fn exchanged(own: IpAddr, caller: SocketAddr) -> io::Result<TcpStream> {
+    let stream = from(Some(own), caller, Some(HOP_LIMIT.into())).await?;
+    // The connection stays on this machine, and the pacing timers of an algorithm such as BBR would only cost time.
+    let _ = SockRef::from(&stream).set_tcp_congestion(b"reno");
+    Ok(stream)
+}
+
+async fn from(source: Option<IpAddr>, to: SocketAddr, hop_limit: Option<u32>) -> io::Result<TcpStream> {
+    let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    match hop_limit {
+        Some(limit) if to.is_ipv4() => SockRef::from(&socket).set_ttl_v4(limit)?,
+        Some(limit) => SockRef::from(&socket).set_unicast_hops_v6(limit)?,
+        None => {}
+    }
+    if let Some(source) = source {
+        // Otherwise each connection would keep a port for itself until a minute after its end. Some sandboxes lack the option.
+        let _ = setsockopt(&socket, IpBindAddressNoPort, &true);
+        socket.bind((source, 0).into())?;
+    }
+    socket.connect(to).await
+}
+
+/// Whether a rule drops the datagrams to an address.
+fn is_dropped(to: SocketAddrV4) -> bool {
+    static SOCKET: OnceLock<UdpSocket> = OnceLock::new();
+    if SOCKET.get().is_none()
+        && let Ok(socket) = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))
+    {
+        let _ = socket.set_nonblocking(true).map(|()| SOCKET.set(socket));
+    }
+    let sent = SOCKET.get().map(|socket| socket.send_to(&[], to));
+    sent.is_some_and(|sent| sent.is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied))
+}
