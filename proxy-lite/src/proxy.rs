@@ -309,7 +309,10 @@ impl Proxy {
         }
         let stays = |name: &String, live: &Arc<ActiveListener>| {
             let known = self.config.listeners.get(name);
-            known.is_some_and(|known| known.address == live.address && known.source.has_socket_of(&live.source))
+            known.is_some_and(|known| {
+                let has_addresses = known.address == live.address && known.admission.ipv6 == live.admission.ipv6;
+                has_addresses && known.source.has_socket_of(&live.source)
+            })
         };
         let staying = || config.listeners.iter().filter(|(name, live)| stays(name, live));
         if staying().count() < self.config.listeners.len() {
@@ -329,8 +332,10 @@ impl Proxy {
                 | ConnectionSource::Redirected { .. } => self.inherited.remove(&live.address.to_string()),
             };
             let sockets = match inherited {
-                Some(sockets) => adopt(&live.address, &live.source, &sockets, self.threads.count()),
-                None => open(&live.address, &live.source, self.threads.count()),
+                Some(sockets) => {
+                    adopt(&live.address, live.admission.ipv6, &live.source, &sockets, self.threads.count())
+                }
+                None => open(&live.address, live.admission.ipv6, &live.source, self.threads.count()),
             };
             match sockets {
                 Ok(sockets) => {

@@ -34,6 +34,8 @@ pub struct Rules {
     pub uses_tproxy: bool,
     /// Whether the connections of others over IPv6, which are not redirected, are dropped.
     pub refuses_ipv6: bool,
+    /// Whether IPv6 is redirected like IPv4.
+    pub has_ipv6: bool,
 }
 
 /// The script that removes all rules. The first line prevents an error if there are none.
@@ -45,9 +47,14 @@ pub fn removal(with_ipv6: bool) -> String {
 impl Rules {
     /// The script that replaces all rules, for `nft -f`.
     pub fn script(&self) -> String {
-        let mut script =
-            format!("{}table ip {TABLE} {{\n{}}}\n", removal(self.refuses_ipv6), self.chains(Family::Ipv4));
-        if self.refuses_ipv6 {
+        let mut script = format!(
+            "{}table ip {TABLE} {{\n{}}}\n",
+            removal(self.refuses_ipv6 || self.has_ipv6),
+            self.chains(Family::Ipv4)
+        );
+        if self.has_ipv6 {
+            script += &format!("table ip6 {TABLE} {{\n{}}}\n", self.chains(Family::Ipv6));
+        } else if self.refuses_ipv6 {
             let kept = excluded("tcp dport", &self.excluded_inbound_ports);
             let rules = ["iif lo return".to_owned()].into_iter().chain(kept).chain([format!("{SYN} drop")]);
             script +=
@@ -150,9 +157,7 @@ pub(crate) fn exchanged_source(families: &[Family]) -> String {
         let is_exchanged = format!("{} {HOP_LIMIT} meta l4proto tcp", family.hop_limit());
         let local = (*family == Family::Ipv4)
             .then(|| format!("{is_exchanged} ct original ip daddr 127.0.0.0/8 snat ip to {OF_PROXY}"));
-        local
-            .into_iter()
-            .chain([format!("{is_exchanged} ct status dnat fib daddr type local snat {ip} to ct original {ip} daddr")])
+        local.into_iter().chain([format!("{is_exchanged} oif lo ct status dnat snat {ip} to ct original {ip} daddr")])
     });
     chain("exchanged", "type nat hook postrouting priority 100", rules)
 }
@@ -172,10 +177,11 @@ pub(crate) fn chain(name: &str, hook: &str, rules: impl IntoIterator<Item = Stri
     format!("  chain {name} {{\n    {hook}; policy accept;\n{rules}  }}\n")
 }
 
-/// Whether a text is an IPv4 network such as `10.0.0.0/8`, or an address.
+/// Whether a text is a network such as `10.0.0.0/8` or `fd00::/8`, or an address.
 pub fn is_network(text: &str) -> bool {
     let (address, length) = text.split_once('/').unwrap_or((text, "32"));
-    address.parse::<IpAddr>().is_ok_and(|ip| ip.is_ipv4()) && length.parse::<u8>().is_ok_and(|length| length <= 32)
+    let bits = address.parse::<IpAddr>().map(|ip| if ip.is_ipv4() { 32 } else { 128 });
+    bits.is_ok_and(|bits| length.parse::<u8>().is_ok_and(|number| number <= bits && !length.starts_with('+')))
 }
 
 pub(crate) fn listed(values: &[impl ToString]) -> String {
@@ -199,6 +205,7 @@ mod tests {
             dns: Some(([127, 0, 0, 1], 8600).into()),
             uses_tproxy: false,
             refuses_ipv6: false,
+            has_ipv6: false,
         };
         let expected = "\
 table ip weft
@@ -226,7 +233,7 @@ table ip weft {
   chain exchanged {
     type nat hook postrouting priority 100; policy accept;
     ip ttl 1 meta l4proto tcp ct original ip daddr 127.0.0.0/8 snat ip to 127.0.0.6
-    ip ttl 1 meta l4proto tcp ct status dnat fib daddr type local snat ip to ct original ip daddr
+    ip ttl 1 meta l4proto tcp oif lo ct status dnat snat ip to ct original ip daddr
   }
   chain arriving {
     type filter hook input priority 0; policy accept;

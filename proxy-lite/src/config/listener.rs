@@ -1,5 +1,6 @@
 //! A listener: its address, TLS settings and filters.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use weft_names::{OPTIONAL_PROXY_HEADER, on_demand};
@@ -55,6 +56,8 @@ pub(crate) struct Admission {
     pub(crate) accepts_proxy_header: bool,
     /// The clients are other proxies, so that one address stands for many callers.
     pub(crate) is_behind_proxies: bool,
+    /// A further address of the listener, of IPv6.
+    pub(crate) ipv6: Option<SocketAddr>,
     /// The number of open connections that the filter chain may have.
     pub(crate) connections_max: Option<u64>,
 }
@@ -102,7 +105,7 @@ impl Listener {
         only!(
             wire,
             reads [
-                name, address, filter_chains, filter_chain_matcher, default_filter_chain, listener_filters,
+                name, address, additional_addresses, filter_chains, filter_chain_matcher, default_filter_chain, listener_filters,
                 transparent, access_log, listener_specifier, traffic_direction, metadata
             ],
             ignores [
@@ -201,6 +204,7 @@ impl Listener {
                     .as_ref()
                     .is_some_and(|metadata| metadata.filter_metadata.contains_key(OPTIONAL_PROXY_HEADER)),
                 is_behind_proxies: has_hops || wire.traffic_direction() != TrafficDirection::Outbound,
+                ipv6: further_address(wire)?,
                 connections_max,
             },
             service,
@@ -216,6 +220,17 @@ impl Listener {
         match &self.service {
             FilterChain::Http { filters, .. } => filters,
             FilterChain::Tcp { .. } => &[],
+        }
+    }
+}
+
+fn further_address(wire: &Wire) -> Result<Option<SocketAddr>, Fault> {
+    let Some((further, others)) = wire.additional_addresses.split_first() else { return Ok(None) };
+    only!(further, reads[address]);
+    match NetAddr::read(further.address.as_ref())? {
+        NetAddr::Ip(address) if address.is_ipv6() && others.is_empty() => Ok(Some(address)),
+        NetAddr::Ip(_) | NetAddr::Name(..) | NetAddr::Path(..) | NetAddr::Internal(_) => {
+            Err("additional_addresses may have one address, of IPv6".to_owned())
         }
     }
 }

@@ -17,7 +17,8 @@ const BACKLOG: i32 = 1024;
 
 /// A listening socket for one worker thread.
 pub(crate) enum Opened {
-    Tcp(std::net::TcpListener),
+    /// The socket of the listener's address, and that of its further one.
+    Tcp(std::net::TcpListener, Option<std::net::TcpListener>),
     Unix(std::os::unix::net::UnixListener),
     /// The listener has no socket: another one passes connections on.
     Nothing,
@@ -27,7 +28,12 @@ pub(crate) enum Opened {
 ///
 /// # Errors
 /// The address is in use, or cannot be bound.
-pub(crate) fn open(address: &NetAddr, source: &ConnectionSource, threads: usize) -> io::Result<Vec<Opened>> {
+pub(crate) fn open(
+    address: &NetAddr,
+    ipv6: Option<SocketAddr>,
+    source: &ConnectionSource,
+    threads: usize,
+) -> io::Result<Vec<Opened>> {
     if matches!(source, ConnectionSource::Listener) {
         return Ok((0..threads).map(|_| Opened::Nothing).collect());
     }
@@ -37,7 +43,7 @@ pub(crate) fn open(address: &NetAddr, source: &ConnectionSource, threads: usize)
             // Sockets with SO_REUSEPORT would also share the port with another process. Binding a socket without
             // SO_REUSEPORT first detects such a process.
             drop(listen(*address, false, uses_tproxy)?);
-            let one = |_| listen(*address, true, uses_tproxy).map(|socket| Opened::Tcp(socket.into()));
+            let one = |_| Ok(Opened::Tcp(listen(*address, true, uses_tproxy)?.into(), ipv6.and_then(further)));
             (0..threads).map(one).collect()
         }
         NetAddr::Path(path, mode) => {
@@ -57,22 +63,32 @@ pub(crate) fn open(address: &NetAddr, source: &ConnectionSource, threads: usize)
 /// There are too many open files.
 pub(crate) fn adopt(
     address: &NetAddr,
+    ipv6: Option<SocketAddr>,
     source: &ConnectionSource,
     sockets: &[OwnedFd],
     threads: usize,
 ) -> io::Result<Vec<Opened>> {
+    let is_further = |socket: &&OwnedFd| {
+        let own = SockRef::from(*socket).local_addr().ok().and_then(|own| own.as_socket());
+        own.is_some_and(|own| own.is_ipv6()) && matches!(address, NetAddr::Ip(address) if address.is_ipv4())
+    };
+    let (others, sockets): (Vec<_>, Vec<_>) = sockets.iter().partition(is_further);
+    let mut others = others.into_iter().cycle();
     if source.uses_tproxy() {
-        sockets.iter().try_for_each(|socket| SockRef::from(socket).set_ip_transparent_v4(true))?;
+        sockets.iter().try_for_each(|socket| SockRef::from(*socket).set_ip_transparent_v4(true))?;
     }
     if matches!(address, NetAddr::Ip(_)) {
-        sockets.iter().try_for_each(|socket| prepare(&SockRef::from(socket), address, None))?;
+        sockets.iter().try_for_each(|socket| prepare(&SockRef::from(*socket), address, None))?;
     }
-    let shared = sockets.iter().cycle().take(threads).map(OwnedFd::try_clone);
+    let shared = sockets.into_iter().cycle().take(threads).map(OwnedFd::try_clone);
     shared
         .map(|socket| {
             Ok(match address {
                 NetAddr::Path(..) => Opened::Unix(socket?.into()),
-                NetAddr::Ip(_) | NetAddr::Name(..) | NetAddr::Internal(_) => Opened::Tcp(socket?.into()),
+                NetAddr::Ip(_) | NetAddr::Name(..) | NetAddr::Internal(_) => {
+                    let inherited = others.next().filter(|_| ipv6.is_some()).map(OwnedFd::try_clone).transpose()?;
+                    Opened::Tcp(socket?.into(), inherited.map(Into::into).or_else(|| further(ipv6?)))
+                }
             })
         })
         .collect()
@@ -100,12 +116,29 @@ fn listen(address: SocketAddr, shared: bool, uses_tproxy: bool) -> io::Result<So
     Ok(socket)
 }
 
+/// The socket for the further address of a listener. A machine without IPv6 has none, and gets no such connections.
+fn further(address: SocketAddr) -> Option<std::net::TcpListener> {
+    let open = || {
+        let socket = unbound(address, true)?;
+        socket.set_only_v6(true)?;
+        socket.bind(&address.into())?;
+        prepare(&SockRef::from(&socket), &NetAddr::Ip(address), None)?;
+        socket.listen(BACKLOG).map(|()| socket.into())
+    };
+    open().inspect_err(|error| tracing::warn!("cannot listen on {address}: {error}")).ok()
+}
+
 fn bind(address: SocketAddr, shared: bool) -> io::Result<Socket> {
+    let socket = unbound(address, shared)?;
+    socket.bind(&address.into())?;
+    Ok(socket)
+}
+
+fn unbound(address: SocketAddr, shared: bool) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(shared)?;
     socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
     Ok(socket)
 }
 

@@ -85,10 +85,16 @@ fn start((accepted, assigned): (Accepted, Option<Assigned>), current: &ListenerH
                 ConnectionSource::Redirected { uses_tproxy, .. } => {
                     let called = match uses_tproxy {
                         true => stream.local_addr().ok(),
+                        false if remote.is_ipv6() => {
+                            SockRef::from(&stream).original_dst_v6().ok().and_then(|called| called.as_socket())
+                        }
                         false => SockRef::from(&stream).original_dst_v4().ok().and_then(|called| called.as_socket()),
                     };
                     // A client that calls the listener itself would make the proxy call itself for ever.
-                    let Some(called) = called.filter(|called| NetAddr::Ip(*called) != live.address) else { return };
+                    let is_other = |called: &SocketAddr| {
+                        NetAddr::Ip(*called) != live.address && Some(*called) != live.admission.ipv6
+                    };
+                    let Some(called) = called.filter(is_other) else { return };
                     spawn(shared, assigned, serve_redirected(stream, remote, called, current.clone(), shared.clone()));
                 }
             }

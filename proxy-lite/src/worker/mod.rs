@@ -11,7 +11,7 @@ mod tests;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
-use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -91,14 +91,16 @@ struct Listener {
 
 /// A listening socket in use.
 enum Socket {
-    Tcp(TcpListener),
+    Tcp(TcpListener, Option<TcpListener>),
     Unix(UnixListener),
 }
 
 impl Socket {
     fn new(opened: Opened) -> io::Result<Option<Self>> {
         Ok(match opened {
-            Opened::Tcp(socket) => Some(Self::Tcp(TcpListener::from_std(socket)?)),
+            Opened::Tcp(socket, further) => {
+                Some(Self::Tcp(TcpListener::from_std(socket)?, further.map(TcpListener::from_std).transpose()?))
+            }
             Opened::Unix(socket) => Some(Self::Unix(UnixListener::from_std(socket)?)),
             Opened::Nothing => None,
         })
@@ -106,17 +108,23 @@ impl Socket {
 
     async fn accept(&self) -> io::Result<Accepted> {
         match self {
-            Self::Tcp(socket) => socket.accept().await.map(|(stream, remote)| Accepted::Tcp(stream, remote)),
+            Self::Tcp(socket, further) => {
+                let accepted = match further {
+                    None => socket.accept().await,
+                    Some(further) => tokio::select! { one = socket.accept() => one, other = further.accept() => other },
+                };
+                accepted.map(|(stream, remote)| Accepted::Tcp(stream, remote))
+            }
             Self::Unix(socket) => socket.accept().await.map(|(stream, _)| Accepted::Unix(stream)),
         }
     }
 
-    fn copy(&self) -> io::Result<OwnedFd> {
-        match self {
-            Self::Tcp(socket) => socket.as_fd(),
-            Self::Unix(socket) => socket.as_fd(),
-        }
-        .try_clone_to_owned()
+    fn copies(&self) -> impl Iterator<Item = io::Result<OwnedFd>> {
+        let (first, further) = match self {
+            Self::Tcp(socket, further) => (socket.as_fd(), further.as_ref().map(TcpListener::as_fd)),
+            Self::Unix(socket) => (socket.as_fd(), None),
+        };
+        std::iter::once(first).chain(further).map(|socket| socket.try_clone_to_owned())
     }
 }
 
@@ -268,14 +276,16 @@ async fn run(mut messages: mpsc::Receiver<Message>, service: String, shared: Sha
 
 fn copies(listeners: &HashMap<String, Listener>) -> Vec<(String, OwnedFd)> {
     let open = listeners.iter().filter_map(|(name, listener)| Some((name, &listener.accepting.as_ref()?.0)));
-    open.filter_map(|(name, socket)| match socket.copy() {
-        Ok(copy) => Some((name.clone(), copy)),
-        Err(error) => {
-            tracing::warn!(%error, "the socket of a listener cannot be handed over: {name}");
-            None
-        }
-    })
-    .collect()
+    let copies = open.flat_map(|(name, socket)| socket.copies().map(move |copy| (name, copy)));
+    copies
+        .filter_map(|(name, copy)| match copy {
+            Ok(copy) => Some((name.clone(), copy)),
+            Err(error) => {
+                tracing::warn!(%error, "the socket of a listener cannot be handed over: {name}");
+                None
+            }
+        })
+        .collect()
 }
 
 async fn apply(update: Update, listeners: &mut HashMap<String, Listener>, shared: &Shared) {

@@ -22,7 +22,8 @@ pub use ports::{
     EXCLUDED_PORTS_META, REDIRECTED_PORTS_META, STABLE_PORTS_META, ServicePort, find_port, settle as settle_ports,
 };
 pub use proxy::{
-    CALLER_ADDRESS, DestinationType, Expose, ExposePath, MeshGateway, Proxy, ProxyMode, TransparentProxy, Upstream,
+    CALLER_ADDRESS, DIRECT_CALLS, DestinationType, Expose, ExposePath, LISTEN_IPV6, MeshGateway, Proxy, ProxyMode,
+    TransparentProxy, Upstream,
 };
 pub use settings::{as_whole_number, is_same_setting, setting};
 

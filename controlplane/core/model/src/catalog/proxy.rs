@@ -76,6 +76,12 @@ impl TransparentProxy {
 /// The key in the `Config` of a sidecar that chooses the address from which it connects to its application.
 pub const CALLER_ADDRESS: &str = "caller_address";
 
+/// The key in the `Config` of a sidecar that lets its listeners on 0.0.0.0, and that for redirected connections, accept IPv6 too.
+pub const LISTEN_IPV6: &str = "listen_ipv6";
+
+/// The key in the `Config` of a sidecar that lets transparent proxies call the instance's own address with mutual TLS.
+pub const DIRECT_CALLS: &str = "direct_calls";
+
 /// `MeshGateway`: the gateways through which traffic to other datacenters goes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

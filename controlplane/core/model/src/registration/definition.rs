@@ -82,7 +82,7 @@ impl ServiceDefinition {
         }
         let namespace = self.take_namespace(&mut faults);
         settle_ports(&mut self.port, &mut self.ports, true, &mut faults);
-        let sidecar = sidecar::take(&mut self, &mut faults);
+        let sidecar = sidecar::take(&mut self, node, &mut faults);
         let ports_of_application = self.ports.clone();
         let mut registration =
             Registration { node: node.clone(), skip_node_update: true, keep_status: true, ..Registration::default() };

@@ -1,7 +1,9 @@
 //! `Connect.SidecarService`: a nested service definition, whose defaults come from the outer service definition.
 
+use std::net::Ipv6Addr;
+
 use super::{CheckBody, ServiceDefinition};
-use crate::catalog::{Proxy, ServiceKind, ServicePort, find_port, settle_ports};
+use crate::catalog::{LISTEN_IPV6, Node, Proxy, ServiceKind, ServicePort, find_port, settle_ports};
 use crate::faults::Faults;
 use crate::names::ServiceId;
 use crate::time::GoDuration;
@@ -17,7 +19,11 @@ pub fn sidecar_id(parent: &ServiceId) -> ServiceId {
 
 /// Removes the nested sidecar definition from `parent` and fills in its defaults. Returns the sidecar definition with
 /// the id of the parent.
-pub(super) fn take(parent: &mut ServiceDefinition, faults: &mut Faults) -> Option<(ServiceDefinition, ServiceId)> {
+pub(super) fn take(
+    parent: &mut ServiceDefinition,
+    node: &Node,
+    faults: &mut Faults,
+) -> Option<(ServiceDefinition, ServiceId)> {
     let mut sidecar = *parent.connect.as_mut()?.sidecar_service.take()?;
     if !sidecar.id.is_empty() {
         faults.list("A SidecarService cannot specify an ID as this is managed by the agent");
@@ -35,6 +41,10 @@ pub(super) fn take(parent: &mut ServiceDefinition, faults: &mut Faults) -> Optio
     fill_ports(&mut sidecar, parent, faults);
     let proxy = sidecar.proxy.get_or_insert_with(Proxy::default);
     fill_proxy(proxy, parent, &parent_id);
+    // Callers use the address of the node.
+    if sidecar.address.is_empty() && node.address.parse::<Ipv6Addr>().is_ok() {
+        proxy.config.entry(LISTEN_IPV6).or_insert(true.into());
+    }
     if sidecar.check.is_none() && sidecar.checks.is_empty() {
         sidecar.checks = default_checks(&sidecar, &parent_id);
     }
@@ -92,7 +102,11 @@ fn fill_proxy(proxy: &mut Proxy, parent: &ServiceDefinition, parent_id: &Service
 /// A TCP check of the sidecar proxy's port and an alias check of its service instance. A port that is still 0 here is
 /// replaced in the check when a free port is assigned.
 fn default_checks(sidecar: &ServiceDefinition, parent_id: &ServiceId) -> Vec<CheckBody> {
-    let address = if sidecar.address.is_empty() { "127.0.0.1" } else { &sidecar.address };
+    let address = match sidecar.address.as_str() {
+        "" => "127.0.0.1".to_owned(),
+        ipv6 if ipv6.parse::<Ipv6Addr>().is_ok() => format!("[{ipv6}]"),
+        other => other.to_owned(),
+    };
     vec![
         CheckBody {
             name: "Connect Sidecar Listening".into(),

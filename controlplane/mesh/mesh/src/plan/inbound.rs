@@ -1,10 +1,10 @@
 //! The inbound side of a sidecar: its public listener and the cluster of its application.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use weft_model::ServiceName;
-use weft_model::catalog::{Indexed, Proxy, REDIRECTED_PORTS_META, STABLE_PORTS_META, Service};
+use weft_model::catalog::{Indexed, LISTEN_IPV6, Proxy, REDIRECTED_PORTS_META, STABLE_PORTS_META, Service};
 use weft_model::config_entry::Protocol;
 use weft_state::StateView;
 
@@ -34,6 +34,8 @@ pub struct Inbound {
     pub protocol: Protocol,
     pub form: ListenerForm,
     pub bind: Bind,
+    /// Whether a listener on 0.0.0.0 also listens on all addresses of IPv6.
+    pub has_ipv6: bool,
     /// The time limit of a request to the local application. `None` or 0: no limit.
     pub request_timeout_ms: Option<u64>,
     pub limits: ListenerLimits,
@@ -312,6 +314,8 @@ fn parts(
         ..LocalApp::at(local, inbound.protocol)
     };
     super::application::check(config, notices);
+    let is_wildcard = matches!(inbound.bind, Bind::Tcp { ip, .. } if ip == Ipv4Addr::UNSPECIFIED);
+    let inbound = Inbound { has_ipv6: config.flag(LISTEN_IPV6, notices) == Some(true) && is_wildcard, ..inbound };
     (inbound, app)
 }
 
@@ -331,6 +335,7 @@ fn listener(
         service,
         protocol,
         form: ListenerForm::default(),
+        has_ipv6: false,
         bind,
         request_timeout_ms: config.number("local_request_timeout_ms", notices),
         limits: ListenerLimits::of_service(config, notices),

@@ -6,10 +6,10 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
-use weft_model::catalog::{DestinationType, Proxy, Service, Upstream};
+use weft_model::catalog::{DestinationType, LISTEN_IPV6, Proxy, Service, Upstream};
 use weft_model::config_entry::{Kind, ServiceResolver};
 use weft_model::discovery_chain::Target;
 use weft_model::names::WILDCARD;
@@ -38,6 +38,8 @@ pub(super) const REFUSED: &str = "refused connections";
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TransparentListener {
     pub bind: Bind,
+    /// Whether the listener also accepts connections at `::1`.
+    pub has_ipv6: bool,
     pub form: ListenerForm,
     pub coverage: Coverage,
     /// Whether connections arrive by TPROXY.
@@ -118,8 +120,11 @@ pub(super) fn add(
             format!("{reason}; connections of the application are not accepted"),
         );
     }
+    let about = format!("proxy {}", sidecar.id);
+    let config = Opaque::new(&about, [&proxy.config]);
     let mut listener = TransparentListener {
         bind,
+        has_ipv6: config.flag(LISTEN_IPV6, &mut Vec::new()) == Some(true) && !settings.tproxy,
         uses_tproxy: settings.tproxy,
         form: listeners.form,
         coverage: Coverage::All,
@@ -133,8 +138,10 @@ pub(super) fn add(
     };
     // A client that calls the listener itself would make the proxy call itself for ever.
     listener.forward((IpAddr::from([127, 0, 0, 1]), port), "itself", Passthrough::Nowhere);
-    let about = format!("proxy {}", sidecar.id);
-    let demand = OnDemandSettings::read(&Opaque::new(&about, [&proxy.config]), &mut plan.notices);
+    if listener.has_ipv6 {
+        listener.forward((Ipv6Addr::LOCALHOST.into(), port), "itself", Passthrough::Nowhere);
+    }
+    let demand = OnDemandSettings::read(&config, &mut plan.notices);
     let asked = asked.filter(|_| demand.is_on(view));
     // A service of the mesh keeps its address if a `Destination` has the same one.
     let fixed = destinations::ips(mesh, view);

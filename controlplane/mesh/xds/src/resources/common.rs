@@ -1,6 +1,6 @@
 //! Protobuf messages that are part of many xDS resources.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration as StdDuration;
 
 use weft_mesh::address::{Bind, Local};
@@ -16,6 +16,7 @@ use weft_proto::envoy::core::{
 use weft_proto::envoy::extension::preserve_case::PreserveCaseFormatterConfig;
 use weft_proto::envoy::kind::FractionalPercent;
 use weft_proto::envoy::kind::fractional_percent::DenominatorType;
+use weft_proto::envoy::listener::AdditionalAddress;
 use weft_proto::envoy::matcher::{RegexMatcher, StringMatcher, string_matcher};
 use weft_proto::google::protobuf::{BoolValue, Duration, UInt32Value};
 
@@ -113,6 +114,12 @@ pub(super) fn bind_address(bind: &Bind) -> Address {
         Bind::Tcp { ip, port } => ip_address(*ip, *port),
         Bind::Pipe { path, mode } => pipe(path, *mode),
     }
+}
+
+/// The further address of a listener: this one of IPv6, if it has one, at the same port.
+pub(super) fn with_ipv6(bind: &Bind, ip: Option<Ipv6Addr>) -> Vec<AdditionalAddress> {
+    let (Bind::Tcp { port, .. }, Some(ip)) = (bind, ip) else { return Vec::new() };
+    vec![AdditionalAddress { address: Some(ip_address(ip.into(), *port)), ..AdditionalAddress::default() }]
 }
 
 pub(super) fn local_address(local: &Local) -> Address {

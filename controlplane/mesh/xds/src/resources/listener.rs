@@ -1,6 +1,9 @@
 //! Builds the listeners of a proxy: the public listener, and one per upstream.
 
+use std::net::Ipv6Addr;
+
 use weft_mesh::address::Bind;
+use weft_mesh::authz::Authorization;
 use weft_mesh::names;
 use weft_mesh::plan::{ExposedPort, Inbound, Outbound, ServerNameListener};
 use weft_mesh::settings::Settings;
@@ -12,10 +15,9 @@ use weft_proto::envoy::listener::listener::ConnectionBalanceConfig;
 use weft_proto::envoy::listener::listener::connection_balance_config::{BalanceType, ExactBalance};
 use weft_proto::envoy::listener::{Filter, FilterChain, FilterChainMatch, Listener, ListenerFilter, listener_filter};
 
-use super::common::{bind_address, millis, uint};
+use super::common::{bind_address, millis, uint, with_ipv6};
 use super::{access_log, agent_log, filter, tls};
 use crate::set::Resource;
-use weft_mesh::authz::Authorization;
 
 /// How long a client may send nothing before its connection counts as one without TLS.
 const INSPECTION_MS: u64 = 200;
@@ -25,6 +27,7 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, chain: FilterChain, setting
     let mut listener = Listener {
         traffic_direction: TrafficDirection::Inbound.into(),
         filter_chains: vec![chain],
+        additional_addresses: with_ipv6(&inbound.bind, inbound.has_ipv6.then_some(Ipv6Addr::UNSPECIFIED)),
         ..listener(name, &inbound.bind, inbound.balance, Vec::new(), None)
     };
     if inbound.is_permissive {

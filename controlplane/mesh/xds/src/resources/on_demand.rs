@@ -109,7 +109,8 @@ fn unknown(
             matcher: Some(single_predicate::Matcher::ValueMatch(value)),
         }))
     };
-    let prefixes = networks.iter().map(|first| called(MatchPattern::Prefix(format!("{first}.")))).collect();
+    let prefixes = networks.iter().map(|first| called(MatchPattern::Prefix(format!("{first}."))));
+    let prefixes = prefixes.chain(spec.has_ipv6.then(|| called(MatchPattern::Contains(":".to_owned())))).collect();
     let mut all = vec![predicate(MatchType::OrMatcher(PredicateList { predicate: prefixes }))];
     // An address with a chain for all ports does not get here.
     for address in asked.iter().filter(|ip| spec.addresses.get(*ip).is_none_or(|called| called.others.is_none())) {
@@ -133,6 +134,7 @@ fn internal(mut listener: Listener) -> Listener {
     Listener {
         name: INTERNAL_LISTENER.to_owned(),
         address: None,
+        additional_addresses: Vec::new(),
         transparent: None,
         listener_specifier: Some(ListenerSpecifier::InternalListener(InternalListenerConfig {})),
         ..listener

@@ -1,6 +1,7 @@
 //! Builds the listener of a transparent proxy, with a filter chain for each service that the application may call.
 
 use std::collections::HashMap;
+use std::net::Ipv6Addr;
 
 use weft_mesh::names;
 use weft_mesh::plan::{CalledAddress, CalledHosts, TransparentChain, TransparentListener};
@@ -20,7 +21,7 @@ use weft_proto::xds::r#type::matcher::v3::matcher::matcher_tree::{MatchMap, Tree
 use weft_proto::xds::r#type::matcher::v3::matcher::{MatcherTree, MatcherType, OnMatch, on_match};
 use weft_proto::{Message, Name, any};
 
-use super::common::{bind_address, boolean, millis};
+use super::common::{bind_address, boolean, millis, with_ipv6};
 use super::listener::tls_inspector;
 use super::{access_log, filter};
 
@@ -48,6 +49,7 @@ pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings:
     Listener {
         name: names::transparent_listener(&spec.bind),
         address: Some(bind_address(&spec.bind)),
+        additional_addresses: with_ipv6(&spec.bind, spec.has_ipv6.then_some(Ipv6Addr::LOCALHOST)),
         traffic_direction: TrafficDirection::Outbound.into(),
         transparent: spec.uses_tproxy.then(|| boolean(true)),
         listener_filters: std::iter::once(ListenerFilter {

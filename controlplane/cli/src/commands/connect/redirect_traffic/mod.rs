@@ -12,8 +12,8 @@ use std::process::{Command, Stdio};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::{Client, HttpFlags, encode_segment};
-use weft_launcher::nftables::{MARK, ROUTES, Rules, is_network, removal};
-use weft_model::catalog::{ProxyMode, ServiceKind, TransparentProxy};
+use weft_launcher::nftables::{MARK, ROUTES, Rules, TABLE, is_network, removal};
+use weft_model::catalog::{LISTEN_IPV6, ProxyMode, ServiceKind, TransparentProxy};
 use weft_ordered::CollectOrdered as _;
 use weft_state::wire::service::AgentService;
 
@@ -90,6 +90,12 @@ impl RedirectTraffic {
             return output::finish(&script);
         }
         self.run_with("nft", &["-f", "-"], Some(&script))?;
+        // Former rules may have redirected IPv6. An error means that they have not.
+        if rules.as_ref().is_none_or(|rules| !rules.has_ipv6)
+            && self.run_with("nft", &["list", "chain", "ip6", TABLE, "outbound"], None).is_ok()
+        {
+            self.run_with("nft", &["delete", "table", "ip6", TABLE], None)?;
+        }
         // Errors mean that there is no such rule and no such route.
         let _ = self.run_with("ip", &["rule", "del", "fwmark", MARK, "lookup", ROUTES], None);
         let _ = self.run_with("ip", &["route", "flush", "table", ROUTES], None);
@@ -102,14 +108,14 @@ impl RedirectTraffic {
 
     async fn rules(&self, env: &Env) -> Result<Rules, Failure> {
         self.with_flags(match &self.proxy_id {
-            Some(id) => Some(registered(&self.http.client(env)?, id).await?),
+            Some(id) => Some(registered(&self.http.client(env)?.with_service_tokens().await?, id).await?),
             None => None,
         })
     }
 
     fn with_flags(&self, registered: Option<Rules>) -> Result<Rules, Failure> {
         if let Some(wrong) = self.exclude_outbound_cidr.iter().find(|network| !is_network(network)) {
-            return Err(Failure::new(format!("--exclude-outbound-cidr: {wrong:?} is not an IPv4 network")));
+            return Err(Failure::new(format!("--exclude-outbound-cidr: {wrong:?} is not a network")));
         }
         let registered =
             registered.unwrap_or_else(|| Rules { outbound_port: TransparentProxy::PORT, ..Rules::default() });
@@ -196,6 +202,7 @@ async fn registered(client: &Client, id: &str) -> Result<Rules, Failure> {
         inbound_ports: inbound_ports.collect_ordered(),
         excluded_inbound_ports: exposed.chain(of_admin).collect(),
         uses_tproxy: settings.tproxy,
+        has_ipv6: config.get(LISTEN_IPV6).is_some_and(|set| set == true || set == "true") && !settings.tproxy,
         ..Rules::default()
     })
 }
