@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
-use weft_model::catalog::{EXCLUDED_PORTS_META, Node, REDIRECTED_PORTS_META, Service};
+use weft_model::catalog::{DIRECT_CALLS, EXCLUDED_PORTS_META, Node, Proxy, REDIRECTED_PORTS_META, Service, setting};
 use weft_model::{NodeName, ServiceId, ServiceName, Topic, TransparentTopic};
 use weft_ordered::{CollectOrdered as _, IndirectSort as _, btree_map};
 
@@ -29,10 +30,12 @@ pub struct MeshDestination {
     pub ports: BTreeMap<u16, String>,
     /// Whether [`Sidecar::is_dialed_directly`] holds for one of its sidecars.
     pub is_dialed_directly: bool,
+    /// Whether one of its sidecars outside a pod is registered as transparent, or with the key `direct_calls`.
+    pub may_be_direct: bool,
 }
 
 /// A sidecar of a service, by the address of its application.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Sidecar {
     pub address: IpAddr,
     /// The port of the sidecar for each port of the application.
@@ -41,6 +44,8 @@ pub struct Sidecar {
     pub is_dialed_directly: bool,
     /// `None` unless the address belongs to this instance alone, as that of a pod does.
     pub redirection: Option<Redirection>,
+    pub node: NodeName,
+    pub registration: Arc<Service>,
 }
 
 /// What the kernel does with connections to the address of an instance, by the metadata of its sidecar.
@@ -57,7 +62,7 @@ impl Sidecar {
         if service.address.is_empty() { &node.address } else { &service.address }.parse().ok()
     }
 
-    fn of(view: &StateView<'_>, node: &Node, service: &Service) -> Option<Self> {
+    fn of(view: &StateView<'_>, node: &Node, service: &Arc<Service>) -> Option<Self> {
         let exposed = service.proxy.as_ref()?.expose.paths.iter().map(|path| path.listener_port);
         let listed = |key: &str| Some(service.meta.get(key)?.split(',').filter_map(|port| port.parse().ok()));
         let redirection = listed(REDIRECTED_PORTS_META).map(|redirected| Redirection {
@@ -65,7 +70,14 @@ impl Sidecar {
             excluded: listed(EXCLUDED_PORTS_META).into_iter().flatten().chain(exposed).collect_ordered(),
         });
         let (address, ports) = (Self::address(node, service)?, view.sidecar_ports(&node.name, service));
-        Some(Self { address, ports, is_dialed_directly: is_dialed_directly(service), redirection })
+        Some(Self {
+            address,
+            ports,
+            is_dialed_directly: is_dialed_directly(service),
+            redirection,
+            node: node.name.clone(),
+            registration: Arc::clone(service),
+        })
     }
 }
 
@@ -73,10 +85,17 @@ fn is_dialed_directly(service: &Service) -> bool {
     service.proxy.as_ref().and_then(|proxy| proxy.transparent_proxy.as_ref()).is_some_and(|it| it.dialed_directly)
 }
 
+/// Whether a sidecar may be called by its own address because of its registration, if no config entry says otherwise.
+fn may_be_direct(service: &Service) -> bool {
+    let has_settings = |proxy: &Proxy| proxy.is_transparent() || setting(&proxy.config, DIRECT_CALLS).is_some();
+    service.proxy.as_deref().is_some_and(has_settings) && !service.meta.contains_key(REDIRECTED_PORTS_META)
+}
+
 /// What an instance adds to a [`MeshDestination`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Property {
     DialedDirectly,
+    MayBeDirect,
     Port(u16, String),
 }
 
@@ -120,6 +139,9 @@ fn properties(service: &Service) -> impl Iterator<Item = (ServiceName, Property)
     named
         .map(|port| (service.name.clone(), Property::Port(port.port, port.name.clone())))
         .chain(direct.map(|destination| (destination.clone(), Property::DialedDirectly)))
+        .chain(
+            service.mesh_destination().filter(|_| may_be_direct(service)).map(|to| (to.clone(), Property::MayBeDirect)),
+        )
 }
 
 /// The log index of the last change of the list. It is not encoded, because older servers must get the same bytes. A
@@ -133,7 +155,7 @@ impl PartialEq for ChangedAt {
     }
 }
 
-/// The first byte of an IPv4 address. Transparent proxies get no connections to IPv6 addresses.
+/// The first byte of an IPv4 address. Transparent proxies ask for all addresses of IPv6.
 pub(crate) const fn network(address: IpAddr) -> Option<u8> {
     if let IpAddr::V4(address) = address { Some(address.octets()[0]) } else { None }
 }
@@ -187,10 +209,12 @@ impl StateView<'_> {
             chosen_ips: chosen_ips.get(name).cloned().unwrap_or_default(),
             ports: BTreeMap::new(),
             is_dialed_directly: false,
+            may_be_direct: false,
         };
         for property in derived.properties.of(name) {
             match property {
                 Property::DialedDirectly => destination.is_dialed_directly = true,
+                Property::MayBeDirect => destination.may_be_direct = true,
                 Property::Port(number, name) => drop(destination.ports.insert(*number, name.clone())),
             }
         }

@@ -97,11 +97,11 @@ fn kind(view: &StateView<'_>, router: &Router<'_>, destination: &MeshDestination
         let for_all = Vec::from_iter(for_all.map(|source| (source.name.clone(), source.action.map(|it| it.as_str()))));
         (name.namespace().to_owned(), protocol(view, name.as_str()), for_all, own)
     };
-    let MeshDestination { name, ports, chosen_ips, is_dialed_directly, .. } = destination;
+    let MeshDestination { name, ports, chosen_ips, is_dialed_directly, may_be_direct, .. } = destination;
     let chain = router.has_chain(name).then(|| router.routing(name, true).ok()).flatten().map(|routing| {
         let targets = routing.all_targets().map(|it| (it.datacenter.clone(), it.peer.clone(), of_service(&it.service)));
         let has_failover = routing.targets.values().any(|target| !target.failover.is_empty());
         (btree_set(targets), has_failover, routing.routes.len() > 1)
     });
-    (of_service(name), chain, [ports.is_empty(), chosen_ips.is_empty(), *is_dialed_directly])
+    (of_service(name), chain, [ports.is_empty(), chosen_ips.is_empty(), *is_dialed_directly || *may_be_direct])
 }

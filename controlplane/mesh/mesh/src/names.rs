@@ -1,7 +1,7 @@
 //! The names of listeners, upstreams and local clusters in proxies. `weft-names` has the names of the mesh's services.
 
 use weft_model::catalog::{DestinationType, Upstream};
-use weft_model::discovery_chain::digest;
+use weft_model::discovery_chain::{Target, digest};
 use weft_names::cluster_name::{ClusterName, Prefix};
 
 use crate::address::Bind;
@@ -34,15 +34,17 @@ pub fn server_name_listener(bind: &Bind) -> String {
 /// The name of the cluster for connections that a transparent proxy does not balance, as in Consul.
 #[must_use]
 pub fn passthrough(to: &Passthrough, trust_domain: &str) -> String {
+    let of_instance = |target: &Target, key: &str| {
+        let prefixes = vec![Prefix::Passthrough, Prefix::Customized(digest(key))];
+        ClusterName { prefixes, ..target.cluster_name(trust_domain) }.to_string()
+    };
     match to {
         Passthrough::Anywhere => "original-destination".to_owned(),
         Passthrough::Instance(target) => {
             ClusterName { prefixes: vec![Prefix::Passthrough], ..target.cluster_name(trust_domain) }.to_string()
         }
-        Passthrough::Sidecar(target, address) => {
-            let prefixes = vec![Prefix::Passthrough, Prefix::Customized(digest(&address.to_string()))];
-            ClusterName { prefixes, ..target.cluster_name(trust_domain) }.to_string()
-        }
+        Passthrough::Sidecar(target, address) => of_instance(target, &address.to_string()),
+        Passthrough::Requests(to) => of_instance(&to.target, &format!("{:?} {}", to.protocol, to.listener)),
         Passthrough::Loopback(port) => format!("loopback-{port}"),
         Passthrough::Nowhere => "no-destination".to_owned(),
     }

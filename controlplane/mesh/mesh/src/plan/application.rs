@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use weft_model::catalog::{CALLER_ADDRESS, Proxy, REDIRECTED_PORTS_META, Service};
+use weft_model::catalog::{CALLER_ADDRESS, DIRECT_CALLS, LISTEN_IPV6, Proxy, REDIRECTED_PORTS_META, Service};
 use weft_model::config_entry::Protocol;
 use weft_model::feature::ORIGINAL_ADDRESSES;
 use weft_state::StateView;
@@ -133,10 +133,12 @@ impl ProxyHeader {
     }
 }
 
-/// Reports invalid values of this module's keys.
+/// Reports invalid values of the keys about addresses.
 pub(crate) fn check(config: &Opaque<'_>, notices: &mut Vec<Notice>) {
     Source::read(config, notices);
     ProxyHeader::read(config, notices);
+    config.flag(DIRECT_CALLS, notices);
+    config.flag(LISTEN_IPV6, notices);
 }
 
 /// Whether the application of a sidecar sees 127.0.0.1 for all callers only because the cluster is an upgraded one.

@@ -315,7 +315,8 @@ fn parts(
     };
     super::application::check(config, notices);
     let is_wildcard = matches!(inbound.bind, Bind::Tcp { ip, .. } if ip == Ipv4Addr::UNSPECIFIED);
-    let inbound = Inbound { has_ipv6: config.flag(LISTEN_IPV6, notices) == Some(true) && is_wildcard, ..inbound };
+    let inbound =
+        Inbound { has_ipv6: config.flag(LISTEN_IPV6, &mut Vec::new()) == Some(true) && is_wildcard, ..inbound };
     (inbound, app)
 }
 

@@ -1,14 +1,35 @@
 //! The filter chains of a transparent proxy for the addresses of single instances.
 
-use weft_model::ServiceName;
-use weft_model::config_entry::Protocol;
-use weft_model::discovery_chain::{Target, protocol};
-use weft_state::{Sidecar, StateView};
+use std::net::SocketAddr;
+use std::sync::Arc;
 
-use super::transparent::{Access, REFUSED};
+use weft_model::ServiceName;
+use weft_model::catalog::{DIRECT_CALLS, Proxy, Service, ServiceKind, Upstream};
+use weft_model::config_entry::{PROXY_DEFAULTS_NAME, Protocol, ProxyDefaults};
+use weft_model::discovery_chain::{Target, protocol};
+use weft_model::feature::ORIGINAL_ADDRESSES;
+use weft_model::health::CheckStatus;
+use weft_state::{MeshDestination, Sidecar, StateView};
+
+use super::transparent::{Access, REFUSED, upstream};
 use super::{
-    Listeners, Passthrough, Plan, TransparentChain, TransparentListener, destinations, is_permissive, outbound,
+    Listeners, Outbound, Part, Passthrough, Plan, TransparentChain, TransparentListener, destinations, is_permissive,
+    outbound,
 };
+use crate::effective;
+use crate::opaque::Opaque;
+
+/// The HTTP requests to one port of an instance.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct InstanceRequests {
+    /// The name of the route table.
+    pub routes: String,
+    pub target: Target,
+    /// The public listener of the instance's sidecar.
+    pub listener: SocketAddr,
+    pub protocol: Protocol,
+    pub keeps_header_case: bool,
+}
 
 /// The names of the filter chains for the proxy's own instance, and for ports that bypass the called sidecar.
 const OWN: &str = "own instance";
@@ -20,6 +41,47 @@ pub(super) fn is_dialed_directly(view: &StateView<'_>, service: &ServiceName) ->
     own.into_iter().chain(view.proxy_defaults().and_then(|all| all.transparent_proxy)).any(|it| it.dialed_directly)
 }
 
+/// Whether `direct_calls` may hold for an instance of a service, which a proxy with all destinations then has to read.
+pub(super) fn may_have_direct_calls(view: &StateView<'_>, service: &MeshDestination) -> bool {
+    let central = Service {
+        proxy: Some(Proxy { destination_service_name: service.name.clone(), ..Proxy::default() }.into()),
+        kind: ServiceKind::ConnectProxy,
+        ..Service::default()
+    };
+    service.may_be_direct || direct_calls(view, &central).unwrap_or(false)
+}
+
+/// The setting `direct_calls` of a sidecar. `None`: it is off by default.
+fn direct_calls(view: &StateView<'_>, sidecar: &Service) -> Option<bool> {
+    let is_new = view.state().first_level() >= ORIGINAL_ADDRESSES;
+    let own = sidecar.proxy.iter().map(|proxy| &proxy.config);
+    let central = view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME).map(|all| &all.config);
+    let chosen = Opaque::new("", own.chain(central)).flag(DIRECT_CALLS, &mut Vec::new());
+    chosen.or_else(|| (is_new && effective::is_transparent(view, sidecar)).then_some(true))
+}
+
+/// Whether calls to the own address and ports of an instance outside a pod go to its sidecar.
+fn has_direct_calls(view: &StateView<'_>, instance: &Sidecar) -> bool {
+    let Sidecar { node, registration, redirection, address, .. } = instance;
+    // An application in a container may have another port on its machine, and the own one may be that of another program.
+    let has_port = |proxy: &Proxy| {
+        let application = view.own_service(node, &proxy.destination_service_id);
+        application.is_none_or(|it| it.value.port == proxy.local_service_port)
+    };
+    redirection.is_none()
+        && !address.is_loopback()
+        && direct_calls(view, registration) == Some(true)
+        && registration.proxy.as_deref().is_some_and(has_port)
+}
+
+/// Whether an instance accepts calls without TLS, and its sidecar does not listen: it is moving into the mesh.
+fn is_moving_in(view: &StateView<'_>, service: &ServiceName, instance: &Sidecar) -> bool {
+    is_permissive(view, service, &mut Vec::new()) && {
+        let checks = view.instance_checks(&instance.node, &instance.registration.id);
+        checks.iter().any(|check| check.value.kind == "tcp" && check.value.status == CheckStatus::Critical)
+    }
+}
+
 impl TransparentListener {
     /// Adds the addresses of the instances that can be called directly.
     ///
@@ -27,12 +89,16 @@ impl TransparentListener {
     /// instance or a `Destination` has.
     pub(super) fn add_instances(
         &mut self,
-        (plan, access, listeners): (&Plan, &Access<'_>, &Listeners),
+        (plan, access): (&mut Plan, &Access<'_>),
+        (sidecar, proxy, listeners): (&Service, &Proxy, &Listeners),
         mut all: Vec<(ServiceName, Sidecar)>,
     ) {
         let Access { mesh, view, .. } = *access;
         all.retain(|(service, it)| {
-            (is_dialed_directly(view, service) || it.is_dialed_directly || it.redirection.is_some())
+            (is_dialed_directly(view, service)
+                || it.is_dialed_directly
+                || it.redirection.is_some()
+                || (has_direct_calls(view, it) && !is_moving_in(view, service, it)))
                 && !mesh.owners(view.state()).value.contains_key(&it.address)
         });
         let is_own = |(service, it): &(ServiceName, Sidecar)| {
@@ -42,7 +108,10 @@ impl TransparentListener {
         let outside = destinations::ips(mesh, view);
         own.iter().filter(|(_, it)| !outside.contains(&it.address)).for_each(|(_, it)| self.add_own(it));
         for (service, instance) in others.iter().filter(|(service, _)| access.reaches(service)) {
-            self.add_allowed((access, listeners), service, instance);
+            match has_direct_calls(view, instance) {
+                true => self.add_direct((plan, access), (sidecar, proxy, listeners), service, instance),
+                false => self.add_allowed((access, listeners), service, instance),
+            }
         }
         others.retain(|(_, it)| !outside.contains(&it.address));
         for (service, instance @ Sidecar { address, redirection, .. }) in &others {
@@ -70,6 +139,61 @@ impl TransparentListener {
                 true => self.forward((*address, *port), &format!("{OWN} {port}"), Passthrough::Loopback(*port)),
                 false => self.forward((*address, *port), OWN, Passthrough::Anywhere),
             }
+        }
+    }
+
+    /// Adds a chain for each port of an instance. It has the filters and the figures of the service's upstream, but no
+    /// routes, timeouts and retries, and the health of the instance does not count.
+    fn add_direct(
+        &mut self,
+        (plan, access): (&mut Plan, &Access<'_>),
+        (sidecar, proxy, listeners): (&Service, &Proxy, &Listeners),
+        service: &ServiceName,
+        instance: &Sidecar,
+    ) {
+        let Access { mesh, view, .. } = *access;
+        let datacenter = mesh.scope().datacenter.clone();
+        let target = Target { service: service.clone(), datacenter, ..Target::default() }.named_in(view);
+        for (port, public) in &instance.ports {
+            let (called, listener) =
+                (SocketAddr::new(instance.address, *port), SocketAddr::new(instance.address, *public));
+            let named = instance.registration.ports.iter().find(|named| named.port == *public && !named.default);
+            let destination_port = named.map(|named| named.name.clone()).unwrap_or_default();
+            let wanted = Upstream { destination_name: service.clone(), destination_port, ..Upstream::default() };
+            let (upstream, name) = (upstream(view, sidecar, proxy, wanted), format!("{service}?instance={called}"));
+            let (about, chain) = (
+                format!("calls of {} to {called}", plan.proxy.id),
+                mesh.chain(view, service).value.to(target.clone(), Vec::new()),
+            );
+            let prepared = outbound::prepare_chain(
+                plan,
+                mesh,
+                view,
+                &about,
+                listeners,
+                (&upstream, name.clone(), &chain),
+                self.bind.clone(),
+            );
+            let chain = match prepared {
+                Ok((outbound, _)) if outbound.protocol.is_http() => {
+                    let Outbound { protocol, keeps_header_case, .. } = outbound;
+                    let to = InstanceRequests {
+                        routes: name.clone(),
+                        target: target.clone(),
+                        listener,
+                        protocol,
+                        keeps_header_case,
+                    };
+                    plan.parts.insert(Part::Passthrough(Passthrough::Requests(Arc::new(to))));
+                    TransparentChain::Upstream(Arc::new(outbound))
+                }
+                Ok(_) if listeners.extensions.outbound.may_be_bypassed(Protocol::Tcp) => {
+                    TransparentChain::Passthrough(Passthrough::Sidecar(target.clone(), listener))
+                }
+                Ok(_) | Err(_) => TransparentChain::Passthrough(Passthrough::Nowhere),
+            };
+            self.addresses.entry(instance.address).or_default().by_port.entry(*port).or_insert_with(|| name.clone());
+            self.chains.entry(name).or_insert(chain);
         }
     }
 

@@ -18,7 +18,7 @@ use weft_model::{ServiceName, Topic, TransparentTopic};
 use weft_names::on_demand::ADDRESSES_MAX;
 use weft_state::{MeshDestination, Sidecar, StateView};
 
-use super::instances::is_dialed_directly;
+use super::instances::{InstanceRequests, is_dialed_directly, may_have_direct_calls};
 use super::on_demand::{self, Asked, Coverage, OnDemandSettings};
 use super::{CalledHosts, ListenerForm, Listeners, Outbound, Part, Plan, destinations, outbound};
 use crate::address::Bind;
@@ -74,6 +74,8 @@ pub enum Passthrough {
     Instance(Target),
     /// To this listener of an instance of this service.
     Sidecar(Target, SocketAddr),
+    /// The same for the requests of an HTTP chain.
+    Requests(Arc<InstanceRequests>),
     /// To this port of the proxy's own application.
     Loopback(u16),
     /// The connections are closed.
@@ -345,11 +347,12 @@ impl TransparentListener {
                 let upstream = upstream(view, sidecar, proxy, called);
                 self.add_upstream(plan, mesh, view, listeners, &upstream, (destination, number));
             }
-            if services.are_all && (destination.is_dialed_directly || is_dialed_directly(view, name)) {
+            let is_direct = || destination.is_dialed_directly || is_dialed_directly(view, name);
+            if services.are_all && (is_direct() || may_have_direct_calls(view, destination)) {
                 instances.extend(view.sidecars_of(name).into_iter().map(|sidecar| (name.clone(), sidecar)));
             }
         }
-        self.add_instances((plan, &access, listeners), instances);
+        self.add_instances((plan, &access), (sidecar, proxy, listeners), instances);
         for (origin, name, address) in &services.imported {
             let called = match origin {
                 Origin::Datacenter(_) if !access.is_allowed(name) => {

@@ -186,6 +186,7 @@ pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str
     let target = match to {
         Passthrough::Anywhere => None,
         Passthrough::Instance(target) | Passthrough::Sidecar(target, _) => Some(target),
+        Passthrough::Requests(to) => Some(&to.target),
         Passthrough::Loopback(port) => {
             let assignment = endpoint::single(&name, ([127, 0, 0, 1], *port).into());
             return Resource::of(&Cluster { load_assignment: Some(assignment), ..cluster });
@@ -196,8 +197,17 @@ pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str
             return Resource::of(&Cluster { load_assignment: Some(assignment), ..cluster });
         }
     };
+    let (mut protocol, pool) = (Protocol::Tcp, ConnectionPool::default());
     let cluster = if let Passthrough::Sidecar(_, address) = to {
         Cluster { load_assignment: Some(endpoint::single(&name, *address)), ..cluster }
+    } else if let Passthrough::Requests(to) = to {
+        protocol = to.protocol;
+        Cluster {
+            load_assignment: Some(endpoint::single(&name, to.listener)),
+            typed_extension_protocol_options: protocol_options(protocol, to.keeps_header_case, &pool),
+            upstream_connection_options: Some(connection_options(&pool)),
+            ..cluster
+        }
     } else {
         let cluster_discovery_type = Some(ClusterDiscoveryType::Type(DiscoveryType::OriginalDst.into()));
         Cluster { cluster_discovery_type, lb_policy: LbPolicy::ClusterProvided.into(), ..cluster }
@@ -205,7 +215,7 @@ pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str
     Resource::of(&Cluster {
         transport_socket: target.map(|target| {
             let identity = spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), trust_domain);
-            tls::upstream(rules, Protocol::Tcp, &target.sni(trust_domain), &identity)
+            tls::upstream(rules, protocol, &target.sni(trust_domain), &identity)
         }),
         ..cluster
     })

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use weft_mesh::plan::Cluster;
+use weft_mesh::plan::{Cluster, Passthrough};
 use weft_mesh::{Mesh, Notice, Part, names};
 use weft_state::StateView;
 
@@ -83,7 +83,9 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
         }
         Part::Passthrough(to) => {
             let settings = mesh.settings(view);
-            Built::of([cluster::passthrough(to, &settings.value.outgoing, domain)])
+            let requests = if let Passthrough::Requests(requests) = to { Some(requests) } else { None };
+            let routes = requests.map(|requests| route::to_instance(requests, names::passthrough(to, domain)));
+            Built::of(std::iter::once(cluster::passthrough(to, &settings.value.outgoing, domain)).chain(routes))
         }
         Part::DeniedRoutes(rule) => Built::of([denied::routes(rule)]),
         Part::Routes(table) => Built::of([route::outbound(table, domain)]),

@@ -4,7 +4,7 @@ pub(super) mod action;
 mod criteria;
 
 use weft_mesh::authz::Authorization;
-use weft_mesh::plan::{ExposedPath, ExposedPort, ExtensionKind, Inbound, ListenerForm, RouteTable};
+use weft_mesh::plan::{ExposedPath, ExposedPort, ExtensionKind, Inbound, InstanceRequests, ListenerForm, RouteTable};
 use weft_mesh::routing::{Criteria, PathCriterion, Timeouts};
 use weft_mesh::settings::HttpRules;
 use weft_model::config_entry::Protocol;
@@ -79,6 +79,23 @@ pub(super) fn exposed(name: &str, exposed: &ExposedPort) -> Resource {
     };
     let hosts = vec![host(name, exposed.clusters().map(route).collect())];
     Resource::of(&RouteConfiguration { name: name.to_owned(), virtual_hosts: hosts, ..Default::default() })
+}
+
+/// The route of all requests to one instance. They have no time limit, as they had none without the mesh.
+pub(super) fn to_instance(to: &InstanceRequests, cluster: String) -> Resource {
+    let action = RouteAction {
+        cluster_specifier: Some(ClusterSpecifier::Cluster(cluster)),
+        timeout: Some(millis(0)),
+        idle_timeout: Some(millis(0)),
+        ..RouteAction::default()
+    };
+    let route = Route {
+        r#match: Some(criteria::matching(&Criteria::any())),
+        action: Some(Action::Route(action)),
+        ..Route::default()
+    };
+    let virtual_hosts = vec![host(to.target.service.as_str(), vec![route])];
+    Resource::of(&RouteConfiguration { name: to.routes.clone(), virtual_hosts, ..Default::default() })
 }
 
 /// The routes of an upstream.
