@@ -53,6 +53,7 @@ decoders! {
     extension::network_inputs::DestinationPortInput,
     extension::network_inputs::ServerNameInput,
     extension::previous_hosts::PreviousHostsPredicate,
+    extension::proxy_protocol::ProxyProtocolUpstreamTransport,
     extension::rate_limit_expression::Descriptor,
     extension::stream_access_log::StderrAccessLog,
     extension::stream_access_log::StdoutAccessLog,

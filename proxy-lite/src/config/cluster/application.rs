@@ -37,7 +37,9 @@ pub(super) fn proxy_header(socket: Option<&TransportSocket>) -> Result<Option<Ve
     let Some(transport) = config(socket).filter(is_it) else { return Ok(None) };
     let transport: ProxyProtocolUpstreamTransport = unpack(transport)?;
     only!(transport, reads [config, transport_socket]);
-    unpack::<RawBuffer>(config(transport.transport_socket.as_ref()).ok_or("the PROXY protocol needs a transport")?)?;
+    if config(transport.transport_socket.as_ref()).is_none_or(|inner| inner.type_url != RawBuffer::type_url()) {
+        return Err("the PROXY protocol is only supported without TLS".to_owned());
+    }
     let header = transport.config.unwrap_or_default();
     only!(header, reads[version]);
     Ok(Some(header.version()))
