@@ -48,8 +48,8 @@ fn head(stream: &mut TcpStream) -> String {
 
 /// A proxy with one worker thread, and the address of its listener.
 fn start(proxy: &TestConfig) -> (Threads, SocketAddr) {
-    let opened = open(&NetAddr::Ip((Ipv4Addr::LOCALHOST, 0).into()), &ConnectionSource::Address, 1).unwrap();
-    let [Opened::Tcp(listener)] = opened.as_slice() else { panic!("expected one TCP socket") };
+    let opened = open(&NetAddr::Ip((Ipv4Addr::LOCALHOST, 0).into()), None, &ConnectionSource::Address, 1).unwrap();
+    let [Opened::Tcp(listener, None)] = opened.as_slice() else { panic!("expected one TCP socket") };
     let (threads, address) = (
         Threads::start(1, "web", &crate::stats::Stats::default(), &std::sync::Arc::default(), None).unwrap(),
         listener.local_addr().unwrap(),
