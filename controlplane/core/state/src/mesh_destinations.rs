@@ -269,6 +269,7 @@ impl StateView<'_> {
     pub fn sidecars_of(&self, service: &ServiceName) -> Vec<Sidecar> {
         self.note(Topic::Connect(service.clone()));
         let sidecars = self.state.instances_in(&self.state.derived.by_destination, service);
-        sidecars.filter_map(|(node, sidecar)| Sidecar::of(self, node, sidecar)).collect()
+        let stored = |node: &Node, sidecar: &Service| self.state.services.get(&(node.name.clone(), sidecar.id.clone()));
+        sidecars.filter_map(|(node, sidecar)| Sidecar::of(self, node, &stored(node, sidecar)?.value)).collect()
     }
 }
