@@ -26,7 +26,7 @@ pub struct LocalApp {
     pub source: Source,
     pub is_for_own_proxy: bool,
     /// The header of the PROXY protocol with which each connection begins.
-    pub proxy_header: Option<ProxyHeader>,
+    pub proxy_header: Option<ProxyProtocol>,
 }
 
 /// The address from which a proxy connects to a program on its machine.
@@ -41,7 +41,7 @@ pub enum Source {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum ProxyHeader {
+pub enum ProxyProtocol {
     V1,
     V2,
 }
@@ -96,7 +96,7 @@ impl LocalApp {
             (Local::Tcp { port, .. }, Some(ip)) => Local::Tcp { host: ip.to_string(), port },
             (local, _) => local,
         };
-        Self { local, source, is_for_own_proxy, proxy_header: ProxyHeader::read(&config, &mut Vec::new()), ..self }
+        Self { local, source, is_for_own_proxy, proxy_header: ProxyProtocol::read(&config, &mut Vec::new()), ..self }
     }
 }
 
@@ -121,7 +121,7 @@ impl Source {
     }
 }
 
-impl ProxyHeader {
+impl ProxyProtocol {
     fn read(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Option<Self> {
         let version = config.parsed("local_proxy_protocol", notices, |text| match text {
             "v1" => Ok(Some(Self::V1)),
@@ -136,7 +136,7 @@ impl ProxyHeader {
 /// Reports invalid values of the keys about addresses.
 pub(crate) fn check(config: &Opaque<'_>, notices: &mut Vec<Notice>) {
     Source::read(config, notices);
-    ProxyHeader::read(config, notices);
+    ProxyProtocol::read(config, notices);
     config.flag(DIRECT_CALLS, notices);
     config.flag(LISTEN_IPV6, notices);
 }

@@ -51,7 +51,7 @@ use crate::{Mesh, Notice, names};
 
 use filters::Extensions;
 
-pub use application::{LocalApp, ProxyHeader, Source, hides_callers};
+pub use application::{LocalApp, ProxyProtocol, Source, hides_callers};
 pub use authorizer::{AuthorizationService, Authorizer, CheckHeaders, LocalAuthorizer};
 pub use cluster::{AggregateCluster, Cluster, ClusterId, ConnectionPool, Limits, OutlierDetection, RetryBudget};
 pub use denied::{called_service, denying_rule};

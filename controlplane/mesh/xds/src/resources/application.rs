@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use weft_mesh::address::Local;
 use weft_mesh::names;
-use weft_mesh::plan::{ExposedPath, ExposedPort, ListenerForm, LocalApp, ProxyHeader, Source};
+use weft_mesh::plan::{ExposedPath, ExposedPort, ListenerForm, LocalApp, ProxyProtocol, Source};
 use weft_names::caller_address::{CALLER_METADATA, HOP_LIMIT, OF_PROXY, PROXY_METADATA, REPLY_HOP_LIMIT};
 use weft_proto::any;
 use weft_proto::envoy::cluster::Cluster;
@@ -100,14 +100,14 @@ fn bound(source: IpAddr, options: &[((i64, i64), u8)]) -> BindConfig {
     }
 }
 
-fn with_header(header: ProxyHeader) -> TransportSocket {
+fn with_header(header: ProxyProtocol) -> TransportSocket {
     let socket = |name: &str, config| TransportSocket {
         name: format!("envoy.transport_sockets.{name}"),
         config_type: Some(transport_socket::ConfigType::TypedConfig(config)),
     };
     let version = match header {
-        ProxyHeader::V1 => Version::V1,
-        ProxyHeader::V2 => Version::V2,
+        ProxyProtocol::V1 => Version::V1,
+        ProxyProtocol::V2 => Version::V2,
     };
     let config = ProxyProtocolUpstreamTransport {
         config: Some(ProxyProtocolConfig { version: version.into(), ..ProxyProtocolConfig::default() }),
