@@ -24,7 +24,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("AgentSelf")
         .about("Show this agent's configuration, cluster member and statistics"),
     Route::local_look("/v1/agent/xds", ServiceWrite, FullNames, agent::xds).answers("Anything").about(
-        "Show this agent's node name and xDS ports, for starting a sidecar; needs service:write for any service",
+        "Show this agent's node, xDS ports and DNS address, for starting a sidecar; needs service:write for any service",
     ),
     Route::local_look("/v1/agent/version", Open, FullNames, agent::version)
         .answers("AgentVersion")

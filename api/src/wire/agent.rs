@@ -7,6 +7,7 @@ use serde_json::Value;
 use weft_host;
 use weft_model::catalog::{Meta, Service};
 use weft_model::health::Check;
+use weft_state::wire::service::MachineAddresses;
 
 use super::check::CheckRow;
 use super::or_default;
@@ -42,6 +43,8 @@ pub struct XdsAnswer {
     pub debug_config: DebugPorts,
     #[serde(rename = "xDS", deserialize_with = "or_default")]
     pub xds: XdsRow,
+    /// Only in the response of `/v1/agent/xds`.
+    pub machine: MachineAddresses,
 }
 
 #[derive(Default, Serialize, Deserialize)]

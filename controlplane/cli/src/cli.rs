@@ -111,6 +111,8 @@ enum Command {
     #[command(subcommand)]
     Tls(tls::Tls),
     Top(tap::Top),
+    #[command(subcommand)]
+    Transparent(crate::commands::transparent::Transparent),
     Troubleshoot(Box<troubleshoot::Troubleshoot>),
     Validate(validate::Validate),
     Version(version::Version),
@@ -173,6 +175,7 @@ impl Cli {
             Command::Tap(tap) => run_async(tap.run(env)),
             Command::Tls(tls) => tls.run(),
             Command::Top(top) => run_async(top.run(env)),
+            Command::Transparent(transparent) => run_async(transparent.run(env)),
             Command::Troubleshoot(troubleshoot) => run_async(troubleshoot.run(env)),
             Command::Validate(validate) => validate.run(),
             Command::Version(version) => version.run(env),

@@ -5,3 +5,4 @@ pub mod envoy;
 pub mod grpc;
 pub mod nftables;
 pub mod supervisor;
+pub mod transparent;

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr};
+use std::process::{Command, Stdio};
 
+use weft_client::failure::{Context, Failure};
 use weft_names::caller_address::{HOP_LIMIT, OF_PROXY, PROBE, REPLY_HOP_LIMIT};
 
 /// The name of the table, and the mark and the routing table of connections that reach the proxy by TPROXY.
@@ -166,6 +169,20 @@ pub(crate) fn exchanged_source(families: &[Family]) -> String {
 pub(crate) fn exchanged_replies(families: &[Family]) -> Vec<String> {
     let rule = |family: &Family| format!("iif lo ct direction reply {} set {REPLY_HOP_LIMIT}", family.hop_limit());
     families.iter().map(rule).collect()
+}
+
+/// Runs a program such as `nft` with this input, and returns its output. Blocks.
+pub fn run(command: &mut Command, input: &str) -> Result<String, Failure> {
+    let program = command.get_program().display().to_string();
+    let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+    let mut child = child.context(format!("cannot run {program}"))?;
+    // A program that has ended early says why.
+    let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes()));
+    let ended = child.wait_with_output().context(&program)?;
+    match ended.status.success() {
+        true => Ok(String::from_utf8_lossy(&ended.stdout).into_owned()),
+        false => Err(Failure::new(format!("{program}: {}", String::from_utf8_lossy(&ended.stderr).trim_end()))),
+    }
 }
 
 pub(crate) fn excluded<T: Display>(what: &str, values: &[T]) -> Option<String> {

@@ -16,31 +16,40 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use serde_json::Value;
 use tokio::process::Child;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::process::stop_signal;
 use weft_client::{Client, ClientError, encode_segment};
 use weft_model::catalog::ServiceKind;
 use weft_ordered::{CollectOrdered as _, btree_set};
+use weft_proxy_lite::StateDir;
 use weft_state::wire::service::AgentService;
+
+use crate::transparent::Machine;
 
 /// The interval between queries of the agent, and the minimum time before a proxy process is restarted.
 const EVERY: Duration = Duration::from_secs(1);
+/// How long the agent may take to list its sidecars.
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The file with the IDs of the sidecars. No ID leads to a directory of this name.
+const SAVED: &str = ".sidecars";
 /// The timeout of `weft version`, which tests that an installed binary works.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the proxy processes may take to exit after SIGTERM.
 const END_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The environment variable with the proxies from before an upgrade: their process IDs by proxy ID, in JSON.
-const FORMER: &str = "WEFT_FORMER_PROXIES";
+pub(crate) const FORMER: &str = "WEFT_FORMER_PROXIES";
 
 /// The sidecars for which the supervisor runs proxy processes.
 pub enum Sidecars {
     /// The sidecar or gateway that the command line selects, by this ID.
     One(String),
-    /// All sidecars that are registered with the agent.
-    All(Box<Client>),
+    /// All sidecars that are registered with the agent. Their IDs are saved in the directory, for a start without the agent.
+    All(Box<Client>, StateDir),
+    /// The sidecars of a transparent machine.
+    Machine(Box<Machine>),
 }
 
 /// The path and arguments with which the supervisor was started.
@@ -57,6 +66,8 @@ struct Supervisor {
     /// The process IDs of proxies from before an upgrade, by proxy ID. Each process ends when a new one has taken over
     /// and its last connection is closed.
     former: BTreeMap<String, Vec<i32>>,
+    /// When the proxies were started that are younger than [`EVERY`].
+    started: BTreeMap<String, Instant>,
 }
 
 /// Runs a proxy process for each sidecar until SIGTERM or SIGINT.
@@ -67,7 +78,7 @@ pub async fn run(wanted: Sidecars, env: &Env) -> CommandResult {
     let path = std::env::current_exe().context("cannot find the path of this program")?;
     let program = Program { path, args: std::env::args_os().skip(1).collect() };
     let former = env.plain(FORMER).and_then(|text| weft_codec::json::from_str(text).ok()).unwrap_or_default();
-    let mut supervisor = Supervisor { program, wanted, running: BTreeMap::new(), former };
+    let mut supervisor = Supervisor { program, wanted, running: BTreeMap::new(), former, started: BTreeMap::new() };
     let mut ticks = interval(EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut fault = String::new();
@@ -77,7 +88,7 @@ pub async fn run(wanted: Sidecars, env: &Env) -> CommandResult {
                 Ok(()) => fault.clear(),
                 // If the agent cannot list its sidecars, all proxies keep running. The same error is logged only once.
                 Err(error) => if std::mem::replace(&mut fault, error.to_string()) != fault {
-                    tracing::warn!("cannot list the agent's sidecars: {fault}");
+                    tracing::warn!("{fault}");
                 }
             },
             _ = upgrade_requested.recv() => {
@@ -85,6 +96,9 @@ pub async fn run(wanted: Sidecars, env: &Env) -> CommandResult {
                 tracing::warn!("cannot upgrade the proxies: {error}");
             }
             _ = &mut stop => break,
+        }
+        if matches!(&supervisor.wanted, Sidecars::Machine(machine) if machine.is_starting()) {
+            ticks.reset_after(EVERY / 10);
         }
     }
     supervisor.end().await;
@@ -96,12 +110,48 @@ impl Supervisor {
     async fn reconcile(&mut self) -> Result<(), Failure> {
         self.remove_ended();
         self.reap_former();
-        let wanted = match &self.wanted {
+        let mut outcome = Ok(());
+        let wanted = match &mut self.wanted {
             Sidecars::One(id) => btree_set([id.clone()]),
-            Sidecars::All(client) => {
+            Sidecars::All(client, dir) => {
                 let known = self.running.keys().chain(self.former.keys()).cloned().collect_ordered();
-                let client = client.clone().with_service_tokens().await?;
-                registered_sidecars(&client, known).await.map_err(|error| Failure::new(error.to_string()))?
+                let listing = async {
+                    registered_sidecars(&(**client).clone().with_service_tokens().await?, known)
+                        .await
+                        .map_err(Failure::new)
+                };
+                let listed =
+                    timeout(LIST_TIMEOUT, listing).await.unwrap_or_else(|_| Err(Failure::new("it does not answer")));
+                let saved = dir
+                    .read(SAVED, "")
+                    .ok()
+                    .flatten()
+                    .and_then(|file| weft_codec::json::from_slice(&file.content).ok());
+                match (listed, saved) {
+                    (Ok(ids), saved) => {
+                        if saved.as_ref() != Some(&ids) {
+                            let written = weft_codec::json::to_vec(&ids)
+                                .map_err(Into::into)
+                                .and_then(|ids| dir.write(SAVED, "", ids));
+                            outcome = written.context("cannot save the list of sidecars");
+                        }
+                        ids
+                    }
+                    (Err(error), saved) => {
+                        outcome = Err(error).context("cannot list the agent's sidecars");
+                        self.running
+                            .keys()
+                            .chain(self.former.keys())
+                            .cloned()
+                            .chain(saved.into_iter().flatten())
+                            .collect_ordered()
+                    }
+                }
+            }
+            Sidecars::Machine(machine) => {
+                let former = self.former.iter().filter_map(|(id, pids)| Some((id.clone(), *pids.last()?)));
+                let running = self.running.iter().filter_map(|(id, child)| Some((id.clone(), pid(child)?)));
+                machine.reconcile(&former.chain(running).collect_ordered())
             }
         };
         for (id, child) in self.running.extract_if(.., |id, _| !wanted.contains(id)) {
@@ -109,27 +159,39 @@ impl Supervisor {
             pid(&child).iter().for_each(terminate);
         }
         self.former.iter().filter(|(id, _)| !wanted.contains(*id)).flat_map(|(_, pids)| pids).for_each(terminate);
+        let takes_over = !matches!(&self.wanted, Sidecars::Machine(machine) if !machine.has_hot_restarts());
         for id in wanted {
-            if !self.running.contains_key(&id) {
+            let is_rested = self.started.get(&id).is_none_or(|started| started.elapsed() >= EVERY * 9 / 10);
+            if !self.running.contains_key(&id) && is_rested && (takes_over || !self.former.contains_key(&id)) {
+                self.started.insert(id.clone(), Instant::now());
                 match self.start(&id) {
                     Ok(child) => drop(self.running.insert(id, child)),
                     Err(error) => tracing::warn!("cannot start the proxy {id}: {error}"),
                 }
             }
         }
-        Ok(())
+        self.started.retain(|_, started| started.elapsed() < EVERY);
+        outcome
     }
 
     fn start(&self, id: &str) -> std::io::Result<Child> {
+        let child = match &self.wanted {
+            Sidecars::Machine(machine) => machine.spawn(&self.program.path, id),
+            Sidecars::One(_) | Sidecars::All(..) => self.with_own_flags(id).spawn(),
+        }?;
+        tracing::info!("the proxy {id} runs as process {}", child.id().unwrap_or_default());
+        Ok(child)
+    }
+
+    fn with_own_flags(&self, id: &str) -> tokio::process::Command {
         let mut command = tokio::process::Command::new(&self.program.path);
         // These flags override the same flags in `args`, because the last value of a flag counts.
         command.args(&self.program.args).args(["--supervise=false", "--hot-restart"]);
-        if let Sidecars::All(_) = self.wanted {
+        if let Sidecars::All(..) = self.wanted {
             command.args(["--all=false", &format!("--proxy-id={id}"), "--admin-bind=127.0.0.1:0"]);
         }
-        let child = command.env_remove(FORMER).spawn()?;
-        tracing::info!("the proxy {id} runs as process {}", child.id().unwrap_or_default());
-        Ok(child)
+        command.env_remove(FORMER);
+        command
     }
 
     /// Removes ended proxy processes from `running`, so that they are restarted.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use weft_host::AgentInfo;
 use weft_state::StateView;
+use weft_state::wire::service::MachineAddresses;
 
 use super::member::own_member;
 use crate::answer::{Answer, Outcome};
@@ -48,7 +49,12 @@ pub(crate) fn itself(call: &Call, view: &StateView<'_>) -> Outcome {
 pub(crate) fn xds(call: &Call, _: &StateView<'_>) -> Outcome {
     let agent = &call.host.agent;
     let config = AgentNode { datacenter: agent.node.datacenter.to_string(), node_name: agent.node.name.to_string() };
-    Ok(Answer::json(XdsAnswer { config, xds: xds_ports(agent), ..XdsAnswer::default() }))
+    let machine = MachineAddresses {
+        address: agent.node.address.clone(),
+        dns: agent.dns_addresses.first().copied(),
+        dns_domains: call.host.mesh.scope().dns_domains.clone(),
+    };
+    Ok(Answer::json(XdsAnswer { config, machine, xds: xds_ports(agent), ..XdsAnswer::default() }))
 }
 
 fn xds_ports(agent: &AgentInfo) -> XdsRow {

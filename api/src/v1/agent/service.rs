@@ -125,6 +125,7 @@ async fn register(
         new.service.sidecar_of.clone_from(&former.sidecar_of);
     }
     authorize::own_service(call, &registration).await?;
+    agent.transparent_sidecars.apply(&StateView::new(&call.host.store.current()), &mut registration);
     StateView::new(&call.host.store.current()).settle_ports(&mut registration);
     // A patched instance keeps the token with which it was registered, which may outlive that of the request.
     if patched.is_none() || registration.services.len() > 1 {

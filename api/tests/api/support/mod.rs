@@ -235,6 +235,7 @@ fn info(default_policy: DefaultPolicy) -> AgentInfo {
         check_output_max: 4096,
         dev_mode: true,
         sidecar_ports: (21000, 21255),
+        transparent_sidecars: weft_host::TransparentSidecars::default(),
         default_policy,
         limits: weft_host::http_settings::RequestLimits::default(),
         telemetry: Telemetry { prometheus: true, ..Telemetry::default() },

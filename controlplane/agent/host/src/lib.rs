@@ -17,6 +17,7 @@ mod reports;
 mod seal_key;
 pub mod sealing;
 pub mod spans;
+mod transparent_sidecars;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -56,6 +57,7 @@ pub use proxies::{
 };
 pub use reports::{Edges, OUTCOMES, REFUSALS, TRIAL_COUNTS, Taps, TooManyTaps};
 pub use seal_key::SealKey;
+pub use transparent_sidecars::TransparentSidecars;
 
 /// The parts of the agent that API handlers use. Cheap to clone.
 #[derive(Clone)]
@@ -146,6 +148,7 @@ pub struct AgentInfo {
     pub check_output_max: usize,
     /// The port range for sidecars registered without a port, both ends included.
     pub sidecar_ports: (u16, u16),
+    pub transparent_sidecars: TransparentSidecars,
     /// The default intention policy of the configuration. Decisions use [`Mesh::default_policy`].
     pub default_policy: DefaultPolicy,
     /// Limits on the wait time of blocking queries and on the size of requests.

@@ -14,7 +14,7 @@ use weft_access::Acl;
 use weft_api::Limits;
 use weft_checks::{Checks, Runner};
 use weft_host::metrics::ApiMetrics;
-use weft_host::{AgentInfo, Cluster, Host, LocalChecks, Reload};
+use weft_host::{AgentInfo, Cluster, Host, LocalChecks, Reload, TransparentSidecars};
 use weft_http::Router;
 use weft_membership::node::OwnNode;
 use weft_mesh::{Mesh, Scope};
@@ -56,6 +56,7 @@ pub(crate) struct Common {
     pub(crate) output_every: Arc<RwLock<Duration>>,
     /// The services and checks of the configuration files, which the agent keeps registered.
     pub(crate) definitions: Arc<RwLock<Definitions>>,
+    pub(crate) transparent_sidecars: TransparentSidecars,
     pub(crate) watches: Watches,
     pub(crate) metrics: Arc<Metrics>,
     /// Cancelled when the agent begins to shut down.
@@ -96,10 +97,12 @@ impl Common {
             limits: http_limits(config),
             output_every: Arc::new(RwLock::new(config.checks.output_every)),
             definitions: Arc::new(RwLock::new(config.definitions.clone())),
+            transparent_sidecars: TransparentSidecars::default(),
             watches: Watches::default(),
             metrics: Arc::default(),
             stop: CancellationToken::new(),
         };
+        common.transparent_sidecars.set(config.definitions.transparent_sidecars);
         (common, runner)
     }
 
@@ -114,7 +117,7 @@ impl Common {
         Host {
             store: Arc::clone(&self.store),
             mesh,
-            agent: Arc::new(describe(&self.config, &self.node.get(), addresses)),
+            agent: Arc::new(describe(&self.config, &self.node.get(), addresses, self.transparent_sidecars.clone())),
             checks: Arc::clone(&self.local_checks),
             cluster,
             server: None,
@@ -194,7 +197,12 @@ pub(crate) fn mesh(config: &Config, node: &Node) -> Arc<Mesh> {
 }
 
 /// What `/v1/agent/self` reports, among it the Consul version that weft is compatible with.
-fn describe(config: &Config, node: &Node, addresses: &Addresses) -> AgentInfo {
+fn describe(
+    config: &Config,
+    node: &Node,
+    addresses: &Addresses,
+    transparent_sidecars: TransparentSidecars,
+) -> AgentInfo {
     let port = |address: Option<SocketAddr>| address.map_or(0, |address| address.port());
     AgentInfo {
         node: node.clone(),
@@ -221,6 +229,7 @@ fn describe(config: &Config, node: &Node, addresses: &Addresses) -> AgentInfo {
         remote_scripts: config.checks.scripts == Scripts::FromAnyone,
         check_output_max: config.checks.output_max,
         sidecar_ports: config.listen.sidecar_ports,
+        transparent_sidecars,
         default_policy: config.default_policy,
         limits: config.http.limits.clone(),
         telemetry: config.telemetry.clone(),

@@ -9,11 +9,11 @@ use anyhow::{Context, bail};
 use serde::{Deserialize, Serialize};
 use weft_base::secret_file::Durability;
 use weft_mesh::{Mesh, Scope, Written, review, review_on_client};
-use weft_model::catalog::Node;
+use weft_model::catalog::{Node, Service};
 use weft_model::command::Target;
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::namespace;
-use weft_model::registration::{CheckBody, Registration, ServiceDefinition};
+use weft_model::registration::{CheckBody, Registration, ServiceDefinition, ServiceRegistration};
 use weft_model::{CheckId, Command, ErrorCode, ServiceId};
 use weft_ordered::CollectOrdered as _;
 use weft_raft::disk::is_no_space;
@@ -45,6 +45,7 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
     for definition in &definitions.services {
         named.services.insert(definition.service_id());
         let mut registration = definition.clone().into_registration(node, common.config.listen.sidecar_ports, true)?;
+        common.transparent_sidecars.apply(&StateView::new(&store.current()), &mut registration);
         StateView::new(&store.current()).settle_ports(&mut registration);
         registration.checks.iter_mut().for_each(|check| check.definition.from_file = true);
         common.local_checks.registering(&registration, &definition.token);
@@ -68,6 +69,7 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
     for target in removed(&former, &named) {
         store.propose(Command::Deregister { node: node.name.clone(), target }).await?;
     }
+    update_other_sidecars(common, node).await?;
     match path {
         Some(path) if named != kept => {
             let bytes = weft_codec::json::to_vec(&named)?;
@@ -76,6 +78,27 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
         }
         Some(_) | None => Ok(()),
     }
+}
+
+/// Applies a change of `transparent_sidecars` to the sidecars that were registered over the API.
+async fn update_other_sidecars(common: &Common, node: &Node) -> anyhow::Result<()> {
+    let stored = StateView::new(&common.store.current()).node_services(&node.name);
+    for stored in stored.iter().filter(|stored| stored.value.proxy.is_some()) {
+        let services = vec![ServiceRegistration { service: Service::clone(&stored.value), ..Default::default() }];
+        let former = Registration {
+            node: node.clone(),
+            skip_node_update: true,
+            keep_status: true,
+            services,
+            checks: Vec::new(),
+        };
+        let mut registration = former.clone();
+        common.transparent_sidecars.apply(&StateView::new(&common.store.current()), &mut registration);
+        if registration != former {
+            common.store.propose(Command::Register(Box::new(registration))).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Registers a client agent's definitions when it starts. Returns false if its disk has no space for their changes.

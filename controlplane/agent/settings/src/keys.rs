@@ -280,6 +280,9 @@ const KEYS: &[(&str, Read)] = &[
     ("tls_cipher_suites", |draft, value| suites(draft, |draft| &mut draft.tls, value)),
     ("tls_min_version", |draft, value| least_version(draft, |draft| &mut draft.tls, value)),
     ("translate_wan_addrs", |draft, value| read::into(&mut draft.translate_wan_addrs, read::boolean(value))),
+    ("transparent_sidecars", |draft, value| {
+        read::into(&mut draft.definitions.transparent_sidecars, read::boolean(value))
+    }),
     ("ui", |draft, value| set(&mut draft.http.ui.enabled, read::boolean(value))),
     ("ui_config.agents", |draft, value| add(&mut draft.http.ui.agents, super::ui::origins(value))),
     ("ui_config.content_path", |draft, value| set(&mut draft.http.ui.content_path, read::text(value))),

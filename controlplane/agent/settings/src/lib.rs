@@ -258,6 +258,8 @@ pub enum Port {
 pub struct Definitions {
     pub services: Vec<ServiceDefinition>,
     pub checks: Vec<CheckBody>,
+    /// Whether all sidecars of the agent get the settings of a transparent machine.
+    pub transparent_sidecars: bool,
 }
 
 /// Reads the agent's configuration from files and flags.

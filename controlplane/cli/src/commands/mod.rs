@@ -56,6 +56,7 @@ pub(crate) mod snapshot;
 pub(crate) mod stat;
 pub(crate) mod tap;
 pub(crate) mod tls;
+pub(crate) mod transparent;
 pub(crate) mod troubleshoot;
 pub(crate) mod validate;
 pub(crate) mod version;

@@ -17,6 +17,7 @@ const RELOADED: &[&str] = &[
     "recursors",
     "service",
     "services",
+    "transparent_sidecars",
     "watches",
 ];
 

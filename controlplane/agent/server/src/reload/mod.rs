@@ -94,6 +94,7 @@ impl Reloader {
             tracing::warn!("{key} has changed, and applies only after a restart of the agent");
         }
         common.node.set_meta(&common.store, &config.node.meta).await?;
+        common.transparent_sidecars.set(config.definitions.transparent_sidecars);
         *common.definitions.write() = config.definitions.clone();
         definitions::register(common, Some(&self.definitions)).await?;
         self.definitions = config.definitions;

@@ -110,8 +110,8 @@ impl Proxy {
             supervisor::refuse_admin_port(self.admin_bind.as_deref())?;
             let dir = default_dir(env, "");
             // The lock prevents a second supervisor: each of the two would take over the other's proxies.
-            let _lock = StateDir::open(dir.clone()).context(dir.display())?;
-            return supervisor::run(Sidecars::All(Box::new(self.sidecar.client(env)?)), env).await;
+            let lock = StateDir::open(dir.clone()).context(dir.display())?;
+            return supervisor::run(Sidecars::All(Box::new(self.sidecar.client(env)?), lock), env).await;
         }
         if self.supervise {
             if self.state_dir.as_ref().is_some_and(|dir| dir.is_empty()) {

@@ -7,6 +7,7 @@ mod definition;
 pub mod listeners;
 mod namespace;
 mod sidecar;
+pub mod transparent;
 mod validate;
 
 use serde::{Deserialize, Serialize};

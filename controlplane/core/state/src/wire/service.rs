@@ -208,3 +208,15 @@ impl Serialize for HashedService {
 pub struct ServiceTokensAnswer {
     pub directory: Option<String>,
 }
+
+/// What the rules of a transparent machine need to know of its agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct MachineAddresses {
+    /// The address of the node.
+    pub address: String,
+    #[serde(rename = "DNS")]
+    pub dns: Option<std::net::SocketAddr>,
+    #[serde(rename = "DNSDomains")]
+    pub dns_domains: Vec<String>,
+}

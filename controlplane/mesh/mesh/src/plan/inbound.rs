@@ -6,6 +6,7 @@ use std::sync::Arc;
 use weft_model::ServiceName;
 use weft_model::catalog::{Indexed, LISTEN_IPV6, Proxy, REDIRECTED_PORTS_META, STABLE_PORTS_META, Service};
 use weft_model::config_entry::Protocol;
+use weft_model::registration::transparent;
 use weft_state::StateView;
 
 use super::filters::Extensions;
@@ -96,6 +97,9 @@ impl Inbound {
 /// Adds the public listeners of a proxy to its plan, one for each port of the service, with the clusters of the local
 /// application. `proxy` is the effective configuration.
 pub(super) fn add(plan: &mut Plan, view: &StateView<'_>, service: &Service, proxy: &Proxy, listeners: &Listeners) {
+    if let Some(fault) = transparent::fault_of_rules(service) {
+        plan.notices.push(Notice { is_advisory: true, ..Notice::new(format!("machine of {}", service.id), fault) });
+    }
     add_listener(plan, view, service, proxy, listeners, "");
     for port in service.ports.iter().filter(|port| !port.default) {
         add_listener(plan, view, service, proxy, listeners, &port.name);

@@ -8,6 +8,7 @@ use weft_mesh::replicas::Replica;
 use weft_mesh::write_notices::{Neighbours, of_address, of_settings};
 use weft_model::NodeName;
 use weft_model::catalog::{DestinationType, Node, Service, ServiceKind, Upstream};
+use weft_model::registration::transparent::fault_of_rules;
 use weft_ordered::CollectOrdered as _;
 
 use super::{Code, Context, Finding, remote, unknown_services, upgrade};
@@ -26,6 +27,7 @@ pub(super) fn on_node(context: &Context<'_>, node: &Node) -> Vec<Finding> {
         let mut found: Vec<_> =
             neighbours.clashes(service).iter().map(|it| (Code::PortClash, it.to_string())).collect();
         found.extend(of_address(node, service).map(|notice| (Code::IgnoredSetting, notice.to_string())));
+        found.extend(fault_of_rules(service).map(|fault| (Code::MissingRules, format!("on {}, {fault}", node.name))));
         if service.kind == ServiceKind::Typical && service.native {
             found.extend([ignored(context, &node.name, service), of_calls(context, &node.name, service)].concat());
         }
@@ -64,7 +66,7 @@ fn about(context: &Context<'_>, service: &Service, found: Vec<(Code, String)>) -
 
 fn ignored(context: &Context<'_>, node: &NodeName, proxy: &Service) -> Vec<(Code, String)> {
     let notices = of_settings(context.mesh, context.view, node, proxy).into_iter();
-    let own = notices.filter(|notice| !context.inherited.contains(&notice.reason));
+    let own = notices.filter(|notice| !notice.is_advisory && !context.inherited.contains(&notice.reason));
     own.map(|notice| (Code::IgnoredSetting, notice.to_string())).collect()
 }
 

@@ -67,6 +67,8 @@ pub enum Code {
     NotChecked,
     /// An application sees 127.0.0.1 as the address of every caller.
     LocalhostCaller,
+    /// A transparent machine lacks its rules of nftables, or has lacked them.
+    MissingRules,
 }
 
 /// How sure it is that a finding needs a change.
@@ -135,6 +137,11 @@ impl Code {
                 "localhost-caller",
                 Info,
                 "Set caller_address to \"original\" or \"proxy\" in the Config of the proxy-defaults, or to \"localhost\" to keep this",
+            ),
+            Self::MissingRules => (
+                "missing-rules",
+                Warning,
+                "Let no program of the machine run \"nft flush ruleset\"; \"journalctl -u weft-transparent\" has the times and errors",
             ),
             Self::PortClash => ("port-clash", Warning, "Change one of the ports"),
             Self::IgnoredSetting => ("ignored-setting", Warning, "Correct or remove the setting"),

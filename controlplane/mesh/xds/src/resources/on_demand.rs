@@ -16,15 +16,10 @@ use weft_names::on_demand::{self, ANSWER_FILTER, FILTER, IDLE_TIMEOUT_MS, NETWOR
 use weft_proto::any;
 use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::core::envoy_internal_address::AddressNameSpecifier;
-use weft_proto::envoy::core::substitution_format_string::Format;
-use weft_proto::envoy::core::{
-    Address, DataSource, EnvoyInternalAddress, SubstitutionFormatString, TransportSocket, address, data_source,
-    transport_socket,
-};
+use weft_proto::envoy::core::{Address, EnvoyInternalAddress, TransportSocket, address, transport_socket};
 use weft_proto::envoy::endpoint::lb_endpoint::HostIdentifier;
 use weft_proto::envoy::endpoint::{ClusterLoadAssignment, Endpoint, LbEndpoint, LocalityLbEndpoints};
-use weft_proto::envoy::extension::filter_state::FilterStateValue;
-use weft_proto::envoy::extension::filter_state::filter_state_value::{self, Key, SharedWithUpstream};
+use weft_proto::envoy::extension::filter_state::filter_state_value::SharedWithUpstream;
 use weft_proto::envoy::extension::internal_upstream::InternalUpstreamTransport;
 use weft_proto::envoy::extension::network_inputs::DestinationIpInput;
 use weft_proto::envoy::extension::raw_buffer::RawBuffer;

@@ -4,15 +4,14 @@
 mod pod;
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::{Client, HttpFlags, encode_segment};
-use weft_launcher::nftables::{MARK, ROUTES, Rules, TABLE, is_network, removal};
+use weft_launcher::nftables::{self, MARK, ROUTES, Rules, TABLE, is_network, removal};
 use weft_model::catalog::{LISTEN_IPV6, ProxyMode, ServiceKind, TransparentProxy};
 use weft_ordered::CollectOrdered as _;
 use weft_state::wire::service::AgentService;
@@ -154,16 +153,7 @@ impl RedirectTraffic {
             }
             None => Command::new(program),
         };
-        command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
-        let mut child = command.spawn().context(format!("cannot run {program}"))?;
-        if let (Some(mut stdin), Some(input)) = (child.stdin.take(), input) {
-            stdin.write_all(input.as_bytes()).context(program)?;
-        }
-        let ended = child.wait_with_output().context(program)?;
-        match ended.status.success() {
-            true => Ok(()),
-            false => Err(Failure::new(format!("{program}: {}", String::from_utf8_lossy(&ended.stderr).trim_end()))),
-        }
+        nftables::run(command.args(arguments), input.unwrap_or_default()).map(drop)
     }
 }
 

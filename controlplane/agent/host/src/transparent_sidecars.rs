@@ -1,0 +1,35 @@
+//! The agent's setting `transparent_sidecars`, which a reload can change.
+
+use std::net::{Ipv6Addr, UdpSocket};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use weft_model::registration::{Registration, listeners, transparent};
+use weft_state::StateView;
+
+#[derive(Clone, Debug, Default)]
+pub struct TransparentSidecars(Arc<AtomicBool>);
+
+impl TransparentSidecars {
+    pub fn set(&self, is_on: bool) {
+        self.0.store(is_on, Ordering::Relaxed);
+    }
+
+    /// Gives the sidecars of a registration at this agent the defaults of the setting, or takes them back.
+    pub fn apply(&self, view: &StateView<'_>, registration: &mut Registration) {
+        let sidecars = registration.services.iter_mut().map(|one| &mut one.service).filter(|one| one.proxy.is_some());
+        if !self.0.load(Ordering::Relaxed) {
+            return sidecars.for_each(transparent::remove_defaults);
+        }
+        let (neighbours, has_ipv6) =
+            (view.node_services(&registration.node.name), UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok());
+        for sidecar in sidecars {
+            let others = neighbours.iter().map(|other| &*other.value).filter(|other| other.id != sidecar.id);
+            let all = others
+                .chain([&*sidecar])
+                .flat_map(|other| other.port_numbers().chain(listeners::possible_ports(other)));
+            let used = Vec::from_iter(all);
+            transparent::add_defaults(sidecar, has_ipv6, &|port| used.contains(&port));
+        }
+    }
+}

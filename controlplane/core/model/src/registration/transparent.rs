@@ -1,0 +1,114 @@
+//! The agent's setting `transparent_sidecars`: what each sidecar needs on a machine that `weft transparent` manages.
+
+use serde_json::Value;
+
+use crate::catalog::{
+    CALLER_ADDRESS, DIRECT_CALLS, LISTEN_IPV6, ProxyMode, Service, ServiceKind, TransparentProxy, setting,
+};
+use crate::discovery_chain::digest;
+
+/// The key in the metadata of a sidecar that lists the settings which it has from the agent, separated by commas.
+pub const DEFAULTS_META: &str = "weft-transparent-defaults";
+
+/// The key in the metadata of a sidecar whose machine has lacked its rules. The value is [`RESTORED`] or [`MISSING`].
+pub const RULES_META: &str = "weft-transparent-rules";
+pub const RESTORED: &str = "restored";
+pub const MISSING: &str = "missing";
+
+const MODE: &str = "mode";
+const PORT: &str = "outbound_listener_port";
+
+/// The number of ports from 15001 on among which each sidecar gets one for redirected connections.
+const PORTS: u16 = 999;
+
+/// Gives a sidecar the settings that it lacks. `is_used` tells whether another service of the node has a port.
+pub fn add_defaults(sidecar: &mut Service, has_ipv6: bool, is_used: &dyn Fn(u16) -> bool) {
+    let is_new = sidecar.kind == ServiceKind::ConnectProxy && !sidecar.meta.contains_key(DEFAULTS_META);
+    let Some(proxy) = sidecar.proxy.as_mut().filter(|proxy| is_new && proxy.mode != ProxyMode::Direct) else { return };
+    let mut added = Vec::new();
+    if !proxy.is_transparent() {
+        proxy.mode = ProxyMode::Transparent;
+        added.push(MODE);
+    }
+    let settings = proxy.transparent_proxy.get_or_insert_default();
+    if settings.outbound_listener_port == 0 {
+        // The ID chooses the port, so that it stays the same, and concurrent registrations get different ones.
+        let first = u16::from_str_radix(&digest(sidecar.id.as_str())[4..], 16).unwrap_or_default() % PORTS;
+        let mut ports = (first..first + PORTS).map(|offset| TransparentProxy::PORT + offset % PORTS);
+        settings.outbound_listener_port = ports.find(|port| !is_used(*port)).unwrap_or_default();
+        added.push(PORT);
+    }
+    let keys: [(_, Value); 4] = [
+        (CALLER_ADDRESS, "original".into()),
+        (DIRECT_CALLS, true.into()),
+        (LISTEN_IPV6, has_ipv6.into()),
+        ("bind_address", "0.0.0.0".into()),
+    ];
+    for (key, value) in keys {
+        if setting(&proxy.config, key).is_none() {
+            proxy.config.insert(key.to_owned(), value);
+            added.push(key);
+        }
+    }
+    sidecar.meta.insert(DEFAULTS_META.to_owned(), added.join(","));
+}
+
+/// Takes the settings of [`add_defaults`] back.
+pub fn remove_defaults(sidecar: &mut Service) {
+    let (Some(added), Some(proxy)) = (sidecar.meta.remove(DEFAULTS_META), sidecar.proxy.as_mut()) else { return };
+    sidecar.meta.remove(RULES_META);
+    for key in added.split(',') {
+        match key {
+            MODE => proxy.mode = ProxyMode::Default,
+            PORT => proxy.transparent_proxy.iter_mut().for_each(|settings| settings.outbound_listener_port = 0),
+            key => drop(proxy.config.shift_remove(key)),
+        }
+    }
+    proxy.transparent_proxy.take_if(|settings| *settings == TransparentProxy::default());
+}
+
+/// What is wrong with the rules of a sidecar's machine, as its metadata says.
+#[must_use]
+pub fn fault_of_rules(sidecar: &Service) -> Option<&'static str> {
+    Some(match sidecar.meta.get(RULES_META)?.as_str() {
+        RESTORED => {
+            "somebody has removed the rules of nftables in the last 15 minutes, and weft has written them again"
+        }
+        _ => "the rules of nftables cannot be written, so anybody may reach the application without mutual TLS",
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::Proxy;
+
+    fn sidecar(proxy: Proxy) -> Service {
+        Service { id: "a".into(), kind: ServiceKind::ConnectProxy, proxy: Some(proxy.into()), ..Service::default() }
+    }
+
+    #[test]
+    fn the_defaults_keep_own_settings_and_can_be_taken_back() {
+        let config = [(CALLER_ADDRESS.to_owned(), "proxy".into())].into_iter().collect();
+        let own = sidecar(Proxy { config, ..Proxy::default() });
+        let port = |sidecar: &Service| sidecar.proxy.as_ref().unwrap().transparent_proxy.as_ref().unwrap().port();
+        let (mut first, mut second) = (own.clone(), own.clone());
+        add_defaults(&mut first, true, &|_| false);
+        add_defaults(&mut second, true, &|other| other == port(&first));
+        assert!((15001..16000).contains(&port(&first)) && port(&first) != port(&second));
+        let proxy = first.proxy.clone().unwrap();
+        assert!(
+            proxy.is_transparent() && proxy.config[CALLER_ADDRESS] == "proxy" && proxy.config[DIRECT_CALLS] == true
+        );
+        remove_defaults(&mut first);
+        assert_eq!(first, own);
+    }
+
+    #[test]
+    fn a_direct_sidecar_stays_direct() {
+        let own = sidecar(Proxy { mode: ProxyMode::Direct, ..Proxy::default() });
+        let mut same = own.clone();
+        add_defaults(&mut same, true, &|_| false);
+        assert_eq!(same, own);
+    }
+}
