@@ -13,7 +13,7 @@ use weft_model::{CheckId, Key, NodeName, ServiceId, ServiceName, Session, Sessio
 
 use crate::acl::AclTables;
 use crate::case_index::CaseIndex;
-use crate::mesh_destinations::Properties;
+use crate::mesh_destinations::{Properties, Sidecar};
 
 /// Secondary indexes over the primary tables of the replicated state.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -21,6 +21,8 @@ pub(crate) struct Derived {
     pub(crate) node_ids: OrdMap<String, NodeName>,
     /// Nodes by address. Nodes whose address is a host name are left out.
     pub(crate) nodes_at: OrdSet<(IpAddr, NodeName)>,
+    /// Nodes by their second address, of IPv6.
+    pub(crate) nodes_also_at: OrdSet<(IpAddr, NodeName)>,
     /// Instances by their own address. Instances whose address is a host name are left out.
     pub(crate) instances_at: OrdSet<(IpAddr, ServiceName, NodeName, ServiceId)>,
     pub(crate) by_name: OrdSet<(ServiceName, NodeName, ServiceId)>,
@@ -54,10 +56,14 @@ impl Derived {
             self.node_ids.insert(node.id.clone(), name.clone());
         }
         self.nodes_at.extend(node.address.parse().ok().map(|address| (address, name.clone())));
+        self.nodes_also_at.extend(Sidecar::second_address(node).map(|address| (address, name.clone())));
     }
 
     pub(crate) fn remove_node(&mut self, name: &NodeName, node: &Node) {
         self.node_ids.remove(&node.id);
+        if let Some(address) = Sidecar::second_address(node) {
+            self.nodes_also_at.remove(&(address, name.clone()));
+        }
         if let Ok(address) = node.address.parse() {
             self.nodes_at.remove(&(address, name.clone()));
         }

@@ -9,7 +9,9 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
-use weft_model::catalog::{DIRECT_CALLS, EXCLUDED_PORTS_META, Node, Proxy, REDIRECTED_PORTS_META, Service, setting};
+use weft_model::catalog::{
+    DIRECT_CALLS, EXCLUDED_PORTS_META, LISTEN_IPV6, Node, Proxy, REDIRECTED_PORTS_META, Service, setting,
+};
 use weft_model::{NodeName, ServiceId, ServiceName, Topic, TransparentTopic};
 use weft_ordered::{CollectOrdered as _, IndirectSort as _, btree_map};
 
@@ -60,6 +62,28 @@ pub struct Redirection {
 impl Sidecar {
     pub(crate) fn address(node: &Node, service: &Service) -> Option<IpAddr> {
         if service.address.is_empty() { &node.address } else { &service.address }.parse().ok()
+    }
+
+    /// The address of IPv6 that a node has besides its own.
+    pub(crate) fn second_address(node: &Node) -> Option<IpAddr> {
+        node.tagged_addresses.get("lan_ipv6").filter(|second| **second != node.address)?.parse().ok()
+    }
+
+    /// The second address of the node, if the sidecar listens there and has no address of its own.
+    pub(crate) fn at_second(node: &Node, service: &Service) -> Option<IpAddr> {
+        let listens =
+            setting(&service.proxy.as_ref()?.config, LISTEN_IPV6).is_some_and(|set| set == true || set == "true");
+        Self::second_address(node).filter(|_| listens && service.address.is_empty())
+    }
+
+    fn at_each_address(
+        view: &StateView<'_>,
+        node: &Node,
+        service: &Arc<Service>,
+    ) -> impl Iterator<Item = Self> + use<> {
+        let first = Self::of(view, node, service);
+        let second = Self::at_second(node, service).and_then(|address| Some(Self { address, ..first.clone()? }));
+        first.into_iter().chain(second)
     }
 
     fn of(view: &StateView<'_>, node: &Node, service: &Arc<Service>) -> Option<Self> {
@@ -236,14 +260,14 @@ impl StateView<'_> {
         let first = (address, ServiceName::default(), NodeName::default(), ServiceId::default());
         let own = derived.instances_at.range(first..).take_while(|(at, ..)| *at == address);
         let own = own.filter_map(|(_, _, node, id)| Some((node, services.get(&(node.clone(), id.clone()))?)));
-        let hosts = derived.nodes_at.range((address, NodeName::default())..).take_while(|(at, _)| *at == address);
+        let hosts = [&derived.nodes_at, &derived.nodes_also_at]
+            .into_iter()
+            .flat_map(|nodes| nodes.range((address, NodeName::default())..).take_while(|(at, _)| *at == address));
         let hosted = hosts.flat_map(|(_, node)| self.state.services_on(node).map(move |service| (node, service)));
         let all = own.chain(hosted.filter(|(_, service)| service.value.address.is_empty()));
         let mut found = Vec::from_iter(all.filter_map(|(node, service)| {
-            Some((
-                service.value.mesh_destination()?.clone(),
-                Sidecar::of(self, &nodes.get(node)?.value, &service.value)?,
-            ))
+            let mut all = Sidecar::at_each_address(self, &nodes.get(node)?.value, &service.value);
+            Some((service.value.mesh_destination()?.clone(), all.find(|sidecar| sidecar.address == address)?))
         }));
         found.indirect_sort_by(|one, other| one.0.cmp(&other.0));
         found
@@ -270,6 +294,9 @@ impl StateView<'_> {
         self.note(Topic::Connect(service.clone()));
         let sidecars = self.state.instances_in(&self.state.derived.by_destination, service);
         let stored = |node: &Node, sidecar: &Service| self.state.services.get(&(node.name.clone(), sidecar.id.clone()));
-        sidecars.filter_map(|(node, sidecar)| Sidecar::of(self, node, &stored(node, sidecar)?.value)).collect()
+        sidecars
+            .filter_map(|(node, sidecar)| Some(Sidecar::at_each_address(self, node, &stored(node, sidecar)?.value)))
+            .flatten()
+            .collect()
     }
 }

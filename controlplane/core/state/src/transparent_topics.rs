@@ -39,7 +39,7 @@ impl PartialEq for TransparentIndexes {
 impl TransparentIndexes {
     pub(crate) fn all_at(floor: u64, state: &State) -> Self {
         let mut all = Self { floor, ..Self::default() };
-        let sidecars = state.services.keys().filter_map(|key| state.sidecar_address(key));
+        let sidecars = state.services.keys().flat_map(|key| state.sidecar_addresses(key));
         all.count(&[], &Vec::from_iter(sidecars.chain(state.chosen_ips.values().flatten().copied())));
         all
     }
@@ -92,7 +92,9 @@ impl State {
             if let Topic::Instance(node, id) = topic {
                 instances.insert((node.clone(), id.clone()));
             } else if let Topic::Node(name) = topic {
-                let [was, is] = states.map(|state| state.nodes.get(name).map(|node| &node.value.address));
+                let [was, is] = states.map(|state| {
+                    state.nodes.get(name).map(|node| (&node.value.address, Sidecar::second_address(&node.value)))
+                });
                 if was != is {
                     instances.extend(older.services_on(name).map(|service| (name.clone(), service.value.id.clone())));
                 }
@@ -114,8 +116,8 @@ impl State {
                 }
             }
         }
-        removed.extend(instances.iter().filter_map(|key| older.sidecar_address(key)));
-        added.extend(instances.iter().filter_map(|key| self.sidecar_address(key)));
+        removed.extend(instances.iter().flat_map(|key| older.sidecar_addresses(key)));
+        added.extend(instances.iter().flat_map(|key| self.sidecar_addresses(key)));
         addresses.extend(removed.iter().chain(&added));
         if self.transparent_indexes.count(&removed, &added) {
             found.push(TransparentTopic::Networks);
@@ -145,9 +147,13 @@ impl State {
         callers
     }
 
-    fn sidecar_address(&self, key: &(NodeName, ServiceId)) -> Option<IpAddr> {
-        let service = self.services.get(key).filter(|service| service.value.proxy.is_some())?;
-        Sidecar::address(&self.nodes.get(&key.0)?.value, &service.value)
+    fn sidecar_addresses(&self, key: &(NodeName, ServiceId)) -> impl Iterator<Item = IpAddr> + use<> {
+        let service = self.services.get(key).filter(|service| service.value.proxy.is_some());
+        let both = service.and_then(|service| Some((&self.nodes.get(&key.0)?.value, &service.value)));
+        both.map(|(node, service)| [Sidecar::address(node, service), Sidecar::at_second(node, service)])
+            .into_iter()
+            .flatten()
+            .flatten()
     }
 
     /// The virtual IPs that lead to another service than before, or to other ports.
