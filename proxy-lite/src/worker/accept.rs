@@ -85,10 +85,7 @@ fn start((accepted, assigned): (Accepted, Option<Assigned>), current: &ListenerH
                 ConnectionSource::Redirected { uses_tproxy, .. } => {
                     let called = match uses_tproxy {
                         true => stream.local_addr().ok(),
-                        false if remote.is_ipv6() => {
-                            SockRef::from(&stream).original_dst_v6().ok().and_then(|called| called.as_socket())
-                        }
-                        false => SockRef::from(&stream).original_dst_v4().ok().and_then(|called| called.as_socket()),
+                        false => first_bytes::called(&stream, remote),
                     };
                     // A client that calls the listener itself would make the proxy call itself for ever.
                     let is_other = |called: &SocketAddr| {

@@ -11,7 +11,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::first_bytes::has_tls;
+use super::first_bytes::has_mesh_tls;
 use super::{Shared, age_max, suites};
 use crate::access_log::Entry;
 use crate::address::NetAddr;
@@ -65,9 +65,12 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
         NetAddr::Ip(_) | NetAddr::Name(..) | NetAddr::Path(..) | NetAddr::Internal(_) => stream.local_addr(),
     };
     let Ok(ends) = local.map(|local| (remote, local)) else { return };
-    if let Some(plain_text) = live.plain_text.as_ref().filter(|_| live.secured.is_some())
-        && !has_tls(&stream).await
-    {
+    let mut plain_text = live.plain_text.as_ref().filter(|_| live.secured.is_some());
+    if plain_text.is_some() {
+        let Ok(Some(is_of_mesh)) = timeout_at(deadline, has_mesh_tls(&stream, ends.1)).await else { return };
+        plain_text = plain_text.filter(|_| !is_of_mesh);
+    }
+    if let Some(plain_text) = plain_text {
         let accepted = ListenerHandle::new(Arc::clone(plain_text));
         drop(live);
         return tokio::select! {

@@ -1,12 +1,15 @@
 //! Looks at the first bytes of a connection. They stay in the kernel until they are complete, so a slow client has no buffer.
 
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use rustix::net::{RecvFlags, recv};
+use socket2::SockRef;
 use tokio::io::{AsyncReadExt as _, Interest};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use weft_names::ServerName;
 
 use crate::buffer;
 use crate::inspect::proxy_header::{self, ProxyHeader};
@@ -31,11 +34,26 @@ pub(super) async fn proxy_header(stream: &mut TcpStream) -> Option<ProxyHeader> 
     stream.read_exact(&mut vec![0; header.length]).await.ok().map(|_| header)
 }
 
-/// Whether a client begins a TLS handshake. A client that sends nothing for a while has none: with some protocols, the
-/// server speaks first.
-pub(super) async fn has_tls(stream: &TcpStream) -> bool {
+/// Whether a client begins a TLS handshake of the mesh; `None`: it has ended without a byte, as a check of the port does.
+/// A client that sends nothing for a while has none: with some protocols, the server speaks first.
+pub(super) async fn has_mesh_tls(stream: &TcpStream, local: SocketAddr) -> Option<bool> {
     let mut first = [0];
-    matches!(timeout(INSPECTION_MAX, stream.peek(&mut first)).await, Ok(Ok(1..))) && first == [client_hello::HANDSHAKE]
+    let Ok(peeked) = timeout(INSPECTION_MAX, stream.peek(&mut first)).await else { return Some(false) };
+    peeked.ok().filter(|length| *length > 0)?;
+    if first != [client_hello::HANDSHAKE] {
+        return Some(false);
+    }
+    // A client that has called the port of the application may speak the application's own TLS.
+    let is_redirected = called(stream, local).is_some_and(|called| called.port() != local.port());
+    Some(!is_redirected || server_name(stream).await.is_none_or(|name| name.parse::<ServerName>().is_ok()))
+}
+
+/// The address that the client has called before the kernel redirected it. `end` is either end of the connection.
+pub(super) fn called(stream: &TcpStream, end: SocketAddr) -> Option<SocketAddr> {
+    let socket = SockRef::from(stream);
+    if end.ip().to_canonical().is_ipv4() { socket.original_dst_v4() } else { socket.original_dst_v6() }
+        .ok()?
+        .as_socket()
 }
 
 async fn peek<T>(stream: &TcpStream, parse: fn(&[u8]) -> Result<T, Unparsed>) -> Option<T> {

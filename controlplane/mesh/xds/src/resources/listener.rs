@@ -7,15 +7,20 @@ use weft_mesh::authz::Authorization;
 use weft_mesh::names;
 use weft_mesh::plan::{ExposedPort, Inbound, Outbound, ServerNameListener};
 use weft_mesh::settings::Settings;
+use weft_names::patterns::MESH_SERVER_NAME;
 use weft_proto::any;
 use weft_proto::envoy::accesslog::AccessLog;
 use weft_proto::envoy::core::{CidrRange, TrafficDirection, TransportSocket};
+use weft_proto::envoy::extension::network_inputs::{DestinationPortInput, ServerNameInput, TransportProtocolInput};
+use weft_proto::envoy::filter::listener::original_dst::OriginalDst;
 use weft_proto::envoy::filter::listener::tls_inspector::TlsInspector;
 use weft_proto::envoy::listener::listener::ConnectionBalanceConfig;
 use weft_proto::envoy::listener::listener::connection_balance_config::{BalanceType, ExactBalance};
 use weft_proto::envoy::listener::{Filter, FilterChain, FilterChainMatch, Listener, ListenerFilter, listener_filter};
+use weft_proto::xds::r#type::matcher::v3::string_matcher::MatchPattern;
 
 use super::common::{bind_address, millis, uint, with_ipv6};
+use super::matcher::{self, select};
 use super::{access_log, agent_log, filter, tls};
 use crate::set::Resource;
 
@@ -30,7 +35,9 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, chain: FilterChain, setting
         additional_addresses: with_ipv6(&inbound.bind, inbound.has_ipv6.then_some(Ipv6Addr::UNSPECIFIED)),
         ..listener(name, &inbound.bind, inbound.balance, Vec::new(), None)
     };
-    if inbound.is_permissive {
+    if inbound.passes_caller {
+        by_called_port(&mut listener, inbound, settings);
+    } else if inbound.is_permissive {
         add_plain_text(&mut listener, filter::plain_text(inbound, settings));
     }
     Resource::of(&Listener { access_log: inbound_logs(inbound.form.reports(), settings), ..listener })
@@ -70,6 +77,40 @@ fn add_plain_text(listener: &mut Listener, filters: Vec<Filter>) {
     // With protocols like that of MySQL, the server speaks first: its clients send nothing that could be inspected.
     listener.listener_filters_timeout = Some(millis(INSPECTION_MS));
     listener.continue_on_listener_filters_timeout = true;
+}
+
+/// The same for a sidecar to which the kernel redirects the ports of its application, whose clients may speak the
+/// application's own TLS. A strict listener has the same filters, so that a change of the mode closes no connection of the mesh.
+fn by_called_port(listener: &mut Listener, inbound: &Inbound, settings: &Settings) {
+    const PLAIN: &str = "plain text";
+    let (Bind::Tcp { port, .. }, Some(secured)) = (&inbound.bind, listener.filter_chains.first_mut()) else { return };
+    if secured.name.is_empty() {
+        secured.name.clone_from(&listener.name);
+    }
+    let is_of_mesh = matcher::all(vec![
+        matcher::is(&TransportProtocolInput::default(), MatchPattern::Exact("tls".to_owned())),
+        matcher::any(vec![
+            matcher::is(&DestinationPortInput::default(), MatchPattern::Exact(port.to_string())),
+            matcher::is(&ServerNameInput::default(), MatchPattern::SafeRegex(matcher::regex(MESH_SERVER_NAME))),
+        ]),
+    ]);
+    let others = select(if inbound.is_permissive { PLAIN } else { &secured.name });
+    listener.filter_chain_matcher = Some(matcher::either(is_of_mesh, select(&secured.name), Some(Box::new(others))));
+    let plain =
+        || FilterChain { name: PLAIN.to_owned(), filters: filter::plain_text(inbound, settings), ..Default::default() };
+    listener.filter_chains.extend(inbound.is_permissive.then(plain));
+    listener.listener_filters = vec![original_dst(), tls_inspector()];
+    listener.listener_filters_timeout = Some(millis(INSPECTION_MS));
+    listener.continue_on_listener_filters_timeout = true;
+}
+
+/// The listener filter that finds the address which the client of a redirected connection has called.
+pub(super) fn original_dst() -> ListenerFilter {
+    ListenerFilter {
+        name: "envoy.filters.listener.original_dst".to_owned(),
+        config_type: Some(listener_filter::ConfigType::TypedConfig(any(&OriginalDst::default()))),
+        ..ListenerFilter::default()
+    }
 }
 
 /// The listener filter that reads the beginning of a TLS handshake.

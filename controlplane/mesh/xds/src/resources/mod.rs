@@ -24,6 +24,7 @@ mod gateway;
 mod group;
 mod json;
 mod listener;
+mod matcher;
 mod mesh_gateway;
 mod on_demand;
 mod otlp_log;

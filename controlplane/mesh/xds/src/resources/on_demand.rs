@@ -40,7 +40,8 @@ use weft_proto::xds::r#type::matcher::v3::{Matcher, StringMatcher};
 use super::cluster::circuit_breakers;
 use super::common::{ads, millis};
 use super::filter::{network, separate, set_filter_state};
-use super::transparent::{self, extension, select};
+use super::matcher::{self, select};
+use super::transparent;
 use crate::set::Resource;
 
 const CHAIN: &str = "on demand";
@@ -96,30 +97,15 @@ fn unknown(
     asked: &Asked,
     others: Option<Box<OnMatch>>,
 ) -> OnMatch {
-    let predicate = |of| Predicate { match_type: Some(of) };
-    let called = |pattern| {
-        let value = StringMatcher { match_pattern: Some(pattern), ignore_case: false };
-        predicate(MatchType::SinglePredicate(SinglePredicate {
-            input: Some(extension("called", &DestinationIpInput::default())),
-            matcher: Some(single_predicate::Matcher::ValueMatch(value)),
-        }))
-    };
+    let called = |pattern| matcher::is(&DestinationIpInput::default(), pattern);
     let prefixes = networks.iter().map(|first| called(MatchPattern::Prefix(format!("{first}."))));
-    let prefixes = prefixes.chain(spec.has_ipv6.then(|| called(MatchPattern::Contains(":".to_owned())))).collect();
-    let mut all = vec![predicate(MatchType::OrMatcher(PredicateList { predicate: prefixes }))];
+    let of_ipv6 = spec.has_ipv6.then(|| called(MatchPattern::Contains(":".to_owned())));
+    let mut all = vec![matcher::any(prefixes.chain(of_ipv6).collect())];
     // An address with a chain for all ports does not get here.
     for address in asked.iter().filter(|ip| spec.addresses.get(*ip).is_none_or(|called| called.others.is_none())) {
-        all.push(predicate(MatchType::NotMatcher(Box::new(called(MatchPattern::Exact(address.to_string()))))));
+        all.push(matcher::not(called(MatchPattern::Exact(address.to_string()))));
     }
-    // Envoy rejects a list of one predicate.
-    let is_unknown = if all.len() > 1 {
-        Some(predicate(MatchType::AndMatcher(PredicateList { predicate: all })))
-    } else {
-        all.pop()
-    };
-    let matchers = vec![FieldMatcher { predicate: is_unknown, on_match: Some(select(CHAIN)) }];
-    let matcher =
-        Matcher { matcher_type: Some(MatcherType::MatcherList(MatcherList { matchers })), on_no_match: others };
+    let matcher = matcher::either(matcher::all(all), select(CHAIN), others);
     OnMatch { on_match: Some(on_match::OnMatch::Matcher(Box::new(matcher))), ..OnMatch::default() }
 }
 

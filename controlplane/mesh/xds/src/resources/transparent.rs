@@ -22,7 +22,8 @@ use weft_proto::xds::r#type::matcher::v3::matcher::{MatcherTree, MatcherType, On
 use weft_proto::{Message, Name, any};
 
 use super::common::{bind_address, boolean, millis, with_ipv6};
-use super::listener::tls_inspector;
+use super::listener::{original_dst, tls_inspector};
+use super::matcher::{extension, select};
 use super::{access_log, filter};
 
 /// How long a client may send nothing before its connection counts as one without a server name.
@@ -52,13 +53,7 @@ pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings:
         additional_addresses: with_ipv6(&spec.bind, spec.has_ipv6.then_some(Ipv6Addr::LOCALHOST)),
         traffic_direction: TrafficDirection::Outbound.into(),
         transparent: spec.uses_tproxy.then(|| boolean(true)),
-        listener_filters: std::iter::once(ListenerFilter {
-            name: "envoy.filters.listener.original_dst".to_owned(),
-            config_type: Some(listener_filter::ConfigType::TypedConfig(any(&OriginalDst::default()))),
-            ..ListenerFilter::default()
-        })
-        .chain(inspector.clone())
-        .collect(),
+        listener_filters: std::iter::once(original_dst()).chain(inspector.clone()).collect(),
         listener_filters_timeout: inspector.is_some().then(|| millis(INSPECTION_MS)),
         continue_on_listener_filters_timeout: inspector.is_some(),
         filter_chains: chains.collect(),
@@ -110,18 +105,9 @@ fn choice<M: Message + Name>(input: &M, map: HashMap<String, OnMatch>, others: O
     OnMatch { on_match: Some(on_match::OnMatch::Matcher(Box::new(matcher))), ..OnMatch::default() }
 }
 
-pub(super) fn select(chain: &str) -> OnMatch {
-    let action = extension("chain", &StringValue { value: chain.to_owned() });
-    OnMatch { on_match: Some(on_match::OnMatch::Action(action)), ..OnMatch::default() }
-}
-
 fn tree<M: Message + Name>(input: &M, map: HashMap<String, OnMatch>) -> Option<MatcherType> {
     Some(MatcherType::MatcherTree(MatcherTree {
         input: Some(extension("called", input)),
         tree_type: Some(TreeType::ExactMatchMap(MatchMap { map })),
     }))
-}
-
-pub(super) fn extension<M: Message + Name>(name: &str, config: &M) -> TypedExtensionConfig {
-    TypedExtensionConfig { name: name.to_owned(), typed_config: Some(any(config)) }
 }

@@ -1,0 +1,59 @@
+//! The matchers with which listeners select a filter chain.
+
+use weft_proto::google::protobuf::StringValue;
+use weft_proto::xds::core::v3::TypedExtensionConfig;
+use weft_proto::xds::r#type::matcher::v3::matcher::matcher_list::predicate::{
+    MatchType, PredicateList, SinglePredicate, single_predicate,
+};
+use weft_proto::xds::r#type::matcher::v3::matcher::matcher_list::{FieldMatcher, Predicate};
+use weft_proto::xds::r#type::matcher::v3::matcher::{MatcherList, MatcherType, OnMatch, on_match};
+use weft_proto::xds::r#type::matcher::v3::regex_matcher::{EngineType, GoogleRe2};
+use weft_proto::xds::r#type::matcher::v3::string_matcher::MatchPattern;
+use weft_proto::xds::r#type::matcher::v3::{Matcher, RegexMatcher, StringMatcher};
+use weft_proto::{Message, Name};
+
+pub(super) fn is<M: Message + Name>(input: &M, pattern: MatchPattern) -> Predicate {
+    let value = StringMatcher { match_pattern: Some(pattern), ignore_case: false };
+    let matcher = Some(single_predicate::Matcher::ValueMatch(value));
+    predicate(MatchType::SinglePredicate(SinglePredicate { input: Some(extension("called", input)), matcher }))
+}
+
+pub(super) fn regex(pattern: &str) -> RegexMatcher {
+    RegexMatcher { regex: pattern.to_owned(), engine_type: Some(EngineType::GoogleRe2(GoogleRe2 {})) }
+}
+
+pub(super) fn not(other: Predicate) -> Predicate {
+    predicate(MatchType::NotMatcher(Box::new(other)))
+}
+
+/// Envoy rejects a list of one predicate.
+pub(super) fn all(mut list: Vec<Predicate>) -> Predicate {
+    if list.len() > 1 {
+        predicate(MatchType::AndMatcher(PredicateList { predicate: list }))
+    } else {
+        list.pop().unwrap_or_default()
+    }
+}
+
+pub(super) fn any(list: Vec<Predicate>) -> Predicate {
+    predicate(MatchType::OrMatcher(PredicateList { predicate: list }))
+}
+
+/// `chosen` if the predicate holds, and otherwise `others`.
+pub(super) fn either(predicate: Predicate, chosen: OnMatch, others: Option<Box<OnMatch>>) -> Matcher {
+    let matchers = vec![FieldMatcher { predicate: Some(predicate), on_match: Some(chosen) }];
+    Matcher { matcher_type: Some(MatcherType::MatcherList(MatcherList { matchers })), on_no_match: others }
+}
+
+const fn predicate(of: MatchType) -> Predicate {
+    Predicate { match_type: Some(of) }
+}
+
+pub(super) fn select(chain: &str) -> OnMatch {
+    let action = extension("chain", &StringValue { value: chain.to_owned() });
+    OnMatch { on_match: Some(on_match::OnMatch::Action(action)), ..OnMatch::default() }
+}
+
+pub(super) fn extension<M: Message + Name>(name: &str, config: &M) -> TypedExtensionConfig {
+    TypedExtensionConfig { name: name.to_owned(), typed_config: Some(weft_proto::any(config)) }
+}
