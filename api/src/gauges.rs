@@ -6,7 +6,9 @@ use weft_host::pool::Queue;
 use weft_host::{Host, MemberStatus, RaftStats};
 use weft_metrics::{Gauge, Labels, process};
 use weft_model::Timestamp;
+use weft_model::catalog::Service;
 use weft_model::config_entry::KINDS;
+use weft_model::registration::transparent;
 use weft_state::{State, StateView};
 
 use crate::v1::operator::count_usage;
@@ -76,6 +78,8 @@ fn of_state(state: &Arc<State>, datacenter: &str) -> Vec<Gauge> {
         let entries = view.config_entries(row.kind).len();
         gauges.push(Gauge::count("state.config_entries", within(vec![("kind", row.name.to_owned())]), entries));
     }
+    let lacks_rules = |(_, service): &(_, &Service)| transparent::fault_of_rules(service).is_some();
+    gauges.push(Gauge::count("mesh.missing_rules", within(vec![]), view.registrations().filter(lacks_rules).count()));
     let timed = view.sessions().iter().filter(|session| session.value.ttl.is_some()).count();
     gauges.push(Gauge::count("session_ttl.active", vec![], timed));
     let root = view.ca().and_then(|ca| ca.value.roots.iter().find(|root| root.active).map(|root| root.not_after));

@@ -32,6 +32,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Proxies of the server {{ $labels.instance }} do not acknowledge their configuration. Run: weft proxies"
+      - alert: WeftRulesMissing
+        expr: 'max by (job) (consul_mesh_missing_rules{job!=""}) > 0'
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A transparent machine lacks its rules of nftables, or has lacked them in the last 15 minutes. Run: weft lint"
       - alert: WeftConfigurationRejected
         expr: 'sum by (job, instance) (consul_xds_server_proxies{job!="", state="refused"}) > 0'
         for: 1m

@@ -19,6 +19,10 @@ pub(super) const ROUTES: &[Route] = &[
         ])
         .answers("Refusals")
         .about("Show which callers the proxies have refused, and by which rule"),
+    Route::act(Get, "/v1/weft/plain-callers", ServiceRead, FullNames, task!(access_logs::plain_callers))
+        .params(&[param("window", Form::Duration, "The time until now, from 10s to 1h; by default 1h."), TO])
+        .answers("PlainCallers")
+        .about("Show the addresses that have reached permissive services without TLS"),
     Route::act(Get, "/v1/weft/tap", ServiceWrite, FullNames, task!(access_logs::tap))
         .params(&[
             param("service", Form::Required, "The service whose proxies are tapped.").names(Named::Service),

@@ -1,6 +1,6 @@
-//! `/v1/weft/refusals` and `/v1/weft/tap`: single calls between services.
+//! `/v1/weft/refusals`, `/v1/weft/plain-callers` and `/v1/weft/tap`: single calls between services.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,12 +10,12 @@ use futures::StreamExt as _;
 use futures::future::{join_all, ready};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
-use weft_host::REFUSALS;
+use weft_host::{PLAIN_CALLERS, REFUSALS};
 use weft_model::acl::AccessLevel;
-use weft_model::{ServiceName, rfc3339};
+use weft_model::{ServiceName, Timestamp, rfc3339};
 use weft_ordered::CollectOrdered as _;
 use weft_policy::observed::{
-    Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, TapEvent, TapQuery, TappedRequest,
+    PlainCaller, Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, TapEvent, TapQuery, TappedRequest,
 };
 
 use super::edges;
@@ -24,7 +24,9 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::members;
-use crate::wire::access_logs::{RefusalCountRow, RefusalsAnswer, TapLine, TappedRow};
+use crate::wire::access_logs::{
+    PlainCallerRow, PlainCallersAnswer, RefusalCountRow, RefusalsAnswer, TapLine, TappedRow,
+};
 
 const ANSWER_MAX: Duration = Duration::from_millis(500);
 
@@ -47,6 +49,21 @@ pub(crate) async fn refusals(call: Call) -> Outcome {
     let recent = refusals.recent.iter().filter(|row| is_shown(&row.pair));
     let recent: Vec<_> = recent.map(|row| refusal_row(row, may(&filter, &row.pair, AccessLevel::Write))).collect();
     Ok(Answer::json(RefusalsAnswer { servers, omitted: refusals.omitted, pairs, recent, ..elsewhere }))
+}
+
+/// Returns who has reached a permissive service without TLS.
+pub(crate) async fn plain_callers(call: Call) -> Outcome {
+    let query = edges::query(&call, WINDOW_USUAL)?;
+    let (callers, servers) = call.host.server()?.all.ask(PLAIN_CALLERS, &query, ANSWER_MAX).await.split();
+    let (filter, mut sums) = (call.acl_filter(&call.host.store.current())?, BTreeMap::<_, (u64, Timestamp)>::new());
+    for PlainCaller { to, address, connections, last } in callers.into_iter().flatten() {
+        if filter.shows(&access::service(&to, AccessLevel::Read)) {
+            let sum = sums.entry((to, address)).or_default();
+            *sum = (sum.0 + connections, sum.1.max(last));
+        }
+    }
+    let row = |((to, address), (connections, last))| PlainCallerRow { address, to, connections, last: rfc3339(last) };
+    Ok(Answer::json(PlainCallersAnswer { servers, callers: sums.into_iter().map(row).collect() }))
 }
 
 /// The refusals that other datacenters have for the edges from this one.

@@ -1,4 +1,4 @@
-//! The JSON of `/v1/weft/refusals` and `/v1/weft/tap`.
+//! The JSON of `/v1/weft/refusals`, `/v1/weft/plain-callers` and `/v1/weft/tap`.
 
 use std::collections::BTreeMap;
 
@@ -39,6 +39,23 @@ pub struct RefusalCountRow {
     /// The datacenter of `to`, if it is another one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub datacenter: Option<Datacenter>,
+}
+
+/// The response of `/v1/weft/plain-callers`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PlainCallersAnswer {
+    pub servers: ServersAsked,
+    pub callers: Vec<PlainCallerRow>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PlainCallerRow {
+    pub address: Option<std::net::IpAddr>,
+    pub to: ServiceName,
+    pub connections: u64,
+    pub last: String,
 }
 
 /// A line of a tap.

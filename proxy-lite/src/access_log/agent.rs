@@ -14,8 +14,8 @@ use tonic::transport::Channel;
 use weft_proto::envoy::access_log_entry::tls_properties::CertificateProperties;
 use weft_proto::envoy::access_log_entry::tls_properties::certificate_properties::{SubjectAltName, subject_alt_name};
 use weft_proto::envoy::access_log_entry::{
-    AccessLogCommon, HttpAccessLogEntry, HttpRequestProperties, HttpResponseProperties, TcpAccessLogEntry,
-    TlsProperties,
+    AccessLogCommon, AccessLogType, HttpAccessLogEntry, HttpRequestProperties, HttpResponseProperties,
+    TcpAccessLogEntry, TlsProperties,
 };
 use weft_proto::envoy::access_log_service::StreamAccessLogsMessage;
 use weft_proto::envoy::access_log_service::access_log_service_client::AccessLogServiceClient;
@@ -37,6 +37,7 @@ use crate::tls::HandshakeError;
 /// The names of the logs.
 pub(crate) const REFUSALS: &str = "refusals";
 pub(crate) const TAP: &str = "tap";
+pub(crate) const PLAIN_CALLERS: &str = "plain";
 
 /// The header of this proxy's own reply that names the rule which denies the request.
 pub(crate) const RULE_HEADER: &str = "x-weft-rule";
@@ -67,6 +68,7 @@ struct Queues {
     refused_requests: mpsc::Sender<Box<HttpAccessLogEntry>>,
     refused_connections: mpsc::Sender<Box<TcpAccessLogEntry>>,
     tapped: mpsc::Sender<Box<HttpAccessLogEntry>>,
+    plain_callers: mpsc::Sender<Box<TcpAccessLogEntry>>,
 }
 
 /// The method of a request, and its path without the query.
@@ -126,6 +128,20 @@ pub(crate) fn refused_request(entry: &Entry<'_>, request: &RequestLine, rule: &s
 /// Reports a connection that intentions deny.
 pub(crate) fn refused_connection(entry: &Entry<'_>) {
     queue(|queues| &queues.refused_connections, || of_connection(common(entry)));
+}
+
+/// Reports a connection without TLS now, and every minute for as long as it is polled.
+pub(crate) async fn plain_caller(remote: SocketAddr) {
+    let mut kind = AccessLogType::TcpUpstreamConnected;
+    loop {
+        let common = || common(&Entry { remote: Some(&NetAddr::Ip(remote)), ..Entry::begun(SystemTime::now()) });
+        queue(
+            |queues| &queues.plain_callers,
+            || of_connection(AccessLogCommon { access_log_type: kind.into(), ..common() }),
+        );
+        kind = AccessLogType::TcpPeriodic;
+        sleep(Duration::from_secs(60)).await;
+    }
 }
 
 /// Reports a TLS handshake if it has failed because of the client's certificate. The reasons begin as those of Envoy.
@@ -215,8 +231,14 @@ impl Sender {
     pub(crate) async fn run(self) {
         let (requests, connections, tapped) =
             (mpsc::channel(WAITING_MAX), mpsc::channel(WAITING_MAX), mpsc::channel(WAITING_MAX));
+        let plain = mpsc::channel(WAITING_MAX);
         if QUEUES
-            .set(Queues { refused_requests: requests.0, refused_connections: connections.0, tapped: tapped.0 })
+            .set(Queues {
+                refused_requests: requests.0,
+                refused_connections: connections.0,
+                tapped: tapped.0,
+                plain_callers: plain.0,
+            })
             .is_err()
         {
             return;
@@ -226,7 +248,8 @@ impl Sender {
         tokio::join!(
             self.send(REFUSALS, requests.1, http),
             self.send(REFUSALS, connections.1, tcp),
-            self.send(TAP, tapped.1, http)
+            self.send(TAP, tapped.1, http),
+            self.send(PLAIN_CALLERS, plain.1, tcp)
         );
     }
 

@@ -60,6 +60,8 @@ impl AccessLogs {
             match (log_name(wire).as_deref(), AccessLog::read(wire)) {
                 (Some(agent::REFUSALS), _) => logs.has_refusals = true,
                 (Some(agent::TAP), _) => logs.has_tap = true,
+                // A listener for connections without TLS always reports them.
+                (Some(agent::PLAIN_CALLERS), _) => {}
                 (_, Ok(log)) => logs.list.push(log),
                 (_, Err(fault)) => logs.notices.push(format!("{} has no effect: {fault}", wire.name)),
             }

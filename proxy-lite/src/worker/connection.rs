@@ -74,6 +74,8 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
         let accepted = ListenerHandle::new(Arc::clone(plain_text));
         drop(live);
         return tokio::select! {
+            biased;
+            () = crate::access_log::agent::plain_caller(remote) => {}
             () = serve(Conn::of_client(Stream::Tcp(stream), ends, None), None, None, accepted, pools) => {}
             () = until_only_tls(&current) => {}
         };

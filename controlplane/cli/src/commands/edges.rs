@@ -1,7 +1,7 @@
 //! `weft edges`: which service calls which.
 
 use serde_json::json;
-use weft_api::wire::access_logs::RefusalsAnswer;
+use weft_api::wire::access_logs::{PlainCallersAnswer, RefusalsAnswer};
 use weft_api::wire::edges::{EdgeRow, EdgesAnswer};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
@@ -18,7 +18,7 @@ use crate::view::{View, ViewFlags};
 /// Show which services call each other, with requests, errors and latency
 ///
 /// The figures are those that the sidecars of the callers see. Exit code 0 means that nothing is wrong, 2 that at least
-/// 5 % of the calls between two services fail, that --refused or --unused has found something or that the result of
+/// 5 % of the calls between two services fail, that --refused, --plain or --unused has found something or that the result of
 /// --unused is not known, 1 an error.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -26,6 +26,7 @@ Examples:
   weft edges
   weft edges --to api --window 1h --watch
   weft edges --refused
+  weft edges --plain
   weft edges --unused")]
 pub(crate) struct Edges {
     /// List the intentions that allow calls but have had none; the default window is 1h
@@ -34,6 +35,9 @@ pub(crate) struct Edges {
     /// List the callers that proxies have refused, with the rule; the default window is 1h
     #[arg(long, conflicts_with = "unused")]
     refused: bool,
+    /// List the addresses that have reached permissive services without a proxy; the default window is 1h
+    #[arg(long, conflicts_with_all = ["unused", "refused", "from"])]
+    plain: bool,
     #[command(flatten)]
     calls: CallFlags,
     #[command(flatten)]
@@ -49,6 +53,9 @@ impl Edges {
         let client = self.http.client(env)?;
         if self.refused {
             return self.view.show(async || self.refused(&client).await).await;
+        }
+        if self.plain {
+            return self.view.show(async || self.plain(&client).await).await;
         }
         if self.unused {
             return self.view.show(async || self.unused(&client).await).await;
@@ -71,6 +78,22 @@ impl Edges {
             + &labels::unreported(&answer.servers)
             + &labels::not_known("Refusals in", &answer.not_known);
         Ok(View { json, text, has_fault: !answer.pairs.is_empty() || !answer.outgoing.is_empty() })
+    }
+
+    async fn plain(&self, client: &Client) -> Result<View, Failure> {
+        let request = self.calls.request(client, "/v1/weft/plain-callers");
+        let Json::<PlainCallersAnswer> { typed: PlainCallersAnswer { servers, callers }, raw: json } =
+            request.read_json().await.context("Error reading the callers")?;
+        let rows = callers.iter().map(|caller| {
+            let from = caller.address.map_or_else(|| "(further addresses)".to_owned(), |address| address.to_string());
+            [from, caller.to.to_string(), caller.connections.to_string(), crate::changes::time(&caller.last)]
+        });
+        let text = match callers.is_empty() {
+            true => "No proxy has reported a caller without TLS.\n".to_owned(),
+            false => output::table_with_heading(["From", "To", "Connections", "Last"], rows),
+        };
+        let has_fault = !callers.is_empty() || !servers.unreported.is_empty();
+        Ok(View { json, text: text + &labels::unreported(&servers), has_fault })
     }
 
     async fn unused(&self, client: &Client) -> Result<View, Failure> {
@@ -150,7 +173,8 @@ fn unused_listing(unused: &[UnusedRow]) -> String {
         return "No caller that has reported for the whole window has an unused intention.\n".to_owned();
     }
     let rows = unused.iter().map(|UnusedRow { from, to, last_call, reporting_since }| {
-        [from.as_str(), to.as_str(), last_call.as_deref().unwrap_or("-"), reporting_since].map(str::to_owned)
+        let last_call = last_call.as_deref().map_or_else(|| "-".to_owned(), crate::changes::time);
+        [from.to_string(), to.to_string(), last_call, crate::changes::time(reporting_since)]
     });
     output::table_with_heading(["From", "To", "Last call", "Caller reports since"], rows)
 }

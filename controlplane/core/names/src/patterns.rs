@@ -93,7 +93,7 @@ pub fn literal(text: &str) -> String {
 }
 
 /// Matches the server names with which proxies call a sidecar, and no name that DNS gives to an application.
-pub const MESH_SERVER_NAME: &str = r".*\.(internal|internal-v1|external)\.[^.]+\.consul";
+pub const MESH_SERVER_NAME: &str = r".*\.(internal|external)\.[^.]+\.consul";
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {

@@ -81,6 +81,18 @@ tests:
           - exp_labels: { severity: warning, job: weft, instance: b }
             exp_annotations: { summary: "Proxies of the server b have rejected their configuration. Run: weft proxies --detailed" }
 
+  - interval: 1m
+    input_series:
+      - { series: 'consul_mesh_missing_rules{job="weft", instance="a"}', values: 0 0 2x8 }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: WeftRulesMissing }
+      - eval_time: 4m
+        alertname: WeftRulesMissing
+        exp_alerts:
+          - exp_labels: { severity: critical, job: weft }
+            exp_annotations:
+              summary: "A transparent machine lacks its rules of nftables, or has lacked them in the last 15 minutes. Run: weft lint"
+
   # The time of a test begins at 0.
   - interval: 1m
     input_series:

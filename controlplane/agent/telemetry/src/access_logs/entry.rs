@@ -13,7 +13,7 @@ use weft_model::{ServiceName, Timestamp};
 use weft_names::{Identity, ServerName, SpiffeId};
 use weft_policy::observed::{Refusal, RefusedPair, ReportingProxy, RequestLine, TappedRequest};
 use weft_proto::envoy::access_log_entry::tls_properties::certificate_properties::subject_alt_name::San;
-use weft_proto::envoy::access_log_entry::{AccessLogCommon, HttpAccessLogEntry, TcpAccessLogEntry};
+use weft_proto::envoy::access_log_entry::{AccessLogCommon, AccessLogType, HttpAccessLogEntry, TcpAccessLogEntry};
 use weft_proto::envoy::core::socket_address::PortSpecifier;
 use weft_proto::envoy::core::{Address, RequestMethod, address};
 use weft_state::StateView;
@@ -180,6 +180,13 @@ impl<'a> Reader<'a> {
         let started = common.start_time.and_then(|time| nanoseconds(time.seconds, time.nanos)).map(Timestamp);
         started.filter(|time| (self.now.minus(SKEW_MAX)..=self.now).contains(time)).unwrap_or(self.now)
     }
+}
+
+/// The address of a caller without TLS, and whether the entry is the first one of its connection.
+pub(super) fn plain_caller(entry: &TcpAccessLogEntry) -> Option<(IpAddr, bool)> {
+    let common = entry.common_properties.as_ref()?;
+    let is_new = common.access_log_type() == AccessLogType::TcpUpstreamConnected;
+    Some((socket(common.downstream_remote_address.as_ref())?.ip(), is_new))
 }
 
 /// Whether a CA of the mesh has signed the client's certificate. A proxy also reports the names in a forged certificate;

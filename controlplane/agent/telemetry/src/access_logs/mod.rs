@@ -10,6 +10,7 @@
 //! The data is in the memory of the server that has received it, and not in Raft.
 
 mod entry;
+mod plain_callers;
 mod refusals;
 mod service;
 mod tap_session;
@@ -22,13 +23,14 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use weft_calls::Handlers;
-use weft_host::{REFUSALS, TRIAL_COUNTS};
+use weft_host::{PLAIN_CALLERS, REFUSALS, TRIAL_COUNTS};
 use weft_metrics::Metrics;
 use weft_policy::observed::TrialCounts;
 use weft_state::{StateView, Store};
 use weft_xds::ledger::Ledger;
 use weft_xds::source::TapSwitches;
 
+use plain_callers::PlainCallerTable;
 use refusals::RefusalTable;
 pub use service::{ProxyAccessLogs, service};
 pub use tap_session::TapSessions;
@@ -39,6 +41,7 @@ use trial::TrialTable;
 #[derive(Clone)]
 pub struct LocalAccessLogs {
     refusals: Arc<Mutex<RefusalTable>>,
+    plain_callers: Arc<Mutex<PlainCallerTable>>,
     taps: Arc<Taps>,
     trial: Arc<Mutex<TrialTable>>,
     store: Arc<Store>,
@@ -48,7 +51,7 @@ impl LocalAccessLogs {
     pub fn new(store: Arc<Store>, ledger: Ledger, metrics: Arc<Metrics>) -> Self {
         let refusals = Arc::new(Mutex::new(RefusalTable::new(metrics)));
         let trial = Arc::new(Mutex::new(TrialTable::new(weft_host::now())));
-        Self { refusals, taps: Taps::new(Arc::clone(&store), ledger), trial, store }
+        Self { refusals, plain_callers: Arc::default(), taps: Taps::new(Arc::clone(&store), ledger), trial, store }
     }
 
     /// Taps the services of each trial while it runs. Runs forever.
@@ -64,6 +67,9 @@ impl LocalAccessLogs {
     /// Tells other servers what this one has received.
     pub fn serve(&self, member: &mut Handlers) {
         member.add(REFUSALS, self, async |logs, query| Ok(logs.refusals.lock().select(&query, weft_host::now())));
+        member.add(PLAIN_CALLERS, self, async |logs, query| {
+            Ok(logs.plain_callers.lock().select(&query, weft_host::now()))
+        });
         member.add(POLL_TAP, self, async |logs, poll| Ok(logs.taps.poll(poll)));
         member.add(TRIAL_COUNTS, self, async |logs, id| Ok(logs.trial_counts(id)));
     }

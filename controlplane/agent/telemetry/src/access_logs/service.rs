@@ -20,7 +20,7 @@ use weft_xds::authenticator::{Authenticator, node_name};
 use weft_xds::resources::agent_log;
 
 use super::LocalAccessLogs;
-use super::entry::Reader;
+use super::entry::{Reader, plain_caller};
 
 /// The size limit of a message in bytes. Envoy sends 16 KiB and one more entry, and 60 KB about itself.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
@@ -60,6 +60,7 @@ struct Sender {
 enum Log {
     Refusals,
     Tap,
+    PlainCallers,
 }
 
 #[tonic::async_trait]
@@ -94,6 +95,7 @@ impl Sender {
         let log = match log_name.as_str() {
             agent_log::REFUSALS => Log::Refusals,
             agent_log::TAP => Log::Tap,
+            agent_log::PLAIN_CALLERS => Log::PlainCallers,
             _ => return Err(Status::invalid_argument("log_name is unknown: expected \"refusals\" or \"tap\"")),
         };
         Ok(Self { call, node_name: node_name(&node).to_owned(), id: node.id, log })
@@ -125,7 +127,15 @@ impl Receiver {
                 }
                 self.logs.taps.offer(&service, &requests);
             }
-            (Log::Tap, Some(LogEntries::TcpLogs(_))) | (_, None) => {}
+            (Log::PlainCallers, Some(LogEntries::TcpLogs(logs))) => {
+                let mut table = self.logs.plain_callers.lock();
+                for (address, is_new) in logs.log_entry.iter().filter_map(plain_caller) {
+                    table.add(&service, address, is_new, weft_host::now());
+                }
+            }
+            (Log::Tap, Some(LogEntries::TcpLogs(_)))
+            | (Log::PlainCallers, Some(LogEntries::HttpLogs(_)))
+            | (_, None) => {}
         }
         Ok(())
     }

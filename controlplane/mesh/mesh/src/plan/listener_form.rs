@@ -74,6 +74,12 @@ impl ListenerForm {
         matches!(self, Self::Reporting | Self::OwnProxy) || self.is_tolerant()
     }
 
+    /// Whether a permissive listener sends the addresses of its callers without TLS to the agent.
+    #[must_use]
+    pub const fn reports_plain_callers(self) -> bool {
+        matches!(self, Self::Handshaking | Self::OwnProxy)
+    }
+
     /// Whether the TCP listeners of a gateway can choose an instance by the address of the client.
     #[must_use]
     pub const fn hashes_source(self) -> bool {

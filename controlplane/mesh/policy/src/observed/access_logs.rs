@@ -71,6 +71,18 @@ pub struct RefusalCount {
     pub revision: Option<u64>,
 }
 
+/// A caller that has reached a permissive service without TLS.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlainCaller {
+    pub to: ServiceName,
+    /// `None`: further callers, for whose addresses a server has no room.
+    pub address: Option<std::net::IpAddr>,
+    /// The number of connections since the caller last made a pause of an hour.
+    pub connections: u64,
+    /// When it last had an open connection.
+    pub last: Timestamp,
+}
+
 /// A refused request or connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal {

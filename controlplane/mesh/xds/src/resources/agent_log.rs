@@ -2,10 +2,10 @@
 //! that is allowed passes none of their filters.
 
 use weft_mesh::plan::ListenerForm;
-use weft_proto::envoy::access_log_entry::HttpAccessLogEntry;
+use weft_proto::envoy::access_log_entry::{AccessLogType, HttpAccessLogEntry};
 use weft_proto::envoy::accesslog::access_log_filter::FilterSpecifier;
 use weft_proto::envoy::accesslog::{
-    AccessLog, AccessLogFilter, AndFilter, ExtensionFilter, GrpcStatusFilter, RuntimeFilter, access_log,
+    AccessLog, AccessLogFilter, AndFilter, ExtensionFilter, GrpcStatusFilter, LogTypeFilter, RuntimeFilter, access_log,
     extension_filter, grpc_status_filter,
 };
 use weft_proto::envoy::core::ApiVersion;
@@ -13,17 +13,20 @@ use weft_proto::envoy::extension::access_log_expression::ExpressionFilter;
 use weft_proto::envoy::extension::grpc_access_log::{
     CommonGrpcAccessLogConfig, HttpGrpcAccessLogConfig, TcpGrpcAccessLogConfig,
 };
+use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy;
+use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::TcpAccessLogOptions;
 use weft_proto::envoy::kind::FractionalPercent;
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::{Any, any};
 
-use super::common::{AGENT, grpc_service};
+use super::common::{AGENT, grpc_service, millis};
 use super::filter::rbac;
 use super::runtime;
 
 /// The names of the logs.
 pub const REFUSALS: &str = "refusals";
 pub const TAP: &str = "tap";
+pub const PLAIN_CALLERS: &str = "plain";
 
 /// The header of a proxy's own reply that names the rule which denies the request.
 pub const RULE_HEADER: &str = weft_mesh::names::RULE_HEADER;
@@ -71,6 +74,36 @@ pub(super) fn refused_connections() -> AccessLog {
     );
     let config = TcpGrpcAccessLogConfig { common_config: Some(to_agent(REFUSALS)) };
     log("envoy.access_loggers.tcp_grpc", any(&config), is_refused)
+}
+
+/// Lets the TCP proxy for connections without TLS report each one when it begins, and every minute while it lasts.
+pub(super) fn with_plain_callers(mut proxy: TcpProxy, form: ListenerForm) -> TcpProxy {
+    let of_types = |types: &[AccessLogType]| {
+        let filter = LogTypeFilter { types: types.iter().map(|kind| (*kind).into()).collect(), exclude: false };
+        AccessLogFilter { filter_specifier: Some(FilterSpecifier::LogTypeFilter(filter)) }
+    };
+    // weft's own proxy needs no options, and its earlier versions would reject them.
+    if form != ListenerForm::OwnProxy {
+        for log in &mut proxy.access_log {
+            let at_end = of_types(&[AccessLogType::TcpConnectionEnd]);
+            log.filter = Some(match log.filter.take() {
+                Some(own) => AccessLogFilter {
+                    filter_specifier: Some(FilterSpecifier::AndFilter(AndFilter { filters: vec![own, at_end] })),
+                },
+                None => at_end,
+            });
+        }
+        let access_log_flush_interval = Some(millis(60_000));
+        proxy.access_log_options = Some(TcpAccessLogOptions {
+            access_log_flush_interval,
+            flush_access_log_on_connected: true,
+            ..Default::default()
+        });
+    }
+    let config = TcpGrpcAccessLogConfig { common_config: Some(to_agent(PLAIN_CALLERS)) };
+    let while_open = of_types(&[AccessLogType::TcpUpstreamConnected, AccessLogType::TcpPeriodic]);
+    proxy.access_log.push(log("envoy.access_loggers.tcp_grpc", any(&config), while_open));
+    proxy
 }
 
 /// Selects the requests that RBAC denies.

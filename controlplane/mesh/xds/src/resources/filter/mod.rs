@@ -26,13 +26,13 @@ use weft_mesh::authz::Authorization;
 use weft_mesh::plan::{EdgeHttp, ExposedPort, ExtensionFilterRef, Inbound, Outbound};
 use weft_mesh::settings::Settings;
 use weft_model::config_entry::Protocol;
-use weft_proto::Any;
 use weft_proto::envoy::core::{ExtensionConfigSource, TypedExtensionConfig};
 use weft_proto::envoy::filter::network::http_connection_manager::{HttpFilter, http_filter};
 use weft_proto::envoy::listener::{Filter, FilterChain, filter};
+use weft_proto::{Any, any};
 
-use super::application;
 use super::common::ads;
+use super::{agent_log, application};
 use crate::set::Resource;
 
 /// A listener with the values from which its HTTP filters are configured.
@@ -122,7 +122,7 @@ pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization,
     let (intentions, last) = if spec.protocol.is_http() {
         (None, network(hcm::NAME, hcm::inbound(name, spec, authorization, settings)))
     } else {
-        let proxy = network(tcp_proxy::NAME, tcp_proxy::inbound(spec, &spec.connection_filters, settings));
+        let proxy = network(tcp_proxy::NAME, any(&tcp_proxy::inbound(spec, &spec.connection_filters, settings)));
         (Some(network(rbac::NETWORK, rbac::network(authorization, spec.form))), proxy)
     };
     let first = intentions.into_iter().chain(spec.passes_caller.then(application::pass_caller));
@@ -131,7 +131,9 @@ pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization,
 
 /// The network filters of the public listener for connections without TLS.
 pub(super) fn plain_text(spec: &Inbound, settings: &Settings) -> Vec<Filter> {
-    let proxy = network(tcp_proxy::NAME, tcp_proxy::inbound(spec, &[], settings));
+    let proxy = tcp_proxy::inbound(spec, &[], settings);
+    let proxy = if spec.form.reports_plain_callers() { agent_log::with_plain_callers(proxy, spec.form) } else { proxy };
+    let proxy = network(tcp_proxy::NAME, any(&proxy));
     spec.passes_caller.then(application::pass_caller).into_iter().chain([proxy]).collect()
 }
 

@@ -20,15 +20,11 @@ pub(super) const NAME: &str = "envoy.filters.network.tcp_proxy";
 const EARLY_BYTES_MAX: u32 = 64 << 10;
 
 /// The TCP proxy filter of a public listener, which forwards to the local application.
-pub(super) fn inbound(spec: &Inbound, filters: &[ConnectionFilter], settings: &Settings) -> Any {
+pub(super) fn inbound(spec: &Inbound, filters: &[ConnectionFilter], settings: &Settings) -> TcpProxy {
     let idle_timeout = spec.limits.idle_ms.map(millis);
     let hashes_source = spec.linked.iter().flat_map(|linked| &linked.hash).any(|it| it.hashed == Hashed::Connection);
     let hash_policy = (hashes_source && spec.form.hashes_source()).then(source_ip).into_iter().collect();
-    any(&TcpProxy {
-        idle_timeout,
-        hash_policy,
-        ..after(filters, proxy(inbound_stat_prefix(spec), spec.cluster(), settings))
-    })
+    TcpProxy { idle_timeout, hash_policy, ..after(filters, proxy(inbound_stat_prefix(spec), spec.cluster(), settings)) }
 }
 
 /// The filter of an upstream.
