@@ -60,6 +60,7 @@ mod tokens_agree;
 mod tracing;
 mod traffic;
 mod transparent;
+mod transparent_machine;
 mod trial;
 mod troubleshooting;
 mod without_tls;

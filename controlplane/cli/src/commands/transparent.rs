@@ -14,7 +14,7 @@ use weft_launcher::nftables::run;
 use weft_launcher::supervisor::{self, Sidecars};
 use weft_launcher::transparent::registered::{Registered, Sidecar};
 use weft_launcher::transparent::settings::{Owner, ProxyProgram, Settings, user_name};
-use weft_launcher::transparent::{self, Machine, Options, State};
+use weft_launcher::transparent::{self, Machine, Options, State, sockets};
 
 use crate::output;
 
@@ -135,7 +135,7 @@ impl Enable {
             read => read.context(SETTINGS)?,
         };
         let former = weft_model::decode::text(&former).context(SETTINGS)?;
-        let text = self.with_owners(&former, &sidecars, &transparent::listening("self")).map_err(Failure::new)?;
+        let text = self.with_owners(&former, &sidecars, &sockets::listening("self")).map_err(Failure::new)?;
         Settings::parse(text.as_bytes()).and_then(|settings| settings.users()).map_err(Failure::new)?;
         write(SETTINGS, &text)?;
         write(AGENT_FILE, "# `weft transparent disable` removes this file.\ntransparent_sidecars = true\n")?;
@@ -242,18 +242,18 @@ fn print_status(state_dir: &Path) -> CommandResult {
     let (has_rules, mut is_well) = (transparent::has_rules(), true);
     let rows = Vec::from_iter(state.registered.sidecars.iter().map(|sidecar| {
         let Owner { users, slice, netns } = state.settings.owner(&sidecar.service).cloned().unwrap_or_default();
-        let owners = users.into_iter().chain(slice).chain(netns.map(|path| path.display().to_string()));
+        let owners = users.into_iter().chain(slice).chain(netns.iter().map(|path| path.display().to_string()));
         let fault = (!has_rules).then(|| "the rules are missing".to_owned()).or_else(|| state.fault(sidecar));
         let fault = fault
             .or_else(|| (!state.redirected.contains(&sidecar.id)).then(|| "its proxy does not listen yet".to_owned()));
         is_well &= fault.is_none();
+        let older = sockets::bypassing(&Vec::from_iter(sidecar.ports.keys().copied()), state.users.proxy);
+        let well = match older.is_empty() || netns.is_some() {
+            true => "in the mesh".to_owned(),
+            false => format!("in the mesh, except for older connections from {}", output::joined(older, ", ")),
+        };
         let ports = output::joined(sidecar.ports.keys(), ",");
-        [
-            sidecar.service.to_string(),
-            output::joined(owners, ","),
-            ports,
-            fault.unwrap_or_else(|| "in the mesh".to_owned()),
-        ]
+        [sidecar.service.to_string(), output::joined(owners, ","), ports, fault.unwrap_or(well)]
     }));
     output::print(&output::table_with_heading(["Service", "Owner", "Ports", "State"], rows.into_iter()))?;
     if is_well { Ok(DONE) } else { Err(Failure::new(format!("`journalctl -u {UNIT}` has the reasons")).with_code(2)) }

@@ -10,6 +10,7 @@ mod namespace;
 pub mod registered;
 mod rules;
 pub mod settings;
+pub mod sockets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -33,7 +34,6 @@ use weft_proxy_lite::StateDir;
 
 use names::{Change, Names};
 use namespace::Namespace;
-pub use namespace::listening;
 use registered::{Registered, Sidecar};
 use rules::{Processes, Rules, Workload};
 use settings::{Owner, ProxyProgram, Settings, Users};
@@ -247,7 +247,10 @@ impl Machine {
         let mut are_listening = true;
         for sidecar in transparent() {
             if is_starting || !redirected.contains(&sidecar.id) {
-                let open = running.get(&sidecar.id).map(|process| listening(&process.to_string())).unwrap_or_default();
+                let open = running
+                    .get(&sidecar.id)
+                    .map(|process| sockets::listening(&process.to_string()))
+                    .unwrap_or_default();
                 let listens = sidecar.listeners().all(|port| open.contains(&(port, users.proxy)));
                 redirected.extend(listens.then(|| sidecar.id.clone()));
                 are_listening &= listens;

@@ -180,14 +180,3 @@ fn generation() -> io::Result<u32> {
     let number = u32::from_be_bytes([response[24], response[25], response[26], response[27]]);
     is_generation.then_some(number).ok_or_else(|| io::Error::other("the kernel does not tell the generation"))
 }
-
-/// The listening TCP ports in the network namespace of a process, each with the user of its socket.
-pub fn listening(process: &str) -> Vec<(u16, u32)> {
-    let tables =
-        ["tcp", "tcp6"].map(|name| std::fs::read_to_string(format!("/proc/{process}/net/{name}")).unwrap_or_default());
-    let socket = |line: &str| {
-        let [_, local, _, "0A", _, _, _, user, ..] = Vec::from_iter(line.split_whitespace())[..] else { return None };
-        u16::from_str_radix(local.rsplit(':').next()?, 16).ok().zip(user.parse().ok())
-    };
-    tables.iter().flat_map(|table| table.lines()).filter_map(socket).collect()
-}

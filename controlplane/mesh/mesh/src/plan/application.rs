@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use weft_model::catalog::{CALLER_ADDRESS, DIRECT_CALLS, LISTEN_IPV6, Proxy, REDIRECTED_PORTS_META, Service};
+use weft_model::catalog::{CALLER_ADDRESS, DIRECT_CALLS, LISTEN_IPV6, Proxy, Service};
 use weft_model::config_entry::Protocol;
 use weft_model::feature::ORIGINAL_ADDRESSES;
 use weft_state::StateView;
@@ -72,10 +72,9 @@ impl LocalApp {
         (form, is_listener_ours): (ListenerForm, bool),
     ) -> Self {
         let (config, is_for_own_proxy) = (Opaque::new("", [&proxy.config]), form == ListenerForm::OwnProxy);
-        // Envoy cannot find out whether the rules exist, and those of a pod do.
-        let has_rules = is_for_own_proxy || sidecar.meta.contains_key(REDIRECTED_PORTS_META);
+        // Envoy cannot try another way if the rules are missing, or if the application listens on 127.0.0.1 only.
         let wanted = Source::read(&config, &mut Vec::new()).unwrap_or_else(|| match Source::of_cluster(view) {
-            Source::Proxy if proxy.is_transparent() && has_rules => Source::Caller,
+            Source::Proxy if proxy.is_transparent() && is_for_own_proxy => Source::Caller,
             source @ (Source::Localhost | Source::Proxy | Source::Caller) => source,
         });
         let host = match &self.local {
