@@ -54,6 +54,6 @@ pub(super) fn select(chain: &str) -> OnMatch {
     OnMatch { on_match: Some(on_match::OnMatch::Action(action)), ..OnMatch::default() }
 }
 
-pub(super) fn extension<M: Message + Name>(name: &str, config: &M) -> TypedExtensionConfig {
+pub(crate) fn extension<M: Message + Name>(name: &str, config: &M) -> TypedExtensionConfig {
     TypedExtensionConfig { name: name.to_owned(), typed_config: Some(weft_proto::any(config)) }
 }

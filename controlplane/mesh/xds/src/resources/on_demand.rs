@@ -29,13 +29,8 @@ use weft_proto::envoy::listener::listener::{InternalListenerConfig, ListenerSpec
 use weft_proto::envoy::listener::{FilterChain, Listener, ListenerFilter, listener_filter};
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{Struct, Value};
-use weft_proto::xds::r#type::matcher::v3::matcher::matcher_list::predicate::{
-    MatchType, PredicateList, SinglePredicate, single_predicate,
-};
-use weft_proto::xds::r#type::matcher::v3::matcher::matcher_list::{FieldMatcher, Predicate};
-use weft_proto::xds::r#type::matcher::v3::matcher::{MatcherList, MatcherType, OnMatch, on_match};
+use weft_proto::xds::r#type::matcher::v3::matcher::{OnMatch, on_match};
 use weft_proto::xds::r#type::matcher::v3::string_matcher::MatchPattern;
-use weft_proto::xds::r#type::matcher::v3::{Matcher, StringMatcher};
 
 use super::cluster::circuit_breakers;
 use super::common::{ads, millis};

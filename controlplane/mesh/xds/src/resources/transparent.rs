@@ -8,18 +8,13 @@ use weft_mesh::plan::{CalledAddress, CalledHosts, TransparentChain, TransparentL
 use weft_mesh::settings::Settings;
 use weft_proto::envoy::core::TrafficDirection;
 use weft_proto::envoy::extension::network_inputs::{DestinationIpInput, DestinationPortInput, ServerNameInput};
-use weft_proto::envoy::filter::listener::original_dst::OriginalDst;
 use weft_proto::envoy::kind::Int32Range;
 use weft_proto::envoy::listener::listener_filter_chain_match_predicate::{MatchSet, Rule};
-use weft_proto::envoy::listener::{
-    FilterChain, Listener, ListenerFilter, ListenerFilterChainMatchPredicate, listener_filter,
-};
-use weft_proto::google::protobuf::StringValue;
-use weft_proto::xds::core::v3::TypedExtensionConfig;
+use weft_proto::envoy::listener::{FilterChain, Listener, ListenerFilter, ListenerFilterChainMatchPredicate};
 use weft_proto::xds::r#type::matcher::v3::Matcher;
 use weft_proto::xds::r#type::matcher::v3::matcher::matcher_tree::{MatchMap, TreeType};
 use weft_proto::xds::r#type::matcher::v3::matcher::{MatcherTree, MatcherType, OnMatch, on_match};
-use weft_proto::{Message, Name, any};
+use weft_proto::{Message, Name};
 
 use super::common::{bind_address, boolean, millis, with_ipv6};
 use super::listener::{original_dst, tls_inspector};

@@ -19,7 +19,7 @@ use weft_proto::xds::r#type::matcher::v3::string_matcher::MatchPattern;
 use weft_proto::xds::r#type::matcher::v3::{Matcher, StringMatcher};
 
 use super::{FilterSettings, Listener};
-use crate::resources::transparent::extension;
+use crate::resources::matcher::extension;
 
 pub(super) const NAME: &str = "weft.websocket";
 
