@@ -33,6 +33,9 @@ dist: setup ## build the binary for packages, reproducibly and with debug inform
 package: build ## build a Debian package of the dev build and test it on a minimal Debian under systemd
 	@$(ENV); $(DEPLOY_TESTS)/debian/test.sh "$$CARGO_TARGET_DIR/debug/weft"
 
+stack: build ## move PostgreSQL, MariaDB, Redis, NATS, RabbitMQ and a mail server into the mesh, on machines under systemd
+	@$(ENV); ENVOY=$$(scripts/envoy.sh) $(DEPLOY_TESTS)/stack/test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
+
 image: dist ## build the container image (OCI layout, for Docker and Podman) and test it with runc
 	@scripts/setup.sh python3-yaml runc skopeo umoci
 	@$(ENV); made=("$$CARGO_TARGET_DIR"/dist/{stripped/weft,image}); \
