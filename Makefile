@@ -11,7 +11,7 @@ BUILD := cargo build --workspace --locked --test published_descriptors
 CHECKED := --workspace --locked --target-dir "$$CARGO_TARGET_DIR/check"
 DEPLOY_TESTS := controlplane/tests/deploy
 
-.PHONY: help setup build build-tests dist package image release install demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check code-size fix bench compare jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
+.PHONY: help setup build build-tests dist package stack image release install demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check code-size fix bench compare jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
 
 help: ## list the make targets
 	@echo 'weft: a service mesh in one binary'

@@ -17,7 +17,7 @@ use crate::request::Check;
 use crate::routes::hash_of_source;
 use crate::stats::WorkerStats;
 use crate::tls::Peer;
-use crate::upstream::{Choice, Connected, PoolError, Pools, TRIES_MAX, Target, Want, connect};
+use crate::upstream::{Choice, Client, Connected, PoolError, Pools, TRIES_MAX, Target, Want, connect};
 
 /// Serves the TCP connections that a client tunnels through the streams of an HTTP/2 connection. RBAC rules apply to
 /// each of them.
@@ -97,10 +97,9 @@ pub(crate) async fn serve(
         }
     }
     let hash = down.ends.filter(|_| tcp.proxy.hashes_source).map(|(remote, _)| hash_of_source(remote.ip()));
-    let (choice, tries_max) = (
-        Choice { hash, client: down.ends, ..Choice::default() },
-        tcp.proxy.tries_max.map_or(TRIES_MAX, |most| most as usize),
-    );
+    let client = down.ends.map(|ends| Client { ends, has_identity: caller.is_some() });
+    let (choice, tries_max) =
+        (Choice { hash, client, ..Choice::default() }, tcp.proxy.tries_max.map_or(TRIES_MAX, |most| most as usize));
     // HTTP servers get a connection without requests of others.
     let want = if target.speaks() == Protocol::Tcp { Want::Fresh } else { Want::Raw };
     let mut up = match pools.take_within(target, want, &choice, tries_max).await {

@@ -36,6 +36,18 @@ impl Client {
         any.map_or_else(|| Ok(client.clone()), |service| client.for_service(&service))
     }
 
+    /// A client for each namespace of the machine's services, because the token of a service reads only its own namespace.
+    pub fn for_each_namespace(&self) -> Result<Vec<Self>, Failure> {
+        let mut all = self.token_dir.as_deref().map(services).transpose()?.unwrap_or_default();
+        let mut seen = std::collections::BTreeSet::new();
+        all.retain(|service| seen.insert(weft_names::namespace::split(service).0.to_owned()));
+        if all.is_empty() {
+            Ok(vec![self.clone()])
+        } else {
+            all.iter().map(|service| self.for_service(service)).collect()
+        }
+    }
+
     /// The directory of the agent's tokens, if this client uses them.
     pub fn token_dir(&self) -> Option<&Path> {
         self.token_dir.as_deref()

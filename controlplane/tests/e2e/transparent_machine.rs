@@ -125,17 +125,22 @@ impl Machine {
         sh(&format!("chmod a+rX {} {} {} {}", path(""), path("pem"), path("app.py"), path("resolv.conf")));
 
         let ((first, container), (second, stranger)) = (neighbour(&scratch, 78).await, neighbour(&scratch, 79).await);
-        let owners = json!({ "proxy": proxy, "proxy_user": "2000", "service": {
-            "db": { "users": ["2001"] }, "api": { "users": ["2002"] }, "blog": { "users": ["2003"] },
+        let owners = json!({ "proxy": proxy, "proxy_user": "2000", "agent_user": "root", "service": {
+            "db": { "users": ["2001"] }, "api": { "users": ["2002"] }, "blog": { "users": ["2003"] }, "local": { "users": ["2004"] },
             "cache": { "netns": format!("/proc/{}/ns/net", first.id()) },
         } });
         fs::write(path("owners.json"), owners.to_string()).unwrap();
         let mut processes = vec![first, second];
         let with_tls = format!(":: 8443 {}", path("pem"));
-        for (number, (user, address)) in
-            [(DB, ":: 5432"), (API, "10.78.0.1 8080"), (BLOG, &with_tls), (&container, ":: 6379")]
-                .into_iter()
-                .enumerate()
+        for (number, (user, address)) in [
+            (DB, ":: 5432"),
+            (API, "10.78.0.1 8080"),
+            (BLOG, &with_tls),
+            (&container, ":: 6379"),
+            (NOBODY, "127.0.0.1 7000"),
+        ]
+        .into_iter()
+        .enumerate()
         {
             let line = format!("{user} /usr/bin/python3 {} {address}", path("app.py"));
             processes.push(Process::start(&format!("application-{number}"), &mut command(&line), &dir));
@@ -151,6 +156,7 @@ impl Machine {
             ("db", "", 5432, upstream),
             ("api", "", 8080, json!({})),
             ("blog", "", 8443, json!({})),
+            ("local", "", 7000, json!({})),
             ("cache", "10.78.0.2", 6379, json!({})),
         ] {
             let sidecar = json!({ "Proxy": proxy, "Checks": [{ "TTL": "1h", "Status": "passing" }] });
@@ -167,7 +173,7 @@ impl Machine {
         let unit = Process::start("unit", &mut unit, &dir);
         let machine = Self { container, stranger, dir, unit, agent, _processes: processes, _scratch: scratch };
         until("all services are in the mesh", 10 * SECOND, async || {
-            machine.status().await.matches("in the mesh").count() == 4
+            machine.status().await.matches("in the mesh").count() == 5
         })
         .await;
         machine
@@ -192,6 +198,7 @@ impl Machine {
         for (url, address) in calls {
             until_answered(&self.stranger, url, address).await;
         }
+        assert_eq!(call(&self.stranger, "10.79.0.1:7000").await, "", "it listens on 127.0.0.1 only");
         self.until_printed("edges --plain", &["10.79.0.2", "fd79::2", "blog"]).await;
         set_defaults(&self.agent, "strict", &json!({})).await;
         for (url, _) in calls {
@@ -244,6 +251,19 @@ impl Machine {
             assert_eq!(call(caller, url).await, "", "{caller} {url}");
         }
         assert_eq!(call(DB, "10.78.0.2:6379").await, "10.78.0.1");
+        until_answered(API, "[fd78::1]:5432", "fd78::1").await;
+        // Such a proxy passes the calls to the instances of a denied service on in plain text.
+        set_defaults(&self.agent, "strict", &json!({ "transparent_destinations": "all" })).await;
+        until("the proxy of blog has all destinations", 10 * SECOND, async || {
+            let line =
+                ["proxy", "config", "blog-sidecar-proxy", "--format", "json", "--http-addr", &self.agent.address()];
+            let config = run(&line).await.stdout;
+            config.contains("outbound_listener") && !config.contains("destination/")
+        })
+        .await;
+        assert_eq!(call(BLOG, "10.78.0.1:5432").await, "");
+        until_answered(API, "10.78.0.1:5432", "10.78.0.1").await;
+        set_defaults(&self.agent, "strict", &json!({})).await;
         assert_eq!(call(NOBODY, "127.0.0.1:5432").await, "127.0.0.1");
     }
 
@@ -303,6 +323,7 @@ async fn all_steps(proxy: &str) -> Option<Machine> {
 #[tokio::test]
 async fn a_machine_with_wefts_proxies() {
     if let Some(mut machine) = all_steps("weft").await {
+        until_answered(&machine.container, "10.78.0.1:7000", "127.0.0.6").await;
         machine.the_machine_starts_without_its_agent().await;
     }
 }

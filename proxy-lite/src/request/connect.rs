@@ -9,7 +9,7 @@ use super::wait::{before, unless_gone};
 use crate::clock;
 use crate::routes::Expired;
 use crate::stats::UpstreamEvent;
-use crate::upstream::{Choice, ConnectError, PoolError, PooledConn, Want};
+use crate::upstream::{Choice, Client, ConnectError, PoolError, PooledConn, Want};
 
 /// A request with less time than this could miss its deadline by waiting for a further connection on a long link.
 const LITTLE_TIME: Duration = Duration::from_secs(5);
@@ -17,8 +17,11 @@ const LITTLE_TIME: Duration = Duration::from_secs(5);
 impl Forwarding<'_> {
     pub(super) async fn connect(&mut self, want: Want) -> Result<PooledConn, Failure> {
         let Self { client, request, state, pools, outcome, caller, .. } = self;
-        let any = Choice { client: caller.ends, ..Choice::default() };
-        state.iter_mut().for_each(|state| state.choice.client = caller.ends);
+        let any = Choice {
+            client: caller.ends.map(|ends| Client { ends, has_identity: caller.peer.is_some() }),
+            ..Choice::default()
+        };
+        state.iter_mut().for_each(|state| state.choice.client = any.client);
         let choice = state.as_ref().map_or(&any, |state| &state.choice);
         let ready = std::future::poll_fn(|cx| {
             Poll::Ready((want == Want::Any).then(|| pools.at_once(cx, &request.target, choice)).flatten())

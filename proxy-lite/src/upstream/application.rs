@@ -14,21 +14,31 @@ use weft_names::caller_address::{HOP_LIMIT, OF_PROXY, PROBE};
 use crate::config::Source;
 use crate::conn::Ends;
 
-/// Connects to `application` for a client with these ends. With [`Source::Caller`], the application may listen on the
-/// address that the client has called, on `application`, or on both.
-pub(super) async fn connect(source: Source, application: SocketAddr, client: Option<Ends>) -> io::Result<TcpStream> {
-    let client = client.map(|(remote, local)| (remote.ip().to_canonical(), local.ip().to_canonical()));
-    let Some((caller, called)) = client.filter(|_| source == Source::Caller) else {
+/// The client for which the proxy connects.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Client {
+    pub(crate) ends: Ends,
+    /// Whether it has a certificate of the mesh.
+    pub(crate) has_identity: bool,
+}
+
+/// Connects to `application` for a client. With [`Source::Caller`], the application may listen on the address that the
+/// client has called, on `application`, or on both.
+pub(super) async fn connect(source: Source, application: SocketAddr, client: Option<Client>) -> io::Result<TcpStream> {
+    let Some(Client { ends: (remote, local), has_identity }) = client.filter(|_| source == Source::Caller) else {
         return from_proxy(application).await;
     };
-    let own = if application.ip().is_loopback() { called } else { application.ip() };
+    let caller = remote.ip().to_canonical();
+    let own = if application.ip().is_loopback() { local.ip().to_canonical() } else { application.ip() };
     let is_possible = !caller.is_loopback() && !own.is_loopback() && caller.is_ipv4() == own.is_ipv4();
-    // Another firewall may drop all such datagrams.
+    // Without the rules, the connection would lead to the caller's machine. Another firewall may drop all such datagrams.
     if is_possible && is_dropped(PROBE) && !is_dropped(SocketAddrV4::new(Ipv4Addr::LOCALHOST, PROBE.port())) {
-        // Without the rules, the connection would lead to the caller's machine.
         match exchanged(own, (caller, application.port()).into()).await {
             Ok(stream) if is_dropped(PROBE) => return Ok(stream),
-            Ok(_) | Err(_) => {}
+            // A stranger reaches only what it would reach without the mesh.
+            Err(error) if !has_identity && application.ip().is_loopback() => return Err(error),
+            Err(_) => return from_proxy(application).await,
+            Ok(_) => {}
         }
     }
     match from_proxy(application).await {

@@ -10,12 +10,13 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 use weft_proto::envoy::core::proxy_protocol_config::Version;
 
+use super::application::{self, Client};
+use super::internal;
 use super::pool::Want;
 use super::target::Target;
-use super::{application, internal};
 use crate::address::NetAddr;
 use crate::config::{Protocol, Source};
-use crate::conn::{Conn, Ends, Stream, prepare};
+use crate::conn::{Conn, Stream, prepare};
 use crate::inspect::proxy_header;
 use crate::stats::UpstreamEvent;
 use crate::tls::{HTTP_1, HTTP_2, HandshakeError, TUNNELS, TlsStream};
@@ -59,7 +60,7 @@ pub(crate) async fn connect(
     target: &Target,
     (address, host): (&NetAddr, Option<&str>),
     want: Want,
-    client: Option<Ends>,
+    client: Option<Client>,
 ) -> Result<Connected, ConnectError> {
     match timeout(target.cluster.connect_timeout, establish(target, (address, host), want, client)).await {
         Ok(connected) => connected.map_err(ConnectError::Failed),
@@ -74,7 +75,7 @@ async fn establish(
     target: &Target,
     (address, host): (&NetAddr, Option<&str>),
     want: Want,
-    client: Option<Ends>,
+    client: Option<Client>,
 ) -> Result<Connected, String> {
     let (open, source) = (target.stats.connection(), target.cluster.source);
     let stream = match address {
@@ -94,7 +95,7 @@ async fn establish(
         prepared.map_err(|error| error.to_string())?;
     }
     if let Some(version) = target.cluster.proxy_header {
-        let header = proxy_header::write(version == Version::V2, client);
+        let header = proxy_header::write(version == Version::V2, client.map(|client| client.ends));
         let written = match &mut stream {
             Stream::Tcp(stream) => stream.write_all(&header).await,
             Stream::Unix(stream) => stream.write_all(&header).await,

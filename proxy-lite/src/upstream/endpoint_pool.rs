@@ -12,13 +12,14 @@ use tokio::sync::Notify;
 use tokio::task::spawn_local;
 use tokio::time::{Instant, timeout};
 
+use super::application::Client;
 use super::connect::{ConnectError, Connected, connect};
 use super::idle::{Idle, IdleConnections};
 use super::pool::Want;
 use super::target::{Target, same};
 use crate::clock;
 use crate::config::{ConnectionSettings, Protocol};
-use crate::conn::{Conn, Connection, Ends, Event};
+use crate::conn::{Conn, Connection, Event};
 use crate::http2::Keepalive;
 use crate::tls::Identity;
 
@@ -45,7 +46,7 @@ pub(super) struct EndpointPool {
     /// The number of this proxy's worker threads, each of which has such a pool; `None`: the pool is for health checks.
     threads: Option<usize>,
     /// The client for which the connections are, if they tell its address.
-    client: Option<Ends>,
+    client: Option<Client>,
     idle: IdleConnections,
     shared: RefCell<Vec<Shared>>,
     /// The number of streams so far.
@@ -130,7 +131,7 @@ impl<F: Future> Drop for Attempt<F> {
 
 impl EndpointPool {
     /// The pool of one of this number of worker threads.
-    pub(super) fn new(threads: usize, client: Option<Ends>) -> Rc<Self> {
+    pub(super) fn new(threads: usize, client: Option<Client>) -> Rc<Self> {
         Rc::new(Self { threads: Some(threads), client, ..Self::default() })
     }
 

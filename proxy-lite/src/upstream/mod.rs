@@ -13,6 +13,7 @@ mod outlier_detection;
 mod pool;
 mod target;
 
+pub(crate) use application::Client;
 pub(crate) use balance::Balance;
 pub(crate) use connect::{ConnectError, Connected, connect};
 pub(crate) use health_check::HealthChecks;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
+use super::application::Client;
 use super::balance::{Balancer, Weighted};
 use super::connect::ConnectError;
 use super::endpoint_pool::{EndpointPool, Opened, Usage};
@@ -19,7 +20,7 @@ use super::target::Target;
 use crate::address::NetAddr;
 use crate::clock;
 use crate::config::{Cluster, Endpoints, Protocol, Source};
-use crate::conn::{Conn, Ends};
+use crate::conn::Conn;
 use crate::ids::IdMap;
 use crate::stats::{Active, ClusterStats, UpstreamEvent};
 use crate::tls::Identity;
@@ -40,8 +41,8 @@ pub(crate) struct Choice {
     pub(crate) hash: Option<u64>,
     /// Endpoints that get the request only if there is no other one.
     pub(crate) tried: Vec<NetAddr>,
-    /// The ends of the client's connection, for a cluster that shows them to its endpoints.
-    pub(crate) client: Option<Ends>,
+    /// The client, for a cluster that shows its address to its endpoints.
+    pub(crate) client: Option<Client>,
 }
 
 /// Why a request gets no connection to an endpoint.
@@ -324,9 +325,9 @@ impl Pools {
         }
     }
 
-    fn slots(&self, target: &Arc<Target>, client: Option<Ends>, want: Want) -> Rc<Slots> {
+    fn slots(&self, target: &Arc<Target>, client: Option<Client>, want: Want) -> Rc<Slots> {
         if target.cluster.shows_clients()
-            && let Some((remote, local)) = client
+            && let Some(Client { ends: (remote, local), .. }) = client
         {
             let own = || {
                 self.with_pools(

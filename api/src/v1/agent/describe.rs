@@ -50,7 +50,11 @@ pub(crate) fn xds(call: &Call, _: &StateView<'_>) -> Outcome {
     let agent = &call.host.agent;
     let config = AgentNode { datacenter: agent.node.datacenter.to_string(), node_name: agent.node.name.to_string() };
     let machine = MachineAddresses {
-        address: agent.node.address.clone(),
+        addresses: [&agent.node.address]
+            .into_iter()
+            .chain(agent.node.tagged_addresses.get("lan_ipv6"))
+            .filter_map(|it| it.parse().ok())
+            .collect(),
         dns: agent.dns_addresses.first().copied(),
         dns_domains: call.host.mesh.scope().dns_domains.clone(),
     };

@@ -21,6 +21,9 @@ use crate::output;
 const UNIT: &str = "weft-transparent.service";
 const SETTINGS: &str = "/etc/weft-transparent.hcl";
 const STATE_DIR: &str = "/var/lib/weft-transparent";
+/// The unit that runs the sidecars of a machine that is not transparent, and the file that says that it was enabled.
+const FORMER_UNIT: &str = "weft-proxies.service";
+const HAD_FORMER_UNIT: &str = "/var/lib/weft-transparent/had-weft-proxies";
 const AGENT_FILE: &str = "/etc/weft.d/transparent.hcl";
 
 /// How long the agent and the proxies may take for a change.
@@ -124,7 +127,7 @@ impl Enable {
         systemctl(&["cat", UNIT])
             .context("this needs weft's Debian package; without it, use `weft transparent run`")?;
         let client = HttpFlags::default().client(env)?.with_service_tokens().await?;
-        let sidecars = Registered::read(&client).await?.sidecars;
+        let sidecars = Registered::read(&client, &Registered::default()).await?.sidecars;
         if sidecars.is_empty() {
             return Err(Failure::new(
                 "the agent has no sidecar: register each service with connect { sidecar_service {} }",
@@ -142,7 +145,10 @@ impl Enable {
         systemctl(&["reload", "weft.service"])?;
         wait_for_agent(&client).await?;
         transparent::mark_disabled(Path::new(STATE_DIR), false).context(STATE_DIR)?;
-        systemctl(&["disable", "--quiet", "weft-proxies.service"])?;
+        if systemctl(&["is-enabled", "--quiet", FORMER_UNIT]).is_ok() {
+            std::fs::create_dir_all(STATE_DIR).and_then(|()| std::fs::write(HAD_FORMER_UNIT, "")).context(STATE_DIR)?;
+            systemctl(&["disable", "--quiet", FORMER_UNIT])?;
+        }
         systemctl(&["enable", "--quiet", "--now", UNIT])?;
         let until = Instant::now() + PATIENCE;
         let is_done = |state: State| {
@@ -208,7 +214,12 @@ impl Enable {
 async fn wait_for_agent(client: &Client) -> Result<(), Failure> {
     let until = Instant::now() + PATIENCE;
     while Instant::now() < until {
-        if Registered::read(client).await?.sidecars.iter().any(|sidecar| sidecar.outbound_port.is_some()) {
+        if Registered::read(client, &Registered::default())
+            .await?
+            .sidecars
+            .iter()
+            .any(|sidecar| sidecar.outbound_port.is_some())
+        {
             return Ok(());
         }
         sleep(Duration::from_millis(100)).await;
@@ -216,7 +227,7 @@ async fn wait_for_agent(client: &Client) -> Result<(), Failure> {
     Err(Failure::new(format!("the agent has not applied {AGENT_FILE}: `journalctl -u weft` says why")))
 }
 
-/// The callers stop using mutual TLS first, then the rules go, and the proxies end last.
+/// The redirections end first, then the callers stop calling the sidecars, and the proxies end last.
 async fn disable() -> CommandResult {
     require_root()?;
     let state_dir = Path::new(STATE_DIR);
@@ -230,9 +241,11 @@ async fn disable() -> CommandResult {
     transparent::remove(state_dir)?;
     transparent::mark_disabled(state_dir, false).context(STATE_DIR)?;
     weft_base::secret_file::remove(Path::new(SETTINGS)).context(SETTINGS)?;
-    output::finish(
-        "The machine has no rules and runs no sidecars. Anybody can reach its services without mutual TLS.\n",
-    )
+    if Path::new(HAD_FORMER_UNIT).exists() {
+        systemctl(&["enable", "--quiet", "--now", FORMER_UNIT])?;
+        weft_base::secret_file::remove(Path::new(HAD_FORMER_UNIT)).context(HAD_FORMER_UNIT)?;
+    }
+    output::finish("The machine has no rules any more. Anybody can reach its services without mutual TLS.\n")
 }
 
 fn print_status(state_dir: &Path) -> CommandResult {

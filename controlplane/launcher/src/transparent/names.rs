@@ -6,10 +6,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use rustix::net::sockopt;
 use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use weft_names::caller_address::OF_PROXY;
+use weft_names::caller_address::HOP_LIMIT;
 
 /// The number of answers that are kept, and of queries that wait for the agent. Further queries get a kept answer or none.
 const ANSWERS_MAX: usize = 4096;
@@ -34,7 +35,7 @@ pub(super) struct Names(Arc<Mutex<Cache>>);
 #[derive(Default)]
 struct Cache {
     agent: Option<SocketAddr>,
-    /// The last answer to each question, with the number of its last use.
+    /// The last answer to each question, by its lower case and [`has_options`], with the number of its last use.
     answers: BTreeMap<Vec<u8>, (Vec<u8>, u64)>,
     uses: u64,
     /// Whether the last query to the agent has failed.
@@ -58,30 +59,26 @@ impl Names {
     }
 
     pub(super) fn set_agent(&self, address: Option<SocketAddr>) {
-        let loopback =
-            |ip: IpAddr| if ip.is_ipv4() { IpAddr::from(Ipv4Addr::LOCALHOST) } else { Ipv6Addr::LOCALHOST.into() };
-        let local = |ip: IpAddr| if ip.is_unspecified() { loopback(ip) } else { ip };
-        self.cache().agent = address.map(|address| (local(address.ip()), address.port()).into());
+        self.cache().agent = address;
     }
 
-    /// The answers as a file has them, each after its length as over TCP. `None` unless they have changed this much.
+    /// The answers as a file has them, each after its length and the last byte of its key. `None` unless they have changed this much.
     pub(super) fn to_save(&self, least: Change) -> Option<Vec<u8>> {
         let mut cache = self.cache();
         (cache.change >= least).then(|| {
             cache.change = Change::None;
-            let answers =
-                cache.answers.values().filter_map(|(answer, _)| Some((u16::try_from(answer.len()).ok()?, answer)));
-            answers
-                .flat_map(|(length, answer)| length.to_be_bytes().into_iter().chain(answer.iter().copied()))
-                .collect()
+            let record = |(key, (answer, _)): (&Vec<u8>, &(Vec<u8>, u64))| {
+                Some([&u16::try_from(answer.len()).ok()?.to_be_bytes()[..], &[*key.last()?], answer].concat())
+            };
+            cache.answers.iter().filter_map(record).flatten().collect()
         })
     }
 
     pub(super) fn restore(&self, mut saved: &[u8]) {
-        while let Some((length, rest)) = saved.split_first_chunk()
-            && let Some((answer, rest)) = rest.split_at_checked(u16::from_be_bytes(*length).into())
+        while let Some((&[high, low, options], rest)) = saved.split_first_chunk()
+            && let Some((answer, rest)) = rest.split_at_checked(u16::from_be_bytes([high, low]).into())
         {
-            self.cache().keep(answer);
+            self.cache().keep(answer, options != 0);
             saved = rest;
         }
     }
@@ -117,7 +114,7 @@ impl Names {
             let answer = answer.filter(|answer| answer[3] & 0x0f != SERVER_FAILURE);
             let mut cache = self.cache();
             cache.is_failing = answer.is_none();
-            answer.inspect(|answer| cache.keep(answer))
+            answer.inspect(|answer| cache.keep(answer, has_options(&query)))
         });
         let patience = kept.as_ref().map_or(2 * TIMEOUT, |_| if is_failing { PATIENCE / 30 } else { PATIENCE });
         let fresh = timeout(patience, &mut asking).await;
@@ -132,14 +129,14 @@ impl Names {
 }
 
 impl Cache {
-    fn keep(&mut self, answer: &[u8]) {
-        let Some(key) = question(answer).map(<[u8]>::to_ascii_lowercase) else { return };
+    fn keep(&mut self, answer: &[u8], has_options: bool) {
+        let Some(key) = question(answer).map(in_lower_case) else { return };
         let name = key[..key.len() - 4].to_vec();
         let before = self.answers.len();
         match answer[3] & 0x0f {
             NO_ERROR => {
                 self.uses += 1;
-                self.answers.insert(with_type(&name, answer), (answer.to_vec(), self.uses));
+                self.answers.insert([&key[..], &[has_options.into()]].concat(), (answer.to_vec(), self.uses));
             }
             NO_SUCH_NAME => self.answers.retain(|key, _| !key.starts_with(&name)),
             _ => return,
@@ -154,7 +151,7 @@ impl Cache {
     /// The last answer to the same question, with the ID and the spelling of this query.
     fn kept(&mut self, query: &[u8]) -> Option<Vec<u8>> {
         let asked = question(query)?;
-        let (answer, used) = self.answers.get_mut(&with_type(&asked[..asked.len() - 4].to_ascii_lowercase(), query))?;
+        let (answer, used) = self.answers.get_mut(&[in_lower_case(asked), vec![has_options(query).into()]].concat())?;
         self.uses += 1;
         *used = self.uses;
         Some([&query[..2], &answer[2..HEADER], asked, &answer[HEADER + asked.len()..]].concat())
@@ -174,12 +171,15 @@ impl Cache {
     }
 }
 
-/// The key of a message's answer: the name, the type and the class, and whether it has EDNS options, which its answer has too.
-fn with_type(name: &[u8], message: &[u8]) -> Vec<u8> {
-    let end = HEADER + name.len() + 4;
-    // The record of the options has the root as its name, and the type 41.
-    let has_options = message[end..].windows(3).any(|record| record == [0, 0, 41]);
-    [name, &message[end - 4..end], &[has_options.into()]].concat()
+/// A question with its name in lower case.
+fn in_lower_case(question: &[u8]) -> Vec<u8> {
+    let (name, kind) = question.split_at(question.len() - 4);
+    [&name.to_ascii_lowercase()[..], kind].concat()
+}
+
+/// Whether a query has the options of EDNS, so that its answer has them too and may be larger.
+fn has_options(query: &[u8]) -> bool {
+    query[10..HEADER] != [0, 0]
 }
 
 /// The only question of a message: its name, type and class.
@@ -199,8 +199,15 @@ fn empty(query: &[u8], code: u8) -> Vec<u8> {
 }
 
 async fn ask(agent: SocketAddr, query: &[u8]) -> Option<Vec<u8>> {
-    let own = if agent.is_ipv4() { IpAddr::from(OF_PROXY) } else { Ipv6Addr::UNSPECIFIED.into() };
+    let own = if agent.is_ipv4() { IpAddr::from(Ipv4Addr::UNSPECIFIED) } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((own, 0)).await.ok()?;
+    // The rules do not redirect a query with this hop limit, which matters if the agent has the port 53.
+    if agent.is_ipv4() {
+        sockopt::set_ip_ttl(&socket, HOP_LIMIT.into())
+    } else {
+        sockopt::set_ipv6_unicast_hops(&socket, Some(HOP_LIMIT))
+    }
+    .ok()?;
     socket.connect(agent).await.ok()?;
     socket.send(query).await.ok()?;
     let mut answer = vec![0; MESSAGE_MAX];
@@ -223,8 +230,8 @@ mod tests {
     #[test]
     fn a_saved_answer_serves_the_same_question_in_any_spelling() {
         let (first, again) = (query(1, b"\x02db\x06consul\0", 1), query(2, b"\x02dB\x06CONSUL\0", 1));
-        let (names, record) = (Names::default(), [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 10, 0, 0, 7]);
-        names.cache().keep(&[&empty(&first, NO_ERROR)[..], &record].concat());
+        let (names, record) = (Names::default(), [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 10, 0, 0, 41]);
+        names.cache().keep(&[&empty(&first, NO_ERROR)[..], &record].concat(), false);
         let restored = Names::default();
         restored.restore(&names.to_save(Change::Names).unwrap());
         assert_eq!(names.to_save(Change::Records), None);
@@ -232,7 +239,7 @@ mod tests {
 
         let of_ipv6 = query(3, b"\x02db\x06consul\0", 28);
         assert_eq!((restored.kept(&of_ipv6), restored.cache().without_records(&of_ipv6).is_some()), (None, true));
-        restored.cache().keep(&empty(&of_ipv6, NO_SUCH_NAME));
+        restored.cache().keep(&empty(&of_ipv6, NO_SUCH_NAME), false);
         assert_eq!(restored.kept(&again), None);
     }
 
@@ -241,7 +248,7 @@ mod tests {
         let mut cache = Cache::default();
         let name = |number: usize| [&[5], format!("{number:05}").as_bytes(), &[0]].concat();
         for number in 0..ANSWERS_MAX + 5 {
-            cache.keep(&empty(&query(1, &name(number), 1), NO_ERROR));
+            cache.keep(&empty(&query(1, &name(number), 1), NO_ERROR), false);
             assert!(cache.kept(&query(1, &name(0), 1)).is_some());
         }
         assert_eq!(cache.answers.len(), ANSWERS_MAX);
@@ -250,7 +257,7 @@ mod tests {
             let mut damaged = whole.clone();
             damaged[position] = byte;
             for message in [&damaged[..], &whole[..position]] {
-                cache.keep(message);
+                cache.keep(message, false);
                 assert!(
                     cache.kept(message).or_else(|| cache.without_records(message)).is_none()
                         || question(message).is_some()

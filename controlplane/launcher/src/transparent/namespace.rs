@@ -77,6 +77,15 @@ impl Namespace {
         self.run("nft", &["list", "table", TABLE], "").ok()
     }
 
+    pub(super) fn has_rules(&self) -> bool {
+        self.written.is_some() || self.listing().is_some()
+    }
+
+    /// Whether this process leads all these ports to the agent.
+    pub(super) fn relays(&self, ports: &[u16]) -> bool {
+        ports.iter().all(|port| self.servers.contains_key(port))
+    }
+
     /// Whether somebody has changed or removed the rules since they were written.
     pub(super) fn has_lost_rules(&mut self) -> bool {
         let generation = self.enter(generation).ok();
@@ -89,20 +98,20 @@ impl Namespace {
         self.written.is_none()
     }
 
-    /// Writes the rules unless they are in force.
-    pub(super) fn write(&mut self, script: String) -> Result<(), Failure> {
+    /// Writes the rules unless they are in force. Returns whether it has written them.
+    pub(super) fn write(&mut self, script: &str) -> Result<bool, Failure> {
         if self.written.as_ref().is_some_and(|written| written.script == script) {
-            return Ok(());
+            return Ok(false);
         }
-        self.run("nft", &["-f", "-"], &script)?;
+        self.run("nft", &["-f", "-"], script)?;
         let generation = self.enter(generation).ok();
         let listing = self.listing().ok_or_else(|| Failure::new("the rules were removed while they were written"))?;
-        if self.written.replace(Written { script, listing, generation }).is_none()
+        if self.written.replace(Written { script: script.to_owned(), listing, generation }).is_none()
             && let Err(error) = self.run("ip", &[&["route", "replace"], &ROUTE[..]].concat(), "")
         {
             tracing::warn!("virtual addresses need a default route: {error}");
         }
-        Ok(())
+        Ok(true)
     }
 
     pub(super) fn remove_rules(&mut self) -> Result<(), Failure> {

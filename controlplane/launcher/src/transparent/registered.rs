@@ -1,16 +1,16 @@
 //! The sidecars that are registered with the agent, as far as the rules of the machine need them.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use weft_client::Client;
+use serde_json::{Map, Value};
 use weft_client::failure::{Context, Failure};
+use weft_client::{Client, encode_segment};
 use weft_model::ServiceName;
 use weft_model::catalog::TransparentProxy;
 use weft_model::registration::transparent::RULES_META;
-use weft_ordered::CollectOrdered as _;
+use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 use weft_state::wire::service::MachineAddresses;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -34,7 +34,10 @@ pub struct Sidecar {
     pub public_port: u16,
     /// The port of the public listener for each port of the application.
     pub ports: BTreeMap<u16, u16>,
-    pub upstream_ports: Vec<u16>,
+    /// Whether the proxy connects to its application at an address of loopback.
+    pub is_on_loopback: bool,
+    /// The listeners of the declared upstreams.
+    pub upstreams: Vec<SocketAddr>,
     /// The ports of exposed paths and of metrics.
     pub exposed_ports: Vec<u16>,
     /// What the metadata says about the rules.
@@ -42,15 +45,27 @@ pub struct Sidecar {
 }
 
 impl Registered {
-    /// Asks the agent. The client must have a token that may read all its services.
-    pub async fn read(client: &Client) -> Result<Self, Failure> {
-        let services = client.get("/v1/agent/services").fetch().await.context("cannot list the agent's services")?;
-        let agent = client.get("/v1/agent/xds").fetch().await;
-        let all = services.as_object().into_iter().flatten();
-        let sidecars = Vec::from_iter(all.filter_map(|(id, _)| Sidecar::of(id, &services)));
-        // Without a service, the token of a machine may not ask for this.
-        let agent =
-            if sidecars.is_empty() { agent.unwrap_or_default() } else { agent.context("cannot query the agent")? };
+    /// Asks the agent. A `former` sidecar stays until the agent says that it is gone: a list lacks what its token may not read.
+    pub async fn read(client: &Client, former: &Self) -> Result<Self, Failure> {
+        let mut services = Map::new();
+        for client in client.for_each_namespace()? {
+            services.append(
+                &mut client.get("/v1/agent/services").read().await.context("cannot list the agent's services")?,
+            );
+        }
+        let services = Value::Object(services);
+        let mut sidecars =
+            Vec::from_iter(services.as_object().into_iter().flatten().filter_map(|(id, _)| Sidecar::of(id, &services)));
+        for missing in former.sidecars.iter().filter(|sidecar| services[&sidecar.id].is_null()) {
+            let answer = client.get(format!("/v1/agent/service/{}", encode_segment(&missing.id))).send_optional().await;
+            sidecars.extend((!matches!(answer, Ok(None))).then(|| missing.clone()));
+        }
+        sidecars.indirect_sort_by(|one, other| one.id.cmp(&other.id));
+        let agent = match client.get("/v1/agent/xds").fetch().await {
+            // Without a service, the token of a machine may not ask for this.
+            Err(_) if sidecars.is_empty() => return Ok(Self { sidecars, ..former.clone() }),
+            agent => agent.context("cannot query the agent")?,
+        };
         Ok(Self {
             sidecars,
             agent: weft_codec::json::from_value(&agent["Machine"]).unwrap_or_default(),
@@ -73,6 +88,8 @@ impl Sidecar {
         let default = port(&proxy["LocalServicePort"]).zip(Some(public_port).filter(|port| *port != 0));
         let of_metrics = ["envoy_prometheus_bind_addr", "envoy_stats_bind_addr", "envoy_ready_bind_addr"];
         let of_metrics = of_metrics.iter().filter_map(|key| config[key].as_str()?.rsplit(':').next()?.parse().ok());
+        let upstream =
+            |it: &Value| Some(SocketAddr::new(local_address(&it["LocalBindAddress"]), port(&it["LocalBindPort"])?));
         let is_transparent = proxy["Mode"] == "transparent" && proxy["TransparentProxy"]["TPROXY"] != true;
         let outbound_port = port(&proxy["TransparentProxy"]["OutboundListenerPort"]).unwrap_or(TransparentProxy::PORT);
         Some(Self {
@@ -82,7 +99,8 @@ impl Sidecar {
             outbound_port: is_transparent.then_some(outbound_port),
             public_port,
             ports: named.chain(default).collect_ordered(),
-            upstream_ports: list(&proxy["Upstreams"]).filter_map(|upstream| port(&upstream["LocalBindPort"])).collect(),
+            is_on_loopback: local_address(&proxy["LocalServiceAddress"]).is_loopback(),
+            upstreams: list(&proxy["Upstreams"]).filter_map(upstream).collect(),
             exposed_ports: list(&proxy["Expose"]["Paths"])
                 .filter_map(|path| port(&path["ListenerPort"]))
                 .chain(of_metrics)
@@ -95,10 +113,23 @@ impl Sidecar {
     pub fn listeners(&self) -> impl Iterator<Item = u16> {
         self.ports.values().copied().chain(self.outbound_port)
     }
+
+    /// The ports of the application and of the proxy.
+    pub fn all_ports(&self) -> impl Iterator<Item = u16> {
+        self.ports.keys().copied().chain(self.listeners()).chain(self.upstreams.iter().map(SocketAddr::port))
+    }
 }
 
 fn list(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
+}
+
+/// An address that is 127.0.0.1 by default. A host name may stand for any address.
+fn local_address(value: &Value) -> IpAddr {
+    match value.as_str().unwrap_or_default() {
+        "" | "localhost" => Ipv4Addr::LOCALHOST.into(),
+        text => text.parse().unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+    }
 }
 
 fn port(value: &Value) -> Option<u16> {

@@ -5,9 +5,9 @@
 //! query for a name of the mesh ─> the cache of names        sidecar ─exchanged addresses─> application
 //! ```
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
-use weft_names::caller_address::OF_PROXY;
+use weft_names::caller_address::{HOP_LIMIT, OF_PROXY};
 use weft_ordered::CollectOrdered as _;
 
 use super::registered::Sidecar;
@@ -55,19 +55,27 @@ pub(super) struct Workload<'a> {
     pub(super) owners: Vec<Processes>,
     /// Whether the proxy has ever listened. Until then, the connections of the service stay as they were.
     pub(super) is_redirected: bool,
+    /// Whether the connections that reach the application without its proxy are closed, and not only refused.
+    pub(super) closes_older: bool,
 }
 
 pub(super) struct Rules<'a> {
     pub(super) settings: &'a Settings,
     pub(super) workloads: Vec<Workload<'a>>,
     pub(super) proxy_user: u32,
-    /// The address of the node.
-    pub(super) address: Option<IpAddr>,
+    /// The addresses of the node.
+    pub(super) addresses: &'a [IpAddr],
     pub(super) dns_domains: &'a [String],
-    /// The ports that lead to the agent from another namespace than the machine's.
-    pub(super) relayed_ports: Vec<u16>,
-    /// Whether the connections that reach an application without its proxy are closed, and not only refused.
-    pub(super) closes_older: bool,
+    pub(super) agent: Agent,
+}
+
+/// The places at which the proxies and the cache of names expect the agent. No other user may answer there.
+pub(super) struct Agent {
+    pub(super) user: u32,
+    pub(super) ports: Vec<u16>,
+    pub(super) dns: Option<SocketAddr>,
+    /// Whether the ports lead to the agent from another namespace, so that only the proxies may use them.
+    pub(super) is_relayed: bool,
 }
 
 /// The script that removes the rules. The first line prevents an error if there are none.
@@ -93,13 +101,16 @@ impl Rules<'_> {
             Processes::Users(_) | Processes::All => None,
         });
         let own = self.workloads.iter().enumerate().map(|(number, workload)| self.chains_of(number, workload));
+        // The translations of other programs, such as those of Docker, have the priority -100.
         let chains = [
             self.names(),
             own.collect(),
-            chain("outbound", "type nat hook output priority -100", self.outbound()),
+            self.to_upstreams(),
+            called_chain("impostors", self.impostors()),
+            chain("outbound", "type nat hook output priority -110", self.outbound()),
             chain("leaving", "type filter hook output priority 0", self.leaving()),
             exchanged_source(&FAMILIES),
-            chain("inbound", "type nat hook prerouting priority -100", self.inbound()),
+            chain("inbound", "type nat hook prerouting priority -110", self.inbound()),
             chain("arriving", "type filter hook input priority 0", self.arriving()),
         ];
         format!("{}{}table {TABLE} {{\n{}}}\n", String::from_iter(cgroups), removal(), chains.concat())
@@ -119,17 +130,22 @@ impl Rules<'_> {
         format!("meta skuid {}", self.proxy_user)
     }
 
+    /// Whether no registration may change what happens at a port.
+    fn is_reserved(&self, port: u16) -> bool {
+        self.settings.open_ports.contains(&port) || self.agent.ports.contains(&port)
+    }
+
     /// The redirected ports of applications, each with its sidecar and the port of its public listener.
     fn ports(&self) -> impl Iterator<Item = (&Sidecar, u16, u16)> {
         let redirected = self.workloads.iter().filter(|one| one.is_redirected).map(|one| one.sidecar);
         let all = redirected.flat_map(|sidecar| sidecar.ports.iter().map(move |(port, to)| (sidecar, *port, *to)));
-        all.filter(|(_, port, _)| !self.settings.open_ports.contains(port))
+        all.filter(|(_, port, _)| !self.is_reserved(*port))
     }
 
-    fn all_ports<I: IntoIterator<Item = u16>>(&self, of: impl Fn(&Sidecar) -> I) -> Vec<u16> {
-        let all: std::collections::BTreeSet<_> =
-            self.workloads.iter().flat_map(|one| of(one.sidecar)).collect_ordered();
-        all.into_iter().filter(|port| !self.settings.open_ports.contains(port)).collect()
+    /// The listeners of declared upstreams, each with its sidecar.
+    fn upstreams(&self) -> impl Iterator<Item = (&Sidecar, SocketAddr)> {
+        let all = self.workloads.iter().flat_map(|one| one.sidecar.upstreams.iter().map(|at| (one.sidecar, *at)));
+        all.filter(|(_, at)| !self.is_reserved(at.port()) && self.ports().all(|(_, port, _)| port != at.port()))
     }
 
     /// The chains that find the queries for the mesh. The domain may begin at any offset.
@@ -153,8 +169,9 @@ impl Rules<'_> {
         let rules = [
             "meta l4proto != udp accept".to_owned(),
             format!("udp sport {DNS_PORT} oif lo ct zone set {DNS_ZONE} accept"),
-            // The cache asks the agent from this address.
-            format!("ip saddr {OF_PROXY} accept"),
+            // These are the queries of the cache itself.
+            format!("ip ttl {HOP_LIMIT} accept"),
+            format!("ip6 hoplimit {HOP_LIMIT} accept"),
             "udp dport 53 jump domains".to_owned(),
         ];
         called_chain("domains", matches) + &chain("names", "type filter hook output priority raw", rules)
@@ -166,29 +183,44 @@ impl Rules<'_> {
         if let Some(outbound_port) = sidecar.outbound_port.filter(|_| *is_redirected) {
             let (own, others): (Vec<_>, Vec<_>) =
                 self.ports().partition(|(other, ..)| other.service == sidecar.service);
-            let to_others = |rule: &dyn Fn(&Sidecar, u16, u16) -> Option<String>| {
-                Vec::from_iter(others.iter().filter_map(|(other, port, to)| rule(other, *port, *to)))
-            };
             let loopback = FAMILIES.map(|family| format!("{} daddr {} accept", family.name(), family.loopback()));
             let is_closed = self.settings.loopback == Access::Closed;
-            rules.extend(own.iter().map(|(_, port, _)| format!("tcp dport {port} fib daddr type local accept")));
             rules.extend(loopback.iter().filter(|_| !is_closed).cloned());
-            rules.extend(to_others(&|other, port, _| {
-                let address = other.address.or(self.address).filter(|address| !address.is_loopback())?;
-                Some(format!("{} tcp dport {port} redirect to :{outbound_port}", to_address(address)))
-            }));
+            // Only a connection to an application on loopback differs from one that the proxy passes on in plain text.
+            for (other, port, to) in &others {
+                let known = other.address.as_ref().map_or(self.addresses, std::slice::from_ref);
+                let action = if other.is_on_loopback {
+                    format!("redirect to :{outbound_port}")
+                } else {
+                    format!("dnat to :{to}")
+                };
+                let known = known.iter().filter(|address| !address.is_loopback());
+                rules.extend(known.map(|address| format!("{} {action}", to_socket((*address, *port).into()))));
+            }
+            let at_own = |(own, port, _): &(&Sidecar, u16, u16)| {
+                let is_shared = others.iter().any(|(_, other, _)| other == port);
+                let address = own.address.or(self.addresses.first().copied()).filter(|_| is_shared);
+                format!("{} accept", to_socket((address.unwrap_or(IpAddr::from([0; 4])), *port).into()))
+            };
+            rules.extend(own.iter().map(at_own));
             // The proxy knows no instance at the other addresses of the machine, so such a caller is a stranger.
-            rules
-                .extend(to_others(&|_, port, to| Some(format!("tcp dport {port} fib daddr type local dnat to :{to}"))));
+            rules.extend(
+                others.iter().map(|(_, port, to)| format!("tcp dport {port} fib daddr type local dnat to :{to}")),
+            );
             rules.extend(loopback.iter().filter(|_| is_closed).cloned());
             rules.extend(self.excluded_networks("accept"));
             rules.extend(["ip6 daddr fe80::/10 accept", "tcp dport 53 accept"].map(str::to_owned));
             rules.push(format!("meta l4proto tcp redirect to :{outbound_port}"));
         }
-        let same = self.workloads.iter().filter(|other| other.sidecar.service == sidecar.service);
-        let upstreams = Vec::from_iter(same.flat_map(|other| other.sidecar.upstream_ports.iter().copied()));
-        let own = (!upstreams.is_empty()).then(|| format!("tcp dport {{ {} }} accept", listed(&upstreams)));
-        let upstreams = own.into_iter().chain([format!("meta l4proto tcp {REFUSE}")]);
+        // If two services have the same listener, nobody knows whose proxy has got it.
+        let (own, others): (Vec<_>, Vec<_>) = self.upstreams().partition(|(other, _)| other.service == sidecar.service);
+        let meets = |one: SocketAddr, other: SocketAddr| {
+            one.port() == other.port()
+                && (one.ip() == other.ip() || one.ip().is_unspecified() || other.ip().is_unspecified())
+        };
+        let own = own.iter().filter(|(_, at)| others.iter().all(|(_, other)| !meets(*at, *other)));
+        let upstreams =
+            own.map(|(_, at)| format!("{} accept", to_socket(*at))).chain([format!("meta l4proto tcp {REFUSE}")]);
         called_chain(&format!("calls_{number}"), rules.into_iter().chain(["accept".to_owned()]))
             + &called_chain(&format!("upstreams_{number}"), upstreams)
     }
@@ -204,6 +236,15 @@ impl Rules<'_> {
     fn outbound(&self) -> Vec<String> {
         let mut rules = exchange(&FAMILIES, &self.proxy());
         rules.push(format!("ct zone {DNS_ZONE} meta l4proto udp redirect to :{DNS_PORT}"));
+        // What a proxy passes on in plain text must not reach another service of this machine around its sidecar.
+        let is_own = [format!("ip saddr {OF_PROXY}")]
+            .into_iter()
+            .chain(FAMILIES.map(|it| format!("{} daddr {}", it.name(), it.loopback())));
+        rules.extend(is_own.map(|condition| format!("{} {condition} accept", self.proxy())));
+        let ports = self.ports().filter(|(sidecar, ..)| sidecar.is_on_loopback);
+        rules.extend(ports.map(|(_, port, to)| {
+            format!("{} tcp dport {port} {SYN} fib daddr type local dnat to :{to}", self.proxy())
+        }));
         rules.push(format!("{} accept", self.proxy()));
         let of_owner =
             |(number, owner): (usize, &Processes)| format!("{SYN} {} goto calls_{number}", owner.condition());
@@ -211,29 +252,39 @@ impl Rules<'_> {
         rules
     }
 
+    /// The chain that lets only the owner of a sidecar use the listeners of its upstreams.
+    fn to_upstreams(&self) -> String {
+        let of_owners =
+            self.owners().into_iter().map(|(number, owner)| format!("{} goto upstreams_{number}", owner.condition()));
+        let refuse = |condition: &str| format!("{condition} meta l4proto tcp {REFUSE}");
+        called_chain("upstreams", [refuse(&self.proxy())].into_iter().chain(of_owners).chain([refuse(OF_ANYBODY)]))
+    }
+
+    /// The rules against a user who listens in the place of a proxy, of the cache of names or of the agent while it does not run.
+    fn impostors(&self) -> Vec<String> {
+        let (proxy, agent) = (self.proxy_user, format!("meta skuid != {{ 0, {} }} drop", self.agent.user));
+        let owned = self.workloads.iter().filter(|one| one.is_redirected && !one.owners.is_empty());
+        let listeners = owned.flat_map(|one| one.sidecar.listeners()).filter(|port| !self.is_reserved(*port));
+        let at = |socket| to_socket(socket).replace("daddr", "saddr").replace("dport", "sport");
+        let of_proxies =
+            listeners.map(|port| format!("tcp sport {port}")).chain(self.upstreams().map(|(_, socket)| at(socket)));
+        let of_proxies = of_proxies.map(|listener| format!("{listener} meta skuid != {proxy} drop"));
+        of_proxies.chain(self.agent.ports.iter().map(|port| format!("tcp sport {port} oif lo {agent}"))).collect()
+    }
+
     fn leaving(&self) -> Vec<String> {
-        let (mut rules, proxy) = (vec![format!("udp sport {DNS_PORT} oif lo meta skuid != 0 drop")], self.proxy_user);
-        let to_ports = |ports: &[u16]| format!("tcp dport {{ {} }} fib daddr type local", listed(ports));
-        let upstreams = self.all_ports(|sidecar| sidecar.upstream_ports.clone());
-        if !upstreams.is_empty() {
-            rules.push(format!("{} meta skuid {proxy} {REFUSE}", to_ports(&upstreams)));
-            let of_owner = |(number, owner): (usize, &Processes)| {
-                format!("{} {} goto upstreams_{number}", to_ports(&upstreams), owner.condition())
-            };
-            rules.extend(self.owners().into_iter().map(of_owner));
-            rules.push(format!("{} {OF_ANYBODY} {REFUSE}", to_ports(&upstreams)));
-        }
-        if !self.relayed_ports.is_empty() {
-            rules.push(format!("{} meta skuid != {proxy} {REFUSE}", to_ports(&self.relayed_ports)));
-        }
-        // While a proxy does not run, any user could listen in its place.
-        let listeners = self.all_ports(|it| Vec::from_iter(it.listeners().chain(it.upstream_ports.iter().copied())));
-        if !listeners.is_empty() {
-            rules.push(format!(
-                "tcp flags & (syn | ack) == syn | ack tcp sport {{ {} }} meta skuid != {proxy} drop",
-                listed(&listeners)
-            ));
-        }
+        let proxy = self.proxy_user;
+        let mut rules = vec![
+            "tcp flags & (syn | ack) == syn | ack jump impostors".to_owned(),
+            format!("udp sport {DNS_PORT} oif lo meta skuid != 0 drop"),
+        ];
+        rules.extend(self.agent.dns.map(|dns| {
+            let from = to_address(dns.ip()).replace("daddr", "saddr");
+            format!("udp sport {} {from} oif lo meta skuid != {{ 0, {} }} drop", dns.port(), self.agent.user)
+        }));
+        rules.extend(self.upstreams().map(|(_, at)| format!("{} goto upstreams", to_socket(at))));
+        let relayed = self.agent.ports.iter().filter(|_| self.agent.is_relayed);
+        rules.extend(relayed.map(|port| format!("tcp dport {port} ip daddr 127.0.0.1 meta skuid != {proxy} {REFUSE}")));
         rules.push("ct state established accept".to_owned());
         rules.extend(self.excluded_networks("accept"));
         // A query waits for the cache instead of failing while its process is replaced.
@@ -255,20 +306,21 @@ impl Rules<'_> {
     fn arriving(&self) -> Vec<String> {
         let mut rules = exchanged_replies(&FAMILIES);
         rules.push("iif lo accept".to_owned());
-        let ports = Vec::from_iter(self.ports().map(|(_, port, _)| port));
-        let refuse = |ports: &[u16], condition: &str| {
-            (!ports.is_empty()).then(|| format!("tcp dport {{ {} }} {condition} {REFUSE}", listed(ports)))
-        };
-        rules.extend(refuse(&ports, if self.closes_older { "ct direction original" } else { SYN }));
-        rules.extend(refuse(&ports, SYN).filter(|_| self.closes_older));
-        rules.extend(refuse(&self.all_ports(|sidecar| sidecar.upstream_ports.clone()), "ct direction original"));
+        for Workload { sidecar, closes_older, .. } in &self.workloads {
+            let ports = self.ports().filter(|(own, ..)| own.id == sidecar.id);
+            rules.extend(
+                ports.map(|(_, port, _)| format!("tcp dport {port} {} {REFUSE}", if *closes_older { "" } else { SYN })),
+            );
+        }
+        rules.extend(self.upstreams().map(|(_, at)| format!("{} {REFUSE}", to_socket(at))));
         if self.settings.other_ports == Access::Closed {
-            let own = self.all_ports(|it| {
-                Vec::from_iter(it.ports.values().chain([&it.public_port]).chain(&it.exposed_ports).copied())
-            });
+            let sidecars = self.workloads.iter().map(|one| one.sidecar);
+            let own = sidecars.flat_map(|it| it.ports.values().chain([&it.public_port]).chain(&it.exposed_ports));
             let waiting = self.workloads.iter().filter(|one| !one.is_redirected && one.sidecar.outbound_port.is_some());
-            let open =
-                own.iter().chain(&self.settings.open_ports).chain(waiting.flat_map(|one| one.sidecar.ports.keys()));
+            let open: std::collections::BTreeSet<_> = own
+                .chain(&self.settings.open_ports)
+                .chain(waiting.flat_map(|one| one.sidecar.ports.keys()))
+                .collect_ordered();
             rules.extend(excluded("tcp dport", &Vec::from_iter(open)));
             rules.push(format!("{SYN} {REFUSE}"));
         }
@@ -278,6 +330,13 @@ impl Rules<'_> {
 
 fn to_address(address: IpAddr) -> String {
     format!("{} daddr {address}", if address.is_ipv4() { "ip" } else { "ip6" })
+}
+
+/// Matches the packets to a port at an address, or at any address of the machine.
+fn to_socket(socket: SocketAddr) -> String {
+    let address =
+        if socket.ip().is_unspecified() { "fib daddr type local".to_owned() } else { to_address(socket.ip()) };
+    format!("tcp dport {} {address}", socket.port())
 }
 
 fn called_chain(name: &str, rules: impl IntoIterator<Item = String>) -> String {

@@ -25,6 +25,8 @@ pub struct Settings {
     pub excluded_networks: Vec<String>,
     pub proxy: ProxyProgram,
     pub proxy_user: String,
+    /// The only user besides root who may answer at the agent's ports.
+    pub agent_user: String,
 }
 
 /// The processes that have the identity of a service.
@@ -65,6 +67,7 @@ impl Default for Settings {
             excluded_networks: Vec::new(),
             proxy: ProxyProgram::Weft,
             proxy_user: "weft-proxy".to_owned(),
+            agent_user: "weft".to_owned(),
         }
     }
 }
@@ -124,7 +127,8 @@ impl Settings {
                 ids.insert(name.clone(), id);
             }
         }
-        Ok(Users { proxy, proxy_group, ids })
+        let (agent, _) = user(&self.agent_user).map_err(|why| format!("agent_user: {why}"))?;
+        Ok(Users { proxy, proxy_group, agent, ids })
     }
 }
 
@@ -133,6 +137,7 @@ impl Settings {
 pub struct Users {
     pub proxy: u32,
     pub proxy_group: u32,
+    pub agent: u32,
     pub ids: BTreeMap<String, u32>,
 }
 

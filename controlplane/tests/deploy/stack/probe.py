@@ -3,6 +3,7 @@
 usage: probe.py once | probe.py until FILE        `until` repeats the calls until the file exists, for ten minutes at most
 """
 
+import contextlib
 import os
 import socket
 import subprocess
@@ -53,14 +54,17 @@ def nats() -> str:
 
 
 def rabbitmq(user: str) -> str:
-    """The class and method of the broker's reply to a login: (10, 30) accepts it."""
+    """Whether the broker accepts a login: its reply then has the class 10 and the method 30."""
     login = f"\0{user}\0{user}".encode()
     method = b"\0\x0a\0\x0b\0\0\0\0\x05PLAIN" + len(login).to_bytes(4, "big") + login + b"\x05en_US"
     with socket.create_connection(("db-1", 5672), timeout=10) as connection, connection.makefile("rb") as replies:
         connection.sendall(b"AMQP\0\0\x09\x01")
         replies.read(int.from_bytes(replies.read(7)[3:], "big") + 1)
         connection.sendall(b"\x01\0\0" + len(method).to_bytes(4, "big") + method + b"\xce")
-        return "accepted" if replies.read(11)[7:] == b"\0\x0a\0\x1e" else "refused"
+        with contextlib.suppress(ConnectionResetError):
+            if replies.read(11)[7:] == b"\0\x0a\0\x1e":
+                return "accepted"
+        return "refused"
 
 
 def http(url: str) -> str:

@@ -70,11 +70,12 @@ pub fn remove_defaults(sidecar: &mut Service) {
 /// What is wrong with the rules of a sidecar's machine, as its metadata says.
 #[must_use]
 pub fn fault_of_rules(sidecar: &Service) -> Option<&'static str> {
+    sidecar.proxy.as_ref().filter(|proxy| proxy.is_transparent())?;
     Some(match sidecar.meta.get(RULES_META)?.as_str() {
         RESTORED => {
             "somebody has removed the rules of nftables in the last 15 minutes, and weft has written them again"
         }
-        _ => "the rules of nftables cannot be written, so anybody may reach the application without mutual TLS",
+        _ => "the rules of nftables are not in force, so anybody may reach the application without mutual TLS",
     })
 }
 

@@ -213,8 +213,8 @@ pub struct ServiceTokensAnswer {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MachineAddresses {
-    /// The address of the node.
-    pub address: String,
+    /// The addresses by which transparent proxies know the node.
+    pub addresses: Vec<std::net::IpAddr>,
     #[serde(rename = "DNS")]
     pub dns: Option<std::net::SocketAddr>,
     #[serde(rename = "DNSDomains")]

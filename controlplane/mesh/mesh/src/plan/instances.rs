@@ -1,5 +1,6 @@
 //! The filter chains of a transparent proxy for the addresses of single instances.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -107,9 +108,12 @@ impl TransparentListener {
         let (own, mut others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_own);
         let outside = destinations::ips(mesh, view);
         own.iter().filter(|(_, it)| !outside.contains(&it.address)).for_each(|(_, it)| self.add_own(it));
+        let mut prepared = BTreeMap::new();
         for (service, instance) in others.iter().filter(|(service, _)| access.reaches(service)) {
             match has_direct_calls(view, instance) {
-                true => self.add_direct((plan, access), (sidecar, proxy, listeners), service, instance),
+                true => {
+                    self.add_direct((plan, access), (sidecar, proxy, listeners), (service, instance), &mut prepared)
+                }
                 false => self.add_allowed((access, listeners), service, instance),
             }
         }
@@ -143,13 +147,13 @@ impl TransparentListener {
     }
 
     /// Adds a chain for each port of an instance. It has the filters and the figures of the service's upstream, but no
-    /// routes, timeouts and retries, and the health of the instance does not count.
+    /// routes, timeouts and retries, and the health of the instance does not count. `known` has the upstream of each port.
     fn add_direct(
         &mut self,
         (plan, access): (&mut Plan, &Access<'_>),
         (sidecar, proxy, listeners): (&Service, &Proxy, &Listeners),
-        service: &ServiceName,
-        instance: &Sidecar,
+        (service, instance): (&ServiceName, &Sidecar),
+        known: &mut BTreeMap<(ServiceName, String), Option<Outbound>>,
     ) {
         let Access { mesh, view, .. } = *access;
         let datacenter = mesh.scope().datacenter.clone();
@@ -158,25 +162,25 @@ impl TransparentListener {
             let (called, listener) =
                 (SocketAddr::new(instance.address, *port), SocketAddr::new(instance.address, *public));
             let named = instance.registration.ports.iter().find(|named| named.port == *public && !named.default);
-            let destination_port = named.map(|named| named.name.clone()).unwrap_or_default();
-            let wanted = Upstream { destination_name: service.clone(), destination_port, ..Upstream::default() };
-            let (upstream, name) = (upstream(view, sidecar, proxy, wanted), format!("{service}?instance={called}"));
-            let (about, chain) = (
-                format!("calls of {} to {called}", plan.proxy.id),
-                mesh.chain(view, service).value.to(target.clone(), Vec::new()),
-            );
-            let prepared = outbound::prepare_chain(
-                plan,
-                mesh,
-                view,
-                &about,
-                listeners,
-                (&upstream, name.clone(), &chain),
-                self.bind.clone(),
-            );
+            let (port_name, name) =
+                (named.map(|named| named.name.clone()).unwrap_or_default(), format!("{service}?instance={called}"));
+            let prepared = known.entry((service.clone(), port_name.clone())).or_insert_with(|| {
+                let wanted =
+                    Upstream { destination_name: service.clone(), destination_port: port_name, ..Upstream::default() };
+                let (upstream, about) = (
+                    upstream(view, sidecar, proxy, wanted),
+                    format!("calls of {} to instances of {service}", plan.proxy.id),
+                );
+                let to = (&upstream, name.clone(), &mesh.chain(view, service).value.to(target.clone(), Vec::new()));
+                let prepared = outbound::prepare_chain(plan, mesh, view, &about, listeners, to, self.bind.clone());
+                prepared
+                    .map(|(outbound, _)| outbound)
+                    .map_err(|why| plan.notice(about, format!("{why}; the calls are refused")))
+                    .ok()
+            });
             let chain = match prepared {
-                Ok((outbound, _)) if outbound.protocol.is_http() => {
-                    let Outbound { protocol, keeps_header_case, .. } = outbound;
+                Some(outbound) if outbound.protocol.is_http() => {
+                    let Outbound { protocol, keeps_header_case, .. } = *outbound;
                     let to = InstanceRequests {
                         routes: name.clone(),
                         target: target.clone(),
@@ -185,12 +189,12 @@ impl TransparentListener {
                         keeps_header_case,
                     };
                     plan.parts.insert(Part::Passthrough(Passthrough::Requests(Arc::new(to))));
-                    TransparentChain::Upstream(Arc::new(outbound))
+                    TransparentChain::Upstream(Arc::new(Outbound { name: name.clone(), ..outbound.clone() }))
                 }
-                Ok(_) if listeners.extensions.outbound.may_be_bypassed(Protocol::Tcp) => {
+                Some(_) if listeners.extensions.outbound.may_be_bypassed(Protocol::Tcp) => {
                     TransparentChain::Passthrough(Passthrough::Sidecar(target.clone(), listener))
                 }
-                Ok(_) | Err(_) => TransparentChain::Passthrough(Passthrough::Nowhere),
+                Some(_) | None => TransparentChain::Passthrough(Passthrough::Nowhere),
             };
             self.addresses.entry(instance.address).or_default().by_port.entry(*port).or_insert_with(|| name.clone());
             self.chains.entry(name).or_insert(chain);

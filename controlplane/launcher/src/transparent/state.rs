@@ -1,0 +1,193 @@
+//! The saved state of a transparent machine, and the rules that follow from it.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use weft_client::failure::{Context, Failure};
+
+use super::registered::{Registered, Sidecar};
+use super::rules::{Agent, Processes, Rules, Workload};
+use super::settings::{self, Owner, Settings, Users};
+
+/// All that the rules and the proxies depend on.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct State {
+    pub settings: Settings,
+    pub users: Users,
+    pub registered: Registered,
+    /// The IDs of the sidecars whose connections are redirected.
+    pub redirected: BTreeSet<String>,
+    /// Those of them whose rules were missing for a while, so that strangers may have connected.
+    pub(super) closing: BTreeSet<String>,
+    /// The kernel's ID of the last boot.
+    pub(super) boot: String,
+}
+
+impl State {
+    /// The state that a machine has saved; `None` if it has never run.
+    pub fn read(dir: &Path) -> Result<Option<Self>, Failure> {
+        let path = dir.join(super::STATE);
+        match std::fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            read => weft_codec::json::from_slice(&read.context(path.display())?).context(path.display()),
+        }
+    }
+
+    fn owner(&self, sidecar: &Sidecar) -> Option<&Owner> {
+        self.settings.owner(&sidecar.service).filter(|owner| **owner != Owner::default())
+    }
+
+    /// The network namespace of a sidecar, unless it is that of the machine.
+    pub(super) fn netns(&self, sidecar: &Sidecar) -> Option<&Path> {
+        self.owner(sidecar)?.netns.as_deref()
+    }
+
+    /// The sidecars of other services with an owner in the same namespace.
+    fn neighbours<'a>(&'a self, sidecar: &'a Sidecar) -> impl Iterator<Item = &'a Sidecar> {
+        let others = self.registered.sidecars.iter().filter(|other| other.service != sidecar.service);
+        others.filter(move |other| self.owner(other).is_some() && self.netns(other) == self.netns(sidecar))
+    }
+
+    /// The sidecar with an owner that has a port of this one without an owner. Root has only agreed to the former.
+    fn displacing<'a>(&'a self, sidecar: &'a Sidecar) -> Option<&'a Sidecar> {
+        let has_port = |other: &&Sidecar| other.all_ports().any(|port| sidecar.all_ports().any(|own| own == port));
+        self.neighbours(sidecar).find(has_port).filter(|_| self.owner(sidecar).is_none())
+    }
+
+    /// The sidecars that get rules and a proxy.
+    pub(super) fn sidecars(&self) -> impl Iterator<Item = &Sidecar> {
+        self.registered.sidecars.iter().filter(|sidecar| self.displacing(sidecar).is_none())
+    }
+
+    /// Why the processes of a sidecar's service cannot call others through it.
+    pub fn fault(&self, sidecar: &Sidecar) -> Option<String> {
+        if let Some(other) = self.displacing(sidecar) {
+            return Some(format!("it has no owner, and a port of {}, so its proxy does not run", other.id));
+        }
+        if self.owner(sidecar).is_none() {
+            return Some("no process is its owner, so none has its identity".to_owned());
+        }
+        let Some(port) = sidecar.outbound_port else { return Some("it is not transparent".to_owned()) };
+        let other = self.neighbours(sidecar).find(|other| other.all_ports().any(|other| other == port))?;
+        Some(format!("{} also has its outbound_listener_port, so no process has its identity", other.id))
+    }
+
+    pub(super) fn agent_ports(&self, http_port: Option<u16>) -> Vec<u16> {
+        http_port.into_iter().chain(self.registered.xds_ports.iter().copied()).collect()
+    }
+
+    pub(super) fn agent_dns(&self) -> Option<SocketAddr> {
+        let loopback =
+            |ip: IpAddr| if ip.is_ipv4() { IpAddr::from(Ipv4Addr::LOCALHOST) } else { Ipv6Addr::LOCALHOST.into() };
+        let dns = self.registered.agent.dns?;
+        Some(SocketAddr::new(if dns.ip().is_unspecified() { loopback(dns.ip()) } else { dns.ip() }, dns.port()))
+    }
+
+    /// The rules of a network namespace, or of the machine's own.
+    pub(super) fn rules(&self, netns: Option<&Path>, http_port: Option<u16>, faults: &mut Vec<String>) -> Rules<'_> {
+        let sidecars = self.sidecars().filter(|sidecar| self.netns(sidecar) == netns);
+        Rules {
+            settings: &self.settings,
+            workloads: sidecars.map(|sidecar| self.workload(sidecar, faults)).collect(),
+            proxy_user: self.users.proxy,
+            addresses: &self.registered.agent.addresses,
+            dns_domains: &self.registered.agent.dns_domains,
+            agent: Agent {
+                user: netns.map_or(self.users.agent, |_| 0),
+                ports: self.agent_ports(http_port),
+                dns: self.agent_dns().filter(|_| netns.is_none()),
+                is_relayed: netns.is_some(),
+            },
+        }
+    }
+
+    fn workload<'a>(&self, sidecar: &'a Sidecar, faults: &mut Vec<String>) -> Workload<'a> {
+        let has_clash = sidecar.outbound_port.is_some() && self.fault(sidecar).is_some();
+        let Owner { users, slice, netns } = self.owner(sidecar).filter(|_| !has_clash).cloned().unwrap_or_default();
+        let ids = Vec::from_iter(users.iter().filter_map(|name| self.users.ids.get(name).copied()));
+        let slice =
+            slice.and_then(|name| of_slice(&name).map_err(|error| faults.push(format!("{name}: {error}"))).ok());
+        let owners = [(!ids.is_empty()).then_some(Processes::Users(ids)), slice, netns.map(|_| Processes::All)];
+        Workload {
+            sidecar,
+            owners: owners.into_iter().flatten().collect(),
+            is_redirected: self.redirected.contains(&sidecar.id),
+            closes_older: self.closing.contains(&sidecar.id),
+        }
+    }
+}
+
+/// The cgroup of a slice. It is created if the slice has not started yet, because a rule needs its number.
+fn of_slice(name: &str) -> io::Result<Processes> {
+    let (root, own) = (Path::new("/sys/fs/cgroup"), settings::cgroup(name).ok_or(io::ErrorKind::InvalidInput)?);
+    let place = ["", "unified/"].into_iter().find(|place| root.join(place).join("cgroup.controllers").exists());
+    let path = format!("{}{own}", place.ok_or_else(|| io::Error::other("the machine has no cgroups of version 2"))?);
+    std::fs::create_dir_all(root.join(&path))?;
+    Ok(Processes::Cgroup { level: own.split('/').count(), number: root.join(&path).metadata()?.ino(), path })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OWNERS: &str = r#"proxy_user = "9" agent_user = "8"
+        service "shop" { users = ["1"] }
+        service "blog" { users = ["2"] }"#;
+
+    fn sidecar(name: &str, port: u16, upstream: &str) -> Sidecar {
+        Sidecar {
+            id: name.to_owned(),
+            service: name.into(),
+            outbound_port: Some(15000 + port),
+            ports: [(port, 21000 + port)].into(),
+            is_on_loopback: true,
+            upstreams: upstream.parse().into_iter().collect(),
+            ..Sidecar::default()
+        }
+    }
+
+    fn state(sidecars: &[Sidecar]) -> State {
+        let settings = Settings::parse(OWNERS.as_bytes()).unwrap();
+        let redirected = sidecars.iter().map(|sidecar| sidecar.id.clone()).collect();
+        let registered = Registered { sidecars: sidecars.to_vec(), ..Registered::default() };
+        State { users: settings.users().unwrap(), settings, registered, redirected, ..State::default() }
+    }
+
+    fn script(sidecars: &[Sidecar]) -> String {
+        state(sidecars).rules(None, Some(8500), &mut Vec::new()).script()
+    }
+
+    #[test]
+    fn an_upstream_belongs_to_one_service() {
+        let with = |other| script(&[sidecar("shop", 80, "127.0.0.1:5000"), sidecar("blog", 81, other)]);
+        let own = "chain upstreams_0 {\n    tcp dport 5000 ip daddr 127.0.0.1 accept\n    meta l4proto tcp reject";
+        assert!(with("127.0.0.2:5000").contains(own));
+        for same in ["127.0.0.1:5000", "0.0.0.0:5000"] {
+            assert!(!with(same).lines().any(|rule| rule.contains("5000") && rule.ends_with("accept")), "{same}");
+        }
+    }
+
+    #[test]
+    fn a_registration_cannot_take_the_ports_of_others() {
+        let shop = sidecar("shop", 80, "");
+        let alone = script(std::slice::from_ref(&shop));
+        for reserved in ["127.0.0.1:8500", "0.0.0.0:22"] {
+            assert_eq!(script(&[sidecar("shop", 80, reserved)]), alone);
+        }
+        for stranger in [
+            sidecar("x", 80, ""),
+            sidecar("x", 90, "127.0.0.1:21080"),
+            Sidecar { outbound_port: shop.outbound_port, ..sidecar("x", 90, "") },
+        ] {
+            let both = [shop.clone(), stranger];
+            assert_eq!((script(&both), state(&both).fault(&shop)), (alone.clone(), None));
+        }
+        let both = [shop.clone(), Sidecar { outbound_port: shop.outbound_port, ..sidecar("blog", 81, "") }];
+        assert!(!script(&both).contains("goto calls_"), "neither owner may reach the other's proxy");
+    }
+}
