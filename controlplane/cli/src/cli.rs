@@ -224,6 +224,7 @@ mod tests {
             "gateway KIND",
             "gateway KIND[=NAME]",
             "services SRC",
+            "owner SERVICE=OWNER",
         ];
         let words = ["service", "services", "from", "to", "source", "destination", "caller", "except", "gateway"];
         let (root, mut open) = (Cli::command(), Vec::new());

@@ -70,6 +70,9 @@ pub(crate) enum Want {
     Raw,
 }
 
+/// A cluster, with the address of a client and the one that it has called.
+type ClientKey = (*const Target, IpAddr, IpAddr);
+
 /// The connection pools of one worker thread.
 pub(crate) struct Pools {
     /// The number of worker threads.
@@ -82,7 +85,7 @@ pub(crate) struct Pools {
     /// memory, which stays unique while the `Target` exists.
     by_target: RefCell<IdMap<*const Target, Rc<Slots>>>,
     /// The same for each client of the HTTP clusters that show their clients, with the address that it has called.
-    by_client: RefCell<HashMap<(*const Target, IpAddr, IpAddr), Rc<Slots>>>,
+    by_client: RefCell<HashMap<ClientKey, Rc<Slots>>>,
 }
 
 /// What the connections of a pool have in common.

@@ -36,7 +36,7 @@ const SETTLING: Duration = Duration::from_secs(2);
 pub(crate) enum Transparent {
     Enable(Enable),
     /// Remove the rules, the proxies and the settings of `weft transparent enable`
-    #[command(after_help = "Examples:\n  sudo weft transparent disable")]
+    #[command(after_help = "Examples:\n  weft transparent disable")]
     Disable,
     Status(Status),
     Run(Run),
@@ -49,9 +49,9 @@ pub(crate) enum Transparent {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  sudo weft transparent enable
-  sudo weft transparent enable --owner mail=mail.slice --owner worker=www-data
-  sudo weft transparent enable --owner cache=/run/netns/cache")]
+  weft transparent enable
+  weft transparent enable --owner mail=mail.slice --owner worker=www-data
+  weft transparent enable --owner cache=/run/netns/cache")]
 pub(crate) struct Enable {
     /// Processes that have the identity of a service: users separated by commas, a slice of systemd, or the file of a
     /// network namespace; may be given several times [default: the user that listens on the service's port]
@@ -66,7 +66,7 @@ pub(crate) struct Enable {
 ///
 /// The exit code is 2 if the rules are missing, or a service is not in the mesh.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  sudo weft transparent status")]
+#[command(after_help = "Examples:\n  weft transparent status")]
 pub(crate) struct Status {
     /// Directory of the saved state
     #[arg(long, value_name = "DIR", default_value = STATE_DIR)]
@@ -80,8 +80,8 @@ pub(crate) struct Status {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  sudo weft transparent run
-  sudo weft transparent run --config machine.hcl -- --concurrency 1")]
+  weft transparent run
+  weft transparent run --config machine.hcl -- --concurrency 1")]
 pub(crate) struct Run {
     /// File with the owners of the services
     #[arg(long, value_name = "FILE", default_value = SETTINGS)]

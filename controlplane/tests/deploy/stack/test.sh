@@ -34,6 +34,7 @@ finish() {
         [ $status = 0 ] || on "$host" journalctl --no-pager -n 30 >&2 || true
         kill -KILL "$(pgrep -P "${container[$host]}")" || true
     done
+    touch "$work/booted"
     wait
     for hierarchy in $(cgroups); do find "$hierarchy"/weft-stack-* -depth -type d -delete 2>/dev/null || true; done
     umount "$work"/*/root 2>/dev/null || true
@@ -52,7 +53,7 @@ until_ok() {
     echo "not within a minute: $*" >&2
     "$@"
 }
-prints() { "${@:2}" 2>&1 | tee /dev/stderr | grep -E -- "$1" >/dev/null; }
+prints() { { "${@:2}" || true; } 2>&1 | tee /dev/stderr | grep -E -- "$1" >/dev/null; }
 # Prints a block of the manual's page.
 step() { sed -n "/^<!-- step: $1 -->/,/^\`\`\`\$/p" "$root/docs/book/move-a-stack.md" | sed '1,2d;$d'; }
 admin() { on server env WEFT_HTTP_TOKEN_FILE=/etc/weft.d/management.token sh -ec "cd /root; $1"; }
@@ -61,12 +62,14 @@ as_shop() { on app-1 runuser -u shop -- "$@"; }
 # A new network namespace for each boot, so that no rule survives it.
 boot() {
     local host=$1
-    ip netns delete "$host" 2>/dev/null && ip link delete "$host" 2>/dev/null || true
+    ip link delete "$host" 2>/dev/null || true
+    ip netns delete "$host" 2>/dev/null || true
     ip netns add "$host"
     ip link add "$host" up master lan type veth peer name eth0 netns "$host"
     ip -n "$host" address add "10.80.0.${number[$host]}/24" dev eth0
     ip -n "$host" link set eth0 up
     ip -n "$host" link set lo up
+    ip -n "$host" route add default via 10.80.0.1
     (
         for hierarchy in $(cgroups); do
             mkdir -p "$hierarchy/weft-stack-$host-$BASHPID"
@@ -76,7 +79,7 @@ boot() {
             -M "$host" -D "$work/$host/root" --boot
     ) </dev/null >"$work/$host/boot.log" 2>&1 &
     container[$host]=$!
-    until_ok grep -q "Multi-User System" "$work/$host/boot.log"
+    until_ok grep -q "Login Prompts" "$work/$host/boot.log"
 }
 
 mkdir -p "$work/base" /run/netns
@@ -179,7 +182,7 @@ until_ok prints 'connected_slaves:1' as_shop redis-cli -h "$(master | head -n 1)
 say "the replica and the clusters form again through the mesh, and Sentinel fails over to a real address"
 
 on db-1 nft flush ruleset
-until_ok prints 'missing-rules' admin 'weft lint || true'
+until_ok prints 'missing-rules' admin 'weft lint'
 fails prints 'password' stranger 2>/dev/null
 say "flushed rules come back"
 
