@@ -10,6 +10,7 @@ pub struct Notice {
     /// Why the setting is ignored or replaced, and the behavior instead.
     pub reason: String,
     /// Whether the setting is in force and needs no correction, so that the notice only tells its writer of a consequence.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_advisory: bool,
 }
 
