@@ -73,6 +73,12 @@ pub(crate) struct Pending {
     timing: Option<Timer>,
 }
 
+impl Pending {
+    pub(crate) const fn needs_recursor(&self) -> bool {
+        matches!(self.reason, Reason::Recurse(_) | Reason::Alias(..))
+    }
+}
+
 /// Records the response time of a DNS request in the metrics: from the creation of this timer until it is dropped.
 struct Timer {
     metrics: Arc<dyn Metrics>,

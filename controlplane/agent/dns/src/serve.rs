@@ -19,7 +19,8 @@ use crate::truncate::Transport;
 /// The maximum size of a DNS request in bytes.
 const REQUEST_MAX: usize = 4096;
 
-/// The maximum number of DNS requests over UDP that wait for a recursor or a server. Further ones are dropped.
+/// The maximum number of DNS requests over UDP that wait for a server, and of those that wait for a recursor. Further
+/// ones are dropped.
 const UDP_PENDING_MAX: usize = 1024;
 
 /// The size of the UDP receive buffer in bytes, for bursts of some thousand DNS requests. The system may grant less
@@ -82,9 +83,9 @@ impl Sockets {
 pub async fn serve(sockets: Sockets, handler: Handler, stop: CancellationToken) {
     let Sockets { udp, tcp } = sockets;
     let mut tasks = JoinSet::new();
-    let waiting = Arc::new(Semaphore::new(UDP_PENDING_MAX));
+    let waiting = [(); 2].map(|()| Arc::new(Semaphore::new(UDP_PENDING_MAX)));
     for _ in 0..readers() {
-        weft_tasks::spawn_in(&mut tasks, datagrams(Arc::clone(&udp), handler.clone(), Arc::clone(&waiting)));
+        weft_tasks::spawn_in(&mut tasks, datagrams(Arc::clone(&udp), handler.clone(), waiting.clone()));
     }
     weft_tasks::spawn_in(&mut tasks, connections(tcp, handler));
     // When this function returns, the tasks of the sockets are dropped, which cancels them.
@@ -96,7 +97,7 @@ fn readers() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from).min(READERS_MAX)
 }
 
-async fn datagrams(socket: Arc<UdpSocket>, handler: Handler, waiting: Arc<Semaphore>) {
+async fn datagrams(socket: Arc<UdpSocket>, handler: Handler, [for_servers, for_recursors]: [Arc<Semaphore>; 2]) {
     let mut tasks = JoinSet::new();
     let mut cache = ResponseCache::default();
     let mut buffer = [0; REQUEST_MAX];
@@ -123,7 +124,8 @@ async fn datagrams(socket: Arc<UdpSocket>, handler: Handler, waiting: Arc<Semaph
                 cache.insert(request, response, basis);
             }
             Next::Pending(pending) => {
-                let Ok(permit) = Arc::clone(&waiting).try_acquire_owned() else { continue };
+                let waiting = if pending.needs_recursor() { &for_recursors } else { &for_servers };
+                let Ok(permit) = Arc::clone(waiting).try_acquire_owned() else { continue };
                 let (socket, handler) = (Arc::clone(&socket), handler.clone());
                 weft_tasks::spawn_in(&mut tasks, async move {
                     if let Some(response) = handler.finish(*pending).await {
