@@ -60,7 +60,7 @@ fn mark(config: &HttpConfig, mut answer: Response) -> Response {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use axum::body::Body;
-    use weft_host::http_settings::Network;
+    use weft_names::Network;
 
     use super::*;
 

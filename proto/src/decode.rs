@@ -49,6 +49,7 @@ decoders! {
     extension::file_access_log::FileAccessLog,
     extension::grpc_access_log::HttpGrpcAccessLogConfig,
     extension::grpc_access_log::TcpGrpcAccessLogConfig,
+    extension::ip_matcher::Ip,
     extension::network_inputs::DestinationIpInput,
     extension::network_inputs::DestinationPortInput,
     extension::network_inputs::ServerNameInput,

@@ -98,6 +98,7 @@ pub mod extension {
     pub use v3::http::early_header_mutation::header_mutation::v3 as early_header_mutation;
     pub use v3::http::header_formatters::preserve_case::v3 as preserve_case;
     pub use v3::matching::common_inputs::network::v3 as network_inputs;
+    pub use v3::matching::input_matchers::ip::v3 as ip_matcher;
     pub use v3::rate_limit_descriptors::expr::v3 as rate_limit_expression;
     pub use v3::retry::host::previous_hosts::v3 as previous_hosts;
     pub use v3::tracers::opentelemetry::samplers::v3 as trace_samplers;

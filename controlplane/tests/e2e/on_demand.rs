@@ -46,10 +46,10 @@ async fn wefts_proxy_asks_for_its_destinations_and_forgets_them() {
         mesh.until_held("destination/", addresses).await;
         echoes(&mut open).await;
     }
-    tokio::join!(request(0), greeted("10.88.0.1", b'o'));
+    tokio::join!(request(0), greeted("10.96.0.88", b'o'));
     // The outage is longer than the time after which the proxy forgets.
     let config = json!({ "transparent_forget_after_ms": 200 });
-    let in_use = tokio::join!(connect("10.96.1.0"), greeted("10.88.0.1", b'o'));
+    let in_use = tokio::join!(connect("10.96.1.0"), greeted("10.96.0.88", b'o'));
     mesh.agent
         .put("/v1/config?enforced", &json!({ "Kind": "proxy-defaults", "Name": "global", "Config": config }))
         .await;
@@ -97,7 +97,7 @@ impl Mesh {
 /// Calls all services but the last two aliases of `api`. Returns the first connection to `db`.
 async fn first_calls(own: OwnProxy) -> (Mesh, TcpStream) {
     sh("ip route add local 10.0.0.0/8 dev lo");
-    sh("ip route add local 192.0.2.0/24 dev lo");
+    sh("ip route add local 240.88.0.0/16 dev lo");
     sh("nft add table ip test");
     sh("nft add chain ip test out { type nat hook output priority 0 ; }");
     sh(&format!("nft add rule ip test out ip saddr {APPLICATION} tcp dport 80 redirect to :15001"));
@@ -144,7 +144,7 @@ async fn first_calls(own: OwnProxy) -> (Mesh, TcpStream) {
         sleep(Duration::from_millis(5) * call.into()).await;
         request(call / 4).await;
     });
-    tokio::join!(join_all(staggered), greeted("10.88.0.1", b'o'));
+    tokio::join!(join_all(staggered), greeted("10.96.0.88", b'o'));
     mesh.until_held("alias", (ALIASES - 2).into()).await;
     echoes(&mut open).await;
     (mesh, open)
@@ -165,7 +165,7 @@ async fn first_connections_count_for_limits(mesh: &Mesh) {
 
 /// Used addresses and other networks stay reachable. A new address waits until the agent is back.
 async fn without_servers(mesh: &mut Mesh) {
-    tokio::join!(request(0), greeted(DB, b'm'), greeted("10.88.0.1", b'o'), greeted("192.0.2.7", b'o'));
+    tokio::join!(request(0), greeted(DB, b'm'), greeted("10.96.0.88", b'o'), greeted("10.96.2.7", b'o'));
     let mut waiting = tokio::spawn(request(ALIASES - 2));
     assert!(timeout(Duration::from_millis(300), &mut waiting).await.is_err());
     mesh.agent.restart().await;
@@ -175,7 +175,7 @@ async fn without_servers(mesh: &mut Mesh) {
 async fn too_many_addresses(mesh: &Mesh) {
     let mut open = Vec::new();
     for high in 1..=13 {
-        open.push(join_all((0..40).map(async |low| greeted(&format!("10.88.{high}.{low}"), b'o').await)).await);
+        open.push(join_all((0..40).map(async |low| greeted(&format!("240.88.{high}.{low}"), b'o').await)).await);
     }
     mesh.until_held("alias", ALIASES.into()).await;
     request(ALIASES - 1).await;

@@ -5,7 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 use std::time::Duration;
 
-use weft_names::on_demand::{IDLE_TIMEOUT_MS, NETWORKS};
+use weft_names::Network;
+use weft_names::on_demand::{FIRST_BYTES, IDLE_TIMEOUT_MS, NETWORKS};
 use weft_ordered::CollectOrdered as _;
 use weft_proto::envoy::extension::network_inputs::{DestinationIpInput, DestinationPortInput, ServerNameInput};
 use weft_proto::envoy::listener::{ListenerFilter, listener_filter};
@@ -32,8 +33,8 @@ pub(crate) struct CalledAddresses {
 
 #[derive(Clone, Debug)]
 struct OnDemand {
-    /// The first bytes of the addresses that need an answer.
-    networks: Vec<u8>,
+    /// The addresses that need an answer.
+    networks: Vec<Network>,
     idle_timeout: Duration,
 }
 
@@ -44,7 +45,13 @@ impl OnDemand {
         let text = |key: &str| {
             if let value::Kind::StringValue(text) = fields.get(key)?.kind.as_ref()? { Some(text) } else { None }
         };
-        let networks = text(NETWORKS)?.split(',').map(|first| first.parse().ok()).collect::<Option<_>>()?;
+        let networks = match text(NETWORKS) {
+            Some(list) => list.split(',').map(Network::parse).collect::<Option<_>>()?,
+            None => {
+                let wide = text(FIRST_BYTES)?.split(',').map(|first| Network::parse(&format!("{first}.0.0.0/8")));
+                wide.chain([Network::parse("::/0")]).collect::<Option<_>>()?
+            }
+        };
         Some(Self { networks, idle_timeout: Duration::from_millis(text(IDLE_TIMEOUT_MS)?.parse().ok()?) })
     }
 }
@@ -94,10 +101,9 @@ impl CalledAddresses {
     /// Whether the proxy tells the control plane that it uses this address. A proxy with all destinations does so too,
     /// in order to keep them when it begins to ask.
     pub(crate) fn is_asked_for(&self, address: IpAddr) -> bool {
-        match (&self.on_demand, address) {
-            (Some(on_demand), IpAddr::V4(address)) => on_demand.networks.contains(&address.octets()[0]),
-            (Some(_), IpAddr::V6(_)) => true,
-            (None, _) => self.addresses.contains_key(&address),
+        match &self.on_demand {
+            Some(on_demand) => on_demand.networks.iter().any(|network| network.contains(address.to_canonical())),
+            None => self.addresses.contains_key(&address),
         }
     }
 

@@ -1,11 +1,11 @@
 //! The settings of the HTTP listeners: Consul's `http_config` block, limits, and the web UI.
 
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use http::HeaderMap;
 use weft_model::Session;
+use weft_names::Network;
 
 /// The request limits of an agent's REST API.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,37 +48,6 @@ pub struct HttpConfig {
     pub writers: Vec<Network>,
     /// Headers added to every response. They replace existing headers of the same name.
     pub headers: HeaderMap,
-}
-
-/// A CIDR block.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Network {
-    address: IpAddr,
-    bits: u32,
-}
-
-impl Network {
-    /// Parses `ADDRESS/BITS`.
-    #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
-        let (address, bits) = text.split_once('/')?;
-        let (address, bits): (IpAddr, u32) = (address.parse().ok()?, bits.parse().ok()?);
-        (bits <= if address.is_ipv4() { 32 } else { 128 }).then_some(Self { address, bits })
-    }
-
-    /// Whether the network contains an address.
-    #[must_use]
-    pub fn contains(&self, address: IpAddr) -> bool {
-        match (self.address, address) {
-            (IpAddr::V4(own), IpAddr::V4(other)) => {
-                (own.to_bits() ^ other.to_bits()).checked_shr(32 - self.bits).unwrap_or(0) == 0
-            }
-            (IpAddr::V6(own), IpAddr::V6(other)) => {
-                (own.to_bits() ^ other.to_bits()).checked_shr(128 - self.bits).unwrap_or(0) == 0
-            }
-            (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => false,
-        }
-    }
 }
 
 /// The settings of an agent's web UI.
@@ -155,28 +124,6 @@ impl Origin {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_network_contains_the_addresses_with_its_prefix() {
-        let cases = [
-            ("10.0.0.0/8", "10.255.0.1", true),
-            ("10.0.0.0/8", "11.0.0.1", false),
-            ("10.1.2.3/32", "10.1.2.3", true),
-            ("10.1.2.3/32", "10.1.2.2", false),
-            ("0.0.0.0/0", "203.0.113.9", true),
-            ("0.0.0.0/0", "::1", false),
-            ("2001:db8::/32", "2001:db8:1::9", true),
-            ("2001:db8::/32", "2001:db9::", false),
-            ("::/0", "::1", true),
-        ];
-        for (network, address, within) in cases {
-            let network = Network::parse(network).unwrap();
-            assert_eq!(network.contains(address.parse().unwrap()), within, "{network:?} {address}");
-        }
-        for text in ["10.0.0.0", "10.0.0.0/33", "::/129", "a/8", "10.0.0.0/-1", ""] {
-            assert_eq!(Network::parse(text), None, "{text}");
-        }
-    }
 
     #[test]
     fn an_origin_has_the_form_that_browsers_send() {

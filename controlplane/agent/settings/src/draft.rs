@@ -87,7 +87,7 @@ pub(super) struct Draft {
     pub(super) wan_federation_by_gateways: bool,
     pub(super) translate_wan_addrs: bool,
     pub(super) peering: Option<bool>,
-    pub(super) peer_networks: Vec<weft_host::http_settings::Network>,
+    pub(super) peer_networks: Vec<weft_names::Network>,
     pub(super) retry_interval: Option<Duration>,
     pub(super) raft_multiplier: Option<i64>,
     pub(super) raft_snapshot_threshold: Option<i64>,

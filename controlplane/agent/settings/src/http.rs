@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::Value;
-use weft_host::http_settings::{HttpConfig, Network, RequestLimits, Ui};
+use weft_host::http_settings::{HttpConfig, RequestLimits, Ui};
 use weft_model::{Faults, Session};
+use weft_names::Network;
 use weft_ordered::CollectOrdered as _;
 
 use super::read;

@@ -118,7 +118,7 @@ pub struct Config {
     /// `peering.enabled`.
     pub has_peering: bool,
     /// `peering.allowed_networks`.
-    pub peer_networks: Vec<weft_host::http_settings::Network>,
+    pub peer_networks: Vec<weft_names::Network>,
     pub security: ServerSecurity,
     /// The join token and the credentials of a client agent that has them in place of `security`.
     pub machine: Option<machine::MachineConfig>,

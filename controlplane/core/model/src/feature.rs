@@ -125,7 +125,7 @@ pub const SPELLINGS: u32 = VERSION_0_3;
 pub const LONG_RESPONSES: u32 = VERSION_0_3;
 
 /// In a cluster that was created with this feature level or a later one, sidecars do not connect to their applications from
-/// 127.0.0.1, and transparent proxies call the own addresses of instances with mutual TLS.
+/// 127.0.0.1, and transparent proxies call the own addresses of instances with mutual TLS, and ask only in narrow networks.
 pub const ORIGINAL_ADDRESSES: u32 = VERSION_0_3;
 
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.

@@ -105,6 +105,8 @@ pub enum TransparentTopic {
     Address(IpAddr),
     /// The first bytes of the addresses in the mesh.
     Networks,
+    /// The narrow networks of these addresses.
+    NarrowNetworks,
     /// The field `Destination` of all `service-defaults`.
     Outside,
     /// Whether there is an intention with exactly this source and destination, and its action. `None`

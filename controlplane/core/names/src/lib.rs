@@ -11,6 +11,8 @@
 pub mod caller_address;
 pub mod cluster_name;
 pub mod namespace;
+mod network;
+pub mod nonce;
 pub mod on_demand;
 pub mod path;
 pub mod patterns;
@@ -19,6 +21,7 @@ pub mod spiffe;
 pub mod stats;
 
 pub use cluster_name::ClusterName;
+pub use network::Network;
 pub use server_name::{Labels, Place, ServerName};
 pub use spiffe::{Identity, SpiffeError, SpiffeId, TrustDomain};
 
@@ -71,6 +74,9 @@ pub fn qualified(service: &str) -> String {
     let (namespace, service) = namespace::split(service);
     format!("{service}.{namespace}.{PARTITION}")
 }
+
+/// The entry in `client_features` of an xDS node of weft's own proxy that reports its callers without TLS.
+pub const PLAIN_CALLERS_FEATURE: &str = "weft.plain_callers";
 
 #[cfg(test)]
 mod tests;

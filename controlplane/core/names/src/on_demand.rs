@@ -12,8 +12,11 @@ pub const FILTER: &str = "weft.on_demand";
 /// The listener filter of an answer, so that such versions reject one that they find in their state directory.
 pub const ANSWER_FILTER: &str = "weft.destination";
 
-/// The setting of [`FILTER`] with the first bytes of the addresses for which the proxy has to ask, separated by commas.
-pub const NETWORKS: &str = "networks";
+/// The setting of [`FILTER`] with a [`list`] of the CIDR blocks in which the proxy has to ask.
+pub const NETWORKS: &str = "cidrs";
+
+/// The setting of [`FILTER`] that version 0.2.0 has instead: the first bytes of the IPv4 addresses in these networks.
+pub const FIRST_BYTES: &str = "networks";
 
 /// The setting of [`FILTER`] with the time after which the proxy forgets an address without connections.
 pub const IDLE_TIMEOUT_MS: &str = "idle_timeout_ms";

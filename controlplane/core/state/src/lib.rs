@@ -21,6 +21,7 @@ pub mod history;
 mod kv;
 mod lock_delay;
 mod mesh_destinations;
+mod mesh_networks;
 mod messages;
 mod namespaces;
 mod narrow_topics;

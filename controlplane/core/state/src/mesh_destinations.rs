@@ -13,9 +13,11 @@ use weft_model::catalog::{
     DIRECT_CALLS, EXCLUDED_PORTS_META, LISTEN_IPV6, Node, Proxy, REDIRECTED_PORTS_META, Service, setting,
 };
 use weft_model::{NodeName, ServiceId, ServiceName, Topic, TransparentTopic};
+use weft_names::Network;
 use weft_ordered::{CollectOrdered as _, IndirectSort as _, btree_map};
 
 use crate::diff::differences;
+use crate::mesh_networks::MeshNetworks;
 use crate::state::State;
 use crate::view::StateView;
 use crate::virtual_ips::NET;
@@ -179,11 +181,6 @@ impl PartialEq for ChangedAt {
     }
 }
 
-/// The first byte of an IPv4 address. Transparent proxies ask for all addresses of IPv6.
-pub(crate) const fn network(address: IpAddr) -> Option<u8> {
-    if let IpAddr::V4(address) = address { Some(address.octets()[0]) } else { None }
-}
-
 impl State {
     /// Whether the list of mesh destinations differs from that of the state from which this one was cloned.
     pub(crate) fn has_other_destinations(&self, older: &Self) -> bool {
@@ -245,11 +242,12 @@ impl StateView<'_> {
         destination
     }
 
-    /// The first bytes of all IPv4 addresses that may lead to a service of the mesh.
+    /// Networks that contain all addresses which may lead to a service of the mesh.
     #[must_use]
-    pub fn mesh_networks(&self) -> BTreeSet<u8> {
-        self.note(Topic::Transparent(TransparentTopic::Networks));
-        self.state.transparent_indexes.networks.keys().copied().chain(NET.to_be_bytes()[0]..=u8::MAX).collect_ordered()
+    pub fn mesh_networks(&self, is_narrow: bool) -> BTreeSet<Network> {
+        self.note(Topic::Transparent(MeshNetworks::topic(is_narrow)));
+        let virtual_ips = Network::around(std::net::Ipv4Addr::from(NET).into(), 4);
+        self.state.transparent_indexes.networks.listed(is_narrow).keys().copied().chain([virtual_ips]).collect_ordered()
     }
 
     /// The sidecars whose applications have this address, sorted by their services.

@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use imbl::{OrdMap, OrdSet};
+use weft_model::catalog::REDIRECTED_PORTS_META;
 use weft_model::config_entry::Kind;
 use weft_model::intention::{Action, Rule};
 use weft_model::{NodeName, ServiceId, ServiceName, Topic, TransparentTopic};
 
 use crate::diff::differences;
-use crate::mesh_destinations::{Sidecar, network};
+use crate::mesh_destinations::Sidecar;
+use crate::mesh_networks::{Member, MeshNetworks};
 use crate::state::State;
 use crate::view::StateView;
 use crate::virtual_ips::address;
@@ -26,8 +28,8 @@ pub(crate) struct TransparentIndexes {
     changed: OrdMap<TransparentTopic, u64>,
     /// The sources of the `Callable` topics, by the index of their last change.
     sources: OrdSet<(u64, ServiceName)>,
-    /// How many sidecars and assigned virtual IPs have an address with each first byte.
-    pub(crate) networks: OrdMap<u8, usize>,
+    /// The addresses of sidecars, and the assigned virtual IPs.
+    pub(crate) networks: MeshNetworks,
 }
 
 impl PartialEq for TransparentIndexes {
@@ -40,21 +42,9 @@ impl TransparentIndexes {
     pub(crate) fn all_at(floor: u64, state: &State) -> Self {
         let mut all = Self { floor, ..Self::default() };
         let sidecars = state.services.keys().flat_map(|key| state.sidecar_addresses(key));
-        all.count(&[], &Vec::from_iter(sidecars.chain(state.chosen_ips.values().flatten().copied())));
+        let assigned = state.chosen_ips.values().flatten().copied().map(Member::Pooled);
+        all.networks.update(&[], &Vec::from_iter(sidecars.chain(assigned)));
         all
-    }
-
-    /// Counts the networks of removed and added addresses. Returns whether the list of networks has changed.
-    fn count(&mut self, removed: &[IpAddr], added: &[IpAddr]) -> bool {
-        let before = self.networks.len();
-        added.iter().copied().filter_map(network).for_each(|first| *self.networks.entry(first).or_default() += 1);
-        let between = self.networks.len();
-        for first in removed.iter().copied().filter_map(network) {
-            if let Some(count @ 2..) = self.networks.remove(&first) {
-                self.networks.insert(first, count - 1);
-            }
-        }
-        before != between || between != self.networks.len()
     }
 
     fn record(&mut self, topic: &TransparentTopic, index: u64) {
@@ -111,17 +101,15 @@ impl State {
             } else if *topic == Topic::MeshDestinations {
                 addresses.extend(self.changed_virtual_ips(older));
                 for (_, was, is) in differences(&older.chosen_ips, &self.chosen_ips) {
-                    removed.extend(was.into_iter().flatten().copied());
-                    added.extend(is.into_iter().flatten().copied());
+                    removed.extend(was.into_iter().flatten().copied().map(Member::Pooled));
+                    added.extend(is.into_iter().flatten().copied().map(Member::Pooled));
                 }
             }
         }
         removed.extend(instances.iter().flat_map(|key| older.sidecar_addresses(key)));
         added.extend(instances.iter().flat_map(|key| self.sidecar_addresses(key)));
-        addresses.extend(removed.iter().chain(&added));
-        if self.transparent_indexes.count(&removed, &added) {
-            found.push(TransparentTopic::Networks);
-        }
+        addresses.extend(removed.iter().chain(&added).map(|member| member.address()));
+        found.extend(self.transparent_indexes.networks.update(&removed, &added));
         for topic in found.into_iter().chain(addresses.into_iter().map(TransparentTopic::Address)) {
             self.transparent_indexes.record(&topic, index);
             touched.insert(Topic::Transparent(topic));
@@ -147,13 +135,15 @@ impl State {
         callers
     }
 
-    fn sidecar_addresses(&self, key: &(NodeName, ServiceId)) -> impl Iterator<Item = IpAddr> + use<> {
+    fn sidecar_addresses(&self, key: &(NodeName, ServiceId)) -> impl Iterator<Item = Member> + use<> {
         let service = self.services.get(key).filter(|service| service.value.proxy.is_some());
+        let is_pod = service.is_some_and(|service| service.value.meta.contains_key(REDIRECTED_PORTS_META));
         let both = service.and_then(|service| Some((&self.nodes.get(&key.0)?.value, &service.value)));
         both.map(|(node, service)| [Sidecar::address(node, service), Sidecar::at_second(node, service)])
             .into_iter()
             .flatten()
             .flatten()
+            .map(if is_pod { Member::Pooled } else { Member::Machine })
     }
 
     /// The virtual IPs that lead to another service than before, or to other ports.

@@ -10,6 +10,7 @@ use weft_model::intention::DefaultPolicy;
 use weft_model::replication::Origin;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, NodeName, ServiceName};
+use weft_names::Network;
 use weft_state::{State, StateView};
 
 use crate::authz::{self, Authorization, Terms};
@@ -56,7 +57,7 @@ const ROOM: usize = 16_384;
 pub struct Mesh {
     scope: Scope,
     owners: Memo<(), Owners>,
-    networks: Memo<(), BTreeSet<u8>>,
+    networks: Memo<bool, BTreeSet<Network>>,
     outside: Memo<(), Vec<(ServiceName, Destination)>>,
     chains: Memo<(ServiceName, Datacenter), Chain>,
     port_chains: Memo<chain::PortKey, Chain>,
@@ -101,8 +102,8 @@ impl Mesh {
     }
 
     /// See [`StateView::mesh_networks`].
-    pub(crate) fn networks(&self, view: &StateView<'_>) -> BTreeSet<u8> {
-        self.networks.read(view, &(), |view| view.mesh_networks()).value.clone()
+    pub(crate) fn networks(&self, view: &StateView<'_>, is_narrow: bool) -> BTreeSet<Network> {
+        self.networks.read(view, &is_narrow, |view| view.mesh_networks(is_narrow)).value.clone()
     }
 
     /// The services that stand for addresses outside the mesh.

@@ -13,10 +13,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
-use weft_host::http_settings::Network;
 use weft_model::health::{Check, CheckStatus};
 use weft_model::peering::ADDRESS_CHECK;
 use weft_model::replication::{Change, Listing, Row};
+use weft_names::Network;
 use weft_ordered::CollectOrdered as _;
 
 use super::export::check_of;

@@ -26,11 +26,11 @@ use uuid::Uuid;
 use weft_ca::seal::Keyring;
 use weft_host;
 use weft_host::PeeringRequest;
-use weft_host::http_settings::Network;
 use weft_mesh::Mesh;
 use weft_model::Author;
 use weft_model::peering::PeeringOp;
 use weft_model::secret::Secret;
+use weft_names::Network;
 use weft_settings::Config;
 
 use crate::datacenters::{Datacenters, LocalRollouts, Registry};

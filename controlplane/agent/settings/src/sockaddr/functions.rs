@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 use std::net::IpAddr;
 
 use regex::Regex;
-use weft_host::http_settings::Network;
 use weft_model::decode::spelling_hint;
+use weft_names::Network;
 use weft_ordered::IndirectSort as _;
 
 use super::interface::{Flags, Interface};

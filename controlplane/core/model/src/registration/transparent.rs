@@ -38,10 +38,11 @@ pub fn add_defaults(sidecar: &mut Service, has_ipv6: bool, is_used: &dyn Fn(u16)
         settings.outbound_listener_port = ports.find(|port| !is_used(*port)).unwrap_or_default();
         added.push(PORT);
     }
-    let keys: [(_, Value); 4] = [
+    let keys: [(_, Value); 5] = [
         (CALLER_ADDRESS, "original".into()),
         (DIRECT_CALLS, true.into()),
         (LISTEN_IPV6, has_ipv6.into()),
+        ("transparent_networks", "narrow".into()),
         ("bind_address", "0.0.0.0".into()),
     ];
     for (key, value) in keys {

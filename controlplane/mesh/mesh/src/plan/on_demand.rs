@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use weft_model::catalog::Service;
-use weft_model::feature::LARGE_MESH_DEFAULTS;
+use weft_model::feature::{LARGE_MESH_DEFAULTS, ORIGINAL_ADDRESSES};
 use weft_model::replication::Origin;
 use weft_model::{ServiceName, Topic, TransparentTopic};
+use weft_names::Network;
 use weft_names::on_demand::IDLE_TIMEOUT;
 use weft_ordered::CollectOrdered as _;
 use weft_state::{MeshDestination, StateView};
@@ -25,14 +26,14 @@ pub type Asked = BTreeSet<IpAddr>;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Coverage {
     All,
-    /// The listener of Envoy, which has to ask for further addresses with one of these first bytes.
+    /// The listener of Envoy, which has to ask for further addresses in these networks.
     Asked {
-        networks: BTreeSet<u8>,
+        networks: BTreeSet<Network>,
         asked: Asked,
     },
-    /// The listener of weft's own proxy, which has to ask for all addresses with one of these first bytes.
+    /// The listener of weft's own proxy, which has to ask for all addresses in these networks.
     Outside {
-        networks: BTreeSet<u8>,
+        networks: BTreeSet<Network>,
         idle_timeout_ms: u64,
     },
     /// The answer to weft's own proxy about one address.
@@ -42,6 +43,7 @@ pub enum Coverage {
 /// The keys of a proxy's `Config` about destinations on demand.
 pub(crate) struct OnDemandSettings {
     is_on: Option<bool>,
+    is_narrow: Option<bool>,
     pub(super) idle_timeout_ms: u64,
 }
 
@@ -52,8 +54,17 @@ impl OnDemandSettings {
             "all" => Ok(false),
             _ => Err(format!("expected \"on_demand\" or \"all\", found {text:?}")),
         });
+        let is_narrow = config.parsed("transparent_networks", notices, |text| match text {
+            "narrow" => Ok(true),
+            "wide" => Ok(false),
+            _ => Err(format!("expected \"narrow\" or \"wide\", found {text:?}")),
+        });
         let idle = config.number("transparent_forget_after_ms", notices);
-        Self { is_on, idle_timeout_ms: idle.unwrap_or(IDLE_TIMEOUT.as_secs() * 1000) }
+        Self { is_on, is_narrow, idle_timeout_ms: idle.unwrap_or(IDLE_TIMEOUT.as_secs() * 1000) }
+    }
+
+    pub(super) fn is_narrow(&self, view: &StateView<'_>) -> bool {
+        self.is_narrow.unwrap_or(view.state().first_level() >= ORIGINAL_ADDRESSES)
     }
 
     pub(super) fn is_on(&self, view: &StateView<'_>) -> bool {
@@ -110,7 +121,7 @@ impl TransparentListener {
     pub(super) fn on_demand(
         self,
         (asked, fixed): (&Asked, &Asked),
-        networks: BTreeSet<u8>,
+        networks: BTreeSet<Network>,
         idle_timeout_ms: u64,
     ) -> Vec<Self> {
         if self.form != ListenerForm::OwnProxy {

@@ -167,7 +167,8 @@ pub(super) fn add(
     plan.parts.extend(others);
     let all = match asked {
         Some(asked) => {
-            let networks = Some(mesh.networks(view)).filter(|_| !services.are_all).unwrap_or_default();
+            let networks =
+                Some(mesh.networks(view, demand.is_narrow(view))).filter(|_| !services.are_all).unwrap_or_default();
             listener.on_demand((asked, &fixed), networks, demand.idle_timeout_ms)
         }
         None => vec![listener],

@@ -18,6 +18,12 @@ pub(super) fn is<M: Message + Name>(input: &M, pattern: MatchPattern) -> Predica
     predicate(MatchType::SinglePredicate(SinglePredicate { input: Some(extension("called", input)), matcher }))
 }
 
+/// A predicate that an extension evaluates.
+pub(super) fn custom<M: Message + Name, C: Message + Name>(input: &M, config: &C) -> Predicate {
+    let matcher = Some(single_predicate::Matcher::CustomMatch(extension("matcher", config)));
+    predicate(MatchType::SinglePredicate(SinglePredicate { input: Some(extension("called", input)), matcher }))
+}
+
 pub(super) fn regex(pattern: &str) -> RegexMatcher {
     RegexMatcher { regex: pattern.to_owned(), engine_type: Some(EngineType::GoogleRe2(GoogleRe2 {})) }
 }

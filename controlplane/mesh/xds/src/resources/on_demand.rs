@@ -12,15 +12,17 @@ use std::net::IpAddr;
 
 use weft_mesh::plan::{Asked, Coverage, Limits, ListenerForm, RetryBudget, TransparentChain, TransparentListener};
 use weft_mesh::settings::Settings;
-use weft_names::on_demand::{self, ANSWER_FILTER, FILTER, IDLE_TIMEOUT_MS, NETWORKS, WAIT_MS};
+use weft_names::Network;
+use weft_names::on_demand::{self, ANSWER_FILTER, FILTER, FIRST_BYTES, IDLE_TIMEOUT_MS, NETWORKS, WAIT_MS};
 use weft_proto::any;
 use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::core::envoy_internal_address::AddressNameSpecifier;
-use weft_proto::envoy::core::{Address, EnvoyInternalAddress, TransportSocket, address, transport_socket};
+use weft_proto::envoy::core::{Address, CidrRange, EnvoyInternalAddress, TransportSocket, address, transport_socket};
 use weft_proto::envoy::endpoint::lb_endpoint::HostIdentifier;
 use weft_proto::envoy::endpoint::{ClusterLoadAssignment, Endpoint, LbEndpoint, LocalityLbEndpoints};
 use weft_proto::envoy::extension::filter_state::filter_state_value::SharedWithUpstream;
 use weft_proto::envoy::extension::internal_upstream::InternalUpstreamTransport;
+use weft_proto::envoy::extension::ip_matcher::Ip;
 use weft_proto::envoy::extension::network_inputs::DestinationIpInput;
 use weft_proto::envoy::extension::raw_buffer::RawBuffer;
 use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy;
@@ -28,7 +30,7 @@ use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::{ClusterSpecifier,
 use weft_proto::envoy::listener::listener::{InternalListenerConfig, ListenerSpecifier};
 use weft_proto::envoy::listener::{FilterChain, Listener, ListenerFilter, listener_filter};
 use weft_proto::google::protobuf::value::Kind;
-use weft_proto::google::protobuf::{Struct, Value};
+use weft_proto::google::protobuf::{Struct, UInt32Value, Value};
 use weft_proto::xds::r#type::matcher::v3::matcher::{OnMatch, on_match};
 use weft_proto::xds::r#type::matcher::v3::string_matcher::MatchPattern;
 
@@ -78,8 +80,16 @@ pub(super) fn resources(spec: &TransparentListener, trust_domain: &str, settings
     found
 }
 
-fn own_filter(networks: &BTreeSet<u8>, idle_timeout_ms: u64) -> ListenerFilter {
-    let fields = [(NETWORKS, on_demand::list(networks)), (IDLE_TIMEOUT_MS, idle_timeout_ms.to_string())];
+fn own_filter(networks: &BTreeSet<Network>, idle_timeout_ms: u64) -> ListenerFilter {
+    let first_bytes = (0..=u8::MAX).filter(|first| {
+        let wide = Network::around([*first, 0, 0, 0].into(), 8);
+        networks.iter().any(|one| wide.contains(one.address()) || one.contains(wide.address()))
+    });
+    let fields = [
+        (NETWORKS, on_demand::list(networks)),
+        (FIRST_BYTES, on_demand::list(first_bytes)),
+        (IDLE_TIMEOUT_MS, idle_timeout_ms.to_string()),
+    ];
     let fields = fields.map(|(key, text)| (key.to_owned(), Value { kind: Some(Kind::StringValue(text)) }));
     let config = listener_filter::ConfigType::TypedConfig(any(&Struct { fields: fields.into() }));
     ListenerFilter { name: FILTER.to_owned(), config_type: Some(config), ..ListenerFilter::default() }
@@ -88,14 +98,17 @@ fn own_filter(networks: &BTreeSet<u8>, idle_timeout_ms: u64) -> ListenerFilter {
 /// Selects the asking chain for the addresses in `networks` that have no answer yet. `others` decides about the rest.
 fn unknown(
     spec: &TransparentListener,
-    networks: &BTreeSet<u8>,
+    networks: &BTreeSet<Network>,
     asked: &Asked,
     others: Option<Box<OnMatch>>,
 ) -> OnMatch {
     let called = |pattern| matcher::is(&DestinationIpInput::default(), pattern);
-    let prefixes = networks.iter().map(|first| called(MatchPattern::Prefix(format!("{first}."))));
-    let of_ipv6 = spec.has_ipv6.then(|| called(MatchPattern::Contains(":".to_owned())));
-    let mut all = vec![matcher::any(prefixes.chain(of_ipv6).collect())];
+    let range = |network: &Network| CidrRange {
+        address_prefix: network.address().to_string(),
+        prefix_len: Some(UInt32Value { value: network.bits() }),
+    };
+    let ranges = Ip { cidr_ranges: networks.iter().map(range).collect(), stat_prefix: STATS.to_owned() };
+    let mut all = vec![matcher::custom(&DestinationIpInput::default(), &ranges)];
     // An address with a chain for all ports does not get here.
     for address in asked.iter().filter(|ip| spec.addresses.get(*ip).is_none_or(|called| called.others.is_none())) {
         all.push(matcher::not(called(MatchPattern::Exact(address.to_string()))));

@@ -67,6 +67,7 @@ fn message(url: &str, body: &[u8]) -> String {
         debug::<extension::matching::ExtensionWithMatcher>,
         debug::<extension::match_action::SkipFilter>,
         debug::<weft_proto::envoy::matcher::HttpRequestHeaderMatchInput>,
+        debug::<extension::ip_matcher::Ip>,
         debug::<extension::network_inputs::DestinationIpInput>,
         debug::<extension::network_inputs::DestinationPortInput>,
         debug::<weft_proto::google::protobuf::StringValue>,
