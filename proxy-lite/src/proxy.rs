@@ -12,9 +12,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tonic::transport::Channel;
 use weft_base::backoff::Backoff;
+use weft_names::{PLAIN_CALLERS_FEATURE, nonce};
 use weft_ordered::CollectOrdered as _;
 use weft_proto::certificate::OWN_KEY;
 use weft_proto::envoy::core::Node;
+use weft_proto::google::protobuf::{Value, value};
 
 use crate::access_log::{Writers, agent};
 use crate::admin::ProxyView;
@@ -191,6 +193,10 @@ impl Proxy {
         let mut issuing = self.request_certificates(channel.clone(), control_plane).await;
         let mut node = self.node.clone();
         let mut asking = Asking::begin(&self.demand, &self.session, &mut node);
+        if let Some(index) = self.session.index {
+            let index = Value { kind: Some(value::Kind::StringValue(index.to_string())) };
+            node.metadata.get_or_insert_default().fields.insert(nonce::INDEX_METADATA.to_owned(), index);
+        }
         let mut first = self.session.begin(&node);
         first.push(runtime::subscription());
         let (requests, mut responses) = xds::subscribe(channel.clone(), control_plane.token.clone(), first).await?;
@@ -218,6 +224,7 @@ impl Proxy {
                 response = responses.message() => {
                     let response = response.map_err(|status| anyhow::anyhow!(describe(&status)))?;
                     let response = response.context("the control plane has closed the stream")?;
+                    self.session.index = nonce::index(&response.nonce);
                     if let Some((percent, reply)) = runtime::read_tap(&response) {
                         agent::set_tap(percent);
                         requests.send(reply).await?;
@@ -292,7 +299,8 @@ impl Proxy {
         }
         let leaf = || self.credentials.as_ref().map(|credentials| Arc::clone(&credentials.leaf));
         self.session.resources.own_leaf = issuing.as_ref().map_or(OwnLeaf::Secret, |_| OwnLeaf::Requested(leaf()));
-        self.node.client_features = issuing.iter().map(|_| OWN_KEY.to_owned()).collect();
+        self.node.client_features =
+            issuing.iter().map(|_| OWN_KEY).chain([PLAIN_CALLERS_FEATURE]).map(str::to_owned).collect();
         issuing
     }
 

@@ -206,12 +206,21 @@ impl Settings {
 
     /// The URLs of a port of the servers.
     pub(crate) fn server_urls(&self, port: u16) -> Vec<String> {
+        self.servers.hosts.iter().map(|host| self.url(host, port)).collect()
+    }
+
+    /// The gRPC address of all servers in this cluster. Without a majority, none of them is ready.
+    pub(crate) fn any_server_url(&self) -> Option<String> {
+        let host = format!("{}-server.{}.svc", self.name, self.namespace);
+        (self.servers.replicas > 1).then(|| self.url(&host, self.servers.grpc_port))
+    }
+
+    fn url(&self, host: &str, port: u16) -> String {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
-        let url = |host: &String| match host.contains(':') {
+        match host.contains(':') {
             true => format!("{scheme}://[{host}]:{port}"),
             false => format!("{scheme}://{host}:{port}"),
-        };
-        self.servers.hosts.iter().map(url).collect()
+        }
     }
 
     /// Whether the controller looks at the objects of a namespace at all.

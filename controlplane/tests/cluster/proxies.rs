@@ -13,7 +13,8 @@ use weft_proto::envoy::listener::Listener;
 use weft_proto::envoy::rate_limits::RateLimitRequest;
 use weft_proto::envoy::rate_limits::rate_limit_response::Code;
 use weft_proto::envoy::rate_limits::rate_limit_service_client::RateLimitServiceClient;
-use weft_proto::google::protobuf::{self, Struct, value::Kind};
+use weft_proto::google::protobuf::value::Kind;
+use weft_proto::google::protobuf::{self, Struct};
 use weft_testkit::{AdsClient, Cluster, Server, Sidecar, Xds, free_port, grpc_channel, run, until_ok};
 
 /// Repetitions of the test with a suspended server.
@@ -28,8 +29,14 @@ async fn register_web(server: &Server) {
 
 /// Opens an xDS stream as the sidecar of `web` on `n1`, at the server with this address.
 async fn open(address: &str, first: DeltaDiscoveryRequest) -> AdsClient {
-    let node_name = protobuf::Value { kind: Some(Kind::StringValue("n1".to_owned())) };
-    let metadata = Struct { fields: [("node_name".to_owned(), node_name)].into() };
+    open_at(address, first, None).await
+}
+
+/// `index` is that of the proxy's last response.
+async fn open_at(address: &str, first: DeltaDiscoveryRequest, index: Option<u64>) -> AdsClient {
+    let field = |key: &str, text| (key.to_owned(), protobuf::Value { kind: Some(Kind::StringValue(text)) });
+    let index = index.map(|index| field("index", index.to_string()));
+    let metadata = Struct { fields: index.into_iter().chain([field("node_name", "n1".to_owned())]).collect() };
     let node = Node { id: "web-sidecar-proxy".to_owned(), metadata: Some(metadata), ..Node::default() };
     AdsClient::open(grpc_channel(format!("{address}:8502")).await, Xds::Delta, Some(node), None, vec![first]).await
 }
@@ -92,21 +99,28 @@ async fn writes_and_a_new_root_wait_for_the_proxy_of_another_server() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_without_a_quorum_configures_only_a_proxy_that_has_nothing() {
+async fn a_server_without_a_quorum_configures_only_a_proxy_that_has_nothing_newer() {
     let mut cluster = Cluster::formed(3).await;
     register_web(&cluster.servers[0]).await;
     let address = cluster.servers[0].setup.address.clone();
     // While this stream is open, the server has a leaf certificate for the sidecar.
     let mut earlier = open(&address, listeners()).await;
-    earlier.response().await.unwrap();
+    let index: u64 = earlier.response().await.unwrap().nonce.rsplit_once('@').unwrap().1.parse().unwrap();
     cluster.servers[1..].iter_mut().for_each(Server::kill);
     let fresh = async { open(&address, listeners()).await.response().await.unwrap() };
-    let initial_resource_versions = [("held".to_owned(), "1".to_owned())].into();
-    let resuming = DeltaDiscoveryRequest { initial_resource_versions, ..listeners() };
-    let refusal = async { open(&address, resuming).await.response().await.expect_err("the server sends no resources") };
-    let (fresh, refusal) = tokio::join!(fresh, refusal);
-    assert!(text(&fresh).contains("public_listener"));
-    assert!(refusal.message().contains("may have an older configuration"), "{refusal}");
+    let resume = async |index: Option<u64>| {
+        let initial_resource_versions = [("held".to_owned(), "1".to_owned())].into();
+        open_at(&address, DeltaDiscoveryRequest { initial_resource_versions, ..listeners() }, index)
+            .await
+            .response()
+            .await
+    };
+    let (fresh, reached, newer, unknown) =
+        tokio::join!(fresh, resume(Some(index)), resume(Some(index + 1000)), resume(None));
+    assert!(text(&fresh).contains("public_listener") && text(&reached.unwrap()).contains("public_listener"));
+    for refusal in [newer, unknown].map(|response| response.expect_err("the server sends no resources")) {
+        assert!(refusal.message().contains("may have an older configuration"), "{refusal}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

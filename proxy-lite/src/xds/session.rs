@@ -19,6 +19,8 @@ const REFUSED: i32 = 3;
 #[derive(Default)]
 pub(crate) struct Session {
     pub(crate) resources: Resources,
+    /// The log index of the last response that this process has received, if its server has told it.
+    pub(crate) index: Option<u64>,
     copies: BTreeMap<Kind, BTreeMap<String, Copy>>,
     subscribed: BTreeMap<Kind, BTreeSet<String>>,
     /// Whether the encoded resources are kept, too, so that they can be saved to disk.

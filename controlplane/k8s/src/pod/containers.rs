@@ -245,6 +245,8 @@ impl Containers<'_> {
     fn environment(&self) -> Vec<Value> {
         let settings = self.settings;
         let own = self.annotations.text(names::NAMESPACE_KEY).unwrap_or_default();
+        let mut servers = settings.server_urls(settings.servers.grpc_port);
+        servers.extend(settings.any_server_url().filter(|_| self.program != Program::Envoy));
         let mut all = vec![
             field("POD_NAME", "metadata.name"),
             field("POD_NAMESPACE", "metadata.namespace"),
@@ -255,7 +257,7 @@ impl Containers<'_> {
                 "WEFT_HTTP_ADDR",
                 settings.server_urls(settings.servers.http_port).first().map_or("", String::as_str),
             ),
-            variable("WEFT_GRPC_ADDR", &settings.server_urls(settings.servers.grpc_port).join(",")),
+            variable("WEFT_GRPC_ADDR", &servers.join(",")),
             variable("WEFT_HTTP_TOKEN_FILE", &format!("{DIR}/{TOKEN_FILE}")),
         ];
         if let Some(tls) = &settings.tls {

@@ -78,7 +78,7 @@ spec:
     - name: WEFT_HTTP_ADDR
       value: https://weft-api.weft.svc:8501
     - name: WEFT_GRPC_ADDR
-      value: https://weft-api.weft.svc:8503
+      value: https://weft-api.weft.svc:8503,https://weft-server.weft.svc:8503
     - name: WEFT_HTTP_TOKEN_FILE
       value: /weft/token
     - name: WEFT_CACERT
@@ -194,7 +194,7 @@ spec:
     - name: WEFT_HTTP_ADDR
       value: https://weft-api.weft.svc:8501
     - name: WEFT_GRPC_ADDR
-      value: https://weft-api.weft.svc:8503
+      value: https://weft-api.weft.svc:8503,https://weft-server.weft.svc:8503
     - name: WEFT_HTTP_TOKEN_FILE
       value: /weft/token
     - name: WEFT_CACERT

@@ -226,7 +226,8 @@ impl Shared {
         StateView::new(&state).ca().is_none() || state.is_catching_up(weft_host::now())
     }
 
-    /// Waits until this server's state is current, for at most [`CATCH_UP_MAX`].
+    /// Waits until this server's state is current, for at most [`CATCH_UP_MAX`]. Otherwise, a proxy with resources
+    /// is refused, unless it tells that they come from a state which this server has reached.
     async fn wait_current(&self, opening: &Opening) -> Result<(), StreamRefused> {
         if mutant::active(Mutant::UnconfirmedStream) {
             return Ok(());
@@ -237,7 +238,12 @@ impl Shared {
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no confirmation within {CATCH_UP_MAX:?}"),
         };
-        if opening.resumes {
+        let index = self.store.current().index();
+        let is_behind = match metadata(&opening.node, weft_names::nonce::INDEX_METADATA) {
+            Some(Value::StringValue(held)) => !held.parse().is_ok_and(|held: u64| held <= index),
+            Some(_) | None => true,
+        };
+        if opening.resumes && is_behind {
             let why = format!("this server may have an older configuration than the proxy, which keeps its own: {why}");
             return Err(StreamRefused::Unavailable(why));
         }

@@ -282,7 +282,7 @@ impl Session {
         self.oversized.extend(Oversized::of(of, &composed.oversized));
         let message = composed.message?;
         self.nonces += 1;
-        let nonce = format!("{:x}-{:x}", self.stream, self.nonces);
+        let nonce = weft_names::nonce::of(self.stream, self.nonces, index);
         state.note_sent_changes(of, &message, &offer.set);
         state.sent(&nonce, &message);
         self.resend_children(of, &message.renewed, index);
