@@ -200,6 +200,18 @@ impl Machine {
         }
         assert_eq!(call(&self.stranger, "10.79.0.1:7000").await, "", "it listens on 127.0.0.1 only");
         self.until_printed("edges --plain", &["10.79.0.2", "fd79::2", "blog"]).await;
+        let strict = json!({ "Kind": "proxy-defaults", "Name": "global", "MutualTLSMode": "strict" });
+        let write = json!([{ "Config": { "Verb": "set", "Entry": strict } }]).to_string();
+        let started: Value =
+            serde_json::from_str(&self.agent.send("PUT", "/v1/txn?trial=1m", write).await.text()).unwrap();
+        assert_eq!(started["Reasons"][0], "it takes 65s to see all open connections without TLS", "{started}");
+        let trial = format!("/v1/weft/trial/{}", started["ID"]);
+        until("the trial sees the stranger", 10 * SECOND, async || {
+            call(&self.stranger, calls[0].0).await;
+            self.agent.get(&trial).await["Result"] == "exceeded"
+        })
+        .await;
+        self.agent.send("DELETE", &trial, String::new()).await;
         set_defaults(&self.agent, "strict", &json!({})).await;
         for (url, _) in calls {
             until_answered(&self.stranger, url, "").await;

@@ -253,6 +253,11 @@ pub const FEATURES: &[Feature] = &[
                 || copies(command, |row| matches!(row, Row::Entry(entry) if entry.value.level() >= LONG_RESPONSES))
         },
     },
+    Feature {
+        level: VERSION_0_3,
+        name: "trials of strict mode",
+        is_written_by: |command| matches!(command, Command::TrialStart(trial) if trial.strict_services().count() > 0),
+    },
 ];
 
 /// Whether a command names a grant, or writes an ACL rule or an invariant about grants.

@@ -27,15 +27,23 @@ pub struct Trial {
 pub struct TrialService {
     /// The intentions that the service would enforce, sorted by precedence.
     pub intentions: Vec<Intention>,
-    /// Whether only the default policy would change for the service. `intentions` is empty then.
+    /// Whether the intentions of the service would stay the same. `intentions` is empty then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_intentions: bool,
     /// Whether the service has an HTTP port. Sidecars judge only there: a change of the rules for TCP would close all
     /// connections.
     pub is_http: bool,
+    /// Whether the service would stop accepting connections without TLS.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub becomes_strict: bool,
 }
 
 impl Trial {
+    /// The services that would stop accepting connections without TLS.
+    pub fn strict_services(&self) -> impl Iterator<Item = &ServiceName> {
+        self.services.iter().filter(|(_, service)| service.becomes_strict).map(|(name, _)| name)
+    }
+
     /// The services whose sidecars judge requests.
     pub fn http_services(&self) -> impl Iterator<Item = &ServiceName> {
         self.services.iter().filter(|(_, service)| service.is_http).map(|(name, _)| name)

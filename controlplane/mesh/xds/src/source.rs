@@ -75,6 +75,11 @@ pub trait Subscription: Send + 'static {
     fn certificate_fault(&self) -> Option<CertificateFault> {
         None
     }
+
+    /// Whether the proxy tells the server of its callers without TLS.
+    fn reports_plain_callers(&self) -> bool {
+        false
+    }
 }
 
 /// Tells until which Raft index a stream's last resource set is known to be current; see [`Subscription::freshness`].

@@ -146,7 +146,8 @@ join() {
     on "$1" sh -ec "$(step enable) ${3:-}" | sed 's/^/    /'
 }
 { step services; service nats 4222 6222; } | join db-2 postgres,redis,nats "${ENVOY:+--envoy}"
-until_ok prints '10.80.0.13 +postgres' admin "$(step plain) || true"
+until_ok prints '10.80.0.13 +postgres' admin "$(step plain)"
+prints 'postgres .* without TLS' admin "$(step strict | head -n 2 | sed s/70s/6s/)" 2>/dev/null
 { service redis 6379 26379; service nats 4222 6222; service shop 8080; service blog 8081; } | join app-1 redis,nats,shop,blog
 { step services; service nats 4222 6222; service mariadb 3306; service rabbitmq 5672; service mail 25; } |
     join db-1 postgres,redis,nats,mariadb,rabbitmq,mail '--owner mail=opensmtpd'

@@ -189,11 +189,15 @@ impl ResourceSource for Proxies {
             // The proxy is about to open its listeners: probe it soon, so that its check turns passing.
             (shared.probe_sidecars)();
         }
-        let has_own_key = opening.node.client_features.iter().any(|feature| feature == OWN_KEY);
-        let key_holder = if has_own_key { KeyHolder::Proxy } else { KeyHolder::Agent };
+        let has_feature = |name: &str| opening.node.client_features.iter().any(|feature| feature == name);
+        let key_holder = if has_feature(OWN_KEY) { KeyHolder::Proxy } else { KeyHolder::Agent };
         let listeners = listener_form(&opening.node);
         let tap = Tap::new(self.taps.clone().filter(|_| listeners.reports()));
-        let stream = ProxyStream::new(shared, proxy, (token, service), key_holder, (listeners, tap))?;
+        let mut stream = ProxyStream::new(shared, proxy, (token, service), key_holder, (listeners, tap))?;
+        stream.reports_plain_callers = match listeners == ListenerForm::OwnProxy {
+            true => has_feature(weft_names::PLAIN_CALLERS_FEATURE),
+            false => listeners.reports_plain_callers(),
+        };
         Ok(stream.with_asked(weft_xds::ads::first_asked(&opening.node, opening.protocol)))
     }
 }

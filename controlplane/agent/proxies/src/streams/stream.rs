@@ -71,6 +71,7 @@ pub struct ProxyStream {
     /// The Raft index of the xDS resource set that was last returned. `freshness` advances to it once the session asks
     /// for the next set.
     last_offered: Option<u64>,
+    pub(super) reports_plain_callers: bool,
 }
 
 impl ProxyStream {
@@ -103,6 +104,7 @@ impl ProxyStream {
             freshness: Freshness::default(),
             notices: Notices::default(),
             last_offered: None,
+            reports_plain_callers: false,
             shared,
             proxy,
             token,
@@ -284,6 +286,10 @@ impl source::Subscription for ProxyStream {
 
     fn notices(&self) -> Option<source::Notices> {
         Some(self.notices.reader())
+    }
+
+    fn reports_plain_callers(&self) -> bool {
+        self.reports_plain_callers
     }
 
     fn certificate_fault(&self) -> Option<source::CertificateFault> {

@@ -79,7 +79,9 @@ impl LocalAccessLogs {
         let trial = StateView::new(&self.store.current()).trial().filter(|trial| trial.create_index == id);
         trial.map_or_else(TrialCounts::default, |trial| {
             let reporting = self.taps.tapping(|name| trial.value.services.get(name).is_some_and(|one| one.is_http));
-            TrialCounts { reporting, ..self.trial.lock().counts(id, trial.value.since) }
+            let is_strict = |name: &_| trial.value.services.get(name).is_some_and(|one| one.becomes_strict);
+            let reporting_plain = self.taps.proxies(is_strict, |record| record.identity.reports_plain_callers);
+            TrialCounts { reporting, reporting_plain, ..self.trial.lock().counts(id, trial.value.since) }
         })
     }
 }

@@ -96,7 +96,11 @@ impl Sender {
             agent_log::REFUSALS => Log::Refusals,
             agent_log::TAP => Log::Tap,
             agent_log::PLAIN_CALLERS => Log::PlainCallers,
-            _ => return Err(Status::invalid_argument("log_name is unknown: expected \"refusals\" or \"tap\"")),
+            _ => {
+                return Err(Status::invalid_argument(
+                    "log_name is unknown: expected \"refusals\", \"plain\" or \"tap\"",
+                ));
+            }
         };
         Ok(Self { call, node_name: node_name(&node).to_owned(), id: node.id, log })
     }
@@ -128,9 +132,13 @@ impl Receiver {
                 self.logs.taps.offer(&service, &requests);
             }
             (Log::PlainCallers, Some(LogEntries::TcpLogs(logs))) => {
-                let mut table = self.logs.plain_callers.lock();
+                let is_tried = |trial: &Trial| trial.services.get(&service).is_some_and(|one| one.becomes_strict);
+                let trial = view.trial().filter(|trial| is_tried(&trial.value));
                 for (address, is_new) in logs.log_entry.iter().filter_map(plain_caller) {
-                    table.add(&service, address, is_new, weft_host::now());
+                    self.logs.plain_callers.lock().add(&service, address, is_new, weft_host::now());
+                    if let Some(trial) = &trial {
+                        self.logs.trial.lock().add_plain(trial.create_index, &service, is_new);
+                    }
                 }
             }
             (Log::Tap, Some(LogEntries::TcpLogs(_)))

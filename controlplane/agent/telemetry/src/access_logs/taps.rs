@@ -143,6 +143,15 @@ impl Taps {
             let layer = record.types.get(ResourceType::Runtime.kind().short);
             layer.is_some_and(|layer| !layer.acked_version.is_empty() && !off.contains(&layer.acked_version))
         };
+        self.proxies(selects, is_on)
+    }
+
+    /// The node and the ID of this server's proxies of the selected services for whose streams `is_on` holds.
+    pub(super) fn proxies(
+        &self,
+        selects: impl Fn(&ServiceName) -> bool,
+        is_on: impl Fn(&ProxyRecord) -> bool,
+    ) -> BTreeSet<(String, String)> {
         let state = self.store.current();
         let is_of_service = |proxy: &Identity| {
             let registered =

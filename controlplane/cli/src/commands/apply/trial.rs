@@ -121,7 +121,11 @@ pub(crate) fn listing(report: Option<&TrialReport>) -> String {
             format!("  {} -> {}", labels::caller(pair.from.as_ref(), pair.peer.as_deref()), pair.to),
             format!("{} of {} refused", pair.refused, pair.requests),
             format!("{} allowed", pair.allowed),
-            if pair.protocol == "tcp" { "connections of the last hour".to_owned() } else { pair.examples.join(", ") },
+            match (pair.protocol.as_str(), &pair.from) {
+                ("tcp", None) => "connections without TLS, which \"weft edges --plain\" lists".to_owned(),
+                ("tcp", Some(_)) => "connections of the last hour".to_owned(),
+                _ => pair.examples.join(", "),
+            },
         ]
     };
     let (pairs, reasons) = (output::table(&pairs.iter().map(row).collect::<Vec<_>>()), reasons.join("; "));

@@ -1,6 +1,6 @@
 //! What proxies report about the requests that they judge for a trial.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use weft_model::ServiceName;
@@ -18,6 +18,12 @@ pub struct TrialCounts {
     pub has_lost: bool,
     /// The node and the ID of each proxy of the trial's services that sends its requests to the server.
     pub reporting: BTreeSet<(String, String)>,
+    /// The connections without TLS to each service that would become strict.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub plain_connections: BTreeMap<ServiceName, u64>,
+    /// Like `reporting`, for the proxies that tell of these connections.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub reporting_plain: BTreeSet<(String, String)>,
 }
 
 /// A called service and its caller.

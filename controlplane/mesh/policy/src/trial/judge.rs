@@ -17,6 +17,9 @@ use crate::trial;
 /// How long a connection may take to appear in the reports: two intervals of a proxy.
 const REPORT_DELAY: Duration = Duration::from_secs(10);
 
+/// How long an open connection without TLS may take to be reported again.
+const PLAIN_REPORT_DELAY: Duration = Duration::from_secs(65);
+
 /// What the servers have told about the calls of a trial.
 pub struct Reports {
     /// The requests that the sidecars of HTTP services have judged.
@@ -45,6 +48,7 @@ struct Observed {
     requests: BTreeMap<TrialPair, JudgedRequests>,
     connections: BTreeMap<TrialPair, JudgedRequests>,
     reporting: BTreeSet<(String, String)>,
+    reporting_plain: BTreeSet<(String, String)>,
     /// The reasons why calls may be missing.
     gaps: Vec<String>,
 }
@@ -71,7 +75,14 @@ pub fn judge(
             observed.add_connections(&ports, name, service, budget);
         }
     }
-    let Observed { requests, connections, reporting, mut gaps } = observed;
+    let Observed { requests, connections, reporting, reporting_plain, mut gaps } = observed;
+    let permissive: usize = trial.strict_services().map(|name| trial::sidecars(view, name)).sum();
+    if reporting_plain.len() < permissive {
+        gaps.push(format!("only {} of {permissive} proxies report their callers without TLS", reporting_plain.len()));
+    }
+    if permissive > 0 && reports.now.since(trial.since) < PLAIN_REPORT_DELAY {
+        gaps.push(format!("it takes {PLAIN_REPORT_DELAY:?} to see all open connections without TLS"));
+    }
     let pairs = || {
         let of_tcp = connections.iter().map(|(pair, judged)| (pair, judged, "tcp"));
         requests.iter().map(|(pair, judged)| (pair, judged, "http")).chain(of_tcp)
@@ -117,6 +128,11 @@ impl Observed {
         }
         for counts in answers {
             self.reporting.extend(counts.reporting);
+            self.reporting_plain.extend(counts.reporting_plain);
+            for (to, requests) in counts.plain_connections {
+                let judged = JudgedRequests { requests, refused: requests, ..JudgedRequests::default() };
+                self.connections.entry(TrialPair { to, from: None, peer: None }).or_default().add(judged);
+            }
             counts.pairs.into_iter().for_each(|(pair, judged)| self.requests.entry(pair).or_default().add(judged));
         }
     }

@@ -7,7 +7,7 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use weft_mesh::call::{self, Basis, CallView, Caller, Guard, Ports};
-use weft_mesh::{authz, effective};
+use weft_mesh::{authz, effective, plan};
 use weft_model::catalog::{Meta, Service, ServiceKind};
 use weft_model::config_entry::{Grant, JwtProvider, Kind, Protocol, ServiceDefaults, ServiceResolver};
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
@@ -17,13 +17,14 @@ use weft_model::{ServiceName, Topic};
 use weft_ordered::CollectOrdered as _;
 use weft_state::{ROUTE_TOPICS, State, StateView};
 
-use crate::{openings, prove};
+use crate::openings::{self, Opening};
+use crate::prove;
 
 pub use budget::{Budget, Limit};
 pub use judge::{Judgement, Reports, judge};
 
-/// The services with instances in the mesh that enforce other intentions in `after` than in `before`, or depend on a
-/// default policy that differs.
+/// The services with instances in the mesh that enforce other intentions in `after` than in `before`, depend on a
+/// default policy that differs, or stop being permissive.
 ///
 /// # Errors
 /// The candidate changes something else that decides about calls, and that sidecars cannot try beside their rules.
@@ -36,8 +37,10 @@ pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, T
     let mut services = BTreeMap::new();
     for name in names {
         let (was, intentions) = (enforced(&before, name), enforced(&after, name));
-        if (was.is_empty() && intentions.is_empty() && !has_other_default) || before.connect_instances(name).is_empty()
-        {
+        let is_permissive = |view| plan::is_permissive(view, name, &mut Vec::new());
+        let becomes_strict = is_permissive(&before) && !is_permissive(&after) && sidecars(&before, name) > 0;
+        let is_same = was.is_empty() && intentions.is_empty() && !has_other_default && !becomes_strict;
+        if is_same || before.connect_instances(name).is_empty() {
             continue;
         }
         let [ports, later] = [&before, &after].map(|view| Ports::of(view, name, Basis::Registrations));
@@ -51,13 +54,17 @@ pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, T
                 "a trial cannot judge JWTs of a provider that the sidecars of {name} do not verify yet"
             ));
         }
-        if was != intentions {
-            services.insert(name.clone(), TrialService { intentions, keeps_intentions: false, is_http });
-        } else if has_other_default && depends_on_default(&before, name) {
-            services.insert(name.clone(), TrialService { intentions: Vec::new(), keeps_intentions: true, is_http });
+        let keeps_intentions = was == intentions;
+        if !keeps_intentions || becomes_strict || (has_other_default && depends_on_default(&before, name)) {
+            let intentions = if keeps_intentions { Vec::new() } else { intentions };
+            services.insert(name.clone(), TrialService { intentions, keeps_intentions, is_http, becomes_strict });
         }
     }
     Ok(services)
+}
+
+fn sidecars(view: &StateView<'_>, service: &ServiceName) -> usize {
+    view.mesh_registrations(service).filter(|(_, one)| one.kind == ServiceKind::ConnectProxy).count()
 }
 
 /// Whether the default policy can decide about a call to a service.
@@ -117,8 +124,10 @@ pub fn unjudged(
     for name in names {
         let shown = if shows(name) { name.as_str() } else { "a service that the token may not read" };
         let [was, is] = views.each_ref().map(|view| openings::of(view, name, Basis::Registrations));
-        if !was.is_subset(&is) {
-            reasons.push(format!("a trial cannot judge the calls without TLS, which {shown} would no longer accept"));
+        if was.difference(&is).any(|closed| *closed != Opening::Permissive) {
+            reasons.push(format!(
+                "a trial cannot judge the calls without TLS to a path that {shown} would no longer expose"
+            ));
         }
         let [was, is] = views.each_ref().map(|view| weft_mesh::peers::consumers(view, name));
         if was.iter().any(|peer| !is.contains(peer)) {

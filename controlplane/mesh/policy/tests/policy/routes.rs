@@ -257,7 +257,9 @@ fn an_open_service_is_named() {
             );
             assert_eq!(breaches(&before, &after, Deny).len(), 1);
             assert_eq!(breaches(&after, &with(&after, [allow("api", "web"), allow("v2", "web")]), Deny), []);
-            assert!(trial::unjudged((&after, &before), Deny, &|_| true)[0].contains("calls without TLS"));
+            let unjudged = trial::unjudged((&after, &before), Deny, &|_| true).concat();
+            let is_tried = trial::services(&after, &before).unwrap().values().any(|tried| tried.becomes_strict);
+            assert_eq!((unjudged.contains("calls without TLS"), is_tried), (key == "Expose", key != "Expose"));
         }
     }
     let registered = register(&before, service("api", 81, json!({"Expose": expose})));

@@ -69,8 +69,8 @@ async fn open<'a, S: ResourceSource, V: Variant>(
         Ok(offer) => offer,
         Err(refusal) => return Break(Some(refused(&id, refusal))),
     };
-    let identity =
-        Identity { agent, node: id, node_name: subscription.node_name(), cluster, peer, protocol: V::PROTOCOL };
+    let (node_name, reports_plain_callers) = (subscription.node_name(), subscription.reports_plain_callers());
+    let identity = Identity { agent, node: id, node_name, cluster, peer, protocol: V::PROTOCOL, reports_plain_callers };
     let mut opened = Box::new((Stream::new(shared, identity, asked, &subscription), subscription));
     let (stream, subscription) = &mut *opened;
     stream.offer(offer, subscription);

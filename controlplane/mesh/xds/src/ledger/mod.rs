@@ -418,6 +418,7 @@ mod tests {
             agent: String::new(),
             peer: String::new(),
             protocol: Protocol::Delta,
+            reports_plain_callers: false,
         };
         let ledger = Ledger::default();
         let _entry = ledger.enter(1, identity, Some(freshness), None);

@@ -32,6 +32,9 @@ pub struct Identity<P = Protocol> {
     pub peer: String,
     /// The xDS variant.
     pub protocol: P,
+    /// Whether the proxy tells the server of its callers without TLS.
+    #[serde(skip)]
+    pub reports_plain_callers: bool,
 }
 
 /// The ledger's record of an open ADS stream. A client reads the xDS variant `P` as a text.
