@@ -122,7 +122,7 @@ pub(crate) async fn serve(
     };
     let mut is_whole = true;
     tokio::select! {
-        ended = tunnel(&mut down, &mut up.conn, tcp.proxy.idle, HalfClose::Allowed) => is_whole = ended.is_ok(),
+        ended = tunnel(&mut down, &mut up.conn, tcp.proxy.idle, HalfClose::Allowed, count_http(target)) => is_whole = ended.is_ok(),
         () = until_denied(&current, tcp, caller.as_deref()) => {
             tracing::debug!(listener = live.name, "a connection is closed, because RBAC now denies its client");
         }
@@ -154,7 +154,7 @@ async fn serve_called(mut down: Conn, (live, target): (&ActiveListener, &Target)
         }
     };
     let is_whole = tokio::select! {
-        ended = tunnel(&mut down, &mut up, tcp.proxy.idle, HalfClose::Allowed) => ended.is_ok(),
+        ended = tunnel(&mut down, &mut up, tcp.proxy.idle, HalfClose::Allowed, count_http(target)) => ended.is_ok(),
         // Outside the mesh, no sidecar closes the connection when an intention denies it.
         () = until_denied(current, tcp, None), if target.cluster.transport.is_none() => false,
     };
@@ -164,6 +164,16 @@ async fn serve_called(mut down: Conn, (live, target): (&ActiveListener, &Target)
     if !is_whole {
         down.reset();
         up.reset();
+    }
+}
+
+/// Counts a connection that begins with a request line, as those of HTTP/1 and HTTP/2 do.
+fn count_http(target: &Target) -> impl Fn(&[u8]) {
+    |first: &[u8]| {
+        let line = memchr::memchr(b'\r', first).map_or(&[][..], |end| &first[..end]);
+        if line.ends_with(b" HTTP/1.1") || line.ends_with(b" HTTP/1.0") || line == b"PRI * HTTP/2.0" {
+            target.stats.forwarded_http();
+        }
     }
 }
 

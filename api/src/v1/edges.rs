@@ -57,7 +57,8 @@ pub(crate) async fn summary(call: Call) -> Outcome {
         filter: call.acl_filter(&state)?,
     };
     let unused = unused::intentions(&view, (&query, &summary), weft_host::now(), &|need| judge.filter.allows(need));
-    let EdgeSummary { since, servers, omitted, edges, services, total, incoming, remote_services, not_known } = summary;
+    let EdgeSummary { since, servers, omitted, edges, services, total, incoming, remote_services, not_known, .. } =
+        summary;
     Ok(Answer::json(EdgesAnswer {
         window: query.window.as_millis(),
         since: rfc3339(since),

@@ -336,6 +336,7 @@ async fn all_steps(proxy: &str) -> Option<Machine> {
 async fn a_machine_with_wefts_proxies() {
     if let Some(mut machine) = all_steps("weft").await {
         until_answered(&machine.container, "10.78.0.1:7000", "127.0.0.6").await;
+        machine.until_printed("lint", &["undeclared-http"]).await;
         machine.the_machine_starts_without_its_agent().await;
     }
 }

@@ -43,6 +43,7 @@ enum Side {
 }
 
 /// Copies bytes between the connections of a client and an endpoint. After `idle` without any bytes, both are closed.
+/// `begins` sees the first bytes of the client.
 ///
 /// # Errors
 /// One of the connections has failed.
@@ -51,12 +52,13 @@ pub(crate) async fn tunnel(
     other: &mut Conn,
     idle: Option<Duration>,
     half_close: HalfClose,
+    begins: impl Fn(&[u8]),
 ) -> io::Result<()> {
     let (mut there, mut back) = (Half::Open, Half::Open);
     let (mut deadline, mut moved) = (Deadline::default(), ((0, false), clock::now()));
     let was_idle = std::future::poll_fn(|cx| {
-        there.carry(cx, one, other)?;
-        back.carry(cx, other, one)?;
+        there.carry(cx, one, other, &begins)?;
+        back.carry(cx, other, one, &|_| ())?;
         there.watch(cx, back, other, one);
         back.watch(cx, there, one, other);
         if there.is_over() && back.is_over() {
@@ -89,8 +91,14 @@ impl Half {
 
     /// Forwards the bytes of one direction of a tunnel. If writing fails, only this direction ends: the other one may
     /// still carry data.
-    fn carry(&mut self, cx: &mut Context<'_>, from: &mut Conn, to: &mut Conn) -> io::Result<()> {
-        match self.poll(cx, from, to) {
+    fn carry(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: &mut Conn,
+        to: &mut Conn,
+        begins: &dyn Fn(&[u8]),
+    ) -> io::Result<()> {
+        match self.poll(cx, from, to, begins) {
             Poll::Ready(Err(Side::Writer)) => *self = Self::Failed,
             Poll::Ready(Err(Side::Reader(error))) => return Err(error),
             Poll::Ready(Ok(())) => {}
@@ -119,11 +127,20 @@ impl Half {
         }
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>, from: &mut Conn, to: &mut Conn) -> Poll<Result<(), Side>> {
+    fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: &mut Conn,
+        to: &mut Conn,
+        begins: &dyn Fn(&[u8]),
+    ) -> Poll<Result<(), Side>> {
         let writer = |_: io::Error| Side::Writer;
         while *self == Self::Open {
             if !from.input.is_empty() {
                 ready!(to.poll_flush(cx)).map_err(writer)?;
+                if from.received == from.input.len() as u64 {
+                    begins(&from.input);
+                }
                 std::mem::swap(&mut from.input, &mut to.output);
             }
             ready!(to.poll_flush(cx)).map_err(writer)?;

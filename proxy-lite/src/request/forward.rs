@@ -243,7 +243,7 @@ impl Forwarding<'_> {
     /// Forwards the bytes of an upgraded connection until it ends or is idle for too long, or the RBAC rules deny the client.
     async fn upgraded(&mut self, mut held: PooledConn) -> After {
         let ended = tokio::select! {
-            ended = tunnel(self.client, &mut held.conn, self.request.timeouts.idle, HalfClose::Ends) => ended,
+            ended = tunnel(self.client, &mut held.conn, self.request.timeouts.idle, HalfClose::Ends, |_| ()) => ended,
             () = self.caller.until_denied(self.current) => Ok(()),
         };
         if ended.is_ok() {

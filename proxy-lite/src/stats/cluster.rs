@@ -19,6 +19,7 @@ pub(crate) struct ClusterStats {
     connections: AtomicU64,
     failures: AtomicU64,
     forwarded: AtomicU64,
+    forwarded_http: AtomicU64,
     active_connections: AtomicU64,
     received: AtomicU64,
     sent: AtomicU64,
@@ -95,6 +96,11 @@ impl ClusterStats {
     /// Counts a forwarded TCP connection of a client. As a tunnel, it needs no new connection to the endpoint.
     pub(crate) fn forwarded(&self) {
         add(&self.forwarded, 1);
+    }
+
+    /// Counts a forwarded TCP connection in which the client speaks HTTP.
+    pub(crate) fn forwarded_http(&self) {
+        add(&self.forwarded_http, 1);
     }
 
     /// Counts a response.
@@ -205,6 +211,7 @@ impl ClusterStats {
             ("upstream_cx_total", read(&self.connections) + read(&self.failures)),
             ("upstream_cx_connect_fail", read(&self.failures)),
             ("upstream_cx_forwarded", read(&self.forwarded)),
+            ("upstream_cx_forwarded_http", read(&self.forwarded_http)),
             ("upstream_cx_rx_bytes_total", read(&self.received)),
             ("upstream_cx_tx_bytes_total", read(&self.sent)),
             ("upstream_rq_total", read(&self.requests)),

@@ -51,6 +51,9 @@ pub(crate) async fn lint(call: Call) -> Outcome {
             let message = format!("{} may call {}, but has not in the last hour", one.from, one.to);
             Code::UnusedIntention.in_entry(&view.config_entry(Kind::ServiceIntentions, one.to.as_str())?.value, message)
         }));
+        let shown =
+            edges.speak_http.iter().filter(|name| acl_filter.shows(&crate::access::service(name, AccessLevel::Read)));
+        found.extend(shown.filter_map(|name| weft_policy::lint::undeclared_http(&view, name)));
         Ok(found)
     })
     .await

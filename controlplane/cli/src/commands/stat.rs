@@ -38,8 +38,7 @@ pub(crate) struct Stat {
     http: HttpFlags,
 }
 
-const TCP_HINT: &str =
-    "Requests and latency need the protocol http, http2 or grpc in the service's service-defaults.\n";
+const TCP_HINT: &str = "Requests and latency need the protocol http, http2 or grpc in the service's service-defaults; \"weft lint\" tells who speaks HTTP.\n";
 
 /// A listed service.
 struct Row {

@@ -105,6 +105,7 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
         edges: edges.iter().map(|((from, to), sum)| edge(from, to, sum, heard.get(from))).collect(),
         incoming: incoming().map(|(name, one)| (name.clone(), from_other(one))).collect(),
         remote_services: called.iter().filter(|(to, _)| !to.is_local()).map(remote).collect(),
+        speak_http: answers.iter().flat_map(|answer| &answer.speak_http).cloned().collect_ordered(),
         not_known: gaps(&others),
         total: total.figures(question, Some(total.open)),
     }

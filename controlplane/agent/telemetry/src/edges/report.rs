@@ -48,6 +48,8 @@ pub(super) struct ClusterReport {
     pub(super) attempts: u64,
     /// The mean latency in milliseconds, if the proxy reports it.
     pub(super) mean_ms: Option<f64>,
+    /// Whether a TCP connection has carried HTTP.
+    pub(super) carries_http: bool,
     server_errors: u64,
     grpc_failures: u64,
     failed_connections: u64,
@@ -137,6 +139,7 @@ impl ClusterReport {
             "upstream_rq_total" => add(&mut self.attempts),
             "upstream_cx_connect_fail" => add(&mut self.failed_connections),
             FORWARDED => add(&mut self.forwarded_connections),
+            "upstream_cx_forwarded_http" => self.carries_http |= more > 0,
             "upstream_cx_none_healthy" => add(&mut self.without_endpoint),
             _ if stat.starts_with("grpc.") && stat.ends_with(".failure") => add(&mut self.grpc_failures),
             _ => return None,

@@ -65,6 +65,8 @@ struct Edge {
     last_call: Option<Timestamp>,
     /// When the edge last had traffic or open connections.
     last_used: i64,
+    /// Whether one of its TCP connections has carried HTTP.
+    carries_http: bool,
     /// The part of the calls that went to each subset.
     subsets: BTreeMap<String, Edge>,
 }
@@ -94,6 +96,8 @@ pub(super) struct Calls {
     pub(super) callees: BTreeMap<Callee, (Counts, u64)>,
     /// The part of these counts that belongs to each subset.
     pub(super) subsets: BTreeMap<(Callee, String), Counts>,
+    /// The callees to which a TCP connection has carried HTTP.
+    pub(super) carry_http: Vec<Callee>,
 }
 
 /// A question to each server. Times are those of the server that asks, in seconds since the Unix epoch.
@@ -124,6 +128,9 @@ pub(super) struct Summary {
     pub(super) coverage: BTreeMap<ServiceName, Coverage>,
     pub(super) edges: Vec<EdgeSum>,
     pub(super) trends: Trends,
+    /// The local services to which a TCP connection has carried HTTP.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) speak_http: BTreeSet<ServiceName>,
     /// The proxies of each service, which name edges by their position in `edges`.
     pub(super) proxies: BTreeMap<ServiceName, BTreeMap<u64, Reporter<usize>>>,
 }
@@ -258,6 +265,9 @@ impl Table {
                 subset.add(seconds.clone(), counts, now);
             }
         }
+        for callee in &calls.carry_http {
+            caller.edges.get_mut(callee).into_iter().for_each(|edge| edge.carries_http = true);
+        }
         let valid_until = now.plus(calls.interval.max(calls.next.unwrap_or(Duration::from_secs(1))) * MISSED_MAX);
         let first_heard = caller.proxies.get(&calls.proxy).map_or(now, |known| known.first_heard);
         caller.ids.insert(calls.proxy, (calls.id, calls.interval));
@@ -316,6 +326,7 @@ impl Table {
                         *requests = requests.saturating_add(point[Count::Requests]);
                     }
                 }
+                summary.speak_http.extend((edge.carries_http && to.is_local()).then(|| to.service.clone()));
                 positions.insert(to, summary.edges.len());
                 let (last_call, subsets) = (edge.last_call, question.subsets(edge));
                 summary.edges.push(EdgeSum { from: from.clone(), to: to.clone(), counts, last_call, subsets });

@@ -17,6 +17,8 @@ mod upgrade;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use weft_mesh::call::{Basis, Ports};
+
 pub use remote::{Catalog, OtherCatalogs};
 use serde::{Deserialize, Serialize};
 use weft_mesh::call::{CallView, Guard};
@@ -69,6 +71,8 @@ pub enum Code {
     LocalhostCaller,
     /// A transparent machine lacks its rules of nftables, or has lacked them.
     MissingRules,
+    /// Callers send HTTP to a service that has no HTTP port.
+    UndeclaredHttp,
 }
 
 /// How sure it is that a finding needs a change.
@@ -143,6 +147,11 @@ impl Code {
                 Warning,
                 "Let no program of the machine run \"nft flush ruleset\"; \"journalctl -u weft-transparent\" has the times and errors",
             ),
+            Self::UndeclaredHttp => (
+                "undeclared-http",
+                Info,
+                "Set Protocol to http, http2 or grpc in the service-defaults; check the request timeout of long responses first",
+            ),
             Self::PortClash => ("port-clash", Warning, "Change one of the ports"),
             Self::IgnoredSetting => ("ignored-setting", Warning, "Correct or remove the setting"),
             Self::UnusedIntention => {
@@ -174,6 +183,15 @@ impl Code {
         let is_ignored = meta.get(IGNORE_META).is_some_and(|codes| codes.split(',').any(|other| other.trim() == code));
         (!is_ignored || severity == Severity::Error).then(|| self.about(kind, name, message))
     }
+}
+
+/// The finding about a service whose callers send HTTP in TCP connections, unless it has an HTTP port.
+#[must_use]
+pub fn undeclared_http(view: &StateView<'_>, service: &ServiceName) -> Option<Finding> {
+    let message = "callers send it HTTP, but its protocol is tcp: no figure shows its failed requests, and only connections are balanced";
+    let meta = view.service_defaults(service.as_str()).map(|defaults| defaults.meta).unwrap_or_default();
+    let finding = Code::UndeclaredHttp.finding("service", service.as_str(), &meta, message.to_owned());
+    finding.filter(|_| !Ports::of(view, service, Basis::Registrations).has_http())
 }
 
 impl Finding {

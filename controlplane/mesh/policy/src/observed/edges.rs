@@ -82,6 +82,8 @@ pub struct EdgeSummary {
     /// The edges from callers in other datacenters, each with that datacenter.
     pub incoming: Vec<(Datacenter, ObservedEdge)>,
     pub remote_services: Vec<RemoteService>,
+    /// The services to which weft's own proxies have forwarded HTTP in TCP connections.
+    pub speak_http: BTreeSet<ServiceName>,
     /// The datacenters whose calls to this one are missing, at least in part, with the reason.
     pub not_known: BTreeMap<Datacenter, String>,
 }
