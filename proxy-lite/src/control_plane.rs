@@ -5,6 +5,8 @@ use std::sync::Arc;
 use rustls::ClientConfig;
 use tonic::Status;
 use tonic::metadata::AsciiMetadataValue;
+use weft_proto::envoy::core::Node;
+use weft_proto::google::protobuf::value::Kind;
 
 /// How to reach the control plane, which sends the configuration.
 #[derive(Clone)]
@@ -25,5 +27,17 @@ pub(crate) fn describe(status: &Status) -> String {
     match ["response with status: 404", "HTTP status code 404"].iter().any(|sign| text.contains(sign)) {
         true => "the port serves HTTP and not gRPC: set --grpc-addr to the port for gRPC, 8502 by default".to_owned(),
         false => text.to_owned(),
+    }
+}
+
+/// The catalog node that the proxy is registered on; empty: the node of the agent.
+pub(crate) fn node_name(node: &Node) -> &str {
+    let name = node.metadata.as_ref().and_then(|metadata| metadata.fields.get("node_name"));
+    match name.and_then(|name| name.kind.as_ref()) {
+        Some(Kind::StringValue(name)) => name,
+        Some(
+            Kind::NullValue(_) | Kind::NumberValue(_) | Kind::BoolValue(_) | Kind::StructValue(_) | Kind::ListValue(_),
+        )
+        | None => "",
     }
 }

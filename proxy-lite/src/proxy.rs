@@ -85,13 +85,7 @@ impl Proxy {
         limit::serve(control_plane);
         let demand = Arc::default();
         Ok(Self {
-            threads: Threads::start(
-                threads.max(1),
-                &node.cluster,
-                &stats,
-                &demand,
-                gateway.map(Clients::new).as_ref(),
-            )?,
+            threads: Threads::start(threads.max(1), &node, &stats, &demand, gateway.map(Clients::new).as_ref())?,
             refresh: Refresh::new(gateway.is_some()),
             demand,
             node,

@@ -16,9 +16,8 @@ use weft_proto::otlp::common::v1::{AnyValue, KeyValue, any_value};
 use weft_proto::otlp::metrics::v1::{ResourceMetrics, ScopeMetrics};
 use weft_proto::otlp::resource::v1::Resource;
 
-use crate::control_plane::describe;
+use crate::control_plane::{describe, node_name};
 use crate::stats::{Deltas, Stats};
-use crate::xds::node_name;
 
 /// Envoy's default `stats_flush_interval`. The control plane can name another one in its responses.
 const INTERVAL: Duration = Duration::from_secs(5);

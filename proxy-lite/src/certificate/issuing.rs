@@ -16,8 +16,7 @@ use weft_proto::envoy::core::Node;
 
 use super::Credentials;
 use super::credentials::NewKey;
-use crate::control_plane::describe;
-use crate::xds::node_name;
+use crate::control_plane::{describe, node_name};
 
 /// The pause between a failed certificate request and the next one. It doubles with each failure.
 const RETRY_MIN: Duration = Duration::from_secs(1);

@@ -8,16 +8,16 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
-use weft_proto::Decode as _;
-use weft_proto::Message as _;
 use weft_proto::envoy::core::Node;
 use weft_proto::envoy::discovery::DeltaDiscoveryResponse;
+use weft_proto::{Decode as _, Message as _};
 
 use super::StateDir;
 use crate::certificate::Credentials;
 use crate::config::{Kind, OwnLeaf};
+use crate::control_plane::node_name;
 use crate::tls::Leaf;
-use crate::xds::{Session, node_name};
+use crate::xds::Session;
 
 /// How long a change waits for others, so that they are written together.
 const WRITE_EVERY: Duration = Duration::from_secs(1);

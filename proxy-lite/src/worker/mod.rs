@@ -26,6 +26,7 @@ use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 use weft_base::clock_jumps::ClockJumps;
 use weft_ordered::CollectOrdered as _;
+use weft_proto::envoy::core::Node;
 
 use crate::clients::Clients;
 use crate::demand::Demand;
@@ -145,7 +146,7 @@ impl Threads {
     /// A thread cannot be started.
     pub(crate) fn start(
         count: usize,
-        service: &str,
+        node: &Node,
         stats: &Stats,
         demand: &Arc<Demand>,
         clients: Option<&Arc<Clients>>,
@@ -154,7 +155,7 @@ impl Threads {
             let (sender, messages) = mpsc::channel(1);
             let (started, start) = std::sync::mpsc::channel();
             let thread = std::thread::Builder::new().name(format!("proxy-{number}"));
-            let (service, calls, demand) = (service.to_owned(), stats.worker(), Arc::clone(demand));
+            let (node, calls, demand) = (node.clone(), stats.worker(), Arc::clone(demand));
             let clients = clients.cloned();
             let handle = thread.spawn(move || {
                 calls.count_this_thread();
@@ -171,7 +172,7 @@ impl Threads {
                             connections: TaskTracker::new(),
                             chains: Rc::default(),
                         };
-                        runtime.block_on(run(messages, service, shared, number == 0));
+                        runtime.block_on(run(messages, node, shared, number == 0));
                     }
                     Err(error) => drop(started.send(Err(error))),
                 }
@@ -239,10 +240,10 @@ impl Threads {
 }
 
 /// `is_first`: this thread runs the health checks.
-async fn run(mut messages: mpsc::Receiver<Message>, service: String, shared: Shared, is_first: bool) {
+async fn run(mut messages: mpsc::Receiver<Message>, node: Node, shared: Shared, is_first: bool) {
     let mut health_checks = is_first.then(HealthChecks::default);
     spawn_local(accept_internal(internal::connections(), shared.clone()));
-    spawn_local(request::export_spans(service, Rc::clone(&shared.pools)));
+    spawn_local(request::export_spans(node, Rc::clone(&shared.pools)));
     let mut listeners: HashMap<String, Listener> = HashMap::new();
     let (mut tidy, mut jumps) = (tokio::time::interval(TIDY_EVERY), ClockJumps::subscribe());
     loop {

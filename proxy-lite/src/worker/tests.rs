@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 
 use weft_proto::envoy::cluster::cluster::LbPolicy;
+use weft_proto::envoy::core::Node;
 
 use super::Threads;
 use crate::address::NetAddr;
@@ -51,7 +52,7 @@ fn start(proxy: &TestConfig) -> (Threads, SocketAddr) {
     let opened = open(&NetAddr::Ip((Ipv4Addr::LOCALHOST, 0).into()), None, &ConnectionSource::Address, 1).unwrap();
     let [Opened::Tcp(listener, None)] = opened.as_slice() else { panic!("expected one TCP socket") };
     let (threads, address) = (
-        Threads::start(1, "web", &crate::stats::Stats::default(), &std::sync::Arc::default(), None).unwrap(),
+        Threads::start(1, &Node::default(), &crate::stats::Stats::default(), &std::sync::Arc::default(), None).unwrap(),
         listener.local_addr().unwrap(),
     );
     let config = Arc::new(proxy.config.clone());

@@ -2,11 +2,9 @@
 
 mod asking;
 mod client;
-mod node;
 pub(crate) mod runtime;
 mod session;
 
 pub(crate) use asking::Asking;
 pub(crate) use client::{connect, subscribe};
-pub(crate) use node::node_name;
 pub(crate) use session::{Received, Session};

@@ -9,16 +9,19 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
 use weft_proto::Message as _;
+use weft_proto::envoy::core::Node;
 use weft_proto::otlp::collector::trace::v1::ExportTraceServiceRequest;
 use weft_proto::otlp::common::v1::{AnyValue, KeyValue, any_value};
 use weft_proto::otlp::resource::v1::Resource;
+use weft_proto::otlp::trace::v1 as wire;
 use weft_proto::otlp::trace::v1::span::SpanKind;
 use weft_proto::otlp::trace::v1::status::StatusCode;
-use weft_proto::otlp::trace::v1::{self as wire, ResourceSpans, ScopeSpans, Status};
+use weft_proto::otlp::trace::v1::{ResourceSpans, ScopeSpans, Status};
 
 use super::Span;
 use super::headers::b3_trace_id;
 use crate::config::{TraceProtocol, Tracer};
+use crate::control_plane::node_name;
 use crate::http1::body::{Body, Framing};
 use crate::request::own_request::OwnRequest;
 use crate::routes::Timeouts;
@@ -42,14 +45,18 @@ pub(super) fn enqueue(span: Span) {
     });
 }
 
-/// Sends the spans of this thread, forever. `service` is their service name.
-pub(crate) async fn export(service: String, pools: Rc<Pools>) {
+/// Sends the spans of this thread, forever.
+pub(crate) async fn export(node: Node, pools: Rc<Pools>) {
     let (sender, mut queue) = mpsc::channel(QUEUE_MAX);
     QUEUE.with(|queue| drop(queue.set(sender)));
     let mut waiting = Vec::new();
     while queue.recv_many(&mut waiting, BATCH_MAX).await > 0 {
+        let own = [("node_id", node.id.clone()), ("host.name", node_name(&node).to_owned())];
+        for span in &mut waiting {
+            span.attributes.extend(own.iter().filter(|(_, text)| !text.is_empty()).cloned());
+        }
         for batch in waiting.chunk_by(|one, next| Arc::ptr_eq(&one.collector, &next.collector)) {
-            send(&service, batch, &pools).await;
+            send(&node.cluster, batch, &pools).await;
         }
         if std::mem::take(&mut waiting).len() < BATCH_MAX {
             tokio::time::sleep(PAUSE).await;

@@ -75,6 +75,13 @@ impl Trace {
             let text = |name| text(&request.header(name).unwrap_or_default());
             let is_server = request.is_secured || tracer.has_upstream_span;
             let url = format!("{}://{}{}", text(":scheme"), text(":authority"), text(":path"));
+            let mut attributes = vec![
+                ("http.url", url.chars().take(URL_MAX).collect()),
+                ("http.method", text(":method")),
+                ("guid:x-request-id", text("x-request-id")),
+            ];
+            let caller = request.caller.and_then(|certificate| certificate.rsplit_once(";URI=")?.1.split(';').next());
+            attributes.extend(caller.map(|id| ("peer.identity", id.to_owned())));
             Span {
                 tracer: Arc::clone(tracer),
                 collector: Arc::clone(collector),
@@ -86,11 +93,7 @@ impl Trace {
                 start: clock::since_1970(),
                 duration: Duration::ZERO,
                 has_failed: false,
-                attributes: vec![
-                    ("http.url", url.chars().take(URL_MAX).collect()),
-                    ("http.method", text(":method")),
-                    ("guid:x-request-id", text("x-request-id")),
-                ],
+                attributes,
             }
         });
         Some(Box::new(Self {
