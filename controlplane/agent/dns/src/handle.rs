@@ -252,51 +252,56 @@ impl Handler {
         self.end(self.begin(request, transport, from)).await
     }
 
-    /// Waits for the leader, a server or a recursor, and then completes the response.
-    pub(crate) async fn finish(&self, pending: Pending) -> Option<Vec<u8>> {
-        let Pending { request, transport, reason, timing: _timing } = pending;
-        match reason {
+    /// Waits for the leader, a server or a recursor, and returns the response or the next thing to wait for.
+    pub(crate) async fn advance(&self, pending: Pending) -> Next {
+        let Pending { request, transport, reason, timing } = pending;
+        let mut next = match reason {
             Reason::StaleState(source, from) if source.freshness.catch_up().await => {
-                let bytes = request.to_vec().ok()?;
+                let Ok(bytes) = request.to_vec() else { return Next::Done(None) };
                 // This server's state is current now, so only a recursor can delay the answer further.
-                self.end(self.answer(&source, request, &bytes, transport, (from, None))).await
+                self.answer(&source, request, &bytes, transport, (from, None))
             }
-            Reason::StaleState(..) => self.failure(&request, transport),
+            Reason::StaleState(..) => Next::Done(self.failure(&request, transport)),
             Reason::Relay(relay, bytes, from) => {
                 let response = relay.ask(bytes.clone(), transport, from, Settings::clone(&self.settings.load())).await;
-                self.end(self.complete(request, &bytes, transport, response)).await
+                self.complete(request, &bytes, transport, response)
             }
             Reason::Datacenter(name, source, bytes, from) => {
                 let settings = Settings { datacenter: name.to_string(), ..Settings::clone(&self.settings.load()) };
-                let (datacenters, token) = (self.datacenters.as_ref()?, source.access.token());
-                let response = datacenters.ask(bytes.clone(), transport, from, settings, token).await;
-                self.end(self.complete(request, &bytes, transport, response)).await
+                let Some(datacenters) = &self.datacenters else { return Next::Done(None) };
+                let response = datacenters.ask(bytes.clone(), transport, from, settings, source.access.token()).await;
+                self.complete(request, &bytes, transport, response)
             }
             Reason::Failover(query, source, from) => {
-                let found = self.datacenters.as_ref()?.fail_over(*query, source.access.token()).await;
-                let bytes = request.to_vec().ok()?;
-                self.end(self.answer(&source, request, &bytes, transport, (from, Some(&found)))).await
+                let Some(datacenters) = &self.datacenters else { return Next::Done(None) };
+                let found = datacenters.fail_over(*query, source.access.token()).await;
+                let Ok(bytes) = request.to_vec() else { return Next::Done(None) };
+                self.answer(&source, request, &bytes, transport, (from, Some(&found)))
             }
             Reason::Recurse(bytes) => {
                 let size_limit = self.size_limit(&request, transport).length;
-                match recursor::ask(&self.settings.load_full(), &bytes, transport, size_limit).await {
-                    Some(response) => Some(response),
-                    None => self.failure(&request, transport),
-                }
+                let response = recursor::ask(&self.settings.load_full(), &bytes, transport, size_limit).await;
+                Next::Done(response.or_else(|| self.failure(&request, transport)))
             }
             Reason::Alias(mut answer, host) => {
                 let kind = request.queries.first().map_or(RecordType::A, |query| query.query_type);
                 answer.answers.extend(recursor::resolve(&self.settings.load_full(), host, kind).await);
-                self.truncate(*answer, &request, transport)
+                Next::Done(self.truncate(*answer, &request, transport))
             }
+        };
+        if let Next::Pending(later) = &mut next {
+            later.timing = timing;
         }
+        next
     }
 
-    async fn end(&self, next: Next) -> Option<Vec<u8>> {
-        match next {
-            Next::Done(response) => response,
-            Next::Cacheable(response, _) => Some(response),
-            Next::Pending(pending) => Box::pin(self.finish(*pending)).await,
+    async fn end(&self, mut next: Next) -> Option<Vec<u8>> {
+        loop {
+            next = match next {
+                Next::Done(response) => return response,
+                Next::Cacheable(response, _) => return Some(response),
+                Next::Pending(pending) => self.advance(*pending).await,
+            };
         }
     }
 

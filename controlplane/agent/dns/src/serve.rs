@@ -7,12 +7,12 @@ use std::time::Duration;
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::handle::{Handler, Next};
+use crate::handle::{Handler, Next, Pending};
 use crate::response_cache::ResponseCache;
 use crate::truncate::Transport;
 
@@ -83,7 +83,8 @@ impl Sockets {
 pub async fn serve(sockets: Sockets, handler: Handler, stop: CancellationToken) {
     let Sockets { udp, tcp } = sockets;
     let mut tasks = JoinSet::new();
-    let waiting = [(); 2].map(|()| Arc::new(Semaphore::new(UDP_PENDING_MAX)));
+    let [for_servers, for_recursors] = [(); 2].map(|()| Arc::new(Semaphore::new(UDP_PENDING_MAX)));
+    let waiting = Waiting { for_servers, for_recursors };
     for _ in 0..readers() {
         weft_tasks::spawn_in(&mut tasks, datagrams(Arc::clone(&udp), handler.clone(), waiting.clone()));
     }
@@ -97,7 +98,39 @@ fn readers() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from).min(READERS_MAX)
 }
 
-async fn datagrams(socket: Arc<UdpSocket>, handler: Handler, [for_servers, for_recursors]: [Arc<Semaphore>; 2]) {
+/// The room for requests over UDP that wait. A silent recursor fills only its own.
+#[derive(Clone)]
+struct Waiting {
+    for_servers: Arc<Semaphore>,
+    for_recursors: Arc<Semaphore>,
+}
+
+impl Waiting {
+    fn admit(&self, pending: &Pending) -> Option<OwnedSemaphorePermit> {
+        let room = if pending.needs_recursor() { &self.for_recursors } else { &self.for_servers };
+        Arc::clone(room).try_acquire_owned().ok()
+    }
+
+    /// A request may wait for a server first, and then for a recursor.
+    async fn finish(
+        &self,
+        handler: &Handler,
+        mut pending: Pending,
+        mut permit: OwnedSemaphorePermit,
+    ) -> Option<Vec<u8>> {
+        loop {
+            let next = handler.advance(pending).await;
+            drop(permit);
+            (permit, pending) = match next {
+                Next::Done(response) => return response,
+                Next::Cacheable(response, _) => return Some(response),
+                Next::Pending(later) => (self.admit(&later)?, *later),
+            };
+        }
+    }
+}
+
+async fn datagrams(socket: Arc<UdpSocket>, handler: Handler, waiting: Waiting) {
     let mut tasks = JoinSet::new();
     let mut cache = ResponseCache::default();
     let mut buffer = [0; REQUEST_MAX];
@@ -124,14 +157,12 @@ async fn datagrams(socket: Arc<UdpSocket>, handler: Handler, [for_servers, for_r
                 cache.insert(request, response, basis);
             }
             Next::Pending(pending) => {
-                let waiting = if pending.needs_recursor() { &for_recursors } else { &for_servers };
-                let Ok(permit) = Arc::clone(waiting).try_acquire_owned() else { continue };
-                let (socket, handler) = (Arc::clone(&socket), handler.clone());
+                let Some(permit) = waiting.admit(&pending) else { continue };
+                let (socket, handler, waiting) = (Arc::clone(&socket), handler.clone(), waiting.clone());
                 weft_tasks::spawn_in(&mut tasks, async move {
-                    if let Some(response) = handler.finish(*pending).await {
+                    if let Some(response) = waiting.finish(&handler, *pending, permit).await {
                         send(&socket, &response, from).await;
                     }
-                    drop(permit);
                 });
             }
         }
