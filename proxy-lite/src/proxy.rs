@@ -167,6 +167,7 @@ impl Proxy {
         for address in control_plane.addresses.iter().cycle() {
             let begun = Instant::now();
             let ended = self.stream(control_plane, address).await;
+            self.session.attempts += 1;
             self.stats.control_plane(false);
             self.connected.send_replace(None);
             agent::set_tap(0);
@@ -187,7 +188,8 @@ impl Proxy {
         let mut issuing = self.request_certificates(channel.clone(), control_plane).await;
         let mut node = self.node.clone();
         let mut asking = Asking::begin(&self.demand, &self.session, &mut node);
-        if let Some(index) = self.session.index {
+        // With the index, a server without a majority may accept the stream, so all servers are tried without it first.
+        if let Some(index) = self.session.index.filter(|_| self.session.attempts > control_plane.addresses.len()) {
             let index = Value { kind: Some(value::Kind::StringValue(index.to_string())) };
             node.metadata.get_or_insert_default().fields.insert(nonce::INDEX_METADATA.to_owned(), index);
         }
@@ -218,7 +220,7 @@ impl Proxy {
                 response = responses.message() => {
                     let response = response.map_err(|status| anyhow::anyhow!(describe(&status)))?;
                     let response = response.context("the control plane has closed the stream")?;
-                    self.session.index = nonce::index(&response.nonce);
+                    (self.session.index, self.session.attempts) = (nonce::index(&response.nonce), 0);
                     if let Some((percent, reply)) = runtime::read_tap(&response) {
                         agent::set_tap(percent);
                         requests.send(reply).await?;

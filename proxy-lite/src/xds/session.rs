@@ -21,6 +21,8 @@ pub(crate) struct Session {
     pub(crate) resources: Resources,
     /// The log index of the last response that this process has received, if its server has told it.
     pub(crate) index: Option<u64>,
+    /// The number of streams that have ended or failed since that response.
+    pub(crate) attempts: usize,
     copies: BTreeMap<Kind, BTreeMap<String, Copy>>,
     subscribed: BTreeMap<Kind, BTreeSet<String>>,
     /// Whether the encoded resources are kept, too, so that they can be saved to disk.

@@ -5,7 +5,8 @@
 //! ```
 //!
 //! A proxy may have had a newer configuration from another server. So a stream begins only when the leader has confirmed
-//! that this server's state is current. Without a leader, only a proxy that has no configuration gets one.
+//! that this server's state is current. Without a leader, a proxy gets a configuration if it has none, or for a limited
+//! time if it is not ahead of this server.
 //!
 //! The xDS node ID is the service ID of the sidecar or gateway. Its catalog node is the one in the xDS node metadata, or else that
 //! of the client agent that forwards the stream, or of this agent. When a proxy is deregistered, its stream ends with
@@ -74,8 +75,11 @@ pub const OWN_PROXY_FORM: &str = "own-proxy";
 pub const PROXYLESS_FORM: &str = "proxyless";
 
 /// How long a new xDS stream waits for a current state. After this time, a proxy without resources gets the newest
-/// state of this server, so that proxies start without a leader too. Any other proxy keeps its resources.
+/// state of this server, so that proxies start without a leader too. A proxy that may be ahead keeps its resources.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
+
+/// How long a server without a leader keeps a proxy that it has taken over. The other servers may have a majority.
+const UNCONFIRMED_MAX: Duration = Duration::from_secs(30);
 
 /// How often a stream checks whether a rebuilt cluster has caught up.
 const REBUILD_CHECK: Duration = Duration::from_millis(100);
@@ -174,12 +178,12 @@ impl ResourceSource for Proxies {
 
     async fn open(&self, opening: Opening) -> Result<ProxyStream, StreamRefused> {
         let shared = Arc::clone(&self.shared);
-        shared.wait_current(&opening).await?;
+        let mut is_confirmed = shared.wait_current(&opening).await?;
         let behalf = opening.extensions.get::<OnBehalf>();
         let proxy = identify(&opening.node, behalf.map_or(&shared.node, |agent| &agent.node));
         let token = opening.token.clone().unwrap_or_default();
         if shared.wait_registered(&opening, &token, &proxy).await {
-            shared.wait_current(&opening).await?;
+            is_confirmed = shared.wait_current(&opening).await?;
         }
         let service = shared.admit(&shared.store.current(), &token, &proxy)?;
         while opening.resumes && shared.lags_behind_proxies() {
@@ -194,6 +198,7 @@ impl ResourceSource for Proxies {
         let listeners = listener_form(&opening.node);
         let tap = Tap::new(self.taps.clone().filter(|_| listeners.reports()));
         let mut stream = ProxyStream::new(shared, proxy, (token, service), key_holder, (listeners, tap))?;
+        stream.confirm_at = (opening.resumes && !is_confirmed).then(|| tokio::time::Instant::now() + UNCONFIRMED_MAX);
         stream.reports_plain_callers = match listeners == ListenerForm::OwnProxy {
             true => has_feature(weft_names::PLAIN_CALLERS_FEATURE),
             false => listeners.reports_plain_callers(),
@@ -230,18 +235,20 @@ impl Shared {
         StateView::new(&state).ca().is_none() || state.is_catching_up(weft_host::now())
     }
 
-    /// Waits until this server's state is current, for at most [`CATCH_UP_MAX`]. Otherwise, a proxy with resources
-    /// is refused, unless it tells that they come from a state which this server has reached.
-    async fn wait_current(&self, opening: &Opening) -> Result<(), StreamRefused> {
-        if mutant::active(Mutant::UnconfirmedStream) {
-            return Ok(());
-        }
+    /// Waits until this server's state is current, for at most [`CATCH_UP_MAX`].
+    async fn confirm(&self) -> Result<(), String> {
         let caught_up = async { self.raft.upgrade().ok_or(ReadError::ShuttingDown)?.read_index().await };
-        let why = match timeout(CATCH_UP_MAX, caught_up).await {
-            Ok(Ok(_)) => return Ok(()),
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no confirmation within {CATCH_UP_MAX:?}"),
-        };
+        let result = timeout(CATCH_UP_MAX, caught_up).await;
+        result.map_err(|_| format!("no confirmation within {CATCH_UP_MAX:?}"))?.map(drop).map_err(|why| why.to_string())
+    }
+
+    /// Returns whether the state is confirmed. If not, a proxy with resources is refused, unless it tells that they come
+    /// from a state which this server has reached.
+    async fn wait_current(&self, opening: &Opening) -> Result<bool, StreamRefused> {
+        if mutant::active(Mutant::UnconfirmedStream) {
+            return Ok(true);
+        }
+        let Err(why) = self.confirm().await else { return Ok(true) };
         let index = self.store.current().index();
         let is_behind = match metadata(&opening.node, weft_names::nonce::INDEX_METADATA) {
             Some(Value::StringValue(held)) => !held.parse().is_ok_and(|held: u64| held <= index),
@@ -252,7 +259,7 @@ impl Shared {
             return Err(StreamRefused::Unavailable(why));
         }
         tracing::debug!(proxy = opening.node.id, why, "the xDS stream begins with a state that may not be current");
-        Ok(())
+        Ok(false)
     }
 
     /// Lets the stream of a proxy that has resources and no registration wait for one. Returns whether it has waited.

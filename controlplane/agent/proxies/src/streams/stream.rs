@@ -72,6 +72,8 @@ pub struct ProxyStream {
     /// for the next set.
     last_offered: Option<u64>,
     pub(super) reports_plain_callers: bool,
+    /// When the stream ends unless a leader confirms this server's state.
+    pub(super) confirm_at: Option<Instant>,
 }
 
 impl ProxyStream {
@@ -105,6 +107,7 @@ impl ProxyStream {
             notices: Notices::default(),
             last_offered: None,
             reports_plain_callers: false,
+            confirm_at: None,
             shared,
             proxy,
             token,
@@ -262,6 +265,11 @@ impl source::Subscription for ProxyStream {
                 () = leaf_changed(&mut self.leaf) => self.rested = Instant::now(),
                 () = self.gateway_leaves.changed() => {}
                 () = self.tap.changed(&self.current_leaf.0) => {}
+                () = reached(self.confirm_at) => {
+                    let again = |why| StreamRefused::Unavailable(format!("try the other servers again: {why}"));
+                    self.shared.confirm().await.map_err(again)?;
+                    self.confirm_at = None;
+                }
             }
             self.due = Some(self.rested);
         }
@@ -294,6 +302,13 @@ impl source::Subscription for ProxyStream {
 
     fn certificate_fault(&self) -> Option<source::CertificateFault> {
         Some(HeldLeaves::reader([self.held_leaf.clone(), self.gateway_leaves.held.clone()]))
+    }
+}
+
+async fn reached(time: Option<Instant>) {
+    match time {
+        Some(time) => sleep_until(time).await,
+        None => std::future::pending().await,
     }
 }
 
