@@ -165,7 +165,7 @@ async fn first_connections_count_for_limits(mesh: &Mesh) {
 
 /// Used addresses and other networks stay reachable. A new address waits until the agent is back.
 async fn without_servers(mesh: &mut Mesh) {
-    tokio::join!(request(0), greeted(DB, b'm'), greeted("10.96.0.88", b'o'), greeted("10.96.2.7", b'o'));
+    tokio::join!(request(0), greeted(DB, b'm'), greeted("10.96.0.88", b'o'), greeted("10.97.2.7", b'o'));
     let mut waiting = tokio::spawn(request(ALIASES - 2));
     assert!(timeout(Duration::from_millis(300), &mut waiting).await.is_err());
     mesh.agent.restart().await;

@@ -18,18 +18,24 @@ const WIDTHS: [[u32; 2]; 4] = [[32, 128], [24, 64], [16, 48], [8, 0]];
 pub(crate) enum Member {
     /// That of a machine, which seldom joins or leaves.
     Machine(IpAddr),
-    /// One from a pool, such as that of a pod or a Service of Kubernetes. It stands for its neighbours too.
-    Pooled(IpAddr),
+    /// That of a pod. It stands for the range of its node.
+    Pod(IpAddr),
+    /// An assigned virtual IP. Kubernetes draws these at random from a wide range.
+    Assigned(IpAddr),
 }
 
 impl Member {
     pub(crate) const fn address(self) -> IpAddr {
-        let (Self::Machine(address) | Self::Pooled(address)) = self;
+        let (Self::Machine(address) | Self::Pod(address) | Self::Assigned(address)) = self;
         address
     }
 
     fn network(self, width: usize) -> Network {
-        let width = width.max(usize::from(matches!(self, Self::Pooled(_))));
+        let width = width.max(match self {
+            Self::Machine(_) => 0,
+            Self::Pod(_) => 1,
+            Self::Assigned(_) => 2,
+        });
         Network::around(self.address(), WIDTHS[width][usize::from(self.address().is_ipv6())])
     }
 }
@@ -76,9 +82,9 @@ mod tests {
     fn the_list_names_machines_until_there_are_too_many() {
         let text = |all: &MeshNetworks| Vec::from_iter(all.listed(true).keys().map(Network::to_string)).join(" ");
         let (mut all, ip) = (MeshNetworks::default(), |text: &str| text.parse().unwrap());
-        let few = [Member::Machine(ip("10.0.0.7")), Member::Pooled(ip("10.244.1.9")), Member::Machine(ip("fd00::7"))];
+        let few = [Member::Machine(ip("10.0.0.7")), Member::Pod(ip("10.244.1.9")), Member::Machine(ip("fd00::7"))];
         assert_eq!(all.update(&[], &few), [false, true].map(MeshNetworks::topic));
-        assert_eq!(all.update(&few[1..2], &[Member::Pooled(ip("10.244.1.10"))]), []);
+        assert_eq!(all.update(&few[1..2], &[Member::Pod(ip("10.244.1.10"))]), []);
         assert_eq!(text(&all), "10.0.0.7/32 10.244.1.0/24 fd00::7/128");
         let many = Vec::from_iter((0..=255).map(|last| Member::Machine([10, 0, 1, last].into())));
         assert_eq!(all.update(&[], &many), [TransparentTopic::NarrowNetworks]);

@@ -42,7 +42,7 @@ impl TransparentIndexes {
     pub(crate) fn all_at(floor: u64, state: &State) -> Self {
         let mut all = Self { floor, ..Self::default() };
         let sidecars = state.services.keys().flat_map(|key| state.sidecar_addresses(key));
-        let assigned = state.chosen_ips.values().flatten().copied().map(Member::Pooled);
+        let assigned = state.chosen_ips.values().flatten().copied().map(Member::Assigned);
         all.networks.update(&[], &Vec::from_iter(sidecars.chain(assigned)));
         all
     }
@@ -101,8 +101,8 @@ impl State {
             } else if *topic == Topic::MeshDestinations {
                 addresses.extend(self.changed_virtual_ips(older));
                 for (_, was, is) in differences(&older.chosen_ips, &self.chosen_ips) {
-                    removed.extend(was.into_iter().flatten().copied().map(Member::Pooled));
-                    added.extend(is.into_iter().flatten().copied().map(Member::Pooled));
+                    removed.extend(was.into_iter().flatten().copied().map(Member::Assigned));
+                    added.extend(is.into_iter().flatten().copied().map(Member::Assigned));
                 }
             }
         }
@@ -143,7 +143,7 @@ impl State {
             .into_iter()
             .flatten()
             .flatten()
-            .map(if is_pod { Member::Pooled } else { Member::Machine })
+            .map(if is_pod { Member::Pod } else { Member::Machine })
     }
 
     /// The virtual IPs that lead to another service than before, or to other ports.
