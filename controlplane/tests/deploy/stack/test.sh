@@ -147,14 +147,14 @@ join() {
 }
 { step services; service nats 4222 6222; } | join db-2 postgres,redis,nats "${ENVOY:+--envoy}"
 until_ok prints '10.80.0.13 +postgres' admin "$(step plain)"
-prints 'postgres .* without TLS' admin "$(step strict | head -n 2 | sed s/70s/6s/)" 2>/dev/null
+prints 'postgres .* without TLS' admin "$(step strict | sed s/70s/6s/)" 2>/dev/null
 { service redis 6379 26379; service nats 4222 6222; service shop 8080; service blog 8081; } | join app-1 redis,nats,shop,blog
 { step services; service nats 4222 6222; service mariadb 3306; service rabbitmq 5672; service mail 25; } |
     join db-1 postgres,redis,nats,mariadb,rabbitmq,mail '--owner mail=opensmtpd'
 until_ok admin 'weft edges --plain --window 10s'
 for pair in 'postgres postgres' 'redis redis' 'nats nats'; do admin "weft intention create $pair" >/dev/null; done
 for callee in postgres mariadb redis nats rabbitmq mail blog; do until_ok prints "shop +$callee" admin 'weft edges'; done
-admin "$(step strict)" >/dev/null
+admin "$(step strict; step deny)" >/dev/null
 rounds() { [ "$(grep -c ^blog "$work/results")" -ge "$1" ]; }
 until_ok rounds $(($(grep -c ^blog "$work/results") + 3))
 on app-1 touch /srv/enough

@@ -20,12 +20,15 @@ mod tests;
 mod trial;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use weft_calls::Handlers;
 use weft_host::{PLAIN_CALLERS, REFUSALS, TRIAL_COUNTS};
 use weft_metrics::Metrics;
-use weft_policy::observed::TrialCounts;
+use weft_model::{ServiceName, Timestamp};
+use weft_policy::observed::{RefusalQuery, TrialCounts};
+use weft_policy::trial::PLAIN_REPORT_DELAY;
 use weft_state::{StateView, Store};
 use weft_xds::ledger::Ledger;
 use weft_xds::source::TapSwitches;
@@ -79,9 +82,20 @@ impl LocalAccessLogs {
         let trial = StateView::new(&self.store.current()).trial().filter(|trial| trial.create_index == id);
         trial.map_or_else(TrialCounts::default, |trial| {
             let reporting = self.taps.tapping(|name| trial.value.services.get(name).is_some_and(|one| one.is_http));
-            let is_strict = |name: &_| trial.value.services.get(name).is_some_and(|one| one.becomes_strict);
-            let reporting_plain = self.taps.proxies(is_strict, |record| record.identity.reports_plain_callers);
-            TrialCounts { reporting, reporting_plain, ..self.trial.lock().counts(id, trial.value.since) }
+            let is_strict = |name: &ServiceName| trial.value.services.get(name).is_some_and(|one| one.becomes_strict);
+            let (now, since) = (weft_host::now(), trial.value.since);
+            let reporting_plain = self.taps.proxies(is_strict, |record| {
+                let connected = Timestamp::default().plus(Duration::from_millis(record.connected_at_ms));
+                record.identity.reports_plain_callers && connected <= since.max(now.minus(PLAIN_REPORT_DELAY))
+            });
+            let mut counts = TrialCounts { reporting, reporting_plain, ..self.trial.lock().counts(id, since) };
+            // This server may have learnt of the trial late.
+            let during = RefusalQuery { window: now.since(since), ..RefusalQuery::default() };
+            let callers = self.plain_callers.lock().select(&during, now);
+            for caller in callers.iter().filter(|caller| is_strict(&caller.to)) {
+                counts.plain_connections.entry(caller.to.clone()).or_insert(1);
+            }
+            counts
         })
     }
 }

@@ -18,7 +18,7 @@ use crate::trial;
 const REPORT_DELAY: Duration = Duration::from_secs(10);
 
 /// How long an open connection without TLS may take to be reported again.
-const PLAIN_REPORT_DELAY: Duration = Duration::from_secs(65);
+pub const PLAIN_REPORT_DELAY: Duration = Duration::from_secs(65);
 
 /// What the servers have told about the calls of a trial.
 pub struct Reports {
@@ -80,6 +80,13 @@ pub fn judge(
     if reporting_plain.len() < permissive {
         gaps.push(format!("only {} of {permissive} proxies report their callers without TLS", reporting_plain.len()));
     }
+    let has_joined = |name: &ServiceName| {
+        let is_new = view.connect_instances(name).iter().all(|one| one.service.create_index > trial.based_on);
+        is_new && weft_mesh::plan::is_permissive(view, name, &mut Vec::new())
+    };
+    if permissive > 0 && in_mesh(view).into_iter().any(|name| !trial.services.contains_key(name) && has_joined(name)) {
+        gaps.push("a permissive service has joined the mesh during the trial".to_owned());
+    }
     if permissive > 0 && reports.now.since(trial.since) < PLAIN_REPORT_DELAY {
         gaps.push(format!("it takes {PLAIN_REPORT_DELAY:?} to see all open connections without TLS"));
     }
@@ -130,6 +137,7 @@ impl Observed {
             self.reporting.extend(counts.reporting);
             self.reporting_plain.extend(counts.reporting_plain);
             for (to, requests) in counts.plain_connections {
+                self.gaps.push(format!("the calls in the connections without TLS to {to} cannot be counted"));
                 let judged = JudgedRequests { requests, refused: requests, ..JudgedRequests::default() };
                 self.connections.entry(TrialPair { to, from: None, peer: None }).or_default().add(judged);
             }

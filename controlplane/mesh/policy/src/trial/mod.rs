@@ -21,7 +21,7 @@ use crate::openings::{self, Opening};
 use crate::prove;
 
 pub use budget::{Budget, Limit};
-pub use judge::{Judgement, Reports, judge};
+pub use judge::{Judgement, PLAIN_REPORT_DELAY, Reports, judge};
 
 /// The services with instances in the mesh that enforce other intentions in `after` than in `before`, depend on a
 /// default policy that differs, or stop being permissive.
