@@ -18,6 +18,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use weft_mesh::call::{Basis, Ports};
+use weft_model::catalog::Service;
 
 pub use remote::{Catalog, OtherCatalogs};
 use serde::{Deserialize, Serialize};
@@ -189,9 +190,12 @@ impl Code {
 #[must_use]
 pub fn undeclared_http(view: &StateView<'_>, service: &ServiceName) -> Option<Finding> {
     let message = "callers send it HTTP, but its protocol is tcp: no figure shows its failed requests, and only connections are balanced";
-    let meta = view.service_defaults(service.as_str()).map(|defaults| defaults.meta).unwrap_or_default();
-    let finding = Code::UndeclaredHttp.finding("service", service.as_str(), &meta, message.to_owned());
-    finding.filter(|_| !Ports::of(view, service, Basis::Registrations).has_http())
+    let finding = |(_, one): (_, &Service)| {
+        Code::UndeclaredHttp.finding("service", service.as_str(), &one.meta, message.to_owned())
+    };
+    view.mesh_registrations(service)
+        .find_map(finding)
+        .filter(|_| !Ports::of(view, service, Basis::Registrations).has_http())
 }
 
 impl Finding {
