@@ -196,9 +196,7 @@ pub(crate) fn chain(name: &str, hook: &str, rules: impl IntoIterator<Item = Stri
 
 /// Whether a text is a network such as `10.0.0.0/8` or `fd00::/8`, or an address.
 pub fn is_network(text: &str) -> bool {
-    let (address, length) = text.split_once('/').unwrap_or((text, "32"));
-    let bits = address.parse::<IpAddr>().map(|ip| if ip.is_ipv4() { 32 } else { 128 });
-    bits.is_ok_and(|bits| length.parse::<u8>().is_ok_and(|number| number <= bits && !length.starts_with('+')))
+    text.parse::<IpAddr>().is_ok() || (weft_names::Network::parse(text).is_some() && !text.contains('+'))
 }
 
 pub(crate) fn listed(values: &[impl ToString]) -> String {

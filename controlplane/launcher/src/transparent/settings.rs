@@ -1,11 +1,10 @@
 //! The file in which root says which processes of a transparent machine are which service.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use nix::unistd::{Uid, User};
 use serde::{Deserialize, Serialize};
-use weft_client::failure::{Context, Failure};
 use weft_model::{ServiceName, decode, hcl};
 
 use crate::nftables::is_network;
@@ -73,10 +72,6 @@ impl Default for Settings {
 }
 
 impl Settings {
-    pub fn read(path: &Path) -> Result<Self, Failure> {
-        Self::parse(&std::fs::read(path).context(path.display())?).context(path.display())
-    }
-
     pub fn parse(bytes: &[u8]) -> Result<Self, String> {
         let text = decode::text(bytes).map_err(|error| error.to_string())?;
         let mut document = hcl::parse(&text).map_err(|error| error.to_string())?.value;
