@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Moves a running stack into the mesh by the page "Move an existing stack", on four machines under systemd, under load.
-# Then it denies a caller, fails Redis over, reboots a machine without the server, and removes the mesh from it.
+# Then it denies a caller, fails Redis over, reboots two machines without the server, and removes the mesh from one.
 # usage: test.sh BINARY        needs root. ENVOY=FILE runs the sidecars of db-2 with this Envoy
 set -Eeuo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -166,7 +166,7 @@ say "$(grep -c '' "$work/results") logins and requests during the move had their
 stranger() { on server timeout 5 psql -w -h db-1 -U shop postgres; }
 fails prints 'password' stranger 2>/dev/null
 fails on app-1 runuser -u blog -- redis-cli -h db-1 ping 2>/dev/null
-prints 'RBAC' on app-1 runuser -u nats -- curl -sS app-1:8081 2>/dev/null || fails on app-1 runuser -u nats -- curl -sSf app-1:8081
+fails on app-1 runuser -u nats -- curl -sf app-1:8081
 prints '^10.80.0.77' as_shop getent hosts intranet.example 2>/dev/null
 by_name() { as_shop env PGPASSWORD=shop psql -wtA -h "$1" -U shop postgres -c 'select inet_client_addr()'; }
 for name in postgres.virtual.consul db-1.node.consul; do until_ok prints '^10.80.0.13' by_name $name; done
@@ -195,7 +195,7 @@ for name in postgres.virtual.consul db-1.node.consul db-1; do until_ok prints '^
 touch "$work/booted"
 wait $attempts
 fails grep password "$work/attempts"
-say "after a reboot without the server, calls by name work, and none of $(grep -c ^psql "$work/attempts") attempts of a stranger has"
+say "after a reboot without the server, calls by name work, and none of $(grep -c ^psql "$work/attempts") attempts of a stranger has reached PostgreSQL"
 
 on server systemctl start weft
 until_ok on db-1 systemctl is-active weft
