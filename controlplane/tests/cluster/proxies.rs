@@ -105,22 +105,33 @@ async fn a_server_without_a_quorum_configures_only_a_proxy_that_has_nothing_newe
     let address = cluster.servers[0].setup.address.clone();
     // While this stream is open, the server has a leaf certificate for the sidecar.
     let mut earlier = open(&address, listeners()).await;
-    let index: u64 = earlier.response().await.unwrap().nonce.rsplit_once('@').unwrap().1.parse().unwrap();
+    let first = earlier.response().await.unwrap();
+    let index: u64 = first.nonce.rsplit_once('@').unwrap().1.parse().unwrap();
     cluster.servers[1..].iter_mut().for_each(Server::kill);
     let fresh = async { open(&address, listeners()).await.response().await.unwrap() };
-    let resume = async |index: Option<u64>| {
-        let initial_resource_versions = [("held".to_owned(), "1".to_owned())].into();
-        open_at(&address, DeltaDiscoveryRequest { initial_resource_versions, ..listeners() }, index)
-            .await
-            .response()
-            .await
+    let resume = async |index: Option<u64>, version: Option<&str>| {
+        let held = first.resources.iter().map(|one| (one.name.clone(), version.unwrap_or(&one.version).to_owned()));
+        let request = DeltaDiscoveryRequest { initial_resource_versions: held.collect(), ..listeners() };
+        open_at(&address, request, index).await
     };
-    let (fresh, reached, newer, unknown) =
-        tokio::join!(fresh, resume(Some(index)), resume(Some(index + 1000)), resume(None));
-    assert!(text(&fresh).contains("public_listener") && text(&reached.unwrap()).contains("public_listener"));
-    for refusal in [newer, unknown].map(|response| response.expect_err("the server sends no resources")) {
-        assert!(refusal.message().contains("may have an older configuration"), "{refusal}");
-    }
+    let refusal =
+        async |index, version| resume(index, version).await.response().await.unwrap_err().message().to_owned();
+    let taken_over = async {
+        let mut stream = resume(Some(index), None).await;
+        assert!(stream.follow().await.unwrap().resources.is_empty());
+        stream.receive().await.unwrap_err()
+    };
+    let (fresh, ended, other, newer, unknown) = tokio::join!(
+        fresh,
+        taken_over,
+        refusal(Some(index), Some("1")),
+        refusal(Some(index + 1000), None),
+        refusal(None, None)
+    );
+    assert!(text(&fresh).contains("public_listener"));
+    assert!(ended.message().contains("try the other servers again"), "{ended}");
+    assert!(other.contains("other rules than the proxy"), "{other}");
+    assert!([&newer, &unknown].iter().all(|why| why.contains("may have an older configuration")), "{newer}, {unknown}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -103,7 +103,7 @@ pub enum Topic {
 pub enum TransparentTopic {
     /// The service that has this virtual IP, with the names of its ports, and the sidecars that have this address.
     Address(IpAddr),
-    /// The first bytes of the addresses in the mesh.
+    /// The wide networks of the addresses in the mesh.
     Networks,
     /// The narrow networks of these addresses.
     NarrowNetworks,

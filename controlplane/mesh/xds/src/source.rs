@@ -76,6 +76,11 @@ pub trait Subscription: Send + 'static {
         None
     }
 
+    /// Whether the resource sets may have older rules than the proxy. The stream then ends instead of replacing a rule.
+    fn may_be_stale(&self) -> bool {
+        false
+    }
+
     /// Whether the proxy tells the server of its callers without TLS.
     fn reports_plain_callers(&self) -> bool {
         false

@@ -6,7 +6,7 @@
 //!
 //! A proxy may have had a newer configuration from another server. So a stream begins only when the leader has confirmed
 //! that this server's state is current. Without a leader, a proxy gets a configuration if it has none, or for a limited
-//! time if it is not ahead of this server.
+//! time if it is not ahead of this server and has the same rules.
 //!
 //! The xDS node ID is the service ID of the sidecar or gateway. Its catalog node is the one in the xDS node metadata, or else that
 //! of the client agent that forwards the stream, or of this agent. When a proxy is deregistered, its stream ends with

@@ -296,6 +296,10 @@ impl source::Subscription for ProxyStream {
         Some(self.notices.reader())
     }
 
+    fn may_be_stale(&self) -> bool {
+        self.confirm_at.is_some()
+    }
+
     fn reports_plain_callers(&self) -> bool {
         self.reports_plain_callers
     }

@@ -112,7 +112,10 @@ impl<'a> Stream<'a> {
             if let Some(Break(end)) = self.substitutes.poll_retry(&self.session).map(|retry| self.receive(retry)) {
                 return end;
             }
-            let full = self.send_ready::<V>(sender);
+            let full = match self.send_ready::<V>(sender, subscription.may_be_stale()) {
+                Ok(full) => full,
+                Err(refusal) => return Some(refused(&self.node, refusal)),
+            };
             self.record_settled();
             tokio::select! {
                 request = requests.message() => match self.receive_message::<V>(request) {
@@ -227,7 +230,7 @@ impl<'a> Stream<'a> {
     }
 
     /// Sends the xDS responses that are due. Returns whether further responses may have to wait until the client reads.
-    fn send_ready<V: Variant>(&mut self, sender: &Sender) -> bool {
+    fn send_ready<V: Variant>(&mut self, sender: &Sender, may_be_stale: bool) -> Result<bool, StreamRefused> {
         while let Ok(permit) = sender.try_reserve() {
             self.deadlines.send = None;
             if let Some(response) = self.substitutes.poll_response() {
@@ -236,8 +239,12 @@ impl<'a> Stream<'a> {
             }
             let Some(response) = self.session.poll_response() else {
                 self.log_oversized();
-                return false;
+                return Ok(false);
             };
+            if may_be_stale && self.session.changes_rules(&response) {
+                let why = "this server has no leader, and other rules than the proxy, which keeps its own";
+                return Err(StreamRefused::Unavailable(why.to_owned()));
+            }
             tracing::debug!(node = self.node, ?response, "xDS response");
             self.entry.sent(&response);
             permit.send(Box::new(framing::encode(&V::Frame::from(response))));
@@ -245,7 +252,7 @@ impl<'a> Stream<'a> {
             self.deadlines.send = Some(now + self.config.send_timeout);
             self.deadlines.ack = Some(now + self.config.ack_timeout);
         }
-        true
+        Ok(true)
     }
 
     fn log_oversized(&mut self) {

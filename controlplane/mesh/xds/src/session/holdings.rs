@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::Session;
+use weft_names::on_demand;
+
+use super::{Response, Session};
 use crate::set::{Name, Resource, ResourceType, Version};
 
 /// One resource of a stream.
@@ -21,6 +23,16 @@ pub struct Holding {
 }
 
 impl Session {
+    /// Whether a response that was just composed changes the rules of the client. Endpoints and taps are no rules, and
+    /// neither is the first answer about an address, with the resources that it needs.
+    pub(crate) fn changes_rules(&self, Response { of, resources, removed, .. }: &Response) -> bool {
+        let state = &self.types[*of];
+        let is_listener = |name: &Name| *of == ResourceType::Listener && on_demand::address(name).is_none();
+        let is_change = |one: &Arc<Resource>| !state.has(one) && (state.holds(one.name()) || is_listener(one.name()));
+        !matches!(of, ResourceType::Runtime | ResourceType::ClusterLoadAssignment)
+            && (resources.iter().any(is_change) || removed.iter().any(is_listener))
+    }
+
     /// The resources to which the client has subscribed, and all others that it has; sorted by type and name.
     pub fn holdings(&self) -> Vec<Holding> {
         let Some(offer) = &self.offer else { return Vec::new() };
