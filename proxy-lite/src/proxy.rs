@@ -149,12 +149,12 @@ impl Proxy {
         outcome
     }
 
-    /// Ends the proxy: saves its state, and waits for requests in flight.
-    pub(crate) async fn end(mut self) -> anyhow::Result<()> {
+    /// Ends the proxy: saves its state, and waits for requests in flight until a time.
+    pub(crate) async fn end(mut self, until: Instant) -> anyhow::Result<()> {
         self.store.flush(&mut self.session, self.credentials.as_ref()).await;
         let (threads, writers) = (self.threads, self.writers);
         let end = move || {
-            threads.end();
+            threads.end(until);
             writers.finish();
         };
         Ok(tokio::task::spawn_blocking(end).await?)

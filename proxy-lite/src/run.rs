@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 use weft_ordered::CollectOrdered as _;
 use weft_proto::envoy::core::Node;
@@ -28,6 +28,11 @@ use crate::stats::Stats;
 
 /// How often a process that was replaced checks whether connections are still open.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// How long active requests may still take when the proxy ends, and for how much of this time a sidecar accepts the
+/// connections of its application.
+const GRACE: Duration = Duration::from_secs(5);
+const ACCEPTING_MAX: Duration = Duration::from_secs(4);
 
 /// The settings of a proxy.
 pub struct Settings {
@@ -53,6 +58,7 @@ pub struct Settings {
 pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
     let Settings { node, control_plane, admin, threads, gateway, set_log_level, state, mut predecessor } = settings;
     raise_file_limit();
+    let is_sidecar = gateway.is_none();
     let mut inherited = predecessor.as_mut().map(Predecessor::take_sockets).unwrap_or_default();
     let admin = admin_socket(admin, &mut inherited)?;
     let addresses = inherited.keys().cloned().collect_ordered();
@@ -90,7 +96,7 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
         // end.
         tokio::select! {
             () = proxy.follow(&control_plane) => {}
-            _ = timeout(DRAIN_TIME, until_no_clients(&stats)) => {}
+            _ = timeout(DRAIN_TIME, until_no_clients(&stats, LOOK_EVERY)) => {}
         }
     };
     let outcome = tokio::select! {
@@ -106,7 +112,14 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
         }
     };
     lifecycle.send_modify(|now| now.is_unhealthy = true);
-    proxy.end().await?;
+    let until = Instant::now() + GRACE;
+    if is_sidecar {
+        // No other process can have the ports before this one ends, and one idle connection delays that.
+        lifecycle.send_modify(|now| (now.draining, now.closed) = (Listeners::All, now.closed.max(Listeners::Inbound)));
+        proxy.apply_config(None).await;
+        let _ = timeout(ACCEPTING_MAX, until_no_clients(&stats, LOOK_EVERY / 100)).await;
+    }
+    proxy.end(until).await?;
     outcome
 }
 
@@ -187,10 +200,10 @@ async fn confirm_takeover(
 }
 
 /// Waits until no client is connected to the proxy.
-async fn until_no_clients(stats: &Stats) {
+async fn until_no_clients(stats: &Stats, every: Duration) {
     loop {
         // Connections are counted after their TLS handshake: wait before the first check, too.
-        sleep(LOOK_EVERY).await;
+        sleep(every).await;
         if stats.connections() == 0 {
             return;
         }

@@ -199,3 +199,15 @@ async fn envoy_finishes_its_requests_after_sigterm() {
         assert!(!sidecar.log().contains("still running"), "{}", sidecar.log());
     }
 }
+
+#[tokio::test]
+async fn an_application_can_call_while_its_own_proxy_waits_for_a_connection_after_sigterm() {
+    let (paths, application) = (Paths::start().await, patient().await);
+    let mut path = paths.to(application.port, Protocol::Tcp, &[Program::Own(1), Program::Own(1)]).await;
+    let request = begin(path.port, &application).await;
+    path.caller.process.signal("TERM");
+    until("the proxy ends", SECOND, async || path.caller.log().contains("shutting down")).await;
+    call_once(path.port).await.unwrap();
+    assert!(succeeds(request).await);
+    assert!(path.caller.process.exit().await.success());
+}

@@ -22,7 +22,7 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_local;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::task::TaskTracker;
 use weft_base::clock_jumps::ClockJumps;
 use weft_ordered::CollectOrdered as _;
@@ -57,14 +57,13 @@ struct Update {
     done: oneshot::Sender<()>,
 }
 
-/// How long active requests may still take when the proxy ends.
-const GRACE: Duration = Duration::from_secs(5);
-
 /// The worker threads of a proxy.
 pub(crate) struct Threads(Vec<Thread>);
 
 struct Thread {
     messages: mpsc::Sender<Message>,
+    /// The time at which the active requests of the ending thread are cut off.
+    until: oneshot::Sender<Instant>,
     handle: JoinHandle<()>,
 }
 
@@ -152,7 +151,7 @@ impl Threads {
         clients: Option<&Arc<Clients>>,
     ) -> io::Result<Self> {
         let start = |number| {
-            let (sender, messages) = mpsc::channel(1);
+            let ((sender, messages), (until, end)) = (mpsc::channel(1), oneshot::channel());
             let (started, start) = std::sync::mpsc::channel();
             let thread = std::thread::Builder::new().name(format!("proxy-{number}"));
             let (node, calls, demand) = (node.clone(), stats.worker(), Arc::clone(demand));
@@ -172,13 +171,13 @@ impl Threads {
                             connections: TaskTracker::new(),
                             chains: Rc::default(),
                         };
-                        runtime.block_on(run(messages, node, shared, number == 0));
+                        runtime.block_on(run((messages, end), node, shared, number == 0));
                     }
                     Err(error) => drop(started.send(Err(error))),
                 }
             })?;
             start.recv().map_err(io::Error::other)??;
-            Ok(Thread { messages: sender, handle })
+            Ok(Thread { messages: sender, until, handle })
         };
         (0..count).map(start).collect::<io::Result<_>>().map(Self)
     }
@@ -229,9 +228,11 @@ impl Threads {
 }
 
 impl Threads {
-    /// Ends the worker threads: closes their listeners, and waits for active requests. Blocks.
-    pub(crate) fn end(self) {
-        let handles: Vec<_> = self.0.into_iter().map(|thread| thread.handle).collect();
+    /// Ends the worker threads: closes their listeners, and waits for active requests until a time. Blocks.
+    pub(crate) fn end(self, until: Instant) {
+        // An error means that the thread has ended.
+        let end = |Thread { handle, until: sender, .. }| (sender.send(until), handle).1;
+        let handles: Vec<_> = self.0.into_iter().map(end).collect();
         for handle in handles {
             // An error means that the thread has panicked, which was reported when it happened.
             let _ = handle.join();
@@ -240,7 +241,12 @@ impl Threads {
 }
 
 /// `is_first`: this thread runs the health checks.
-async fn run(mut messages: mpsc::Receiver<Message>, node: Node, shared: Shared, is_first: bool) {
+async fn run(
+    (mut messages, end): (mpsc::Receiver<Message>, oneshot::Receiver<Instant>),
+    node: Node,
+    shared: Shared,
+    is_first: bool,
+) {
     let mut health_checks = is_first.then(HealthChecks::default);
     spawn_local(accept_internal(internal::connections(), shared.clone()));
     spawn_local(request::export_spans(node, Rc::clone(&shared.pools)));
@@ -271,8 +277,7 @@ async fn run(mut messages: mpsc::Receiver<Message>, node: Node, shared: Shared, 
         listener.current.close();
     }
     shared.connections.close();
-    // Requests that are still active after `GRACE` are cut off.
-    let _ = timeout(GRACE, shared.connections.wait()).await;
+    let _ = timeout_at(end.await.unwrap_or_else(|_| Instant::now()), shared.connections.wait()).await;
 }
 
 fn copies(listeners: &HashMap<String, Listener>) -> Vec<(String, OwnedFd)> {

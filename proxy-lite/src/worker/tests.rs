@@ -5,6 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 
+use tokio::time::Instant;
 use weft_proto::envoy::cluster::cluster::LbPolicy;
 use weft_proto::envoy::core::Node;
 
@@ -84,7 +85,7 @@ fn requests_go_to_the_next_member_after_the_endpoint_of_the_first_one_is_ejected
     proxy.assemble(None);
     let (threads, address) = start(&proxy);
     assert_eq!(statuses(address, 7), [500, 500, 500, 500, 500, 204, 204]);
-    threads.end();
+    threads.end(Instant::now());
 }
 
 #[test]
@@ -100,7 +101,7 @@ fn round_robin_uses_all_endpoints_in_turn() {
         round.sort_unstable();
         assert_eq!(round, [200, 201, 202]);
     }
-    threads.end();
+    threads.end(Instant::now());
 }
 
 #[test]
@@ -112,7 +113,7 @@ fn connections_go_to_an_endpoint_that_accepts_them() {
     proxy.assemble(None);
     let (threads, address) = start(&proxy);
     assert!((0..20).all(|_| statuses(address, 1) == [200]));
-    threads.end();
+    threads.end(Instant::now());
 }
 
 #[test]
@@ -140,7 +141,7 @@ fn a_connection_carries_no_more_requests_than_allowed() {
         assert_eq!(statuses(address, 5), [200; 5]);
         let opened = proxy.stats.metrics(&Server::default()).filtered(&filter).text();
         assert_eq!(opened, "cluster.api.upstream_cx_total: 3\n", "{protocol:?}");
-        threads.end();
-        endpoint_threads.end();
+        threads.end(Instant::now());
+        endpoint_threads.end(Instant::now());
     }
 }
