@@ -11,12 +11,15 @@ use futures::future::{join_all, ready};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use weft_host::{PLAIN_CALLERS, REFUSALS};
+use weft_mesh::plan::is_permissive;
 use weft_model::acl::AccessLevel;
-use weft_model::{ServiceName, Timestamp, rfc3339};
-use weft_ordered::CollectOrdered as _;
+use weft_model::catalog::{Service, ServiceKind};
+use weft_model::{NodeName, ServiceName, Timestamp, rfc3339};
+use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_policy::observed::{
     PlainCaller, Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, TapEvent, TapQuery, TappedRequest,
 };
+use weft_state::StateView;
 
 use super::edges;
 use crate::access::{self, AclFilter};
@@ -54,16 +57,31 @@ pub(crate) async fn refusals(call: Call) -> Outcome {
 /// Returns who has reached a permissive service without TLS.
 pub(crate) async fn plain_callers(call: Call) -> Outcome {
     let query = edges::query(&call, WINDOW_USUAL)?;
-    let (callers, servers) = call.host.server()?.all.ask(PLAIN_CALLERS, &query, ANSWER_MAX).await.split();
-    let (filter, mut sums) = (call.acl_filter(&call.host.store.current())?, BTreeMap::<_, (u64, Timestamp)>::new());
-    for PlainCaller { to, address, connections, last } in callers.into_iter().flatten() {
-        if filter.shows(&access::service(&to, AccessLevel::Read)) {
+    let (answers, servers) = call.host.server()?.all.ask(PLAIN_CALLERS, &query, ANSWER_MAX).await.split();
+    let state = call.host.store.current();
+    let (view, filter) = (StateView::new(&state), call.acl_filter(&state)?);
+    let shows = |name: &ServiceName| filter.shows(&access::service(name, AccessLevel::Read));
+    let is_silent = |(node, sidecar): (&NodeName, &Service)| {
+        let proxy = (node.to_string(), sidecar.id.to_string());
+        sidecar.kind == ServiceKind::ConnectProxy && answers.iter().all(|answer| !answer.reporting.contains(&proxy))
+    };
+    let mut not_known = btree_set(view.registered_services().filter_map(Service::mesh_destination).cloned());
+    not_known.retain(|name| {
+        query.to.iter().chain(&query.service).all(|wanted| wanted == name)
+            && is_permissive(&view, name, &mut Vec::new())
+            && (answers.iter().any(|answer| answer.is_new) || view.mesh_registrations(name).any(is_silent))
+            && shows(name)
+    });
+    let mut sums = BTreeMap::<_, (u64, Timestamp)>::new();
+    for PlainCaller { to, address, connections, last } in answers.into_iter().flat_map(|answer| answer.callers) {
+        if shows(&to) {
             let sum = sums.entry((to, address)).or_default();
             *sum = (sum.0 + connections, sum.1.max(last));
         }
     }
     let row = |((to, address), (connections, last))| PlainCallerRow { address, to, connections, last: rfc3339(last) };
-    Ok(Answer::json(PlainCallersAnswer { servers, callers: sums.into_iter().map(row).collect() }))
+    let (callers, other_datacenters) = (sums.into_iter().map(row).collect(), state.other_members());
+    Ok(Answer::json(PlainCallersAnswer { servers, callers, not_known, other_datacenters }))
 }
 
 /// The refusals that other datacenters have for the edges from this one.

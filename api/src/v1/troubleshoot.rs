@@ -11,7 +11,7 @@ use futures::future::join_all;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, sleep_until};
 use weft_host::pool::Queue;
-use weft_host::{OUTCOMES, REFUSALS};
+use weft_host::{OUTCOMES, PLAIN_CALLERS, REFUSALS};
 use weft_mesh::{Mesh, ProxyId};
 use weft_model::GoDuration;
 use weft_model::acl::AccessLevel;
@@ -20,10 +20,10 @@ use weft_model::config_entry::ConfigEntry;
 use weft_model::discovery_chain::Target;
 use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_policy::diagnosis::report::{Diagnosis, Step, Verdict};
-use weft_policy::diagnosis::{self, ACKNOWLEDGE_MAX, Case, Observations};
+use weft_policy::diagnosis::{self, ACKNOWLEDGE_MAX, Case, Observations, PLAIN_MAX};
 use weft_policy::explain::Explanation;
 use weft_policy::observed::proxies::{ProxyRow, SyncState};
-use weft_policy::observed::{Incoming, OutcomesQuery, ProxyOutcomes, RefusalQuery, Refusals};
+use weft_policy::observed::{OutcomesQuery, ProxyOutcomes, RefusalQuery, Refusals};
 use weft_state::{State, StateView};
 
 use super::explain::{self, Asked};
@@ -194,18 +194,16 @@ impl Inquiry {
         let names = way.explanation.legs().flat_map(|leg| &leg.targets).map(|(target, _)| target.service.local());
         let clusters = btree_set(names.chain(["local_app"])).into_iter().map(str::to_owned).collect();
         let query = OutcomesQuery { proxies: connected, clusters };
-        let from = Some(asked.from.clone());
-        let refused = RefusalQuery {
-            window: REFUSALS_WINDOW,
-            service: None,
-            from,
-            to: None,
-            readable: None,
-            subset: None,
-            incoming: Incoming::default(),
-        };
-        let (outcomes, refusals) =
-            futures::join!(all.ask(OUTCOMES, &query, ANSWER_MAX), all.ask(REFUSALS, &refused, ANSWER_MAX));
+        let refused =
+            RefusalQuery { window: REFUSALS_WINDOW, from: Some(asked.from.clone()), ..RefusalQuery::default() };
+        let plain = RefusalQuery { window: PLAIN_MAX, to: Some(asked.to.clone()), ..RefusalQuery::default() };
+        let (outcomes, refusals, strangers, plain_callers) = futures::join!(
+            all.ask(OUTCOMES, &query, ANSWER_MAX),
+            all.ask(REFUSALS, &refused, ANSWER_MAX),
+            all.ask(REFUSALS, &plain, ANSWER_MAX),
+            all.ask(PLAIN_CALLERS, &plain, ANSWER_MAX)
+        );
+        let strangers = Refusals::merge(strangers.split().0).recent.into_iter();
         let ((outcomes, servers), mut refusals) = (outcomes.split(), Refusals::merge(refusals.split().0).recent);
         refusals.retain(|one| one.pair.peer.as_deref().unwrap_or_default() == asked.peer);
         let seen = Observations {
@@ -216,6 +214,8 @@ impl Inquiry {
                 .and_then(|held| weft_codec::json::from_value(&weft_codec::json::value(&held.ok()?)).ok()),
             outcomes: ProxyOutcomes::merge(outcomes.concat()),
             refusals,
+            refused_strangers: strangers.filter(|one| one.pair.from.is_none()).collect(),
+            plain_callers: plain_callers.split().0.into_iter().flat_map(|answer| answer.callers).collect(),
             remote: remote.into_iter().zip(answers).collect(),
             unreported: servers.unreported.into_iter().chain(streams.servers.unreported).collect_ordered(),
         };

@@ -1,6 +1,6 @@
 //! The JSON of `/v1/weft/refusals`, `/v1/weft/plain-callers` and `/v1/weft/tap`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -47,6 +47,8 @@ pub struct RefusalCountRow {
 pub struct PlainCallersAnswer {
     pub servers: ServersAsked,
     pub callers: Vec<PlainCallerRow>,
+    pub not_known: BTreeSet<ServiceName>,
+    pub other_datacenters: Vec<Datacenter>,
 }
 
 #[derive(Default, Serialize, Deserialize)]

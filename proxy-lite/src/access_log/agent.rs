@@ -144,13 +144,14 @@ pub(crate) async fn plain_caller(remote: SocketAddr) {
     }
 }
 
-/// Reports a TLS handshake if it has failed because of the client's certificate. The reasons begin as those of Envoy.
+/// Reports a TLS handshake if it has failed because the client has no accepted certificate. The reasons begin as those of Envoy.
 pub(crate) fn refused_handshake(remote: SocketAddr, server_name: Option<&str>, why: &HandshakeError) {
     let (reason, peer) = match why {
         HandshakeError::Unwanted(id) => ("verify cert failed: SAN matcher", Some(id.as_str())),
-        HandshakeError::NoCertificate | HandshakeError::Certificate(_) | HandshakeError::Identity(_) => {
-            ("verify cert failed: no trusted certificate", None)
-        }
+        HandshakeError::NoTls
+        | HandshakeError::NoCertificate
+        | HandshakeError::Certificate(_)
+        | HandshakeError::Identity(_) => ("verify cert failed: no trusted certificate", None),
         HandshakeError::Other(_) => return,
     };
     let tls_properties = tls(peer, server_name);

@@ -1,11 +1,14 @@
 //! Why the peer of a TLS connection is not accepted.
 
-use std::fmt;
-use std::io;
+use std::{fmt, io};
+
+use rustls::InvalidMessage;
 
 /// Why a TLS handshake failed, as far as the statistics distinguish it.
 #[derive(Debug)]
 pub(crate) enum HandshakeError {
+    /// The peer has sent other bytes than TLS.
+    NoTls,
     /// The peer presented no certificate.
     NoCertificate,
     /// The peer's certificate does not chain to a trusted root, or is not valid now.
@@ -22,6 +25,9 @@ impl From<io::Error> for HandshakeError {
     fn from(error: io::Error) -> Self {
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(rustls::Error::NoCertificatesPresented) => Self::NoCertificate,
+            Some(rustls::Error::InvalidMessage(
+                InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
+            )) => Self::NoTls,
             Some(wrong @ rustls::Error::InvalidCertificate(_)) => Self::Certificate(wrong.clone()),
             _ => Self::Other(error.to_string()),
         }
@@ -31,6 +37,7 @@ impl From<io::Error> for HandshakeError {
 impl fmt::Display for HandshakeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::NoTls => f.write_str("the peer does not speak TLS"),
             Self::NoCertificate => rustls::Error::NoCertificatesPresented.fmt(f),
             Self::Certificate(wrong) => wrong.fmt(f),
             Self::Unwanted(id) => write!(f, "the peer has the unexpected identity {id}"),

@@ -145,9 +145,12 @@ fn counted(target: &Target, connected: Result<TlsStream, HandshakeError>) -> Res
             | HandshakeError::Unwanted(_)
             | HandshakeError::Certificate(InvalidCertificate(NotValidForName)),
         ) => UpstreamEvent::WrongIdentity,
-        Err(HandshakeError::NoCertificate | HandshakeError::Certificate(_) | HandshakeError::Other(_)) => {
-            UpstreamEvent::TlsError
-        }
+        Err(
+            HandshakeError::NoTls
+            | HandshakeError::NoCertificate
+            | HandshakeError::Certificate(_)
+            | HandshakeError::Other(_),
+        ) => UpstreamEvent::TlsError,
     });
     connected.map_err(|why| why.to_string())
 }

@@ -141,7 +141,7 @@ fn record_failure(live: &ActiveListener, remote: SocketAddr, why: &HandshakeErro
         HandshakeError::NoCertificate => DownstreamEvent::NoCertificate,
         HandshakeError::Certificate(_) => DownstreamEvent::WrongCertificate,
         HandshakeError::Identity(_) | HandshakeError::Unwanted(_) => DownstreamEvent::WrongIdentity,
-        HandshakeError::Other(_) => DownstreamEvent::TlsError,
+        HandshakeError::NoTls | HandshakeError::Other(_) => DownstreamEvent::TlsError,
     });
     if live.connection_logs.has_refusals {
         crate::access_log::agent::refused_handshake(remote, live.linked_server_name(), why);

@@ -5,7 +5,7 @@ use futures::stream::BoxStream;
 use serde_json::Value;
 use weft_model::Datacenter;
 use weft_policy::observed::{
-    EdgeHistory, EdgeQuery, EdgeSummary, OutcomesQuery, PlainCaller, ProxyOutcomes, RefusalQuery, Refusals, TapEvent,
+    EdgeHistory, EdgeQuery, EdgeSummary, OutcomesQuery, PlainCallers, ProxyOutcomes, RefusalQuery, Refusals, TapEvent,
     TapQuery, TrialCounts,
 };
 
@@ -42,7 +42,7 @@ pub const OUTCOMES: weft_calls::Call<OutcomesQuery, Vec<ProxyOutcomes>> = weft_c
 pub const REFUSALS: weft_calls::Call<RefusalQuery, Refusals> = weft_calls::Call::new("refusals");
 
 /// Asks a server for the callers without TLS that its proxies have reported.
-pub const PLAIN_CALLERS: weft_calls::Call<RefusalQuery, Vec<PlainCaller>> = weft_calls::Call::new("plain-callers");
+pub const PLAIN_CALLERS: weft_calls::Call<RefusalQuery, PlainCallers> = weft_calls::Call::new("plain-callers");
 
 /// Asks a server for its counts of the trial with this ID.
 pub const TRIAL_COUNTS: weft_calls::Call<u64, TrialCounts> = weft_calls::Call::new("trial");

@@ -19,7 +19,7 @@ use crate::view::{View, ViewFlags};
 ///
 /// The figures are those that the sidecars of the callers see. Exit code 0 means that nothing is wrong, 2 that at least
 /// 5 % of the calls between two services fail, that --refused, --plain or --unused has found something or that the result of
-/// --unused is not known, 1 an error.
+/// --plain or --unused is not known, 1 an error.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -82,8 +82,9 @@ impl Edges {
 
     async fn plain(&self, client: &Client) -> Result<View, Failure> {
         let request = self.calls.request(client, "/v1/weft/plain-callers");
-        let Json::<PlainCallersAnswer> { typed: PlainCallersAnswer { servers, callers }, raw: json } =
+        let Json::<PlainCallersAnswer> { typed: answer, raw: json } =
             request.read_json().await.context("Error reading the callers")?;
+        let PlainCallersAnswer { servers, callers, not_known, other_datacenters } = answer;
         let rows = callers.iter().map(|caller| {
             let from = caller.address.map_or_else(|| "(further addresses)".to_owned(), |address| address.to_string());
             [from, caller.to.to_string(), caller.connections.to_string(), crate::changes::time(&caller.last)]
@@ -92,8 +93,22 @@ impl Edges {
             true => "No proxy has reported a caller without TLS.\n".to_owned(),
             false => output::table_with_heading(["From", "To", "Connections", "Last"], rows),
         };
-        let has_fault = !callers.is_empty() || !servers.unreported.is_empty();
-        Ok(View { json, text: text + &labels::unreported(&servers), has_fault })
+        let has_fault = !callers.is_empty() || !servers.unreported.is_empty() || !not_known.is_empty();
+        let missing = match not_known.is_empty() {
+            true => String::new(),
+            false => format!(
+                "Callers of these services may be missing, because a server has started within the window, or a sidecar \
+                 is away, has connected in the last minute or has an earlier version: {}\n",
+                printable(&output::joined(&not_known, ", "))
+            ),
+        };
+        let elsewhere = labels::other_datacenters(&other_datacenters)
+            .map(|names| format!("Ask these datacenters too, with --datacenter: {names}\n"));
+        Ok(View {
+            json,
+            text: text + &missing + &elsewhere.unwrap_or_default() + &labels::unreported(&servers),
+            has_fault,
+        })
     }
 
     async fn unused(&self, client: &Client) -> Result<View, Failure> {

@@ -19,15 +19,17 @@ mod taps;
 mod tests;
 mod trial;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use weft_calls::Handlers;
 use weft_host::{PLAIN_CALLERS, REFUSALS, TRIAL_COUNTS};
+use weft_mesh::plan::is_permissive;
 use weft_metrics::Metrics;
 use weft_model::{ServiceName, Timestamp};
-use weft_policy::observed::{RefusalQuery, TrialCounts};
+use weft_policy::observed::{PlainCallers, RefusalQuery, TrialCounts};
 use weft_policy::trial::PLAIN_REPORT_DELAY;
 use weft_state::{StateView, Store};
 use weft_xds::ledger::Ledger;
@@ -48,13 +50,22 @@ pub struct LocalAccessLogs {
     taps: Arc<Taps>,
     trial: Arc<Mutex<TrialTable>>,
     store: Arc<Store>,
+    started: Timestamp,
 }
 
 impl LocalAccessLogs {
     pub fn new(store: Arc<Store>, ledger: Ledger, metrics: Arc<Metrics>) -> Self {
         let refusals = Arc::new(Mutex::new(RefusalTable::new(metrics)));
-        let trial = Arc::new(Mutex::new(TrialTable::new(weft_host::now())));
-        Self { refusals, plain_callers: Arc::default(), taps: Taps::new(Arc::clone(&store), ledger), trial, store }
+        let started = weft_host::now();
+        let trial = Arc::new(Mutex::new(TrialTable::new(started)));
+        Self {
+            refusals,
+            plain_callers: Arc::default(),
+            taps: Taps::new(Arc::clone(&store), ledger),
+            trial,
+            store,
+            started,
+        }
     }
 
     /// Taps the services of each trial while it runs. Runs forever.
@@ -70,11 +81,28 @@ impl LocalAccessLogs {
     /// Tells other servers what this one has received.
     pub fn serve(&self, member: &mut Handlers) {
         member.add(REFUSALS, self, async |logs, query| Ok(logs.refusals.lock().select(&query, weft_host::now())));
-        member.add(PLAIN_CALLERS, self, async |logs, query| {
-            Ok(logs.plain_callers.lock().select(&query, weft_host::now()))
-        });
+        member.add(PLAIN_CALLERS, self, async |logs, query| Ok(logs.plain_callers(&query)));
         member.add(POLL_TAP, self, async |logs, poll| Ok(logs.taps.poll(poll)));
         member.add(TRIAL_COUNTS, self, async |logs, id| Ok(logs.trial_counts(id)));
+    }
+
+    fn plain_callers(&self, query: &RefusalQuery) -> PlainCallers {
+        let (now, state) = (weft_host::now(), self.store.current());
+        let selects = |name: &ServiceName| is_permissive(&StateView::new(&state), name, &mut Vec::new());
+        let reporting = self.reporting_plain(selects, now.minus(query.window.min(PLAIN_REPORT_DELAY)));
+        PlainCallers {
+            callers: self.plain_callers.lock().select(query, now),
+            is_new: now.since(self.started) < query.window,
+            reporting,
+        }
+    }
+
+    /// The proxies of the selected services that have reported their callers without TLS since a time.
+    fn reporting_plain(&self, selects: impl Fn(&ServiceName) -> bool, since: Timestamp) -> BTreeSet<(String, String)> {
+        self.taps.proxies(selects, |record| {
+            let connected = Timestamp::default().plus(Duration::from_millis(record.connected_at_ms));
+            record.identity.reports_plain_callers && connected <= since
+        })
     }
 
     /// A server that does not know the trial yet has no counts, and none of its proxies reports.
@@ -84,10 +112,7 @@ impl LocalAccessLogs {
             let reporting = self.taps.tapping(|name| trial.value.services.get(name).is_some_and(|one| one.is_http));
             let is_strict = |name: &ServiceName| trial.value.services.get(name).is_some_and(|one| one.becomes_strict);
             let (now, since) = (weft_host::now(), trial.value.since);
-            let reporting_plain = self.taps.proxies(is_strict, |record| {
-                let connected = Timestamp::default().plus(Duration::from_millis(record.connected_at_ms));
-                record.identity.reports_plain_callers && connected <= since.max(now.minus(PLAIN_REPORT_DELAY))
-            });
+            let reporting_plain = self.reporting_plain(is_strict, since.max(now.minus(PLAIN_REPORT_DELAY)));
             let mut counts = TrialCounts { reporting, reporting_plain, ..self.trial.lock().counts(id, since) };
             // This server may have learnt of the trial late.
             let during = RefusalQuery { window: now.since(since), ..RefusalQuery::default() };

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use weft_model::ServiceName;
-use weft_model::catalog::{DIRECT_CALLS, Proxy, Service, ServiceKind, Upstream};
+use weft_model::catalog::{DIRECT_CALLS, Proxy, REDIRECTED_PORTS_META, Service, ServiceKind, Upstream};
 use weft_model::config_entry::{PROXY_DEFAULTS_NAME, Protocol, ProxyDefaults};
 use weft_model::discovery_chain::{Target, protocol};
 use weft_model::feature::ORIGINAL_ADDRESSES;
@@ -40,6 +40,18 @@ const EXCLUDED: &str = "excluded ports";
 pub(super) fn is_dialed_directly(view: &StateView<'_>, service: &ServiceName) -> bool {
     let own = view.service_defaults(service.as_str()).and_then(|defaults| defaults.transparent_proxy);
     own.into_iter().chain(view.proxy_defaults().and_then(|all| all.transparent_proxy)).any(|it| it.dialed_directly)
+}
+
+/// Whether a setting lets transparent proxies reach this sidecar at the own address of its instance.
+#[must_use]
+pub fn is_called_by_address(view: &StateView<'_>, sidecar: &Service) -> bool {
+    let is_dialed = |proxy: &Proxy| {
+        proxy.transparent_proxy.as_ref().is_some_and(|it| it.dialed_directly)
+            || is_dialed_directly(view, &proxy.destination_service_name)
+    };
+    sidecar.meta.contains_key(REDIRECTED_PORTS_META)
+        || sidecar.proxy.as_deref().is_some_and(is_dialed)
+        || direct_calls(view, sidecar) == Some(true)
 }
 
 /// Whether `direct_calls` may hold for an instance of a service, which a proxy with all destinations then has to read.

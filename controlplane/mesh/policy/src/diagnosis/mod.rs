@@ -15,6 +15,7 @@ mod filters;
 mod instances;
 mod intentions;
 mod limits;
+mod plain;
 mod protocols;
 pub mod proxy;
 pub mod report;
@@ -40,11 +41,12 @@ use weft_state::{Instance, StateView};
 use crate::diagnosis::report::{Diagnosis, Outcome, Step, Verdict};
 use crate::explain::{Explanation, Leg, Question};
 use crate::observed::proxies::{ProxyResources, ProxyRow, SyncState};
-use crate::observed::{ProxyOutcomes, Refusal};
+use crate::observed::{PlainCaller, ProxyOutcomes, Refusal};
 
 pub use caller::called_name;
 pub use cure::quoted;
 pub use evidence::{may_change, refusals_due};
+pub use plain::PLAIN_MAX;
 
 /// The largest number of targets that are followed.
 const TARGETS_MAX: usize = 32;
@@ -84,6 +86,9 @@ pub struct Observations {
     pub outcomes: Vec<ProxyOutcomes>,
     /// The refused calls of the caller, newest first.
     pub refusals: Vec<Refusal>,
+    /// The refused connections without an identity, and the admitted ones.
+    pub refused_strangers: Vec<Refusal>,
+    pub plain_callers: Vec<PlainCaller>,
     /// What other datacenters have found at their targets.
     pub remote: Vec<(Target, Result<Diagnosis, String>)>,
     /// The servers that have not answered.
@@ -95,7 +100,7 @@ pub fn diagnose(case: &Case<'_>) -> (Diagnosis, bool) {
     let mut steps = case.end.map_or_else(|| configuration(case), |target| instances::check(case, target));
     let needs_calls = !has(&steps, Outcome::Failed);
     if needs_calls {
-        steps.extend(traffic::check(case));
+        steps.extend(traffic::check(case).into_iter().chain(plain::check(case)));
     }
     steps.extend(intentions::last_refusal(case));
     steps.extend(case.seen.unreported.iter().map(|server| {

@@ -1,7 +1,7 @@
 //! What proxies report about single calls: those that they refuse, and all requests while they are tapped.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -69,6 +69,17 @@ pub struct RefusalCount {
     /// The time of the last refusal, and the revision of the rule then.
     pub last: Timestamp,
     pub revision: Option<u64>,
+}
+
+/// What a server knows about the callers without TLS.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PlainCallers {
+    pub callers: Vec<PlainCaller>,
+    /// Whether the server has started within the window.
+    pub is_new: bool,
+    /// The node and the ID of each proxy of a permissive service that has had the time to report all its callers.
+    pub reporting: BTreeSet<(String, String)>,
 }
 
 /// A caller that has reached a permissive service without TLS.

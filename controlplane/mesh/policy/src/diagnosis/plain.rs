@@ -1,0 +1,64 @@
+//! The calls that pass the caller's sidecar by, or leave it without TLS. Its reports do not count them.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use weft_mesh::effective::is_transparent;
+use weft_mesh::plan::is_called_by_address;
+use weft_model::discovery_chain::Target;
+use weft_model::{ServiceName, Timestamp};
+use weft_state::Instance;
+
+use super::{Case, placed};
+use crate::diagnosis::report::Step;
+
+/// How long such a call concerns the diagnosis.
+pub const PLAIN_MAX: Duration = Duration::from_secs(65);
+
+pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
+    let targets = case.targets().into_iter().filter(|target| case.is_local(target));
+    targets.flat_map(|target| by_address(case, target).into_iter().chain(observed(case, &target.service))).collect()
+}
+
+/// An instance whose machine redirects its ports, although transparent callers do not know its address.
+fn by_address(case: &Case<'_>, target: &Target) -> Option<Step> {
+    let is_transparent = |one: &Instance| is_transparent(case.view, &one.service.value);
+    let lacks_setting = |one: &Instance| is_transparent(one) && !is_called_by_address(case.view, &one.service.value);
+    let sidecar = case.sidecars(target).into_iter().find(lacks_setting)?;
+    case.callers().iter().any(is_transparent).then(|| {
+        Step::note(format!(
+            "A call to the instance's own address has no mutual TLS, unless {} has direct_calls = true in its Config",
+            placed(&sidecar)
+        ))
+    })
+}
+
+/// A connection without an identity from the address of the caller. Another process there may have made it.
+fn observed(case: &Case<'_>, to: &ServiceName) -> Option<Step> {
+    let (seen, callers, from) = (case.seen, case.callers(), case.question.from);
+    let is_of_caller = |(address, time): &(IpAddr, Timestamp)| {
+        let has_address = |one: &Instance| {
+            let own = Some(&one.service.value.address).filter(|own| !own.is_empty());
+            let second = one.node.value.tagged_addresses.get("lan_ipv6").filter(|_| own.is_none());
+            own.or(Some(&one.node.value.address)).into_iter().chain(second).any(|it| it.parse() == Ok(*address))
+        };
+        seen.now.since(*time) <= PLAIN_MAX && callers.iter().any(|one| case.sees(one) && has_address(one))
+    };
+    let refused = seen.refused_strangers.iter().filter(|one| one.pair.to == *to);
+    let mut refused =
+        refused.filter_map(|one| Some((one.address.parse::<SocketAddr>().ok()?.ip().to_canonical(), one.time)));
+    if let Some((address, _)) = refused.find(is_of_caller) {
+        let message =
+            format!("{to} has refused a connection from {address}, the address of {from}, that had no identity");
+        let advice = format!(
+            "If this was the call, it has not passed a sidecar of {from}. Call an upstream or a virtual address; on a \
+             transparent machine, \"weft transparent status\" shows the owner whose processes are {from}."
+        );
+        return Some(Step { code: "no-identity".to_owned(), ..Step::unknown(message, advice) });
+    }
+    let admitted = seen.plain_callers.iter().filter(|one| one.to == *to);
+    let (address, _) = admitted.filter_map(|one| Some((one.address?, one.last))).find(is_of_caller)?;
+    Some(Step::note(format!(
+        "{to} has a caller without TLS at {address}, the address of {from}: strict mode would refuse it"
+    )))
+}
