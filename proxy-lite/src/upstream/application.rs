@@ -11,6 +11,7 @@ use socket2::SockRef;
 use tokio::net::{TcpSocket, TcpStream};
 use weft_names::caller_address::{HOP_LIMIT, OF_PROXY, PROBE};
 
+use super::listener_owner;
 use crate::config::Source;
 use crate::conn::Ends;
 
@@ -30,6 +31,11 @@ pub(super) async fn connect(source: Source, application: SocketAddr, client: Opt
     };
     let caller = remote.ip().to_canonical();
     let own = if application.ip().is_loopback() { local.ip().to_canonical() } else { application.ip() };
+    // Any user can listen on the machine's address beside an application on loopback.
+    if has_identity && own != application.ip() && listener_owner::differs(application, (own, application.port()).into())
+    {
+        return from_proxy(application).await;
+    }
     let is_possible = !caller.is_loopback() && !own.is_loopback() && caller.is_ipv4() == own.is_ipv4();
     // Without the rules, the connection would lead to the caller's machine. Another firewall may drop all such datagrams.
     if is_possible && is_dropped(PROBE) && !is_dropped(SocketAddrV4::new(Ipv4Addr::LOCALHOST, PROBE.port())) {

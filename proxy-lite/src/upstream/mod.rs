@@ -8,6 +8,7 @@ mod endpoint_pool;
 mod health_check;
 mod idle;
 pub(crate) mod internal;
+mod listener_owner;
 mod load;
 mod outlier_detection;
 mod pool;

@@ -15,6 +15,7 @@ pub const RULES_META: &str = "weft-transparent-rules";
 pub const RESTORED: &str = "restored";
 pub const MISSING: &str = "missing";
 
+pub const BIND_ADDRESS: &str = "bind_address";
 const MODE: &str = "mode";
 const PORT: &str = "outbound_listener_port";
 
@@ -43,7 +44,7 @@ pub fn add_defaults(sidecar: &mut Service, has_ipv6: bool, is_used: &dyn Fn(u16)
         (DIRECT_CALLS, true.into()),
         (LISTEN_IPV6, has_ipv6.into()),
         ("transparent_networks", "narrow".into()),
-        ("bind_address", "0.0.0.0".into()),
+        (BIND_ADDRESS, "0.0.0.0".into()),
     ];
     for (key, value) in keys {
         if setting(&proxy.config, key).is_none() {
@@ -52,6 +53,12 @@ pub fn add_defaults(sidecar: &mut Service, has_ipv6: bool, is_used: &dyn Fn(u16)
         }
     }
     sidecar.meta.insert(DEFAULTS_META.to_owned(), added.join(","));
+}
+
+/// Whether a sidecar has a setting from [`add_defaults`].
+#[must_use]
+pub fn has_default(sidecar: &Service, key: &str) -> bool {
+    sidecar.meta.get(DEFAULTS_META).is_some_and(|added| added.split(',').any(|one| one == key))
 }
 
 /// Takes the settings of [`add_defaults`] back.
@@ -76,7 +83,7 @@ pub fn fault_of_rules(sidecar: &Service) -> Option<&'static str> {
         RESTORED => {
             "somebody has removed the rules of nftables in the last 15 minutes, and weft has written them again"
         }
-        _ => "the rules of nftables are not in force, so anybody may reach the application without mutual TLS",
+        _ => "the rules of nftables are not in force for it, so anybody may reach the application without mutual TLS",
     })
 }
 

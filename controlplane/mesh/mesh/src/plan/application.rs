@@ -2,9 +2,10 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use weft_model::catalog::{CALLER_ADDRESS, DIRECT_CALLS, LISTEN_IPV6, Proxy, Service};
+use weft_model::catalog::{CALLER_ADDRESS, DIRECT_CALLS, LISTEN_IPV6, Proxy, Service, setting};
 use weft_model::config_entry::Protocol;
 use weft_model::feature::ORIGINAL_ADDRESSES;
+use weft_model::registration::transparent::{self, BIND_ADDRESS};
 use weft_state::StateView;
 
 use super::ListenerForm;
@@ -24,6 +25,8 @@ pub struct LocalApp {
     pub max_connections: Option<u32>,
     pub keeps_header_case: bool,
     pub source: Source,
+    /// The address at which Envoy reaches the application with [`Source::Caller`]; `None`: the kernel chooses one.
+    pub own_address: Option<IpAddr>,
     pub is_for_own_proxy: bool,
     /// The header of the PROXY protocol with which each connection begins.
     pub proxy_header: Option<ProxyProtocol>,
@@ -58,6 +61,7 @@ impl LocalApp {
             max_connections: None,
             keeps_header_case: false,
             source: Source::Localhost,
+            own_address: None,
             is_for_own_proxy: false,
             proxy_header: None,
         }
@@ -95,7 +99,14 @@ impl LocalApp {
             (Local::Tcp { port, .. }, Some(ip)) => Local::Tcp { host: ip.to_string(), port },
             (local, _) => local,
         };
-        Self { local, source, is_for_own_proxy, proxy_header: ProxyProtocol::read(&config, &mut Vec::new()), ..self }
+        // A sidecar listens on its address, so that is one of its machine, unless its owner has chosen another one.
+        let has_own_bind =
+            setting(&proxy.config, BIND_ADDRESS).is_some() && !transparent::has_default(sidecar, BIND_ADDRESS);
+        let own_address = sidecar.address.parse().ok().filter(|own: &IpAddr| {
+            source == Source::Caller && !is_for_own_proxy && !own.is_loopback() && (!has_own_bind || host == Some(*own))
+        });
+        let proxy_header = ProxyProtocol::read(&config, &mut Vec::new());
+        Self { local, source, own_address, is_for_own_proxy, proxy_header, ..self }
     }
 }
 
