@@ -5,17 +5,17 @@ use weft_model::catalog::{DestinationType, Node, Service, ServiceKind};
 use weft_model::config_entry::{Kind, ServiceDefaults};
 use weft_model::intention::Rule;
 use weft_model::registration::listeners::{self, ByPlace, Listener};
+use weft_model::registration::transparent::DEFAULTS_META;
 use weft_model::{NodeName, ServiceId, ServiceName};
 use weft_ordered::btree_set;
 use weft_state::StateView;
 
-use crate::authz;
 use crate::call::{Basis, CHAIN_KINDS, Guard};
 use crate::destination_sample::DestinationSample;
-use crate::endpoints::Place;
+use crate::endpoints::{self, Place};
 use crate::plan::{self, ListenerForm, ProxyId, plan};
 use crate::replicas::Replica;
-use crate::{Mesh, Notice, effective, endpoints, gateway, literal_matches, no_effect, peers, restrictions, settings};
+use crate::{Mesh, Notice, authz, effective, gateway, literal_matches, no_effect, peers, restrictions, settings};
 
 /// The object that a write in the REST API has created or changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,9 +146,11 @@ impl<'a> Neighbours<'a> {
     /// Notices about other sidecars that listen on the same address as this one. This is not an error, because each sidecar
     /// may have its own network namespace, as in containers.
     pub fn clashes(&self, service: &Service) -> Vec<Notice> {
-        // Transparent sidecars with addresses of their own are those of pods.
-        let is_pod =
-            |one: &Service| !one.address.is_empty() && one.proxy.as_ref().is_some_and(|it| it.is_transparent());
+        // Transparent sidecars with addresses of their own are those of pods, unless they are on a transparent machine.
+        let is_pod = |one: &Service| {
+            let is_transparent = one.proxy.as_ref().is_some_and(|it| it.is_transparent());
+            is_transparent && !one.address.is_empty() && !one.meta.contains_key(DEFAULTS_META)
+        };
         let is_apart = |other: &Service| is_pod(service) && is_pod(other) && service.address != other.address;
         let mut notices = Vec::new();
         for own in listeners::of_sidecar(service) {
