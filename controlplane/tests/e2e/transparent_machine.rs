@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! container, 10.78.0.2      machine, 10.78.0.1 and 10.79.0.1        stranger, 10.79.0.2
-//! cache                     agent; db, api and blog as users
+//! cache                     agent; db, api, blog and others as users
 //! ```
 
 use std::fs;
@@ -24,6 +24,7 @@ class Handler(socketserver.StreamRequestHandler):
         while self.rfile.readline().strip():
             pass
         text = " ".join(first.split()[:3]) if first.startswith("PROXY") else self.client_address[0].removeprefix("::ffff:")
+        text += " second" * (sys.argv[1] == "10.78.0.3")
         self.wfile.write(f"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {len(text)}\r\n\r\n{text}".encode())
 class Server(socketserver.ThreadingTCPServer):
     address_family = socket.AF_INET6 if ":" in sys.argv[1] else socket.AF_INET
@@ -127,9 +128,11 @@ impl Machine {
         let ((first, container), (second, stranger)) = (neighbour(&scratch, 78).await, neighbour(&scratch, 79).await);
         let owners = json!({ "proxy": proxy, "proxy_user": "2000", "agent_user": "root", "service": {
             "db": { "users": ["2001"] }, "api": { "users": ["2002"] }, "blog": { "users": ["2003"] }, "local": { "users": ["2004"] },
+            "second": { "users": ["2005"] },
             "cache": { "netns": format!("/proc/{}/ns/net", first.id()) },
         } });
         fs::write(path("owners.json"), owners.to_string()).unwrap();
+        sh("ip addr add 10.78.0.3/24 dev to78");
         let mut processes = vec![first, second];
         let with_tls = format!(":: 8443 {}", path("pem"));
         for (number, (user, address)) in [
@@ -138,6 +141,8 @@ impl Machine {
             (BLOG, &with_tls),
             (&container, ":: 6379"),
             (NOBODY, "127.0.0.1 7000"),
+            (NOBODY, ":: 9100"),
+            (API, "10.78.0.3 8080"),
         ]
         .into_iter()
         .enumerate()
@@ -155,6 +160,7 @@ impl Machine {
         for (name, address, port, proxy) in [
             ("db", "", 5432, upstream),
             ("api", "", 8080, json!({})),
+            ("second", "10.78.0.3", 8080, json!({})),
             ("blog", "", 8443, json!({})),
             ("local", "", 7000, json!({})),
             ("cache", "10.78.0.2", 6379, json!({})),
@@ -173,7 +179,7 @@ impl Machine {
         let unit = Process::start("unit", &mut unit, &dir);
         let machine = Self { container, stranger, dir, unit, agent, _processes: processes, _scratch: scratch };
         until("all services are in the mesh", 10 * SECOND, async || {
-            machine.status().await.matches("in the mesh").count() == 5
+            machine.status().await.matches("in the mesh").count() == 6
         })
         .await;
         machine
@@ -199,7 +205,11 @@ impl Machine {
             until_answered(&self.stranger, url, address).await;
         }
         assert_eq!(call(&self.stranger, "10.79.0.1:7000").await, "", "it listens on 127.0.0.1 only");
-        self.until_printed("edges --plain", &["10.79.0.2", "fd79::2", "blog"]).await;
+        self.until_printed("edges --plain", &["10.79.0.2", "fd79::2", "blog", "may be missing"]).await;
+        until("all sidecars have reported for the window", 20 * SECOND, async || {
+            self.agent.get("/v1/weft/plain-callers?window=10s").await["NotKnown"] == json!([])
+        })
+        .await;
         let strict = json!({ "Kind": "proxy-defaults", "Name": "global", "MutualTLSMode": "strict" });
         let write = json!([{ "Config": { "Verb": "set", "Entry": strict } }]).to_string();
         let started: Value =
@@ -279,6 +289,46 @@ impl Machine {
         assert_eq!(call(NOBODY, "127.0.0.1:5432").await, "127.0.0.1");
     }
 
+    async fn a_sidecar_reaches_only_its_own_application(&self) {
+        until_answered(&self.container, "10.78.0.3:8080", "10.78.0.2 second").await;
+        set_defaults(&self.agent, "permissive", &json!({})).await;
+        let port = &self.agent.get("/v1/agent/service/api-sidecar-proxy").await["Port"];
+        until_answered(NOBODY, &format!("10.78.0.1:{port}"), "10.78.0.1").await;
+        assert_eq!(call(NOBODY, &format!("10.78.0.3:{port}")).await, "");
+        set_defaults(&self.agent, "strict", &json!({})).await;
+        let listening = output("ss -Hltn src 127.0.0.7".to_owned()).await;
+        let ready = format!("{}/ready", listening.split_whitespace().nth(3).unwrap());
+        assert_eq!([call("env", &ready).await, call(DB, &ready).await], ["LIVE", ""]);
+    }
+
+    async fn settings_close_further_ways(&self) {
+        let file = self.dir.join("owners.json");
+        let former: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+        let set = |settings: Value| {
+            let mut all = former.clone();
+            all.as_object_mut().unwrap().extend(settings.as_object().unwrap().clone());
+            fs::write(&file, all.to_string()).unwrap();
+        };
+        let ways = [
+            (self.stranger.as_str(), "10.79.0.1:9100", "10.79.0.2"),
+            (&self.stranger, "[fd79::1]:9100", "fd79::2"),
+            (BLOG, "127.0.0.1:5432", "127.0.0.1"),
+            (BLOG, "[::1]:5432", "::1"),
+            (DB, "10.78.0.2:6379", "10.78.0.1"),
+        ];
+        set(json!({ "other_ports": "closed", "loopback": "closed", "excluded_networks": ["10.78.0.2/32"] }));
+        for (caller, url, _) in ways {
+            until_answered(caller, url, "").await;
+        }
+        assert_eq!(call(&self.container, "10.78.0.1:5432").await, "10.78.0.2");
+        assert_eq!(call(DB, "127.0.0.1:5432").await, "127.0.0.1");
+        set(json!({ "other_ports": "closed", "open_ports": [9100] }));
+        for (caller, url, address) in ways {
+            until_answered(caller, url, address).await;
+        }
+        set(json!({}));
+    }
+
     async fn flushed_rules_come_back(&self) {
         sh("nft flush ruleset");
         self.until_printed("lint", &["missing-rules"]).await;
@@ -291,6 +341,7 @@ impl Machine {
         self.agent.kill();
         self.unit.signal("TERM");
         self.unit.exit().await;
+        assert!(self.status().await.contains("does not run"));
         sh("nft flush ruleset");
         sh(&format!("{} nft flush ruleset", self.container));
         self.unit.restart();
@@ -322,7 +373,9 @@ async fn all_steps(proxy: &str) -> Option<Machine> {
     machine.strangers_go_on_until_the_mode_is_strict().await;
     machine.applications_see_their_callers().await;
     other_names_go_to_their_former_server().await;
+    machine.a_sidecar_reaches_only_its_own_application().await;
     machine.each_owner_has_its_own_identity().await;
+    machine.settings_close_further_ways().await;
     machine.flushed_rules_come_back().await;
     set_defaults(&machine.agent, "strict", &json!({ "local_proxy_protocol": "v1" })).await;
     until_answered(&machine.container, "10.78.0.1:5432", "PROXY TCP4 10.78.0.2").await;
@@ -335,8 +388,19 @@ async fn all_steps(proxy: &str) -> Option<Machine> {
 #[tokio::test]
 async fn a_machine_with_wefts_proxies() {
     if let Some(mut machine) = all_steps("weft").await {
+        let line = format!("{BLOG} /usr/bin/python3 {} 10.78.0.1 7000", machine.dir.join("app.py").display());
         until_answered(&machine.container, "10.78.0.1:7000", "127.0.0.6").await;
+        let _other_user = Process::start("other-user", &mut command(&line), &machine.dir);
+        until_answered(NOBODY, "10.78.0.1:7000", "10.78.0.1").await;
+        assert_eq!(call(&machine.container, "10.78.0.1:7000").await, "127.0.0.6");
         machine.until_printed("lint", &["undeclared-http"]).await;
+        assert_eq!(call(NOBODY, "10.78.0.2:6379").await, "");
+        machine
+            .until_printed(
+                "troubleshoot db cache --timeout 0s",
+                &["from 10.78.0.1, the address of db, that had no identity"],
+            )
+            .await;
         machine.the_machine_starts_without_its_agent().await;
     }
 }

@@ -36,6 +36,13 @@ impl StateDir {
         Ok(Self { path, _lock: lock })
     }
 
+    /// Whether a process has opened the directory.
+    #[must_use]
+    pub fn is_locked(path: &Path) -> bool {
+        File::open(path.join("lock"))
+            .is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(fs::TryLockError::WouldBlock)))
+    }
+
     /// The path of the state directory.
     #[must_use]
     pub fn path(&self) -> &Path {

@@ -64,7 +64,7 @@ pub(crate) struct Enable {
 
 /// Show the owner and the state of each service of this machine
 ///
-/// The exit code is 2 if the rules are missing, or a service is not in the mesh.
+/// The exit code is 2 if the rules are missing, the unit has a fault, or a service is not in the mesh.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  weft transparent status")]
 pub(crate) struct Status {
@@ -252,13 +252,22 @@ fn print_status(state_dir: &Path) -> CommandResult {
     require_root()?;
     let state = State::read(state_dir)?
         .ok_or_else(|| Failure::new("the machine is not transparent: run `weft transparent enable`"))?;
-    let (has_rules, mut is_well) = (transparent::has_rules(), true);
+    let (has_rules, is_running, open) =
+        (transparent::has_rules(), transparent::is_running(state_dir), sockets::listening("self"));
+    let mut is_well = state.faults.is_empty();
     let rows = Vec::from_iter(state.registered.sidecars.iter().map(|sidecar| {
         let Owner { users, slice, netns } = state.settings.owner(&sidecar.service).cloned().unwrap_or_default();
         let owners = users.into_iter().chain(slice).chain(netns.iter().map(|path| path.display().to_string()));
-        let fault = (!has_rules).then(|| "the rules are missing".to_owned()).or_else(|| state.fault(sidecar));
-        let fault = fault
-            .or_else(|| (!state.redirected.contains(&sidecar.id)).then(|| "its proxy does not listen yet".to_owned()));
+        let listens = netns.is_some() || sidecar.listeners().all(|port| open.contains(&(port, state.users.proxy)));
+        let fault = match state.fault(sidecar) {
+            _ if !has_rules => Some("the rules are missing".to_owned()),
+            _ if !is_running => Some(format!("{UNIT} does not run")),
+            Some(fault) => Some(fault),
+            None if !state.redirected.contains(&sidecar.id) => Some("its proxy does not listen yet".to_owned()),
+            None if !listens => Some("closed: its proxy does not listen".to_owned()),
+            None if !state.faults.is_empty() => Some("not known: see below".to_owned()),
+            None => None,
+        };
         is_well &= fault.is_none();
         let older = sockets::bypassing(&Vec::from_iter(sidecar.ports.keys().copied()), state.users.proxy);
         let well = match older.is_empty() || netns.is_some() {
@@ -269,6 +278,7 @@ fn print_status(state_dir: &Path) -> CommandResult {
         [sidecar.service.to_string(), output::joined(owners, ","), ports, fault.unwrap_or(well)]
     }));
     output::print(&output::table_with_heading(["Service", "Owner", "Ports", "State"], rows.into_iter()))?;
+    output::print(&String::from_iter(state.faults.iter().map(|fault| output::printable(fault) + "\n")))?;
     if is_well { Ok(DONE) } else { Err(Failure::new(format!("`journalctl -u {UNIT}` has the reasons")).with_code(2)) }
 }
 

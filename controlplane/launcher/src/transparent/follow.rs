@@ -1,5 +1,6 @@
 //! Follows the agent's sidecars, and writes what is wrong with the machine's rules into their metadata.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::json;
@@ -15,18 +16,21 @@ use super::registered::Registered;
 const EVERY: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The value for the metadata of each sidecar with a fault, by its ID.
+pub(super) type Report = BTreeMap<String, &'static str>;
+
 /// `saved` is what the last process knew. The queries begin with the first report, because until then no rule keeps another
 /// user from answering in the agent's place.
 pub(super) async fn run(
     client: Client,
     saved: Registered,
     found: watch::Sender<Option<Registered>>,
-    mut to_report: watch::Receiver<Option<&'static str>>,
+    mut to_report: watch::Receiver<Report>,
 ) {
     let (mut logged, _) = (None, to_report.changed().await);
     loop {
-        let (former, wanted) = (found.borrow().clone().unwrap_or_else(|| saved.clone()), *to_report.borrow());
-        let ended = timeout(TIMEOUT, round(&client, &former, &found, wanted)).await;
+        let (former, wanted) = (found.borrow().clone().unwrap_or_else(|| saved.clone()), to_report.borrow().clone());
+        let ended = timeout(TIMEOUT, round(&client, &former, &found, &wanted)).await;
         let fault =
             ended.unwrap_or_else(|_| Err(Failure::new("the agent does not answer"))).err().map(|it| it.to_string());
         if let Some(fault) = fault.as_ref().filter(|_| fault != logged) {
@@ -41,22 +45,25 @@ async fn round(
     client: &Client,
     former: &Registered,
     found: &watch::Sender<Option<Registered>>,
-    wanted: Option<&str>,
+    wanted: &Report,
 ) -> Result<(), Failure> {
     let client = client.clone().with_service_tokens().await?;
     let (mut registered, mut outdated) = (Registered::read(&client, former).await?, Vec::new());
     for sidecar in &mut registered.sidecars {
-        if sidecar.reported.take().as_deref() != wanted && sidecar.outbound_port.is_some() {
+        if sidecar.reported.take().as_deref() != wanted.get(&sidecar.id).copied() && sidecar.outbound_port.is_some() {
             outdated.push((sidecar.id.clone(), sidecar.service.clone()));
         }
     }
     found.send_replace(Some(registered));
-    let key = format!("/Meta/{RULES_META}");
-    let patch = wanted.map_or_else(|| json!({"Remove": [key]}), |value| json!({"Set": [[key, value]]}));
+    let (key, mut outcome) = (format!("/Meta/{RULES_META}"), Ok(()));
     for (id, service) in outdated {
-        let client = client.for_service(service.as_str())?;
-        let request = client.put(format!("/v1/agent/service/patch/{}", encode_segment(&id))).json(patch.clone());
-        request.send().await.context(format!("cannot report the state of the rules for {id}"))?;
+        let patch = wanted.get(&id).map_or_else(|| json!({"Remove": [key]}), |value| json!({"Set": [[key, value]]}));
+        let reporting = async {
+            let client = client.for_service(service.as_str())?;
+            let request = client.put(format!("/v1/agent/service/patch/{}", encode_segment(&id))).json(patch);
+            request.send().await.context(format!("cannot report the state of the rules for {id}"))
+        };
+        outcome = outcome.and(reporting.await.map(drop));
     }
-    Ok(())
+    outcome
 }

@@ -17,6 +17,7 @@ mod state;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io;
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -31,6 +32,7 @@ use weft_model::registration::transparent::{MISSING, RESTORED};
 use weft_ordered::CollectOrdered as _;
 use weft_proxy_lite::StateDir;
 
+use follow::Report;
 use names::{Change, Names};
 use namespace::Namespace;
 use registered::Registered;
@@ -67,7 +69,9 @@ pub struct Machine {
     saved: Option<State>,
     written: Vec<u8>,
     of_agent: watch::Receiver<Option<Registered>>,
-    report: watch::Sender<Option<&'static str>>,
+    report: watch::Sender<Report>,
+    /// Since when no rule protects each of these sidecars.
+    unprotected: BTreeMap<String, Instant>,
     http_port: Option<u16>,
     names: Names,
     host: Namespace,
@@ -90,7 +94,7 @@ impl Machine {
         });
         let (names, mut tasks) = (Names::default(), JoinSet::new());
         names.restore(&std::fs::read(options.state_dir.join(NAMES)).unwrap_or_default());
-        let ((found, of_agent), (report, to_report)) = (watch::channel(None), watch::channel(None));
+        let ((found, of_agent), (report, to_report)) = (watch::channel(None), watch::channel(Report::new()));
         let former = saved.as_ref().map(|saved| saved.registered.clone()).unwrap_or_default();
         let http_port = if let Address::Tcp { port, .. } = client.address() { Some(*port) } else { None };
         weft_tasks::spawn_in(&mut tasks, follow::run(client, former, found, to_report));
@@ -102,6 +106,7 @@ impl Machine {
             written: vec![0],
             of_agent,
             report,
+            unprotected: BTreeMap::new(),
             http_port,
             names,
             host: Namespace::default(),
@@ -143,8 +148,8 @@ impl Machine {
         let are_listening = self.find_listening(running);
         // Without a saved state, the rules of the last process know more than this one.
         let is_fine = (!knows_agent && self.host.has_rules()) || self.write_rules(&mut faults);
-        let restored = self.lost.filter(|lost| lost.elapsed() < REPORTED).map(|_| RESTORED);
-        self.report.send_replace((!is_fine).then_some(MISSING).or(restored));
+        self.report(is_fine);
+        self.state.faults = faults.iter().cloned().collect_ordered();
         faults.extend(self.save(knows_agent).err().map(|error| format!("cannot save the state: {error}")));
         let state = &self.state;
         faults
@@ -162,10 +167,23 @@ impl Machine {
             self.namespaces.get(path).is_some_and(|it| it.relays(&to_agent)) && !gone.iter().any(|it| it == path)
         };
         self.state
-            .sidecars()
+            .proxies()
             .filter(|it| self.state.netns(it).is_none_or(is_ready))
             .map(|it| it.id.clone())
             .collect_ordered()
+    }
+
+    /// Lets the metadata of the sidecars say what is wrong with their rules. A new sidecar has some time to listen.
+    fn report(&mut self, are_written: bool) {
+        let since = |id: &String| (id.clone(), self.unprotected.get(id).copied().unwrap_or_else(Instant::now));
+        self.unprotected = self.state.unprotected().map(since).collect_ordered();
+        let restored = self.lost.filter(|lost| lost.elapsed() < REPORTED).map(|_| RESTORED);
+        let of_sidecar = |id: &String| {
+            let is_open = !are_written || self.unprotected.get(id).is_some_and(|since| since.elapsed() >= READY_MAX);
+            Some((id.clone(), is_open.then_some(MISSING).or(restored)?))
+        };
+        self.report
+            .send_replace(self.state.registered.sidecars.iter().filter_map(|it| of_sidecar(&it.id)).collect_ordered());
     }
 
     /// Whether the start still waits for proxies, so that they should be looked for often.
@@ -287,12 +305,17 @@ impl Machine {
         } else {
             &["connect", "envoy"]
         });
-        command.args([&format!("--proxy-id={id}"), "--admin-bind=127.0.0.1:0"]).args(&self.options.proxy_flags);
         command.uid(users.proxy).gid(users.proxy_group).env("STATE_DIRECTORY", &self.options.proxy_state_dir);
         command.env_remove("NOTIFY_SOCKET").env_remove(crate::supervisor::FORMER);
         let path = registered.sidecars.iter().find(|it| it.id == id).and_then(|it| self.state.netns(it));
         let namespace = path.map_or(Some(&self.host), |path| self.namespaces.get(path));
-        namespace.ok_or(io::ErrorKind::NotFound)?.enter(|| command.spawn())
+        namespace.ok_or(io::ErrorKind::NotFound)?.enter(|| {
+            // Envoy's listener for metrics has to know the port.
+            let any = SocketAddr::from((rules::ADMIN, 0));
+            let admin = if self.has_hot_restarts() { any } else { TcpListener::bind(any)?.local_addr()? };
+            command.args([format!("--proxy-id={id}"), format!("--admin-bind={admin}")]);
+            command.args(&self.options.proxy_flags).spawn()
+        })
     }
 }
 
@@ -320,6 +343,12 @@ pub fn remove(state_dir: &Path) -> Result<(), Failure> {
         .iter()
         .try_for_each(|name| secret_file::remove(&state_dir.join(name)))
         .context(state_dir.display())
+}
+
+/// Whether a process runs the machine with this state directory.
+#[must_use]
+pub fn is_running(state_dir: &Path) -> bool {
+    StateDir::is_locked(state_dir)
 }
 
 /// Whether the machine's own namespace has the rules.

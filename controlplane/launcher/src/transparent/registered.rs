@@ -1,7 +1,7 @@
 //! The sidecars that are registered with the agent, as far as the rules of the machine need them.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -112,6 +112,12 @@ impl Sidecar {
     /// The ports on which the proxy listens once it has its configuration.
     pub fn listeners(&self) -> impl Iterator<Item = u16> {
         self.ports.values().copied().chain(self.outbound_port)
+    }
+
+    /// Whether a listener at this place could be that of the application.
+    pub(super) fn is_at(&self, place: SocketAddr) -> bool {
+        let is_localhost = place.ip() == Ipv4Addr::LOCALHOST || place.ip() == Ipv6Addr::LOCALHOST;
+        self.ports.contains_key(&place.port()) && (!place.ip().is_loopback() || (is_localhost && self.is_on_loopback))
     }
 
     /// The ports of the application and of the proxy.

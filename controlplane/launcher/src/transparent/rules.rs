@@ -5,7 +5,7 @@
 //! query for a name of the mesh ─> the cache of names        sidecar ─exchanged addresses─> application
 //! ```
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use weft_names::caller_address::{HOP_LIMIT, OF_PROXY};
 use weft_ordered::CollectOrdered as _;
@@ -18,6 +18,9 @@ pub(super) const TABLE: &str = "inet weft_machine";
 
 /// The port at which the cache of names listens on loopback.
 pub(super) const DNS_PORT: u16 = 8653;
+
+/// The address of the proxies' admin interfaces, which show tokens and close listeners.
+pub(super) const ADMIN: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 7);
 
 /// The addresses that the mesh assigns to services.
 pub(super) const VIRTUAL_NETWORK: &str = "240.0.0.0/4";
@@ -145,7 +148,7 @@ impl Rules<'_> {
     /// The listeners of declared upstreams, each with its sidecar.
     fn upstreams(&self) -> impl Iterator<Item = (&Sidecar, SocketAddr)> {
         let all = self.workloads.iter().flat_map(|one| one.sidecar.upstreams.iter().map(|at| (one.sidecar, *at)));
-        all.filter(|(_, at)| !self.is_reserved(at.port()) && self.ports().all(|(_, port, _)| port != at.port()))
+        all.filter(|(_, at)| !self.is_reserved(at.port()) && !self.workloads.iter().any(|one| one.sidecar.is_at(*at)))
     }
 
     /// The chains that find the queries for the mesh. The domain may begin at any offset.
@@ -277,6 +280,7 @@ impl Rules<'_> {
         let mut rules = vec![
             "tcp flags & (syn | ack) == syn | ack jump impostors".to_owned(),
             format!("udp sport {DNS_PORT} oif lo meta skuid != 0 drop"),
+            format!("ip daddr {ADMIN} {SYN} meta skuid != {{ 0, {proxy} }} {REFUSE}"),
         ];
         rules.extend(self.agent.dns.map(|dns| {
             let from = to_address(dns.ip()).replace("daddr", "saddr");
@@ -305,6 +309,19 @@ impl Rules<'_> {
 
     fn arriving(&self) -> Vec<String> {
         let mut rules = exchanged_replies(&FAMILIES);
+        // A sidecar connects to the address at which it was called, where another service may have the same port.
+        for (sidecar, port, to) in self.ports().filter(|(sidecar, ..)| sidecar.is_on_loopback) {
+            let own = sidecar.address.as_ref().map_or(self.addresses, std::slice::from_ref);
+            let mut all = self.workloads.iter().map(|one| one.sidecar);
+            if all.any(|other| other.address != sidecar.address && other.ports.contains_key(&port)) {
+                let elsewhere = FAMILIES.map(|family| {
+                    let own = own.iter().filter(|it| it.is_ipv4() == (family == Family::Ipv4) && !it.is_loopback());
+                    let own = Vec::from_iter(own.map(IpAddr::to_string).chain([family.loopback().to_owned()]));
+                    format!("tcp dport {to} {SYN} {} daddr != {{ {} }} {REFUSE}", family.name(), listed(&own))
+                });
+                rules.extend(elsewhere);
+            }
+        }
         rules.push("iif lo accept".to_owned());
         for Workload { sidecar, closes_older, .. } in &self.workloads {
             let ports = self.ports().filter(|(own, ..)| own.id == sidecar.id);

@@ -24,6 +24,8 @@ pub struct State {
     pub redirected: BTreeSet<String>,
     /// Those of them whose rules were missing for a while, so that strangers may have connected.
     pub(super) closing: BTreeSet<String>,
+    /// The faults that are not those of one sidecar.
+    pub faults: BTreeSet<String>,
     /// The kernel's ID of the last boot.
     pub(super) boot: String,
 }
@@ -59,15 +61,35 @@ impl State {
         self.neighbours(sidecar).find(has_port).filter(|_| self.owner(sidecar).is_none())
     }
 
-    /// The sidecars that get rules and a proxy.
-    pub(super) fn sidecars(&self) -> impl Iterator<Item = &Sidecar> {
+    /// The sidecars that get rules.
+    fn sidecars(&self) -> impl Iterator<Item = &Sidecar> {
         self.registered.sidecars.iter().filter(|sidecar| self.displacing(sidecar).is_none())
+    }
+
+    /// An upstream in the place of an application, with that one's sidecar. No rule could keep other users from it.
+    fn misplaced_upstream(&self, sidecar: &Sidecar) -> Option<(SocketAddr, &Sidecar)> {
+        let mut others = self.sidecars().filter(|other| self.netns(other) == self.netns(sidecar));
+        others.find_map(|other| Some((*sidecar.upstreams.iter().find(|at| other.is_at(**at))?, other)))
+    }
+
+    /// The sidecars that get a proxy.
+    pub(super) fn proxies(&self) -> impl Iterator<Item = &Sidecar> {
+        self.sidecars().filter(|sidecar| self.misplaced_upstream(sidecar).is_none())
+    }
+
+    /// The IDs of the transparent sidecars whose applications no rule protects.
+    pub(super) fn unprotected(&self) -> impl Iterator<Item = &String> {
+        let all = self.registered.sidecars.iter().filter(|it| it.outbound_port.is_some() && !it.ports.is_empty());
+        all.filter(|it| !self.redirected.contains(&it.id) || self.displacing(it).is_some()).map(|it| &it.id)
     }
 
     /// Why the processes of a sidecar's service cannot call others through it.
     pub fn fault(&self, sidecar: &Sidecar) -> Option<String> {
         if let Some(other) = self.displacing(sidecar) {
             return Some(format!("it has no owner, and a port of {}, so its proxy does not run", other.id));
+        }
+        if let Some((at, other)) = self.misplaced_upstream(sidecar) {
+            return Some(format!("its upstream at {at} has the port of {}, so its proxy does not run", other.service));
         }
         if self.owner(sidecar).is_none() {
             return Some("no process is its owner, so none has its identity".to_owned());
@@ -173,6 +195,17 @@ mod tests {
     }
 
     #[test]
+    fn an_upstream_with_the_port_of_a_service_is_guarded_or_not_opened() {
+        let with = |upstream| [sidecar("shop", 80, upstream), sidecar("blog", 81, "")];
+        assert!(script(&with("127.0.0.2:81")).contains("tcp dport 81 ip daddr 127.0.0.2 goto upstreams"));
+        for upstream in ["127.0.0.1:81", "0.0.0.0:81"] {
+            let (both, state) = (with(upstream), state(&with(upstream)));
+            assert!(state.proxies().eq(&both[1..]) && state.unprotected().next().is_none());
+            assert!(state.fault(&both[0]).unwrap().contains("has the port of blog"));
+        }
+    }
+
+    #[test]
     fn a_registration_cannot_take_the_ports_of_others() {
         let shop = sidecar("shop", 80, "");
         let alone = script(std::slice::from_ref(&shop));
@@ -186,6 +219,7 @@ mod tests {
         ] {
             let both = [shop.clone(), stranger];
             assert_eq!((script(&both), state(&both).fault(&shop)), (alone.clone(), None));
+            assert!(state(&both).unprotected().eq(["x"]));
         }
         let both = [shop.clone(), Sidecar { outbound_port: shop.outbound_port, ..sidecar("blog", 81, "") }];
         assert!(!script(&both).contains("goto calls_"), "neither owner may reach the other's proxy");
