@@ -170,7 +170,7 @@ impl Proxy {
             self.session.attempts += 1;
             self.stats.control_plane(false);
             self.connected.send_replace(None);
-            agent::set_tap(0);
+            agent::set_tap(agent::Taps::default());
             self.store.save(&mut self.session, self.credentials.as_ref());
             if let Err(error) = ended {
                 tracing::warn!("no connection to the control plane at {address}, retrying: {error:#}");
@@ -221,8 +221,8 @@ impl Proxy {
                     let response = response.map_err(|status| anyhow::anyhow!(describe(&status)))?;
                     let response = response.context("the control plane has closed the stream")?;
                     (self.session.index, self.session.attempts) = (nonce::index(&response.nonce), 0);
-                    if let Some((percent, reply)) = runtime::read_tap(&response) {
-                        agent::set_tap(percent);
+                    if let Some((taps, reply)) = runtime::read_tap(&response) {
+                        agent::set_tap(taps);
                         requests.send(reply).await?;
                         continue;
                     }

@@ -1,11 +1,13 @@
 //! The access logs that go to the agent, as entries of Envoy's access log service: refused calls, and all requests while
 //! the proxy is tapped. Worker threads queue the entries, and the thread of the xDS client sends them.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
+use parking_lot::RwLock;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 use tonic::Request;
@@ -59,6 +61,8 @@ const PATH_MAX: usize = 256;
 
 /// The percentage of requests that are tapped.
 static TAP_PERCENT: AtomicU8 = AtomicU8::new(0);
+static HAS_TAPPED_CLUSTERS: AtomicBool = AtomicBool::new(false);
+static TAPPED_CLUSTERS: RwLock<BTreeMap<String, u8>> = RwLock::new(BTreeMap::new());
 
 /// The queues for the only control plane of this process.
 static QUEUES: OnceLock<Queues> = OnceLock::new();
@@ -79,9 +83,12 @@ pub(crate) struct RequestLine {
 
 impl RequestLine {
     pub(crate) fn of(request: &dyn RequestAttributes) -> Self {
-        let method =
-            request.header(":method").and_then(|name| RequestMethod::from_str_name(str::from_utf8(&name).ok()?));
-        let path = request.path();
+        Self::new(&request.header(":method").unwrap_or_default(), request.path())
+    }
+
+    pub(crate) fn new(method: &[u8], target: &[u8]) -> Self {
+        let method = str::from_utf8(method).ok().and_then(RequestMethod::from_str_name);
+        let path = target.split(|byte| *byte == b'?').next().unwrap_or_default();
         let path = String::from_utf8_lossy(path.get(..PATH_MAX).unwrap_or(path)).into_owned();
         Self { method: method.unwrap_or_default(), path }
     }
@@ -102,13 +109,24 @@ impl ShadowResult {
     }
 }
 
-pub(crate) fn set_tap(percent: u8) {
-    TAP_PERCENT.store(percent, Ordering::Relaxed);
+/// The percentage of the requests that are tapped: of all, and of the detected ones to some clusters.
+#[derive(Default)]
+pub(crate) struct Taps {
+    pub(crate) percent: u8,
+    pub(crate) of_clusters: BTreeMap<String, u8>,
 }
 
-/// Whether the next request is tapped.
-pub(crate) fn is_sampled() -> bool {
-    let percent = TAP_PERCENT.load(Ordering::Relaxed);
+pub(crate) fn set_tap(Taps { percent, of_clusters }: Taps) {
+    TAP_PERCENT.store(percent, Ordering::Relaxed);
+    HAS_TAPPED_CLUSTERS.store(!of_clusters.is_empty(), Ordering::Relaxed);
+    *TAPPED_CLUSTERS.write() = of_clusters;
+}
+
+/// Whether the next request is tapped. `cluster` is that of a request whose protocol was detected.
+pub(crate) fn is_sampled(cluster: Option<&str>) -> bool {
+    let cluster = cluster.filter(|_| HAS_TAPPED_CLUSTERS.load(Ordering::Relaxed));
+    let of_cluster = cluster.and_then(|cluster| TAPPED_CLUSTERS.read().get(cluster).copied());
+    let percent = TAP_PERCENT.load(Ordering::Relaxed).max(of_cluster.unwrap_or(0));
     percent > 0 && rand::random_range(0..100) < percent
 }
 

@@ -64,6 +64,33 @@ pub(crate) enum ClientCert {
     Set,
     /// The header also gets the certificate and its chain.
     SetWithChain,
+    /// The header passes unchanged, and the request gets no header of the proxy.
+    Unchanged,
+}
+
+impl HttpSettings {
+    /// The settings for the HTTP/2 requests in a TCP connection, which pass as they are.
+    pub(crate) const fn of_detected() -> Self {
+        Self {
+            has_rbac: false,
+            has_faults: false,
+            path: PathRules { normalizes: false, merges_slashes: false, escaped_slashes: EscapedSlashes::Keep },
+            underscores: Underscores::Allow,
+            dropped: Vec::new(),
+            client_cert: ClientCert::Unchanged,
+            trusted_hops: None,
+            takes_websockets: true,
+            head_max: 256 << 10,
+            header_timeout: None,
+            age_max: None,
+            tracer: None,
+        }
+    }
+
+    /// Whether a request gets `x-request-id` and `x-forwarded-proto` if it lacks them.
+    pub(crate) fn adds_headers(&self) -> bool {
+        self.client_cert != ClientCert::Unchanged
+    }
 }
 
 pub(super) fn read(wire: &HttpConnectionManager) -> Result<FilterChain, Fault> {

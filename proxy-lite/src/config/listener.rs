@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use weft_names::{OPTIONAL_PROXY_HEADER, on_demand};
+use weft_names::{OPTIONAL_PROXY_HEADER, detection, on_demand};
 use weft_proto::Any;
 use weft_proto::envoy::core::TrafficDirection;
 use weft_proto::envoy::filter::network::connection_limit::ConnectionLimit;
@@ -184,10 +184,14 @@ impl Listener {
     }
 
     fn of_chain(wire: &Wire, chain: &WireChain) -> Result<Self, Fault> {
-        only!(chain, reads [name, filter_chain_match, filters, transport_socket], ignores [metadata]);
+        only!(chain, reads [name, filter_chain_match, filters, transport_socket, metadata]);
         let tls = TlsSettings::downstream(chain.transport_socket.as_ref())?;
         let (connections_max, filters) = connection_limit(&chain.filters)?;
-        let service = spoken(&filters)?;
+        let mut service = spoken(&filters)?;
+        if let (FilterChain::Tcp { proxy, .. }, Some(metadata)) = (&mut service, &chain.metadata) {
+            // No rule for callers may depend on the result.
+            proxy.detects_protocol = tls.mesh.is_none() && metadata.filter_metadata.contains_key(detection::METADATA);
+        }
         let has_hops = matches!(&service, FilterChain::Http { rules, .. } if rules.trusted_hops > Some(0));
         Ok(Self {
             name: wire.name.clone(),

@@ -17,6 +17,8 @@ pub(crate) struct TcpProxy {
     pub(crate) clusters: Vec<(String, u32)>,
     /// The cluster of a connection is the one with the server name of its TLS handshake.
     pub(crate) is_by_server_name: bool,
+    /// The proxy counts the requests of HTTP/1 in the connections, and balances those of HTTP/2.
+    pub(crate) detects_protocol: bool,
     /// Load balancers that hash use the address of the client.
     pub(crate) hashes_source: bool,
     /// The idle timeout of a TCP connection; `None`: unlimited.

@@ -25,7 +25,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Instant;
 
 pub(crate) use http2_connection::{Connection, Event, IDLE_MAX, is_preface};
-pub(crate) use tunnel::{HalfClose, tunnel};
+pub(crate) use tunnel::{HalfClose, Observer, Sender, tunnel};
 
 use crate::address::NetAddr;
 use crate::buffer::{self, Reader};

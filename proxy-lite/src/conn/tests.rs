@@ -160,7 +160,7 @@ async fn a_websocket_ends_with_its_client_and_a_tcp_connection_goes_on() {
         let ((down, client), (up, _server)) = (UnixStream::pair().unwrap(), UnixStream::pair().unwrap());
         drop(client);
         let [mut down, mut up] = [down, up].map(|stream| Conn::new(Stream::Unix(stream)));
-        timeout(Duration::from_secs(patience), tunnel(&mut down, &mut up, None, half_close, |_| ())).await.is_ok()
+        timeout(Duration::from_secs(patience), tunnel(&mut down, &mut up, None, half_close, &mut ())).await.is_ok()
     };
     assert_eq!(tokio::join!(run(HalfClose::Ends, 60), run(HalfClose::Allowed, 3)), (true, false));
 }

@@ -25,6 +25,36 @@ pub(crate) enum HalfClose {
     Ends,
 }
 
+/// The sender of the bytes in one direction of a tunnel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sender {
+    Client,
+    Server,
+}
+
+/// Sees the bytes of a tunnel, and cannot change them.
+pub(crate) trait Observer {
+    /// Sees bytes before they are forwarded. `Pending` holds them back, and they are shown again.
+    fn poll_see(&mut self, _: &mut Context<'_>, _: Sender, _: &[u8]) -> Poll<()> {
+        Poll::Ready(())
+    }
+
+    /// Learns that one side sends nothing more.
+    fn see_end(&mut self, _: Sender) {}
+
+    /// Whether it has to see further bytes, which therefore cannot stay in the kernel.
+    fn needs_bytes(&self) -> bool {
+        false
+    }
+
+    /// Whether the tunnel should end now, and leave both connections open.
+    fn takes_over(&mut self) -> bool {
+        false
+    }
+}
+
+impl Observer for () {}
+
 /// The state of one direction of a tunnel between two connections.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Half {
@@ -43,7 +73,6 @@ enum Side {
 }
 
 /// Copies bytes between the connections of a client and an endpoint. After `idle` without any bytes, both are closed.
-/// `begins` sees the first bytes of the client.
 ///
 /// # Errors
 /// One of the connections has failed.
@@ -52,13 +81,20 @@ pub(crate) async fn tunnel(
     other: &mut Conn,
     idle: Option<Duration>,
     half_close: HalfClose,
-    begins: impl Fn(&[u8]),
+    observer: &mut dyn Observer,
 ) -> io::Result<()> {
     let (mut there, mut back) = (Half::Open, Half::Open);
     let (mut deadline, mut moved) = (Deadline::default(), ((0, false), clock::now()));
     let was_idle = std::future::poll_fn(|cx| {
-        there.carry(cx, one, other, &begins)?;
-        back.carry(cx, other, one, &|_| ())?;
+        for sender in [Sender::Client, Sender::Server] {
+            match sender {
+                Sender::Client => there.carry(cx, one, other, (sender, observer)),
+                Sender::Server => back.carry(cx, other, one, (sender, observer)),
+            }?;
+            if (there, back) == (Half::Open, Half::Open) && !one.is_blocked() && observer.takes_over() {
+                return Poll::Ready(Ok(false));
+            }
+        }
         there.watch(cx, back, other, one);
         back.watch(cx, there, one, other);
         if there.is_over() && back.is_over() {
@@ -96,9 +132,9 @@ impl Half {
         cx: &mut Context<'_>,
         from: &mut Conn,
         to: &mut Conn,
-        begins: &dyn Fn(&[u8]),
+        observing: (Sender, &mut dyn Observer),
     ) -> io::Result<()> {
-        match self.poll(cx, from, to, begins) {
+        match self.poll(cx, from, to, observing) {
             Poll::Ready(Err(Side::Writer)) => *self = Self::Failed,
             Poll::Ready(Err(Side::Reader(error))) => return Err(error),
             Poll::Ready(Ok(())) => {}
@@ -132,19 +168,22 @@ impl Half {
         cx: &mut Context<'_>,
         from: &mut Conn,
         to: &mut Conn,
-        begins: &dyn Fn(&[u8]),
+        (sender, observer): (Sender, &mut dyn Observer),
     ) -> Poll<Result<(), Side>> {
         let writer = |_: io::Error| Side::Writer;
         while *self == Self::Open {
             if !from.input.is_empty() {
                 ready!(to.poll_flush(cx)).map_err(writer)?;
-                if from.received == from.input.len() as u64 {
-                    begins(&from.input);
-                }
+                ready!(observer.poll_see(cx, sender, &from.input));
                 std::mem::swap(&mut from.input, &mut to.output);
             }
             ready!(to.poll_flush(cx)).map_err(writer)?;
-            if ready!(from.poll_fill_for(cx, to)).map_err(Side::Reader)? == 0 {
+            let read = if observer.needs_bytes() { from.poll_fill(cx) } else { from.poll_fill_for(cx, to) };
+            let read = ready!(read).map_err(Side::Reader);
+            if !matches!(read, Ok(1..)) {
+                observer.see_end(sender);
+            }
+            if read? == 0 {
                 *self = Self::Ending;
             }
         }

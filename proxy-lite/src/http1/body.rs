@@ -85,30 +85,39 @@ impl Body {
                 Self::Chunked(Chunk::Trailers(_)) => false,
                 Self::Done | Self::Length(_) | Self::UntilEnd | Self::Chunked(Chunk::Data(_)) => true,
             };
-            let (bytes, next) = match self {
-                Self::Done => return Ok((taken, carried)),
-                Self::UntilEnd => (rest.len(), None),
-                Self::Length(left) => {
-                    let bytes = within(rest, *left);
-                    *left -= bytes as u64;
-                    (bytes, (*left == 0).then_some(Self::Done))
-                }
-                Self::Chunked(chunk) => match chunk.take(rest)? {
-                    Some((bytes, next)) => (bytes, next),
-                    None => return Ok((taken, carried)),
-                },
-            };
+            let bytes = self.skip(rest)?;
+            if bytes == 0 {
+                return Ok((taken, carried));
+            }
             if goes_on {
                 out.extend_from_slice(&rest[..bytes]);
-            } else if !unpacks && next == Some(Self::Done) {
+            } else if !unpacks && self.is_done() {
                 out.extend_from_slice(b"\r\n");
             }
             taken += bytes;
             carried += if is_carried { bytes } else { 0 };
-            if let Some(next) = next {
-                *self = next;
-            }
         }
+    }
+
+    /// Reads the next part of the body, and returns its length. 0: the body is complete, or more input is needed.
+    ///
+    /// # Errors
+    /// The framing is invalid.
+    pub(crate) fn skip(&mut self, input: &[u8]) -> Result<usize, ParseError> {
+        let (bytes, next) = match self {
+            Self::Done => (0, None),
+            Self::UntilEnd => (input.len(), None),
+            Self::Length(left) => {
+                let bytes = within(input, *left);
+                *left -= bytes as u64;
+                (bytes, (*left == 0).then_some(Self::Done))
+            }
+            Self::Chunked(chunk) => chunk.take(input)?.unwrap_or_default(),
+        };
+        if let Some(next) = next {
+            *self = next;
+        }
+        Ok(bytes)
     }
 
     /// Reads this number of bytes if all of them are content of the body, and returns whether they are.

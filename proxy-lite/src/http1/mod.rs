@@ -1,6 +1,7 @@
 //! HTTP/1.1 (RFC 9112), without IO: parses and writes heads, and finds the end of bodies.
 
 pub(crate) mod body;
+pub(crate) mod exchanges;
 mod fields;
 mod forwarded;
 #[cfg(any(test, feature = "fuzz"))]

@@ -176,7 +176,7 @@ impl<'r> ForwardedRequest<'r> {
             tokens: None,
             target: None,
             forwarded: None,
-            id: (!has_id).then(|| id(rand::random())),
+            id: (!has_id && rules.adds_headers()).then(|| id(rand::random())),
         }
     }
 
@@ -253,7 +253,7 @@ impl<'r> ForwardedRequest<'r> {
             line(out, forwarded::FOR, &own.addresses);
             line(out, forwarded::EXTERNAL_ADDRESS, own.client);
         }
-        if !has_proto {
+        if !has_proto && self.rules.adds_headers() {
             line(out, "x-forwarded-proto", self.scheme());
         }
         if let Some(caller) = self.caller {
@@ -378,7 +378,7 @@ impl Request<'_, '_> {
         let is_own = match name.len() {
             4 => name.eq_ignore_ascii_case("host"),
             14 => name.eq_ignore_ascii_case("content-length"),
-            23 => name.eq_ignore_ascii_case("x-forwarded-client-cert"),
+            23 => name.eq_ignore_ascii_case("x-forwarded-client-cert") && rules.adds_headers(),
             _ => false,
         };
         let is_dropped = |name: &str| {

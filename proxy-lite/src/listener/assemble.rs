@@ -3,7 +3,7 @@
 //! same `Arc`, and are compared by pointer.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::access_log::{Logs, Writers};
@@ -36,7 +36,7 @@ pub(crate) struct Config {
 /// A listener that can serve.
 pub(crate) struct ActiveListener {
     /// The resources that the listener was assembled from.
-    from: Dependencies,
+    pub(super) from: Dependencies,
     pub(crate) name: String,
     pub(crate) address: NetAddr,
     /// The TLS settings for client connections, and this proxy's certificate with the trusted roots. `None`: plain
@@ -107,7 +107,8 @@ impl ActiveListener {
 }
 
 /// The resources that a listener depends on. While they stay the same, the listener is reused.
-struct Dependencies {
+#[derive(Clone)]
+pub(super) struct Dependencies {
     listener: Arc<Listener>,
     routes: Option<Arc<Routes>>,
     /// The clusters of the route table or of the TCP proxy, in its order, then those of the authorization service and of
@@ -157,10 +158,15 @@ impl Tcp {
         self.proxy.authorizers.iter().zip(self.of_authorizers.iter().map(Option::as_ref))
     }
 
-    /// The cluster for the next connection: a random one, by weight.
+    /// The cluster with this name, or else one for a new connection.
+    pub(crate) fn target_named(&self, name: &str) -> Option<&Arc<Target>> {
+        self.targets.iter().find(|target| target.cluster.name == name).or_else(|| self.target())
+    }
+
+    /// The cluster for the next connection: a random one, by weight. [`Target::member`] is the cluster that gets it.
     pub(crate) fn target(&self) -> Option<&Arc<Target>> {
         if let [only] = self.targets.as_slice() {
-            return Some(only.member());
+            return Some(only);
         }
         let weights = || self.proxy.clusters.iter().map(|(_, weight)| u64::from(*weight));
         let mut point = rand::random_range(0..weights().sum::<u64>().max(1));
@@ -169,17 +175,17 @@ impl Tcp {
             point = point.saturating_sub(*weight);
             is_hit
         };
-        Some(self.targets.iter().zip(weights()).find(is_hit)?.0.member())
+        Some(self.targets.iter().zip(weights()).find(is_hit)?.0)
     }
 }
 
 pub(crate) struct Http {
     pub(crate) settings: HttpSettings,
     pub(crate) routes: Arc<Routes>,
-    filters: Vec<Arc<FilterSettings>>,
+    pub(super) filters: Vec<Arc<FilterSettings>>,
     /// The clusters of the route table, in its order, then those of the authorization service and of the collector of
     /// spans; `None`: the cluster is not known, or cannot be used for HTTP.
-    targets: Vec<Option<Arc<Target>>>,
+    pub(super) targets: Vec<Option<Arc<Target>>>,
 }
 
 impl Http {
@@ -488,7 +494,19 @@ impl Assembler<'_> {
         let target = before.filter(is_same).cloned().unwrap_or_else(|| {
             let (cluster, stats) = (Arc::clone(cluster), self.stats.cluster(name));
             stats.members(&endpoints.list);
-            Arc::new(Target { cluster, endpoints, balance, identity, external_tls, stats, protocol, members })
+            let (is_detected, of_streams) = (false, OnceLock::new());
+            Arc::new(Target {
+                cluster,
+                endpoints,
+                balance,
+                identity,
+                external_tls,
+                stats,
+                protocol,
+                members,
+                is_detected,
+                of_streams,
+            })
         });
         self.targets.insert(name.to_owned(), Arc::clone(&target));
         Ok(Some(target))

@@ -64,20 +64,26 @@ impl ListenerHandle {
         Self { is_http: Some(live.is_http()), ..self.clone() }
     }
 
+    /// A handle for a TCP connection that goes on as one of the listener's new protocol, HTTP.
+    pub(crate) fn speaking_http(&self) -> Self {
+        Self { is_http: Some(true), ..self.begun() }
+    }
+
     /// Whether the listener now has another protocol than the connection.
-    fn is_outdated(&self) -> bool {
+    pub(crate) fn is_outdated(&self) -> bool {
         self.inner.live.borrow().as_ref().is_some_and(|live| self.is_http == Some(!live.is_http()))
     }
 
     /// Waits until the listener has another protocol than the connection, and rules that the former one cannot enforce for
-    /// this caller. A TCP connection of the application ends anyway, so that its next requests follow the routes.
-    pub(crate) async fn until_unfit(&self, caller: Option<&Peer>) {
+    /// this caller. A TCP connection of the application ends anyway, so that its next requests follow the routes, unless it
+    /// `carries_http`: then the proxy knows where its requests end.
+    pub(crate) async fn until_unfit(&self, caller: Option<&Peer>, carries_http: &Cell<bool>) {
         loop {
             if self.is_outdated() {
                 if !self.inner.live.borrow().as_ref().is_some_and(|live| live.allows_all(caller)) {
                     return;
                 }
-                if caller.is_none() && self.is_http == Some(false) {
+                if caller.is_none() && self.is_http == Some(false) && !carries_http.get() {
                     return Box::pin(sleep(PROTOCOL_GRACE)).await;
                 }
             }

@@ -5,6 +5,7 @@
 //! ```
 
 mod assemble;
+mod detected;
 mod handle;
 mod socket;
 #[cfg(test)]

@@ -198,7 +198,7 @@ impl Caller {
     fn evaluate(&self, live: &Arc<ActiveListener>, http: &Http) -> CachedDecision {
         let both = live.secured.as_ref().zip(self.peer.as_ref());
         let forwarded_cert = both.and_then(|((_, own), peer)| match http.settings.client_cert {
-            ClientCert::Drop => None,
+            ClientCert::Drop | ClientCert::Unchanged => None,
             ClientCert::Set => Some(peer.header(&own.own).into()),
             ClientCert::SetWithChain => Some(peer.header_with_chain(&own.own).into()),
         });

@@ -242,8 +242,9 @@ impl Forwarding<'_> {
 
     /// Forwards the bytes of an upgraded connection until it ends or is idle for too long, or the RBAC rules deny the client.
     async fn upgraded(&mut self, mut held: PooledConn) -> After {
+        let unobserved = &mut ();
         let ended = tokio::select! {
-            ended = tunnel(self.client, &mut held.conn, self.request.timeouts.idle, HalfClose::Ends, |_| ()) => ended,
+            ended = tunnel(self.client, &mut held.conn, self.request.timeouts.idle, HalfClose::Ends, unobserved) => ended,
             () = self.caller.until_denied(self.current) => Ok(()),
         };
         if ended.is_ok() {

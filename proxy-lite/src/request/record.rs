@@ -107,8 +107,8 @@ impl Record {
     /// Begins to record a request for the statistics and the access log. `request` is `None` if the request could not
     /// be parsed.
     pub(super) fn begin(live: &Arc<ActiveListener>, request: Option<&ForwardedRequest<'_>>) -> Self {
-        let tapped =
-            request.filter(|_| live.logs.has_tap && agent::is_sampled()).map(|request| RequestLine::of(request));
+        let is_tapped = || live.logs.has_tap && agent::is_sampled(live.detected_cluster());
+        let tapped = request.filter(|_| is_tapped()).map(|request| RequestLine::of(request));
         let logged = (live.logs.is_on() || tapped.is_some()).then(|| {
             let value = |name: &str| RequestAttributes::header(request?, name);
             let request = live.logs.request_headers(value);

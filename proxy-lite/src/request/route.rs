@@ -4,6 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use weft_names::detection::Detected;
+
 use super::admit::Caller;
 use super::authorize::{Check, Guard};
 use super::failure::Failure;
@@ -18,8 +20,6 @@ use super::route_state::RouteState;
 use super::serve::{Next, Reply};
 use crate::access_log::{Entry, Flags};
 use crate::address::NetAddr;
-use crate::buffer;
-use crate::clock;
 use crate::config::Protocol;
 use crate::http1::head::Head;
 use crate::http1::request::{ForwardedRequest, Request};
@@ -28,6 +28,7 @@ use crate::http1::websocket::Handshake;
 use crate::listener::Http;
 use crate::routes::{Action, Expired, Forward, HashPolicy, Random, RequestHash, Route, Timeouts, WeightedCluster};
 use crate::upstream::Choice;
+use crate::{buffer, clock};
 
 /// A request of a client, before it is decided where it goes.
 pub(super) struct Incoming<'r> {
@@ -114,6 +115,9 @@ impl Incoming<'_> {
         self.sent.write(upgrades, &mut head);
         self.record.propagate(target, &mut head);
         let (is_head, is_grpc, is_on_stream) = (request.method == "HEAD", request.is_grpc(), request.is_on_stream());
+        if target.is_detected {
+            target.stats.detected(if is_grpc { Detected::Grpc } else { Detected::Http2 });
+        }
         let is_bridged = is_grpc && !is_on_stream && target.speaks() == Protocol::Http2;
         let timeouts = forward.timeouts;
         let of_caller = request.deadline().and_then(|callers| Some((timeouts.of_caller(callers)?, Expired::Caller)));

@@ -1,10 +1,11 @@
 //! The statistics of a cluster: connections and requests to its endpoints.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use weft_names::detection::{Detected, UNANSWERED};
 use weft_ordered::CollectOrdered as _;
 
 use super::count::{Active, Responses, add, read};
@@ -19,12 +20,15 @@ pub(crate) struct ClusterStats {
     connections: AtomicU64,
     failures: AtomicU64,
     forwarded: AtomicU64,
-    forwarded_http: AtomicU64,
+    /// The bits of the protocols that were detected since the last report, and of those in the last report.
+    detected: AtomicU8,
+    reported: AtomicU8,
     active_connections: AtomicU64,
     received: AtomicU64,
     sent: AtomicU64,
     requests: AtomicU64,
     active_requests: AtomicU64,
+    active_streams: AtomicU64,
     active_retries: AtomicU64,
     waiting: AtomicU64,
     responses: Responses,
@@ -65,13 +69,15 @@ pub(crate) enum UpstreamEvent {
     TlsError,
     /// The endpoint's certificate has an identity that the cluster does not accept.
     WrongIdentity,
+    /// The connection of an observed request has ended before a response.
+    Unanswered,
 }
 
 /// The statuses with which the filters of a called sidecar refuse requests, with the names of their counters.
 const REFUSALS: [(u16, &str); 3] = [(401, "upstream_rq_401"), (403, "upstream_rq_403"), (429, "upstream_rq_429")];
 
 /// All events of a cluster, with the names of their counters.
-const EVENTS: [(UpstreamEvent, &str); 13] = [
+const EVENTS: [(UpstreamEvent, &str); 14] = [
     (UpstreamEvent::ConnectTimeout, "upstream_cx_connect_timeout"),
     (UpstreamEvent::NoneHealthy, "upstream_cx_none_healthy"),
     (UpstreamEvent::Overflow, "upstream_rq_pending_overflow"),
@@ -85,6 +91,7 @@ const EVENTS: [(UpstreamEvent, &str); 13] = [
     (UpstreamEvent::TlsHandshake, "ssl.handshake"),
     (UpstreamEvent::TlsError, "ssl.connection_error"),
     (UpstreamEvent::WrongIdentity, "ssl.fail_verify_san"),
+    (UpstreamEvent::Unanswered, UNANSWERED),
 ];
 
 impl ClusterStats {
@@ -98,9 +105,25 @@ impl ClusterStats {
         add(&self.forwarded, 1);
     }
 
-    /// Counts a forwarded TCP connection in which the client speaks HTTP.
-    pub(crate) fn forwarded_http(&self) {
-        add(&self.forwarded_http, 1);
+    /// Notes the protocol of a forwarded TCP connection.
+    pub(crate) fn detected(&self, protocol: Detected) {
+        if self.detected.load(Ordering::Relaxed) & protocol as u8 == 0 {
+            self.detected.fetch_or(protocol as u8, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether the last TCP connections have carried HTTP.
+    pub(crate) fn carries_http(&self) -> bool {
+        (self.detected.load(Ordering::Relaxed) | self.reported.load(Ordering::Relaxed)) > Detected::Tcp as u8
+    }
+
+    /// The bits of the protocols for the next report. Without new ones, open connections still have the former ones.
+    fn report_detected(&self) -> u8 {
+        let new = self.detected.swap(0, Ordering::Relaxed);
+        if new != 0 {
+            self.reported.store(new, Ordering::Relaxed);
+        }
+        self.reported.load(Ordering::Relaxed)
     }
 
     /// Counts a response.
@@ -131,6 +154,11 @@ impl ClusterStats {
     /// Counts an active request to the cluster until the returned value is dropped.
     pub(crate) fn request(self: &Arc<Self>) -> Active<Self> {
         Active::new(self, |calls| &calls.active_requests)
+    }
+
+    /// The same for a request in a TCP connection, which the circuit breakers have counted as a whole.
+    pub(crate) fn stream(self: &Arc<Self>) -> Active<Self> {
+        Active::new(self, |calls| &calls.active_streams)
     }
 
     /// Counts a request as waiting for a connection to an endpoint, until the returned value is dropped.
@@ -200,10 +228,10 @@ impl ClusterStats {
 
     /// What the control plane needs to know about the calls to the cluster.
     pub(super) fn totals(&self) -> Totals {
-        use UpstreamEvent::{GrpcFailure, NoneHealthy, Overflow, ProtocolError, Reset, Retry, Timeout};
+        use UpstreamEvent::{GrpcFailure, NoneHealthy, Overflow, ProtocolError, Reset, Retry, Timeout, Unanswered};
         let classes = ["upstream_rq_1xx", "upstream_rq_2xx", "upstream_rq_3xx", "upstream_rq_4xx", "upstream_rq_5xx"];
-        let events =
-            [GrpcFailure, NoneHealthy, Overflow, ProtocolError, Reset, Retry, Timeout].map(|event| event as usize);
+        let events = [GrpcFailure, NoneHealthy, Overflow, ProtocolError, Reset, Retry, Timeout, Unanswered]
+            .map(|event| event as usize);
         let events = events.map(|event| (EVENTS[event].1, read(&self.events[event])));
         let refusals = REFUSALS.iter().zip(&self.refusals).map(|((_, name), counter)| (*name, read(counter)));
         let connections = [
@@ -211,7 +239,6 @@ impl ClusterStats {
             ("upstream_cx_total", read(&self.connections) + read(&self.failures)),
             ("upstream_cx_connect_fail", read(&self.failures)),
             ("upstream_cx_forwarded", read(&self.forwarded)),
-            ("upstream_cx_forwarded_http", read(&self.forwarded_http)),
             ("upstream_cx_rx_bytes_total", read(&self.received)),
             ("upstream_cx_tx_bytes_total", read(&self.sent)),
             ("upstream_rq_total", read(&self.requests)),
@@ -228,6 +255,7 @@ impl ClusterStats {
             buckets: times.buckets,
             sum_us: times.sum_us,
             open: read(&self.active_connections),
+            detected: self.report_detected(),
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use weft_names::cluster_name;
+use weft_names::{cluster_name, detection};
 use weft_proto::otlp::metrics::v1::metric::Data;
 use weft_proto::otlp::metrics::v1::{
     AggregationTemporality, Gauge, Histogram, HistogramDataPoint, Metric, NumberDataPoint, Sum, number_data_point,
@@ -22,6 +22,8 @@ pub(super) struct Totals {
     pub(super) buckets: [u64; BOUNDS_US.len() + 1],
     pub(super) sum_us: u64,
     pub(super) open: u64,
+    /// The bits of the detected protocols.
+    pub(super) detected: u8,
 }
 
 /// Remembers what was reported last.
@@ -79,6 +81,9 @@ fn changes(last: &Totals, now: &Totals, interval: (u64, u64)) -> Vec<(&'static s
         changes.push(("upstream_rq_time", Data::Histogram(Histogram { data_points, aggregation_temporality })));
     }
     changes.extend((now.open > 0).then(|| ("upstream_cx_active", gauge(now.open, interval))));
+    if now.detected != 0 && !changes.is_empty() {
+        changes.push((detection::GAUGE, gauge(now.detected.into(), interval)));
+    }
     changes
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use tokio::task::spawn_local;
 use tokio::time::{Instant, timeout};
 
@@ -361,6 +361,8 @@ const fn gcd(one: usize, other: usize) -> usize {
 fn keepalive(target: &Target) -> Option<Keepalive> {
     let patience = target.cluster.connect_timeout;
     match target.cluster.connections.pings {
+        // The pings would reach an application, and gRPC servers end a connection with too many.
+        _ if target.is_detected => None,
         Some(pings) => {
             let (interval, close_after) = (Some(pings.interval), pings.timeout);
             Some(Keepalive { interval, drain_after: patience.min(close_after), close_after })
@@ -412,7 +414,9 @@ impl Connecting {
                 pool.is_single.set(false);
                 // The requests that wait for a sidecar need the number of its threads, which is in its settings.
                 let is_first = target.identity.is_some() && pool.wanted(&pool.shared.borrow()).is_none();
-                let mut connecting = is_first.then_some(self);
+                let (mut connecting, _until_ready) =
+                    if target.is_detected { (None, Some(self)) } else { (is_first.then_some(self), None) };
+                let (mut ready, is_ready) = target.is_detected.then(oneshot::channel).unzip();
                 let (measured, opened) = (target.identity.as_ref().map(|_| Rc::downgrade(&pool)), Instant::now());
                 let on_event = move |event| {
                     if matches!(event, Event::Silent) {
@@ -423,7 +427,7 @@ impl Connecting {
                         let took = ((opened - begun) / 2).min(opened.elapsed());
                         pool.round_trip.set(Some(pool.round_trip.get().map_or(took, |least| least.min(took))));
                     }
-                    drop(connecting.take());
+                    drop((connecting.take(), ready.take().map(|ready| ready.send(()))));
                 };
                 let (connection, running) = Connection::open(conn, keepalive(&target), on_event);
                 spawn_local(async move {
@@ -431,6 +435,15 @@ impl Connecting {
                         tracing::debug!(%error, "a connection to an endpoint has failed");
                     }
                 });
+                // A sidecar accepts a connection before it knows whether its application does. No request is lost to that.
+                if let Some(is_ready) = is_ready
+                    && !matches!(timeout(target.cluster.connect_timeout, is_ready).await, Ok(Ok(())))
+                {
+                    connection.drain();
+                    let failure = ConnectError::Failed("the application has not answered in HTTP/2".to_owned());
+                    *pool.failure.borrow_mut() = Some(failure.clone());
+                    return Err(failure);
+                }
                 let (identity, idle_max) = (target.identity.clone(), target.cluster.connections.idle_max);
                 let usage = Usage::begin();
                 pool.shared.borrow_mut().push(Shared {

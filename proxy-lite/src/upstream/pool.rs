@@ -98,6 +98,7 @@ struct PoolKey {
     keeps_header_case: bool,
     tls_generation: Option<u64>,
     source: Source,
+    is_detected: bool,
 }
 
 struct Slots {
@@ -109,6 +110,7 @@ struct Slots {
     identity: Option<Arc<Identity>>,
     pools: Vec<Rc<EndpointPool>>,
     balancer: Balancer,
+    is_detected: bool,
     /// The same as `Pools::freed`.
     freed: Rc<Notify>,
 }
@@ -137,7 +139,7 @@ impl Call {
     /// Counts a request as pending while its connection is being opened, if the cluster sets a limit for such requests.
     fn pending(&self, target: &Target) -> Result<Option<Active<ClusterStats>>, PoolError> {
         let limits = &target.cluster.limits;
-        if !limits.has_pending || target.speaks() == Protocol::Tcp || self.pool().has_room() {
+        if !limits.has_pending || target.is_detected || target.speaks() == Protocol::Tcp || self.pool().has_room() {
             return Ok(None);
         }
         if !target.stats.may_wait(limits) {
@@ -195,12 +197,12 @@ pub(crate) struct PooledConn {
 impl PooledConn {
     /// Reports the result of the request to outlier detection. A failure counts like a response with the status 503.
     pub(crate) fn report(&self, is_fine: bool) {
-        self.report_status(if is_fine { 200 } else { 503 });
+        self.call.slots.report(self.call.chosen, if is_fine { 200 } else { 503 });
     }
 
-    /// Reports the status of the response to outlier detection.
+    /// Reports the status of the response to outlier detection. A detected status ejects no endpoint.
     pub(crate) fn report_status(&self, status: u16) {
-        self.call.slots.report(self.call.chosen, status);
+        self.call.slots.report(self.call.chosen, if self.call.slots.is_detected { 200 } else { status });
     }
 
     /// Records how long the endpoint took until its response began, for load balancing.
@@ -251,7 +253,7 @@ impl Pools {
     /// Takes a connection to an endpoint that is already open, as most requests can; `None`: [`Pools::take`] has to
     /// wait or to open one.
     pub(crate) fn at_once(&self, cx: &mut Context<'_>, target: &Arc<Target>, choice: &Choice) -> Option<PooledConn> {
-        let request = target.stats.request();
+        let request = target.request();
         if !is_admitted(target) {
             return None;
         }
@@ -311,7 +313,7 @@ impl Pools {
         let (stats, limits, is_tcp) = (&target.stats, &target.cluster.limits, target.speaks() == Protocol::Tcp);
         let (mut waiting, mut until) = (None, None);
         loop {
-            let request = stats.request();
+            let request = target.request();
             if is_admitted(target) {
                 return Ok(request);
             }
@@ -357,6 +359,7 @@ impl Pools {
                 keeps_header_case: target.cluster.keeps_header_case,
                 tls_generation: target.external_tls.as_ref().map(|tls| tls.generation),
                 source: target.cluster.source,
+                is_detected: target.is_detected,
             };
             Rc::clone(all.entry(key).or_insert_with(|| EndpointPool::new(self.threads, None)))
         });
@@ -373,7 +376,8 @@ impl Pools {
             stats: Arc::clone(&target.stats),
             identity: target.identity.clone(),
             pools,
-            balancer: Balancer::new(&target.balance),
+            balancer: Balancer::new(&target.balance).in_turns(target.is_detected),
+            is_detected: target.is_detected,
             freed: Rc::clone(&self.freed),
         })
     }
@@ -394,7 +398,7 @@ impl Pools {
 fn is_admitted(target: &Target) -> bool {
     let (active, limits, protocol) = (target.stats.active(), &target.cluster.limits, target.speaks());
     let has_connection = protocol == Protocol::Http2 || active <= limits.connections.into();
-    has_connection && (protocol == Protocol::Tcp || active <= limits.requests.into())
+    has_connection && (protocol == Protocol::Tcp || target.is_detected || active <= limits.requests.into())
 }
 
 impl Slots {

@@ -1,10 +1,12 @@
 //! A cluster with all resources that it refers to.
 
-use std::sync::Arc;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
 
 use super::balance::Balance;
-use crate::config::{Cluster, Endpoints, Protocol};
-use crate::stats::ClusterStats;
+use crate::address::NetAddr;
+use crate::config::{Cluster, Discovery, Endpoint, Endpoints, Protocol};
+use crate::stats::{Active, ClusterStats};
 use crate::tls::{ExternalClient, Identity};
 
 /// A cluster with its endpoints, or an aggregate cluster with its members.
@@ -18,9 +20,45 @@ pub(crate) struct Target {
     pub(crate) protocol: Protocol,
     /// The members of an aggregate cluster, in order of preference.
     pub(crate) members: Vec<Arc<Self>>,
+    /// Whether this is the result of [`Self::for_streams`].
+    pub(crate) is_detected: bool,
+    /// That result, once a client has needed it.
+    pub(crate) of_streams: OnceLock<Arc<Self>>,
 }
 
 impl Target {
+    /// This TCP cluster for the streams of clients that speak HTTP/2. It has the same endpoints, health and statistics.
+    /// `called` is the endpoint of a cluster that leads each client to the address that it has called.
+    pub(crate) fn for_streams(&self, called: Option<SocketAddr>) -> Arc<Self> {
+        let with = |endpoints: Arc<Endpoints>, balance| {
+            Arc::new(Self {
+                cluster: Arc::clone(&self.cluster),
+                endpoints,
+                balance,
+                identity: self.identity.clone(),
+                external_tls: self.external_tls.clone(),
+                stats: Arc::clone(&self.stats),
+                protocol: Protocol::Http2,
+                members: self.members.iter().map(|member| member.for_streams(None)).collect(),
+                is_detected: true,
+                of_streams: OnceLock::new(),
+            })
+        };
+        let Some(called) = called.filter(|_| matches!(self.cluster.discovery, Discovery::Called)) else {
+            return Arc::clone(
+                self.of_streams.get_or_init(|| with(Arc::clone(&self.endpoints), Arc::clone(&self.balance))),
+            );
+        };
+        let only = Endpoint { address: NetAddr::Ip(called), host: None, weight: 1, priority: 0, is_healthy: true };
+        let endpoints = Arc::new(Endpoints { list: vec![only], overprovisioning: 100 });
+        with(Arc::clone(&endpoints), Balance::new(&self.cluster, &endpoints, None))
+    }
+
+    /// Counts an active request or connection until the returned value is dropped.
+    pub(crate) fn request(&self) -> Active<ClusterStats> {
+        if self.is_detected { self.stats.stream() } else { self.stats.request() }
+    }
+
     /// The protocol that the endpoints of the cluster speak.
     pub(crate) const fn speaks(&self) -> Protocol {
         self.protocol

@@ -1,5 +1,6 @@
 //! Accepts the connections of clients, applies the limits of a gateway, and selects the filter chain.
 
+use std::cell::Cell;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -239,13 +240,8 @@ async fn select_chain(new: &mut NewConnection, current: &ListenerHandle, shared:
 pub(super) async fn accept_internal(mut connections: mpsc::Receiver<(String, UnixStream)>, shared: Shared) {
     while let Some((name, stream)) = connections.recv().await {
         if let Some(listener) = shared.chains.borrow().get(&name) {
-            spawn_local(tcp_proxy::serve(
-                Conn::new(Stream::Unix(stream)),
-                None,
-                None,
-                listener.begun(),
-                Rc::clone(&shared.pools),
-            ));
+            let (conn, listener, pools) = (Conn::new(Stream::Unix(stream)), listener.begun(), Rc::clone(&shared.pools));
+            spawn_local(async move { tcp_proxy::serve(conn, None, None, (listener, &Cell::default()), pools).await });
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Serves a connection in its filter chain: shakes hands, detects the protocol, and closes a connection that a newer
 //! configuration no longer allows.
 
+use std::cell::Cell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -213,18 +214,25 @@ pub(super) async fn serve(
     current: ListenerHandle,
     pools: Rc<Pools>,
 ) {
-    let Some((is_http, _open)) = current.get().map(|live| (live.is_http(), live.stats.connection())) else { return };
+    let Some((is_http, open)) = current.get().map(|live| (live.is_http(), live.stats.connection())) else { return };
+    let carries_http = Cell::new(false);
     let serving = async {
+        let (peer, current, pools) = (peer.clone(), current.clone(), Rc::clone(&pools));
         match (is_http, conn.agreed_on(TUNNELS)) {
-            (true, _) => serve_http(conn, peer.clone(), current.clone(), pools).await,
-            (false, true) => tcp_proxy::serve_tunnels(conn, peer.clone(), current.clone(), pools).await,
-            (false, false) => tcp_proxy::serve(conn, peer.clone(), target, current.clone(), pools).await,
+            (true, _) => serve_http(conn, peer, current, pools).await,
+            (false, true) => tcp_proxy::serve_tunnels(conn, peer, current, pools).await,
+            (false, false) => return tcp_proxy::serve(conn, peer, target, (current, &carries_http), pools).await,
         }
+        None
     };
-    tokio::select! {
+    let between_requests = tokio::select! {
         biased;
-        () = current.until_unfit(peer.as_deref()) => {}
-        () = serving => {}
+        () = current.until_unfit(peer.as_deref(), &carries_http) => None,
+        conn = serving => conn,
+    };
+    drop(open);
+    if let Some(conn) = between_requests {
+        Box::pin(serve(*conn, peer, None, current.speaking_http(), pools)).await;
     }
 }
 

@@ -1,11 +1,13 @@
 //! The runtime layer (RTDS), by which the control plane taps the proxy. It is not saved with the other resources: a tap
 //! ends with the connection to the control plane.
 
+use weft_names::detection::TAP_PREFIX;
 use weft_proto::Name as _;
 use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 use weft_proto::envoy::runtime::Runtime;
 use weft_proto::google::protobuf::value::Kind;
 
+use crate::access_log::agent::Taps;
 use crate::decode::unpack;
 
 const LAYER: &str = "weft";
@@ -16,16 +18,21 @@ pub(crate) fn subscription() -> DeltaDiscoveryRequest {
     DeltaDiscoveryRequest { type_url: Runtime::type_url(), resource_names_subscribe, ..Default::default() }
 }
 
-/// The percentage of requests to tap, and the acknowledgement of the response; `None`: the response has another type.
-pub(crate) fn read_tap(response: &DeltaDiscoveryResponse) -> Option<(u8, DeltaDiscoveryRequest)> {
+/// The requests to tap, and the acknowledgement of the response; `None`: the response has another type.
+pub(crate) fn read_tap(response: &DeltaDiscoveryResponse) -> Option<(Taps, DeltaDiscoveryRequest)> {
     if response.type_url != Runtime::type_url() {
         return None;
     }
-    let percent = response.resources.iter().find_map(|resource| {
-        let layer = unpack::<Runtime>(resource.resource.as_ref()?).ok()?.layer?;
-        let Some(Kind::NumberValue(wanted)) = layer.fields.get(TAP)?.kind else { return None };
-        (0..=100).rfind(|percent| f64::from(*percent) <= wanted)
-    });
+    let layers = response.resources.iter().filter_map(|it| unpack::<Runtime>(it.resource.as_ref()?).ok()?.layer);
+    let mut taps = Taps::default();
+    for (key, value) in layers.flat_map(|layer| layer.fields) {
+        let Some(Kind::NumberValue(wanted)) = value.kind else { continue };
+        let percent = (0..=100).rfind(|percent| f64::from(*percent) <= wanted).unwrap_or(0);
+        if key == TAP {
+            taps.percent = percent;
+        }
+        taps.of_clusters.extend(key.strip_prefix(TAP_PREFIX).map(|cluster| (cluster.to_owned(), percent)));
+    }
     let (type_url, response_nonce) = (response.type_url.clone(), response.nonce.clone());
-    Some((percent.unwrap_or(0), DeltaDiscoveryRequest { type_url, response_nonce, ..Default::default() }))
+    Some((taps, DeltaDiscoveryRequest { type_url, response_nonce, ..Default::default() }))
 }

@@ -10,6 +10,7 @@
 
 pub mod caller_address;
 pub mod cluster_name;
+pub mod detection;
 pub mod namespace;
 mod network;
 pub mod nonce;

@@ -12,12 +12,18 @@ pub(in crate::upstream) struct Balancer {
     usable: RefCell<Usable>,
     /// The endpoint that was selected, but has got no request yet.
     next: Cell<Option<usize>>,
+    in_turns: bool,
 }
 
 impl Balancer {
     pub(in crate::upstream) fn new(balance: &Arc<Balance>) -> Self {
         let usable = RefCell::new(Usable::new(balance, balance.now()));
-        Self { balance: Arc::clone(balance), usable, next: Cell::new(None) }
+        Self { balance: Arc::clone(balance), usable, next: Cell::new(None), in_turns: false }
+    }
+
+    /// Lets the endpoints take turns, unless the policy uses hashes.
+    pub(in crate::upstream) fn in_turns(self, in_turns: bool) -> Self {
+        Self { usable: RefCell::new(self.usable.into_inner().in_turns(in_turns)), in_turns, ..self }
     }
 
     pub(in crate::upstream) const fn balance(&self) -> &Arc<Balance> {
@@ -35,7 +41,7 @@ impl Balancer {
     ) -> Option<usize> {
         let usable = &mut *self.usable.borrow_mut();
         if !usable.is_valid(&self.balance) {
-            *usable = Usable::new(&self.balance, self.balance.now());
+            *usable = Usable::new(&self.balance, self.balance.now()).in_turns(self.in_turns);
             self.next.set(None);
         }
         if let Some(next) = self.next.get().filter(|next| !skipped.contains(next)) {

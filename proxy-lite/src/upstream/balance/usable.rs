@@ -59,6 +59,13 @@ impl Usable {
         Self { ejections, until, levels }
     }
 
+    pub(super) fn in_turns(mut self, in_turns: bool) -> Self {
+        for level in self.levels.iter_mut().filter(|level| in_turns && matches!(level.selection, Selection::Draws(_))) {
+            level.selection = Selection::Turns(Turns::new(level.candidates.list()));
+        }
+        self
+    }
+
     pub(super) fn is_valid(&self, balance: &Balance) -> bool {
         self.ejections == balance.detector.ejections() && self.until.is_none_or(|until| balance.now() < until)
     }

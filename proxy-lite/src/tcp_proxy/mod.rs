@@ -1,5 +1,9 @@
 //! The connections of a listener with a TCP proxy.
 
+mod detection;
+mod streams;
+
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
@@ -11,13 +15,14 @@ use crate::access_log::{Entry, Flags};
 use crate::address::NetAddr;
 use crate::clock;
 use crate::config::{Discovery, Protocol};
-use crate::conn::{Conn, Connection, Ends, HalfClose, tunnel};
+use crate::conn::{Conn, Connection, Ends};
 use crate::listener::{ActiveListener, ListenerHandle, Service, Tcp};
 use crate::request::Check;
 use crate::routes::hash_of_source;
 use crate::stats::WorkerStats;
 use crate::tls::Peer;
 use crate::upstream::{Choice, Client, Connected, PoolError, Pools, TRIES_MAX, Target, Want, connect};
+use detection::Detection;
 
 /// Serves the TCP connections that a client tunnels through the streams of an HTTP/2 connection. RBAC rules apply to
 /// each of them.
@@ -29,7 +34,7 @@ pub(crate) async fn serve_tunnels(conn: Conn, caller: Option<Rc<Peer>>, current:
         spawn_local(async move {
             down.ends = ends;
             if is_tunnel(&mut down).await {
-                serve(down, caller, None, current, pools).await;
+                serve(down, caller, None, (current, &Cell::default()), pools).await;
             }
         });
     };
@@ -52,48 +57,80 @@ async fn is_tunnel(down: &mut Conn) -> bool {
 
 /// Forwards a client's TCP connection to the cluster of the listener, until it ends or the RBAC rules deny the client.
 /// `selected` is the cluster that the server name of the connection has selected instead.
+///
+/// `carries_http` is set when the proxy detects HTTP. If the listener then becomes one for HTTP, the connection is returned
+/// between two requests.
 pub(crate) async fn serve(
     mut down: Conn,
     caller: Option<Rc<Peer>>,
     selected: Option<Arc<Target>>,
-    current: ListenerHandle,
+    (current, carries_http): (ListenerHandle, &Cell<bool>),
     pools: Rc<Pools>,
-) {
-    let Some(live) = current.get() else { return };
-    let Service::Tcp(tcp) = &live.service else { return };
-    let Some(target) = selected.as_ref().or_else(|| tcp.target()) else { return };
+) -> Option<Box<Conn>> {
+    let live = current.get()?;
+    let Service::Tcp(tcp) = &live.service else { return None };
+    let whole = selected.as_ref().or_else(|| tcp.target())?;
+    let target = if selected.is_some() { whole } else { whole.member() };
     WorkerStats::called();
-    if matches!(target.cluster.discovery, Discovery::Called) {
-        return serve_called(down, (&live, target), tcp, &current).await;
-    }
     let log = Log::begin(&live, target, down.ends, caller.as_deref());
+    let detection = Detection::new(target, &current, tcp.proxy.detects_protocol.then_some(carries_http));
+    let next = if matches!(target.cluster.discovery, Discovery::Called) {
+        serve_called(&mut down, (&log, target), tcp, &current, detection).await
+    } else {
+        serve_balanced(&mut down, (&log, target), tcp, (&current, &pools), detection).await
+    };
+    match next {
+        Next::Close => {}
+        // The client has to see that data may be missing.
+        Next::Reset => down.reset(),
+        Next::Requests => return Some(Box::new(down)),
+        Next::Streams => {
+            let _connection = target.request();
+            tokio::select! {
+                () = Box::pin(streams::serve(down, whole, &current, pools)) => {}
+                () = until_denied(&current, tcp, None) => {}
+            }
+        }
+    }
+    None
+}
+
+/// Forwards a connection to an endpoint of a cluster, if the filters of its listener allow it.
+async fn serve_balanced(
+    down: &mut Conn,
+    (log, target): (&Log<'_>, &Arc<Target>),
+    tcp: &Tcp,
+    (current, pools): (&ListenerHandle, &Rc<Pools>),
+    mut detection: Detection<'_>,
+) -> Next {
+    let Log { live, caller, .. } = *log;
     // Only the chain in which a transparent proxy closes denied connections has this log.
     if live.logs.has_refusals {
         crate::access_log::agent::refused_connection(&log.entry());
     }
-    let is_admitted = may(tcp, caller.as_deref());
+    let is_admitted = may(tcp, caller);
     if tcp.rules.is_some() {
         live.stats.judged(is_admitted);
     }
     if !is_admitted {
-        tracing::debug!(listener = live.name, caller = caller.as_ref().map(|peer| &peer.id), "RBAC: access denied");
+        tracing::debug!(listener = live.name, caller = caller.map(|peer| &peer.id), "RBAC: access denied");
         let termination = Some("rbac_access_denied_matched_policy[none]");
         if live.connection_logs.has_refusals {
             crate::access_log::agent::refused_connection(&log.entry());
         }
-        return log.write(&down, &Entry { termination, ..log.entry() });
+        return log.write(down, &Entry { termination, ..log.entry() });
     }
     let Some(_admitted) = live.stats.admit(live.admission.connections_max) else {
-        return log.write(&down, &Entry { flags: Flags::RATE_LIMITED, ..log.entry() });
+        return log.write(down, &Entry { flags: Flags::RATE_LIMITED, ..log.entry() });
     };
     if !tcp.proxy.rates.iter().all(|rate| rate.admit(clock::since_start())) {
         live.stats.limited(true);
-        return log.write(&down, &Entry { flags: Flags::RATE_LIMITED, ..log.entry() });
+        return log.write(down, &Entry { flags: Flags::RATE_LIMITED, ..log.entry() });
     }
     for authorizer in tcp.authorizers() {
-        let check = Check::new(authorizer, &live, log.ends.as_ref(), caller.as_deref(), "");
-        if !Box::pin(check.allows_connection(&pools)).await {
-            return log.write(&down, &Entry { flags: Flags::UNAUTHORIZED_EXTERNAL_SERVICE, ..log.entry() });
+        let check = Check::new(authorizer, live, log.ends.as_ref(), caller, "");
+        if !Box::pin(check.allows_connection(pools)).await {
+            return log.write(down, &Entry { flags: Flags::UNAUTHORIZED_EXTERNAL_SERVICE, ..log.entry() });
         }
     }
     let hash = down.ends.filter(|_| tcp.proxy.hashes_source).map(|(remote, _)| hash_of_source(remote.ip()));
@@ -111,70 +148,76 @@ pub(crate) async fn serve(
                 PoolError::Overflow => Flags::UPSTREAM_OVERFLOW,
                 PoolError::Failed(..) => Flags::UPSTREAM_CONNECTION_FAILURE,
             };
-            return log.write(&down, &Entry { flags, ..log.entry() });
+            detection.not_forwarded();
+            return log.write(down, &Entry { flags, ..log.entry() });
         }
     };
     // Outlier detection counts consecutive failures to connect, and this connection may last long.
     up.report(true);
     target.stats.forwarded();
     let Ok(_socket) = down.admit_endpoint(&up.conn) else {
-        return log.write(&down, &Entry { flags: Flags::UPSTREAM_OVERFLOW, ..log.entry() });
+        return log.write(down, &Entry { flags: Flags::UPSTREAM_OVERFLOW, ..log.entry() });
     };
-    let mut is_whole = true;
-    tokio::select! {
-        ended = tunnel(&mut down, &mut up.conn, tcp.proxy.idle, HalfClose::Allowed, count_http(target)) => is_whole = ended.is_ok(),
-        () = until_denied(&current, tcp, caller.as_deref()) => {
+    let next = tokio::select! {
+        next = detection.forward(down, &mut up.conn, tcp.proxy.idle) => next,
+        () = until_denied(current, tcp, caller) => {
             tracing::debug!(listener = live.name, "a connection is closed, because RBAC now denies its client");
+            Next::Close
         }
-    }
+    };
     target.stats.sent(up.conn.sent);
     target.stats.received(up.conn.received);
-    log.write(&down, &Entry { upstream: Some(up.address()), attempts: 1, ..log.entry() });
-    if !is_whole {
-        // Reset both connections: the client and the endpoint have to see that data may be missing.
-        down.reset();
+    log.write(down, &Entry { upstream: Some(up.address()), attempts: 1, ..log.entry() });
+    if next == Next::Reset {
         up.reset();
     }
+    next
 }
 
 /// Forwards a connection of the application to the address that it has called.
-async fn serve_called(mut down: Conn, (live, target): (&ActiveListener, &Target), tcp: &Tcp, current: &ListenerHandle) {
-    let log = Log::begin(live, target, down.ends, None);
-    let Some(address) = down.called.map(NetAddr::Ip) else { return };
+async fn serve_called(
+    down: &mut Conn,
+    (log, target): (&Log<'_>, &Target),
+    tcp: &Tcp,
+    current: &ListenerHandle,
+    mut detection: Detection<'_>,
+) -> Next {
+    let Some(address) = down.called.map(NetAddr::Ip) else { return Next::Close };
     let connected = connect(target, (&address, None), Want::Raw, None).await;
     target.stats.connected(connected.is_ok());
     let mut up = match connected {
         Ok(Connected::Single(up) | Connected::Shared(up, _)) => up,
         Err(why) => {
-            tracing::debug!(listener = live.name, "a connection to {address} cannot be forwarded: {why}");
+            tracing::debug!(listener = log.live.name, "a connection to {address} cannot be forwarded: {why}");
+            detection.not_forwarded();
             let flags = Flags::UPSTREAM_CONNECTION_FAILURE;
-            log.write(&down, &Entry { upstream: Some(&address), flags, attempts: 1, ..log.entry() });
-            // The application has to see that it is not connected.
-            return down.reset();
+            log.write(down, &Entry { upstream: Some(&address), flags, attempts: 1, ..log.entry() });
+            return Next::Reset;
         }
     };
-    let is_whole = tokio::select! {
-        ended = tunnel(&mut down, &mut up, tcp.proxy.idle, HalfClose::Allowed, count_http(target)) => ended.is_ok(),
+    let next = tokio::select! {
+        next = detection.forward(down, &mut up, tcp.proxy.idle) => next,
         // Outside the mesh, no sidecar closes the connection when an intention denies it.
-        () = until_denied(current, tcp, None), if target.cluster.transport.is_none() => false,
+        () = until_denied(current, tcp, None), if target.cluster.transport.is_none() => Next::Reset,
     };
     target.stats.sent(up.sent);
     target.stats.received(up.received);
-    log.write(&down, &Entry { upstream: Some(&address), attempts: 1, ..log.entry() });
-    if !is_whole {
-        down.reset();
+    log.write(down, &Entry { upstream: Some(&address), attempts: 1, ..log.entry() });
+    if next == Next::Reset {
         up.reset();
     }
+    next
 }
 
-/// Counts a connection that begins with a request line, as those of HTTP/1 and HTTP/2 do.
-fn count_http(target: &Target) -> impl Fn(&[u8]) {
-    |first: &[u8]| {
-        let line = memchr::memchr(b'\r', first).map_or(&[][..], |end| &first[..end]);
-        if line.ends_with(b" HTTP/1.1") || line.ends_with(b" HTTP/1.0") || line == b"PRI * HTTP/2.0" {
-            target.stats.forwarded_http();
-        }
-    }
+/// What happens to a client's connection when its bytes are no longer passed on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Next {
+    Close,
+    Reset,
+    /// It speaks HTTP/2, and each of its streams gets an endpoint.
+    Streams,
+    /// Its listener now speaks HTTP, and serves its further requests.
+    Requests,
 }
 
 /// The data of a client's TCP connection for the statistics and the access log.
@@ -207,13 +250,15 @@ impl<'a> Log<'a> {
         }
     }
 
-    fn write(&self, down: &Conn, entry: &Entry<'_>) {
-        self.live.stats.received(down.received);
-        self.live.stats.sent(down.sent);
+    /// Ends the record of the connection.
+    fn write(&self, down: &mut Conn, entry: &Entry<'_>) -> Next {
+        let (bytes_received, bytes_sent) = (std::mem::take(&mut down.received), std::mem::take(&mut down.sent));
+        self.live.stats.received(bytes_received);
+        self.live.stats.sent(bytes_sent);
         if self.live.logs.is_on() {
-            let (bytes_received, bytes_sent) = (down.received, down.sent);
             self.live.logs.write(&Entry { bytes_received, bytes_sent, duration: self.begun.elapsed(), ..*entry });
         }
+        Next::Close
     }
 }
 
