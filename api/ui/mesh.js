@@ -96,8 +96,16 @@ function health({ State, Status, Instances, Passing }, figures) {
   const reasons = [
     byChecks !== 'healthy' && `${Passing} of ${Instances} instances pass their checks`,
     byErrors !== 'healthy' && `${percent(figures.ErrorRate)} of the calls fail`,
+    figures?.Unobserved && 'no proxy counts its requests',
   ];
-  return { health: worst([byChecks, byErrors]), reason: reasons.filter(Boolean).join('; ') };
+  const byEvidence = figures?.Unobserved ? 'unknown' : 'healthy';
+  return { health: worst([byChecks, byErrors, byEvidence]), reason: reasons.filter(Boolean).join('; ') };
+}
+
+/** @param {Service} service */
+export function protocolOf({ row, figures }) {
+  if (figures?.Detected) return `${figures.Detected.join(', ')} (detected)`;
+  return figures?.Unobserved ? 'unknown' : row.Protocol;
 }
 
 /** @returns {Health} */

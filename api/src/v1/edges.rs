@@ -17,7 +17,7 @@ use weft_ordered::CollectOrdered as _;
 use weft_policy::observed::{
     EdgePoint, EdgeQuery, EdgeSummary, Figures, Incoming, ObservedEdge, ObservedService, RemoteService,
 };
-use weft_policy::verdicts::unused;
+use weft_policy::verdicts::{protocol, unused};
 use weft_policy::{suggest, topology};
 use weft_state::StateView;
 
@@ -27,7 +27,7 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::members;
 use crate::query::Query;
-use crate::wire::edges::{CalledRow, EdgeRow, EdgesAnswer, RemoteRow};
+use crate::wire::edges::{CalledRow, EdgeRow, EdgesAnswer, FiguresRow, RemoteRow};
 
 const WINDOW_MIN: Duration = Duration::from_secs(10);
 const WINDOW_USUAL: Duration = Duration::from_secs(300);
@@ -57,8 +57,7 @@ pub(crate) async fn summary(call: Call) -> Outcome {
         filter: call.acl_filter(&state)?,
     };
     let unused = unused::intentions(&view, (&query, &summary), weft_host::now(), &|need| judge.filter.allows(need));
-    let EdgeSummary { since, servers, omitted, edges, services, total, incoming, remote_services, not_known, .. } =
-        summary;
+    let EdgeSummary { since, servers, omitted, edges, services, total, incoming, remote_services, not_known } = summary;
     Ok(Answer::json(EdgesAnswer {
         window: query.window.as_millis(),
         since: rfc3339(since),
@@ -76,9 +75,12 @@ pub(crate) async fn summary(call: Call) -> Outcome {
 }
 
 fn called(view: &StateView<'_>, service: ObservedService) -> CalledRow {
-    let ObservedService { name, figures, trend, reporting, reporting_since } = service;
+    let detected = protocol::detected(view, &service).into_values().flatten().collect_ordered();
+    let unobserved = protocol::is_unobserved(view, &service);
+    let ObservedService { name, figures, trend, reporting, reporting_since, .. } = service;
     let exported = peers::consumers(view, &name).iter().any(|peer| view.peer(peer).is_some());
-    CalledRow { name, calls: figures.into(), trend, reporting, reporting_since: reporting_since.map(rfc3339), exported }
+    let (calls, reporting_since) = (FiguresRow::from(figures).with_evidence(!unobserved), reporting_since.map(rfc3339));
+    CalledRow { name, calls, trend, reporting, reporting_since, exported, detected, unobserved }
 }
 
 fn remote(RemoteService { name, datacenter, peer, figures }: RemoteService) -> RemoteRow {

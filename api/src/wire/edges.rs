@@ -1,9 +1,10 @@
 //! The JSON of `/v1/weft/edges`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use weft_calls::ServersAsked;
+use weft_model::config_entry::Protocol;
 use weft_model::{Datacenter, ServiceName};
 use weft_policy::observed::Figures;
 use weft_policy::suggest::Need;
@@ -64,6 +65,10 @@ impl FiguresRow {
         unused::is_used(&self.figures)
     }
 
+    pub(crate) fn with_evidence(self, has_evidence: bool) -> Self {
+        Self { state: self.state.map(|state| if has_evidence { state } else { state.without_evidence() }), ..self }
+    }
+
     /// The server's verdict. A server of 0.1.0 sends none, so its figures are judged here by the same rule.
     #[must_use]
     pub fn state(&self) -> Health {
@@ -115,4 +120,10 @@ pub struct CalledRow {
     /// Whether peers can call the service. They do not report their requests.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub exported: bool,
+    /// The protocols that callers have detected at the ports without a declared one.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub detected: BTreeSet<Protocol>,
+    /// Whether the service may get requests that are in no figure.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unobserved: bool,
 }

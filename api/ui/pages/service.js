@@ -3,7 +3,7 @@
 import * as endpoints from '../endpoints.js';
 import { clock, json, ruleName, spiffeId, withWildcards } from '../format.js';
 import { html, nothing } from '../lit.js';
-import { around } from '../mesh.js';
+import { around, protocolOf } from '../mesh.js';
 import { canaryNote, canaryTab } from '../parts/canary.js';
 import { signals } from '../parts/charts.js';
 import { checkTable, checksMark } from '../parts/checks.js';
@@ -80,6 +80,14 @@ const TCP_NOTE =
   'The protocol of this service is tcp, so only its connections are counted. ' +
   'Requests and latency need the protocol http, http2 or grpc in its service-defaults.';
 
+/** @param {import('../mesh.js').Service} service */
+function protocolNote(service) {
+  const { Detected, Unobserved } = service.figures ?? {};
+  if (Unobserved) return 'No proxy counts the requests to this service. Declare its protocol, also if it is tcp.';
+  if (!Detected?.some((protocol) => protocol !== 'tcp')) return TCP_NOTE;
+  return `The protocol is ${protocolOf(service)}. Routes, canaries and the figures of Envoy need it in the service-defaults.`;
+}
+
 /** @returns {Tab} */
 function traffic(name) {
   const { topology, edges, mesh } = readMesh();
@@ -93,7 +101,7 @@ function traffic(name) {
     const recent = endpoints.refusals({ window: currentWindow(), service: name }).value?.Recent ?? [];
     return html`
       ${canaryNote(name)} ${missingFigures(edges)} ${edges.value ? silence(own) : nothing}
-      ${own.row?.Mesh && own.row.Protocol === 'tcp' ? note('', html`<p>${TCP_NOTE}</p>`) : nothing}
+      ${own.row?.Mesh && own.row.Protocol === 'tcp' ? note('', html`<p>${protocolNote(own)}</p>`) : nothing}
       ${
         edges.value
           ? section(

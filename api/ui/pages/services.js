@@ -3,7 +3,7 @@
 import * as endpoints from '../endpoints.js';
 import { UNKNOWN, count } from '../format.js';
 import { html } from '../lit.js';
-import { HEALTHS, groupBy, isTroubled } from '../mesh.js';
+import { HEALTHS, groupBy, isTroubled, protocolOf } from '../mesh.js';
 import { sparkline } from '../parts/charts.js';
 import { choice, filterField, fits } from '../parts/controls.js';
 import { weft } from '../parts/equivalents.js';
@@ -74,8 +74,9 @@ export function noServices(answer) {
 const share = (part, total) => (part === total ? total : `${part} of ${total}`);
 
 /** @param {import('../mesh.js').Service} service */
-function meshState({ row }) {
-  return row.Kind?.endsWith('gateway') ? row.Kind : row.Mesh ? row.Protocol : 'no sidecar';
+function meshState(service) {
+  const { row } = service;
+  return row.Kind?.endsWith('gateway') ? row.Kind : row.Mesh ? protocolOf(service) : 'no sidecar';
 }
 
 /** @param {any[] | undefined} proxies of one service */

@@ -30,6 +30,7 @@ export function ofServices({ services, calls }, centre) {
 function detail({ name, row, figures, place, health }) {
   if (!row) return place ?? (name === OUTSIDE ? 'no certificate' : 'not registered');
   if (row.Passing < row.Instances) return `${row.Passing} of ${row.Instances} passing`;
+  if (health === 'unknown' && figures?.Unobserved) return 'requests not counted';
   if (health !== 'healthy') return `${percent(figures?.ErrorRate)} errors`;
   return count(row.Instances, 'instance') + (figures?.P95 == null ? '' : ` · ${duration(figures.P95)}`);
 }

@@ -1,4 +1,5 @@
-//! grpc-go's interop client calls its interop server through weft's own proxies, and through one of them and an Envoy.
+//! grpc-go's interop client calls its interop server through weft's own proxies, and through one of them and an Envoy, also
+//! without a declared protocol.
 //! `WEFT_GRPC_INTEROP` is the folder of the programs, which `scripts/grpc-interop.sh` builds.
 
 use std::path::{Path, PathBuf};
@@ -61,8 +62,12 @@ async fn the_interop_cases_and_a_busy_stream_of_grpc_go_pass() {
     let _server = Process::start("interop-server", server.arg(format!("--port={port}")), scratch.path());
     until("the server listens", 5 * SECOND, async || TcpStream::connect(("127.0.0.1", port)).await.is_ok()).await;
     let mut failed = Vec::new();
-    for pair in [[Own(2), Own(2)], [Own(2), Envoy], [Envoy, Own(2)]] {
-        let path = paths.to(port, Protocol::Grpc, &pair).await;
+    let declared = [[Own(2), Own(2)], [Own(2), Envoy], [Envoy, Own(2)]].map(|programs| (programs, true));
+    for pair in declared.into_iter().chain([([Own(2), Envoy], false)]) {
+        let path = match &pair {
+            (programs, true) => paths.to(port, Protocol::Grpc, programs).await,
+            (programs, false) => paths.to_undeclared(port, programs).await,
+        };
         for case in CASES {
             let more: &[&str] = if case.starts_with("orca") { &ORCA } else { &SOAK };
             let (port, case) = (format!("--server_port={}", path.port), format!("--test_case={case}"));

@@ -4,7 +4,8 @@
 use std::path::PathBuf;
 
 use tokio::process::Command;
-use weft_testkit::{Mesh, OwnProxy, Plan, Protocol};
+use weft_testkit::Program::Own;
+use weft_testkit::{Backend, Paths, Protocol, SECOND, http2_at_once, until};
 
 /// The h2spec case that may fail. The upstream listener also supports HTTP/1.1 and therefore answers 400 to an invalid
 /// preface, like an Envoy that detects the protocol. h2spec expects a server for HTTP/2 only.
@@ -32,10 +33,10 @@ impl Report {
     }
 }
 
-async fn run_h2spec(mesh: &Mesh) -> Report {
+async fn run_h2spec(port: u16) -> Report {
     let binary =
         std::env::var_os("WEFT_H2SPEC").map(PathBuf::from).expect("WEFT_H2SPEC must be the path of the h2spec binary");
-    let port = mesh.upstream.to_string();
+    let port = port.to_string();
     // Seconds to wait for a response in each case.
     let timeout = ["--timeout", "5"];
     let output = Command::new(binary).args(["--strict", "--host", "127.0.0.1", "--port", &port]).args(timeout).output();
@@ -47,10 +48,16 @@ async fn run_h2spec(mesh: &Mesh) -> Report {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs h2spec: make nightly"]
 async fn the_upstream_listener_conforms_to_http2() {
-    let mesh = Plan::of(Protocol::Http2).with_own(OwnProxy::Both).start().await;
-    let report = run_h2spec(&mesh).await;
-    assert_eq!(report.cases, report.passed + report.failed.len(), "expected all cases to run: {report:#?}");
-    let wrong: Vec<_> = report.failed.iter().filter(|case| !case.contains(EXPECTED_FAILURE)).collect();
-    assert!(wrong.is_empty(), "{wrong:#?}");
-    assert!(mesh.call().await.is_ok(), "the listener must still work after the tests");
+    let (paths, application, own) = (Paths::start().await, Backend::http("api").await, [Own(2), Own(2)]);
+    for path in
+        [paths.to(application.port, Protocol::Http2, &own).await, paths.to_undeclared(application.port, &own).await]
+    {
+        let works = async || http2_at_once(path.port, 1, Vec::new()).await.is_ok_and(|all| all[0].status == 200);
+        until("the service answers", 5 * SECOND, &works).await;
+        let report = run_h2spec(path.port).await;
+        assert_eq!(report.cases, report.passed + report.failed.len(), "expected all cases to run: {report:#?}");
+        let wrong: Vec<_> = report.failed.iter().filter(|case| !case.contains(EXPECTED_FAILURE)).collect();
+        assert!(wrong.is_empty(), "{}: {wrong:#?}", path.service);
+        assert!(works().await, "the listener must still work after the tests");
+    }
 }

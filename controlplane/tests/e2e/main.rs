@@ -16,6 +16,7 @@ mod cri_o;
 mod cures;
 mod data_path;
 mod demo;
+mod detection;
 mod edges;
 mod enforced;
 mod explained_paths;

@@ -133,7 +133,7 @@ pub(crate) async fn tap(scratch: &Scratch, agent: &Agent, arguments: &[&str]) ->
 }
 
 /// Waits until a tap has printed these requests, without their times and durations.
-async fn until_tapped(tap: &Process, expected: &[&str]) {
+pub(crate) async fn until_tapped(tap: &Process, expected: &[&str]) {
     until_ok("the requests are tapped", 10 * SECOND, async || {
         let log = tap.log();
         let requests = log.lines().filter(|line| line.contains('→')).map(|line| line.split("  ").collect::<Vec<_>>());

@@ -393,7 +393,7 @@ async fn a_machine_with_wefts_proxies() {
         let _other_user = Process::start("other-user", &mut command(&line), &machine.dir);
         until_answered(NOBODY, "10.78.0.1:7000", "10.78.0.1").await;
         assert_eq!(call(&machine.container, "10.78.0.1:7000").await, "127.0.0.6");
-        machine.until_printed("lint", &["undeclared-http"]).await;
+        machine.until_printed("lint", &["undeclared-protocol"]).await;
         assert_eq!(call(NOBODY, "10.78.0.2:6379").await, "");
         machine
             .until_printed(

@@ -52,8 +52,8 @@ pub(crate) async fn lint(call: Call) -> Outcome {
             Code::UnusedIntention.in_entry(&view.config_entry(Kind::ServiceIntentions, one.to.as_str())?.value, message)
         }));
         let shown =
-            edges.speak_http.iter().filter(|name| acl_filter.shows(&crate::access::service(name, AccessLevel::Read)));
-        found.extend(shown.filter_map(|name| weft_policy::lint::undeclared_http(&view, name)));
+            edges.services.iter().filter(|one| acl_filter.shows(&crate::access::service(&one.name, AccessLevel::Read)));
+        found.extend(shown.flat_map(|service| weft_policy::lint::undeclared_protocol(&view, service)));
         Ok(found)
     })
     .await

@@ -1,12 +1,11 @@
 //! `weft stat`: requests, errors and latency of each service.
 
 use serde_json::{Value, json};
-use weft_api::wire::edges::EdgesAnswer;
+use weft_api::wire::edges::{CalledRow, EdgesAnswer};
 use weft_api::wire::topology::{ServiceRow, Topology};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
 use weft_client::{Client, HttpFlags, Json, ServiceArg};
-use weft_model::config_entry::Protocol;
 use weft_policy::observed::Figures;
 use weft_policy::verdicts::Health;
 
@@ -19,7 +18,7 @@ use crate::view::{View, ViewFlags};
 ///
 /// The figures are those of the calls to the service, as the sidecars of its callers see them. A service is failing if
 /// none of its instances passes its checks or at least 5 % of the calls fail, and degraded if some instances do not
-/// pass or 1 % of the calls fail. Exit code 0 means that no listed service is failing, 2 that one is, 1 an error.
+/// pass or 1 % of the calls fail. Its state is unknown if no figure shows its requests. Exit code 0 means that no listed service is failing, 2 that one is, 1 an error.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -38,7 +37,8 @@ pub(crate) struct Stat {
     http: HttpFlags,
 }
 
-const TCP_HINT: &str = "Requests and latency need the protocol http, http2 or grpc in the service's service-defaults; \"weft lint\" tells who speaks HTTP.\n";
+const TCP_HINT: &str =
+    "Requests and latency need the protocol http, http2 or grpc in the service's service-defaults.\n";
 
 /// A listed service.
 struct Row {
@@ -47,6 +47,8 @@ struct Row {
     /// `2/3`: the passing and all instances.
     instances: String,
     figures: Figures,
+    protocol: String,
+    is_unobserved: bool,
     /// The service's row in the answer about the calls, with the fields above.
     json: Value,
 }
@@ -65,7 +67,7 @@ impl Stat {
         let remote = self.remote_services(client, &edges);
         let all: Vec<_> = services.iter().chain(&remote).collect();
         let has_fault = all.iter().any(|service| service.state == Health::Failing);
-        let text = listing(&all) + &hints(&services, &edges.typed, &topology) + &figures::incomplete(&edges.typed);
+        let text = listing(&all) + &hints(&services, &edges.typed) + &figures::incomplete(&edges.typed);
         let mut json = json!({
             "Window": edges.raw["Window"],
             "Since": edges.raw["Since"],
@@ -93,6 +95,8 @@ impl Stat {
             state: one.calls.state(),
             instances: "-".to_owned(),
             figures: one.calls.figures.clone(),
+            protocol: "-".to_owned(),
+            is_unobserved: false,
             json: edges.raw["RemoteServices"][at].clone(),
         })
         .collect()
@@ -120,9 +124,12 @@ impl Stat {
                     }
                 };
             }
-            let calls = at.and_then(|at| observed.get(at)).map(|service| &service.calls);
+            let called = at.and_then(|at| observed.get(at));
+            let (calls, is_unobserved) = (called.map(|it| &it.calls), called.is_some_and(|it| it.unobserved));
             let checks = service.map_or(Health::Unknown, ServiceRow::state);
             let state = calls.map_or(checks, |calls| Health::of_service(checks, calls.state()));
+            let state = if is_unobserved { state.without_evidence() } else { state };
+            let protocol = protocol(service, called);
             let (instances, passing) = service.map_or((0, 0), |service| (service.instances, service.passing));
             let mut json = at.map_or_else(|| json!({ "Name": name }), |at| edges.raw["Services"][at].clone());
             for (key, value) in [("State", json!(state)), ("Instances", json!(instances)), ("Passing", json!(passing))]
@@ -130,19 +137,40 @@ impl Stat {
                 json[key] = value;
             }
             let figures = calls.map(|calls| calls.figures.clone()).unwrap_or_default();
-            Ok(Some(Row { name, state, instances: format!("{passing}/{instances}"), figures, json }))
+            Ok(Some(Row {
+                name,
+                state,
+                instances: format!("{passing}/{instances}"),
+                figures,
+                protocol,
+                is_unobserved,
+                json,
+            }))
         };
         names.into_iter().map(row).filter_map(Result::transpose).collect()
     }
 }
 
+/// `http`, `grpc (detected)` or `unknown`.
+fn protocol(registered: Option<&ServiceRow>, called: Option<&CalledRow>) -> String {
+    match called {
+        Some(CalledRow { detected, .. }) if !detected.is_empty() => {
+            format!("{} (detected)", output::joined(detected.iter().map(|one| one.as_str()), ","))
+        }
+        Some(CalledRow { unobserved: true, .. }) => "unknown".to_owned(),
+        Some(_) | None => registered.map_or_else(|| "-".to_owned(), |service| service.protocol.clone()),
+    }
+}
+
 /// Says why services lack requests.
-fn hints(services: &[Row], edges: &EdgesAnswer, topology: &Topology) -> String {
-    let is_http = |name: &str| {
-        topology.services.iter().any(|one| one.name.as_str() == name && Protocol::parse(&one.protocol).is_http())
-    };
-    let has_tcp = services.iter().any(|service| figures::is_tcp(&service.figures) && !is_http(&service.name));
-    let mut text = if has_tcp { TCP_HINT.to_owned() } else { String::new() };
+fn hints(services: &[Row], edges: &EdgesAnswer) -> String {
+    let has_tcp = |one: &Row| one.is_unobserved || (one.protocol == "tcp" && figures::is_tcp(&one.figures));
+    let mut text = if services.iter().any(has_tcp) { TCP_HINT.to_owned() } else { String::new() };
+    let unobserved = Vec::from_iter(services.iter().filter(|one| one.is_unobserved).map(|one| one.name.as_str()));
+    if !unobserved.is_empty() {
+        let names = output::printable(&unobserved.join(", "));
+        text += &format!("No proxy counts the requests to {names}: declare the protocol, also if it is tcp.\n");
+    }
     let exported = edges.services.iter().filter(|one| one.exported).map(|one| one.name.as_str());
     let exported: Vec<_> = exported.filter(|name| services.iter().any(|listed| listed.name == *name)).collect();
     if !exported.is_empty() {
@@ -158,17 +186,28 @@ fn listing(services: &[&Row]) -> String {
     if services.is_empty() {
         return "No service of the mesh matches. Sidecars report their calls every five seconds.\n".to_owned();
     }
-    let heading = ["Service", "State", "Instances", "Requests/s", "Errors", "p50", "p95", "p99", "Conns"];
-    let row = |name: String, state: Health, instances: &str, calls: &Figures| {
+    let heading = ["Service", "State", "Instances", "Requests/s", "Errors", "p50", "p95", "p99", "Conns", "Protocol"];
+    let row = |name: String, state: Health, [instances, protocol]: [&str; 2], calls: &Figures| {
         let [p50, p95, p99] = [calls.p50, calls.p95, calls.p99].map(figures::latency);
         let (rate, errors, open) = (figures::rate(calls), figures::errors(calls), figures::connections(calls));
-        [name, or_empty(json!(state).as_str()), instances.to_owned(), rate, errors, p50, p95, p99, open]
+        [
+            name,
+            or_empty(json!(state).as_str()),
+            instances.to_owned(),
+            rate,
+            errors,
+            p50,
+            p95,
+            p99,
+            open,
+            protocol.to_owned(),
+        ]
     };
     let mut rows = Vec::new();
-    for Row { name, state, instances, figures: calls, .. } in services {
-        rows.push(row(name.clone(), *state, instances, calls));
+    for Row { name, state, instances, figures: calls, protocol, .. } in services {
+        rows.push(row(name.clone(), *state, [instances, protocol], calls));
         for (subset, calls) in &calls.subsets {
-            rows.push(row(figures::subset(name, subset), Health::of_calls(calls.error_rate), "-", calls));
+            rows.push(row(figures::subset(name, subset), Health::of_calls(calls.error_rate), ["-"; 2], calls));
         }
     }
     output::table_with_heading(heading, rows.into_iter())

@@ -128,6 +128,9 @@ pub const LONG_RESPONSES: u32 = VERSION_0_3;
 /// 127.0.0.1, and transparent proxies call the own addresses of instances with mutual TLS, and ask only in narrow networks.
 pub const ORIGINAL_ADDRESSES: u32 = VERSION_0_3;
 
+/// In a cluster that is created with this level, weft's own proxy detects the protocols that nobody has declared.
+pub const PROTOCOL_DETECTION: u32 = VERSION_0_3;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers

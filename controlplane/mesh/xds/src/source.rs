@@ -124,5 +124,13 @@ pub enum StreamRefused {
     Unavailable(String),
 }
 
-/// The percentage of their requests that the proxies of each tapped service send.
-pub type TapSwitches = watch::Receiver<BTreeMap<ServiceName, u8>>;
+/// The switch of each tapped service.
+pub type TapSwitches = watch::Receiver<BTreeMap<ServiceName, TapSwitch>>;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TapSwitch {
+    /// The percentage of their requests that the proxies of the service send.
+    pub percent: u8,
+    /// Whether its callers send their requests to it too, because only they detect its protocol.
+    pub is_at_callers: bool,
+}

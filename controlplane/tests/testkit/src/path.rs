@@ -54,8 +54,16 @@ impl Paths {
     }
 
     /// Registers a new service whose application is on `port`, and starts the sidecars of a caller and of the service.
-    pub async fn to(&self, port: u16, protocol: Protocol, [from, to]: &[Program; 2]) -> SidecarPath {
-        let service = self.service(protocol).await;
+    pub async fn to(&self, port: u16, protocol: Protocol, programs: &[Program; 2]) -> SidecarPath {
+        self.between(self.service(protocol).await, port, programs).await
+    }
+
+    /// The same for a service that declares no protocol.
+    pub async fn to_undeclared(&self, port: u16, programs: &[Program; 2]) -> SidecarPath {
+        self.between(self.name("api"), port, programs).await
+    }
+
+    async fn between(&self, service: String, port: u16, [from, to]: &[Program; 2]) -> SidecarPath {
         let callee = self.instance(&service, port, to).await;
         let (caller, port) = self.caller(&service, from).await;
         SidecarPath { service, port, caller, callee }

@@ -196,7 +196,7 @@ impl ResourceSource for Proxies {
         let has_feature = |name: &str| opening.node.client_features.iter().any(|feature| feature == name);
         let key_holder = if has_feature(OWN_KEY) { KeyHolder::Proxy } else { KeyHolder::Agent };
         let listeners = listener_form(&opening.node);
-        let tap = Tap::new(self.taps.clone().filter(|_| listeners.reports()));
+        let tap = Tap::new(self.taps.clone().filter(|_| listeners.reports()), listeners == ListenerForm::OwnProxy);
         let mut stream = ProxyStream::new(shared, proxy, (token, service), key_holder, (listeners, tap))?;
         stream.confirm_at = (opening.resumes && !is_confirmed).then(|| tokio::time::Instant::now() + UNCONFIRMED_MAX);
         stream.reports_plain_callers = match listeners == ListenerForm::OwnProxy {

@@ -141,7 +141,7 @@ impl ProxyStream {
         self.shared.admit(&state, &self.token, &self.proxy)?;
         let has_new_leaf = self.update_leaf()?;
         let of_gateway = self.gateway_leaves.update(&self.shared, &state, &self.token, &mut self.compiler);
-        let has_new_tap = self.tap.update(&self.current_leaf.0);
+        let has_new_tap = self.tap.update(&self.current_leaf.0, self.compiler.compiled());
         let is_new = update.resources || has_new_leaf || of_gateway.resources || has_new_tap;
         self.rested = Instant::now() + (started.elapsed() * COMPILE_PAUSE_FACTOR).max(COMPILE_PAUSE_MIN);
         if self.update_permissions(&state) || update.topics || of_gateway.topics {
@@ -264,7 +264,7 @@ impl source::Subscription for ProxyStream {
                 // A leaf needs no new plan, and a new proxy gets nothing without it.
                 () = leaf_changed(&mut self.leaf) => self.rested = Instant::now(),
                 () = self.gateway_leaves.changed() => {}
-                () = self.tap.changed(&self.current_leaf.0) => {}
+                () = self.tap.changed(&self.current_leaf.0, self.compiler.compiled()) => {}
                 () = reached(self.confirm_at) => {
                     let again = |why| StreamRefused::Unavailable(format!("try the other servers again: {why}"));
                     self.shared.confirm().await.map_err(again)?;

@@ -1,33 +1,55 @@
 //! The runtime layer of one xDS stream, which switches the tap of its proxy on and off.
 
+use std::collections::BTreeMap;
+
 use weft_model::ServiceName;
+use weft_names::ClusterName;
 use weft_xds::resources::runtime;
-use weft_xds::set::ResourceSet;
-use weft_xds::source::TapSwitches;
+use weft_xds::set::{Name, ResourceSet, ResourceType};
+use weft_xds::source::{TapSwitch, TapSwitches};
 
 pub(super) struct Tap {
     /// `None`: the listeners of the proxy cannot be tapped.
     switches: Option<TapSwitches>,
-    /// The percentage of its requests that the proxy sends.
-    percent: u8,
+    /// Whether the proxy can detect protocols.
+    is_own_proxy: bool,
+    percents: Percents,
+}
+
+/// The percentage of its requests that the proxy sends: of all, and of the detected ones to some clusters.
+#[derive(Default, PartialEq)]
+struct Percents(u8, Vec<(Name, u8)>);
+
+impl Percents {
+    fn of(switches: &BTreeMap<ServiceName, TapSwitch>, service: &ServiceName, called: Option<&ResourceSet>) -> Self {
+        let called = called.filter(|_| switches.values().any(|switch| switch.is_at_callers));
+        let of_clusters = called.into_iter().flat_map(|set| set.iter(ResourceType::Cluster)).filter_map(|cluster| {
+            let ClusterName { labels, .. } = cluster.name().parse().ok()?;
+            let is_tapped = |name: &str| switches.contains_key(&ServiceName::from(name));
+            let switch = switches.get(&ServiceName::from(labels.resolve(is_tapped)))?;
+            switch.is_at_callers.then(|| (cluster.name().clone(), switch.percent))
+        });
+        Self(switches.get(service).map_or(0, |switch| switch.percent), of_clusters.collect())
+    }
 }
 
 impl Tap {
-    pub(super) fn new(switches: Option<TapSwitches>) -> Self {
-        Self { switches, percent: 0 }
+    pub(super) fn new(switches: Option<TapSwitches>, is_own_proxy: bool) -> Self {
+        Self { switches, is_own_proxy, percents: Percents::default() }
     }
 
-    /// Takes over the switch of the proxy's service. Returns whether it has changed.
-    pub(super) fn update(&mut self, service: &ServiceName) -> bool {
-        let wanted = self.switches.as_ref().and_then(|switches| switches.borrow().get(service).copied()).unwrap_or(0);
-        std::mem::replace(&mut self.percent, wanted) != wanted
+    /// Takes over the switches of the proxy's service, and of those in its `compiled` resources. Returns whether they have changed.
+    pub(super) fn update(&mut self, service: &ServiceName, compiled: &ResourceSet) -> bool {
+        let called = self.is_own_proxy.then_some(compiled);
+        let wanted = self.switches.as_ref().map(|all| Percents::of(&all.borrow(), service, called)).unwrap_or_default();
+        std::mem::replace(&mut self.percents, wanted) != self.percents
     }
 
-    /// Waits until [`update`](Self::update) would change the switch. Cancel safe.
-    pub(super) async fn changed(&mut self, service: &ServiceName) {
-        let percent = self.percent;
+    /// Waits until [`update`](Self::update) would change something. Cancel safe.
+    pub(super) async fn changed(&mut self, service: &ServiceName, compiled: &ResourceSet) {
+        let called = self.is_own_proxy.then_some(compiled);
         if let Some(switches) = &mut self.switches
-            && switches.wait_for(|all| all.get(service).copied().unwrap_or(0) != percent).await.is_ok()
+            && switches.wait_for(|all| Percents::of(all, service, called) != self.percents).await.is_ok()
         {
             return;
         }
@@ -37,8 +59,8 @@ impl Tap {
     /// The resources of the proxy with its runtime layer. In compiled resources, the tap is off.
     pub(super) fn applied_to(&self, compiled: &ResourceSet) -> ResourceSet {
         let mut set = compiled.clone();
-        if self.percent > 0 {
-            set.insert(runtime::tapped(compiled, self.percent));
+        if self.percents != Percents::default() {
+            set.insert(runtime::tapped(compiled, self.percents.0, &self.percents.1));
         }
         set
     }

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 use weft_calls::Call;
+use weft_model::discovery_chain::set_protocol;
 use weft_model::{ServiceName, Topic};
 use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_policy::observed::{TapQuery, TappedRequest};
@@ -18,7 +19,7 @@ use weft_state::{StateView, Store};
 use weft_xds::ledger::{Identity, Ledger, ProxyRecord};
 use weft_xds::resources::runtime;
 use weft_xds::set::{ResourceSet, ResourceType};
-use weft_xds::source::TapSwitches;
+use weft_xds::source::{TapSwitch, TapSwitches};
 
 /// How long a tap exists after its last poll.
 const LEASE: Duration = Duration::from_secs(2);
@@ -48,7 +49,7 @@ pub(super) struct Polled {
 
 pub(super) struct Taps {
     open: Mutex<BTreeMap<Uuid, Tap>>,
-    switches: watch::Sender<BTreeMap<ServiceName, u8>>,
+    switches: watch::Sender<BTreeMap<ServiceName, TapSwitch>>,
     store: Arc<Store>,
     ledger: Ledger,
 }
@@ -82,9 +83,14 @@ impl Taps {
     /// Passes the requests that a proxy of `service` has sent to the taps that select them.
     pub(super) fn offer(&self, service: &ServiceName, requests: &[TappedRequest]) {
         let mut open = self.open.lock();
-        for Tap { poll, polled, .. } in open.values_mut().filter(|tap| tap.poll.query.service == *service) {
-            polled.received += requests.len() as u64;
-            for request in requests.iter().filter(|request| selects(&poll.query, request)) {
+        for Tap { poll, polled, .. } in open.values_mut() {
+            let tapped = &poll.query.service;
+            let is_at_callers = self.switches.borrow().get(tapped).is_some_and(|switch| switch.is_at_callers);
+            let is_for_it = |request: &&TappedRequest| {
+                tapped == service || (is_at_callers && !request.is_inbound && request.to.as_ref() == Some(tapped))
+            };
+            polled.received += requests.iter().filter(is_for_it).count() as u64;
+            for request in requests.iter().filter(is_for_it).filter(|request| selects(&poll.query, request)) {
                 if polled.requests.len() < poll.query.rate_max.into() {
                     polled.requests.push(request.clone());
                 } else {
@@ -122,12 +128,15 @@ impl Taps {
     }
 
     fn switch(&self, open: &BTreeMap<Uuid, Tap>) {
-        let trial = StateView::new(&self.store.current()).trial();
+        let state = self.store.current();
+        let view = StateView::new(&state);
+        let (trial, of_trial) = (view.trial(), TapSwitch { percent: 100, is_at_callers: false });
         let tried = trial.iter().flat_map(|trial| trial.value.http_services());
-        let mut switches: BTreeMap<_, u8> = tried.map(|service| (service.clone(), 100)).collect_ordered();
+        let mut switches: BTreeMap<_, _> = tried.map(|service| (service.clone(), of_trial)).collect_ordered();
         for Tap { poll, .. } in open.values() {
-            let percent = switches.entry(poll.query.service.clone()).or_default();
-            *percent = poll.percent.max(*percent);
+            let switch = switches.entry(poll.query.service.clone()).or_default();
+            let is_at_callers = set_protocol(&view, poll.query.service.as_str()).is_none();
+            *switch = TapSwitch { percent: poll.percent.max(switch.percent), is_at_callers };
         }
         self.switches.send_if_modified(|known| std::mem::replace(known, switches) != *known);
     }

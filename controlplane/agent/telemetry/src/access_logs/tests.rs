@@ -110,7 +110,10 @@ async fn a_tap_selects_requests_and_is_switched_off_when_its_polls_end() {
     for _ in 0..5 {
         taps.poll(poll.clone());
         sleep(Duration::from_secs(1)).await;
-        assert_eq!(*switches.borrow(), BTreeMap::from([(query().service, 100)]));
+        assert_eq!(
+            *switches.borrow(),
+            BTreeMap::from([(query().service, weft_xds::source::TapSwitch { percent: 100, is_at_callers: true })])
+        );
     }
     taps.offer(&"other".into(), &[tapped("/orders/0", 500)]);
     taps.offer(&"api".into(), &[tapped("/orders/1", 200), tapped("/users/1", 500)]);

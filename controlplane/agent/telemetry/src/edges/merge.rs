@@ -10,7 +10,7 @@ use weft_calls::ServersAsked;
 use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 use weft_policy::observed::{
-    EdgeHistory, EdgePoint, EdgeSummary, Figures, ObservedEdge, ObservedService, RemoteService,
+    EdgeHistory, EdgePoint, EdgeSummary, Figures, ObservedEdge, ObservedService, PortProtocol, RemoteService,
 };
 
 use super::counts::{Count, Counts, ratio};
@@ -32,6 +32,8 @@ pub(super) struct Sum {
     last_call: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     subsets: BTreeMap<String, Counts>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    detected: BTreeSet<PortProtocol>,
 }
 
 /// The proxies of one service.
@@ -48,6 +50,7 @@ impl Sum {
         self.coverage.include(&other.coverage);
         self.open = self.open.saturating_add(other.open);
         self.last_call = self.last_call.max(other.last_call);
+        self.detected.extend(other.detected.iter().cloned());
         other.subsets.iter().for_each(|(name, more)| *self.subsets.entry(name.clone()).or_default() += more);
     }
 
@@ -75,6 +78,7 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
             name: name.clone(),
             figures: sum.figures(question, Some(sum.open)),
             trend: trend(question, &trends, &sum.coverage, name),
+            detected: sum.detected,
             reporting,
             reporting_since: first.filter(|_| reporting > 0),
         }
@@ -105,7 +109,6 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
         edges: edges.iter().map(|((from, to), sum)| edge(from, to, sum, heard.get(from))).collect(),
         incoming: incoming().map(|(name, one)| (name.clone(), from_other(one))).collect(),
         remote_services: called.iter().filter(|(to, _)| !to.is_local()).map(remote).collect(),
-        speak_http: answers.iter().flat_map(|answer| &answer.speak_http).cloned().collect_ordered(),
         not_known: gaps(&others),
         total: total.figures(question, Some(total.open)),
     }
@@ -152,8 +155,8 @@ pub(super) fn edges<'a>(
     let mut reports = Vec::new();
     for answer in answers {
         for edge in &answer.edges {
-            let sum =
-                Sum { counts: edge.counts, last_call: edge.last_call, subsets: edge.subsets.clone(), ..Sum::default() };
+            let (subsets, detected) = (edge.subsets.clone(), edge.detected.clone());
+            let sum = Sum { counts: edge.counts, last_call: edge.last_call, subsets, detected, ..Sum::default() };
             edges.entry((&edge.from, &edge.to)).or_default().add(&sum);
         }
         for (service, proxies) in &answer.proxies {

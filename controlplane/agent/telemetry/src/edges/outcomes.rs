@@ -6,6 +6,7 @@ use std::time::Duration;
 use weft_mesh::ProxyId;
 use weft_model::{ServiceName, Timestamp};
 use weft_names::cluster_name::{is_of_service, split_statistic};
+use weft_names::detection;
 use weft_policy::observed::{CallCounts, ClusterOutcomes, OutcomesQuery, ProxyOutcomes, Sample};
 use weft_state::StateView;
 
@@ -24,9 +25,9 @@ const NAME_BYTES_MAX: usize = 512;
 /// The size of the frame with which a proxy closes an idle HTTP/2 connection.
 const GOAWAY_BYTES: u64 = 17;
 
-/// The outcomes in one report: for each cluster the counts, the open connections and the sent bytes.
+/// The outcomes in one report: for each cluster the counts, the open connections, the sent bytes and the detected protocols.
 #[derive(Default)]
-pub(super) struct Reported<'a>(BTreeMap<&'a str, (CallCounts, u64, u64)>);
+pub(super) struct Reported<'a>(BTreeMap<&'a str, (CallCounts, u64, u64, u64)>);
 
 #[derive(Default)]
 pub(super) struct OutcomeTable {
@@ -51,6 +52,7 @@ struct Reporter {
 struct Cluster {
     samples: [Option<(Timestamp, Sample)>; 2],
     open: u64,
+    detected: u64,
     reached: Option<(u64, u16)>,
 }
 
@@ -60,7 +62,7 @@ impl<'a> Reported<'a> {
         let Some((cluster, stat)) = split(name) else { return false };
         let is_application = cluster.starts_with("local_app") && !is_of_service(cluster);
         let (Point::Gauge(number) | Point::Sum(number)) = point else { return is_application };
-        let (counts, open, sent) = self.0.entry(cluster).or_default();
+        let (counts, open, sent, detected) = self.0.entry(cluster).or_default();
         let value = number.value.unwrap_or_default();
         let add = |counter: &mut u32| *counter = counter.saturating_add(value.try_into().unwrap_or(u32::MAX));
         if stat.ends_with("xx") {
@@ -72,6 +74,8 @@ impl<'a> Reported<'a> {
         }
         match stat {
             "upstream_cx_active" => *open = value,
+            detection::GAUGE => *detected = value,
+            detection::UNANSWERED => add(&mut counts.unanswered),
             "upstream_cx_tx_bytes_total" => *sent = value,
             "upstream_rq_4xx" => add(&mut counts.client_errors),
             "upstream_rq_5xx" => add(&mut counts.server_errors),
@@ -138,7 +142,7 @@ impl OutcomeTable {
         proxy.clusters.values_mut().for_each(|cluster| cluster.open = 0);
         let port = own.value.proxy.as_ref().filter(|_| own.modify_index <= since).map(|it| it.local_service_port);
         let of_service = self.sizes.entry(service.clone()).or_default();
-        for (name, (mut counts, open, sent)) in reported.0 {
+        for (name, (mut counts, open, sent, detected)) in reported.0 {
             // A call on an older connection that gets no answer leaves no other trace.
             if sent > GOAWAY_BYTES && counts == CallCounts::default() {
                 counts.connections = 1;
@@ -154,7 +158,7 @@ impl OutcomeTable {
                 proxy.clusters.insert(name.to_owned(), Box::default());
             }
             if let Some(cluster) = proxy.clusters.get_mut(name) {
-                cluster.open = open;
+                (cluster.open, cluster.detected) = (open, detected);
                 cluster.add(Sample { age: Duration::ZERO, since, until, counts }, port, now);
             }
         }
@@ -185,6 +189,7 @@ impl OutcomeTable {
                 samples: cluster.samples(now).collect(),
                 open: cluster.open,
                 reached: cluster.reached,
+                detected: super::report::detected(cluster.detected).collect(),
             });
             let (age, interval) = (now.since(proxy.heard), proxy.interval);
             Some(ProxyOutcomes { node: id.node, id: id.id, age, interval, clusters: clusters.collect() })

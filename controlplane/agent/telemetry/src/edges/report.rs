@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weft_mesh::Mesh;
-use weft_model::config_entry::Kind;
+use weft_model::config_entry::{Kind, Protocol};
 use weft_model::discovery_chain::is_ambiguous;
 use weft_model::{Datacenter, ServiceName};
-use weft_names::cluster_name::split_statistic;
+use weft_names::cluster_name::{Prefix, split_statistic};
+use weft_names::detection::{self, Detected};
 use weft_names::{ClusterName, Place, ServerName};
 use weft_state::StateView;
 
@@ -48,8 +49,8 @@ pub(super) struct ClusterReport {
     pub(super) attempts: u64,
     /// The mean latency in milliseconds, if the proxy reports it.
     pub(super) mean_ms: Option<f64>,
-    /// Whether a TCP connection has carried HTTP.
-    pub(super) carries_http: bool,
+    /// The bits of the protocols that the TCP connections carry.
+    pub(super) detected: u64,
     server_errors: u64,
     grpc_failures: u64,
     failed_connections: u64,
@@ -85,8 +86,11 @@ impl Report {
         match *point {
             Point::Gauge(point) if name == HEARTBEAT => self.number(point).map(drop),
             Point::Gauge(point) => {
-                let open = self.number(point)?;
-                self.update(name, |cluster, stat| (stat == "upstream_cx_active").then(|| cluster.open = open))
+                let value = self.number(point)?;
+                self.update(name, |cluster, stat| {
+                    let gauges = [("upstream_cx_active", &mut cluster.open), (detection::GAUGE, &mut cluster.detected)];
+                    gauges.into_iter().find(|(name, _)| *name == stat).map(|(_, gauge)| *gauge = value)
+                })
             }
             Point::Sum(point) => {
                 let more = self.number(point)?;
@@ -127,7 +131,7 @@ impl ClusterReport {
                 counts.count(Count::Requests, more);
                 counts.count(Count::ClientErrors, more);
             }
-            "upstream_rq_5xx" => {
+            "upstream_rq_5xx" | detection::UNANSWERED => {
                 counts.count(Count::Requests, more);
                 add(&mut self.server_errors);
             }
@@ -139,7 +143,6 @@ impl ClusterReport {
             "upstream_rq_total" => add(&mut self.attempts),
             "upstream_cx_connect_fail" => add(&mut self.failed_connections),
             FORWARDED => add(&mut self.forwarded_connections),
-            "upstream_cx_forwarded_http" => self.carries_http |= more > 0,
             "upstream_cx_none_healthy" => add(&mut self.without_endpoint),
             _ if stat.starts_with("grpc.") && stat.ends_with(".failure") => add(&mut self.grpc_failures),
             _ => return None,
@@ -179,6 +182,24 @@ impl ClusterReport {
         calls.count(Count::Errors, self.counts[Count::Errors]);
         self.counts -= &calls;
     }
+}
+
+/// The protocols with these bits.
+pub(super) fn detected(bits: u64) -> impl Iterator<Item = Protocol> {
+    let all = [
+        (Detected::Tcp, Protocol::Tcp),
+        (Detected::Http, Protocol::Http),
+        (Detected::Http2, Protocol::Http2),
+        (Detected::Grpc, Protocol::Grpc),
+    ];
+    all.into_iter().filter(move |(bit, _)| bits & *bit as u64 != 0).map(|(_, protocol)| protocol)
+}
+
+/// The named port to which a cluster leads; empty for the default port.
+pub(super) fn port_in(cluster: &str) -> String {
+    let Ok(ClusterName { prefixes, labels, .. }) = cluster.parse() else { return String::new() };
+    let named = prefixes.into_iter().find_map(|prefix| if let Prefix::Port(port) = prefix { Some(port) } else { None });
+    named.unwrap_or(labels.port)
 }
 
 impl Callee {

@@ -28,7 +28,7 @@ use weft_xds::authenticator::Authenticator;
 
 use super::counts::Counts;
 use super::otlp::ResourceMetrics;
-use super::report::{Callee, Report};
+use super::report::{self, Callee, Report};
 use super::table::Calls;
 use super::{LocalEdges, failover, outcomes};
 
@@ -152,11 +152,12 @@ impl Receiver {
         failover::assign(&mut report.clusters, |used| failover::aggregates(&self.mesh, view, proxy, used));
         let mut callees = BTreeMap::<Callee, (Counts, u64)>::new();
         let (mut subsets, mut targets) = (BTreeMap::<_, Counts>::new(), Vec::new());
-        let mut carry_http = Vec::new();
+        let mut detected = Vec::new();
         let callee_of = if kind == Some(ServiceKind::MeshGateway) { Callee::of_mesh_gateway } else { Callee::in_state };
         for (name, cluster) in &report.clusters {
             let Some(callee) = callee_of(name, &self.mesh, view) else { continue };
-            carry_http.extend(cluster.carries_http.then(|| callee.clone()));
+            detected
+                .extend(report::detected(cluster.detected).map(|one| (callee.clone(), (report::port_in(name), one))));
             let subset = callee.subset_in(name);
             if let Some(subset) = &subset {
                 *subsets.entry((callee.clone(), subset.clone())).or_default() += &cluster.counts;
@@ -177,6 +178,6 @@ impl Receiver {
         let id = proxy.clone();
         let digest = Sha256::digest(proxy.to_string());
         let proxy = digest.iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte));
-        Calls { proxy, id, caller, interval: report.interval(), next: None, callees, subsets, carry_http }
+        Calls { proxy, id, caller, interval: report.interval(), next: None, callees, subsets, detected }
     }
 }

@@ -10,7 +10,7 @@ use weft_mesh::ProxyId;
 use weft_model::config_entry::canary::Version;
 use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_ordered::CollectOrdered as _;
-use weft_policy::observed::EdgeQuery;
+use weft_policy::observed::{EdgeQuery, PortProtocol};
 
 use super::canaries::BeforeStep;
 use super::counts::{Count, Counts};
@@ -24,6 +24,9 @@ pub(super) const CALLEES_MAX: usize = 1000;
 /// The number of subsets that a server keeps for all edges, and for one edge, where the least recently called one makes room.
 pub(super) const SUBSETS_MAX: usize = 5000;
 pub(super) const EDGE_SUBSETS_MAX: usize = 8;
+
+/// The number of detected protocols of one edge, at all its ports.
+const DETECTED_MAX: usize = 16;
 
 /// The number of further edges that are counted as omitted.
 const OMITTED_MAX: usize = 50_000;
@@ -65,8 +68,8 @@ struct Edge {
     last_call: Option<Timestamp>,
     /// When the edge last had traffic or open connections.
     last_used: i64,
-    /// Whether one of its TCP connections has carried HTTP.
-    carries_http: bool,
+    /// When each protocol was last detected in its TCP connections.
+    detected: BTreeMap<PortProtocol, i64>,
     /// The part of the calls that went to each subset.
     subsets: BTreeMap<String, Edge>,
 }
@@ -96,8 +99,7 @@ pub(super) struct Calls {
     pub(super) callees: BTreeMap<Callee, (Counts, u64)>,
     /// The part of these counts that belongs to each subset.
     pub(super) subsets: BTreeMap<(Callee, String), Counts>,
-    /// The callees to which a TCP connection has carried HTTP.
-    pub(super) carry_http: Vec<Callee>,
+    pub(super) detected: Vec<(Callee, PortProtocol)>,
 }
 
 /// A question to each server. Times are those of the server that asks, in seconds since the Unix epoch.
@@ -128,9 +130,6 @@ pub(super) struct Summary {
     pub(super) coverage: BTreeMap<ServiceName, Coverage>,
     pub(super) edges: Vec<EdgeSum>,
     pub(super) trends: Trends,
-    /// The local services to which a TCP connection has carried HTTP.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) speak_http: BTreeSet<ServiceName>,
     /// The proxies of each service, which name edges by their position in `edges`.
     pub(super) proxies: BTreeMap<ServiceName, BTreeMap<u64, Reporter<usize>>>,
 }
@@ -143,6 +142,8 @@ pub(super) struct EdgeSum {
     pub(super) last_call: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) subsets: BTreeMap<String, Counts>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) detected: BTreeSet<PortProtocol>,
 }
 
 /// The sum of a server's edges for each step of a window.
@@ -265,8 +266,12 @@ impl Table {
                 subset.add(seconds.clone(), counts, now);
             }
         }
-        for callee in &calls.carry_http {
-            caller.edges.get_mut(callee).into_iter().for_each(|edge| edge.carries_http = true);
+        for (callee, protocol) in calls.detected {
+            let Some(Edge { detected, .. }) = caller.edges.get_mut(&callee) else { continue };
+            detected.retain(|_, last| *last >= COARSE.oldest(now.seconds()));
+            if detected.len() < DETECTED_MAX || detected.contains_key(&protocol) {
+                detected.insert(protocol, now.seconds());
+            }
         }
         let valid_until = now.plus(calls.interval.max(calls.next.unwrap_or(Duration::from_secs(1))) * MISSED_MAX);
         let first_heard = caller.proxies.get(&calls.proxy).map_or(now, |known| known.first_heard);
@@ -326,10 +331,18 @@ impl Table {
                         *requests = requests.saturating_add(point[Count::Requests]);
                     }
                 }
-                summary.speak_http.extend((edge.carries_http && to.is_local()).then(|| to.service.clone()));
+                let detected = edge.detected.iter().filter(|(_, last)| **last >= question.start);
+                let detected = detected.map(|(protocol, _)| protocol.clone()).collect_ordered();
                 positions.insert(to, summary.edges.len());
                 let (last_call, subsets) = (edge.last_call, question.subsets(edge));
-                summary.edges.push(EdgeSum { from: from.clone(), to: to.clone(), counts, last_call, subsets });
+                summary.edges.push(EdgeSum {
+                    from: from.clone(),
+                    to: to.clone(),
+                    counts,
+                    last_call,
+                    subsets,
+                    detected,
+                });
             }
             let proxies = caller.proxies.iter().map(|(id, proxy)| {
                 let open = proxy.open.iter().filter_map(|(to, open)| Some((*positions.get(to)?, *open))).collect();

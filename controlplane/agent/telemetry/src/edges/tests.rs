@@ -40,7 +40,7 @@ fn calls(from: &str, to: impl IntoIterator<Item = String>, requests: u64, millis
         next: None,
         callees,
         subsets: BTreeMap::new(),
-        carry_http: Vec::new(),
+        detected: Vec::new(),
     }
 }
 

@@ -3,6 +3,8 @@
 
 mod upstreams;
 
+pub use upstreams::declared_protocol;
+
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};

@@ -96,7 +96,7 @@ impl Sources {
         config.extend(self.for_one(name, "").map(settings_of).unwrap_or_default());
         if *name != ALL
             && !config.contains_key("protocol")
-            && let Some(protocol) = protocol(view, name, port)
+            && let Some(protocol) = declared_protocol(view, name, port)
         {
             config.insert("protocol".to_owned(), protocol.into());
         }
@@ -105,7 +105,8 @@ impl Sources {
 }
 
 /// The protocol of a service's port, if a config entry sets it.
-fn protocol(view: &StateView<'_>, service: &ServiceName, port: &str) -> Option<String> {
+#[must_use]
+pub fn declared_protocol(view: &StateView<'_>, service: &ServiceName, port: &str) -> Option<String> {
     let defaults = view.service_defaults(service.as_str()).filter(|_| !port.is_empty());
     let own = defaults.and_then(|defaults| defaults.port_protocol(port).map(str::to_owned));
     own.or_else(|| set_protocol(view, service.as_str()))

@@ -143,12 +143,13 @@ impl ProxyProtocol {
     }
 }
 
-/// Reports invalid values of the keys about addresses.
+/// Reports invalid values of the keys about addresses and protocols.
 pub(crate) fn check(config: &Opaque<'_>, notices: &mut Vec<Notice>) {
     Source::read(config, notices);
     ProxyProtocol::read(config, notices);
     config.flag(DIRECT_CALLS, notices);
     config.flag(LISTEN_IPV6, notices);
+    super::detection::check(config, notices);
 }
 
 /// Whether the application of a sidecar sees 127.0.0.1 for all callers only because the cluster is an upgraded one.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use weft_model::ServiceName;
 use weft_model::catalog::{DIRECT_CALLS, Proxy, REDIRECTED_PORTS_META, Service, ServiceKind, Upstream};
 use weft_model::config_entry::{PROXY_DEFAULTS_NAME, Protocol, ProxyDefaults};
-use weft_model::discovery_chain::{Target, protocol};
+use weft_model::discovery_chain::{Target, protocol, set_protocol};
 use weft_model::feature::ORIGINAL_ADDRESSES;
 use weft_model::health::CheckStatus;
 use weft_state::{MeshDestination, Sidecar, StateView};
@@ -203,13 +203,15 @@ impl TransparentListener {
                     plan.parts.insert(Part::Passthrough(Passthrough::Requests(Arc::new(to))));
                     TransparentChain::Upstream(Arc::new(Outbound { name: name.clone(), ..outbound.clone() }))
                 }
-                Some(_) if listeners.extensions.outbound.may_be_bypassed(Protocol::Tcp) => {
-                    TransparentChain::Passthrough(Passthrough::Sidecar(target.clone(), listener))
+                Some(outbound) if listeners.extensions.outbound.may_be_bypassed(Protocol::Tcp) => {
+                    TransparentChain::to_instance(
+                        Passthrough::Sidecar(target.clone(), listener),
+                        outbound.detects_protocol,
+                    )
                 }
                 Some(_) | None => TransparentChain::Passthrough(Passthrough::Nowhere),
             };
-            self.addresses.entry(instance.address).or_default().by_port.entry(*port).or_insert_with(|| name.clone());
-            self.chains.entry(name).or_insert(chain);
+            self.select((instance.address, *port), &name, chain);
         }
     }
 
@@ -226,14 +228,18 @@ impl TransparentListener {
         let may_bypass =
             listeners.extensions.outbound.may_be_bypassed(Protocol::parse(&protocol(view, service.as_str())));
         let name = format!("instances of {service}");
+        let has_port_protocols =
+            view.service_defaults(service.as_str()).is_some_and(|own| !own.port_protocols.is_empty());
+        let is_undeclared = !has_port_protocols && set_protocol(view, service.as_str()).is_none();
+        let chain = |to| TransparentChain::to_instance(to, listeners.detects_protocols && is_undeclared);
         for (port, public) in proxied_ports(instance) {
             if !may_bypass {
                 self.forward((*address, *port), &name, Passthrough::Nowhere);
             } else if redirection.as_ref().is_none_or(|it| it.redirected.contains(port)) {
-                self.forward((*address, *port), &name, Passthrough::Instance(target.clone()));
+                self.select((*address, *port), &name, chain(Passthrough::Instance(target.clone())));
             } else {
                 let to = Passthrough::Sidecar(target.clone(), (*address, *public).into());
-                self.forward((*address, *port), &format!("instance {address}:{port}"), to);
+                self.select((*address, *port), &format!("instance {address}:{port}"), chain(to));
             }
         }
     }

@@ -11,6 +11,7 @@ mod authorizer;
 mod cluster;
 mod denied;
 mod destinations;
+mod detection;
 mod exposed;
 mod extensions;
 mod filters;
@@ -56,6 +57,7 @@ pub use authorizer::{AuthorizationService, Authorizer, CheckHeaders, LocalAuthor
 pub use cluster::{AggregateCluster, Cluster, ClusterId, ConnectionPool, Limits, OutlierDetection, RetryBudget};
 pub use denied::{called_service, denying_rule};
 pub use destinations::CalledHosts;
+pub use detection::detects_protocols;
 pub use exposed::{ExposedPath, ExposedPort};
 pub use extensions::{Extension, ExtensionFilterRef, ExtensionKind, ExtensionSettings, HeaderProcessor, PatchedPart};
 pub use filters::ConnectionFilter;
@@ -185,6 +187,8 @@ struct Listeners {
     extensions: Extensions,
     raised: ListenerLimits,
     is_sidecar: bool,
+    /// Whether the proxy detects the protocols of upstreams that declare none.
+    detects_protocols: bool,
 }
 
 /// Plans the configuration of a sidecar or gateway with listeners of this form. `None` if the instance does not exist or

@@ -13,8 +13,8 @@ use weft_state::StateView;
 use super::cluster::UpstreamPolicy;
 use super::{
     ClusterId, ConnectionFilter, ConnectionPool, ExtensionFilterRef, HealthCheck, HealthRequest, Limits, ListenerForm,
-    ListenerLimits, Listeners, OtlpLog, OutlierDetection, Part, Plan, ProxyId, RetryBudget, Tracing, extensions,
-    isolation, keeps_header_case, peers, remote_targets,
+    ListenerLimits, Listeners, OtlpLog, OutlierDetection, Part, Plan, ProxyId, RetryBudget, Tracing, detection,
+    extensions, isolation, keeps_header_case, peers, remote_targets,
 };
 use crate::address::Bind;
 use crate::chain::Chain;
@@ -34,6 +34,8 @@ pub struct Outbound {
     /// The name of the upstream: `api`, `api?dc=dc2`. The route table of an HTTP upstream has the same name.
     pub name: String,
     pub protocol: Protocol,
+    /// Whether the proxy detects HTTP in the TCP connections.
+    pub detects_protocol: bool,
     pub form: ListenerForm,
     pub bind: Bind,
     /// The prefix of the listener's statistics, from which proxies extract the tags of the upstream.
@@ -251,6 +253,7 @@ pub(super) fn prepare_chain(
         name,
         raised: listeners.raised.max_with(of_service).max_with(of_pool).in_form(listeners.form),
         protocol: policy.protocol,
+        detects_protocol: listeners.detects_protocols && detection::is_undeclared(&upstream.config),
         form: listeners.form,
         bind,
         stat_prefix: match upstream.destination_peer.as_str() {

@@ -8,8 +8,8 @@ use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{
-    Asked, ListenerForm, ListenerLimits, Listeners, Plan, about_upstream, exposed, extensions, filters, identity,
-    inbound, outbound, peers, server_names, telemetry, transparent,
+    Asked, ListenerForm, ListenerLimits, Listeners, Plan, about_upstream, detection, exposed, extensions, filters,
+    identity, inbound, outbound, peers, server_names, telemetry, transparent,
 };
 use crate::opaque::Opaque;
 use crate::{Mesh, Notice, effective, names, no_effect};
@@ -54,6 +54,7 @@ pub(super) fn listeners(
         extensions: filters::of_sidecar(plan, mesh, view, (&service, effective), form),
         raised: ListenerLimits::raised(&effective.config),
         is_sidecar: true,
+        detects_protocols: form == ListenerForm::OwnProxy && detection::is_on(view, &effective.config),
     }
 }
 

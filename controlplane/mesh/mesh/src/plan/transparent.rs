@@ -59,10 +59,23 @@ pub struct TransparentListener {
 pub enum TransparentChain {
     Upstream(Arc<Outbound>),
     Passthrough(Passthrough),
+    /// The same for an instance of a service, whose protocol the proxy detects.
+    Detecting(Passthrough),
     /// Closes connections that no intention allows, and reports them.
     DeniedConnections,
     /// Answers requests with status 403 and the name of this rule, and reports them.
     DeniedRequests(Arc<str>),
+}
+
+impl TransparentChain {
+    pub(super) const fn to_instance(to: Passthrough, detects_protocol: bool) -> Self {
+        if detects_protocol { Self::Detecting(to) } else { Self::Passthrough(to) }
+    }
+
+    #[must_use]
+    pub fn detects_protocol(&self) -> bool {
+        matches!(self, Self::Detecting(_)) || matches!(self, Self::Upstream(outbound) if outbound.detects_protocol)
+    }
 }
 
 /// Where a transparent proxy forwards connections without balancing them.
@@ -159,7 +172,7 @@ pub(super) fn add(
     destinations::add(&mut listener, plan, mesh, view, (sidecar, listeners));
     plan.parts.insert(Part::Passthrough(listener.others.clone()));
     let others = listener.chains.values().filter_map(|chain| match chain {
-        TransparentChain::Passthrough(to) => Some(Part::Passthrough(to.clone())),
+        TransparentChain::Passthrough(to) | TransparentChain::Detecting(to) => Some(Part::Passthrough(to.clone())),
         TransparentChain::DeniedConnections => Some(Part::Passthrough(Passthrough::Nowhere)),
         TransparentChain::DeniedRequests(rule) => Some(Part::DeniedRoutes(Arc::clone(rule))),
         TransparentChain::Upstream(_) => None,
@@ -419,8 +432,13 @@ impl TransparentListener {
     }
 
     /// Forwards connections to this address by the filter chain with this name.
-    pub(super) fn forward(&mut self, (ip, port): (IpAddr, u16), chain: &str, to: Passthrough) {
-        self.addresses.entry(ip).or_default().by_port.entry(port).or_insert_with(|| chain.to_owned());
-        self.chains.entry(chain.to_owned()).or_insert(TransparentChain::Passthrough(to));
+    pub(super) fn forward(&mut self, called: (IpAddr, u16), chain: &str, to: Passthrough) {
+        self.select(called, chain, TransparentChain::Passthrough(to));
+    }
+
+    /// Gives the connections to this address a filter chain, unless they have one.
+    pub(super) fn select(&mut self, (ip, port): (IpAddr, u16), name: &str, chain: TransparentChain) {
+        self.addresses.entry(ip).or_default().by_port.entry(port).or_insert_with(|| name.to_owned());
+        self.chains.entry(name.to_owned()).or_insert(chain);
     }
 }

@@ -10,7 +10,7 @@ use weft_names::stats;
 use weft_state::{MeshDestination, StateView};
 
 use super::transparent::{Access, upstream};
-use super::{Listeners, Outbound, Plan, TransparentChain, TransparentListener, outbound};
+use super::{Listeners, Outbound, Plan, TransparentChain, TransparentListener, detection, outbound};
 use crate::effective::protocol_in;
 
 impl TransparentListener {
@@ -40,7 +40,10 @@ impl TransparentListener {
             };
             let usual = protocol_in(&upstream(view, &Service::default(), &Proxy::default(), called.clone()).config);
             let mut upstream = Upstream { destination_port: String::new(), ..upstream(view, sidecar, proxy, called) };
-            if protocol_in(&upstream.config) == usual {
+            // A port of a resolver has `tcp` also if nobody has declared it.
+            let is_undeclared =
+                !Protocol::parse(&port.protocol).is_http() && detection::is_undeclared(&upstream.config);
+            if protocol_in(&upstream.config) == usual && !is_undeclared {
                 upstream.config.insert("protocol".to_owned(), port.protocol.as_str().into());
             }
             let protocol = protocol_in(&upstream.config);

@@ -30,12 +30,14 @@ impl CallCounts {
     /// The requests, or for TCP the connections.
     pub(super) fn calls(&self) -> u32 {
         let connections = self.connections.saturating_add(self.without_endpoint).saturating_add(self.overflows);
-        (if self.requests > 0 { self.requests } else { connections }).max(self.grpc_errors)
+        (if self.requests > 0 { self.requests.saturating_add(self.unanswered) } else { connections })
+            .max(self.grpc_errors)
     }
 
     pub(super) fn errors(&self) -> u32 {
         let of_connections = self.connect_failures.saturating_add(self.without_endpoint).saturating_add(self.overflows);
-        (if self.requests > 0 { self.server_errors } else { of_connections }).max(self.grpc_errors)
+        (if self.requests > 0 { self.server_errors.saturating_add(self.unanswered) } else { of_connections })
+            .max(self.grpc_errors)
     }
 
     /// A status such as 404 is an ordinary answer, unless all requests get one.

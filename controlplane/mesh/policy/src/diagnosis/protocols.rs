@@ -1,5 +1,7 @@
 //! The protocols of both sidecars and of the application.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value};
 use weft_mesh::effective;
 use weft_model::catalog::setting;
@@ -9,9 +11,10 @@ use weft_model::intention::Rule;
 use weft_ordered::CollectOrdered as _;
 use weft_state::Instance;
 
-use super::cure::{Document, Field};
+use super::cure::{Document, Field, quoted};
 use super::{Case, placed};
 use crate::diagnosis::report::Step;
+use crate::observed::Sample;
 use crate::patch::Patch;
 
 fn in_config(config: &Map<String, Value>) -> Protocol {
@@ -145,4 +148,45 @@ pub(super) fn mismatch(case: &Case<'_>, target: &Target) -> Option<Step> {
             None => declared(case, step, target, source(case, target, Some(sidecar)), own),
         })
     })
+}
+
+/// The protocols that the callers have detected in their connections to a target.
+pub(super) fn detected(case: &Case<'_>, target: &Target) -> Option<Step> {
+    let all: BTreeSet<_> =
+        case.sent(target).iter().flat_map(|one| one.cluster.detected.iter().copied()).collect_ordered();
+    let names = Vec::from_iter(all.iter().map(|one| one.as_str())).join(" and ");
+    let is_undeclared = effective::declared_protocol(case.view, &target.service, &target.port).is_none();
+    let message = format!(
+        "{} declares no protocol; the sidecar of {} has detected {names}",
+        case.name(target),
+        case.question.from
+    );
+    (is_undeclared && !all.is_empty()).then(|| Step::note(message))
+}
+
+/// The failures of requests that only the caller's proxy sees, because the called sidecar passes bytes.
+pub(super) fn detected_errors(case: &Case<'_>, target: &Target, sample: &Sample) -> Option<Step> {
+    let (counts, name) = (&sample.counts, case.name(target));
+    let of_mesh = counts.connect_failures | counts.without_endpoint | counts.overflows;
+    (counts.requests > 0 && of_mesh == 0 && case.is_local(target) && !of_target(case, target).is_http())
+        .then_some(())?;
+    let closed = counts.unanswered.saturating_add(counts.resets);
+    if counts.is_many(closed) {
+        let message =
+            format!("The application of {name} closes connections without a response ({})", sample.share(closed));
+        return Some(Step::failed("application-resets", message, "Its log may show a crash."));
+    }
+    let kinds = [
+        ("a status of 5xx", counts.server_errors),
+        ("a gRPC error", counts.grpc_errors),
+        ("a status of 4xx", counts.client_errors),
+    ];
+    let (kind, count) = kinds.into_iter().find(|(_, count)| counts.is_many(*count))?;
+    let message = format!("The application of {name} itself answers with {kind} ({})", sample.share(count));
+    let tap = format!("\"weft tap {}\" shows them", quoted(target.service.as_str()));
+    Some(Step::failed(
+        "application-errors",
+        message,
+        format!("The mesh delivers the requests: {tap}. Read the log of the application."),
+    ))
 }

@@ -47,6 +47,7 @@ pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
                 "" | "application-resets" | "wrong-protocol" | "no-answer" | "failed-calls" | "application-errors"
             )
         });
+        steps.extend(protocols::detected(case, target));
         let mismatch = is_open.then(|| protocols::mismatch(case, target)).flatten();
         match mismatch {
             Some(step) if found.is_none() => steps.push(Step { outcome: Outcome::Unknown, ..step }),
@@ -157,7 +158,8 @@ impl<'a> Traffic<'a> {
             self.delivery.series.iter().flat_map(|one| &one.cluster.samples).filter(|it| it.age <= *age + interval);
         let arrived = samples.map(|it| it.counts.calls()).fold(0, u32::saturating_add);
         let opened = counts.connections.saturating_sub(counts.connect_failures);
-        (has_limit && counts.requests == 0 && opened / 2 > arrived).then(|| opened - arrived)
+        (has_limit && !protocols::of_target(self.case, self.target).is_http() && opened / 2 > arrived)
+            .then(|| opened - arrived)
     }
 
     /// Whether TCP connections have ended without a byte in return.
@@ -219,6 +221,10 @@ impl<'a> Traffic<'a> {
             .or_else(|| {
                 let of_connections = || self.limited(sample).map(|count| sample.share(count));
                 limits::rate(case, target, one.cluster.calls(), &share(|it| it.rate_limited).or_else(of_connections)?)
+            })
+            .or_else(|| {
+                one.cluster.showing(self.cured, CallCounts::failures)?;
+                protocols::detected_errors(case, target, sample)
             })
             .or_else(|| self.denied(sample, &share).filter(|_| is_current))
             .or_else(|| self.lost(one, sample).filter(|_| sample.since >= self.cured && !delivery.has_errors()))

@@ -8,6 +8,7 @@
 
 mod access;
 mod instances;
+mod protocols;
 mod remote;
 mod restrictions;
 mod shadows;
@@ -17,9 +18,7 @@ mod upgrade;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_mesh::call::{Basis, Ports};
-use weft_model::catalog::Service;
-
+pub use protocols::undeclared_protocol;
 pub use remote::{Catalog, OtherCatalogs};
 use serde::{Deserialize, Serialize};
 use weft_mesh::call::{CallView, Guard};
@@ -72,8 +71,8 @@ pub enum Code {
     LocalhostCaller,
     /// A transparent machine lacks its rules of nftables, or has lacked them.
     MissingRules,
-    /// Callers send HTTP to a service that has no HTTP port.
-    UndeclaredHttp,
+    /// Callers send HTTP to a port that declares no protocol.
+    UndeclaredProtocol,
 }
 
 /// How sure it is that a finding needs a change.
@@ -148,10 +147,10 @@ impl Code {
                 Warning,
                 "Let no program of the machine run \"nft flush ruleset\"; \"journalctl -u weft-transparent\" has the times and errors",
             ),
-            Self::UndeclaredHttp => (
-                "undeclared-http",
+            Self::UndeclaredProtocol => (
+                "undeclared-protocol",
                 Info,
-                "Set Protocol to http, http2 or grpc in the service-defaults; check the request timeout of long responses first",
+                "Routes, canaries and the figures of Envoy need the declaration. With it, an HTTP request ends after 15 s unless a route has another timeout",
             ),
             Self::PortClash => ("port-clash", Warning, "Change one of the ports"),
             Self::IgnoredSetting => ("ignored-setting", Warning, "Correct or remove the setting"),
@@ -184,18 +183,6 @@ impl Code {
         let is_ignored = meta.get(IGNORE_META).is_some_and(|codes| codes.split(',').any(|other| other.trim() == code));
         (!is_ignored || severity == Severity::Error).then(|| self.about(kind, name, message))
     }
-}
-
-/// The finding about a service whose callers send HTTP in TCP connections, unless it has an HTTP port.
-#[must_use]
-pub fn undeclared_http(view: &StateView<'_>, service: &ServiceName) -> Option<Finding> {
-    let message = "callers send it HTTP, but its protocol is tcp: no figure shows its failed requests, and only connections are balanced";
-    let finding = |(_, one): (_, &Service)| {
-        Code::UndeclaredHttp.finding("service", service.as_str(), &one.meta, message.to_owned())
-    };
-    view.mesh_registrations(service)
-        .find_map(finding)
-        .filter(|_| !Ports::of(view, service, Basis::Registrations).has_http())
 }
 
 impl Finding {

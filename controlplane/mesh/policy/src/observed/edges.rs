@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use weft_calls::ServersAsked;
+use weft_model::config_entry::Protocol;
 use weft_model::{Datacenter, ServiceName, Timestamp};
 
 /// Selects edges and a window that ends now.
@@ -82,8 +83,6 @@ pub struct EdgeSummary {
     /// The edges from callers in other datacenters, each with that datacenter.
     pub incoming: Vec<(Datacenter, ObservedEdge)>,
     pub remote_services: Vec<RemoteService>,
-    /// The services to which weft's own proxies have forwarded HTTP in TCP connections.
-    pub speak_http: BTreeSet<ServiceName>,
     /// The datacenters whose calls to this one are missing, at least in part, with the reason.
     pub not_known: BTreeMap<Datacenter, String>,
 }
@@ -111,6 +110,9 @@ pub struct ObservedEdge {
     pub last_heard: Timestamp,
 }
 
+/// The name of a port, which is empty for the default port, and a protocol.
+pub type PortProtocol = (String, Protocol);
+
 /// The calls of all callers to a service of this datacenter.
 #[derive(Debug)]
 pub struct ObservedService {
@@ -118,6 +120,8 @@ pub struct ObservedService {
     pub figures: Figures,
     /// The requests per second in equal steps of the window, oldest first.
     pub trend: Vec<Option<f64>>,
+    /// The protocols that callers have detected in their TCP connections.
+    pub detected: BTreeSet<PortProtocol>,
     /// The number of the service's own proxies that report.
     pub reporting: usize,
     /// Since when the service's own proxies report; `None`: none does.

@@ -11,7 +11,8 @@ pub use access_logs::{
     TapEvent, TapQuery, TapStatus, TappedRequest,
 };
 pub use edges::{
-    EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Figures, Incoming, ObservedEdge, ObservedService, RemoteService,
+    EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Figures, Incoming, ObservedEdge, ObservedService, PortProtocol,
+    RemoteService,
 };
 pub use outcomes::{CallCounts, ClusterOutcomes, OutcomesQuery, ProxyOutcomes, Sample};
 pub use trial::{JudgedRequests, TrialCounts, TrialPair};

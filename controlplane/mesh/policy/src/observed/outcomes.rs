@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weft_model::config_entry::Protocol;
 use weft_model::{NodeName, ServiceId};
 use weft_ordered::IndirectSort as _;
 
@@ -36,6 +37,9 @@ pub struct ClusterOutcomes {
     pub open: u64,
     /// Of the last report in which all calls have reached their server: its [`Sample::since`], and the `LocalServicePort`.
     pub reached: Option<(u64, u16)>,
+    /// The protocols that the proxy has detected in its TCP connections.
+    #[serde(default)]
+    pub detected: Vec<Protocol>,
 }
 
 /// The calls in one report.
@@ -68,6 +72,8 @@ pub struct CallCounts {
     pub timeouts: u32,
     /// The requests whose connection or stream has ended without a valid response.
     pub resets: u32,
+    /// The detected requests whose connection has ended before a response. They count in no other field.
+    pub unanswered: u32,
     pub bytes_received: u32,
 }
 

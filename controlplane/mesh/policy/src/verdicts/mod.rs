@@ -1,5 +1,6 @@
 //! What counts as failing, degraded and unused. The answers of the API carry these verdicts, and clients show them.
 
+pub mod protocol;
 pub mod unused;
 
 use serde::{Deserialize, Serialize};
@@ -41,6 +42,12 @@ impl Health {
             Some(CheckStatus::Warning) => Self::Degraded,
             Some(CheckStatus::Passing) => Self::Healthy,
         }
+    }
+
+    /// The same state for a service whose requests nobody sees: it cannot be healthy.
+    #[must_use]
+    pub fn without_evidence(self) -> Self {
+        if self == Self::Healthy { Self::Unknown } else { self }
     }
 
     /// The state of a service: that of its checks, unless the calls to it are worse.

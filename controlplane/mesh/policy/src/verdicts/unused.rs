@@ -130,6 +130,7 @@ mod tests {
         let envelope = Envelope::new(RequestId { origin: 1, sequence: 1 }, 1, Timestamp(0), command);
         let state = apply(&State::default(), 1, &envelope).state;
         let service = |name: &str| ObservedService {
+            detected: Default::default(),
             name: name.into(),
             figures: Figures::default(),
             trend: Vec::new(),

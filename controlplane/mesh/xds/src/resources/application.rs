@@ -13,7 +13,7 @@ use weft_proto::envoy::cluster::cluster::{
 };
 use weft_proto::envoy::core::proxy_protocol_config::Version;
 use weft_proto::envoy::core::{
-    BindConfig, ExtraSourceAddress, Metadata, ProxyProtocolConfig, SocketAddress, SocketOption, SocketOptionsOverride,
+    BindConfig, ExtraSourceAddress, ProxyProtocolConfig, SocketAddress, SocketOption, SocketOptionsOverride,
     TransportSocket, socket_address, socket_option, transport_socket,
 };
 use weft_proto::envoy::extension::filter_state::filter_state_value::SharedWithUpstream;
@@ -22,7 +22,7 @@ use weft_proto::envoy::extension::raw_buffer::RawBuffer;
 use weft_proto::envoy::listener::Filter;
 
 use super::cluster::local;
-use super::common::uint;
+use super::common::{marked, uint};
 use super::filter::set_filter_state;
 use crate::set::Resource;
 
@@ -57,8 +57,6 @@ pub(super) fn pass_caller() -> Filter {
 
 fn named(name: &str, app: &LocalApp) -> Resource {
     let cluster = Cluster { transport_socket: app.proxy_header.map(with_header), ..local(name, app) };
-    let marked =
-        |key: &str| Metadata { filter_metadata: [(key.into(), Default::default())].into(), ..Metadata::default() };
     Resource::of(&match (app.source, &app.local) {
         (Source::Localhost, _) | (_, Local::Pipe { .. }) => cluster,
         // Earlier versions of weft's own proxy ignore metadata, but would reject a cluster with Envoy's settings.

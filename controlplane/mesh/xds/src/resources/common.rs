@@ -10,8 +10,8 @@ use weft_proto::envoy::core::grpc_service::{EnvoyGrpc, TargetSpecifier};
 use weft_proto::envoy::core::http1_protocol_options::HeaderKeyFormat;
 use weft_proto::envoy::core::http1_protocol_options::header_key_format::HeaderFormat;
 use weft_proto::envoy::core::{
-    Address, AggregatedConfigSource, ApiVersion, ConfigSource, GrpcService, Http1ProtocolOptions, Pipe, SocketAddress,
-    TypedExtensionConfig, address, config_source, socket_address,
+    Address, AggregatedConfigSource, ApiVersion, ConfigSource, GrpcService, Http1ProtocolOptions, Metadata, Pipe,
+    SocketAddress, TypedExtensionConfig, address, config_source, socket_address,
 };
 use weft_proto::envoy::extension::preserve_case::PreserveCaseFormatterConfig;
 use weft_proto::envoy::kind::FractionalPercent;
@@ -142,4 +142,9 @@ pub(super) fn socket(host: &str, port: u16) -> Address {
 
 fn pipe(path: &str, mode: u32) -> Address {
     Address { address: Some(address::Address::Pipe(Pipe { path: path.to_owned(), mode })) }
+}
+
+/// Metadata with a key that tells weft's own proxy something.
+pub(super) fn marked(key: &str) -> Metadata {
+    Metadata { filter_metadata: [(key.into(), Default::default())].into(), ..Metadata::default() }
 }

@@ -7,10 +7,11 @@ use weft_mesh::authz::Authorization;
 use weft_mesh::names;
 use weft_mesh::plan::{ExposedPort, Inbound, Outbound, ServerNameListener};
 use weft_mesh::settings::Settings;
+use weft_names::detection;
 use weft_names::patterns::MESH_SERVER_NAME;
 use weft_proto::any;
 use weft_proto::envoy::accesslog::AccessLog;
-use weft_proto::envoy::core::{CidrRange, TrafficDirection, TransportSocket};
+use weft_proto::envoy::core::{CidrRange, Metadata, TrafficDirection, TransportSocket};
 use weft_proto::envoy::extension::network_inputs::{DestinationPortInput, ServerNameInput, TransportProtocolInput};
 use weft_proto::envoy::filter::listener::original_dst::OriginalDst;
 use weft_proto::envoy::filter::listener::tls_inspector::TlsInspector;
@@ -19,7 +20,7 @@ use weft_proto::envoy::listener::listener::connection_balance_config::{BalanceTy
 use weft_proto::envoy::listener::{Filter, FilterChain, FilterChainMatch, Listener, ListenerFilter, listener_filter};
 use weft_proto::xds::r#type::matcher::v3::string_matcher::MatchPattern;
 
-use super::common::{bind_address, millis, uint, with_ipv6};
+use super::common::{bind_address, marked, millis, uint, with_ipv6};
 use super::matcher::{self, select};
 use super::{access_log, agent_log, filter, tls};
 use crate::set::Resource;
@@ -148,11 +149,17 @@ pub(super) fn by_server_name(spec: &ServerNameListener, trust_domain: &str, sett
 pub(super) fn outbound(outbound: &Outbound, trust_domain: &str, settings: &Settings) -> Resource {
     let name = names::upstream_listener(&outbound.name, &outbound.bind);
     let filters = filter::outbound(outbound, trust_domain, settings);
-    let listener = Listener {
+    let mut listener = Listener {
         traffic_direction: TrafficDirection::Outbound.into(),
         ..listener(&name, &outbound.bind, outbound.balance, filters, None)
     };
+    listener.filter_chains.iter_mut().for_each(|chain| chain.metadata = outbound.detects_protocol.then(detecting));
     Resource::of(&Listener { access_log: access_log::of_listener(settings.access_log.as_ref()), ..listener })
+}
+
+/// The metadata of a filter chain in which weft's own proxy detects the protocol.
+pub(super) fn detecting() -> Metadata {
+    marked(detection::METADATA)
 }
 
 /// The listener of a path that clients without a certificate can call.

@@ -17,7 +17,7 @@ use weft_proto::xds::r#type::matcher::v3::matcher::{MatcherTree, MatcherType, On
 use weft_proto::{Message, Name};
 
 use super::common::{bind_address, boolean, millis, with_ipv6};
-use super::listener::{original_dst, tls_inspector};
+use super::listener::{detecting, original_dst, tls_inspector};
 use super::matcher::{extension, select};
 use super::{access_log, filter};
 
@@ -27,11 +27,12 @@ const INSPECTION_MS: u64 = 1000;
 pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings: &Settings) -> Listener {
     let chains = spec.chains.iter().map(|(name, chain)| FilterChain {
         name: name.clone(),
+        metadata: chain.detects_protocol().then(detecting),
         filters: match chain {
             TransparentChain::Upstream(outbound) => filter::outbound(outbound, trust_domain, settings),
             TransparentChain::DeniedConnections => vec![filter::denied::connections(spec.form, settings)],
             TransparentChain::DeniedRequests(rule) => vec![filter::denied::requests(rule, spec.form, settings)],
-            TransparentChain::Passthrough(to) => {
+            TransparentChain::Passthrough(to) | TransparentChain::Detecting(to) => {
                 vec![filter::passthrough(&names::passthrough(to, trust_domain), settings)]
             }
         },

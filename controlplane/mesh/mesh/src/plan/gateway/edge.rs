@@ -70,8 +70,14 @@ impl<'a> Edge<'a> {
         let proxy_header = if has_proxy_protocol { ProxyHeader::Required } else { ProxyHeader::Absent };
         let tracing = telemetry::add_tracing(plan, &config);
         let extensions = Extensions { outbound: gateway.filters.clone(), ..Extensions::default() };
-        let listeners =
-            Listeners { form: gateway.form, tracing, extensions, raised: ListenerLimits::default(), is_sidecar: false };
+        let listeners = Listeners {
+            form: gateway.form,
+            tracing,
+            extensions,
+            raised: ListenerLimits::default(),
+            is_sidecar: false,
+            detects_protocols: false,
+        };
         Self {
             plan,
             mesh,

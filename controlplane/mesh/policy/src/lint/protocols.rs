@@ -1,0 +1,31 @@
+//! The declaration that a service lacks for the protocol which its callers speak.
+
+use weft_model::config_entry::Protocol;
+use weft_state::StateView;
+
+use super::{Code, Finding};
+use crate::observed::ObservedService;
+use crate::verdicts::protocol::{common, detected};
+
+/// The findings about the ports of a service that get only one kind of HTTP.
+#[must_use]
+pub fn undeclared_protocol(view: &StateView<'_>, service: &ObservedService) -> Vec<Finding> {
+    let (name, sidecars) = (service.name.as_str(), view.connect_instances(&service.name));
+    let ports = sidecars.iter().map(|one| &one.service.value.ports).find(|ports| ports.len() > 1);
+    let default = ports.and_then(|ports| ports.iter().find(|port| port.default)).map_or("", |port| &port.name);
+    let defaults = view.service_defaults(name);
+    let finding = |(port, protocol): (&str, Protocol)| {
+        let (port, protocol) = (if port.is_empty() { default } else { port }, protocol.as_str());
+        let field = match port {
+            "" => format!("Protocol = {protocol:?}"),
+            port => format!("PortProtocols = {{ {port:?} = {protocol:?} }}"),
+        };
+        let cure = match defaults {
+            Some(_) => format!("add {field} to its service-defaults"),
+            None => format!("write Kind = \"service-defaults\" Name = {name:?} {field}"),
+        };
+        let meta = defaults.as_ref().map(|defaults| defaults.meta.clone()).unwrap_or_default();
+        Code::UndeclaredProtocol.finding("service", name, &meta, format!("its callers speak {protocol}: {cure}"))
+    };
+    detected(view, service).into_iter().filter_map(|(port, all)| finding((port, common(&all)?))).collect()
+}
