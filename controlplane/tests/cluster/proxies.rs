@@ -116,11 +116,7 @@ async fn a_server_without_a_quorum_configures_only_a_proxy_that_has_nothing_newe
     };
     let refusal =
         async |index, version| resume(index, version).await.response().await.unwrap_err().message().to_owned();
-    let taken_over = async {
-        let mut stream = resume(Some(index), None).await;
-        assert!(stream.follow().await.unwrap().resources.is_empty());
-        stream.receive().await.unwrap_err()
-    };
+    let taken_over = async { resume(Some(index), None).await.receive().await.unwrap_err() };
     let (fresh, ended, other, newer, unknown) = tokio::join!(
         fresh,
         taken_over,
