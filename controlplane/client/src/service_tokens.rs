@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use weft_names::namespace;
 use weft_settings::machine::SERVICE_TOKEN_EXTENSION;
 use weft_state::wire::service::ServiceTokensAnswer;
 
@@ -13,7 +14,7 @@ use crate::{Address, Client, credentials, is_local};
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 impl Client {
-    /// The client with the token of any service of this machine, which may read all registrations. Unchanged if the user
+    /// The client with the token of any service of this machine, which may read the registrations of its namespace. Unchanged if the user
     /// gave a token, or if the agent keeps none.
     pub async fn with_service_tokens(self) -> Result<Self, Failure> {
         let is_here = match &self.address {
@@ -31,20 +32,27 @@ impl Client {
     /// As [`Self::with_service_tokens`], with a directory that the agent has named before.
     pub fn with_token_dir(self, dir: Option<PathBuf>) -> Result<Self, Failure> {
         let Some(dir) = dir.filter(|_| self.token().is_none()) else { return Ok(self) };
-        let any = services(&dir)?.pop();
-        let client = Self { token_dir: Some(dir), ..self };
-        any.map_or_else(|| Ok(client.clone()), |service| client.for_service(&service))
+        let any = self.full_name("any");
+        Self { token_dir: Some(dir), ..self }.for_namespace_of(&any)
+    }
+
+    /// The client with the token of a service in the namespace of this full name, or else of any service, if it uses the
+    /// agent's tokens.
+    pub fn for_namespace_of(&self, name: &str) -> Result<Self, Failure> {
+        let all = self.token_dir.as_deref().map(services).transpose()?.unwrap_or_default();
+        let near = all.iter().find(|service| namespace::split(service).0 == namespace::split(name).0);
+        near.or(all.first()).map_or_else(|| Ok(self.clone()), |service| self.with_token_of(service))
     }
 
     /// A client for each namespace of the machine's services, because the token of a service reads only its own namespace.
     pub fn for_each_namespace(&self) -> Result<Vec<Self>, Failure> {
         let mut all = self.token_dir.as_deref().map(services).transpose()?.unwrap_or_default();
         let mut seen = std::collections::BTreeSet::new();
-        all.retain(|service| seen.insert(weft_names::namespace::split(service).0.to_owned()));
+        all.retain(|service| seen.insert(namespace::split(service).0.to_owned()));
         if all.is_empty() {
             Ok(vec![self.clone()])
         } else {
-            all.iter().map(|service| self.for_service(service)).collect()
+            all.iter().map(|service| self.with_token_of(service)).collect()
         }
     }
 
@@ -64,6 +72,11 @@ impl Client {
                  restart the agent with a new token from `weft machine token --replace`"
             )));
         };
+        self.with_token_of(name)
+    }
+
+    fn with_token_of(&self, name: &str) -> Result<Self, Failure> {
+        let Some(dir) = &self.token_dir else { return Ok(self.clone()) };
         let file = dir.join(name.replace('/', ".")).with_added_extension(SERVICE_TOKEN_EXTENSION);
         let token_source = credentials::from_file(file.to_str(), "service_token_dir")?.unwrap_or_default();
         Ok(Self { token_source, ..self.clone() })

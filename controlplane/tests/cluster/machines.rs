@@ -187,6 +187,26 @@ async fn a_machine_acts_only_as_its_node_and_its_services_until_it_is_removed() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_proxies_of_a_machine_find_the_tokens_of_their_namespaces() {
+    let dc = Datacenter::start().await;
+    let services = ["default", "team-a", "team-b"]
+        .map(|namespace| json!({"name": "web", "namespace": namespace, "port": 1, "connect": {"sidecar_service": {}}}));
+    let token = dc.token("m1 --service web,team-a/web,team-b/web").await;
+    let agent = dc.join(dc.machine(2, "m1", &token, json!(services))).await;
+    for (flags, service) in [
+        ("--sidecar-for web", "web"),
+        ("--sidecar-for team-a/web", "team-a.web"),
+        ("--proxy-id team-b/web-sidecar-proxy", "team-b.web"),
+        ("--namespace team-b --sidecar-for web", "team-b.web"),
+    ] {
+        let line = format!("connect envoy --bootstrap {flags}");
+        let (bootstrap, _) =
+            weft_testkit::until_ok(&line, 5 * weft_testkit::SECOND, async || on(&agent, &line).await).await;
+        assert!(bootstrap.contains(&service_token(&agent, service)), "{flags}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_machine_returns_after_a_restart_a_rebuild_and_a_new_join_secret() {
     let mut dc = Datacenter::start().await;
     let (backend, upstream) = (Backend::tcp("db").await, free_port());

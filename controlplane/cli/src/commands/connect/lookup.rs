@@ -20,7 +20,7 @@ type Services = BTreeMap<String, AgentService<'static>>;
 pub(super) async fn locate(client: Client, node: Option<&str>, id: &str) -> Result<(Client, String), Failure> {
     let (literal, full) = (client.full_name(id), client.qualify(id));
     if literal == full {
-        return Ok((client, id.to_owned()));
+        return Ok((client.for_namespace_of(&full)?, id.to_owned()));
     }
     let is_literal = if let Some(node) = node {
         on_node(&client, node, &literal).await?.is_some()
@@ -29,7 +29,7 @@ pub(super) async fn locate(client: Client, node: Option<&str>, id: &str) -> Resu
         let services = services.context(format!("Failed looking up {id}"))?;
         services.contains_key(&literal) || !sidecars(&services, &literal).is_empty()
     };
-    Ok(if is_literal { (client, id.to_owned()) } else { (client.without_namespace(), full) })
+    Ok(if is_literal { (client, id.to_owned()) } else { (client.without_namespace().for_namespace_of(&full)?, full) })
 }
 
 /// Finds the ID of a service instance's sidecar. More than one sidecar is an error.

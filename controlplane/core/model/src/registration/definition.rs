@@ -59,6 +59,12 @@ impl ServiceDefinition {
         namespace::join(self.own_namespace(), self.local_id().as_str()).into()
     }
 
+    /// The name of the service with its namespace.
+    #[must_use]
+    pub fn full_name(&self) -> String {
+        namespace::qualify(self.own_namespace(), self.name.as_str())
+    }
+
     pub(super) fn local_id(&self) -> ServiceId {
         if self.id.is_empty() { self.name.as_str().into() } else { (&self.id).into() }
     }

@@ -86,7 +86,7 @@ fn servers(config: &Config, token: &MachineToken, credentials: &Credentials) -> 
         node: config.node.name.clone(),
         root: tls.root()?,
         agent_token: secret_hash(&credentials.agent_token),
-        services: defined.map(|service| service.name.to_string()).collect(),
+        services: defined.map(|service| service.full_name()).collect(),
         service_tokens: held_tokens(credentials),
     };
     let greeting = Arc::new(TokenGreeting(JoinRequest { secret: token.secret.clone(), request }));
