@@ -94,6 +94,19 @@ async fn requests_of_http1_are_counted_tapped_and_diagnosed() {
 }
 
 #[tokio::test]
+async fn a_tcp_service_whose_application_is_down_is_failing() {
+    let paths = start(json!({})).await;
+    for called in [Own(1), Envoy] {
+        let path = paths.to_undeclared(free_port(), &[Own(1), called]).await;
+        for _ in 0..20 {
+            let mut connection = TcpStream::connect(("127.0.0.1", path.port)).await.unwrap();
+            assert_eq!(connection.read(&mut [0]).await.unwrap_or_default(), 0);
+        }
+        until_listed(&paths.agent, &path.service, "failing", "").await;
+    }
+}
+
+#[tokio::test]
 async fn a_service_whose_requests_nobody_counts_is_not_healthy() {
     let (paths, application) = (start(json!({})).await, Backend::http("api").await);
     let of_envoy = paths.to_undeclared(application.port, &[Envoy, Own(1)]).await;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use weft_names::detection::{Detected, UNANSWERED};
+use weft_names::detection::{CLOSED, Detected, UNANSWERED};
 use weft_ordered::CollectOrdered as _;
 
 use super::count::{Active, Responses, add, read};
@@ -71,13 +71,15 @@ pub(crate) enum UpstreamEvent {
     WrongIdentity,
     /// The connection of an observed request has ended before a response.
     Unanswered,
+    /// The called sidecar has closed a TCP connection at once: it denies the caller, or its application is down.
+    Closed,
 }
 
 /// The statuses with which the filters of a called sidecar refuse requests, with the names of their counters.
 const REFUSALS: [(u16, &str); 3] = [(401, "upstream_rq_401"), (403, "upstream_rq_403"), (429, "upstream_rq_429")];
 
 /// All events of a cluster, with the names of their counters.
-const EVENTS: [(UpstreamEvent, &str); 14] = [
+const EVENTS: [(UpstreamEvent, &str); 15] = [
     (UpstreamEvent::ConnectTimeout, "upstream_cx_connect_timeout"),
     (UpstreamEvent::NoneHealthy, "upstream_cx_none_healthy"),
     (UpstreamEvent::Overflow, "upstream_rq_pending_overflow"),
@@ -92,6 +94,7 @@ const EVENTS: [(UpstreamEvent, &str); 14] = [
     (UpstreamEvent::TlsError, "ssl.connection_error"),
     (UpstreamEvent::WrongIdentity, "ssl.fail_verify_san"),
     (UpstreamEvent::Unanswered, UNANSWERED),
+    (UpstreamEvent::Closed, CLOSED),
 ];
 
 impl ClusterStats {
@@ -228,9 +231,11 @@ impl ClusterStats {
 
     /// What the control plane needs to know about the calls to the cluster.
     pub(super) fn totals(&self) -> Totals {
-        use UpstreamEvent::{GrpcFailure, NoneHealthy, Overflow, ProtocolError, Reset, Retry, Timeout, Unanswered};
+        use UpstreamEvent::{
+            Closed, GrpcFailure, NoneHealthy, Overflow, ProtocolError, Reset, Retry, Timeout, Unanswered,
+        };
         let classes = ["upstream_rq_1xx", "upstream_rq_2xx", "upstream_rq_3xx", "upstream_rq_4xx", "upstream_rq_5xx"];
-        let events = [GrpcFailure, NoneHealthy, Overflow, ProtocolError, Reset, Retry, Timeout, Unanswered]
+        let events = [GrpcFailure, NoneHealthy, Overflow, ProtocolError, Reset, Retry, Timeout, Unanswered, Closed]
             .map(|event| event as usize);
         let events = events.map(|event| (EVENTS[event].1, read(&self.events[event])));
         let refusals = REFUSALS.iter().zip(&self.refusals).map(|((_, name), counter)| (*name, read(counter)));

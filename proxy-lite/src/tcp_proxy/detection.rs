@@ -29,6 +29,9 @@ use crate::upstream::Target;
 /// How long the greeting of a server is held back if it looks like that of HTTP/2.
 const SETTINGS_HOLD: Duration = Duration::from_secs(1);
 
+/// A connection has failed if the called sidecar ends it within this time, before the client does and without a byte.
+const AT_ONCE: Duration = Duration::from_secs(1);
+
 pub(super) struct Detection<'a> {
     target: &'a Target,
     current: &'a ListenerHandle,
@@ -36,6 +39,8 @@ pub(super) struct Detection<'a> {
     carries_http: Option<&'a Cell<bool>>,
     state: State,
     is_taken_over: bool,
+    /// The side that has ended first, with the time, and whether a request was counted as failed then.
+    first_end: Option<(Sender, Instant, bool)>,
 }
 
 enum State {
@@ -63,7 +68,7 @@ impl<'a> Detection<'a> {
     pub(super) fn new(target: &'a Target, current: &'a ListenerHandle, carries_http: Option<&'a Cell<bool>>) -> Self {
         let is_wanted = carries_http.is_some() || target.cluster.transport.is_some();
         let state = if is_wanted { State::Silent(None) } else { State::Unobserved };
-        Self { target, current, carries_http, state, is_taken_over: false }
+        Self { target, current, carries_http, state, is_taken_over: false, first_end: None }
     }
 
     /// Counts a connection that has reached no endpoint as a failed request, if the others carry requests.
@@ -75,7 +80,17 @@ impl<'a> Detection<'a> {
 
     /// Passes the bytes of both connections on. A change of the listener wakes the task of each connection.
     pub(super) async fn forward(&mut self, down: &mut Conn, up: &mut Conn, idle: Option<Duration>) -> Next {
-        match tunnel(down, up, idle, HalfClose::Allowed, self).await {
+        let (begun, received) = (clock::now(), up.received);
+        let ended = tunnel(down, up, idle, HalfClose::Allowed, self).await;
+        if let Some((Sender::Server, at, is_counted)) = self.first_end
+            && (at - begun < AT_ONCE && up.received == received && self.target.cluster.transport.is_some())
+        {
+            self.target.stats.happened(UpstreamEvent::Closed);
+            if !is_counted {
+                self.not_forwarded();
+            }
+        }
+        match ended {
             Ok(()) if self.is_taken_over && !self.current.is_outdated() => Next::Streams,
             Ok(()) if self.is_taken_over => Next::Requests,
             Ok(()) => Next::Close,
@@ -155,6 +170,7 @@ impl Observer for Detection<'_> {
     }
 
     fn see_end(&mut self, sender: Sender) {
+        self.first_end.get_or_insert((sender, clock::now(), matches!(self.state, State::Http1(_))));
         match (sender, &mut self.state) {
             (Sender::Client, State::Http1(http1)) => http1.has_client_ended = true,
             (Sender::Client | Sender::Server, _) => {

@@ -9,6 +9,9 @@ pub const GAUGE: &str = "detected_protocols";
 /// The counter of a cluster for the observed requests whose connection has ended before a response.
 pub const UNANSWERED: &str = "upstream_rq_unanswered";
 
+/// The counter of a cluster for the TCP connections that its sidecar has closed at once, without a byte.
+pub const CLOSED: &str = "upstream_cx_closed_at_once";
+
 /// Before the name of a cluster: the runtime key for the percentage of its detected requests that are tapped.
 pub const TAP_PREFIX: &str = "weft.tap.";
 

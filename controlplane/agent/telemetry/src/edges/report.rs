@@ -54,6 +54,8 @@ pub(super) struct ClusterReport {
     server_errors: u64,
     grpc_failures: u64,
     failed_connections: u64,
+    /// Forwarded connections that the called sidecar has closed at once.
+    closed_connections: u64,
     forwarded_connections: u64,
     without_endpoint: u64,
 }
@@ -142,6 +144,7 @@ impl ClusterReport {
             "upstream_cx_rx_bytes_total" => counts.count(Count::BytesReceived, more),
             "upstream_rq_total" => add(&mut self.attempts),
             "upstream_cx_connect_fail" => add(&mut self.failed_connections),
+            detection::CLOSED => add(&mut self.closed_connections),
             FORWARDED => add(&mut self.forwarded_connections),
             "upstream_cx_none_healthy" => add(&mut self.without_endpoint),
             _ if stat.starts_with("grpc.") && stat.ends_with(".failure") => add(&mut self.grpc_failures),
@@ -167,7 +170,7 @@ impl ClusterReport {
         let (calls, errors) = match self.counts[Count::Requests] {
             0 => (
                 self.counts[Count::ConnectionsOpened].saturating_add(self.without_endpoint),
-                self.failed_connections.saturating_add(self.without_endpoint),
+                self.failed_connections.saturating_add(self.without_endpoint).saturating_add(self.closed_connections),
             ),
             requests => (requests, self.server_errors),
         };
