@@ -17,10 +17,14 @@ pub(super) struct AdvertiseAddresses {
 }
 
 impl AdvertiseAddresses {
-    /// The default advertised address if `advertise_addr` is not set but `advertise_addr_ipv4` or `advertise_addr_ipv6`
-    /// is.
-    pub(super) fn lan(&self, bind: IpAddr) -> Option<IpAddr> {
-        if bind.is_ipv6() { self.lan_ipv6.or(self.lan_ipv4) } else { self.lan_ipv4.or(self.lan_ipv6) }
+    /// The default advertised address if `advertise_addr` is not set. `found` is the machine's own in the family of `bind`.
+    /// Nobody reaches an IPv4 listener at an IPv6 address, so that one is only a second address.
+    pub(super) fn lan(&self, bind: IpAddr, found: Option<IpAddr>) -> Option<IpAddr> {
+        if bind.is_ipv6() {
+            self.lan_ipv6.or(self.lan_ipv4).or(found)
+        } else {
+            self.lan_ipv4.or(found).or(self.lan_ipv6)
+        }
     }
 
     pub(super) fn validate(&self, faults: &mut Faults) {
@@ -60,6 +64,13 @@ mod tests {
     fn tags(addresses: &AdvertiseAddresses, lan: &str) -> Vec<String> {
         let lan = lan.parse().unwrap_or(IpAddr::from([0; 4]));
         addresses.tags(lan).into_iter().map(|(name, address)| format!("{name}={address}")).collect()
+    }
+
+    #[test]
+    fn an_ipv6_address_does_not_replace_the_ipv4_address() {
+        let [any, four, six] = ["0.0.0.0", "10.0.0.1", "fd00::1"].map(|text| text.parse::<IpAddr>().ok());
+        let addresses = AdvertiseAddresses { lan_ipv6: six, ..AdvertiseAddresses::default() };
+        assert_eq!([four, None].map(|found| addresses.lan(any?, found)), [four, six]);
     }
 
     #[test]

@@ -46,8 +46,14 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
     let machine = super::machine::settings(&mut draft, source, faults);
     validate_role(&mut draft, dev, faults);
     let any = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+    let advertised =
+        |draft: &Draft, bind| draft.advertise_addr.or(draft.advertise.lan(bind, default_advertise_addr(bind)));
+    // A machine without IPv4 listens on IPv6.
+    if draft.bind.is_none() && !dev && advertised(&draft, any).is_none() {
+        draft.bind = Some(std::net::Ipv6Addr::UNSPECIFIED.into());
+    }
     let bind = draft.bind.unwrap_or(if dev { LOOPBACK } else { any });
-    let address = draft.advertise_addr.or_else(|| draft.advertise.lan(bind)).or_else(|| default_advertise_addr(bind));
+    let address = advertised(&draft, bind);
     draft.advertise.validate(faults);
     if address.is_none() {
         faults.say("no address to advertise was found: set advertise_addr or bind_addr");
