@@ -49,14 +49,17 @@ pub(super) fn enqueue(span: Span) {
 pub(crate) async fn export(node: Node, pools: Rc<Pools>) {
     let (sender, mut queue) = mpsc::channel(QUEUE_MAX);
     QUEUE.with(|queue| drop(queue.set(sender)));
-    let mut waiting = Vec::new();
+    let (mut waiting, mut has_failed) = (Vec::new(), false);
     while queue.recv_many(&mut waiting, BATCH_MAX).await > 0 {
         let own = [("node_id", node.id.clone()), ("host.name", node_name(&node).to_owned())];
         for span in &mut waiting {
             span.attributes.extend(own.iter().filter(|(_, text)| !text.is_empty()).cloned());
         }
         for batch in waiting.chunk_by(|one, next| Arc::ptr_eq(&one.collector, &next.collector)) {
-            send(&node.cluster, batch, &pools).await;
+            let is_lost = send(&node.cluster, batch, &pools).await.is_none();
+            if !std::mem::replace(&mut has_failed, is_lost) && is_lost {
+                tracing::warn!("spans are lost: the collector {} does not answer", batch[0].tracer.host);
+            }
         }
         if std::mem::take(&mut waiting).len() < BATCH_MAX {
             tokio::time::sleep(PAUSE).await;
@@ -64,8 +67,8 @@ pub(crate) async fn export(node: Node, pools: Rc<Pools>) {
     }
 }
 
-async fn send(service: &str, batch: &[Span], pools: &Rc<Pools>) {
-    let Some(Span { tracer, collector, .. }) = batch.first() else { return };
+async fn send(service: &str, batch: &[Span], pools: &Rc<Pools>) -> Option<()> {
+    let Span { tracer, collector, .. } = batch.first()?;
     let Tracer { protocol, host, path, .. } = &**tracer;
     let (content, input) = match protocol {
         TraceProtocol::Otlp => ("application/grpc\r\nte: trailers", otlp(service, batch)),
@@ -80,7 +83,7 @@ async fn send(service: &str, batch: &[Span], pools: &Rc<Pools>) {
         body: (Body::Length(length as u64), Framing::Same),
         timeouts: Timeouts { response: Some(TIMEOUT), attempt: None, idle: None, caller_max: None },
     };
-    request.send(input, false, pools).await;
+    request.send(input, false, pools).await.map(drop)
 }
 
 /// The gRPC message of a batch.
