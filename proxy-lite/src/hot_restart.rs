@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 use rustix::net::{
     AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
     SendFlags, SocketAddrUnix, SocketFlags, SocketType, bind, connect, listen, recvmsg, sendmsg, socket_with,
+    socketpair,
 };
 
 /// The Unix socket in the state directory on which the old process waits for the new one.
@@ -43,7 +44,7 @@ const END: &[u8] = b"end";
 const SERVES: &[u8] = b"serves";
 
 /// Listening sockets, by their address.
-pub(crate) type Sockets = BTreeMap<String, Vec<OwnedFd>>;
+pub type Sockets = BTreeMap<String, Vec<OwnedFd>>;
 
 /// The running proxy process that this one replaces in a hot restart.
 #[derive(Debug)]
@@ -70,10 +71,7 @@ impl Predecessor {
         }
         let connection = UnixStream::from(socket);
         connection.set_read_timeout(Some(PATIENCE))?;
-        let mut sockets = Sockets::new();
-        while let Some((address, more)) = receive(&connection)? {
-            sockets.entry(address).or_default().extend(more);
-        }
+        let sockets = receive_all(&connection)?;
         Ok(Some(Self { connection, sockets, until }))
     }
 
@@ -126,12 +124,7 @@ impl Successor {
     /// # Errors
     /// The new process does not serve, and this one has to continue.
     pub(crate) fn hand_over(mut self, sockets: &Sockets) -> io::Result<()> {
-        for (address, sockets) in sockets {
-            for some in sockets.chunks(DESCRIPTORS_MAX) {
-                send(&self.0, address.as_bytes(), some)?;
-            }
-        }
-        send(&self.0, END, &[])?;
+        send_all(&self.0, sockets)?;
         let mut said = [0; SERVES.len()];
         self.0.read_exact(&mut said)
     }
@@ -146,6 +139,39 @@ fn address(dir: &File) -> io::Result<SocketAddrUnix> {
 /// A Unix socket that preserves the boundaries of messages.
 fn sequenced() -> io::Result<OwnedFd> {
     Ok(socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?)
+}
+
+/// A Unix socket in which these sockets wait, as the standard input of a program that replaces this one.
+///
+/// # Errors
+/// The socket cannot be created, or has no room.
+pub fn pack_sockets(sockets: &Sockets) -> io::Result<OwnedFd> {
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let (own, other) = socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, flags, None)?;
+    send_all(&own.into(), sockets).map(|()| other)
+}
+
+/// The sockets of [`pack_sockets`]; none if the standard input is something else.
+#[must_use]
+pub fn inherited_sockets() -> Sockets {
+    io::stdin().as_fd().try_clone_to_owned().and_then(|input| receive_all(&input.into())).unwrap_or_default()
+}
+
+fn send_all(connection: &UnixStream, sockets: &Sockets) -> io::Result<()> {
+    for (address, sockets) in sockets {
+        for some in sockets.chunks(DESCRIPTORS_MAX) {
+            send(connection, address.as_bytes(), some)?;
+        }
+    }
+    send(connection, END, &[])
+}
+
+fn receive_all(connection: &UnixStream) -> io::Result<Sockets> {
+    let mut sockets = Sockets::new();
+    while let Some((address, more)) = receive(connection)? {
+        sockets.entry(address).or_default().extend(more);
+    }
+    Ok(sockets)
 }
 
 fn send(connection: &UnixStream, text: &[u8], sockets: &[OwnedFd]) -> io::Result<()> {

@@ -50,7 +50,7 @@ pub use admin::SetLogLevel;
 pub use clients::ClientLimits;
 pub use config::check_resource;
 pub use control_plane::ControlPlane;
-pub use hot_restart::Predecessor;
+pub use hot_restart::{Predecessor, Sockets, inherited_sockets, pack_sockets};
 pub use http2::AuthorityRewriter;
 pub use refresh::{ReportedFaults, WatchedSecret};
 pub use run::{Settings, raise_file_limit, run};

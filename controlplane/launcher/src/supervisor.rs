@@ -68,17 +68,23 @@ struct Supervisor {
     former: BTreeMap<String, Vec<i32>>,
     /// When the proxies were started that are younger than [`EVERY`].
     started: BTreeMap<String, Instant>,
+    /// The proxies that have ended without an error, as after a process of another supervisor has taken over.
+    replaced: BTreeSet<String>,
 }
 
 /// Runs a proxy process for each sidecar until SIGTERM or SIGINT.
-pub async fn run(wanted: Sidecars, env: &Env) -> CommandResult {
+pub async fn run(mut wanted: Sidecars, env: &Env) -> CommandResult {
     let mut stop = pin!(stop_signal()?);
     let mut upgrade_requested = signal(SignalKind::user_defined2()).context("cannot watch for signals")?;
     // The path of this program is read at the start, before an upgrade can replace the file.
     let path = std::env::current_exe().context("cannot find the path of this program")?;
     let program = Program { path, args: std::env::args_os().skip(1).collect() };
     let former = env.plain(FORMER).and_then(|text| weft_codec::json::from_str(text).ok()).unwrap_or_default();
-    let mut supervisor = Supervisor { program, wanted, running: BTreeMap::new(), former, started: BTreeMap::new() };
+    if let (Sidecars::Machine(machine), Some(_)) = (&mut wanted, env.plain(FORMER)) {
+        machine.take_over(weft_proxy_lite::inherited_sockets());
+    }
+    let (running, started, replaced) = Default::default();
+    let mut supervisor = Supervisor { program, wanted, running, former, started, replaced };
     let mut ticks = interval(EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut fault = String::new();
@@ -160,7 +166,12 @@ impl Supervisor {
         }
         self.former.iter().filter(|(id, _)| !wanted.contains(*id)).flat_map(|(_, pids)| pids).for_each(terminate);
         let takes_over = !matches!(&self.wanted, Sidecars::Machine(machine) if !machine.has_hot_restarts());
-        for id in wanted {
+        self.replaced.retain(|id| match &self.wanted {
+            Sidecars::One(_) => false,
+            Sidecars::All(_, dir) => StateDir::is_locked(&dir.path().join(dir_name(id))),
+            Sidecars::Machine(machine) => machine.is_disabled(),
+        });
+        for id in wanted.difference(&self.replaced).cloned().collect::<Vec<_>>() {
             let is_rested = self.started.get(&id).is_none_or(|started| started.elapsed() >= EVERY * 9 / 10);
             if !self.running.contains_key(&id) && is_rested && (takes_over || !self.former.contains_key(&id)) {
                 self.started.insert(id.clone(), Instant::now());
@@ -198,6 +209,11 @@ impl Supervisor {
     fn remove_ended(&mut self) {
         self.running.retain(|id, child| match child.try_wait() {
             Ok(None) => true,
+            Ok(Some(status)) if status.success() => {
+                tracing::info!("the proxy {id} has ended");
+                self.replaced.insert(id.clone());
+                false
+            }
             Ok(Some(status)) => {
                 tracing::warn!("the proxy {id} has ended and is restarted: {status}");
                 false
@@ -233,7 +249,16 @@ impl Supervisor {
         }
         tracing::info!("replacing this process with {}", path.display());
         let former = Value::from_iter(former).to_string();
-        let error = std::process::Command::new(path).args(&self.program.args).env(FORMER, former).exec();
+        let mut command = std::process::Command::new(path);
+        let _paused = if let Sidecars::Machine(machine) = &self.wanted {
+            let (paused, sockets) = machine.hand_over().await;
+            // Without the sockets, the new process opens others.
+            let _ = weft_proxy_lite::pack_sockets(&sockets).map(|packed| command.stdin(packed));
+            Some(paused)
+        } else {
+            None
+        };
+        let error = command.args(&self.program.args).env(FORMER, former).exec();
         Failure::new(format!("{}: {error}", path.display()))
     }
 
@@ -280,6 +305,12 @@ fn ids(services: &BTreeMap<String, AgentService<'_>>) -> BTreeSet<String> {
         .filter(|(_, service)| service.kind.is(ServiceKind::ConnectProxy))
         .map(|(id, _)| id.clone())
         .collect_ordered()
+}
+
+/// The name of a proxy's state directory. An ID such as `..` must not lead to another directory.
+#[must_use]
+pub fn dir_name(id: &str) -> String {
+    encode_segment(id).replacen('.', "%2E", usize::from(id.starts_with('.')))
 }
 
 fn pid(child: &Child) -> Option<i32> {

@@ -126,6 +126,9 @@ impl Enable {
         require_root()?;
         systemctl(&["cat", UNIT])
             .context("this needs weft's Debian package; without it, use `weft transparent run`")?;
+        // The agent reads the definitions of new services.
+        systemctl(&["reload", "weft.service"])?;
+        sleep(SETTLING / 2).await;
         let client = HttpFlags::default().client(env)?.with_service_tokens().await?;
         let sidecars = Registered::read(&client, &Registered::default()).await?.sidecars;
         if sidecars.is_empty() {
@@ -139,7 +142,8 @@ impl Enable {
         };
         let former = weft_model::decode::text(&former).context(SETTINGS)?;
         let text = self.with_owners(&former, &sidecars, &sockets::listening("self")).map_err(Failure::new)?;
-        Settings::parse(text.as_bytes()).and_then(|settings| settings.users()).map_err(Failure::new)?;
+        let settings = Settings::parse(text.as_bytes()).map_err(Failure::new)?;
+        settings.users().map_err(Failure::new)?;
         write(SETTINGS, &text)?;
         write(AGENT_FILE, "# `weft transparent disable` removes this file.\ntransparent_sidecars = true\n")?;
         systemctl(&["reload", "weft.service"])?;
@@ -149,11 +153,10 @@ impl Enable {
             std::fs::create_dir_all(STATE_DIR).and_then(|()| std::fs::write(HAD_FORMER_UNIT, "")).context(STATE_DIR)?;
             systemctl(&["disable", "--quiet", FORMER_UNIT])?;
         }
-        systemctl(&["enable", "--quiet", "--now", UNIT])?;
+        replace_unit(FORMER_UNIT, UNIT, settings.proxy).await?;
         let until = Instant::now() + PATIENCE;
         let is_done = |state: State| {
-            let has_settings = Settings::parse(text.as_bytes()).is_ok_and(|settings| settings == state.settings);
-            has_settings && sidecars.iter().all(|sidecar| state.redirected.contains(&sidecar.id))
+            settings == state.settings && sidecars.iter().all(|sidecar| state.redirected.contains(&sidecar.id))
         };
         while Instant::now() < until && !State::read(Path::new(STATE_DIR))?.is_some_and(is_done) {
             sleep(Duration::from_millis(100)).await;
@@ -211,6 +214,16 @@ impl Enable {
     }
 }
 
+/// Enables and starts a unit in place of another one. weft's own proxies take over the ports of the running ones first.
+async fn replace_unit(former: &str, next: &str, proxy: ProxyProgram) -> Result<(), Failure> {
+    if proxy == ProxyProgram::Weft && systemctl(&["is-active", "--quiet", former]).is_ok() {
+        systemctl(&["start", "--job-mode=ignore-dependencies", next])?;
+        sleep(SETTLING).await;
+        systemctl(&["stop", former])?;
+    }
+    systemctl(&["enable", "--quiet", "--now", next])
+}
+
 async fn wait_for_agent(client: &Client) -> Result<(), Failure> {
     let until = Instant::now() + PATIENCE;
     while Instant::now() < until {
@@ -237,14 +250,15 @@ async fn disable() -> CommandResult {
     // An agent that does not run reads its files when it starts.
     let _ = systemctl(&["reload", "weft.service"]);
     sleep(SETTLING).await;
+    if Path::new(HAD_FORMER_UNIT).exists() {
+        let proxy = State::read(state_dir).ok().flatten().unwrap_or_default().settings.proxy;
+        replace_unit(UNIT, FORMER_UNIT, proxy).await?;
+        weft_base::secret_file::remove(Path::new(HAD_FORMER_UNIT)).context(HAD_FORMER_UNIT)?;
+    }
     systemctl(&["disable", "--quiet", "--now", UNIT])?;
     transparent::remove(state_dir)?;
     transparent::mark_disabled(state_dir, false).context(STATE_DIR)?;
     weft_base::secret_file::remove(Path::new(SETTINGS)).context(SETTINGS)?;
-    if Path::new(HAD_FORMER_UNIT).exists() {
-        systemctl(&["enable", "--quiet", "--now", FORMER_UNIT])?;
-        weft_base::secret_file::remove(Path::new(HAD_FORMER_UNIT)).context(HAD_FORMER_UNIT)?;
-    }
     output::finish("The machine has no rules any more. Anybody can reach its services without mutual TLS.\n")
 }
 
@@ -263,6 +277,9 @@ fn print_status(state_dir: &Path) -> CommandResult {
             _ if !has_rules => Some("the rules are missing".to_owned()),
             _ if !is_running => Some(format!("{UNIT} does not run")),
             Some(fault) => Some(fault),
+            None if let Some(port) = state.open_port(sidecar) => {
+                Some(format!("open to everybody: its port {port} is one of open_ports"))
+            }
             None if !state.redirected.contains(&sidecar.id) => Some("its proxy does not listen yet".to_owned()),
             None if !listens => Some("closed: its proxy does not listen".to_owned()),
             None if !state.faults.is_empty() => Some("not known: see below".to_owned()),
@@ -278,7 +295,8 @@ fn print_status(state_dir: &Path) -> CommandResult {
         [sidecar.service.to_string(), output::joined(owners, ","), ports, fault.unwrap_or(well)]
     }));
     output::print(&output::table_with_heading(["Service", "Owner", "Ports", "State"], rows.into_iter()))?;
-    output::print(&String::from_iter(state.faults.iter().map(|fault| output::printable(fault) + "\n")))?;
+    let notes = state.faults.iter().cloned().chain(state.settings.warnings());
+    output::print(&String::from_iter(notes.map(|note| output::printable(&note) + "\n")))?;
     if is_well { Ok(DONE) } else { Err(Failure::new(format!("`journalctl -u {UNIT}` has the reasons")).with_code(2)) }
 }
 

@@ -31,8 +31,9 @@ pub(super) async fn run(
     loop {
         let (former, wanted) = (found.borrow().clone().unwrap_or_else(|| saved.clone()), to_report.borrow().clone());
         let ended = timeout(TIMEOUT, round(&client, &former, &found, &wanted)).await;
-        let fault =
-            ended.unwrap_or_else(|_| Err(Failure::new("the agent does not answer"))).err().map(|it| it.to_string());
+        let fault = ended.unwrap_or_else(|_| Err(Failure::new("the agent does not answer"))).err();
+        // Further lines advise a person at a terminal.
+        let fault = fault.and_then(|it| Some(it.to_string().lines().next()?.to_owned()));
         if let Some(fault) = fault.as_ref().filter(|_| fault != logged) {
             tracing::warn!("{fault}");
         }

@@ -11,6 +11,7 @@ mod namespace;
 pub mod registered;
 mod rules;
 pub mod settings;
+mod slices;
 pub mod sockets;
 mod state;
 
@@ -30,13 +31,14 @@ use weft_client::failure::{Context, Failure};
 use weft_client::{Address, Client};
 use weft_model::registration::transparent::{MISSING, RESTORED};
 use weft_ordered::CollectOrdered as _;
-use weft_proxy_lite::StateDir;
+use weft_proxy_lite::{Sockets, StateDir};
 
 use follow::Report;
 use names::{Change, Names};
 use namespace::Namespace;
-use registered::Registered;
+use registered::{Registered, Sidecar};
 use settings::{ProxyProgram, Settings};
+use slices::Slices;
 pub use state::State;
 
 /// The files in the state directory. While the last one exists, nothing is redirected.
@@ -44,6 +46,9 @@ const STATE: &str = "state.json";
 const RULES: &str = "rules.nft";
 const NAMES: &str = "names";
 const DISABLED: &str = "disabled";
+
+/// The name of the machine's own namespace among the paths of the others.
+const HOST: &str = "host";
 
 /// How long the start of the machine waits for the proxies.
 const READY_MAX: Duration = Duration::from_secs(10);
@@ -74,6 +79,7 @@ pub struct Machine {
     unprotected: BTreeMap<String, Instant>,
     http_port: Option<u16>,
     names: Names,
+    slices: Slices,
     host: Namespace,
     namespaces: BTreeMap<PathBuf, Namespace>,
     /// When the rules were last found missing.
@@ -109,6 +115,7 @@ impl Machine {
             unprotected: BTreeMap::new(),
             http_port,
             names,
+            slices: Slices::default(),
             host: Namespace::default(),
             namespaces: BTreeMap::new(),
             lost: None,
@@ -128,6 +135,30 @@ impl Machine {
             Err(error) if machine.saved.is_none() => Err(error),
             Ok(()) | Err(_) => Ok(machine),
         }
+    }
+
+    /// Stops reading queries until the guard is dropped, and returns the sockets at which they wait for the next process.
+    pub(crate) async fn hand_over(&self) -> (impl Sized + use<>, Sockets) {
+        let others = self.namespaces.iter().map(|(path, namespace)| (path.as_path(), namespace));
+        let all = std::iter::once((Path::new(HOST), &self.host)).chain(others);
+        (self.names.pause().await, all.map(|(path, it)| (path.display().to_string(), it.sockets())).collect_ordered())
+    }
+
+    /// Answers the queries at the sockets of [`Self::hand_over`].
+    pub(crate) fn take_over(&mut self, mut sockets: Sockets) {
+        self.open_namespaces(&mut Vec::new());
+        self.names.set_agent(self.state.agent_dns());
+        let others = self.namespaces.iter_mut().map(|(path, namespace)| (path.as_path(), namespace));
+        for (path, namespace) in std::iter::once((Path::new(HOST), &mut self.host)).chain(others) {
+            let own = sockets.remove(&path.display().to_string()).unwrap_or_default();
+            // The next round opens new sockets.
+            let _ = namespace.serve_at(own.into_iter().map(Into::into).collect(), &self.names);
+        }
+    }
+
+    /// Whether `weft transparent disable` runs, which lets other proxies take over.
+    pub(crate) fn is_disabled(&self) -> bool {
+        self.options.state_dir.join(DISABLED).exists()
     }
 
     /// Whether a new process takes over from a running proxy.
@@ -154,6 +185,7 @@ impl Machine {
         let state = &self.state;
         faults
             .extend(state.registered.sidecars.iter().filter_map(|it| Some(format!("{}: {}", it.id, state.fault(it)?))));
+        faults.extend(state.settings.warnings());
         faults.iter().filter(|fault| !self.faults.contains(*fault)).for_each(|fault| tracing::warn!("{fault}"));
         self.faults = faults.into_iter().collect_ordered();
         // Envoy cannot start before the agent, which starts after this unit.
@@ -226,13 +258,16 @@ impl Machine {
 
     /// Notes the sidecars that listen for the first time. Returns whether all that were looked for do.
     fn find_listening(&mut self, running: &BTreeMap<String, i32>) -> bool {
+        // The unit that creates a namespace may start only after this one.
+        let is_absent = |it: &&Sidecar| self.state.netns(it).is_some_and(|path| !self.namespaces.contains_key(path));
+        let absent = Vec::from_iter(self.state.registered.sidecars.iter().filter(is_absent).map(|it| it.id.clone()));
         let (is_starting, State { registered, redirected, closing, users, .. }) =
             (self.starts_until.is_some(), &mut self.state);
         let transparent = || registered.sidecars.iter().filter(|it| it.outbound_port.is_some());
         redirected.retain(|id| transparent().any(|it| it.id == *id));
         closing.retain(|id| redirected.contains(id));
         let mut are_listening = true;
-        for sidecar in transparent() {
+        for sidecar in transparent().filter(|it| !absent.contains(&it.id)) {
             if is_starting || !redirected.contains(&sidecar.id) {
                 let open = running
                     .get(&sidecar.id)
@@ -248,15 +283,22 @@ impl Machine {
 
     /// Returns whether the rules of all namespaces are in force.
     fn write_rules(&mut self, faults: &mut Vec<String>) -> bool {
-        let is_disabled = self.options.state_dir.join(DISABLED).exists();
+        let is_disabled = self.is_disabled();
         let (last, mut is_fine) = (self.options.state_dir.join(RULES), !is_disabled);
+        let named = Vec::from_iter(self.state.settings.service.values().filter_map(|owner| owner.slice.as_ref()));
+        self.slices.retain(|name| named.contains(&name));
+        let slices = named.iter().filter_map(|name| {
+            let found = self.slices.processes(name).map_err(|error| faults.push(format!("{name}: {error}")));
+            Some(((*name).clone(), found.ok()?))
+        });
+        let slices = slices.collect_ordered();
         let others = self.namespaces.iter_mut().map(|(path, namespace)| (Some(path.as_path()), namespace));
         for (path, namespace) in std::iter::once((None, &mut self.host)).chain(others) {
             if namespace.has_lost_rules() {
                 tracing::warn!("somebody has removed or changed the rules of nftables: they are written again");
                 (self.lost, self.state.closing) = (Some(Instant::now()), self.state.redirected.clone());
             }
-            let mut rules = self.state.rules(path, self.http_port, faults);
+            let mut rules = self.state.rules(path, self.http_port, &slices);
             rules.workloads.retain(|_| !is_disabled);
             let script = rules.script();
             match namespace.write(&script) {

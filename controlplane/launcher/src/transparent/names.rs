@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rustix::net::sockopt;
 use tokio::net::UdpSocket;
+use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use weft_names::caller_address::HOP_LIMIT;
@@ -29,8 +30,9 @@ const NO_ERROR: u8 = 0;
 const SERVER_FAILURE: u8 = 2;
 const NO_SUCH_NAME: u8 = 3;
 
+/// The cache, and a lock that each query holds for reading until it is answered.
 #[derive(Clone, Default)]
-pub(super) struct Names(Arc<Mutex<Cache>>);
+pub(super) struct Names(Arc<Mutex<Cache>>, Arc<RwLock<()>>);
 
 #[derive(Default)]
 struct Cache {
@@ -83,17 +85,23 @@ impl Names {
         }
     }
 
-    pub(super) async fn serve(self, socket: UdpSocket) {
-        let (socket, mut waiting, mut buffer) = (Arc::new(socket), JoinSet::new(), [0; MESSAGE_MAX]);
-        loop {
-            let Ok((length, client)) = socket.recv_from(&mut buffer).await else { continue };
+    /// Waits until all queries that were read are answered. No further ones are read until the guard is dropped.
+    pub(super) async fn pause(&self) -> OwnedRwLockWriteGuard<()> {
+        Arc::clone(&self.1).write_owned().await
+    }
+
+    pub(super) async fn serve(self, socket: Arc<UdpSocket>) {
+        let (mut waiting, mut buffer) = (JoinSet::new(), [0; MESSAGE_MAX]);
+        while socket.readable().await.is_ok() {
+            let unanswered = Arc::clone(&self.1).read_owned().await;
+            let Ok((length, client)) = socket.try_recv_from(&mut buffer) else { continue };
             while waiting.try_join_next().is_some() {}
             let query = buffer[..length].to_vec();
             if question(&query).is_none() || query[2] & RESPONSE != 0 {
                 continue;
             }
             if waiting.len() < WAITING_MAX {
-                weft_tasks::spawn_in(&mut waiting, self.clone().answer(query, Arc::clone(&socket), client));
+                weft_tasks::spawn_in(&mut waiting, self.clone().answer(query, Arc::clone(&socket), client, unanswered));
             } else if let Some(kept) = self.kept(&query) {
                 let _ = socket.send_to(&kept, client).await;
             }
@@ -104,7 +112,7 @@ impl Names {
         self.cache().kept(query)
     }
 
-    async fn answer(self, query: Vec<u8>, socket: Arc<UdpSocket>, client: SocketAddr) {
+    async fn answer(self, query: Vec<u8>, socket: Arc<UdpSocket>, client: SocketAddr, unanswered: impl Send) {
         let (kept, agent, is_failing) = {
             let mut cache = self.cache();
             (cache.kept(&query), cache.agent, cache.is_failing)
@@ -122,6 +130,7 @@ impl Names {
         let answer = fresh.ok().flatten().or(kept).or_else(|| self.cache().without_records(&query));
         // The client asks again if the answer is lost.
         let _ = socket.send_to(&answer.unwrap_or_else(|| empty(&query, SERVER_FAILURE)), client).await;
+        drop(unanswered);
         if is_late {
             asking.await;
         }

@@ -33,6 +33,7 @@ pub(super) struct Namespace {
     written: Option<Written>,
     /// The tasks that serve each port.
     servers: BTreeMap<u16, JoinSet<()>>,
+    of_names: Vec<Arc<UdpSocket>>,
 }
 
 struct Written {
@@ -126,18 +127,24 @@ impl Namespace {
         if self.servers.contains_key(&DNS_PORT) {
             return Ok(());
         }
-        let bind = |ip: std::net::IpAddr| {
-            let socket = std::net::UdpSocket::bind((ip, DNS_PORT))?;
-            socket.set_nonblocking(true).and_then(|()| UdpSocket::from_std(socket))
-        };
+        let bind = |ip: std::net::IpAddr| std::net::UdpSocket::bind((ip, DNS_PORT));
         let (first, second) =
             self.enter(|| Ok((bind(Ipv4Addr::LOCALHOST.into())?, bind(Ipv6Addr::LOCALHOST.into()).ok())))?;
-        let tasks = self.servers.entry(DNS_PORT).or_default();
-        [first]
-            .into_iter()
-            .chain(second)
-            .for_each(|socket| drop(weft_tasks::spawn_in(tasks, names.clone().serve(socket))));
+        self.serve_at([first].into_iter().chain(second).collect(), names)
+    }
+
+    pub(super) fn serve_at(&mut self, sockets: Vec<std::net::UdpSocket>, names: &Names) -> io::Result<()> {
+        for socket in sockets {
+            let socket = Arc::new(socket.set_nonblocking(true).and_then(|()| UdpSocket::from_std(socket))?);
+            self.of_names.push(Arc::clone(&socket));
+            weft_tasks::spawn_in(self.servers.entry(DNS_PORT).or_default(), names.clone().serve(socket));
+        }
         Ok(())
+    }
+
+    /// Copies of the sockets at which queries arrive.
+    pub(super) fn sockets(&self) -> Vec<OwnedFd> {
+        self.of_names.iter().filter_map(|socket| socket.as_fd().try_clone_to_owned().ok()).collect()
     }
 
     /// Leads a port of 127.0.0.1 in the namespace to the same port of the machine, unless it does so already.

@@ -83,6 +83,18 @@ impl Settings {
         self.service.get(service.as_str()).or_else(|| self.service.get(&format!("default/{service}")))
     }
 
+    /// What is allowed, but probably not meant.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let is_shared = |user: &&String| ["root", "0", &self.agent_user].contains(&user.as_str());
+        let shared = self.service.iter().filter_map(move |(name, owner)| {
+            let user = owner.users.iter().find(is_shared)?;
+            Some(format!("all processes of {user} have the identity of {name}: a slice would be narrower"))
+        });
+        let closes_ssh = self.other_ports == Access::Closed && !self.open_ports.contains(&22);
+        shared
+            .chain(closes_ssh.then(|| "the port 22 is closed: add it to open_ports if you log in with SSH".to_owned()))
+    }
+
     fn check(&self) -> Result<(), String> {
         if let Some(wrong) = self.excluded_networks.iter().find(|network| !is_network(network)) {
             return Err(format!("excluded_networks: expected a network such as 10.0.0.0/8, found {wrong:?}"));

@@ -1,9 +1,8 @@
 //! The saved state of a transparent machine, and the rules that follow from it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -11,7 +10,7 @@ use weft_client::failure::{Context, Failure};
 
 use super::registered::{Registered, Sidecar};
 use super::rules::{Agent, Processes, Rules, Workload};
-use super::settings::{self, Owner, Settings, Users};
+use super::settings::{Owner, Settings, Users};
 
 /// All that the rules and the proxies depend on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -80,7 +79,14 @@ impl State {
     /// The IDs of the transparent sidecars whose applications no rule protects.
     pub(super) fn unprotected(&self) -> impl Iterator<Item = &String> {
         let all = self.registered.sidecars.iter().filter(|it| it.outbound_port.is_some() && !it.ports.is_empty());
-        all.filter(|it| !self.redirected.contains(&it.id) || self.displacing(it).is_some()).map(|it| &it.id)
+        let is_open = |it: &Sidecar| self.displacing(it).is_some() || self.open_port(it).is_some();
+        all.filter(move |it| !self.redirected.contains(&it.id) || is_open(it)).map(|it| &it.id)
+    }
+
+    /// A port of a transparent sidecar's application that root has exempted from the rules.
+    pub fn open_port(&self, sidecar: &Sidecar) -> Option<u16> {
+        sidecar.outbound_port?;
+        sidecar.ports.keys().copied().find(|port| self.settings.open_ports.contains(port))
     }
 
     /// Why the processes of a sidecar's service cannot call others through it.
@@ -111,11 +117,16 @@ impl State {
     }
 
     /// The rules of a network namespace, or of the machine's own.
-    pub(super) fn rules(&self, netns: Option<&Path>, http_port: Option<u16>, faults: &mut Vec<String>) -> Rules<'_> {
+    pub(super) fn rules(
+        &self,
+        netns: Option<&Path>,
+        http_port: Option<u16>,
+        slices: &BTreeMap<String, Processes>,
+    ) -> Rules<'_> {
         let sidecars = self.sidecars().filter(|sidecar| self.netns(sidecar) == netns);
         Rules {
             settings: &self.settings,
-            workloads: sidecars.map(|sidecar| self.workload(sidecar, faults)).collect(),
+            workloads: sidecars.map(|sidecar| self.workload(sidecar, slices)).collect(),
             proxy_user: self.users.proxy,
             addresses: &self.registered.agent.addresses,
             dns_domains: &self.registered.agent.dns_domains,
@@ -128,12 +139,11 @@ impl State {
         }
     }
 
-    fn workload<'a>(&self, sidecar: &'a Sidecar, faults: &mut Vec<String>) -> Workload<'a> {
+    fn workload<'a>(&self, sidecar: &'a Sidecar, slices: &BTreeMap<String, Processes>) -> Workload<'a> {
         let has_clash = sidecar.outbound_port.is_some() && self.fault(sidecar).is_some();
         let Owner { users, slice, netns } = self.owner(sidecar).filter(|_| !has_clash).cloned().unwrap_or_default();
         let ids = Vec::from_iter(users.iter().filter_map(|name| self.users.ids.get(name).copied()));
-        let slice =
-            slice.and_then(|name| of_slice(&name).map_err(|error| faults.push(format!("{name}: {error}"))).ok());
+        let slice = slice.and_then(|name| slices.get(&name).cloned());
         let owners = [(!ids.is_empty()).then_some(Processes::Users(ids)), slice, netns.map(|_| Processes::All)];
         Workload {
             sidecar,
@@ -142,15 +152,6 @@ impl State {
             closes_older: self.closing.contains(&sidecar.id),
         }
     }
-}
-
-/// The cgroup of a slice. It is created if the slice has not started yet, because a rule needs its number.
-fn of_slice(name: &str) -> io::Result<Processes> {
-    let (root, own) = (Path::new("/sys/fs/cgroup"), settings::cgroup(name).ok_or(io::ErrorKind::InvalidInput)?);
-    let place = ["", "unified/"].into_iter().find(|place| root.join(place).join("cgroup.controllers").exists());
-    let path = format!("{}{own}", place.ok_or_else(|| io::Error::other("the machine has no cgroups of version 2"))?);
-    std::fs::create_dir_all(root.join(&path))?;
-    Ok(Processes::Cgroup { level: own.split('/').count(), number: root.join(&path).metadata()?.ino(), path })
 }
 
 #[cfg(test)]
@@ -181,7 +182,7 @@ mod tests {
     }
 
     fn script(sidecars: &[Sidecar]) -> String {
-        state(sidecars).rules(None, Some(8500), &mut Vec::new()).script()
+        state(sidecars).rules(None, Some(8500), &BTreeMap::new()).script()
     }
 
     #[test]

@@ -182,6 +182,21 @@ until_ok prints '^10.80.0.1[23]' master
 until_ok prints 'connected_slaves:1' as_shop redis-cli -h "$(master | head -n 1)" info replication
 say "the replica and the clusters form again through the mesh, and Sentinel fails over to a real address"
 
+on db-2 sh -ec 'for _ in $(seq 400); do RES_OPTIONS="timeout:1 attempts:1" getent hosts db-1.node.consul; sleep 0.005; done' >/dev/null &
+asking=$!
+for _ in 1 2; do on db-2 systemctl reload weft-transparent; done
+wait $asking
+say "a reload of the unit loses no query"
+
+on app-1 sed -i '/^service "blog"/s/ }$/ slice = "blog.slice" }/' /etc/weft-transparent.hcl
+in_slice() { on app-1 systemd-run --quiet --wait --pipe --slice blog.slice --uid shop redis-cli -h db-1 ping; }
+until_ok fails in_slice
+for _ in 1 2 3; do
+    on app-1 systemctl stop blog.slice
+    fails in_slice 2>/dev/null
+done
+say "a slice that starts again has its own identity at once"
+
 on db-1 nft flush ruleset
 until_ok prints 'missing-rules' admin 'weft lint'
 fails prints 'password' stranger 2>/dev/null

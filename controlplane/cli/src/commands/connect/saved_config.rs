@@ -4,8 +4,8 @@
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use weft_client::Address;
 use weft_client::env::Env;
-use weft_client::{Address, encode_segment};
 use weft_model::catalog::ServiceKind;
 use weft_proxy_lite::StateDir;
 
@@ -72,8 +72,7 @@ pub(super) fn default_dir(env: &Env, requested_id: &str) -> PathBuf {
     let by_user = || env.plain("XDG_STATE_HOME").map(|home| PathBuf::from(home).join(USER_DIR));
     let at_home = || env.plain("HOME").map(|home| PathBuf::from(home).join(".local/state").join(USER_DIR));
     let parent = by_systemd.or_else(by_user).or_else(at_home).unwrap_or_else(|| PathBuf::from(SYSTEM_DIR));
-    // An ID such as `..` must not lead to another directory.
-    parent.join(encode_segment(requested_id).replacen('.', "%2E", usize::from(requested_id.starts_with('.'))))
+    parent.join(weft_launcher::supervisor::dir_name(requested_id))
 }
 
 #[cfg(test)]
