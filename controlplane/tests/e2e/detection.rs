@@ -99,8 +99,8 @@ async fn a_tcp_service_whose_application_is_down_is_failing() {
     for called in [Own(1), Envoy] {
         let path = paths.to_undeclared(free_port(), &[Own(1), called]).await;
         for _ in 0..20 {
-            let mut connection = TcpStream::connect(("127.0.0.1", path.port)).await.unwrap();
-            assert_eq!(connection.read(&mut [0]).await.unwrap_or_default(), 0);
+            let greeting = async { TcpStream::connect(("127.0.0.1", path.port)).await?.read(&mut [0]).await };
+            assert_eq!(greeting.await.unwrap_or_default(), 0);
         }
         until_listed(&paths.agent, &path.service, "failing", "").await;
     }
@@ -189,7 +189,7 @@ async fn declaring_the_protocol_fails_no_call() {
                             exchange(&mut only, b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap()[9..12].parse().ok()
                         }
                     };
-                    assert_eq!(status, Some(200));
+                    assert_eq!(status, Some(200), "HTTP/2: {is_http2}");
                     tokio::time::sleep(SECOND / 200).await;
                 }
             })

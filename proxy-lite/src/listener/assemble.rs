@@ -33,6 +33,10 @@ pub(crate) struct Config {
     targets: ByName<Target>,
 }
 
+/// When the first connections of a cluster are replaced that has changed from TCP to HTTP. A called Envoy may have accepted
+/// them with its former listener, whose connections it closes after a second.
+const RENEWAL: Duration = Duration::from_millis(500);
+
 /// A listener that can serve.
 pub(crate) struct ActiveListener {
     /// The resources that the listener was assembled from.
@@ -479,6 +483,11 @@ impl Assembler<'_> {
             }
         };
         let protocol = members.first().map_or(cluster.protocol, |member| member.speaks());
+        if protocol != Protocol::Tcp
+            && self.before.targets.get(name).is_some_and(|before| before.protocol == Protocol::Tcp)
+        {
+            cluster.connections.renewed_at.get_or_init(|| tokio::time::Instant::now() + RENEWAL);
+        }
         check(protocol)?;
         let identity = cluster.transport.as_ref().map(|tls| self.identity(tls)).transpose()?;
         let before = self.before.targets.get(name);

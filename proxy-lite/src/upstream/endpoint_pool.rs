@@ -23,6 +23,9 @@ use crate::conn::{Conn, Connection, Event};
 use crate::http2::Keepalive;
 use crate::tls::Identity;
 
+/// How long the streams of a detected protocol wait for the settings of a new connection.
+const SETTINGS_WAIT: Duration = Duration::from_secs(1);
+
 /// A sidecar with more worker threads gets a further connection once each one has this number of streams.
 const SPREAD_FROM: usize = 2;
 /// The kernel's buffers limit what a TCP connection moves in a round trip. So on a long link, streams get connections of
@@ -96,7 +99,10 @@ impl Usage {
 
     /// Whether the connection may have another request. The first one is always allowed.
     fn is_allowed(&self, settings: &ConnectionSettings) -> bool {
-        let is_young = || settings.age_max.is_none_or(|most| clock::now() - self.begun < most);
+        let is_young = || {
+            settings.age_max.is_none_or(|most| clock::now() - self.begun < most)
+                && settings.renewed_at.get().is_none_or(|at| self.begun >= *at || clock::now() < *at)
+        };
         self.requests == 0 || (settings.requests_max.is_none_or(|most| self.requests < most) && is_young())
     }
 }
@@ -436,8 +442,9 @@ impl Connecting {
                     }
                 });
                 // A sidecar accepts a connection before it knows whether its application does. No request is lost to that.
+                // Some servers send their settings only after the first request.
                 if let Some(is_ready) = is_ready
-                    && !matches!(timeout(target.cluster.connect_timeout, is_ready).await, Ok(Ok(())))
+                    && matches!(timeout(SETTINGS_WAIT, is_ready).await, Ok(Err(_)))
                 {
                     connection.drain();
                     let failure = ConnectError::Failed("the application has not answered in HTTP/2".to_owned());

@@ -15,8 +15,10 @@ use crate::decode::{Fault, duration};
 /// How long a connection without requests is kept by default. Envoy keeps it for an hour.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConnectionSettings {
+    /// From this time on, older connections get no further request.
+    pub(crate) renewed_at: std::sync::OnceLock<tokio::time::Instant>,
     /// How long a connection without requests is kept; `None`: unlimited.
     pub(crate) idle_max: Option<Duration>,
     /// How long after its beginning a connection gets new requests; `None`: unlimited.
@@ -65,6 +67,7 @@ impl ConnectionSettings {
             age_max: common.max_connection_duration.map(duration),
             requests_max: common.max_requests_per_connection.map(|most| most.value).filter(|most| *most > 0),
             keepalive,
+            renewed_at: std::sync::OnceLock::new(),
             pings: http
                 .and_then(Pings::of_options)
                 .or_else(|| Pings::of_metadata(wire))

@@ -8,7 +8,7 @@ use crate::listener::test_config::TestConfig;
 /// The cluster for the next connection to the listener.
 fn target(proxy: &TestConfig) -> Option<Arc<Target>> {
     let Service::Tcp(tcp) = &proxy.config.listeners.get("web")?.service else { return None };
-    tcp.target().cloned()
+    Some(Arc::clone(tcp.target()?.member()))
 }
 
 fn target_name(proxy: &TestConfig) -> Option<String> {
