@@ -93,8 +93,15 @@ async fn edges_count_every_call(own: OwnProxy) {
     let stat = run(&["stat", "--http-addr", &address, "spare", "db"]).await;
     let states: Vec<_> =
         stat.stdout.lines().skip(1).take(2).filter_map(|line| line.split_whitespace().nth(1)).collect();
-    assert_eq!((stat.code, states), (0, vec!["healthy"; 2]), "{}{}", stat.stdout, stat.stderr);
-    assert!(stat.stdout.contains("Requests and latency need the protocol http"), "{}", stat.stdout);
+    // Only weft's own proxy can tell that the connections to db carry no requests.
+    let of_db = if stat.stdout.contains("tcp (detected)") { "healthy" } else { "unknown" };
+    assert_eq!((stat.code, states), (0, vec!["healthy", of_db]), "{}{}", stat.stdout, stat.stderr);
+    assert_eq!(
+        stat.stdout.contains("Requests and latency need the protocol http"),
+        of_db == "unknown",
+        "{}",
+        stat.stdout
+    );
     let early = run(&["edges", "--http-addr", &address, "--unused"]).await;
     let not_known = "It is not known which intentions are unused: a server has started within the window.\n";
     assert_eq!((early.code, early.stdout.as_str()), (2, not_known), "{}", early.stderr);

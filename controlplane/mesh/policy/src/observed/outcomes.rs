@@ -38,7 +38,7 @@ pub struct ClusterOutcomes {
     /// Of the last report in which all calls have reached their server: its [`Sample::since`], and the `LocalServicePort`.
     pub reached: Option<(u64, u16)>,
     /// The protocols that the proxy has detected in its TCP connections.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub detected: Vec<Protocol>,
 }
 
@@ -73,6 +73,7 @@ pub struct CallCounts {
     /// The requests whose connection or stream has ended without a valid response.
     pub resets: u32,
     /// The detected requests whose connection has ended before a response. They count in no other field.
+    #[serde(skip_serializing_if = "is_zero")]
     pub unanswered: u32,
     pub bytes_received: u32,
 }
@@ -104,4 +105,8 @@ impl ProxyOutcomes {
             newest.since = newest.since.max(former.until);
         }
     }
+}
+
+const fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
