@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 use tonic::Request;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
+use weft_names::outside;
 use weft_proto::envoy::access_log_entry::tls_properties::CertificateProperties;
 use weft_proto::envoy::access_log_entry::tls_properties::certificate_properties::{SubjectAltName, subject_alt_name};
 use weft_proto::envoy::access_log_entry::{
@@ -54,6 +55,9 @@ const WAITING_MAX: usize = 4096;
 const BATCH_MAX: usize = 512;
 const BATCH_PAUSE: Duration = Duration::from_millis(50);
 
+/// The interval at which an open connection is reported.
+pub(crate) const REPORT_AGAIN: Duration = Duration::from_secs(60);
+
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// The length in bytes to which a path is shortened.
@@ -73,6 +77,7 @@ struct Queues {
     refused_connections: mpsc::Sender<Box<TcpAccessLogEntry>>,
     tapped: mpsc::Sender<Box<HttpAccessLogEntry>>,
     plain_callers: mpsc::Sender<Box<TcpAccessLogEntry>>,
+    outside: mpsc::Sender<Box<TcpAccessLogEntry>>,
 }
 
 /// The method of a request, and its path without the query.
@@ -158,8 +163,32 @@ pub(crate) async fn plain_caller(remote: SocketAddr) {
             || of_connection(AccessLogCommon { access_log_type: kind.into(), ..common() }),
         );
         kind = AccessLogType::TcpPeriodic;
-        sleep(Duration::from_secs(60)).await;
+        sleep(REPORT_AGAIN).await;
     }
+}
+
+/// What has happened to a connection to a host outside the mesh.
+#[derive(Clone, Copy)]
+pub(crate) enum Outcome {
+    Opened,
+    StillOpen,
+    Refused,
+}
+
+/// Reports such a connection, with the types of entries that Envoy has for the same outcomes.
+pub(crate) fn outside(called: SocketAddr, name: Option<&str>, outcome: Outcome) {
+    let kind = match outcome {
+        Outcome::Opened => AccessLogType::TcpUpstreamConnected,
+        Outcome::StillOpen => AccessLogType::TcpPeriodic,
+        Outcome::Refused => AccessLogType::TcpConnectionEnd,
+    };
+    let common = || AccessLogCommon {
+        access_log_type: kind.into(),
+        downstream_local_address: Some(socket(&called)),
+        custom_tags: name.map(|name| (outside::HOST_TAG.to_owned(), name.to_owned())).into_iter().collect(),
+        ..AccessLogCommon::default()
+    };
+    queue(|queues| &queues.outside, || of_connection(common()));
 }
 
 /// Reports a TLS handshake if it has failed because the client has no accepted certificate. The reasons begin as those of Envoy.
@@ -250,13 +279,14 @@ impl Sender {
     pub(crate) async fn run(self) {
         let (requests, connections, tapped) =
             (mpsc::channel(WAITING_MAX), mpsc::channel(WAITING_MAX), mpsc::channel(WAITING_MAX));
-        let plain = mpsc::channel(WAITING_MAX);
+        let (plain, hosts) = (mpsc::channel(WAITING_MAX), mpsc::channel(WAITING_MAX));
         if QUEUES
             .set(Queues {
                 refused_requests: requests.0,
                 refused_connections: connections.0,
                 tapped: tapped.0,
                 plain_callers: plain.0,
+                outside: hosts.0,
             })
             .is_err()
         {
@@ -268,7 +298,8 @@ impl Sender {
             self.send(REFUSALS, requests.1, http),
             self.send(REFUSALS, connections.1, tcp),
             self.send(TAP, tapped.1, http),
-            self.send(PLAIN_CALLERS, plain.1, tcp)
+            self.send(PLAIN_CALLERS, plain.1, tcp),
+            self.send(outside::LOG, hosts.1, tcp)
         );
     }
 

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use weft_names::{OPTIONAL_PROXY_HEADER, detection, on_demand};
+use weft_names::{OPTIONAL_PROXY_HEADER, detection, on_demand, outside};
 use weft_proto::Any;
 use weft_proto::envoy::core::TrafficDirection;
 use weft_proto::envoy::filter::network::connection_limit::ConnectionLimit;
@@ -14,6 +14,7 @@ use weft_proto::envoy::listener::listener::ListenerSpecifier;
 use weft_proto::envoy::listener::{
     Filter, FilterChain as WireChain, FilterChainMatch, Listener as Wire, ListenerFilter, filter, listener_filter,
 };
+use weft_proto::google::protobuf::value::Kind;
 
 use super::telemetry::Telemetry;
 use super::{HttpSettings, TcpProxy, http};
@@ -191,6 +192,12 @@ impl Listener {
         if let (FilterChain::Tcp { proxy, .. }, Some(metadata)) = (&mut service, &chain.metadata) {
             // No rule for callers may depend on the result.
             proxy.detects_protocol = tls.mesh.is_none() && metadata.filter_metadata.contains_key(detection::METADATA);
+            if let Some(own) = metadata.filter_metadata.get(outside::METADATA) {
+                let text = own.fields.get(outside::METADATA).and_then(|value| value.kind.as_ref());
+                let rules = if let Some(Kind::StringValue(text)) = text { outside::Rules::parse(text) } else { None };
+                proxy.outside = Some(Arc::new(rules.ok_or_else(|| format!("{} is invalid", outside::METADATA))?));
+                proxy.clusters = vec![(outside::CLUSTER.to_owned(), 1)];
+            }
         }
         let has_hops = matches!(&service, FilterChain::Http { rules, .. } if rules.trusted_hops > Some(0));
         Ok(Self {

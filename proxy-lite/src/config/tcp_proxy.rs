@@ -19,6 +19,8 @@ pub(crate) struct TcpProxy {
     pub(crate) is_by_server_name: bool,
     /// The proxy counts the requests of HTTP/1 in the connections, and balances those of HTTP/2.
     pub(crate) detects_protocol: bool,
+    /// The rules for connections to hosts outside the mesh, which the proxy also reports.
+    pub(crate) outside: Option<Arc<weft_names::outside::Rules>>,
     /// Load balancers that hash use the address of the client.
     pub(crate) hashes_source: bool,
     /// The idle timeout of a TCP connection; `None`: unlimited.

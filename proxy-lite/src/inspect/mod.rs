@@ -1,6 +1,7 @@
 //! The parsers for the first bytes of a connection, which decide about its client and its filter chain. Without IO.
 
 pub(crate) mod client_hello;
+pub(crate) mod host;
 pub(crate) mod proxy_header;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -1,6 +1,8 @@
 //! The connections of a listener with a TCP proxy.
 
+mod addresses;
 mod detection;
+mod outside;
 mod streams;
 
 use std::cell::Cell;
@@ -74,7 +76,9 @@ pub(crate) async fn serve(
     WorkerStats::called();
     let log = Log::begin(&live, target, down.ends, caller.as_deref());
     let detection = Detection::new(target, &current, tcp.proxy.detects_protocol.then_some(carries_http));
-    let next = if matches!(target.cluster.discovery, Discovery::Called) {
+    let next = if tcp.proxy.outside.is_some() {
+        Box::pin(outside::serve(&mut down, (&log, target), tcp, &current)).await
+    } else if matches!(target.cluster.discovery, Discovery::Called) {
         serve_called(&mut down, (&log, target), tcp, &current, detection).await
     } else {
         serve_balanced(&mut down, (&log, target), tcp, (&current, &pools), detection).await

@@ -15,6 +15,7 @@ pub mod namespace;
 mod network;
 pub mod nonce;
 pub mod on_demand;
+pub mod outside;
 pub mod path;
 pub mod patterns;
 pub mod server_name;

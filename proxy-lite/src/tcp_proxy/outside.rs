@@ -1,0 +1,287 @@
+//! The connections of the application to hosts outside the mesh.
+//!
+//! ```text
+//! called address ─allowed─> connect at once ─┐
+//!        └─not known─> wait for a name ──────┴─> rules, with the name ─> an address of this name, the called one, or none
+//! ```
+//!
+//! No byte passes before the rules have decided. A name is the claim of the client, so the proxy resolves it itself.
+
+use std::cell::Cell;
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::{JoinSet, spawn_local};
+use tokio::time::{sleep, timeout};
+use weft_names::outside::{Called, Pattern, Rules};
+
+use super::addresses::{self, RECENT, URGENT};
+use super::{Log, Next};
+use crate::access_log::agent::{self, Outcome};
+use crate::access_log::{Entry, Flags};
+use crate::address::NetAddr;
+use crate::clock;
+use crate::conn::{Conn, HalfClose, tunnel};
+use crate::inspect::{INSPECTED_MAX, Unparsed, host};
+use crate::listener::{ListenerHandle, Service, Tcp};
+use crate::upstream::{Connected, Target, Want, connect};
+
+/// How long a silent client waits before the hosts of the rules are resolved, and before it is refused.
+const SILENCE: Duration = Duration::from_millis(100);
+const NAME_MAX: Duration = Duration::from_secs(1);
+
+/// The number of addresses of a name that are tried.
+const TRIES_MAX: usize = 3;
+
+/// What the first bytes of a connection say.
+enum First {
+    Name(String),
+    NoName,
+    /// The client has sent nothing, or not enough.
+    Silent,
+    /// One of the connections was reset.
+    Failed,
+}
+
+pub(super) async fn serve(
+    down: &mut Conn,
+    (log, target): (&Log<'_>, &Target),
+    tcp: &Tcp,
+    current: &ListenerHandle,
+) -> Next {
+    let Some((called, rules)) = down.called.zip(newest(current)) else { return Next::Close };
+    let called = SocketAddr::new(called.ip().to_canonical(), called.port());
+    let mut early = None;
+    let first = if is_open(&rules, called) {
+        early = Some(open(target, called).await);
+        match early.as_mut().and_then(Option::as_mut) {
+            Some(up) => tokio::select! {
+                biased;
+                first = first_bytes(down, !rules.allows_all()) => first,
+                read = up.fill() => read.map_or(First::Failed, |_| First::NoName),
+                () = sleep(agent::REPORT_AGAIN) => First::NoName,
+            },
+            None => within(Duration::ZERO, down).await,
+        }
+    } else {
+        within(SILENCE, down).await
+    };
+    if matches!(first, First::Failed) {
+        early.flatten().into_iter().for_each(Conn::reset);
+        log.write(down, &log.entry());
+        return Next::Reset;
+    }
+    // A silent client may have waited long.
+    let rules = newest(current).unwrap_or(rules);
+    let name = name(down, first, (&rules, called), early.is_some()).await;
+    let candidates = candidates(&rules, called, name.as_deref()).await;
+    if candidates.is_empty() {
+        tracing::debug!(listener = log.live.name, name, "a connection to {called} is refused");
+        agent::outside(called, name.as_deref(), Outcome::Refused);
+        log.write(down, &Entry { termination: Some("outside_denied"), ..log.entry() });
+        return Next::Reset;
+    }
+    let is_verified = Rc::new(Cell::new(candidates != [called.ip()]));
+    spawn_local(report(Arc::clone(&rules), called, name.clone(), Rc::clone(&is_verified)));
+    let (mut opened, mut address) = (early.filter(|_| candidates[0] == called.ip()), called);
+    for other in &candidates[usize::from(opened.is_some())..] {
+        if opened.as_ref().is_none_or(Option::is_none) {
+            address.set_ip(*other);
+            opened = Some(open(target, address).await);
+        }
+    }
+    let address = NetAddr::Ip(address);
+    let entry = Entry { upstream: Some(&address), attempts: 1, ..log.entry() };
+    let Some(mut up) = opened.flatten() else {
+        log.write(down, &Entry { flags: Flags::UPSTREAM_CONNECTION_FAILURE, ..entry });
+        return Next::Reset;
+    };
+    let mut unobserved = ();
+    let has_failed = tokio::select! {
+        biased;
+        () = until_denied(current, (called, name), rules, &is_verified) => true,
+        ended = tunnel(down, &mut up, tcp.proxy.idle, HalfClose::Allowed, &mut unobserved) => ended.is_err(),
+    };
+    target.stats.sent(up.sent);
+    target.stats.received(up.received);
+    log.write(down, &entry);
+    if has_failed {
+        up.reset();
+        return Next::Reset;
+    }
+    Next::Close
+}
+
+const fn about(called: SocketAddr, name: Option<&str>) -> Called<'_> {
+    Called { name, address: Some(called.ip()), port: called.port() }
+}
+
+/// The rules of the listener, without the grants that have ended.
+fn newest(current: &ListenerHandle) -> Option<Arc<Rules>> {
+    let Service::Tcp(tcp) = &current.get()?.service else { return None };
+    let (rules, now) = (tcp.proxy.outside.as_ref()?, u64::try_from(clock::since_1970().as_millis()).ok()?);
+    Some(if rules.next_end().is_some_and(|end| end <= now) { Arc::new(rules.at_time(now)) } else { Arc::clone(rules) })
+}
+
+async fn open(target: &Target, address: SocketAddr) -> Option<Conn> {
+    let connected = connect(target, (&NetAddr::Ip(address), None), Want::Raw, None).await;
+    target.stats.connected(connected.is_ok());
+    let connected =
+        connected.inspect_err(|why| tracing::debug!("a connection to {address} cannot be forwarded: {why}"));
+    let (Connected::Single(up) | Connected::Shared(up, _)) = connected.ok()?;
+    Some(up)
+}
+
+/// The exact hosts of the rules at a port, and whether each is allowed.
+fn hosts(rules: &Rules, port: u16) -> impl Iterator<Item = (&str, bool)> {
+    rules.at(port).filter_map(|rule| {
+        if let Pattern::Host(name) = &rule.pattern { Some((name.as_str(), rule.is_allowed)) } else { None }
+    })
+}
+
+/// Whether the proxy may connect to an address before it knows a name, so that a server that speaks first does not wait.
+fn is_open(rules: &Rules, called: SocketAddr) -> bool {
+    let has_address = |name| addresses::known(name).contains(&called.ip());
+    let is_harmless = |(name, is_allowed)| is_allowed || (addresses::was_asked(name, RECENT) && !has_address(name));
+    (rules.allows(about(called, None)) && hosts(rules, called.port()).all(is_harmless))
+        || hosts(rules, called.port()).any(|(name, is_allowed)| is_allowed && has_address(name))
+}
+
+/// Reads until the bytes show a name or that there is none. Unless it `waits`, the first bytes decide.
+async fn first_bytes(down: &mut Conn, waits: bool) -> First {
+    loop {
+        match host::name(&down.input) {
+            Ok(name) => return First::Name(name),
+            Err(Unparsed::Incomplete) if down.input.is_empty() || (waits && down.input.len() < INSPECTED_MAX) => {}
+            Err(_) => return First::NoName,
+        }
+        let limit = if down.input.is_empty() { Duration::MAX } else { NAME_MAX };
+        match timeout(limit, down.fill()).await {
+            Ok(Ok(1..)) => {}
+            Ok(Err(_)) => return First::Failed,
+            Ok(Ok(0)) | Err(_) => return First::NoName,
+        }
+    }
+}
+
+async fn within(limit: Duration, down: &mut Conn) -> First {
+    timeout(limit, first_bytes(down, true)).await.unwrap_or(First::Silent)
+}
+
+/// The name that the client has given, or else that of a rule whose host has the called address.
+async fn name(down: &mut Conn, first: First, (rules, called): (&Rules, SocketAddr), is_open: bool) -> Option<String> {
+    let is_allowed = rules.allows(about(called, None));
+    let claim = match first {
+        First::Name(name) => name,
+        _ if is_open && is_allowed => return None,
+        First::NoName | First::Failed => return host_at(rules, called).await,
+        First::Silent => {
+            let host = host_at(rules, called).await;
+            let limit = if host.is_none() && !is_allowed { NAME_MAX } else { Duration::ZERO };
+            let First::Name(name) = within(limit, down).await else { return host };
+            name
+        }
+    };
+    // A name that no rule has must not hide the address of a denied host.
+    let is_unlisted = rules.deciding(about(called, Some(&claim))).is_none_or(|rule| !rule.pattern.is_name());
+    let may_hide = is_unlisted && is_allowed && !is_open && rules.denies_name(called.port());
+    if may_hide && !addresses::resolve(&claim, called.ip(), URGENT).await.contains(&called.ip()) {
+        return host_at(rules, called).await.or(Some(claim));
+    }
+    Some(claim)
+}
+
+/// The host of a rule that has this address. An allowed one goes first.
+async fn host_at(rules: &Rules, called: SocketAddr) -> Option<String> {
+    let all = Vec::from_iter(hosts(rules, called.port()));
+    let find = || {
+        let matching = all.iter().filter(|(name, _)| addresses::known(name).contains(&called.ip()));
+        matching.max_by_key(|(_, is_allowed)| *is_allowed)
+    };
+    let is_found = || find().is_some_and(|(_, is_allowed)| *is_allowed);
+    let (mut lookups, needs_host) = (JoinSet::new(), !rules.allows(about(called, None)));
+    for (name, is_allowed) in if is_found() { &[][..] } else { &all } {
+        let (name, within) = ((*name).to_owned(), if *is_allowed && needs_host { URGENT } else { RECENT });
+        if !addresses::was_asked(&name, within) {
+            lookups.spawn_local(async move { addresses::resolve(&name, called.ip(), within).await });
+        }
+    }
+    while lookups.join_next().await.is_some() && !is_found() {}
+    find().map(|(name, _)| (*name).to_owned())
+}
+
+/// The addresses that a connection may reach, in the order in which they are tried; none if it is refused.
+async fn candidates(rules: &Rules, called: SocketAddr, name: Option<&str>) -> Vec<IpAddr> {
+    if !rules.allows(about(called, name)) {
+        return Vec::new();
+    }
+    let needs_name = !rules.allows(about(called, None)) || rules.denies_name(called.port());
+    let rule = rules.deciding(about(called, name)).filter(|rule| needs_name && rule.pattern.is_name());
+    let Some((name, rule)) = name.zip(rule) else { return vec![called.ip()] };
+    let mut all = addresses::resolve(name, called.ip(), URGENT).await;
+    // An operator has chosen an exact host, but anybody may have chosen a name below a wildcard.
+    all.retain(|address| {
+        addresses::is_outside(*address) || (*address == called.ip() && matches!(rule.pattern, Pattern::Host(_)))
+    });
+    if all.contains(&called.ip()) {
+        return vec![called.ip()];
+    }
+    all.truncate(TRIES_MAX);
+    all
+}
+
+/// The name under which a rule could allow a connection: its own, if that can be resolved, or that of a host with its address.
+async fn reported_name(
+    rules: &Rules,
+    called: SocketAddr,
+    name: Option<String>,
+    is_verified: &Cell<bool>,
+) -> Option<String> {
+    if let Some(name) = name {
+        if is_verified.get() {
+            return Some(name);
+        }
+        let all = addresses::resolve(&name, called.ip(), RECENT).await;
+        is_verified.set(all.contains(&called.ip()));
+        if is_verified.get() || all.into_iter().any(addresses::is_outside) {
+            return Some(name);
+        }
+    }
+    host_at(rules, called).await
+}
+
+/// Reports a new connection, which does not wait for the lookups.
+async fn report(rules: Arc<Rules>, called: SocketAddr, name: Option<String>, is_verified: Rc<Cell<bool>>) {
+    agent::outside(called, reported_name(&rules, called, name, &is_verified).await.as_deref(), Outcome::Opened);
+}
+
+/// Reports a connection every minute, and returns when the rules deny it. A name allows it only if it `is_verified` that the
+/// connection has reached an address of that name.
+async fn until_denied(
+    current: &ListenerHandle,
+    (called, claim): (SocketAddr, Option<String>),
+    mut judged: Arc<Rules>,
+    is_verified: &Cell<bool>,
+) {
+    let mut pause = std::pin::pin!(sleep(agent::REPORT_AGAIN));
+    while let Some(rules) = newest(current) {
+        if rules == judged && !pause.is_elapsed() {
+            let end = rules.next_end().map(|end| Duration::from_millis(end).saturating_sub(clock::since_1970()));
+            tokio::select! {
+                () = current.changed_within(end) => {}
+                () = &mut pause => {}
+            }
+            continue;
+        }
+        pause.set(sleep(agent::REPORT_AGAIN));
+        let name = reported_name(&rules, called, claim.clone(), is_verified).await;
+        let is_proven = name != claim || is_verified.get() || rules.allows(about(called, None));
+        if !rules.allows(about(called, name.as_deref())) || !is_proven {
+            return agent::outside(called, name.as_deref(), Outcome::Refused);
+        }
+        agent::outside(called, name.as_deref(), Outcome::StillOpen);
+        judged = rules;
+    }
+}
