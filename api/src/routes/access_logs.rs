@@ -6,7 +6,7 @@ use crate::namespace::Namespaces::FullNames;
 use crate::route::Access::{ServiceRead, ServiceWrite};
 use crate::route::Verb::Get;
 use crate::route::{Form, Route};
-use crate::v1::access_logs;
+use crate::v1::{access_logs, outside};
 
 pub(super) const ROUTES: &[Route] = &[
     Route::act(Get, "/v1/weft/refusals", ServiceRead, FullNames, task!(access_logs::refusals))
@@ -23,6 +23,14 @@ pub(super) const ROUTES: &[Route] = &[
         .params(&[param("window", Form::Duration, "The time until now, from 10s to 1h; by default 1h."), TO])
         .answers("PlainCallers")
         .about("Show the addresses that have reached permissive services without TLS"),
+    Route::act(Get, "/v1/weft/outside", ServiceRead, FullNames, task!(outside::list))
+        .params(&[
+            param("window", Form::Duration, "The time until now, from 10s to 1h; by default 1h."),
+            FROM,
+            param("host", Form::Text, "With `from`: return only what decides about this `HOST:PORT`."),
+        ])
+        .answers("OutsideCalls")
+        .about("Show which services have called which hosts outside the mesh"),
     Route::act(Get, "/v1/weft/tap", ServiceWrite, FullNames, task!(access_logs::tap))
         .params(&[
             param("service", Form::Required, "The service whose proxies are tapped.").names(Named::Service),

@@ -29,6 +29,7 @@ pub(crate) mod machines;
 pub(crate) mod namespaces;
 pub(crate) mod nodes;
 pub(crate) mod operator;
+pub(crate) mod outside;
 mod overwritten;
 pub(crate) mod peering;
 pub(crate) mod plan;

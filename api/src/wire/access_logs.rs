@@ -1,4 +1,4 @@
-//! The JSON of `/v1/weft/refusals`, `/v1/weft/plain-callers` and `/v1/weft/tap`.
+//! The JSON of `/v1/weft/refusals`, `/v1/weft/plain-callers`, `/v1/weft/outside` and `/v1/weft/tap`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,6 +58,44 @@ pub struct PlainCallerRow {
     pub to: ServiceName,
     pub connections: u64,
     pub last: String,
+}
+
+/// The response of `/v1/weft/outside`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct OutsideAnswer {
+    pub servers: ServersAsked,
+    pub calls: Vec<OutsideRow>,
+    pub not_known: BTreeSet<ServiceName>,
+    pub not_transparent: BTreeSet<ServiceName>,
+    pub other_datacenters: Vec<Datacenter>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct OutsideRow {
+    pub from: ServiceName,
+    pub host: Option<String>,
+    pub port: u16,
+    pub addresses: BTreeSet<std::net::IpAddr>,
+    pub connections: u64,
+    pub refused: u64,
+    pub last: Option<String>,
+    pub destination: Option<ServiceName>,
+    pub allowed: bool,
+    pub rule: String,
+}
+
+impl OutsideRow {
+    /// The host with its port.
+    #[must_use]
+    pub fn socket(&self) -> String {
+        match &self.host {
+            None => "(further hosts)".to_owned(),
+            Some(host) if host.contains(':') => format!("[{host}]:{}", self.port),
+            Some(host) => format!("{host}:{}", self.port),
+        }
+    }
 }
 
 /// A line of a tap.

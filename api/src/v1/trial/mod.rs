@@ -48,20 +48,21 @@ pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outc
         let acl_filter = reader.acl_filter(&before)?;
         let shows = |name: &ServiceName| acl_filter.allows(&Permission::Intention(name.to_string(), AccessLevel::Read));
         let services = weft_policy::trial::services(&before, &after).map_err(ApiError::bad_request)?;
-        Ok((services, weft_policy::trial::unjudged((&before, &after), default, &shows)))
+        let outside = weft_policy::trial::outside_callers(&before, &after, default);
+        Ok((services, outside, weft_policy::trial::unjudged((&before, &after), default, &shows)))
     };
-    let (services, unjudged) = prove_for_read(compare).await??;
+    let (services, outside, unjudged) = prove_for_read(compare).await??;
     if !unjudged.is_empty() {
         return Ok(Answer::json(report::not_started(unjudged)));
     }
-    if services.is_empty() {
+    if services.is_empty() && outside.is_empty() {
         return Ok(Answer::json(Value::Null));
     }
-    if !weft_codec::json::to_vec(&services).is_ok_and(|json| json.len() <= BYTES_MAX) {
+    if !weft_codec::json::to_vec(&(&services, &outside)).is_ok_and(|json| json.len() <= BYTES_MAX) {
         return Err(ApiError::bad_request("the intentions of the trial's services exceed 1 MiB: try a smaller change"));
     }
     let since = weft_host::now();
-    let trial = Trial { services, default_policy, based_on, since, until: since.plus(duration + GRACE) };
+    let trial = Trial { services, default_policy, outside, based_on, since, until: since.plus(duration + GRACE) };
     require(call, &trial, AccessLevel::Write)?;
     call.propose(Command::TrialStart(Box::new(trial.clone()))).await?;
     let state = call.host.store.current();
@@ -107,7 +108,8 @@ async fn running(call: &Call, wanted: AccessLevel) -> Result<(Arc<State>, u64, A
 
 /// Checks the access to the intentions of all services of a trial.
 fn require(call: &Call, trial: &Trial, wanted: AccessLevel) -> Result<(), ApiError> {
-    trial.services.keys().try_for_each(|name| call.require_now(&Permission::Intention(name.to_string(), wanted)))
+    let mut names = trial.services.keys().chain(trial.outside.keys());
+    names.try_for_each(|name| call.require_now(&Permission::Intention(name.to_string(), wanted)))
 }
 
 fn duration(text: &str) -> Result<Duration, ApiError> {

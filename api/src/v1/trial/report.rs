@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::OptionFuture;
-use weft_host::TRIAL_COUNTS;
+use weft_host::{OUTSIDE_CALLS, TRIAL_COUNTS};
 use weft_model::acl::AccessLevel;
 use weft_model::rfc3339;
 use weft_model::trial::Trial;
@@ -47,7 +47,11 @@ pub(super) async fn report(
     let has_tcp = coverage.values().any(|service| service.has_tcp);
     let edges =
         OptionFuture::from(has_tcp.then(|| server.edges.summary(EdgeQuery { window: PAST, ..EdgeQuery::default() })));
-    let reports = Reports { counts, edges: edges.await, now: weft_host::now() };
+    let past = EdgeQuery { window: PAST, ..EdgeQuery::default() };
+    let outside =
+        OptionFuture::from((!trial.outside.is_empty()).then(|| server.all.ask(OUTSIDE_CALLS, &past, ANSWER_MAX)));
+    let outside = outside.await.map(|answers| answers.split());
+    let reports = Reports { counts, outside, edges: edges.await, now: weft_host::now() };
     let Judgement { pairs, total, proxies, reporting, excess, gaps } =
         trial::judge(&call.calls(&StateView::new(state)), (trial, &coverage), budget, reports);
     let (result, reasons) = match excess {
@@ -61,7 +65,7 @@ pub(super) async fn report(
     Ok(TrialReport {
         id: Some(id),
         until: rfc3339(trial.until),
-        services: trial.services.keys().cloned().collect(),
+        services: Vec::from_iter(weft_ordered::btree_set(trial.services.keys().chain(trial.outside.keys()).cloned())),
         proxies,
         reporting,
         requests: total.requests,

@@ -5,8 +5,8 @@ use futures::stream::BoxStream;
 use serde_json::Value;
 use weft_model::Datacenter;
 use weft_policy::observed::{
-    EdgeHistory, EdgeQuery, EdgeSummary, OutcomesQuery, PlainCallers, ProxyOutcomes, RefusalQuery, Refusals, TapEvent,
-    TapQuery, TrialCounts,
+    EdgeHistory, EdgeQuery, EdgeSummary, OutcomesQuery, OutsideCalls, PlainCallers, ProxyOutcomes, RefusalQuery,
+    Refusals, TapEvent, TapQuery, TrialCounts,
 };
 
 /// The edges of all servers.
@@ -43,6 +43,9 @@ pub const REFUSALS: weft_calls::Call<RefusalQuery, Refusals> = weft_calls::Call:
 
 /// Asks a server for the callers without TLS that its proxies have reported.
 pub const PLAIN_CALLERS: weft_calls::Call<RefusalQuery, PlainCallers> = weft_calls::Call::new("plain-callers");
+
+/// The connections to hosts outside the mesh that a server knows.
+pub const OUTSIDE_CALLS: weft_calls::Call<RefusalQuery, OutsideCalls> = weft_calls::Call::new("outside-calls");
 
 /// Asks a server for its counts of the trial with this ID.
 pub const TRIAL_COUNTS: weft_calls::Call<u64, TrialCounts> = weft_calls::Call::new("trial");

@@ -131,6 +131,9 @@ pub const ORIGINAL_ADDRESSES: u32 = VERSION_0_3;
 /// In a cluster that is created with this level, weft's own proxy detects the protocols that nobody has declared.
 pub const PROTOCOL_DETECTION: u32 = VERSION_0_3;
 
+/// The feature level from which destinations may be direct or have several ports, and hosts outside the mesh may be denied.
+pub const OUTSIDE: u32 = VERSION_0_3;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers
@@ -250,7 +253,7 @@ pub const FEATURES: &[Feature] = &[
     Feature { level: SPELLINGS, name: "the spelling of references and upstreams", is_written_by: writes_untyped },
     Feature {
         level: LONG_RESPONSES,
-        name: "long responses",
+        name: "long responses, and rules for hosts outside the mesh",
         is_written_by: |command| {
             writes_entry(command, |entry| entry.level() >= LONG_RESPONSES)
                 || copies(command, |row| matches!(row, Row::Entry(entry) if entry.value.level() >= LONG_RESPONSES))
@@ -258,8 +261,8 @@ pub const FEATURES: &[Feature] = &[
     },
     Feature {
         level: VERSION_0_3,
-        name: "trials of strict mode",
-        is_written_by: |command| matches!(command, Command::TrialStart(trial) if trial.strict_services().count() > 0),
+        name: "trials of strict mode and of rules for hosts outside the mesh",
+        is_written_by: |command| matches!(command, Command::TrialStart(trial) if trial.strict_services().count() + trial.outside.len() > 0),
     },
 ];
 

@@ -15,6 +15,9 @@ pub struct Trial {
     /// The default intention policy that is tried, if it is another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_policy: Option<DefaultPolicy>,
+    /// The transparent callers that would get other rules for hosts outside the mesh, with the text of these rules.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub outside: BTreeMap<ServiceName, String>,
     /// The log index of the state from which the candidate was made.
     pub based_on: u64,
     pub since: Timestamp,

@@ -13,23 +13,28 @@ pub(crate) fn all(view: &StateView<'_>) -> Vec<(ServiceName, Destination)> {
     view.note(Topic::Transparent(TransparentTopic::Outside));
     let entries = StateView::new(view.state()).config_entries(Kind::ServiceDefaults);
     let documents = entries.iter().filter_map(|entry| entry.value.document::<ServiceDefaults>());
-    documents.filter_map(|one| one.destination.clone().map(|outside| (ServiceName::from(&one.name), outside))).collect()
+    documents
+        .filter_map(|one| one.destination.clone().map(|outside| (ServiceName::from(&one.name), *outside)))
+        .collect()
 }
 
-/// The name of the subset for an address.
-pub(crate) fn subset(address: &str) -> String {
-    format!("destination-{}", digest(address))
+/// Each address of a destination behind a gateway with each port, and the name of their subset.
+pub(crate) fn subsets(destination: &Destination) -> impl Iterator<Item = (&str, u16, String)> {
+    destination.sockets().filter(|_| !destination.direct).map(|(address, port)| {
+        let key = if destination.ports.is_empty() { address.to_owned() } else { format!("{address} {port}") };
+        (address, port, format!("destination-{}", digest(&key)))
+    })
 }
 
 /// The addresses that a target stands for; `None` if it stands for registered instances.
 pub(crate) fn endpoints(view: &StateView<'_>, target: &Target) -> Option<Endpoints> {
-    let Destination { addresses, port } = view.service_defaults(target.service.as_str())?.destination?;
+    let destination = view.service_defaults(target.service.as_str())?.destination?;
     let is_all = target.subset.is_empty() && view.instances(&target.service).is_empty();
     let mut found = Endpoints::default();
-    for address in addresses.into_iter().filter(|address| is_all || target.subset == subset(address)) {
+    for (address, port, _) in subsets(&destination).filter(|(.., subset)| is_all || target.subset == *subset) {
         match address.parse() {
             Ok(ip) => found.list.push(Endpoint { ip, port, weight: 1, locality: None }),
-            Err(_) => found.names.extend(host(&address).map(|host| Named { host, port, weight: 1, locality: None })),
+            Err(_) => found.names.extend(host(address).map(|host| Named { host, port, weight: 1, locality: None })),
         }
     }
     (!found.is_empty()).then_some(found)

@@ -137,6 +137,9 @@ pub fn count(view: &StateView<'_>, local: &Datacenter, target: &Target) -> Insta
     }
     let origin = origin(target, local);
     let (instances, network) = (instances(view, origin.as_ref(), target), Network::to(origin.as_ref()));
+    if origin.is_none() && instances.is_empty() && view.is_direct_destination(&target.service) {
+        return count_outside_mesh(view, target);
+    }
     let is_called = |(instance, weight): &&(Instance, Option<u32>)| {
         weight.is_some() && place_in(network, &instance.service.value, &instance.node.value, &target.port).is_ok()
     };
@@ -164,7 +167,7 @@ pub fn terminated(view: &StateView<'_>, target: &Target) -> Option<InstanceCount
 pub(crate) fn count_outside_mesh(view: &StateView<'_>, target: &Target) -> InstanceCount {
     let destination = view.service_defaults(target.service.as_str()).and_then(|defaults| defaults.destination);
     let Endpoints { list, names, .. } = outside_mesh(view, target);
-    let healthy = destination.map_or(list.len() + names.len(), |destination| destination.addresses.len());
+    let healthy = destination.map_or(list.len() + names.len(), |destination| destination.sockets().count());
     InstanceCount { healthy, all: select(view, target, view.instances(&target.service)).len().max(healthy) }
 }
 

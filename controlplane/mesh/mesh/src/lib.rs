@@ -29,6 +29,7 @@ pub mod names;
 mod no_effect;
 pub mod notice;
 mod opaque;
+pub mod outside;
 pub mod peers;
 pub mod plan;
 mod queries;

@@ -39,7 +39,7 @@ pub fn passthrough(to: &Passthrough, trust_domain: &str) -> String {
         ClusterName { prefixes, ..target.cluster_name(trust_domain) }.to_string()
     };
     match to {
-        Passthrough::Anywhere => "original-destination".to_owned(),
+        Passthrough::Anywhere => weft_names::outside::CLUSTER.to_owned(),
         Passthrough::Instance(target) => {
             ClusterName { prefixes: vec![Prefix::Passthrough], ..target.cluster_name(trust_domain) }.to_string()
         }

@@ -15,7 +15,9 @@ use crate::destination_sample::DestinationSample;
 use crate::endpoints::{self, Place};
 use crate::plan::{self, ListenerForm, ProxyId, plan};
 use crate::replicas::Replica;
-use crate::{Mesh, Notice, authz, effective, gateway, literal_matches, no_effect, peers, restrictions, settings};
+use crate::{
+    Mesh, Notice, authz, effective, gateway, literal_matches, no_effect, outside, peers, restrictions, settings,
+};
 
 /// The object that a write in the REST API has created or changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -193,6 +195,7 @@ fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notic
         let mut notices =
             if kind == Kind::Mesh { settings::settings(view).notices } else { no_effect::entry(&entry.value) };
         notices.extend(entry.value.document().into_iter().flat_map(restrictions::on_all_tcp_ports));
+        notices.extend(outside::notices(view, &entry.value));
         return notices;
     }
     let mut notices = no_effect::entry(&entry.value);
@@ -202,7 +205,8 @@ fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notic
     notices.extend(gateway::notices(mesh, view, &entry.value));
     if let Some(defaults) = entry.value.document::<ServiceDefaults>() {
         notices.extend(restrictions::on_tcp_ports(view, defaults));
-        if defaults.destination.is_some() && !view.is_linked(&name.into()) {
+        notices.extend(outside::notices(view, &entry.value));
+        if defaults.destination.as_ref().is_some_and(|it| !it.direct) && !view.is_linked(&name.into()) {
             let reason = "no terminating-gateway entry has this service yet, so callers that the intentions allow \
                           connect to its Destination directly";
             notices.push(Notice::new(format!("service-defaults {name}"), reason));

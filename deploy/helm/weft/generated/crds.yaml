@@ -307,6 +307,19 @@ spec:
                     type: integer
                     minimum: 0
                     maximum: 65535
+                  ports:
+                    type: array
+                    items:
+                      type: integer
+                      minimum: 0
+                      maximum: 65535
+                  direct:
+                    type: boolean
+              outside:
+                type: string
+                enum:
+                - allow
+                - deny
               maxInboundConnections:
                 type: integer
                 minimum: 0
@@ -1459,6 +1472,11 @@ spec:
                 properties:
                   meshDestinationsOnly:
                     type: boolean
+              outside:
+                type: string
+                enum:
+                - allow
+                - deny
               allowEnablingPermissiveMutualTLS:
                 type: boolean
               validateClusters:

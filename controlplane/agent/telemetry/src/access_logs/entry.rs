@@ -201,7 +201,7 @@ fn spiffe_id(common: &AccessLogCommon) -> Option<&str> {
     names.iter().find_map(|name| if let Some(San::Uri(uri)) = &name.san { Some(uri.as_str()) } else { None })
 }
 
-fn socket(address: Option<&Address>) -> Option<SocketAddr> {
+pub(super) fn socket(address: Option<&Address>) -> Option<SocketAddr> {
     let address::Address::SocketAddress(socket) = address?.address.as_ref()? else {
         return None;
     };

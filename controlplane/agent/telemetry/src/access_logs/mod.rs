@@ -10,6 +10,7 @@
 //! The data is in the memory of the server that has received it, and not in Raft.
 
 mod entry;
+mod outside;
 mod plain_callers;
 mod refusals;
 mod service;
@@ -25,11 +26,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use weft_calls::Handlers;
-use weft_host::{PLAIN_CALLERS, REFUSALS, TRIAL_COUNTS};
+use weft_host::{OUTSIDE_CALLS, PLAIN_CALLERS, REFUSALS, TRIAL_COUNTS};
 use weft_mesh::plan::is_permissive;
 use weft_metrics::Metrics;
 use weft_model::{ServiceName, Timestamp};
-use weft_policy::observed::{PlainCallers, RefusalQuery, TrialCounts};
+use weft_policy::observed::{OutsideCalls, PlainCallers, RefusalQuery, TrialCounts};
 use weft_policy::trial::PLAIN_REPORT_DELAY;
 use weft_state::{StateView, Store};
 use weft_xds::ledger::Ledger;
@@ -47,6 +48,7 @@ use trial::TrialTable;
 pub struct LocalAccessLogs {
     refusals: Arc<Mutex<RefusalTable>>,
     plain_callers: Arc<Mutex<PlainCallerTable>>,
+    outside: Arc<Mutex<outside::OutsideTable>>,
     taps: Arc<Taps>,
     trial: Arc<Mutex<TrialTable>>,
     store: Arc<Store>,
@@ -61,6 +63,7 @@ impl LocalAccessLogs {
         Self {
             refusals,
             plain_callers: Arc::default(),
+            outside: Arc::default(),
             taps: Taps::new(Arc::clone(&store), ledger),
             trial,
             store,
@@ -82,8 +85,16 @@ impl LocalAccessLogs {
     pub fn serve(&self, member: &mut Handlers) {
         member.add(REFUSALS, self, async |logs, query| Ok(logs.refusals.lock().select(&query, weft_host::now())));
         member.add(PLAIN_CALLERS, self, async |logs, query| Ok(logs.plain_callers(&query)));
+        member.add(OUTSIDE_CALLS, self, async |logs, query| Ok(logs.outside_calls(&query)));
         member.add(POLL_TAP, self, async |logs, poll| Ok(logs.taps.poll(poll)));
         member.add(TRIAL_COUNTS, self, async |logs, id| Ok(logs.trial_counts(id)));
+    }
+
+    fn outside_calls(&self, query: &RefusalQuery) -> OutsideCalls {
+        let now = weft_host::now();
+        let selects = |name: &ServiceName| query.from.iter().chain(&query.service).all(|wanted| wanted == name);
+        let reporting = self.reporting_plain(selects, now.minus(query.window.min(PLAIN_REPORT_DELAY)));
+        OutsideCalls { calls: self.outside.lock().select(query, now), since: self.started, reporting }
     }
 
     fn plain_callers(&self, query: &RefusalQuery) -> PlainCallers {
@@ -97,7 +108,7 @@ impl LocalAccessLogs {
         }
     }
 
-    /// The proxies of the selected services that have reported their callers without TLS since a time.
+    /// The proxies of the selected services that have reported their connections without TLS since a time.
     fn reporting_plain(&self, selects: impl Fn(&ServiceName) -> bool, since: Timestamp) -> BTreeSet<(String, String)> {
         self.taps.proxies(selects, |record| {
             let connected = Timestamp::default().plus(Duration::from_millis(record.connected_at_ms));

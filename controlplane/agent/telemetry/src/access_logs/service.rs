@@ -61,6 +61,7 @@ enum Log {
     Refusals,
     Tap,
     PlainCallers,
+    Outside,
 }
 
 #[tonic::async_trait]
@@ -96,9 +97,10 @@ impl Sender {
             agent_log::REFUSALS => Log::Refusals,
             agent_log::TAP => Log::Tap,
             agent_log::PLAIN_CALLERS => Log::PlainCallers,
+            weft_names::outside::LOG => Log::Outside,
             _ => {
                 return Err(Status::invalid_argument(
-                    "log_name is unknown: expected \"refusals\", \"plain\" or \"tap\"",
+                    "log_name is unknown: expected \"refusals\", \"plain\", \"outside\" or \"tap\"",
                 ));
             }
         };
@@ -141,8 +143,12 @@ impl Receiver {
                     }
                 }
             }
+            (Log::Outside, Some(LogEntries::TcpLogs(logs))) => {
+                let mut table = self.logs.outside.lock();
+                logs.log_entry.iter().for_each(|entry| table.read(&service, entry, weft_host::now()));
+            }
             (Log::Tap, Some(LogEntries::TcpLogs(_)))
-            | (Log::PlainCallers, Some(LogEntries::HttpLogs(_)))
+            | (Log::PlainCallers | Log::Outside, Some(LogEntries::HttpLogs(_)))
             | (_, None) => {}
         }
         Ok(())

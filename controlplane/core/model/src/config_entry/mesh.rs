@@ -6,7 +6,8 @@ use super::Entry;
 use super::shared::{not_one_of, validate_tls_versions};
 use crate::catalog::Meta;
 use crate::faults::Faults;
-use crate::feature::LONG_RESPONSES;
+use crate::feature::{LONG_RESPONSES, OUTSIDE};
+use crate::intention::DefaultPolicy;
 
 /// The only valid name of a `mesh` entry.
 pub const MESH_NAME: &str = "mesh";
@@ -18,6 +19,9 @@ pub struct Mesh {
     #[serde(skip_serializing)]
     pub name: String,
     pub transparent_proxy: MeshTransparentProxy,
+    /// `deny`: transparent proxies reach no host outside the mesh but the allowed destinations. Not part of Consul.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outside: Option<DefaultPolicy>,
     #[serde(rename = "AllowEnablingPermissiveMutualTLS", skip_serializing_if = "std::ops::Not::not")]
     pub allow_enabling_permissive_mutual_tls: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -116,7 +120,7 @@ const UNDERSCORES: [&str; 4] = ["", "ALLOW", "REJECT_REQUEST", "DROP_HEADER"];
 
 impl Entry for Mesh {
     fn level(&self) -> u32 {
-        self.allows_long_responses().map_or(0, |_| LONG_RESPONSES)
+        self.allows_long_responses().map_or(0, |_| LONG_RESPONSES).max(self.outside.map_or(0, |_| OUTSIDE))
     }
 
     fn has_consul_forms(&self) -> bool {

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use weft_names::outside::Pattern;
 
 use super::shared::{self, is_default};
 use super::{Entry, ExternalAuthorization, RateLimits, UpstreamConfig, envoy_extension};
 use crate::catalog::{Expose, MeshGateway, Meta, ProxyMode, TransparentProxy};
 use crate::faults::Faults;
-use crate::feature::{ENTRY_ADDITIONS, SEVERAL_PORTS};
+use crate::feature::{ENTRY_ADDITIONS, OUTSIDE, SEVERAL_PORTS};
+use crate::intention::DefaultPolicy;
 use crate::names::namespace;
 use crate::time::GoDuration;
 
@@ -35,7 +37,10 @@ pub struct ServiceDefaults {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upstream_config: Option<UpstreamConfig>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub destination: Option<Destination>,
+    pub destination: Option<Box<Destination>>,
+    /// `deny`: its transparent proxies reach no host outside the mesh but the allowed destinations. Not part of Consul.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outside: Option<DefaultPolicy>,
     /// The maximum number of concurrent connections to a service instance. 0 means unlimited.
     #[serde(skip_serializing_if = "is_default")]
     pub max_inbound_connections: u32,
@@ -77,7 +82,14 @@ pub struct ServiceDefaults {
 #[serde(rename_all = "PascalCase", default)]
 pub struct Destination {
     pub addresses: Vec<String>,
+    #[serde(skip_serializing_if = "is_default")]
     pub port: u16,
+    /// Several ports, in place of `Port`. Not part of Consul.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ports: Vec<u16>,
+    /// Whether the sidecars of callers connect themselves, and enforce the intentions. Not part of Consul.
+    #[serde(skip_serializing_if = "is_default")]
+    pub direct: bool,
 }
 
 impl ServiceDefaults {
@@ -115,6 +127,9 @@ impl Entry for ServiceDefaults {
     }
 
     fn level(&self) -> u32 {
+        if self.outside.is_some() || self.destination.as_ref().is_some_and(|it| it.direct || !it.ports.is_empty()) {
+            return OUTSIDE;
+        }
         let uses_tproxy = self.transparent_proxy.as_ref().is_some_and(|settings| settings.tproxy);
         let has_checks = self.upstream_config.as_ref().is_some_and(UpstreamConfig::has_health_checks);
         match (self.port_protocols.is_empty() && !uses_tproxy && !has_checks, self.has_additions()) {
@@ -163,7 +178,16 @@ impl Entry for ServiceDefaults {
     }
 }
 
+/// The number of addresses times that of ports that a direct destination may have.
+const DIRECT_MAX: usize = 1000;
+
 impl Destination {
+    /// Each address with each port.
+    pub fn sockets(&self) -> impl Iterator<Item = (&str, u16)> {
+        let ports = || self.ports.iter().copied().chain(Some(self.port).filter(|port| *port != 0));
+        self.addresses.iter().flat_map(move |address| ports().map(move |port| (address.as_str(), port)))
+    }
+
     fn validate(&self, has_upstream_config: bool, faults: &mut Faults) {
         if has_upstream_config {
             faults.say("UpstreamConfig and Destination are mutually exclusive for service defaults");
@@ -172,15 +196,31 @@ impl Destination {
             faults.add("Destination.Addresses", "must contain at least one address");
         }
         for (position, address) in self.addresses.iter().enumerate() {
-            if address.is_empty() || address.contains('*') {
+            let pattern = address.parse::<Pattern>();
+            if let (true, Err(why)) = (self.direct, &pattern) {
+                faults.add(format!("Destination.Addresses[{position}]"), format!("{why}, not {address:?}"));
+            } else if !self.direct && address.starts_with("*.") && pattern.is_ok() {
+                faults.add(
+                    format!("Destination.Addresses[{position}]"),
+                    format!("the wildcard {address:?} needs Direct = true"),
+                );
+            } else if !self.direct && (address.is_empty() || address.contains('*')) {
                 faults.add(format!("Destination.Addresses[{position}]"), format!("{address:?} is not an address"));
             }
             if self.addresses[..position].contains(address) {
                 faults.add(format!("Destination.Addresses[{position}]"), format!("{address:?} is listed twice"));
             }
         }
-        if self.port == 0 {
+        if self.port == 0 && self.ports.is_empty() {
             faults.add("Destination.Port", "must be between 1 and 65535");
+        }
+        if self.port != 0 && !self.ports.is_empty() {
+            faults.add("Destination.Ports", "takes the place of Port: give only one of them");
+        }
+        if (self.direct || !self.ports.is_empty()) && self.addresses.len() * self.ports.len().max(1) > DIRECT_MAX {
+            faults.add("Destination", format!("must not have more than {DIRECT_MAX} pairs of an address and a port"));
+        } else if self.ports.iter().enumerate().any(|(at, port)| *port == 0 || self.ports[..at].contains(port)) {
+            faults.add("Destination.Ports", "must be different numbers between 1 and 65535");
         }
     }
 }

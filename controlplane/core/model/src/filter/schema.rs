@@ -231,6 +231,7 @@ pub(crate) static DEFAULTS: Schema = entry!(
     ("MeshGateway", MESH_GATEWAY),
     ("Expose", EXPOSE),
     ("ExternalSNI", Text),
+    ("Outside", Text),
     ("MaxInboundConnections", Int),
     ("LocalConnectTimeoutMs", Int),
     ("LocalRequestTimeoutMs", Int),

@@ -88,6 +88,7 @@ impl StateView<'_> {
             found.extend(outside.chain(destinations).filter_map(|name| link(&name).map(|linked| (name, linked))));
         }
         found.extend(named.into_iter().map(|linked| (ServiceName::from(&linked.name), linked)));
+        found.retain(|name, _| !self.is_direct_destination(name));
         found
     }
 
@@ -104,11 +105,19 @@ impl StateView<'_> {
         !self.links_to(service, !self.own_mesh_instances(service).is_empty()).is_empty()
     }
 
+    /// Whether callers connect to the addresses of a service themselves. No gateway stands for such a service.
+    #[must_use]
+    pub fn is_direct_destination(&self, service: &ServiceName) -> bool {
+        let defaults = self.document::<ServiceDefaults>(service.as_str());
+        defaults.and_then(|it| it.destination.as_ref()).is_some_and(|it| it.direct)
+    }
+
     fn links_to(&self, service: &ServiceName, is_in_mesh: bool) -> Vec<ServiceName> {
         let is_destination = || self.service_defaults(service.as_str()).is_some_and(|it| it.destination.is_some());
         let links = |gateway: &&TerminatingGateway| {
             namespace::closest(&gateway.services, |linked| &linked.name, service.as_str()).is_some_and(|linked| {
-                *service == *linked.name || (!is_in_mesh && (self.is_ordinary(service) || is_destination()))
+                (*service == *linked.name || (!is_in_mesh && (self.is_ordinary(service) || is_destination())))
+                    && !self.is_direct_destination(service)
             })
         };
         let entries = self.config_entries(Kind::TerminatingGateway);

@@ -29,6 +29,12 @@ pub struct CallView<'a> {
 }
 
 impl<'a> CallView<'a> {
+    /// The default policy in force.
+    #[must_use]
+    pub fn default_policy(&self) -> DefaultPolicy {
+        self.router.view.default_policy().unwrap_or(self.default)
+    }
+
     /// A view in which all stored grants count, except for `ignored_grants`.
     #[must_use]
     pub fn new(router: Router<'a>, default: DefaultPolicy, basis: Basis, ignored_grants: BTreeSet<String>) -> Self {

@@ -9,11 +9,14 @@ use weft_model::ServiceName;
 use weft_model::catalog::Service;
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::{Target, protocol};
+use weft_names::Network;
+use weft_names::outside::{Pattern, Rule};
 use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{
-    Listeners, Outbound, Part, Passthrough, Plan, RouteTable, TransparentChain, TransparentListener, outbound,
+    ListenerForm, Listeners, Outbound, Part, Passthrough, Plan, RouteTable, TransparentChain, TransparentListener,
+    outbound,
 };
 use crate::routing::{Route, host_criterion};
 use crate::{Mesh, authz, destinations, effective};
@@ -26,9 +29,11 @@ pub struct CalledHosts {
     pub http: Option<String>,
 }
 
-/// The IP addresses of all destinations.
+/// The IP addresses of all destinations that are not direct.
 pub(super) fn ips(mesh: &Mesh, view: &StateView<'_>) -> BTreeSet<IpAddr> {
-    mesh.outside(view).value.iter().flat_map(|(_, to)| &to.addresses).filter_map(|it| it.parse().ok()).collect_ordered()
+    let all = mesh.outside(view);
+    let behind_gateways = all.value.iter().filter(|(_, to)| !to.direct);
+    behind_gateways.flat_map(|(_, to)| &to.addresses).filter_map(|it| it.parse().ok()).collect_ordered()
 }
 
 /// Adds the filter chains of all destinations. The addresses of the mesh's services keep their chains.
@@ -41,7 +46,7 @@ pub(super) fn add(
 ) {
     let mut by_host = BTreeMap::new();
     let (intercepted, direct) = addresses(mesh, view, &plan.service);
-    for (service, address, port) in intercepted {
+    for (service, address, port, subset) in intercepted {
         let about = format!("calls of {} to {address}:{port}", plan.proxy.id);
         let (ip, host) = (address.parse::<IpAddr>().ok(), destinations::host(&address));
         let known = ip.and_then(|ip| listener.addresses.get(&ip));
@@ -49,10 +54,14 @@ pub(super) fn add(
             plan.notice(about, format!("Destination of {service} has no effect: another service has this address"));
             continue;
         }
-        let (subset, datacenter) = (destinations::subset(&address), mesh.scope().datacenter.clone());
+        // The chain of a single port keeps its name, and thus its connections.
+        let is_single =
+            view.service_defaults(service.as_str()).and_then(|it| it.destination).is_none_or(|it| it.ports.is_empty());
+        let (suffix, datacenter) =
+            (if is_single { String::new() } else { format!("&port={port}") }, mesh.scope().datacenter.clone());
         let target = Target { service: service.clone(), subset, datacenter, ..Target::default() };
         let (name, chain) =
-            (format!("{service}?address={address}"), mesh.chain(view, &service).value.to(target, Vec::new()));
+            (format!("{service}?address={address}{suffix}"), mesh.chain(view, &service).value.to(target, Vec::new()));
         let upstream = effective::unregistered_upstream(view, sidecar, &service, "");
         let called = (&upstream, name.clone(), &chain);
         let prepared = outbound::prepare_chain(plan, mesh, view, &about, listeners, called, listener.bind.clone());
@@ -81,25 +90,27 @@ pub(super) fn add(
         });
         listener.add_chain(plan, name, prepared);
     }
+    listener.add_outside(plan);
     // A deny replaces these chains, which closes their connections.
-    for (service, address, port) in direct {
+    for (service, address, port, _) in direct {
         let is_free = |ip: &IpAddr| listener.addresses.get(ip).is_none_or(|known| known.others.is_none());
         if let Some(ip) = address.parse().ok().filter(is_free).filter(|_| !listener.hosts.contains_key(&port)) {
-            listener.forward((ip, port), &format!("{service}?direct"), listener.others.clone());
+            listener.select((ip, port), &format!("{service}?direct"), listener.unlisted());
         }
     }
 }
 
-/// Addresses, each with its service and port.
-type Addresses = Vec<(ServiceName, String, u16)>;
+/// Addresses, each with its service, port and subset.
+type Addresses = Vec<(ServiceName, String, u16, String)>;
 
 /// The addresses for which a terminating gateway stands or whose intentions refuse calls, and those that may be called directly.
 fn addresses(mesh: &Mesh, view: &StateView<'_>, caller: &ServiceName) -> (Addresses, Addresses) {
     let mut found = (Vec::new(), Vec::new());
-    for (service, outside) in &mesh.outside(view).value {
+    for (service, outside) in mesh.outside(view).value.iter().filter(|(_, to)| !to.direct) {
         let is_direct = !view.is_linked(service) && authz::check(view, caller, service, mesh.default_policy(view));
         let list = if is_direct { &mut found.1 } else { &mut found.0 };
-        list.extend(outside.addresses.iter().map(|address| (service.clone(), address.clone(), outside.port)));
+        let all = destinations::subsets(outside);
+        list.extend(all.map(|(address, port, subset)| (service.clone(), address.to_owned(), port, subset)));
     }
     found
 }
@@ -135,6 +146,52 @@ fn add_host(
 }
 
 impl TransparentListener {
+    /// The chain for an address outside the mesh that no direct destination has.
+    pub(super) fn unlisted(&self) -> TransparentChain {
+        TransparentChain::Outside { is_allowed: !self.outside.denies_others }
+    }
+
+    /// The rules that Envoy applies to all other addresses, in their order, each with the name of its chain. It cannot enforce
+    /// a rule about a name, so a denied name closes its port.
+    #[must_use]
+    pub fn networks(&self) -> Vec<(Option<Network>, u16, String, bool)> {
+        let rules = self.outside.list.iter().filter(|_| self.form != ListenerForm::OwnProxy);
+        let all: BTreeSet<_> = rules
+            .filter_map(|Rule { pattern, port, is_allowed, .. }| match pattern {
+                Pattern::Network(network) => Some((Some(network.bits()), !is_allowed, Some(*network), *port)),
+                Pattern::Host(_) | Pattern::Suffix(_) => (!is_allowed).then_some((None, true, None, *port)),
+            })
+            .collect_ordered();
+        let named = all.into_iter().rev().map(|(_, is_denied, network, port): (_, bool, Option<Network>, _)| {
+            let name = network
+                .filter(|_| !is_denied)
+                .map_or_else(|| "outside?denied".to_owned(), |it| format!("outside?network={it}&port={port}"));
+            (network, port, name, !is_denied)
+        });
+        named.collect()
+    }
+
+    /// Adds the chains of [`Self::networks`], and says which rules cannot work.
+    fn add_outside(&mut self, plan: &mut Plan) {
+        for (.., name, is_allowed) in self.networks() {
+            self.chains.insert(name, TransparentChain::Outside { is_allowed });
+        }
+        let (rules, mut told) = (&self.outside, BTreeSet::new());
+        for Rule { pattern, port, is_allowed, .. } in &rules.list {
+            let is_restricted = rules.denies_others || rules.denies_name(*port);
+            let reason = if *is_allowed && self.hosts.get(port).is_some_and(|hosts| hosts.http.is_some()) {
+                "an HTTP destination without Direct takes all connections to this port"
+            } else if pattern.is_name() && is_restricted && self.form != ListenerForm::OwnProxy {
+                "Envoy cannot enforce rules about names, so it only connects to allowed networks at this port"
+            } else {
+                continue;
+            };
+            if told.insert(port) {
+                plan.notice(format!("calls of {} to {pattern} at the port {port}", plan.proxy.id), reason.to_owned());
+            }
+        }
+    }
+
     /// Adds the chain of an upstream, or one that closes connections.
     fn add_chain(&mut self, plan: &mut Plan, name: String, prepared: Option<(Outbound, Vec<Part>)>) {
         let chain = prepared.map_or(TransparentChain::Passthrough(Passthrough::Nowhere), |(outbound, parts)| {

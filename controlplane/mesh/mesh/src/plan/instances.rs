@@ -10,6 +10,7 @@ use weft_model::config_entry::{PROXY_DEFAULTS_NAME, Protocol, ProxyDefaults};
 use weft_model::discovery_chain::{Target, protocol, set_protocol};
 use weft_model::feature::ORIGINAL_ADDRESSES;
 use weft_model::health::CheckStatus;
+use weft_names::outside::Called;
 use weft_state::{MeshDestination, Sidecar, StateView};
 
 use super::transparent::{Access, REFUSED, upstream};
@@ -142,7 +143,13 @@ impl TransparentListener {
         }
         for (_, Sidecar { address, redirection, .. }) in &others {
             for port in redirection.iter().flat_map(|it| &it.excluded) {
-                self.forward((*address, *port), EXCLUDED, self.others.clone());
+                let is_allowed = self.outside.allows(Called { name: None, address: Some(*address), port: *port });
+                let name = if is_allowed != self.outside.denies_others {
+                    EXCLUDED.to_owned()
+                } else {
+                    format!("{EXCLUDED} with a rule")
+                };
+                self.select((*address, *port), &name, TransparentChain::Outside { is_allowed });
             }
         }
     }
@@ -150,7 +157,7 @@ impl TransparentListener {
     /// The kernel does not redirect the proxy's connections to its own address, so TLS would reach the application.
     fn add_own(&mut self, Sidecar { address, ports, .. }: &Sidecar) {
         for port in ports.keys() {
-            match self.others == Passthrough::Nowhere {
+            match self.outside.denies_others {
                 // The registered address may be that of another machine.
                 true => self.forward((*address, *port), &format!("{OWN} {port}"), Passthrough::Loopback(*port)),
                 false => self.forward((*address, *port), OWN, Passthrough::Anywhere),

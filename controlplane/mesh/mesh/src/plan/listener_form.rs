@@ -74,7 +74,8 @@ impl ListenerForm {
         matches!(self, Self::Reporting | Self::OwnProxy) || self.is_tolerant()
     }
 
-    /// Whether a permissive listener sends the addresses of its callers without TLS to the agent.
+    /// Whether a permissive listener sends the addresses of its callers without TLS to the agent, and a transparent one
+    /// those of the hosts outside the mesh.
     #[must_use]
     pub const fn reports_plain_callers(self) -> bool {
         matches!(self, Self::Handshaking | Self::OwnProxy)

@@ -137,11 +137,15 @@ impl TransparentListener {
     fn part<'a>(&self, coverage: Coverage, addresses: impl IntoIterator<Item = &'a IpAddr>) -> Self {
         let addresses: BTreeMap<_, _> =
             addresses.into_iter().filter_map(|ip| Some((*ip, self.addresses.get(ip)?.clone()))).collect_ordered();
-        let hosts = if matches!(coverage, Coverage::Address(_)) { BTreeMap::new() } else { self.hosts.clone() };
+        let (hosts, outside) = if matches!(coverage, Coverage::Address(_)) {
+            Default::default()
+        } else {
+            (self.hosts.clone(), self.outside.clone())
+        };
         let of_addresses = addresses.values().flat_map(|called| called.by_port.values().chain(&called.others));
         let of_hosts = hosts.values().flat_map(|called| called.by_server_name.values().chain(&called.http));
         let chain = |name: &String| Some((name.clone(), self.chains.get(name)?.clone()));
         let chains = of_addresses.chain(of_hosts).filter_map(chain).collect_ordered();
-        Self { bind: self.bind.clone(), others: self.others.clone(), coverage, chains, addresses, hosts, ..*self }
+        Self { bind: self.bind.clone(), outside, coverage, chains, addresses, hosts, ..*self }
     }
 }

@@ -16,6 +16,7 @@ use weft_model::names::WILDCARD;
 use weft_model::replication::Origin;
 use weft_model::{ServiceName, Topic, TransparentTopic};
 use weft_names::on_demand::ADDRESSES_MAX;
+use weft_names::outside::Rules;
 use weft_state::{MeshDestination, Sidecar, StateView};
 
 use super::instances::{InstanceRequests, is_dialed_directly, may_have_direct_calls};
@@ -26,7 +27,7 @@ use crate::call::CHAIN_KINDS;
 use crate::destination_sample::COMPLETE_MAX;
 use crate::gateway::hosts;
 use crate::opaque::Opaque;
-use crate::{Mesh, authz, effective, names};
+use crate::{Mesh, authz, effective, names, outside};
 
 /// The largest number of services of one peer for which a transparent proxy gets filter chains.
 const PEER_SERVICES_MAX: usize = 1000;
@@ -50,8 +51,8 @@ pub struct TransparentListener {
     pub addresses: BTreeMap<IpAddr, CalledAddress>,
     /// For other addresses: the filter chains of host names, by the called port.
     pub hosts: BTreeMap<u16, CalledHosts>,
-    /// Where all other connections go.
-    pub others: Passthrough,
+    /// The rules for all other connections.
+    pub outside: Arc<Rules>,
 }
 
 /// A filter chain of a transparent proxy's listener.
@@ -61,6 +62,10 @@ pub enum TransparentChain {
     Passthrough(Passthrough),
     /// The same for an instance of a service, whose protocol the proxy detects.
     Detecting(Passthrough),
+    /// Forwards connections to the called address outside the mesh, or closes them, and reports them.
+    Outside {
+        is_allowed: bool,
+    },
     /// Closes connections that no intention allows, and reports them.
     DeniedConnections,
     /// Answers requests with status 403 and the name of this rule, and reports them.
@@ -146,10 +151,7 @@ pub(super) fn add(
         hosts: BTreeMap::new(),
         chains: BTreeMap::new(),
         addresses: BTreeMap::new(),
-        others: match view.mesh().is_some_and(|mesh| mesh.transparent_proxy.mesh_destinations_only) {
-            true => Passthrough::Nowhere,
-            false => Passthrough::Anywhere,
-        },
+        outside: Arc::new(outside::rules(&mesh.outside(view).value, view, mesh.default_policy(view), &plan.service)),
     };
     // A client that calls the listener itself would make the proxy call itself for ever.
     listener.forward((IpAddr::from([127, 0, 0, 1]), port), "itself", Passthrough::Nowhere);
@@ -170,9 +172,11 @@ pub(super) fn add(
     };
     listener.add_services(plan, mesh, view, (sidecar, proxy, listeners), &services);
     destinations::add(&mut listener, plan, mesh, view, (sidecar, listeners));
-    plan.parts.insert(Part::Passthrough(listener.others.clone()));
+    plan.parts.insert(Part::Passthrough(listener.others()));
+    plan.parts.extend((listener.form == ListenerForm::OwnProxy).then_some(Part::Passthrough(Passthrough::Anywhere)));
     let others = listener.chains.values().filter_map(|chain| match chain {
         TransparentChain::Passthrough(to) | TransparentChain::Detecting(to) => Some(Part::Passthrough(to.clone())),
+        TransparentChain::Outside { is_allowed } => Some(Part::Passthrough(Passthrough::outside(*is_allowed))),
         TransparentChain::DeniedConnections => Some(Part::Passthrough(Passthrough::Nowhere)),
         TransparentChain::DeniedRequests(rule) => Some(Part::DeniedRoutes(Arc::clone(rule))),
         TransparentChain::Upstream(_) => None,
@@ -305,7 +309,21 @@ impl<'a> Access<'a> {
     }
 }
 
+impl Passthrough {
+    #[must_use]
+    pub const fn outside(is_allowed: bool) -> Self {
+        if is_allowed { Self::Anywhere } else { Self::Nowhere }
+    }
+}
+
 impl TransparentListener {
+    /// Where the default chain leads. An earlier version of weft's own proxy knows no rules, so any deny closes that chain.
+    #[must_use]
+    pub fn others(&self) -> Passthrough {
+        let is_own = self.form == ListenerForm::OwnProxy;
+        Passthrough::outside(if is_own { self.outside.allows_all() } else { !self.outside.denies_others })
+    }
+
     fn add_services(
         &mut self,
         plan: &mut Plan,
@@ -422,7 +440,7 @@ impl TransparentListener {
     /// Closes the connections to the assigned addresses of a service that the application cannot call. Such an address,
     /// for example the cluster IP of a Service of Kubernetes, would otherwise lead to the service without mutual TLS.
     pub(super) fn refuse(&mut self, destination: &MeshDestination) {
-        if self.others == Passthrough::Nowhere {
+        if self.outside.denies_others && self.outside.list.is_empty() {
             return;
         }
         for address in &destination.chosen_ips {

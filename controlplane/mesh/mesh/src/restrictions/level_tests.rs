@@ -70,6 +70,10 @@ const LEVELS: &[(&str, &str, u32, &str)] = &[
     ("canary", "MaxLatencyRatio", 11, "{}"),
     ("mesh", "ConsulDefaults", 11, r#"{"ConsulDefaults": true}"#),
     ("mesh", "HTTP.AllowLongResponses", 12, r#"{"HTTP": {"AllowLongResponses": false}}"#),
+    ("mesh", "Outside", 12, r#"{"Outside": "allow"}"#),
+    ("service-defaults", "Outside", 12, r#"{"Outside": "deny"}"#),
+    ("service-defaults", "Destination.Ports", 12, r#"{"Destination": {"Ports": [1]}}"#),
+    ("service-defaults", "Destination.Direct", 12, r#"{"Destination": {"Direct": true}}"#),
     ("http-route", "a rule without matches", 11, r#"{"Rules": [{}]}"#),
 ];
 

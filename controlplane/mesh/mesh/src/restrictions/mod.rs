@@ -111,9 +111,14 @@ pub fn check_proxy(service: &Service) -> Result<(), Faults> {
 }
 
 fn service_defaults(defaults: &ServiceDefaults, faults: &mut Faults) {
-    for (position, address) in defaults.destination.iter().flat_map(|it| &it.addresses).enumerate() {
+    for (position, address) in
+        defaults.destination.iter().filter(|it| !it.direct).flat_map(|it| &it.addresses).enumerate()
+    {
         if address.parse::<std::net::IpAddr>().is_err() && crate::destinations::host(address).is_none() {
-            let reason = format!("must be an IP address or a host name, not {address:?}");
+            let reason = match weft_names::Network::parse(address) {
+                Some(_) => format!("the network {address:?} needs Direct = true"),
+                None => format!("must be an IP address or a host name, not {address:?}"),
+            };
             faults.add(format!("Destination.Addresses[{position}]"), reason);
         }
     }

@@ -94,6 +94,70 @@ pub struct PlainCaller {
     pub last: Timestamp,
 }
 
+/// What a server knows about the connections to hosts outside the mesh.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OutsideCalls {
+    pub calls: Vec<OutsideCall>,
+    /// When the server has started.
+    pub since: Timestamp,
+    /// The node and the ID of each proxy that has had the time to report all its connections.
+    pub reporting: BTreeSet<(String, String)>,
+}
+
+/// The connections of a service to a port of a host outside the mesh, since it last made a pause of an hour.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OutsideCall {
+    pub from: ServiceName,
+    /// The name that the connections have given. Without one, the row has a single address.
+    pub name: Option<String>,
+    /// The first addresses that were called; none for further hosts, for which a server has no room.
+    pub addresses: BTreeSet<std::net::IpAddr>,
+    pub port: u16,
+    pub connections: u64,
+    pub refused: u64,
+    /// When the service last had an open connection, or was refused.
+    pub last: Timestamp,
+}
+
+impl OutsideCall {
+    /// The number of addresses that a server keeps for a name.
+    pub const ADDRESSES_MAX: usize = 64;
+
+    /// The name or the address; `None` for further hosts.
+    #[must_use]
+    pub fn host(&self) -> Option<String> {
+        self.name.clone().or_else(|| self.addresses.first().map(ToString::to_string))
+    }
+
+    /// The sums of the rows of several servers.
+    #[must_use]
+    pub fn merge(answers: &[OutsideCalls]) -> Vec<Self> {
+        let mut sums = std::collections::BTreeMap::<_, Self>::new();
+        for call in answers.iter().flat_map(|answer| &answer.calls) {
+            let empty = || Self { connections: 0, refused: 0, ..call.clone() };
+            let sum = sums.entry((&call.from, call.host(), call.port)).or_insert_with(empty);
+            (sum.connections, sum.refused) = (sum.connections + call.connections, sum.refused + call.refused);
+            sum.addresses.extend(&call.addresses);
+            sum.last = sum.last.max(call.last);
+        }
+        sums.into_values().collect()
+    }
+}
+
+impl OutsideCalls {
+    /// Whether a transparent sidecar of a service may have connections that none of these answers has.
+    #[must_use]
+    pub fn lacks_proxy(answers: &[Self], view: &weft_state::StateView<'_>, service: &ServiceName) -> bool {
+        view.mesh_registrations(service).any(|(node, sidecar)| {
+            let proxy = (node.to_string(), sidecar.id.to_string());
+            weft_mesh::effective::is_transparent(view, sidecar)
+                && answers.iter().all(|it| !it.reporting.contains(&proxy))
+        })
+    }
+}
+
 /// A refused request or connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal {

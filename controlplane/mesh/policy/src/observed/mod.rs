@@ -7,8 +7,8 @@ pub mod proxies;
 mod trial;
 
 pub use access_logs::{
-    PlainCaller, PlainCallers, Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, ReportingProxy, RequestLine,
-    TapEvent, TapQuery, TapStatus, TappedRequest,
+    OutsideCall, OutsideCalls, PlainCaller, PlainCallers, Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair,
+    ReportingProxy, RequestLine, TapEvent, TapQuery, TapStatus, TappedRequest,
 };
 pub use edges::{
     EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Figures, Incoming, ObservedEdge, ObservedService, PortProtocol,

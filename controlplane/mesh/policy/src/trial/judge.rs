@@ -11,7 +11,7 @@ use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{Budget, Coverage};
-use crate::observed::{EdgeSummary, JudgedRequests, ObservedEdge, TrialCounts, TrialPair};
+use crate::observed::{EdgeSummary, JudgedRequests, ObservedEdge, OutsideCalls, TrialCounts, TrialPair};
 use crate::trial;
 
 /// How long a connection may take to appear in the reports: two intervals of a proxy.
@@ -26,6 +26,8 @@ pub struct Reports {
     pub counts: (Vec<TrialCounts>, ServersAsked),
     /// The connections of the last hour, if a service of the trial has a TCP port.
     pub edges: Option<EdgeSummary>,
+    /// The connections of the last hour to hosts outside the mesh, if the trial changes their rules.
+    pub outside: Option<(Vec<OutsideCalls>, ServersAsked)>,
     pub now: Timestamp,
 }
 
@@ -74,6 +76,14 @@ pub fn judge(
         for (name, service) in coverage.iter().filter(|(_, service)| service.has_tcp) {
             observed.add_connections(&ports, name, service, budget);
         }
+    }
+    if let Some((answers, servers)) = &reports.outside {
+        let (pairs, gaps) = super::outside::judge(view, (trial, calls.default_policy()), answers, reports.now);
+        observed.connections.extend(pairs);
+        observed.gaps.extend(gaps);
+        observed
+            .gaps
+            .extend(servers.unreported.iter().map(|server| format!("the server {server} has not named its hosts")));
     }
     let Observed { requests, connections, reporting, reporting_plain, mut gaps } = observed;
     let permissive: usize = trial.strict_services().map(|name| trial::sidecars(view, name)).sum();

@@ -2,6 +2,7 @@
 
 mod budget;
 mod judge;
+mod outside;
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ use crate::prove;
 
 pub use budget::{Budget, Limit};
 pub use judge::{Judgement, PLAIN_REPORT_DELAY, Reports, judge};
+pub use outside::outside_callers;
 
 /// The services with instances in the mesh that enforce other intentions in `after` than in `before`, depend on a
 /// default policy that differs, or stop being permissive.
@@ -92,7 +94,7 @@ pub fn unjudged(
     if was != is && is == DefaultPolicy::Deny {
         let outside = views[0]
             .documents::<ServiceDefaults>()
-            .filter(|own| own.destination.is_some())
+            .filter(|own| own.destination.as_ref().is_some_and(|it| !it.direct))
             .map(|own| ServiceName::from(&own.name));
         for name in outside.filter(|name| views[0].connect_instances(name).is_empty()) {
             if depends_on_default(&views[0], &name) {
@@ -281,5 +283,9 @@ pub fn is_outdated(state: &State, trial: &Trial) -> bool {
     };
     let general = [Topic::Intentions(WILDCARD.into()), Topic::DefaultPolicy, Topic::ConfigKind(Kind::ProxyDefaults)];
     let topics = trial.services.keys().flat_map(of_service).chain(general);
-    topics.chain(ROUTE_TOPICS).any(|topic| state.touched_at(&topic) > trial.based_on)
+    let of_outside = [Kind::Mesh, Kind::ServiceDefaults, Kind::ServiceIntentions].map(Topic::ConfigKind);
+    topics
+        .chain(of_outside.into_iter().filter(|_| !trial.outside.is_empty()))
+        .chain(ROUTE_TOPICS)
+        .any(|topic| state.touched_at(&topic) > trial.based_on)
 }

@@ -2,6 +2,7 @@
 //! that is allowed passes none of their filters.
 
 use weft_mesh::plan::ListenerForm;
+use weft_names::outside;
 use weft_proto::envoy::access_log_entry::{AccessLogType, HttpAccessLogEntry};
 use weft_proto::envoy::accesslog::access_log_filter::FilterSpecifier;
 use weft_proto::envoy::accesslog::{
@@ -77,7 +78,24 @@ pub(super) fn refused_connections() -> AccessLog {
 }
 
 /// Lets the TCP proxy for connections without TLS report each one when it begins, and every minute while it lasts.
-pub(super) fn with_plain_callers(mut proxy: TcpProxy, form: ListenerForm) -> TcpProxy {
+pub(super) fn with_plain_callers(proxy: TcpProxy, form: ListenerForm) -> TcpProxy {
+    with_open_connections(proxy, PLAIN_CALLERS, form)
+}
+
+/// Lets Envoy report the connections to hosts outside the mesh likewise, or at their end if it closes them.
+pub(super) fn with_outside(mut proxy: TcpProxy, is_allowed: bool) -> TcpProxy {
+    if is_allowed {
+        return with_open_connections(proxy, outside::LOG, ListenerForm::LATEST);
+    }
+    let config = TcpGrpcAccessLogConfig { common_config: Some(to_agent(outside::LOG)) };
+    proxy.access_log.push(AccessLog {
+        filter: None,
+        ..log("envoy.access_loggers.tcp_grpc", any(&config), AccessLogFilter::default())
+    });
+    proxy
+}
+
+fn with_open_connections(mut proxy: TcpProxy, name: &str, form: ListenerForm) -> TcpProxy {
     let of_types = |types: &[AccessLogType]| {
         let filter = LogTypeFilter { types: types.iter().map(|kind| (*kind).into()).collect(), exclude: false };
         AccessLogFilter { filter_specifier: Some(FilterSpecifier::LogTypeFilter(filter)) }
@@ -100,7 +118,7 @@ pub(super) fn with_plain_callers(mut proxy: TcpProxy, form: ListenerForm) -> Tcp
             ..Default::default()
         });
     }
-    let config = TcpGrpcAccessLogConfig { common_config: Some(to_agent(PLAIN_CALLERS)) };
+    let config = TcpGrpcAccessLogConfig { common_config: Some(to_agent(name)) };
     let while_open = of_types(&[AccessLogType::TcpUpstreamConnected, AccessLogType::TcpPeriodic]);
     proxy.access_log.push(log("envoy.access_loggers.tcp_grpc", any(&config), while_open));
     proxy

@@ -1,6 +1,10 @@
 //! The matchers with which listeners select a filter chain.
 
-use weft_proto::google::protobuf::StringValue;
+use weft_names::Network;
+use weft_proto::envoy::core::CidrRange;
+use weft_proto::envoy::extension::ip_matcher::Ip;
+use weft_proto::envoy::extension::network_inputs::DestinationIpInput;
+use weft_proto::google::protobuf::{StringValue, UInt32Value};
 use weft_proto::xds::core::v3::TypedExtensionConfig;
 use weft_proto::xds::r#type::matcher::v3::matcher::matcher_list::predicate::{
     MatchType, PredicateList, SinglePredicate, single_predicate,
@@ -22,6 +26,16 @@ pub(super) fn is<M: Message + Name>(input: &M, pattern: MatchPattern) -> Predica
 pub(super) fn custom<M: Message + Name, C: Message + Name>(input: &M, config: &C) -> Predicate {
     let matcher = Some(single_predicate::Matcher::CustomMatch(extension("matcher", config)));
     predicate(MatchType::SinglePredicate(SinglePredicate { input: Some(extension("called", input)), matcher }))
+}
+
+/// Whether the called address is in one of these networks.
+pub(super) fn in_networks<'a>(networks: impl IntoIterator<Item = &'a Network>, stat_prefix: &str) -> Predicate {
+    let range = |network: &Network| CidrRange {
+        address_prefix: network.address().to_string(),
+        prefix_len: Some(UInt32Value { value: network.bits() }),
+    };
+    let ranges = Ip { cidr_ranges: networks.into_iter().map(range).collect(), stat_prefix: stat_prefix.to_owned() };
+    custom(&DestinationIpInput::default(), &ranges)
 }
 
 pub(super) fn regex(pattern: &str) -> RegexMatcher {

@@ -17,12 +17,11 @@ use weft_names::on_demand::{self, ANSWER_FILTER, FILTER, FIRST_BYTES, IDLE_TIMEO
 use weft_proto::any;
 use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::core::envoy_internal_address::AddressNameSpecifier;
-use weft_proto::envoy::core::{Address, CidrRange, EnvoyInternalAddress, TransportSocket, address, transport_socket};
+use weft_proto::envoy::core::{Address, EnvoyInternalAddress, TransportSocket, address, transport_socket};
 use weft_proto::envoy::endpoint::lb_endpoint::HostIdentifier;
 use weft_proto::envoy::endpoint::{ClusterLoadAssignment, Endpoint, LbEndpoint, LocalityLbEndpoints};
 use weft_proto::envoy::extension::filter_state::filter_state_value::SharedWithUpstream;
 use weft_proto::envoy::extension::internal_upstream::InternalUpstreamTransport;
-use weft_proto::envoy::extension::ip_matcher::Ip;
 use weft_proto::envoy::extension::network_inputs::DestinationIpInput;
 use weft_proto::envoy::extension::raw_buffer::RawBuffer;
 use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy;
@@ -30,7 +29,7 @@ use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::{ClusterSpecifier,
 use weft_proto::envoy::listener::listener::{InternalListenerConfig, ListenerSpecifier};
 use weft_proto::envoy::listener::{FilterChain, Listener, ListenerFilter, listener_filter};
 use weft_proto::google::protobuf::value::Kind;
-use weft_proto::google::protobuf::{Struct, UInt32Value, Value};
+use weft_proto::google::protobuf::{Struct, Value};
 use weft_proto::xds::r#type::matcher::v3::matcher::{OnMatch, on_match};
 use weft_proto::xds::r#type::matcher::v3::string_matcher::MatchPattern;
 
@@ -103,12 +102,7 @@ fn unknown(
     others: Option<Box<OnMatch>>,
 ) -> OnMatch {
     let called = |pattern| matcher::is(&DestinationIpInput::default(), pattern);
-    let range = |network: &Network| CidrRange {
-        address_prefix: network.address().to_string(),
-        prefix_len: Some(UInt32Value { value: network.bits() }),
-    };
-    let ranges = Ip { cidr_ranges: networks.iter().map(range).collect(), stat_prefix: STATS.to_owned() };
-    let mut all = vec![matcher::custom(&DestinationIpInput::default(), &ranges)];
+    let mut all = vec![matcher::in_networks(networks, STATS)];
     // An address with a chain for all ports does not get here.
     for address in asked.iter().filter(|ip| spec.addresses.get(*ip).is_none_or(|called| called.others.is_none())) {
         all.push(matcher::not(called(MatchPattern::Exact(address.to_string()))));

@@ -1,35 +1,48 @@
 //! Builds the listener of a transparent proxy, with a filter chain for each service that the application may call.
 
-use std::collections::HashMap;
-use std::net::Ipv6Addr;
+use std::collections::{BTreeMap, HashMap};
+use std::net::{IpAddr, Ipv6Addr};
 
 use weft_mesh::names;
-use weft_mesh::plan::{CalledAddress, CalledHosts, TransparentChain, TransparentListener};
+use weft_mesh::plan::{CalledAddress, CalledHosts, ListenerForm, Passthrough, TransparentChain, TransparentListener};
 use weft_mesh::settings::Settings;
-use weft_proto::envoy::core::TrafficDirection;
+use weft_names::Network;
+use weft_names::outside::{self, Rules};
+use weft_proto::envoy::core::{Metadata, TrafficDirection};
 use weft_proto::envoy::extension::network_inputs::{DestinationIpInput, DestinationPortInput, ServerNameInput};
 use weft_proto::envoy::kind::Int32Range;
 use weft_proto::envoy::listener::listener_filter_chain_match_predicate::{MatchSet, Rule};
 use weft_proto::envoy::listener::{FilterChain, Listener, ListenerFilter, ListenerFilterChainMatchPredicate};
+use weft_proto::google::protobuf::value::Kind;
+use weft_proto::google::protobuf::{Struct, Value};
 use weft_proto::xds::r#type::matcher::v3::Matcher;
+use weft_proto::xds::r#type::matcher::v3::matcher::matcher_list::FieldMatcher;
 use weft_proto::xds::r#type::matcher::v3::matcher::matcher_tree::{MatchMap, TreeType};
-use weft_proto::xds::r#type::matcher::v3::matcher::{MatcherTree, MatcherType, OnMatch, on_match};
+use weft_proto::xds::r#type::matcher::v3::matcher::{MatcherList, MatcherTree, MatcherType, OnMatch, on_match};
 use weft_proto::{Message, Name};
 
 use super::common::{bind_address, boolean, millis, with_ipv6};
 use super::listener::{detecting, original_dst, tls_inspector};
-use super::matcher::{extension, select};
+use super::matcher::{extension, in_networks, select};
 use super::{access_log, filter};
 
 /// How long a client may send nothing before its connection counts as one without a server name.
 const INSPECTION_MS: u64 = 1000;
 
 pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings: &Settings) -> Listener {
+    let with_rules = |rules: &Rules| (spec.form == ListenerForm::OwnProxy).then(|| metadata(rules));
     let chains = spec.chains.iter().map(|(name, chain)| FilterChain {
         name: name.clone(),
-        metadata: chain.detects_protocol().then(detecting),
+        metadata: if let TransparentChain::Outside { is_allowed } = chain {
+            with_rules(&Rules { denies_others: !is_allowed, ..Rules::default() })
+        } else {
+            chain.detects_protocol().then(detecting)
+        },
         filters: match chain {
             TransparentChain::Upstream(outbound) => filter::outbound(outbound, trust_domain, settings),
+            TransparentChain::Outside { is_allowed } => {
+                vec![filter::outside(&Passthrough::outside(*is_allowed), spec.form, settings)]
+            }
             TransparentChain::DeniedConnections => vec![filter::denied::connections(spec.form, settings)],
             TransparentChain::DeniedRequests(rule) => vec![filter::denied::requests(rule, spec.form, settings)],
             TransparentChain::Passthrough(to) | TransparentChain::Detecting(to) => {
@@ -39,7 +52,8 @@ pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings:
         ..FilterChain::default()
     });
     let others = FilterChain {
-        filters: vec![filter::passthrough(&names::passthrough(&spec.others, trust_domain), settings)],
+        filters: vec![filter::outside(&spec.others(), spec.form, settings)],
+        metadata: with_rules(&spec.outside),
         ..FilterChain::default()
     };
     let inspector = inspector(spec);
@@ -60,6 +74,11 @@ pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings:
     }
 }
 
+fn metadata(rules: &Rules) -> Metadata {
+    let fields = [(outside::METADATA.to_owned(), Value { kind: Some(Kind::StringValue(rules.to_string())) })].into();
+    Metadata { filter_metadata: [(outside::METADATA.to_owned(), Struct { fields })].into(), ..Metadata::default() }
+}
+
 /// Reads server names, but only on the ports that need them: the filter delays protocols in which the server speaks first.
 fn inspector(spec: &TransparentListener) -> Option<ListenerFilter> {
     let predicate = |rule| ListenerFilterChainMatchPredicate { rule: Some(rule) };
@@ -75,25 +94,57 @@ fn inspector(spec: &TransparentListener) -> Option<ListenerFilter> {
 /// Selects the filter chain by the called address. Unlike the `filter_chain_match` of the chains, this finds the chain
 /// for all ports of an address also if another address has a chain for the same port.
 fn by_address(spec: &TransparentListener) -> Matcher {
-    let addresses = spec.addresses.iter().map(|(ip, called)| (ip.to_string(), by_port(called)));
-    let ports = spec.hosts.iter().map(|(port, hosts)| (port.to_string(), by_host(hosts))).collect();
-    let of_hosts = (!spec.hosts.is_empty()).then(|| Box::new(choice(&DestinationPortInput::default(), ports, None)));
+    let all = spec.networks();
+    // The choice by port for the addresses without a chain, or for the other ports of one address.
+    let others = |address: Option<IpAddr>| {
+        let mut networks = BTreeMap::<_, Vec<_>>::new();
+        for (network, port, chain, _) in &all {
+            if network.zip(address).is_none_or(|(network, address)| network.contains(address)) {
+                networks.entry(*port).or_default().push((*network, chain.clone()));
+            }
+        }
+        let of_port = |port: &u16| networks.get(port).map(|rules| by_network(rules));
+        let mut ports: HashMap<_, _> =
+            networks.keys().filter_map(|port| Some((port.to_string(), of_port(port)?))).collect();
+        let hosts = spec.hosts.iter().filter(|_| address.is_none() || !networks.is_empty());
+        ports.extend(hosts.map(|(port, hosts)| (port.to_string(), by_host(hosts, of_port(port)))));
+        (!ports.is_empty()).then(|| choice(&DestinationPortInput::default(), ports, None))
+    };
+    // Envoy does not return to the outer matcher if an address has chains for other ports.
+    let addresses = spec.addresses.iter().map(|(ip, called)| (ip.to_string(), by_port(called, || others(Some(*ip)))));
+    let of_hosts = others(None).map(Box::new);
     Matcher { matcher_type: tree(&DestinationIpInput::default(), addresses.collect()), on_no_match: of_hosts }
 }
 
-fn by_host(hosts: &CalledHosts) -> OnMatch {
+/// The first of these rules that has the called address. One without a network is the last one, and has all addresses.
+fn by_network(rules: &[(Option<Network>, String)]) -> OnMatch {
+    let matchers = Vec::from_iter(rules.iter().filter_map(|(network, chain)| {
+        Some(FieldMatcher {
+            predicate: Some(in_networks([network.as_ref()?], "outside")),
+            on_match: Some(select(chain)),
+        })
+    }));
+    let others = rules.last().filter(|(network, _)| network.is_none()).map(|(_, chain)| select(chain));
+    if matchers.is_empty() {
+        return others.unwrap_or_default();
+    }
+    let list = Some(MatcherType::MatcherList(MatcherList { matchers }));
+    let matcher = Matcher { matcher_type: list, on_no_match: others.map(Box::new) };
+    OnMatch { on_match: Some(on_match::OnMatch::Matcher(Box::new(matcher))), ..OnMatch::default() }
+}
+
+fn by_host(hosts: &CalledHosts, others: Option<OnMatch>) -> OnMatch {
     let names = hosts.by_server_name.iter().map(|(name, chain)| (name.clone(), select(chain))).collect();
-    choice(&ServerNameInput::default(), names, hosts.http.as_deref())
+    choice(&ServerNameInput::default(), names, hosts.http.as_deref().map(select).or(others))
 }
 
-fn by_port(called: &CalledAddress) -> OnMatch {
+fn by_port(called: &CalledAddress, others: impl FnOnce() -> Option<OnMatch>) -> OnMatch {
     let ports = called.by_port.iter().map(|(port, chain)| (port.to_string(), select(chain))).collect();
-    choice(&DestinationPortInput::default(), ports, called.others.as_deref())
+    choice(&DestinationPortInput::default(), ports, called.others.as_deref().map(select).or_else(others))
 }
 
-/// Chooses by the value of an input. Other values select the chain `others`.
-fn choice<M: Message + Name>(input: &M, map: HashMap<String, OnMatch>, others: Option<&str>) -> OnMatch {
-    let others = others.map(select);
+/// Chooses by the value of an input. Other values select `others`.
+fn choice<M: Message + Name>(input: &M, map: HashMap<String, OnMatch>, others: Option<OnMatch>) -> OnMatch {
     if map.is_empty() {
         return others.unwrap_or_default();
     }

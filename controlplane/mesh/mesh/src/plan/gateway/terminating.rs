@@ -212,7 +212,7 @@ impl Planner<'_> {
             Target { service: service.clone(), datacenter: self.mesh.scope().datacenter.clone(), ..Target::default() };
         let target = |subset| Target { subset, ..all.clone() }.named_in(self.view);
         let outside = self.view.service_defaults(service.as_str()).and_then(|defaults| defaults.destination);
-        let addresses = outside.iter().flat_map(|it| &it.addresses).map(|address| destinations::subset(address));
+        let addresses = outside.as_deref().into_iter().flat_map(destinations::subsets).map(|(.., subset)| subset);
         std::iter::once(String::new()).chain(subsets).chain(addresses).map(target).collect()
     }
 

@@ -23,7 +23,7 @@ mod websocket;
 use std::sync::Arc;
 
 use weft_mesh::authz::Authorization;
-use weft_mesh::plan::{EdgeHttp, ExposedPort, ExtensionFilterRef, Inbound, Outbound};
+use weft_mesh::plan::{EdgeHttp, ExposedPort, ExtensionFilterRef, Inbound, ListenerForm, Outbound, Passthrough};
 use weft_mesh::settings::Settings;
 use weft_model::config_entry::Protocol;
 use weft_proto::envoy::core::{ExtensionConfigSource, TypedExtensionConfig};
@@ -161,7 +161,16 @@ pub(super) fn separate(chain: &mut FilterChain, name: String) -> Option<Resource
 /// The network filter of a transparent proxy's listener that forwards connections to the address which the application has
 /// called.
 pub(super) fn passthrough(cluster: &str, settings: &Settings) -> Filter {
-    network(tcp_proxy::NAME, tcp_proxy::passthrough(cluster, settings))
+    network(tcp_proxy::NAME, weft_proto::any(&tcp_proxy::passthrough(cluster, settings)))
+}
+
+/// The filter for connections to hosts outside the mesh. weft's own proxy reports them without a log.
+pub(super) fn outside(to: &Passthrough, form: ListenerForm, settings: &Settings) -> Filter {
+    let mut proxy = tcp_proxy::passthrough(&weft_mesh::names::passthrough(to, ""), settings);
+    if form != ListenerForm::OwnProxy && form.reports_plain_callers() {
+        proxy = agent_log::with_outside(proxy, *to == Passthrough::Anywhere);
+    }
+    network(tcp_proxy::NAME, weft_proto::any(&proxy))
 }
 
 /// The network filters that divide connections among upstreams by weight. A chain without filters closes its connections.

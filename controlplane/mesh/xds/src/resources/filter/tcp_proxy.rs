@@ -70,8 +70,8 @@ pub(super) fn split(first: &Outbound, legs: &[(Arc<Outbound>, u32)], trust_domai
 }
 
 /// The filter for connections to an address that the application has called, through this cluster.
-pub(super) fn passthrough(cluster: &str, settings: &Settings) -> Any {
-    any(&proxy(format!("upstream.{}", cluster.replace('~', "_")), cluster.to_owned(), settings))
+pub(super) fn passthrough(cluster: &str, settings: &Settings) -> TcpProxy {
+    proxy(format!("upstream.{}", cluster.replace('~', "_")), cluster.to_owned(), settings)
 }
 
 /// Envoy asks an authorization service only when the client's first bytes arrive. A connection to the cluster before that

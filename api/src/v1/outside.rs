@@ -1,0 +1,88 @@
+//! `/v1/weft/outside`: the connections of transparent proxies to hosts outside the mesh, and what decides about them.
+
+use std::time::Duration;
+
+use weft_host::OUTSIDE_CALLS;
+use weft_mesh::outside::{self, Destinations, Ruling};
+use weft_model::acl::{AccessLevel, Permission};
+use weft_model::{ServiceName, rfc3339};
+use weft_names::outside::{Called, host_name};
+use weft_policy::observed::{OutsideCall, OutsideCalls};
+use weft_state::StateView;
+
+use super::edges;
+use crate::access::{self, AclFilter};
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::wire::access_logs::{OutsideAnswer, OutsideRow};
+
+const ANSWER_MAX: Duration = Duration::from_millis(500);
+const WINDOW_USUAL: Duration = Duration::from_secs(3600);
+
+/// Returns the hosts that services have called, or with `host` the row that a connection to it would get.
+pub(crate) async fn list(call: Call) -> Outcome {
+    let query = edges::query(&call, WINDOW_USUAL)?;
+    if let Some(host) = call.query.get("host") {
+        let from =
+            query.from.ok_or_else(|| ApiError::bad_request("from is missing: host needs the calling service"))?;
+        let asked = asked(from, host).ok_or_else(|| {
+            ApiError::bad_request(format!("host {host:?} is invalid: expected a name or an IP address, and a port"))
+        })?;
+        call.require_now(&access::service(&asked.from, AccessLevel::Read))?;
+        let state = call.host.store.current();
+        let calls = rows(&call, &StateView::new(&state), &call.acl_filter(&state)?, vec![asked]);
+        let mut open = outside::callers(&StateView::new(&state), false);
+        open.retain(|name| calls.iter().any(|row| row.from == *name));
+        return Ok(Answer::json(OutsideAnswer { calls, not_transparent: open, ..OutsideAnswer::default() }));
+    }
+    let (answers, servers) = call.host.server()?.all.ask(OUTSIDE_CALLS, &query, ANSWER_MAX).await.split();
+    let state = call.host.store.current();
+    let (view, filter) = (StateView::new(&state), call.acl_filter(&state)?);
+    let is_shown = |name: &ServiceName| {
+        query.from.iter().all(|wanted| wanted == name) && filter.shows(&access::service(name, AccessLevel::Read))
+    };
+    let is_new = answers.iter().any(|answer| weft_host::now().since(answer.since) < query.window);
+    let [mut not_known, mut not_transparent] =
+        [true, false].map(|is_transparent| outside::callers(&view, is_transparent));
+    not_known.retain(|name| is_shown(name) && (is_new || OutsideCalls::lacks_proxy(&answers, &view, name)));
+    not_transparent.retain(is_shown);
+    let mut calls = OutsideCall::merge(&answers);
+    calls.retain(|one| is_shown(&one.from));
+    let (calls, other_datacenters) = (rows(&call, &view, &filter, calls), state.other_members());
+    Ok(Answer::json(OutsideAnswer { servers, calls, not_known, not_transparent, other_datacenters }))
+}
+
+fn asked(from: ServiceName, text: &str) -> Option<OutsideCall> {
+    let (host, port) = text.rsplit_once(':')?;
+    let address = host.trim_matches(['[', ']']).parse().ok();
+    let name = if address.is_some() { None } else { Some(host_name(host)?) };
+    Some(OutsideCall {
+        from,
+        name,
+        addresses: address.into_iter().collect(),
+        port: port.parse().ok()?,
+        ..OutsideCall::default()
+    })
+}
+
+fn rows(call: &Call, view: &StateView<'_>, filter: &AclFilter<'_>, calls: Vec<OutsideCall>) -> Vec<OutsideRow> {
+    let (destinations, rules) = (Destinations::of(view), call.calls(view));
+    let row = |one: OutsideCall| {
+        let (host, OutsideCall { from, name, addresses, port, connections, refused, last }) = (one.host(), one);
+        let called = Called { name: name.as_deref(), address: addresses.first().copied(), port };
+        let Ruling { is_allowed, destination } = destinations.ruling(view, rules.default_policy(), &from, called);
+        let may_read = |to: &ServiceName| filter.allows(&Permission::Intention(to.to_string(), AccessLevel::Read));
+        let rule = match &destination {
+            None => format!("Outside = {}", if is_allowed { "allow" } else { "deny" }),
+            Some(to) if !may_read(to) => "intentions that the token may not read".to_owned(),
+            Some(to) => match rules.guard(to).deciding(&weft_mesh::call::Caller::own(&from)) {
+                Some(intention) => format!("{} => {}", intention.source, intention.destination),
+                None => "default".to_owned(),
+            },
+        };
+        let (destination, last) = (destination.filter(may_read), (connections + refused > 0).then(|| rfc3339(last)));
+        OutsideRow { from, host, port, addresses, connections, refused, last, destination, allowed: is_allowed, rule }
+    };
+    calls.into_iter().map(row).collect()
+}

@@ -1,0 +1,138 @@
+//! Which hosts outside the mesh the transparent proxies of a service may call: the direct destinations that intentions allow,
+//! and all others unless `Outside` is `deny`.
+
+use std::collections::BTreeSet;
+
+use weft_model::ServiceName;
+use weft_model::catalog::{Service, ServiceKind};
+use weft_model::config_entry::{ConfigEntry, Destination, Mesh, ServiceDefaults};
+use weft_model::intention::DefaultPolicy;
+use weft_names::outside::{Called, Pattern, Rule, Rules};
+use weft_ordered::CollectOrdered as _;
+use weft_state::StateView;
+
+use crate::call::{Basis, Caller, Guard};
+use crate::{Notice, authz, destinations, effective};
+
+/// The number of services that a notice names.
+const NAMED_MAX: usize = 5;
+
+/// All destinations, by their services.
+pub struct Destinations(Vec<(ServiceName, Destination)>);
+
+/// What decides about a connection.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Ruling {
+    pub is_allowed: bool,
+    /// The service whose `Destination` has the host. Without one, `Outside` decides.
+    pub destination: Option<ServiceName>,
+}
+
+impl Destinations {
+    #[must_use]
+    pub fn of(view: &StateView<'_>) -> Self {
+        Self(destinations::all(view))
+    }
+
+    #[must_use]
+    pub fn rules(&self, view: &StateView<'_>, default: DefaultPolicy, caller: &ServiceName) -> Rules {
+        rules(&self.0, view, default, caller)
+    }
+
+    /// Decides as weft's own proxy does. The destinations of gateways go first.
+    #[must_use]
+    pub fn ruling(
+        &self,
+        view: &StateView<'_>,
+        default: DefaultPolicy,
+        caller: &ServiceName,
+        called: Called<'_>,
+    ) -> Ruling {
+        let all = self.0.iter().flat_map(|(name, to)| patterns(to).map(move |socket| (name, to.direct, socket)));
+        let matching =
+            all.filter(|(.., (_, port))| *port == called.port).filter_map(|(name, is_direct, (pattern, _))| {
+                let closeness = pattern.closeness(called)?;
+                let has_way = is_direct || view.is_linked(name) || !is_denied(view, caller);
+                Some((!is_direct, closeness, !(has_way && authz::check(view, caller, name, default)), name))
+            });
+        let closest = matching.max();
+        Ruling {
+            is_allowed: closest.map_or_else(|| !is_denied(view, caller), |(_, _, is_refused, _)| !is_refused),
+            destination: closest.map(|(.., name)| name.clone()),
+        }
+    }
+}
+
+fn patterns(destination: &Destination) -> impl Iterator<Item = (Pattern, u16)> {
+    destination.sockets().filter_map(|(address, port)| Some((address.parse().ok()?, port)))
+}
+
+pub(crate) fn rules(
+    all: &[(ServiceName, Destination)],
+    view: &StateView<'_>,
+    default: DefaultPolicy,
+    caller: &ServiceName,
+) -> Rules {
+    let list = all.iter().filter(|(_, to)| to.direct).flat_map(|(name, to)| {
+        let is_allowed = authz::check(view, caller, name, default);
+        let until = is_allowed.then(|| end_of_grants(view, default, caller, name)).flatten();
+        patterns(to).map(move |(pattern, port)| Rule { pattern, port, is_allowed, until })
+    });
+    Rules { list: list.collect(), denies_others: is_denied(view, caller) }.shortened()
+}
+
+/// When the last grant ends without which a caller would be refused, in milliseconds since 1970.
+fn end_of_grants(view: &StateView<'_>, default: DefaultPolicy, caller: &ServiceName, to: &ServiceName) -> Option<u64> {
+    let grants = view.grants_to(to);
+    let own = grants.iter().filter(|one| one.source.covers(caller) && !one.is_partial_grant());
+    let end = own.filter_map(|one| Some(one.grant.as_ref()?.end)).max()?;
+    let lasting = Guard::of(view, default, (to, Basis::Entries), &|_| false);
+    (!lasting.allows_connections(&Caller::own(caller))).then(|| u64::try_from(end.0 / 1_000_000).unwrap_or(0))
+}
+
+/// Whether a service may only call the hosts of destinations. Its own entry cannot undo a deny of the mesh.
+#[must_use]
+pub fn is_denied(view: &StateView<'_>, caller: &ServiceName) -> bool {
+    let denies = |outside| outside == Some(DefaultPolicy::Deny);
+    view.mesh().is_some_and(|mesh| mesh.transparent_proxy.mesh_destinations_only || denies(mesh.outside))
+        || view.document::<ServiceDefaults>(caller.as_str()).is_some_and(|own| denies(own.outside))
+}
+
+/// The services with a sidecar that is transparent, or with one that is not.
+#[must_use]
+pub fn callers(view: &StateView<'_>, is_transparent: bool) -> BTreeSet<ServiceName> {
+    let fits = |one: &&Service| {
+        one.kind == ServiceKind::ConnectProxy && effective::is_transparent(view, one) == is_transparent
+    };
+    view.registered_services().filter(fits).filter_map(Service::mesh_destination).cloned().collect_ordered()
+}
+
+/// What an entry about the outside does not achieve.
+pub(crate) fn notices(view: &StateView<'_>, entry: &ConfigEntry) -> Vec<Notice> {
+    let (mut reasons, defaults) = (Vec::new(), entry.document::<ServiceDefaults>());
+    let outside = defaults.and_then(|it| it.outside).or_else(|| entry.document::<Mesh>()?.outside);
+    if outside == Some(DefaultPolicy::Deny) {
+        let mut open = callers(view, false);
+        open.retain(|name| defaults.is_none_or(|it| it.name == name.as_str()));
+        if !open.is_empty() {
+            let names = Vec::from_iter(open.iter().take(NAMED_MAX).map(ServiceName::as_str)).join(", ");
+            reasons.push(format!(
+                "Outside is not enforced for services whose sidecars are not transparent, such as {names}"
+            ));
+        }
+    } else if outside.is_some() && defaults.is_some_and(|it| is_denied(view, &it.name.as_str().into())) {
+        reasons.push("Outside = \"allow\" has no effect, because the mesh entry denies the outside".to_owned());
+    }
+    if let Some(own) = defaults.and_then(|it| it.destination.as_ref()).filter(|it| it.direct) {
+        let own: BTreeSet<_> = patterns(own).collect_ordered();
+        for (name, other) in destinations::all(view).iter().filter(|(name, _)| name.as_str() != entry.name()) {
+            if let Some((pattern, port)) = patterns(other).find(|socket| own.contains(socket)) {
+                reasons.push(format!(
+                    "{name} also has {pattern} at the port {port}: a caller needs the intentions of both"
+                ));
+            }
+        }
+    }
+    let about = format!("{} {}", entry.kind().as_str(), entry.name());
+    reasons.into_iter().map(|reason| Notice::new(about.clone(), reason)).collect()
+}

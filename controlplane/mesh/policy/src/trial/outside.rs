@@ -1,0 +1,99 @@
+//! The part of a trial about hosts outside the mesh. The proxies report all these connections anyway, so the servers judge them.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use weft_mesh::outside::{self, Destinations};
+use weft_model::intention::DefaultPolicy;
+use weft_model::trial::Trial;
+use weft_model::{ServiceName, Timestamp};
+use weft_names::outside::{Called, Rules};
+use weft_ordered::CollectOrdered as _;
+use weft_state::{State, StateView};
+
+use super::PLAIN_REPORT_DELAY;
+use crate::observed::{JudgedRequests, OutsideCall, OutsideCalls, TrialPair};
+
+/// The transparent callers that have other rules in `after` than in `before`, with these rules.
+#[must_use]
+pub fn outside_callers(before: &State, after: &State, default: DefaultPolicy) -> BTreeMap<ServiceName, String> {
+    let sides = [before, after].map(StateView::new).map(|view| (Destinations::of(&view), view));
+    let changed = outside::callers(&sides[0].1, true).into_iter().filter_map(|caller| {
+        let [was, is] =
+            sides.each_ref().map(|(all, view)| all.rules(view, view.default_policy().unwrap_or(default), &caller));
+        (was != is && !(was.allows_all() && is.allows_all())).then(|| (caller, is.to_string()))
+    });
+    changed.collect_ordered()
+}
+
+/// Whether all connections of a row would pass.
+fn passes(rules: &Rules, call: &OutsideCall) -> bool {
+    let (name, port) = (call.name.as_deref(), call.port);
+    let passes = |address| match name {
+        Some(_) => rules.allows(Called { name, address: Some(address), port }),
+        None => rules.allows_address(address, port),
+    };
+    call.addresses.iter().copied().all(passes)
+}
+
+/// The connections of each caller to each host, and the reasons why some may be missing.
+pub(super) fn judge(
+    view: &StateView<'_>,
+    (trial, default): (&Trial, DefaultPolicy),
+    answers: &[OutsideCalls],
+    now: Timestamp,
+) -> (BTreeMap<TrialPair, JudgedRequests>, Vec<String>) {
+    let (mut pairs, mut gaps) = (BTreeMap::new(), Vec::new());
+    let (destinations, calls) = (Destinations::of(view), OutsideCall::merge(answers));
+    for (from, tried) in &trial.outside {
+        let (was, tried) = (destinations.rules(view, default, from), Rules::parse(tried).unwrap_or_default());
+        if OutsideCalls::lacks_proxy(answers, view, from) {
+            gaps.push(format!("not all proxies of {from} report their connections to hosts outside the mesh"));
+        }
+        for call in calls.iter().filter(|call| call.from == *from) {
+            let Some(host) = call.host() else {
+                gaps.push(format!("{from} has called more hosts outside the mesh than a server keeps"));
+                continue;
+            };
+            // A proxy reports an address by its name once a destination has that name.
+            let may_be_named = call.name.is_none() && was.at(call.port).any(|rule| rule.pattern.is_name());
+            let has_address = |other: &OutsideCall| {
+                (&other.from, other.port) == (from, call.port)
+                    && other.name.is_some()
+                    && other.addresses.is_superset(&call.addresses)
+            };
+            if may_be_named && call.last < trial.since && calls.iter().any(has_address) {
+                continue;
+            }
+            let by_name = tried.deciding(Called { name: call.name.as_deref(), address: None, port: call.port });
+            let has_networks = tried.at(call.port).any(|rule| !rule.pattern.is_name());
+            if by_name.is_none() && has_networks && call.addresses.len() >= OutsideCall::ADDRESSES_MAX {
+                gaps.push(format!("{host} has more addresses than a server keeps, and no destination has its name"));
+            }
+            let (would_pass, is_open) =
+                (passes(&tried, call), call.connections > 0 && (may_be_named || passes(&was, call)));
+            let refused = if is_open && !would_pass { call.connections } else { 0 };
+            let allowed = if would_pass && !passes(&was, call) { call.refused } else { 0 };
+            let to = host
+                .parse()
+                .map_or_else(|_| format!("{host}:{}", call.port), |ip| SocketAddr::new(ip, call.port).to_string());
+            let judged =
+                JudgedRequests { requests: call.connections + call.refused, refused, allowed, examples: Vec::new() };
+            pairs.insert(TrialPair { to: to.into(), from: Some(from.clone()), peer: None }, judged);
+        }
+    }
+    if answers.iter().any(|answer| answer.since > trial.since) {
+        gaps.push("a server has restarted".to_owned());
+    }
+    if now.since(trial.since) < PLAIN_REPORT_DELAY
+        && answers.iter().any(|answer| now.since(answer.since) < PLAIN_REPORT_DELAY)
+    {
+        gaps.push(format!("it takes {PLAIN_REPORT_DELAY:?} to see all open connections to hosts outside the mesh"));
+    }
+    let has_joined =
+        |name: &ServiceName| view.connect_instances(name).iter().all(|one| one.service.create_index > trial.based_on);
+    if outside::callers(view, true).iter().any(|name| !trial.outside.contains_key(name) && has_joined(name)) {
+        gaps.push("a transparent service has joined the mesh during the trial".to_owned());
+    }
+    (pairs, gaps)
+}
