@@ -18,6 +18,15 @@ pub const ROUTES: &str = "30566";
 /// that is older than the rules, and a redirection would break that connection.
 pub(crate) const SYN: &str = "tcp flags & (syn | ack) == syn";
 
+/// The table that refuses what passes no proxy.
+pub const UNPROXIED: &str = "inet weft_unproxied";
+
+/// Matches a packet of any process. One of a closed socket has no owner any more, and must still arrive.
+pub(crate) const OF_ANYBODY: &str = "meta skuid != 4294967295";
+
+/// The packets that no deny of the outside concerns: replies, those within the machine, and queries of DNS.
+pub(crate) const NOT_OUTSIDE: [&str; 3] = ["ct direction reply", "fib daddr type local", "udp dport 53"];
+
 /// What is redirected.
 #[derive(Debug, Default)]
 pub struct Rules {
@@ -37,6 +46,8 @@ pub struct Rules {
     pub uses_tproxy: bool,
     /// Whether the connections of others over IPv6, which are not redirected, are dropped.
     pub refuses_ipv6: bool,
+    /// Whether the applications may send nothing that the proxy does not see, except DNS and what is excluded.
+    pub refuses_unproxied: bool,
     /// Whether IPv6 is redirected like IPv4.
     pub has_ipv6: bool,
 }
@@ -63,7 +74,26 @@ impl Rules {
             script +=
                 &format!("table ip6 {TABLE} {{\n{}}}\n", chain("inbound", "type filter hook input priority 0", rules));
         }
+        if self.refuses_unproxied {
+            script += &format!("table {UNPROXIED}\ndelete table {UNPROXIED}\n");
+            script += &format!(
+                "table {UNPROXIED} {{\n{}}}\n",
+                chain("leaving", "type filter hook output priority 0", self.unproxied())
+            );
+        }
         script
+    }
+
+    fn unproxied(&self) -> Vec<String> {
+        let family = |network: &String| if network.contains(':') { "ip6" } else { "ip" };
+        let networks = self.excluded_cidrs.iter().map(|network| format!("{} daddr {network} return", family(network)));
+        let is_redirected = if self.has_ipv6 { "meta l4proto tcp" } else { "meta nfproto ipv4 meta l4proto tcp" };
+        let mut rules =
+            vec![format!("{is_redirected} return"), format!("meta skuid {{ {} }} return", listed(&self.uids))];
+        rules.extend(NOT_OUTSIDE.map(|condition| format!("{condition} return")).into_iter().chain(networks));
+        rules.extend(excluded("meta l4proto { tcp, udp } th dport", &self.excluded_outbound_ports));
+        rules.push(format!("{OF_ANYBODY} reject"));
+        rules
     }
 
     fn chains(&self, family: Family) -> String {
@@ -210,6 +240,7 @@ mod tests {
     #[test]
     fn the_proxy_itself_is_not_redirected() {
         let rules = Rules {
+            refuses_unproxied: false,
             uids: vec![5678, 0],
             outbound_port: 15001,
             inbound_port: Some(21000),

@@ -43,6 +43,7 @@ annotations! {
     WAN_STATIC: "consul.hashicorp.com/gateway-wan-address-static",
     WAN_PORT: "consul.hashicorp.com/gateway-wan-port",
     PROXY: "weft.internal/proxy",
+    REFUSE_UNPROXIED: "weft.internal/refuse-unproxied",
     GATEWAY_PROXY: "weft.internal/gateway-proxy",
     GATEWAY_LIMITS: "weft.internal/gateway-limits",
 }

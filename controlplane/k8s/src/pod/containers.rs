@@ -125,6 +125,9 @@ impl Containers<'_> {
                 user.parse::<u32>().map_err(|_| expected(annotations::EXCLUDE_UIDS, "the number of a user", user))?;
             add("exclude-uid", number.to_string());
         }
+        if self.annotations.switch(annotations::REFUSE_UNPROXIED)? == Some(true) {
+            line += " --refuse-unproxied";
+        }
         let mut container = self.container(REDIRECT_CONTAINER, &self.settings.image, "weft", &words(&line));
         container["resources"] = self.settings.inject.init_resources.clone();
         if has_plugin {

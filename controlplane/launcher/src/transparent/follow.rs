@@ -1,13 +1,15 @@
 //! Follows the agent's sidecars, and writes what is wrong with the machine's rules into their metadata.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde_json::json;
+use futures::future::select_all;
+use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use weft_client::failure::{Context, Failure};
 use weft_client::{Client, encode_segment};
+use weft_model::names::WILDCARD;
 use weft_model::registration::transparent::RULES_META;
 
 use super::registered::Registered;
@@ -15,6 +17,8 @@ use super::registered::Registered;
 /// The interval between queries of the agent, and their timeout.
 const EVERY: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a blocking query waits. A service of a new namespace is noticed after that.
+const WAIT: Duration = Duration::from_secs(30);
 
 /// The value for the metadata of each sidecar with a fault, by its ID.
 pub(super) type Report = BTreeMap<String, &'static str>;
@@ -39,6 +43,38 @@ pub(super) async fn run(
         }
         logged = fault;
         sleep(EVERY).await;
+    }
+}
+
+/// Follows which services may not reach the outside, with blocking queries. `*` stands for the mesh.
+pub(super) async fn outside(
+    client: Client,
+    mut reports: watch::Receiver<Report>,
+    denied: watch::Sender<Option<BTreeSet<String>>>,
+) {
+    let _ = reports.changed().await;
+    loop {
+        let round = async {
+            let clients = client.clone().with_service_tokens().await.ok()?.for_each_namespace().ok()?;
+            let of_services =
+                clients.iter().map(|client| (client, "/v1/config/service-defaults", Some(r#"Outside == "deny""#)));
+            let (mut found, mut waits) = (BTreeSet::new(), Vec::new());
+            for (client, path, filter) in of_services.chain([(clients.first()?, "/v1/config/mesh", None)]) {
+                let request = || client.get(path).param_if("filter", filter).param("stale", "");
+                let answer = request().send().await.ok()?;
+                let entries = answer.read::<Vec<Value>>().ok()?;
+                let name = |entry: &Value| {
+                    Some(entry["Name"].as_str().filter(|_| entry["Kind"] != "mesh").unwrap_or(WILDCARD).to_owned())
+                };
+                found.extend(entries.iter().filter(|entry| entry["Outside"] == "deny").filter_map(name));
+                waits.push(Box::pin(request().param("index", &answer.index().max(1).to_string()).wait(WAIT).send()));
+            }
+            denied.send_replace(Some(found));
+            select_all(waits).await.0.ok()
+        };
+        // Without the servers, the last answer stays. The other task reports that.
+        let has_answer = round.await.is_some();
+        sleep(if has_answer { EVERY } else { TIMEOUT }).await;
     }
 }
 

@@ -74,6 +74,7 @@ pub struct Machine {
     saved: Option<State>,
     written: Vec<u8>,
     of_agent: watch::Receiver<Option<Registered>>,
+    outside_denied: watch::Receiver<Option<BTreeSet<String>>>,
     report: watch::Sender<Report>,
     /// Since when no rule protects each of these sidecars.
     unprotected: BTreeMap<String, Instant>,
@@ -103,6 +104,8 @@ impl Machine {
         let ((found, of_agent), (report, to_report)) = (watch::channel(None), watch::channel(Report::new()));
         let former = saved.as_ref().map(|saved| saved.registered.clone()).unwrap_or_default();
         let http_port = if let Address::Tcp { port, .. } = client.address() { Some(*port) } else { None };
+        let (denied, outside_denied) = watch::channel(None);
+        weft_tasks::spawn_in(&mut tasks, follow::outside(client.clone(), to_report.clone(), denied));
         weft_tasks::spawn_in(&mut tasks, follow::run(client, former, found, to_report));
         let mut machine = Self {
             options,
@@ -111,6 +114,7 @@ impl Machine {
             saved,
             written: vec![0],
             of_agent,
+            outside_denied,
             report,
             unprotected: BTreeMap::new(),
             http_port,
@@ -174,6 +178,7 @@ impl Machine {
         let of_agent = self.of_agent.borrow().clone();
         let knows_agent = of_agent.is_some() || self.saved.is_some();
         of_agent.into_iter().for_each(|registered| self.state.registered = registered);
+        self.outside_denied.borrow().iter().for_each(|denied| self.state.outside_denied.clone_from(denied));
         self.names.set_agent(self.state.agent_dns());
         let gone = self.open_namespaces(&mut faults);
         let are_listening = self.find_listening(running);

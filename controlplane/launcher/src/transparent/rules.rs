@@ -12,7 +12,9 @@ use weft_ordered::CollectOrdered as _;
 
 use super::registered::Sidecar;
 use super::settings::{Access, Settings};
-use crate::nftables::{Family, SYN, chain, exchange, exchanged_replies, exchanged_source, excluded, listed};
+use crate::nftables::{
+    Family, NOT_OUTSIDE, OF_ANYBODY, SYN, chain, exchange, exchanged_replies, exchanged_source, excluded, listed,
+};
 
 pub(super) const TABLE: &str = "inet weft_machine";
 
@@ -34,9 +36,6 @@ const OFFSET_MAX: usize = 255;
 
 const FAMILIES: [Family; 2] = [Family::Ipv4, Family::Ipv6];
 const REFUSE: &str = "reject with tcp reset";
-
-/// Matches a packet of any process. One of a closed socket has no owner any more, and must still arrive.
-const OF_ANYBODY: &str = "meta skuid != 4294967295";
 
 /// The processes of a service.
 #[derive(Clone, Debug, PartialEq)]
@@ -60,6 +59,8 @@ pub(super) struct Workload<'a> {
     pub(super) is_redirected: bool,
     /// Whether the connections that reach the application without its proxy are closed, and not only refused.
     pub(super) closes_older: bool,
+    /// Whether the service may only call the allowed hosts outside the mesh.
+    pub(super) denies_outside: bool,
 }
 
 pub(super) struct Rules<'a> {
@@ -112,6 +113,7 @@ impl Rules<'_> {
             called_chain("impostors", self.impostors()),
             chain("outbound", "type nat hook output priority -110", self.outbound()),
             chain("leaving", "type filter hook output priority 0", self.leaving()),
+            self.unproxied(),
             exchanged_source(&FAMILIES),
             chain("inbound", "type nat hook prerouting priority -110", self.inbound()),
             chain("arriving", "type filter hook input priority 0", self.arriving()),
@@ -295,6 +297,20 @@ impl Rules<'_> {
         rules.push(format!("ct zone {DNS_ZONE} meta l4proto {{ icmp, ipv6-icmp }} drop"));
         rules.push(format!("ip daddr {VIRTUAL_NETWORK} ip daddr != 255.255.255.255 meta skuid != {proxy} reject"));
         rules
+    }
+
+    /// The chain that keeps other protocols than TCP from being a way around a deny of the outside.
+    fn unproxied(&self) -> String {
+        let denies = |workload: &Workload<'_>| workload.denies_outside && workload.is_redirected;
+        if !self.workloads.iter().any(denies) {
+            return String::new();
+        }
+        let others = ["meta l4proto tcp".to_owned(), self.proxy()].into_iter().chain(NOT_OUTSIDE.map(str::to_owned));
+        let of_owners = self.owners().into_iter().map(|(number, owner)| {
+            format!("{} {}", owner.condition(), if denies(&self.workloads[number]) { "reject" } else { "accept" })
+        });
+        let rules = others.map(|condition| format!("{condition} accept")).chain(self.excluded_networks("accept"));
+        chain("unproxied", "type filter hook output priority 0", rules.chain(of_owners))
     }
 
     fn inbound(&self) -> Vec<String> {

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use weft_client::failure::{Context, Failure};
+use weft_model::names::WILDCARD;
 
 use super::registered::{Registered, Sidecar};
 use super::rules::{Agent, Processes, Rules, Workload};
@@ -23,6 +24,8 @@ pub struct State {
     pub redirected: BTreeSet<String>,
     /// Those of them whose rules were missing for a while, so that strangers may have connected.
     pub(super) closing: BTreeSet<String>,
+    /// The services with `Outside = "deny"`, and `*` for the mesh.
+    pub(super) outside_denied: BTreeSet<String>,
     /// The faults that are not those of one sidecar.
     pub faults: BTreeSet<String>,
     /// The kernel's ID of the last boot.
@@ -149,6 +152,7 @@ impl State {
             sidecar,
             owners: owners.into_iter().flatten().collect(),
             is_redirected: self.redirected.contains(&sidecar.id),
+            denies_outside: [sidecar.service.as_str(), WILDCARD].iter().any(|name| self.outside_denied.contains(*name)),
             closes_older: self.closing.contains(&sidecar.id),
         }
     }

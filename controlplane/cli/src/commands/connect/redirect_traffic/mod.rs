@@ -68,6 +68,9 @@ pub(crate) struct RedirectTraffic {
     /// remove this rule
     #[arg(long)]
     refuse_ipv6: bool,
+    /// Refuse the outgoing packets that the proxy does not see: UDP except DNS, and IPv6 unless it is redirected
+    #[arg(long)]
+    refuse_unproxied: bool,
     /// Network namespace in which to write the rules
     #[arg(long, value_name = "FILE")]
     netns: Option<PathBuf>,
@@ -94,6 +97,10 @@ impl RedirectTraffic {
             && self.run_with("nft", &["list", "chain", "ip6", TABLE, "outbound"], None).is_ok()
         {
             self.run_with("nft", &["delete", "table", "ip6", TABLE], None)?;
+        }
+        if !self.refuse_unproxied || self.remove {
+            // An error means that there is no such table.
+            let _ = self.run_with("nft", &["delete", "table", nftables::UNPROXIED], None);
         }
         // Errors mean that there is no such rule and no such route.
         let _ = self.run_with("ip", &["rule", "del", "fwmark", MARK, "lookup", ROUTES], None);
@@ -139,6 +146,7 @@ impl RedirectTraffic {
             excluded_cidrs: self.exclude_outbound_cidr.clone(),
             dns,
             refuses_ipv6: self.refuse_ipv6,
+            refuses_unproxied: self.refuse_unproxied,
             ..registered
         })
     }
