@@ -27,6 +27,7 @@ export const node = (name) => get(['nodes', 'services'], path`/v1/internal/ui/no
 
 export const edges = (/** @type {Query} */ query) => get(['edges'], '/v1/weft/edges', query);
 export const history = (/** @type {Query} */ query) => get(['edges'], '/v1/weft/edges/history', query);
+export const outside = (/** @type {Query} */ query) => get(['edges'], '/v1/weft/outside', query);
 export const refusals = (/** @type {Query} */ query) => get(['edges'], '/v1/weft/refusals', query);
 
 export const intentions = () => get(['intentions'], '/v1/connect/intentions');

@@ -99,6 +99,7 @@ function traffic(name) {
       return calls.length ? section(title, callTable(title, calls, [other]), windowText()) : nothing;
     };
     const recent = endpoints.refusals({ window: currentWindow(), service: name }).value?.Recent ?? [];
+    const hosts = endpoints.outside({ window: currentWindow(), from: name }).value?.Calls ?? [];
     return html`
       ${canaryNote(name)} ${missingFigures(edges)} ${edges.value ? silence(own) : nothing}
       ${own.row?.Mesh && own.row.Protocol === 'tcp' ? note('', html`<p>${protocolNote(own)}</p>`) : nothing}
@@ -122,6 +123,7 @@ function traffic(name) {
           : empty(`${name} has no upstream, no intention names it, and no call was seen.`)
       }
       ${side('Callers', 'to', 'from')} ${side('Callees', 'from', 'to')}
+      ${hosts.length ? section('Hosts outside the mesh', outsideTable(hosts), windowText()) : nothing}
       ${recent.length ? section('Newest refusals', recentRefusals(recent)) : nothing}`;
   };
   return {
@@ -139,6 +141,22 @@ function silence({ name, row, figures }) {
       'Start it again with "weft connect envoy".'
     : `${name} has no sidecar, so there are no figures. Add "connect { sidecar_service {} }" to its registration.`;
   return note('', html`<p>${cause}</p>`);
+}
+
+/** @param {any[]} calls of `/v1/weft/outside` */
+function outsideTable(calls) {
+  const socket = ({ Host, Port }) => (Host.includes(':') ? `[${Host}]:${Port}` : `${Host}:${Port}`);
+  return table(
+    'Hosts outside the mesh',
+    [
+      { name: 'Host', cell: (row) => (row.Host ? html`<code>${socket(row)}</code>` : 'further hosts'), look: 'wrap' },
+      { name: 'Connections', cell: (row) => row.Connections },
+      { name: 'Refused', cell: (row) => row.Refused },
+      { name: 'Last', cell: (row) => clock(row.Last) },
+      { name: 'Rule', cell: (row) => (row.Host ? `${row.Allowed ? 'allowed' : 'denied'} by ${row.Rule}` : '') },
+    ],
+    calls,
+  );
 }
 
 function recentRefusals(refusals) {
