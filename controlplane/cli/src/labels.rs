@@ -50,3 +50,21 @@ pub(crate) fn unreported(servers: &ServersAsked) -> String {
 pub(crate) fn other_datacenters(names: &[Datacenter]) -> Option<String> {
     (!names.is_empty()).then(|| printable(&joined(names, ", ")))
 }
+
+/// The lines that say which connections to hosts outside the mesh may be missing.
+pub(crate) fn unseen_outside(answer: &weft_api::wire::access_logs::OutsideAnswer) -> String {
+    let lines = [
+        (
+            "Connections of these services may be missing, because a server has started within the window, or a sidecar is \
+             away, has connected in the last minute or has an earlier version",
+            &answer.not_known,
+        ),
+        ("These services have sidecars that are not transparent, and see no such connection", &answer.not_transparent),
+    ];
+    let lines = lines.iter().filter(|(_, names)| !names.is_empty());
+    let lines = lines
+        .map(|(text, names)| format!("{text}: {}\n", crate::output::printable(&crate::output::joined(*names, ", "))));
+    let elsewhere = other_datacenters(&answer.other_datacenters)
+        .map(|names| format!("Ask these datacenters too, with --datacenter: {names}\n"));
+    lines.chain(elsewhere).collect::<String>() + &unreported(&answer.servers)
+}

@@ -34,6 +34,7 @@ mod mixed_load;
 mod mtls;
 mod namespaces;
 mod on_demand;
+mod outside;
 mod outside_ca;
 mod own_proxy;
 mod own_proxy_hot_restart;

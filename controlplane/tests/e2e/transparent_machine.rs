@@ -6,7 +6,7 @@
 //! ```
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
@@ -46,41 +46,60 @@ struct Machine {
     container: String,
     stranger: String,
     dir: PathBuf,
-    unit: Process,
+    unit: Unit,
     agent: Agent,
     _processes: Vec<Process>,
     _scratch: Scratch,
 }
 
-impl Drop for Machine {
-    /// A killed unit would leave its proxies behind.
-    fn drop(&mut self) {
-        let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", self.unit.id())).unwrap_or_default();
-        let _ = Command::new("kill")
-            .args(["-KILL", &self.unit.id().to_string()])
-            .args(children.split_whitespace())
-            .output();
+/// `weft transparent run` with the owners in `owners.json`.
+pub(crate) struct Unit(Process);
+
+impl Unit {
+    pub(crate) fn start(dir: &Path, agent: &Agent, proxy: &str) -> Self {
+        let path = |name: &str| dir.join(name).display().to_string();
+        // Other users cannot enter the folders of the test and of the programs.
+        for (name, program) in [("weft", binary()), ("envoy", envoy_binary())] {
+            fs::write(path(name), "").unwrap();
+            sh(&format!("mount --bind {} {}", program.display(), path(name)));
+        }
+        sh(&format!("install -d -o 2000 {}", path("proxies")));
+        sh(&format!("chmod a+rX {}", path("")));
+        let mut unit = command(&format!("{} transparent run --config {}", path("weft"), path("owners.json")));
+        unit.args(["--state-dir", &path("state"), "--proxy-state-dir", &path("proxies"), "--"]);
+        unit.args((proxy == "envoy").then_some("--")).args(["--concurrency", "1"]);
+        unit.env("WEFT_HTTP_ADDR", agent.address()).env("PATH", format!("{}:/usr/sbin:/usr/bin", path("")));
+        Self(Process::start("unit", &mut unit, dir))
     }
 }
 
-fn command(line: &str) -> Command {
+impl Drop for Unit {
+    /// A killed unit would leave its proxies behind.
+    fn drop(&mut self) {
+        let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", self.0.id())).unwrap_or_default();
+        let _ =
+            Command::new("kill").args(["-KILL", &self.0.id().to_string()]).args(children.split_whitespace()).output();
+    }
+}
+
+pub(crate) fn command(line: &str) -> Command {
     let mut words = line.split_whitespace();
     let mut command = Command::new(words.next().unwrap());
     command.args(words).stdin(Stdio::null());
     command
 }
 
-async fn output(line: String) -> String {
+pub(crate) async fn output(line: String) -> String {
     let ended = tokio::task::spawn_blocking(move || command(&line).output().unwrap()).await.unwrap();
     String::from_utf8_lossy(&ended.stdout).trim().to_owned()
 }
 
-async fn call(caller: &str, url: &str) -> String {
+pub(crate) async fn call(caller: &str, url: &str) -> String {
     output(format!("{caller} curl -sgk --max-time 5 {url}")).await
 }
 
 /// Waits until a call gets this answer; an empty one: until it fails.
-async fn until_answered(caller: &str, url: &str, wanted: &str) {
+pub(crate) async fn until_answered(caller: &str, url: &str, wanted: &str) {
     until_ok(&format!("{url} answers {wanted:?} to {caller}"), 10 * SECOND, async || {
         Some(call(caller, url).await).filter(|text| text != wanted).map_or(Ok(()), Err)
     })
@@ -88,7 +107,7 @@ async fn until_answered(caller: &str, url: &str, wanted: &str) {
 }
 
 /// A namespace at `10.NUMBER.0.2` and `fdNUMBER::2`, and the prefix of its commands.
-async fn neighbour(scratch: &Scratch, number: u8) -> (Process, String) {
+pub(crate) async fn neighbour(scratch: &Scratch, number: u8) -> (Process, String) {
     let process =
         Process::start(&format!("namespace-{number}"), &mut command("unshare --net sleep 600"), scratch.path());
     let (id, link) = (process.id(), |path: String| fs::read_link(path).ok());
@@ -112,17 +131,11 @@ impl Machine {
         let scratch = Scratch::new();
         let dir = scratch.path().to_owned();
         let path = |name: &str| dir.join(name).display().to_string();
-        // Other users cannot enter the folders of the test and of the programs.
-        for (name, program) in [("weft", binary()), ("envoy", envoy_binary())] {
-            fs::write(path(name), "").unwrap();
-            sh(&format!("mount --bind {} {}", program.display(), path(name)));
-        }
         fs::write(path("resolv.conf"), "nameserver 127.0.0.53\n").unwrap();
         sh(&format!("mount --bind {} /etc/resolv.conf", path("resolv.conf")));
         let issued = rcgen::generate_simple_self_signed(["blog".into()]).unwrap();
         fs::write(path("pem"), issued.cert.pem() + &issued.signing_key.serialize_pem()).unwrap();
         fs::write(path("app.py"), APPLICATION).unwrap();
-        sh(&format!("install -d -o 2000 {}", path("proxies")));
         sh(&format!("chmod a+rX {} {} {} {}", path(""), path("pem"), path("app.py"), path("resolv.conf")));
 
         let ((first, container), (second, stranger)) = (neighbour(&scratch, 78).await, neighbour(&scratch, 79).await);
@@ -168,15 +181,7 @@ impl Machine {
             let sidecar = json!({ "Proxy": proxy, "Checks": [{ "TTL": "1h", "Status": "passing" }] });
             agent.register(&json!({ "Name": name, "Address": address, "Port": port, "Connect": { "SidecarService": sidecar } })).await;
         }
-        let mut unit = command(&format!("{} transparent run --config {}", path("weft"), path("owners.json")));
-        unit.args(["--state-dir", &path("state"), "--proxy-state-dir", &path("proxies")]);
-        unit.args(if proxy == "envoy" {
-            &["--", "--", "--concurrency", "1"][..]
-        } else {
-            &["--", "--concurrency", "1"]
-        });
-        unit.env("WEFT_HTTP_ADDR", agent.address()).env("PATH", format!("{}:/usr/sbin:/usr/bin", path("")));
-        let unit = Process::start("unit", &mut unit, &dir);
+        let unit = Unit::start(&dir, &agent, proxy);
         let machine = Self { container, stranger, dir, unit, agent, _processes: processes, _scratch: scratch };
         until("all services are in the mesh", 10 * SECOND, async || {
             machine.status().await.matches("in the mesh").count() == 6
@@ -339,12 +344,12 @@ impl Machine {
 
     async fn the_machine_starts_without_its_agent(&mut self) {
         self.agent.kill();
-        self.unit.signal("TERM");
-        self.unit.exit().await;
+        self.unit.0.signal("TERM");
+        self.unit.0.exit().await;
         assert!(self.status().await.contains("does not run"));
         sh("nft flush ruleset");
         sh(&format!("{} nft flush ruleset", self.container));
-        self.unit.restart();
+        self.unit.0.restart();
         until_answered(&self.container, "db.virtual.consul:5432", "10.78.0.2").await;
         assert_eq!(call(&self.stranger, "10.79.0.1:5432").await, "");
         assert_eq!(call(BLOG, "10.78.0.2:6379").await, "");

@@ -1,7 +1,7 @@
 //! `weft edges`: which service calls which.
 
 use serde_json::json;
-use weft_api::wire::access_logs::{PlainCallersAnswer, RefusalsAnswer};
+use weft_api::wire::access_logs::{OutsideAnswer, PlainCallersAnswer, RefusalsAnswer};
 use weft_api::wire::edges::{EdgeRow, EdgesAnswer};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
@@ -18,8 +18,8 @@ use crate::view::{View, ViewFlags};
 /// Show which services call each other, with requests, errors and latency
 ///
 /// The figures are those that the sidecars of the callers see. Exit code 0 means that nothing is wrong, 2 that at least
-/// 5 % of the calls between two services fail, that --refused, --plain or --unused has found something or that the result of
-/// --plain or --unused is not known, 1 an error.
+/// 5 % of the calls between two services fail, that --refused, --plain or --unused has found something, that --outside has found
+/// a refused connection, or that the result of --plain or --unused is not known, 1 an error.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -27,6 +27,7 @@ Examples:
   weft edges --to api --window 1h --watch
   weft edges --refused
   weft edges --plain
+  weft edges --outside
   weft edges --unused")]
 pub(crate) struct Edges {
     /// List the intentions that allow calls but have had none; the default window is 1h
@@ -38,6 +39,9 @@ pub(crate) struct Edges {
     /// List the addresses that have reached permissive services without a proxy; the default window is 1h
     #[arg(long, conflicts_with_all = ["unused", "refused", "from"])]
     plain: bool,
+    /// List the hosts outside the mesh that transparent proxies have called or refused; the default window is 1h
+    #[arg(long, conflicts_with_all = ["unused", "refused", "plain", "to"])]
+    outside: bool,
     #[command(flatten)]
     calls: CallFlags,
     #[command(flatten)]
@@ -56,6 +60,9 @@ impl Edges {
         }
         if self.plain {
             return self.view.show(async || self.plain(&client).await).await;
+        }
+        if self.outside {
+            return self.view.show(async || self.outside(&client).await).await;
         }
         if self.unused {
             return self.view.show(async || self.unused(&client).await).await;
@@ -109,6 +116,31 @@ impl Edges {
             text: text + &missing + &elsewhere.unwrap_or_default() + &labels::unreported(&servers),
             has_fault,
         })
+    }
+
+    async fn outside(&self, client: &Client) -> Result<View, Failure> {
+        let request = self.calls.request(client, "/v1/weft/outside");
+        let Json::<OutsideAnswer> { typed: answer, raw: json } =
+            request.read_json().await.context("Error reading the calls")?;
+        let rows = answer.calls.iter().map(|row| {
+            let rule = if row.allowed { row.rule.clone() } else { format!("(denied) {}", row.rule) };
+            let last = row.last.as_deref().map(crate::changes::time).unwrap_or_default();
+            let [connections, refused] = [row.connections, row.refused].map(|count| count.to_string());
+            [
+                row.from.to_string(),
+                row.socket(),
+                connections,
+                refused,
+                last,
+                if row.host.is_some() { rule } else { "-".to_owned() },
+            ]
+        });
+        let text = match answer.calls.is_empty() {
+            true => "No proxy has reported a connection to a host outside the mesh.\n".to_owned(),
+            false => output::table_with_heading(["From", "Host", "Connections", "Refused", "Last", "Rule"], rows),
+        };
+        let has_fault = answer.calls.iter().any(|row| row.refused > 0);
+        Ok(View { json, text: text + &labels::unseen_outside(&answer), has_fault })
     }
 
     async fn unused(&self, client: &Client) -> Result<View, Failure> {

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use weft_api::wire::access_logs::OutsideAnswer;
 use weft_api::wire::explain::{By, ExplanationRow, InForce, LegRow, RouteRow, RuleRow, TargetRow, UpstreamRow};
 use weft_client::env::Env;
-use weft_client::failure::{CommandResult, Context, DONE};
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::{HttpFlags, Request, ServiceArg};
 use weft_model::GoDuration;
 use weft_model::intention::Action;
@@ -29,6 +30,7 @@ const USUAL_TIMEOUT: GoDuration = GoDuration::from_secs(15);
 #[command(after_help = "\
 Examples:
   weft explain web payments                                      # all rules and routes
+  weft explain web https://api.pay.example
   weft explain web payments --method POST --path /admin/refund
   weft explain web payments --path / --header x-beta:yes --header host:pay.example.com
   weft explain web payments --path /admin --claim okta:role=admin")]
@@ -36,7 +38,7 @@ pub(crate) struct Explain {
     /// Name of the calling service or gateway; PEER/SERVICE for a service of a peer
     #[arg(value_name = "FROM")]
     from: ServiceArg,
-    /// Name of the called service; PEER/SERVICE for a service of a peer
+    /// Name of the called service; PEER/SERVICE for a service of a peer; HOST:PORT or a URL for a host outside the mesh
     #[arg(value_name = "TO")]
     to: ServiceArg,
     #[command(flatten)]
@@ -92,15 +94,51 @@ type Line = (&'static str, String);
 impl Explain {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        let request = self
-            .call
-            .add_to(client.get("/v1/weft/explain").param("from", self.from.given()).param("to", self.to.given()));
+        let (mut given, mut to) = (self.to.given().to_owned(), self.to.full(&client));
+        if let Some(host) = host(&given) {
+            let request = client.get("/v1/weft/outside").param("from", self.from.given()).param("host", &host);
+            let answer = request.read_json::<OutsideAnswer>().await.context("Error explaining the call")?;
+            let row = answer
+                .typed
+                .calls
+                .first()
+                .ok_or_else(|| Failure::new("Error explaining the call: the answer is empty"))?;
+            if !answer.typed.not_transparent.is_empty() {
+                eprintln!(
+                    "Notice: {} has sidecars that are not transparent, and enforce no rule for this host",
+                    row.from
+                );
+            }
+            let Some(destination) = &row.destination else {
+                let (word, code) = if row.allowed { (ALLOWED, DONE) } else { ("refused", REFUSED) };
+                self.format.print(&answer, |_| printable(&format!("{word} by {}", row.rule)))?;
+                return Ok(code);
+            };
+            eprintln!("Notice: {} belongs to the destination {}", row.socket(), printable(destination.as_str()));
+            (given, to) = (weft_names::namespace::explicit(destination.as_str()), destination.to_string());
+        }
+        let request =
+            self.call.add_to(client.get("/v1/weft/explain").param("from", self.from.given()).param("to", &given));
         let request = self.as_of.add_to(request).param("in-force", "");
         let explanation = request.read_json().await.context("Error explaining the call")?;
-        let asked = Asked { from: self.from.full(&client), to: self.to.full(&client), call: &self.call };
+        let asked = Asked { from: self.from.full(&client), to, call: &self.call };
         let (result, code) = asked.result(&explanation.typed);
         self.format.print(&explanation, |explanation| asked.listing(result, explanation))?;
         Ok(code)
+    }
+}
+
+/// The host and the port in a URL or in `HOST:PORT`; `None` for the name of a service.
+fn host(text: &str) -> Option<String> {
+    let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
+    let authority = rest.split(['/', '?']).next()?;
+    let has_port =
+        authority.rsplit_once(':').is_some_and(|(host, port)| host.contains(['.', '[']) && port.parse::<u16>().is_ok());
+    match scheme {
+        "http" | "https" if !has_port && !authority.contains(':') => {
+            Some(format!("{authority}:{}", if scheme == "http" { 80 } else { 443 }))
+        }
+        _ => (has_port || !scheme.is_empty()).then(|| authority.to_owned()),
     }
 }
 

@@ -38,6 +38,8 @@ const UNTYPED_JSON: &[(&str, &[&str])] = &[
     ("commands/connect/lookup.rs", &["Config"]),
     ("commands/datacenter/import.rs", &["PrivateKey", "Sources"]),
     ("commands/intention/create.rs", &["Permissions"]),
+    ("commands/intention/suggest/outside.rs", &["Name", "Sources"]),
+    ("commands/operator/policy.rs", &["Outside", "ModifyIndex"]),
     // `--format json` prints a part of the answer as it was sent, or adds one.
     ("commands/edges.rs", &["Unused", "UnusedNotKnown"]),
     ("commands/proxies/mod.rs", &["Federation"]),

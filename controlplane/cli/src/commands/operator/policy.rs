@@ -1,12 +1,14 @@
-//! `weft operator policy`: the default intention policy of the cluster.
+//! `weft operator policy`: the default intention policy of the cluster, and that for hosts outside the mesh.
 
 use clap::Subcommand;
-use serde_json::json;
+use serde_json::{Value, json};
 use weft_api::wire::intention::DefaultPolicyDocument;
-use weft_client::HttpFlags;
+use weft_api::wire::txn::ConfigRequest;
 use weft_client::env::Env;
-use weft_client::failure::{CommandResult, Context};
+use weft_client::failure::{CommandResult, Context, Failure};
+use weft_client::{Client, HttpFlags, Request, ServiceArg, encode_segment};
 
+use crate::commands::apply::transaction::{self, Step};
 use crate::commands::apply::trial::{self, TrialFlags};
 use crate::output;
 use crate::view::FOUND_FAULT;
@@ -14,7 +16,7 @@ use crate::wait::WriteFlags;
 
 const DEFAULT_POLICY: &str = "/v1/weft/operator/default-policy";
 
-/// Show and change the default intention policy, which decides if no intention matches
+/// Show and change what happens if no intention matches
 #[derive(Debug, Subcommand)]
 pub(crate) enum Policy {
     /// Print the default intention policy: allow or deny
@@ -38,6 +40,26 @@ Examples:
         #[command(flatten)]
         write: WriteFlags,
     },
+    /// Allow or deny the connections of transparent proxies to the hosts outside the mesh that no destination has
+    #[command(after_help = "\
+Examples:
+  weft operator policy set-outside deny --trial 10m --wait
+  weft operator policy set-outside deny --service web")]
+    SetOutside {
+        /// Action for these connections
+        #[arg(value_name = "POLICY", value_parser = ["allow", "deny"])]
+        policy: String,
+        /// Change only the service-defaults of this service, which cannot undo a deny of the mesh
+        #[arg(long, value_name = "SERVICE")]
+        service: Option<ServiceArg>,
+        #[command(flatten)]
+        trial: TrialFlags,
+        /// Run only the trial, and write nothing
+        #[arg(long, requires = "trial")]
+        dry_run: bool,
+        #[command(flatten)]
+        write: WriteFlags,
+    },
 }
 
 impl Policy {
@@ -50,22 +72,57 @@ impl Policy {
             Self::SetDefault { policy, trial, dry_run, write } => {
                 let client = write.client(env)?;
                 let document = json!(DefaultPolicyDocument { default_policy: policy });
-                if let Some(report) =
-                    trial.run(&client, client.post(format!("{DEFAULT_POLICY}/trial")).json(document.clone())).await?
-                {
-                    output::print(&trial::listing(report.typed.as_ref()))?;
-                    if !trial::has_passed(report.typed.as_ref()) {
-                        return Ok(FOUND_FAULT);
-                    }
-                }
-                if *dry_run {
-                    return output::finish("Dry run: nothing was written.");
+                let tried = client.post(format!("{DEFAULT_POLICY}/trial")).json(document.clone());
+                if let Some(code) = try_first(&client, (trial, *dry_run), tried).await? {
+                    return Ok(code);
                 }
                 let request = client.put(DEFAULT_POLICY).json(document);
                 request.send().await.context("Error setting the default intention policy")?;
                 output::print(&format!("Default intention policy set to {policy}"))?;
                 write.wait.finish(&client).await
             }
+            Self::SetOutside { policy, service, trial, dry_run, write } => {
+                let client = write.client(env)?;
+                let (kind, name) =
+                    service.as_ref().map_or(("mesh", "mesh".to_owned()), |it| ("service-defaults", it.full(&client)));
+                let client = client.without_namespace();
+                let steps = [with_outside(&client, (kind, &name), policy).await?];
+                if let Some(code) = try_first(&client, (trial, *dry_run), transaction::request(&client, &steps)).await?
+                {
+                    return Ok(code);
+                }
+                transaction::request(&client, &steps).send().await.context(format!("Error writing {kind}/{name}"))?;
+                output::print(&format!("Outside set to {policy} in {kind}/{name}"))?;
+                write.wait.finish(&client).await
+            }
         }
     }
+}
+
+/// Runs the trial that the flags ask for. Returns the exit code if nothing is to be written.
+async fn try_first(
+    client: &Client,
+    (flags, dry_run): (&TrialFlags, bool),
+    tried: Request<'_>,
+) -> Result<Option<u8>, Failure> {
+    if let Some(report) = flags.run(client, tried).await? {
+        output::print(&trial::listing(report.typed.as_ref()))?;
+        if !trial::has_passed(report.typed.as_ref()) {
+            return Ok(Some(FOUND_FAULT));
+        }
+    }
+    dry_run.then(|| output::finish("Dry run: nothing was written.")).transpose()
+}
+
+/// The step that changes only `Outside` in an entry, unless somebody writes the entry in between.
+async fn with_outside(client: &Client, (kind, name): (&str, &str), policy: &str) -> Result<Step, Failure> {
+    let object = format!("{kind}/{name}");
+    let stored = client.get(format!("/v1/config/{kind}/{}", encode_segment(name))).send_optional().await;
+    let stored = stored
+        .and_then(|answer| answer.map(|it| it.read::<Value>()).transpose())
+        .context(format!("Error reading {object}"))?;
+    let mut entry = stored.unwrap_or_else(|| json!({ "Kind": kind, "Name": name }));
+    entry["Outside"] = policy.into();
+    let config = ConfigRequest { verb: "cas".to_owned(), index: entry["ModifyIndex"].as_u64().unwrap_or(0), entry };
+    Ok(Step { object, config })
 }

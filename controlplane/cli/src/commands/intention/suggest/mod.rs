@@ -2,6 +2,7 @@
 
 mod coverage;
 mod folder;
+mod outside;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,6 +11,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use weft_api::offline::{Offline, Refusal};
+use weft_api::wire::access_logs::OutsideAnswer;
 use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::topology::ServiceRow;
 use weft_api::wire::txn::ConfigRequest;
@@ -25,7 +27,9 @@ use weft_policy::suggest::Need;
 
 use crate::commands::config::export;
 use crate::document::render::Syntax;
-use crate::{document, figures, output};
+use crate::{document, figures, labels, output};
+
+const NOTHING: &str = "There is no intention to suggest.\n";
 
 /// Write the intentions that the observed calls need, as files for "weft apply"
 ///
@@ -35,6 +39,7 @@ use crate::{document, figures, output};
 #[command(after_help = "\
 Examples:
   weft intention suggest --to payments
+  weft intention suggest --outside --out outside/
   weft intention suggest --out suggested/ && weft apply -f suggested/")]
 pub(crate) struct Suggest {
     /// Folder for the files; without it, the entries go to standard output and the report to standard error
@@ -58,6 +63,9 @@ pub(crate) struct Suggest {
     /// Also allow the calls that the default policy refuses now
     #[arg(long)]
     refused: bool,
+    /// Suggest destinations and intentions for the connections to hosts outside the mesh instead
+    #[arg(long, conflicts_with = "to")]
+    outside: bool,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -92,6 +100,21 @@ impl Suggest {
         let client = self.http.client(env)?;
         // Callers and wildcards of all namespaces count.
         let all = client.clone().without_namespace();
+        let intentions = async || {
+            all.get("/v1/config/service-intentions").read::<Vec<Value>>().await.context("Error reading the intentions")
+        };
+        if self.outside {
+            let stored = intentions().await?;
+            let request = all.get("/v1/weft/outside").param("window", &self.window);
+            let request = request.param_if("from", self.from.as_ref().map(|from| from.full(&client)).as_deref());
+            let answer: OutsideAnswer = request.read().await.context("Error reading the calls")?;
+            let outside::Suggestion { entries, added, left_out } =
+                outside::suggest(&answer.calls, &stored, self.refused);
+            let claims = "The names are those that the applications have sent: check each one before you allow it.\n";
+            let added = section("New intentions", added).map_or_else(|| NOTHING.to_owned(), |added| added + claims);
+            let report = added + &section("Left out", left_out).unwrap_or_default() + &labels::unseen_outside(&answer);
+            return self.finish(&report, &entries, &stored);
+        }
         let mut edges: EdgesAnswer = all
             .get("/v1/weft/edges")
             .param("window", &self.window)
@@ -102,8 +125,7 @@ impl Suggest {
         let proxies = all.get("/v1/weft/proxies").param("all", "").read().await.context("Error reading the proxies")?;
         let mut topology: Topology =
             all.get("/v1/weft/topology").param("needs", "").read().await.context("Error reading the services")?;
-        let stored: Vec<Value> =
-            all.get("/v1/config/service-intentions").read().await.context("Error reading the intentions")?;
+        let stored = intentions().await?;
         if !topology.has_needs {
             let offline = stored_rules(&all, &stored).await?;
             edges
@@ -113,11 +135,6 @@ impl Suggest {
                 .for_each(|it| it.need = Some(offline.need(&it.from, &it.to)));
             topology.calls.iter_mut().for_each(|it| it.need = Some(offline.need(&it.from, &it.to)));
         }
-        let mut rules = Rules::new();
-        for document in &stored {
-            let entry = ConfigEntry::decode(document.clone()).context("Error reading the intentions")?;
-            rules.extend(entry.document::<ServiceIntentions>().map(|entry| (entry.name.clone(), entry.clone())));
-        }
 
         let (added, left_out) = self.sort(&client, &edges, &topology.calls);
         let coverage = coverage::of(&edges, &proxies, &topology.services, age);
@@ -126,15 +143,25 @@ impl Suggest {
         };
         let report = [
             section(&coverage.summary, coverage.seen).or(Some(format!("{}.\n", coverage.summary))),
-            section("New intentions", rows(&added)).or(Some("There is no intention to suggest.\n".to_owned())),
+            section("New intentions", rows(&added)).or(Some(NOTHING.to_owned())),
             section("Left out", rows(&left_out)),
             section("Not observed", coverage.gaps),
         ];
         let report = report.into_iter().flatten().collect::<String>() + &figures::incomplete(&edges);
-        let entries: Result<Vec<_>, _> = extended(&stored, &added).iter().map(export::document::shortest).collect();
+        self.finish(&report, &extended(&stored, &added), &stored)
+    }
+
+    /// Prints the report, and prints or writes the entries.
+    fn finish(&self, report: &str, entries: &[Value], stored: &[Value]) -> CommandResult {
+        let mut rules = Rules::new();
+        for document in stored {
+            let entry = ConfigEntry::decode(document.clone()).context("Error reading the intentions")?;
+            rules.extend(entry.document::<ServiceIntentions>().map(|entry| (entry.name.clone(), entry.clone())));
+        }
+        let entries: Result<Vec<_>, _> = entries.iter().map(export::document::shortest).collect();
         let entries = entries.context("Error reading the intentions")?;
         if let Some(folder) = &self.out {
-            output::print(&report)?;
+            output::print(report)?;
             return folder::write(folder, &entries, &rules, self.format, self.force);
         }
         eprint!("{report}");

@@ -1,0 +1,244 @@
+//! The way to a deny of the hosts outside the mesh, on a transparent machine.
+//!
+//! ```text
+//! machine, 10.79.0.1        outside, 10.79.0.2 to 10.79.0.5 and fd79::2
+//! web, job                  one server, which answers with the address at which it was called
+//! ```
+
+use std::fs;
+
+use serde_json::{Value, json};
+use weft_testkit::{Agent, Process, SECOND, Scratch, in_own_network, run, until_ok};
+
+use crate::transparent::sh;
+use crate::transparent_machine::{Unit, call, command, neighbour, output, until_answered};
+
+/// HTTP at 80, TLS at 443, a greeting at 25, and an echo of UDP at 443.
+const SERVER: &str = r#"
+import socket, socketserver as s, ssl, sys, threading
+class Handler(s.StreamRequestHandler):
+    def handle(self):
+        address, port = self.request.getsockname()[:2]
+        text = address.removeprefix("::ffff:")
+        if port == 25:
+            self.wfile.write(f"{text}\n".encode())
+            return self.rfile.readline()
+        while self.rfile.readline().strip():
+            pass
+        self.wfile.write(f"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {len(text)}\r\n\r\n{text}".encode())
+s.TCPServer.address_family = socket.AF_INET6
+for port in (25, 80, 443):
+    server = s.ThreadingTCPServer(("::", port), Handler)
+    if port == 443:
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(sys.argv[1])
+        server.socket = tls.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
+    threading.Thread(target=server.serve_forever).start()
+udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+udp.bind(("10.79.0.2", 443))
+while True:
+    udp.sendto(*udp.recvfrom(99))
+"#;
+
+/// Prints the greeting of a host, or the echo of a datagram. With `hold`, it then waits for the end of the connection.
+const CLIENT: &str = r#"
+import socket, sys
+if sys.argv[1] == "udp":
+    own = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    own.settimeout(5)
+    own.sendto(b"echo", ("10.79.0.2", 443))
+else:
+    own = socket.create_connection((sys.argv[1], 25), 60)
+print(own.recv(99).decode(), flush=True)
+sys.argv[2:] and own.recv(1)
+"#;
+
+const HOSTS: &str = "127.0.0.1 localhost own.files.test
+10.79.0.2 pay.test
+10.79.0.3 a.files.test
+10.79.0.4 mail.test
+10.79.0.5 other.test
+";
+
+const WEB: &str = "setpriv --clear-groups --reuid 2001";
+const JOB: &str = "setpriv --clear-groups --reuid 2002";
+
+struct Machine {
+    _unit: Unit,
+    agent: Agent,
+    _processes: [Process; 2],
+    scratch: Scratch,
+}
+
+impl Machine {
+    async fn start(proxy: &str) -> Self {
+        let scratch = Scratch::new();
+        let path = |name: &str| scratch.path().join(name).display().to_string();
+        let issued = rcgen::generate_simple_self_signed(["pay.test".into()]).unwrap();
+        let owners = json!({ "proxy": proxy, "proxy_user": "2000", "agent_user": "root",
+            "service": { "web": { "users": ["2001"] }, "job": { "users": ["2002"] } } });
+        let pem = issued.cert.pem() + &issued.signing_key.serialize_pem();
+        let files =
+            [("pem", &*pem), ("server.py", SERVER), ("client.py", CLIENT), ("hosts", HOSTS), ("resolv.conf", "")];
+        for (name, text) in files.into_iter().chain([("owners.json", &*owners.to_string())]) {
+            fs::write(path(name), text).unwrap();
+            sh(&format!("chmod a+r {}", path(name)));
+        }
+        ["hosts", "resolv.conf"].iter().for_each(|name| sh(&format!("mount --bind {} /etc/{name}", path(name))));
+        let (namespace, there) = neighbour(&scratch, 79).await;
+        (3..=5).for_each(|host| sh(&format!("{there} ip addr add 10.79.0.{host}/24 dev own")));
+        let line = format!("{there} /usr/bin/python3 {} {}", path("server.py"), path("pem"));
+        let server = Process::start("server", &mut command(&line), scratch.path());
+        let settings = r#"transparent_sidecars = true advertise_addr = "10.79.0.1" advertise_addr_ipv6 = "fd79::1""#;
+        let agent = Agent::dev_with(&scratch, &["--hcl", settings]).await;
+        for (name, port) in [("web", 7001), ("job", 7002)] {
+            agent.register(&json!({ "Name": name, "Port": port, "Connect": { "SidecarService": {} } })).await;
+        }
+        let machine =
+            Self { _unit: Unit::start(scratch.path(), &agent, proxy), agent, _processes: [namespace, server], scratch };
+        until_ok("the services are in the mesh", 10 * SECOND, async || {
+            let status = run(&["transparent", "status", "--state-dir", &machine.path("state")]).await;
+            if status.code == 0 && status.stdout.contains("job") { Ok(()) } else { Err(status.stdout) }
+        })
+        .await;
+        until_answered(WEB, "https://pay.test", "10.79.0.2").await;
+        machine
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.scratch.path().join(name).display().to_string()
+    }
+
+    fn client(&self, caller: &str, arguments: &str) -> String {
+        format!("{caller} /usr/bin/python3 {} {arguments}", self.path("client.py"))
+    }
+
+    /// Runs a command, which has to end with this code.
+    async fn weft(&self, line: &str, code: i32) -> String {
+        let ended = run(&Vec::from_iter(line.split(' ').chain(["--http-addr", &self.agent.address()]))).await;
+        assert_eq!(ended.code, code, "{line}: {}{}", ended.stdout, ended.stderr);
+        ended.stdout
+    }
+
+    /// Waits for the row of a caller and a host, with this rule.
+    async fn until_listed(&self, from: &str, host: &str, rule: &str) -> Value {
+        let what = format!("{from} calls {host} by {rule}");
+        let listed = until_ok(&what, 10 * SECOND, async || {
+            let answer = self.agent.get(&format!("/v1/weft/outside?from={from}")).await;
+            let row = answer["Calls"].as_array().unwrap().iter().find(|row| row["Host"] == host && row["Rule"] == rule);
+            row.cloned().ok_or_else(|| answer.to_string())
+        });
+        listed.await.0
+    }
+
+    async fn destination(&self, name: &str, addresses: &[&str], ports: &[u16]) {
+        let destination = json!({ "Addresses": addresses, "Ports": ports, "Direct": true });
+        self.agent.write_config(&json!({ "Kind": "service-defaults", "Name": name, "Destination": destination })).await;
+        self.weft(&format!("intention create web {name}"), 0).await;
+        self.weft(&format!("intention create --deny * {name} --wait"), 0).await;
+    }
+
+    /// The steps of the manual. The proxies have not reported for a minute yet, so a trial can only fail.
+    async fn observed_hosts_lead_to_a_deny(&self, host: &str) {
+        assert_eq!(call(WEB, "http://[fd79::2]").await, "fd79::2");
+        assert_eq!(output(self.client(WEB, "udp")).await, "echo");
+        assert_eq!(self.until_listed("web", host, "Outside = allow").await["Refused"], 0);
+        self.until_listed("web", "fd79::2", "Outside = allow").await;
+        let tried = self.weft("operator policy set-outside deny --trial 1s --min-requests 1", 2).await;
+        assert!(tried.contains(&format!("web -> {host}:443")) && tried.contains("web -> [fd79::2]:80"), "{tried}");
+        self.weft(&format!("intention suggest --outside --out {}", self.path("outside")), 0).await;
+        self.weft(&format!("apply -f {} --wait", self.path("outside")), 0).await;
+        let tried = self.weft("operator policy set-outside deny --trial 1s --min-requests 1", 2).await;
+        assert!(tried.contains("0 more would be refused") && tried.contains("not known"), "{tried}");
+
+        self.weft("operator policy set-outside deny --service web --wait", 0).await;
+        assert_eq!(call(WEB, "https://pay.test").await, "10.79.0.2");
+        assert_eq!(call(WEB, "http://[fd79::2]").await, "fd79::2");
+        until_answered(WEB, "http://other.test", "").await;
+        assert_eq!(call(WEB, "https://[fd79::2]").await, "");
+        assert_eq!([call(JOB, "http://other.test").await, call(JOB, "https://pay.test").await], ["10.79.0.5", ""]);
+        until_ok("UDP is refused", 10 * SECOND, async || {
+            Some(output(self.client(WEB, "udp")).await).filter(|echo| !echo.is_empty()).map_or(Ok(()), Err)
+        })
+        .await;
+        assert_eq!(output(self.client(JOB, "udp")).await, "echo");
+        self.weft("operator policy set-outside deny --wait", 0).await;
+        until_answered(JOB, "http://other.test", "").await;
+        assert!(self.weft("explain web http://other.test", 2).await.contains("refused by Outside = deny"));
+        assert!(self.weft(&format!("explain web {host}:443"), 0).await.contains("web => outside-"));
+        self.weft(&format!("explain job {host}:443"), 2).await;
+    }
+
+    /// An open connection ends with the intention that has allowed it.
+    async fn a_deny_closes_connections(&self, destination: &str) {
+        let mut held = Process::start("held", &mut command(&self.client(WEB, "mail.test hold")), self.scratch.path());
+        weft_testkit::until("the greeting arrives", 5 * SECOND, async || held.log().contains("10.79.0.4")).await;
+        self.weft(&format!("intention create --deny --replace web {destination} --wait"), 0).await;
+        tokio::time::timeout(20 * SECOND, held.exit()).await.unwrap();
+        assert_eq!(output(self.client(WEB, "mail.test")).await, "");
+    }
+}
+
+#[tokio::test]
+async fn wefts_proxy_reaches_only_allowed_hosts() {
+    if !in_own_network() {
+        return;
+    }
+    let mut machine = Machine::start("weft").await;
+    machine.observed_hosts_lead_to_a_deny("pay.test").await;
+    assert!(machine.until_listed("web", "other.test", "Outside = deny").await["Refused"].as_u64() > Some(0));
+    assert!(machine.weft("edges --outside --from job", 2).await.contains("(denied) * => outside-pay-test-443"));
+
+    machine.destination("files", &["*.files.test"], &[80, 443]).await;
+    machine.destination("mail", &["mail.test"], &[25]).await;
+    for (url, answer) in [
+        ("https://a.files.test", "10.79.0.3"),
+        ("http://a.files.test", "10.79.0.3"),
+        ("https://pay.test --resolve pay.test:443:10.79.0.5", "10.79.0.2"),
+        ("https://a.files.test --resolve a.files.test:443:10.79.0.2", "10.79.0.3"),
+        ("http://other.test -H host:a.files.test", "10.79.0.3"),
+        ("https://other.test --resolve other.test:443:10.79.0.2", ""),
+        ("https://unknown.files.test --resolve unknown.files.test:443:10.79.0.5", ""),
+        ("https://own.files.test --resolve own.files.test:443:10.79.0.5", ""),
+        ("http://10.79.0.3", ""),
+    ] {
+        assert_eq!(call(WEB, url).await, answer, "{url}");
+    }
+    for (caller, host, greeting) in [(WEB, "mail.test", "10.79.0.4"), (WEB, "other.test", ""), (JOB, "mail.test", "")] {
+        assert_eq!(output(machine.client(caller, host)).await, greeting, "{host}");
+    }
+    machine.until_listed("web", "mail.test", "web => mail").await;
+    machine.weft("intention create --for 1h job files --wait", 0).await;
+    assert_eq!(call(JOB, "https://a.files.test").await, "10.79.0.3");
+    machine.a_deny_closes_connections("mail").await;
+
+    for target in ["", " --service web"] {
+        machine.weft(&format!("operator policy set-outside allow --wait{target}"), 0).await;
+    }
+    assert_eq!(output(machine.client(WEB, "other.test")).await, "10.79.0.5");
+    assert_eq!(output(machine.client(WEB, "mail.test")).await, "");
+    assert_eq!(call(JOB, "https://other.test").await, "10.79.0.5");
+    assert_eq!(call(JOB, "https://other.test --resolve other.test:443:10.79.0.2").await, "");
+
+    machine.weft("intention create --for 4s job mail --wait", 0).await;
+    machine.agent.kill();
+    assert_eq!(output(machine.client(JOB, "mail.test hold")).await, "10.79.0.4");
+    assert_eq!(output(machine.client(JOB, "mail.test")).await, "");
+}
+
+#[tokio::test]
+async fn envoy_reaches_only_allowed_networks() {
+    if !in_own_network() {
+        return;
+    }
+    let machine = Machine::start("envoy").await;
+    machine.observed_hosts_lead_to_a_deny("10.79.0.2").await;
+    assert!(machine.until_listed("web", "10.79.0.5", "Outside = deny").await["Refused"].as_u64() > Some(0));
+    machine.destination("files", &["*.files.test"], &[443]).await;
+    machine.destination("mail", &["10.79.0.4/31"], &[25, 80]).await;
+    assert_eq!([call(WEB, "https://a.files.test").await, call(WEB, "http://other.test").await], ["", "10.79.0.5"]);
+    assert_eq!(call(JOB, "http://other.test").await, "");
+    machine.a_deny_closes_connections("mail").await;
+    machine.weft("operator policy set-outside allow --wait", 0).await;
+    assert_eq!([call(JOB, "https://other.test").await, call(JOB, "http://a.files.test").await], ["", "10.79.0.3"]);
+}
