@@ -11,7 +11,7 @@ BUILD := cargo build --workspace --locked --test published_descriptors
 CHECKED := --workspace --locked --target-dir "$$CARGO_TARGET_DIR/check"
 DEPLOY_TESTS := controlplane/tests/deploy
 
-.PHONY: help setup build build-tests dist package stack image release install demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check code-size fix bench compare jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
+.PHONY: help setup build build-tests dist package stack outside image release install demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check code-size fix bench compare jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
 
 help: ## list the make targets
 	@echo 'weft: a service mesh in one binary'
@@ -35,6 +35,10 @@ package: build ## build a Debian package of the dev build and test it on a minim
 
 stack: build ## move PostgreSQL, MariaDB, Redis, NATS, RabbitMQ and a mail server into the mesh, on machines under systemd
 	@$(ENV); ENVOY=$$(scripts/envoy.sh) $(DEPLOY_TESTS)/stack/test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
+
+outside: build ## deny the hosts outside the mesh under load, with curl, psql, OpenSSH and Chromium as clients
+	@scripts/setup.sh chromium dnsmasq-base dropbear-bin nginx-light openssh-client openssl postgresql
+	@$(ENV); $(DEPLOY_TESTS)/outside/test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
 
 image: dist ## build the container image (OCI layout, for Docker and Podman) and test it with runc
 	@scripts/setup.sh python3-yaml runc skopeo umoci

@@ -13,7 +13,7 @@ unset MAKEFLAGS
 form=${1:-}
 case $form in
     nightly)
-        stages=(build release clients stack ui-endurance real-servers slow-tests gateways kubernetes conformance conformance-envoy
+        stages=(build release clients stack outside ui-endurance real-servers slow-tests gateways kubernetes conformance conformance-envoy
             without-k8s sim fuzz-api fuzz measuring-tests deadlines upgrades jepsen wan-outage enforced recovery selftest compare)
         ;;
     soak)
@@ -34,7 +34,7 @@ run() {
     case $1 in
         build) make build-tests ;;
         release) make release FULL="$(size '' 1)" ;;
-        clients | stack | conformance) shipped make "$1" ;;
+        clients | stack | outside | conformance) shipped make "$1" ;;
         conformance-envoy) shipped make conformance PROXY=envoy ;;
         kubernetes) shipped make kubernetes FULL=1 ;;
         ui-endurance) MINUTES=$(size 2 10) shipped make ui SCRIPT=endurance.js ;;
@@ -64,7 +64,7 @@ run() {
 group() {
     case $1 in
         build | release) echo first ;;
-        clients | stack | ui-endurance | real-servers | slow-tests | gateways) echo tests ;;
+        clients | stack | outside | ui-endurance | real-servers | slow-tests | gateways) echo tests ;;
         kubernetes | conformance | conformance-envoy) echo cluster ;;
         without-k8s | sim | fuzz-api | fuzz) echo spare ;;
         *) echo alone ;;
