@@ -182,7 +182,14 @@ until_ok prints '^10.80.0.1[23]' master
 until_ok prints 'connected_slaves:1' as_shop redis-cli -h "$(master | head -n 1)" info replication
 say "the replica and the clusters form again through the mesh, and Sentinel fails over to a real address"
 
-on db-2 sh -ec 'for _ in $(seq 400); do RES_OPTIONS="timeout:1 attempts:1" getent hosts db-1.node.consul; sleep 0.005; done' >/dev/null &
+on db-2 python3 -c '
+import socket, time
+own = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+own.settimeout(3)
+for _ in range(600):
+    own.sendto(b"ID\1\0\0\1" + bytes(6) + b"\4db-1\4node\6consul\0\0\1\0\1", ("10.80.0.10", 53))
+    assert bytes([10, 80, 0, 11]) in own.recv(512)
+    time.sleep(0.005)' &
 asking=$!
 for _ in 1 2; do on db-2 systemctl reload weft-transparent; done
 wait $asking
