@@ -318,4 +318,13 @@ async fn destinations_pass_a_gateway(own: OwnProxy) {
         until_answered(url, denied).await;
     }
     until_answered(&format!("http://{HERE}:{}/", outside().await), "outside").await;
+    until_ok("the edges have the names of the destinations", 10 * SECOND, async || {
+        let edges = agent.get("/v1/weft/edges?from=web").await["Edges"].to_string();
+        if edges.contains(&format!(r#""To":"{}""#, cases[0].0)) && !edges.contains("destination-") {
+            Ok(())
+        } else {
+            Err(edges)
+        }
+    })
+    .await;
 }

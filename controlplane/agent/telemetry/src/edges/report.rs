@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weft_mesh::Mesh;
-use weft_model::config_entry::{Kind, Protocol};
+use weft_model::config_entry::{Kind, Protocol, ServiceDefaults};
 use weft_model::discovery_chain::is_ambiguous;
 use weft_model::{Datacenter, ServiceName};
 use weft_names::cluster_name::{Prefix, split_statistic};
@@ -198,6 +198,13 @@ pub(super) fn detected(bits: u64) -> impl Iterator<Item = Protocol> {
     all.into_iter().filter(move |(bit, _)| bits & *bit as u64 != 0).map(|(_, protocol)| protocol)
 }
 
+/// Whether a subset stands for an address of a `Destination`.
+fn is_of_destination(subset: &str) -> bool {
+    subset
+        .strip_prefix("destination-")
+        .is_some_and(|digest| digest.len() == 8 && u32::from_str_radix(digest, 16).is_ok())
+}
+
 /// The named port to which a cluster leads; empty for the default port.
 pub(super) fn port_in(cluster: &str) -> String {
     let Ok(ClusterName { prefixes, labels, .. }) = cluster.parse() else { return String::new() };
@@ -206,12 +213,17 @@ pub(super) fn port_in(cluster: &str) -> String {
 }
 
 impl Callee {
-    /// Like [`Self::of`], with the services and subsets of a state. Only a service with a resolver has subsets.
+    /// Like [`Self::of`], with the services and subsets of a state. Only a service with a resolver or a `Destination` has
+    /// subsets.
     pub(crate) fn in_state(cluster: &str, mesh: &Mesh, view: &StateView<'_>) -> Option<Self> {
         Self::of(cluster, &mesh.scope().datacenter, |name| {
             let may_be_prefixed = name.local().split_once('.').is_some_and(|(label, rest)| {
                 let parent = ServiceName::new(name.namespace(), rest);
-                label.starts_with('_') || view.config_entry(Kind::ServiceResolver, parent.as_str()).is_some()
+                let is_address =
+                    || view.document::<ServiceDefaults>(parent.as_str()).is_some_and(|it| it.destination.is_some());
+                label.starts_with('_')
+                    || (is_of_destination(label) && is_address())
+                    || view.config_entry(Kind::ServiceResolver, parent.as_str()).is_some()
             });
             !may_be_prefixed || (!view.instances(name).is_empty() && !is_ambiguous(view, name.as_str()))
         })
@@ -248,7 +260,8 @@ impl Callee {
             return None;
         }
         let ClusterName { labels, .. } = cluster.parse().ok()?;
-        (self.service == *labels.service && !labels.subset.is_empty()).then_some(labels.subset)
+        (self.service == *labels.service && !labels.subset.is_empty() && !is_of_destination(&labels.subset))
+            .then_some(labels.subset)
     }
 
     pub(super) fn local(service: &ServiceName) -> Self {
