@@ -1,5 +1,6 @@
 //! Serves a client of a TCP listener that speaks HTTP/2: each stream goes to an endpoint of its own.
 
+use std::cell::OnceCell;
 use std::rc::Rc;
 
 use crate::conn::Conn;
@@ -11,7 +12,14 @@ use crate::upstream::{Pools, Target};
 /// more protocols, the client is asked to connect again.
 pub(super) async fn serve(down: Conn, first: &Target, current: &ListenerHandle, pools: Rc<Pools>) {
     let called = down.called;
+    let declared = OnceCell::new();
     let newest = || {
+        // The client need not connect again when the protocol is declared.
+        if let Some(http) =
+            declared.get().or_else(|| current.is_outdated().then(|| declared.get_or_init(|| current.speaking_http())))
+        {
+            return Some((http.get()?, !http.is_over()));
+        }
         let live = current.get()?;
         let Service::Tcp(tcp) = &live.service else { return None };
         let target = tcp.target_named(&first.cluster.name)?.for_streams(called);
