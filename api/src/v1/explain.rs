@@ -58,6 +58,10 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
             call.notices.note(Notice::new(format!("service {service}"), format!("no instance has the port {port:?}")));
         }
     }
+    // The proxies of the callers enforce the rules of a direct destination, and `Outside` may have decided before.
+    if view.is_direct_destination(&asked.to) {
+        return Ok(Answer::json(ExplanationRow { before: None, ..row }));
+    }
     // Proxies and other datacenters have the current intentions, not former ones.
     if !call.query.text("as-of").is_empty() {
         return Ok(Answer::json(row));

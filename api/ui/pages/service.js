@@ -94,12 +94,14 @@ function traffic(name) {
   const own = find(mesh, name);
   const view = (own) => {
     const near = around(mesh, [own]);
+    const hosts = endpoints.outside({ window: currentWindow(), from: name }).value?.Calls ?? [];
+    // The connections to a direct destination are in no edge.
+    const isListed = (call) => call.from === own && hosts.some((row) => row.Destination === call.to.name);
     const side = (title, end, other) => {
-      const calls = near.calls.filter((call) => call[end] === own);
+      const calls = near.calls.filter((call) => call[end] === own && !isListed(call));
       return calls.length ? section(title, callTable(title, calls, [other]), windowText()) : nothing;
     };
     const recent = endpoints.refusals({ window: currentWindow(), service: name }).value?.Recent ?? [];
-    const hosts = endpoints.outside({ window: currentWindow(), from: name }).value?.Calls ?? [];
     return html`
       ${canaryNote(name)} ${missingFigures(edges)} ${edges.value ? silence(own) : nothing}
       ${own.row?.Mesh && own.row.Protocol === 'tcp' ? note('', html`<p>${protocolNote(own)}</p>`) : nothing}

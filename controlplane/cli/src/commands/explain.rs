@@ -110,6 +110,7 @@ impl Explain {
                 );
             }
             let Some(destination) = &row.destination else {
+                eprintln!("Notice: a destination may still have this host by another of its names or addresses");
                 let (word, code) = if row.allowed { (ALLOWED, DONE) } else { ("refused", REFUSED) };
                 self.format.print(&answer, |_| printable(&format!("{word} by {}", row.rule)))?;
                 return Ok(code);
@@ -140,6 +141,13 @@ fn host(text: &str) -> Option<String> {
         }
         _ => (has_port || !scheme.is_empty()).then(|| authority.to_owned()),
     }
+}
+
+/// Refuses a host outside the mesh where a command takes only services.
+pub(super) fn refuse_host(text: &str) -> Result<(), Failure> {
+    host(text).map_or(Ok(()), |_| {
+        Err(Failure::new(printable(&format!("{text} is a host: give its destination, which \"weft explain\" names"))))
+    })
 }
 
 /// The call of a question, with full names.

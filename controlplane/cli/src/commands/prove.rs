@@ -108,6 +108,7 @@ impl Prove {
                 words.join(" ")
             )));
         };
+        super::explain::refuse_host(to)?;
         let mut parameters = vec![("from", from), ("assert", assert), ("to", to)];
         parameters.extend(self.through.then_some(("through", "true")));
         parameters.extend(self.except.iter().map(|name| ("except", name.given())));

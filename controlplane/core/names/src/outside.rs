@@ -59,7 +59,7 @@ pub fn host_name(text: &str) -> Option<String> {
     };
     // A resolver reads `2130706433` and `0x7f.1` as addresses.
     let is_number = |label: &str| label.starts_with("0x") || label.bytes().all(|it| it.is_ascii_digit());
-    (name.len() <= 253 && name.split('.').all(is_label) && !name.split('.').all(is_number)).then_some(name)
+    (name.len() <= 253 && name.split('.').all(is_label) && !name.rsplit('.').take(1).all(is_number)).then_some(name)
 }
 
 impl FromStr for Pattern {
@@ -71,8 +71,12 @@ impl FromStr for Pattern {
             Some(parent) => host_name(parent).map(|parent| Self::Suffix(format!(".{parent}"))),
             None => host_name(text).map(Self::Host),
         };
-        let pattern = single.or_else(|| Network::parse(text)).map(Self::Network).or_else(named);
-        pattern.ok_or("must be an IP address, a network, a host name, or a wildcard such as *.example.com")
+        let is_exact =
+            |network: &Network| text.split('/').next().and_then(|first| first.parse().ok()) == Some(network.address());
+        let pattern = single.or_else(|| Network::parse(text).filter(is_exact)).map(Self::Network).or_else(named);
+        pattern.ok_or(
+            "must be an IP address, a network without host bits, a host name, or a wildcard such as *.example.com",
+        )
     }
 }
 
@@ -96,6 +100,18 @@ impl Pattern {
             }
             Self::Suffix(end) => called.name?.ends_with(end).then_some((1, end.len())),
             Self::Host(name) => (called.name? == name).then_some((2, 0)),
+        }
+    }
+
+    /// Whether it has all that another one of its kind has.
+    #[must_use]
+    pub fn contains(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Network(outer), Self::Network(inner)) => {
+                outer.bits() <= inner.bits() && outer.contains(inner.address())
+            }
+            (Self::Suffix(end), Self::Host(name) | Self::Suffix(name)) => name.ends_with(end),
+            (Self::Network(_) | Self::Suffix(_) | Self::Host(_), _) => self == other,
         }
     }
 
@@ -160,12 +176,8 @@ impl Rules {
     pub fn shortened(mut self) -> Self {
         if self.denies_others {
             let allowed = Vec::from_iter(self.list.iter().filter(|rule| rule.is_allowed).cloned());
-            let covers = |outer: &Pattern, inner: &Pattern| match (outer, inner) {
-                (Pattern::Network(outer), Pattern::Network(inner)) => outer.contains(inner.address()),
-                (Pattern::Network(_), _) => true,
-                (Pattern::Suffix(end), Pattern::Host(name) | Pattern::Suffix(name)) => name.ends_with(end),
-                (Pattern::Suffix(_) | Pattern::Host(_), _) => outer == inner,
-            };
+            let covers =
+                |outer: &Pattern, inner: &Pattern| outer.contains(inner) || (!outer.is_name() && inner.is_name());
             let is_exception =
                 |rule: &Rule| allowed.iter().any(|it| it.port == rule.port && covers(&it.pattern, &rule.pattern));
             self.list.retain(is_exception);
@@ -269,9 +281,21 @@ mod tests {
 
     #[test]
     fn other_texts_are_no_patterns() {
-        for text in
-            ["", "*", "*.", "a.*.test", "*a.test", "a..test", "a b", "10.0.0.0/33", "0x7f.1", "2130706433", "a,b"]
-        {
+        for text in [
+            "",
+            "*",
+            "*.",
+            "a.*.test",
+            "*a.test",
+            "a..test",
+            "a b",
+            "10.0.0.0/33",
+            "0x7f.1",
+            "2130706433",
+            "a,b",
+            "10.0.0.5/24",
+            "10.0.0.1-10.0.0.9",
+        ] {
             assert!(text.parse::<Pattern>().is_err(), "{text}");
         }
         assert_eq!("API.Test.".parse(), Ok(Pattern::Host("api.test".to_owned())));

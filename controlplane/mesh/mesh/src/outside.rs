@@ -112,6 +112,9 @@ pub(crate) fn notices(view: &StateView<'_>, entry: &ConfigEntry) -> Vec<Notice> 
     let (mut reasons, defaults) = (Vec::new(), entry.document::<ServiceDefaults>());
     let outside = defaults.and_then(|it| it.outside).or_else(|| entry.document::<Mesh>()?.outside);
     if outside == Some(DefaultPolicy::Deny) {
+        if let Some(own) = defaults.filter(|it| view.connect_instances(&it.name.as_str().into()).is_empty()) {
+            reasons.push(format!("Outside has no effect yet: {} has no sidecar", own.name));
+        }
         let mut open = callers(view, false);
         open.retain(|name| defaults.is_none_or(|it| it.name == name.as_str()));
         if !open.is_empty() {
@@ -124,12 +127,14 @@ pub(crate) fn notices(view: &StateView<'_>, entry: &ConfigEntry) -> Vec<Notice> 
         reasons.push("Outside = \"allow\" has no effect, because the mesh entry denies the outside".to_owned());
     }
     if let Some(own) = defaults.and_then(|it| it.destination.as_ref()).filter(|it| it.direct) {
-        let own: BTreeSet<_> = patterns(own).collect_ordered();
+        let own = Vec::from_iter(patterns(own));
+        let overlaps = |(pattern, port): &(Pattern, u16)| {
+            own.iter().any(|(one, at)| at == port && (one.contains(pattern) || pattern.contains(one)))
+        };
         for (name, other) in destinations::all(view).iter().filter(|(name, _)| name.as_str() != entry.name()) {
-            if let Some((pattern, port)) = patterns(other).find(|socket| own.contains(socket)) {
-                reasons.push(format!(
-                    "{name} also has {pattern} at the port {port}: a caller needs the intentions of both"
-                ));
+            if let Some((pattern, port)) = patterns(other).find(overlaps) {
+                let rule = "only the intentions of the closer address apply, and those of both if they are equal";
+                reasons.push(format!("it overlaps {pattern} at the port {port} of {name}: {rule}"));
             }
         }
     }

@@ -91,7 +91,10 @@ impl Policy {
                 {
                     return Ok(code);
                 }
-                transaction::request(&client, &steps).send().await.context(format!("Error writing {kind}/{name}"))?;
+                transaction::request(&client, &steps)
+                    .send()
+                    .await
+                    .map_err(|error| transaction::refused(&error, &steps))?;
                 output::print(&format!("Outside set to {policy} in {kind}/{name}"))?;
                 write.wait.finish(&client).await
             }

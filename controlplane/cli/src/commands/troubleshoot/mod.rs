@@ -66,6 +66,7 @@ impl Troubleshoot {
     }
 
     async fn diagnose(&self, client: &Client) -> CommandResult {
+        self.to.iter().try_for_each(|to| super::explain::refuse_host(to.given()))?;
         let read = async || {
             let request = client.get(PATH).service("from", self.from.as_ref()).service("to", self.to.as_ref());
             let request = self.call.add_to(request).wait(self.timeout.0);

@@ -176,12 +176,14 @@ impl TransparentListener {
         for (.., name, is_allowed) in self.networks() {
             self.chains.insert(name, TransparentChain::Outside { is_allowed });
         }
+        // The checks of entries plan for the default form, whichever proxy runs.
+        let is_envoy = ![ListenerForm::OwnProxy, ListenerForm::default()].contains(&self.form);
         let (rules, mut told) = (&self.outside, BTreeSet::new());
         for Rule { pattern, port, is_allowed, .. } in &rules.list {
             let is_restricted = rules.denies_others || rules.denies_name(*port);
             let reason = if *is_allowed && self.hosts.get(port).is_some_and(|hosts| hosts.http.is_some()) {
                 "an HTTP destination without Direct takes all connections to this port"
-            } else if pattern.is_name() && is_restricted && self.form != ListenerForm::OwnProxy {
+            } else if pattern.is_name() && is_restricted && is_envoy {
                 "Envoy cannot enforce rules about names, so it only connects to allowed networks at this port"
             } else {
                 continue;

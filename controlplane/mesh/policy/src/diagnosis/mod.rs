@@ -97,6 +97,9 @@ pub struct Observations {
 
 /// Returns the diagnosis, and whether it rests on reported calls.
 pub fn diagnose(case: &Case<'_>) -> (Diagnosis, bool) {
+    if case.view.is_direct_destination(case.question.to) && case.reads(case.question.to) {
+        return (to_outside(case), false);
+    }
     let mut steps = case.end.map_or_else(|| configuration(case), |target| instances::check(case, target));
     let needs_calls = !has(&steps, Outcome::Failed);
     if needs_calls {
@@ -246,4 +249,20 @@ pub fn id(instance: &Instance) -> ProxyId {
 /// `api-1 on n1`.
 fn placed(instance: &Instance) -> String {
     format!("{} on {}", instance.service.value.id, instance.node.value.name)
+}
+
+/// The diagnosis for a direct destination, whose connections no proxy judges by their result.
+fn to_outside(case: &Case<'_>) -> Diagnosis {
+    let Question { from, to, .. } = case.question;
+    let listing = format!("\"weft edges --outside --from {from}\" lists the connections and the refusals.");
+    if weft_mesh::authz::check(case.view, from, to, case.mesh.default_policy(case.view)) {
+        let step = Step::unknown(
+            format!("{from} may call the direct destination {to}, whose answers no proxy counts"),
+            listing,
+        );
+        return Diagnosis { verdict: Verdict::Unknown, steps: vec![step] };
+    }
+    let advice = format!("\"weft explain {from} {to}\" names the rule. {listing}");
+    let step = Step::failed("intention", format!("{from} may not call the direct destination {to}"), advice);
+    Diagnosis { verdict: Verdict::Fails, steps: vec![step] }
 }

@@ -74,7 +74,8 @@ fn new_listeners(_: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
     let own = entry.document::<ServiceDefaults>();
     let exposes =
         own.is_some_and(|it| it.expose.checks) || entry.document::<ProxyDefaults>().is_some_and(|it| it.expose.checks);
-    let has_destination = own.is_some_and(|it| it.destination.is_some());
+    let has_destination =
+        own.and_then(|it| it.destination.as_ref()).is_some_and(|it| !it.direct && it.ports.is_empty());
     [
         sentence_if(exposes, "Expose.Checks has an effect: sidecars get a listener for each check"),
         sentence_if(has_destination, "Destination has an effect: the listeners of all transparent proxies change"),

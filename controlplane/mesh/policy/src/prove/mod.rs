@@ -112,7 +112,13 @@ pub fn unknown_names(view: &StateView<'_>, calls: &Calls, may_see: &dyn Fn(&Serv
         !view.instances(name).is_empty() || !view.connect_instances(name).is_empty() || router.has_chain(name)
     };
     let unknown = [&calls.from, &calls.to].into_iter().filter(|name| !name.is_wildcard() && !is_known(name));
-    let notice = |name| Notice::new(format!("service {name}"), "is not registered in this datacenter");
+    let notice = |name| {
+        let reason = match view.is_direct_destination(name) {
+            true => "is a direct destination: another one with a closer address decides about the hosts that both have",
+            false => "is not registered in this datacenter",
+        };
+        Notice::new(format!("service {name}"), reason)
+    };
     unknown.filter(|name| may_see(name)).map(notice).collect()
 }
 

@@ -58,7 +58,9 @@ pub fn intentions(
     let entries = view.config_entries(Kind::ServiceIntentions).into_iter().map(|entry| entry.value);
     let readable = entries.filter(|entry| {
         let name = entry.name();
+        // The connections to a direct destination are in no edge.
         !namespace::is_wildcard(name)
+            && !view.is_direct_destination(&name.into())
             && allows(&Permission::Intention(name.to_owned(), Read))
             && allows(&permission::service(name, Read))
     });
