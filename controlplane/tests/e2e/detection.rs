@@ -9,7 +9,9 @@ use rand::RngExt as _;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
 use weft_testkit::Program::{Envoy, Own};
 use weft_testkit::{
     Agent, Backend, Failure, Paths, SECOND, Scratch, call_once, exchange, free_port, grpc, http2_at_once, run, seeded,
@@ -17,6 +19,8 @@ use weft_testkit::{
 };
 
 use crate::refusals::{tap, until_tapped};
+
+const DEADLINE: std::time::Duration = std::time::Duration::from_secs(60);
 
 async fn start(config: Value) -> Paths {
     let paths = Paths::start().await;
@@ -174,7 +178,7 @@ async fn each_stream_of_http2_gets_an_instance_and_stays_unchanged() {
 #[tokio::test(flavor = "multi_thread")]
 async fn declaring_the_protocol_fails_no_call() {
     let (paths, application) = (start(json!({})).await, Backend::http("api").await);
-    for callee in [Own(1), Envoy] {
+    for (callee, is_envoy) in [(Own(1), false), (Envoy, true)] {
         let path = paths.to_undeclared(application.port, &[Own(1), callee]).await;
         until_answered(path.port).await;
         let (port, goes_on) = (path.port, Arc::new(AtomicBool::new(true)));
@@ -182,42 +186,64 @@ async fn declaring_the_protocol_fails_no_call() {
             let goes_on = Arc::clone(&goes_on);
             tokio::spawn(async move {
                 let mut only = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+                let mut rate = tokio::time::interval(SECOND / 200);
+                rate.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
                 for _ in (0..20_000).take_while(|_| goes_on.load(Ordering::Relaxed)) {
-                    let status = match is_http2 {
-                        true => http2_at_once(port, 4, Vec::new()).await.unwrap().iter().map(|it| it.status).max(),
-                        false => {
-                            exchange(&mut only, b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap()[9..12].parse().ok()
+                    rate.tick().await;
+                    if is_http2 {
+                        for reply in http2_at_once(port, 4, Vec::new()).await.unwrap() {
+                            assert_eq!(reply.status, 200, "to Envoy: {is_envoy}: {}", reply.text());
                         }
-                    };
-                    assert_eq!(status, Some(200), "HTTP/2: {is_http2}");
-                    tokio::time::sleep(SECOND / 200).await;
+                    } else {
+                        let reply = exchange(&mut only, b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
+                        assert!(reply.starts_with("HTTP/1.1 200 "), "to Envoy: {is_envoy}: {reply}");
+                    }
                 }
             })
         };
+        // The proxy cannot tell that this connection carries HTTP, so it ends when the time for the former protocol is over.
+        let mut undetected = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+        undetected.write_all(b"GE").await.unwrap();
         let (clients, before) = ([false, false, true].map(client), application.seen());
         until("the clients call", 5 * SECOND, async || application.seen() > before + 30).await;
         write(&paths.agent, json!({ "Kind": "service-defaults", "Name": path.service, "Protocol": "http" })).await;
-        // A connection of plain TCP would end after two seconds.
-        tokio::time::sleep(SECOND * 5 / 2).await;
+        assert_eq!(timeout(DEADLINE, undetected.read(&mut [0])).await.unwrap().unwrap_or_default(), 0);
+        if is_envoy {
+            path.callee.wait_drained().await;
+        }
+        let before = application.seen();
+        until("the clients go on", 5 * SECOND, async || application.seen() > before + 300).await;
+        assert!(!clients.iter().any(JoinHandle::is_finished), "a client has failed");
         goes_on.store(false, Ordering::Relaxed);
         futures::future::try_join_all(clients).await.unwrap();
         assert!(path.caller.sum_of_stats("^http.upstream.*downstream_rq_2xx$").await > 0);
     }
 }
 
-/// Writes parts with pauses, and returns all that the other side sends.
-async fn converse(stream: TcpStream, parts: Vec<Vec<u8>>, waits: bool) -> Vec<u8> {
+/// Writes each part when the former ones have arrived, and returns all that the other side sends. `own` and `other` count the
+/// bytes that each side has received.
+async fn converse(
+    stream: TcpStream,
+    (parts, waits): (Vec<Vec<u8>>, bool),
+    own: &watch::Sender<usize>,
+    mut other: watch::Receiver<usize>,
+) -> Vec<u8> {
     let ((mut reader, mut writer), mut received) = (stream.into_split(), Vec::new());
-    if waits {
-        reader.read_buf(&mut received).await.unwrap();
-    }
     let write = async move {
+        own.subscribe().wait_for(|count| !waits || *count > 0).await.unwrap();
+        let mut written = 0;
         for part in parts {
             writer.write_all(&part).await.unwrap();
-            tokio::time::sleep(SECOND / 500).await;
+            written += part.len();
+            other.wait_for(|count| *count >= written).await.unwrap();
         }
     };
-    tokio::join!(write, reader.read_to_end(&mut received)).1.unwrap();
+    let read = async {
+        while reader.read_buf(&mut received).await.unwrap() > 0 {
+            own.send_replace(received.len());
+        }
+    };
+    timeout(DEADLINE, async { tokio::join!(write, read) }).await.expect("each part arrives");
     received
 }
 
@@ -270,8 +296,11 @@ async fn any_other_bytes_arrive_unchanged_in_any_split() {
         let (server, waiting) = (servers.recv().await.unwrap(), random.random_range(0..3));
         conversations.push(tokio::spawn(async move {
             let sent = (of_server.concat(), of_client.concat());
-            let received =
-                tokio::join!(converse(client, of_client, waiting == 0), converse(server, of_server, waiting == 1));
+            let [at_client, at_server] = [(); 2].map(|()| watch::Sender::new(0));
+            let received = tokio::join!(
+                converse(client, (of_client, waiting == 0), &at_client, at_server.subscribe()),
+                converse(server, (of_server, waiting == 1), &at_server, at_client.subscribe())
+            );
             assert!(
                 received == sent,
                 "{:?}",
