@@ -52,17 +52,17 @@ pub(super) async fn outside(
     mut reports: watch::Receiver<Report>,
     denied: watch::Sender<Option<BTreeSet<String>>>,
 ) {
-    let _ = reports.changed().await;
+    let (mut has_failed, _) = (false, reports.changed().await);
     loop {
         let round = async {
-            let clients = client.clone().with_service_tokens().await.ok()?.for_each_namespace().ok()?;
+            let clients = client.clone().with_service_tokens().await?.for_each_namespace()?;
             let of_services =
                 clients.iter().map(|client| (client, "/v1/config/service-defaults", Some(r#"Outside == "deny""#)));
             let (mut found, mut waits) = (BTreeSet::new(), Vec::new());
-            for (client, path, filter) in of_services.chain([(clients.first()?, "/v1/config/mesh", None)]) {
+            for (client, path, filter) in of_services.chain([(&clients[0], "/v1/config/mesh", None)]) {
                 let request = || client.get(path).param_if("filter", filter).param("stale", "");
-                let answer = request().send().await.ok()?;
-                let entries = answer.read::<Vec<Value>>().ok()?;
+                let answer = request().send().await.context(path)?;
+                let entries = answer.read::<Vec<Value>>().context(path)?;
                 let name = |entry: &Value| {
                     Some(entry["Name"].as_str().filter(|_| entry["Kind"] != "mesh").unwrap_or(WILDCARD).to_owned())
                 };
@@ -70,11 +70,14 @@ pub(super) async fn outside(
                 waits.push(Box::pin(request().param("index", &answer.index().max(1).to_string()).wait(WAIT).send()));
             }
             denied.send_replace(Some(found));
-            select_all(waits).await.0.ok()
+            select_all(waits).await.0.context("a blocking query")
         };
-        // Without the servers, the last answer stays. The other task reports that.
-        let has_answer = round.await.is_some();
-        sleep(if has_answer { EVERY } else { TIMEOUT }).await;
+        let fault = round.await.err().map(|fault: Failure| fault.to_string());
+        if let Some(fault) = fault.as_ref().and_then(|it| it.lines().next()).filter(|_| !has_failed) {
+            tracing::warn!("the rules for UDP stay as they are, because the setting Outside cannot be read: {fault}");
+        }
+        has_failed = fault.is_some();
+        sleep(if has_failed { TIMEOUT } else { EVERY }).await;
     }
 }
 
