@@ -33,10 +33,6 @@ pub(crate) struct Config {
     targets: ByName<Target>,
 }
 
-/// When the first connections of a cluster are replaced that has changed from TCP to HTTP. A called Envoy may have accepted
-/// them with its former listener, whose connections it closes after a second.
-const RENEWAL: Duration = Duration::from_millis(500);
-
 /// A listener that can serve.
 pub(crate) struct ActiveListener {
     /// The resources that the listener was assembled from.
@@ -451,6 +447,11 @@ impl Assembler<'_> {
             return check(known.speaks()).map(|()| Some(Arc::clone(known)));
         }
         let Some(cluster) = self.resources.clusters.get(name) else { return Ok(None) };
+        // This comes before all errors: the cluster arrives before its listener, and leaves `before` when it has none.
+        if let Some(before) = self.before.targets.get(name).filter(|_| !is_local) {
+            let is_declared = before.cluster.protocol == Protocol::Tcp && cluster.protocol != Protocol::Tcp;
+            cluster.connections.follow(&before.cluster.connections, is_declared);
+        }
         // When a service stops speaking HTTP, the cluster of its application changes before its listener does.
         if is_http
             && is_local
@@ -483,11 +484,6 @@ impl Assembler<'_> {
             }
         };
         let protocol = members.first().map_or(cluster.protocol, |member| member.speaks());
-        if protocol != Protocol::Tcp
-            && self.before.targets.get(name).is_some_and(|before| before.protocol == Protocol::Tcp)
-        {
-            cluster.connections.renewed_at.get_or_init(|| tokio::time::Instant::now() + RENEWAL);
-        }
         check(protocol)?;
         let identity = cluster.transport.as_ref().map(|tls| self.identity(tls)).transpose()?;
         let before = self.before.targets.get(name);

@@ -99,11 +99,8 @@ impl Usage {
 
     /// Whether the connection may have another request. The first one is always allowed.
     fn is_allowed(&self, settings: &ConnectionSettings) -> bool {
-        let is_young = || {
-            settings.age_max.is_none_or(|most| clock::now() - self.begun < most)
-                && settings.renewed_at.get().is_none_or(|at| self.begun >= *at || clock::now() < *at)
-        };
-        self.requests == 0 || (settings.requests_max.is_none_or(|most| self.requests < most) && is_young())
+        let has_room = settings.requests_max.is_none_or(|most| self.requests < most);
+        self.requests == 0 || (has_room && !settings.is_too_old(self.begun))
     }
 }
 

@@ -1,7 +1,9 @@
 //! How long a cluster keeps its connections to endpoints.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
+use tokio::time::Instant;
 use weft_proto::PINGS_METADATA;
 use weft_proto::envoy::cluster::Cluster as Wire;
 use weft_proto::envoy::extension::upstream_http::HttpProtocolOptions;
@@ -9,20 +11,26 @@ use weft_proto::envoy::extension::upstream_http::http_protocol_options::Upstream
 use weft_proto::envoy::extension::upstream_http::http_protocol_options::explicit_http_config::ProtocolConfig;
 use weft_proto::google::protobuf::value::Kind;
 
+use crate::clock;
 use crate::decode::refuse::{only, refuse};
 use crate::decode::{Fault, duration};
 
 /// How long a connection without requests is kept by default. Envoy keeps it for an hour.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
+/// How long a called Envoy may still accept connections with its TCP listener after the cluster has changed to HTTP. It closes
+/// them a second after its own change, so in this time only connections younger than [`CHANGE_AGE_MAX`] get requests.
+const CHANGE: Duration = Duration::from_secs(10);
+const CHANGE_AGE_MAX: Duration = Duration::from_millis(300);
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConnectionSettings {
-    /// From this time on, older connections get no further request.
-    pub(crate) renewed_at: std::sync::OnceLock<tokio::time::Instant>,
+    /// The end of the [`CHANGE`] of the protocol.
+    pub(super) changes_until: OnceLock<Instant>,
     /// How long a connection without requests is kept; `None`: unlimited.
     pub(crate) idle_max: Option<Duration>,
     /// How long after its beginning a connection gets new requests; `None`: unlimited.
-    pub(crate) age_max: Option<Duration>,
+    pub(super) age_max: Option<Duration>,
     /// The maximum number of requests on a connection; `None`: unlimited.
     pub(crate) requests_max: Option<u32>,
     /// `None`: the settings of all TCP connections apply.
@@ -67,12 +75,25 @@ impl ConnectionSettings {
             age_max: common.max_connection_duration.map(duration),
             requests_max: common.max_requests_per_connection.map(|most| most.value).filter(|most| *most > 0),
             keepalive,
-            renewed_at: std::sync::OnceLock::new(),
+            changes_until: OnceLock::new(),
             pings: http
                 .and_then(Pings::of_options)
                 .or_else(|| Pings::of_metadata(wire))
                 .filter(|pings| !pings.interval.is_zero() && !pings.timeout.is_zero()),
         })
+    }
+
+    /// Takes the place of the `former` settings of the cluster, whose protocol `is_declared` as HTTP now.
+    pub(crate) fn follow(&self, former: &Self, is_declared: bool) {
+        if let Some(end) = is_declared.then(|| Instant::now() + CHANGE).or_else(|| former.changes_until.get().copied()) {
+            self.changes_until.get_or_init(|| end);
+        }
+    }
+
+    /// Whether a connection from the time `begun` gets no further request.
+    pub(crate) fn is_too_old(&self, begun: Instant) -> bool {
+        let of_change = self.changes_until.get().filter(|end| begun < **end).map(|_| CHANGE_AGE_MAX);
+        [self.age_max, of_change].into_iter().flatten().any(|most| clock::now() - begun >= most)
     }
 }
 

@@ -87,7 +87,7 @@ fn limits_of_connections_and_retries_are_read() {
         requests_max: Some(7),
         keepalive,
         pings: None,
-        renewed_at: Default::default(),
+        changes_until: Default::default(),
     };
     assert_eq!((cluster.protocol, cluster.connections), (Protocol::Http2, expected));
 }
