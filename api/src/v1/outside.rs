@@ -23,6 +23,7 @@ const WINDOW_USUAL: Duration = Duration::from_secs(3600);
 /// Returns the hosts that services have called, or with `host` the row that a connection to it would get.
 pub(crate) async fn list(call: Call) -> Outcome {
     let query = edges::query(&call, WINDOW_USUAL)?;
+    let (answers, servers) = call.host.server()?.all.ask(OUTSIDE_CALLS, &query, ANSWER_MAX).await.split();
     if let Some(host) = call.query.get("host") {
         let from =
             query.from.ok_or_else(|| ApiError::bad_request("from is missing: host needs the calling service"))?;
@@ -31,12 +32,11 @@ pub(crate) async fn list(call: Call) -> Outcome {
         })?;
         call.require_now(&access::service(&asked.from, AccessLevel::Read))?;
         let state = call.host.store.current();
-        let calls = rows(&call, &StateView::new(&state), &call.acl_filter(&state)?, vec![asked]);
+        let calls = rows(&call, &StateView::new(&state), &call.acl_filter(&state)?, &answers, vec![asked]);
         let mut open = outside::callers(&StateView::new(&state), false);
         open.retain(|name| calls.iter().any(|row| row.from == *name));
         return Ok(Answer::json(OutsideAnswer { calls, not_transparent: open, ..OutsideAnswer::default() }));
     }
-    let (answers, servers) = call.host.server()?.all.ask(OUTSIDE_CALLS, &query, ANSWER_MAX).await.split();
     let state = call.host.store.current();
     let (view, filter) = (StateView::new(&state), call.acl_filter(&state)?);
     let is_shown = |name: &ServiceName| {
@@ -49,7 +49,7 @@ pub(crate) async fn list(call: Call) -> Outcome {
     not_transparent.retain(is_shown);
     let mut calls = OutsideCall::merge(&answers);
     calls.retain(|one| is_shown(&one.from));
-    let (calls, other_datacenters) = (rows(&call, &view, &filter, calls), state.other_members());
+    let (calls, other_datacenters) = (rows(&call, &view, &filter, &answers, calls), state.other_members());
     Ok(Answer::json(OutsideAnswer { servers, calls, not_known, not_transparent, other_datacenters }))
 }
 
@@ -66,14 +66,19 @@ fn asked(from: ServiceName, text: &str) -> Option<OutsideCall> {
     })
 }
 
-fn rows(call: &Call, view: &StateView<'_>, filter: &AclFilter<'_>, calls: Vec<OutsideCall>) -> Vec<OutsideRow> {
+fn rows(call: &Call, view: &StateView<'_>, filter: &AclFilter<'_>, answers: &[OutsideCalls], calls: Vec<OutsideCall>) -> Vec<OutsideRow> {
     let (destinations, rules) = (Destinations::of(view), call.calls(view));
     let row = |one: OutsideCall| {
         let (host, OutsideCall { from, name, addresses, port, connections, refused, last }) = (one.host(), one);
         let called = Called { name: name.as_deref(), address: addresses.first().copied(), port };
-        let Ruling { is_allowed, destination } = destinations.ruling(view, rules.default_policy(), &from, called);
+        let ruling = destinations.ruling(view, rules.default_policy(), &from, called);
+        let is_refused_by_envoy = ruling.is_allowed
+            && OutsideCalls::has_envoy(answers, view, &from)
+            && destinations.envoy_refuses(view, rules.default_policy(), &from, called);
+        let Ruling { is_allowed, destination } = if is_refused_by_envoy { Ruling::default() } else { ruling };
         let may_read = |to: &ServiceName| filter.allows(&Permission::Intention(to.to_string(), AccessLevel::Read));
         let rule = match &destination {
+            None if is_refused_by_envoy => "Envoy, which only connects to allowed networks".to_owned(),
             None => format!("Outside = {}", if is_allowed { "allow" } else { "deny" }),
             Some(to) if !may_read(to) => "intentions that the token may not read".to_owned(),
             Some(to) => match rules.guard(to).deciding(&weft_mesh::call::Caller::own(&from)) {

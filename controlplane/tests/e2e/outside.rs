@@ -8,7 +8,7 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use weft_testkit::{Agent, Process, SECOND, Scratch, in_own_network, run, until_ok};
+use weft_testkit::{Agent, Process, ProxyKind, SECOND, Scratch, Sidecar, free_port, in_own_network, run, until_ok};
 
 use crate::transparent::sh;
 use crate::transparent_machine::{Unit, call, command, neighbour, output, until_answered};
@@ -23,6 +23,8 @@ class Handler(s.StreamRequestHandler):
         if port == 25:
             self.wfile.write(f"{text}\n".encode())
             return self.rfile.readline()
+        if self.client_address[0].endswith("10.79.0.9"):
+            text += " by the gateway"
         while self.rfile.readline().strip():
             pass
         self.wfile.write(f"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {len(text)}\r\n\r\n{text}".encode())
@@ -169,6 +171,25 @@ impl Machine {
         self.weft(&format!("explain job {host}:443"), 2).await;
     }
 
+    /// Gives `web` a wildcard and a network behind a gateway, whose calls come from 10.79.0.9.
+    async fn gateway(&self, kind: ProxyKind) -> Sidecar {
+        sh("ip addr add 10.79.0.9/24 dev to79");
+        sh("ip route add 10.79.0.0/24 dev to79 src 10.79.0.9 table 79");
+        sh("ip rule add uidrange 0-0 to 10.79.0.0/24 table 79");
+        let destination = json!({ "Addresses": ["*.files.test", "10.79.0.4/31"], "Ports": [25, 80, 443] });
+        for entry in [
+            json!({ "Kind": "service-defaults", "Name": "far", "Destination": destination }),
+            json!({ "Kind": "terminating-gateway", "Name": "out", "Services": [{ "Name": "far" }] }),
+        ] {
+            self.agent.write_config(&entry).await;
+        }
+        let gateway = kind.gateway(&self.scratch, &self.agent, "terminating", "out", free_port(), &[]).await;
+        self.weft("intention create web far", 0).await;
+        self.weft("intention create --deny * far", 0).await;
+        self.weft("operator policy set-outside deny --wait", 0).await;
+        gateway
+    }
+
     /// An open connection ends with the intention that has allowed it.
     async fn a_deny_closes_connections(&self, destination: &str) {
         let mut held = Process::start("held", &mut command(&self.client(WEB, "mail.test hold")), self.scratch.path());
@@ -227,6 +248,33 @@ async fn wefts_proxy_reaches_only_allowed_hosts() {
 }
 
 #[tokio::test]
+async fn a_gateway_resolves_wildcards_and_reaches_networks() {
+    if !in_own_network() {
+        return;
+    }
+    let machine = Machine::start("weft").await;
+    let _gateway = machine.gateway(ProxyKind::Own).await;
+    until_answered(WEB, "https://a.files.test", "10.79.0.3 by the gateway").await;
+    for (caller, url, answer) in [
+        (WEB, "https://a.files.test --resolve a.files.test:443:10.79.0.2", "10.79.0.3 by the gateway"),
+        (WEB, "http://other.test", "10.79.0.5 by the gateway"),
+        (WEB, "https://own.files.test --resolve own.files.test:443:10.79.0.2", ""),
+        (WEB, "https://unknown.files.test --resolve unknown.files.test:443:10.79.0.2", ""),
+        (WEB, "https://pay.test", ""),
+        (JOB, "https://a.files.test", ""),
+        (JOB, "http://other.test", ""),
+    ] {
+        assert_eq!(call(caller, url).await, answer, "{url}");
+    }
+    machine.until_listed("web", "a.files.test", "web => far").await;
+    machine.weft("explain web https://b.files.test", 0).await;
+    machine.destination("closer", &["a.files.test"], &[80]).await;
+    assert_eq!(call(WEB, "http://a.files.test").await, "10.79.0.3");
+    machine.a_deny_closes_connections("far").await;
+    assert!(machine.weft("edges --outside --from out", 0).await.lines().all(|line| !line.starts_with("out ")));
+}
+
+#[tokio::test]
 async fn envoy_reaches_only_allowed_networks() {
     if !in_own_network() {
         return;
@@ -241,4 +289,7 @@ async fn envoy_reaches_only_allowed_networks() {
     machine.a_deny_closes_connections("mail").await;
     machine.weft("operator policy set-outside allow --wait", 0).await;
     assert_eq!([call(JOB, "https://other.test").await, call(JOB, "http://a.files.test").await], ["", "10.79.0.3"]);
+    let _gateway = machine.gateway(ProxyKind::Own).await;
+    assert_eq!([call(WEB, "https://a.files.test").await, call(WEB, "https://other.test").await], ["", ""]);
+    assert!(machine.weft("explain web https://10.79.0.5", 2).await.contains("refused by Envoy"));
 }

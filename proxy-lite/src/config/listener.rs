@@ -195,8 +195,11 @@ impl Listener {
             if let Some(own) = metadata.filter_metadata.get(outside::METADATA) {
                 let text = own.fields.get(outside::METADATA).and_then(|value| value.kind.as_ref());
                 let rules = if let Some(Kind::StringValue(text)) = text { outside::Rules::parse(text) } else { None };
-                proxy.outside = Some(Arc::new(rules.ok_or_else(|| format!("{} is invalid", outside::METADATA))?));
-                proxy.clusters = vec![(outside::CLUSTER.to_owned(), 1)];
+                let rules = rules.ok_or_else(|| format!("{} is invalid", outside::METADATA))?;
+                let gateways = rules.list.iter().filter_map(|rule| Some((rule.via.clone()?, 0)));
+                proxy.clusters = std::iter::once((outside::CLUSTER.to_owned(), 1)).chain(gateways).collect();
+                proxy.clusters.dedup();
+                proxy.outside = Some(Arc::new(rules));
             }
         }
         let has_hops = matches!(&service, FilterChain::Http { rules, .. } if rules.trusted_hops > Some(0));

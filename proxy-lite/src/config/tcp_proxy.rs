@@ -13,7 +13,7 @@ use crate::filter::{AuthorizationService, ConnectionRate};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TcpProxy {
-    /// The clusters with their weights. A weight is never 0. Without a cluster, connections are closed.
+    /// The clusters with their weights. Only a rule of `outside` selects one with the weight 0. Without a cluster, connections are closed.
     pub(crate) clusters: Vec<(String, u32)>,
     /// The cluster of a connection is the one with the server name of its TLS handshake.
     pub(crate) is_by_server_name: bool,

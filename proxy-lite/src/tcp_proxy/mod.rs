@@ -6,6 +6,7 @@ mod outside;
 mod streams;
 
 use std::cell::Cell;
+use std::ops::ControlFlow::{Break, Continue};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
@@ -21,7 +22,7 @@ use crate::conn::{Conn, Connection, Ends};
 use crate::listener::{ActiveListener, ListenerHandle, Service, Tcp};
 use crate::request::Check;
 use crate::routes::hash_of_source;
-use crate::stats::WorkerStats;
+use crate::stats::{Active, ListenerStats, WorkerStats};
 use crate::tls::Peer;
 use crate::upstream::{Choice, Client, Connected, PoolError, Pools, TRIES_MAX, Target, Want, connect};
 use detection::Detection;
@@ -77,7 +78,7 @@ pub(crate) async fn serve(
     let log = Log::begin(&live, target, down.ends, caller.as_deref());
     let detection = Detection::new(target, &current, tcp.proxy.detects_protocol.then_some(carries_http));
     let next = if tcp.proxy.outside.is_some() {
-        Box::pin(outside::serve(&mut down, (&log, target), tcp, &current)).await
+        Box::pin(serve_outside(&mut down, (&log, target), tcp, (&current, &pools))).await
     } else if matches!(target.cluster.discovery, Discovery::Called) {
         serve_called(&mut down, (&log, target), tcp, &current, detection).await
     } else {
@@ -99,14 +100,8 @@ pub(crate) async fn serve(
     None
 }
 
-/// Forwards a connection to an endpoint of a cluster, if the filters of its listener allow it.
-async fn serve_balanced(
-    down: &mut Conn,
-    (log, target): (&Log<'_>, &Arc<Target>),
-    tcp: &Tcp,
-    (current, pools): (&ListenerHandle, &Rc<Pools>),
-    mut detection: Detection<'_>,
-) -> Next {
+/// Applies the filters of a listener to a connection. The error is the entry of the access log.
+async fn admit<'a>(log: &'a Log<'_>, tcp: &Tcp, pools: &Rc<Pools>) -> Result<Active<ListenerStats>, Box<Entry<'a>>> {
     let Log { live, caller, .. } = *log;
     // Only the chain in which a transparent proxy closes denied connections has this log.
     if live.logs.has_refusals {
@@ -122,21 +117,63 @@ async fn serve_balanced(
         if live.connection_logs.has_refusals {
             crate::access_log::agent::refused_connection(&log.entry());
         }
-        return log.write(down, &Entry { termination, ..log.entry() });
+        return Err(Box::new(Entry { termination, ..log.entry() }));
     }
-    let Some(_admitted) = live.stats.admit(live.admission.connections_max) else {
-        return log.write(down, &Entry { flags: Flags::RATE_LIMITED, ..log.entry() });
+    let Some(admitted) = live.stats.admit(live.admission.connections_max) else {
+        return Err(Box::new(Entry { flags: Flags::RATE_LIMITED, ..log.entry() }));
     };
     if !tcp.proxy.rates.iter().all(|rate| rate.admit(clock::since_start())) {
         live.stats.limited(true);
-        return log.write(down, &Entry { flags: Flags::RATE_LIMITED, ..log.entry() });
+        return Err(Box::new(Entry { flags: Flags::RATE_LIMITED, ..log.entry() }));
     }
     for authorizer in tcp.authorizers() {
         let check = Check::new(authorizer, live, log.ends.as_ref(), caller, "");
         if !Box::pin(check.allows_connection(pools)).await {
-            return log.write(down, &Entry { flags: Flags::UNAUTHORIZED_EXTERNAL_SERVICE, ..log.entry() });
+            return Err(Box::new(Entry { flags: Flags::UNAUTHORIZED_EXTERNAL_SERVICE, ..log.entry() }));
         }
     }
+    Ok(admitted)
+}
+
+/// Forwards a connection to a host outside the mesh: that of the application, or at a terminating gateway that of a caller.
+async fn serve_outside(
+    down: &mut Conn,
+    (log, target): (&Log<'_>, &Target),
+    tcp: &Tcp,
+    (current, pools): (&ListenerHandle, &Rc<Pools>),
+) -> Next {
+    if log.live.secured.is_none() {
+        return match outside::serve(down, (log, target), tcp, current).await {
+            Break(next) => next,
+            Continue(gateway) => {
+                let log = Log::begin(log.live, &gateway, down.ends, None);
+                serve_balanced(down, (&log, &gateway), tcp, (current, pools), Detection::new(&gateway, current, None)).await
+            }
+        };
+    }
+    let _admitted = match admit(log, tcp, pools).await {
+        Ok(admitted) => admitted,
+        Err(entry) => return log.write(down, &entry),
+    };
+    tokio::select! {
+        next = outside::serve_caller(down, (log, target), tcp, current) => next,
+        () = until_denied(current, tcp, log.caller) => Next::Close,
+    }
+}
+
+/// Forwards a connection to an endpoint of a cluster, if the filters of its listener allow it.
+async fn serve_balanced(
+    down: &mut Conn,
+    (log, target): (&Log<'_>, &Arc<Target>),
+    tcp: &Tcp,
+    (current, pools): (&ListenerHandle, &Rc<Pools>),
+    mut detection: Detection<'_>,
+) -> Next {
+    let Log { live, caller, .. } = *log;
+    let _admitted = match admit(log, tcp, pools).await {
+        Ok(admitted) => admitted,
+        Err(entry) => return log.write(down, &entry),
+    };
     let hash = down.ends.filter(|_| tcp.proxy.hashes_source).map(|(remote, _)| hash_of_source(remote.ip()));
     let client = down.ends.map(|ends| Client { ends, has_identity: caller.is_some() });
     let (choice, tries_max) =

@@ -5,17 +5,19 @@
 //!        └─not known─> wait for a name ──────┴─> rules, with the name ─> an address of this name, the called one, or none
 //! ```
 //!
-//! No byte passes before the rules have decided. A name is the claim of the client, so the proxy resolves it itself.
+//! No byte passes before the rules have decided. A name is the claim of the client, so the proxy resolves it itself. A rule
+//! may lead to a terminating gateway instead, which then does the same with the same bytes.
 
 use std::cell::Cell;
 use std::net::{IpAddr, SocketAddr};
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{sleep, timeout};
-use weft_names::outside::{Called, Pattern, Rules};
+use weft_names::outside::{Called, Pattern, Rule, Rules};
 
 use super::addresses::{self, RECENT, URGENT};
 use super::{Log, Next};
@@ -24,13 +26,16 @@ use crate::access_log::{Entry, Flags};
 use crate::address::NetAddr;
 use crate::clock;
 use crate::conn::{Conn, HalfClose, tunnel};
-use crate::inspect::{INSPECTED_MAX, Unparsed, host};
+use crate::inspect::{INSPECTED_MAX, Unparsed, host, proxy_header};
 use crate::listener::{ListenerHandle, Service, Tcp};
 use crate::upstream::{Connected, Target, Want, connect};
 
 /// How long a silent client waits before the hosts of the rules are resolved, and before it is refused.
 const SILENCE: Duration = Duration::from_millis(100);
 const NAME_MAX: Duration = Duration::from_secs(1);
+
+/// How long a terminating gateway waits for the address that a caller's application has called.
+const HEADER_MAX: Duration = Duration::from_secs(10);
 
 /// The number of addresses of a name that are tried.
 const TRIES_MAX: usize = 3;
@@ -45,16 +50,43 @@ enum First {
     Failed,
 }
 
+/// Serves the connection of a sidecar at a terminating gateway.
+pub(super) async fn serve_caller(down: &mut Conn, to: (&Log<'_>, &Target), tcp: &Tcp, current: &ListenerHandle) -> Next {
+    let header = async {
+        loop {
+            match proxy_header::read(&down.input) {
+                Err(Unparsed::Incomplete) if down.input.len() < INSPECTED_MAX => {}
+                header => return header.ok(),
+            }
+            down.fill().await.ok().filter(|read| *read > 0)?;
+        }
+    };
+    let Ok(Some(header)) = timeout(HEADER_MAX, header).await else { return to.0.write(down, &to.0.entry()) };
+    down.consume(header.length);
+    // No network lets a caller reach the gateway's own machine, or the metadata service of its cloud.
+    let is_safe = |called: &SocketAddr| {
+        addresses::is_outside(called.ip().to_canonical())
+            || newest(current).is_some_and(|rules| !rules.allows(about(*called, None)))
+    };
+    down.called = header.ends.map(|(_, called)| called).filter(is_safe);
+    serve(down, to, tcp, current).await.break_value().unwrap_or(Next::Close)
+}
+
+/// `Continue`: the connection goes to this cluster of a terminating gateway, and its input begins with the called address.
 pub(super) async fn serve(
     down: &mut Conn,
     (log, target): (&Log<'_>, &Target),
     tcp: &Tcp,
     current: &ListenerHandle,
-) -> Next {
-    let Some((called, rules)) = down.called.zip(newest(current)) else { return Next::Close };
+) -> ControlFlow<Next, Arc<Target>> {
+    let Some((called, rules)) = down.called.zip(newest(current)) else { return Break(Next::Close) };
     let called = SocketAddr::new(called.ip().to_canonical(), called.port());
+    // The caller's own sidecar reports a connection that passes a gateway.
+    let tell: Tell = if log.caller.is_some() { |_, _, _| {} } else { agent::outside };
     let mut early = None;
-    let first = if is_open(&rules, called) {
+    let first = if gateway(&rules, called, None).is_some() && !rules.at(called.port()).any(|it| it.pattern.is_name()) {
+        First::NoName
+    } else if is_open(&rules, called) {
         early = Some(open(target, called).await);
         match early.as_mut().and_then(Option::as_mut) {
             Some(up) => tokio::select! {
@@ -71,20 +103,25 @@ pub(super) async fn serve(
     if matches!(first, First::Failed) {
         early.flatten().into_iter().for_each(Conn::reset);
         log.write(down, &log.entry());
-        return Next::Reset;
+        return Break(Next::Reset);
     }
     // A silent client may have waited long.
     let rules = newest(current).unwrap_or(rules);
     let name = name(down, first, (&rules, called), early.is_some()).await;
+    if let Some(cluster) = gateway(&rules, called, name.as_deref()) {
+        tell(called, name.as_deref(), Outcome::Opened);
+        down.input.splice(..0, proxy_header::write(true, Some((called, called))));
+        return gateway_cluster(current, cluster).map_or(Break(Next::Reset), Continue);
+    }
     let candidates = candidates(&rules, called, name.as_deref()).await;
     if candidates.is_empty() {
         tracing::debug!(listener = log.live.name, name, "a connection to {called} is refused");
-        agent::outside(called, name.as_deref(), Outcome::Refused);
+        tell(called, name.as_deref(), Outcome::Refused);
         log.write(down, &Entry { termination: Some("outside_denied"), ..log.entry() });
-        return Next::Reset;
+        return Break(Next::Reset);
     }
     let is_verified = Rc::new(Cell::new(candidates != [called.ip()]));
-    spawn_local(report(Arc::clone(&rules), called, name.clone(), Rc::clone(&is_verified)));
+    spawn_local(report(tell, Arc::clone(&rules), called, name.clone(), Rc::clone(&is_verified)));
     let (mut opened, mut address) = (early.filter(|_| candidates[0] == called.ip()), called);
     for other in &candidates[usize::from(opened.is_some())..] {
         if opened.as_ref().is_none_or(Option::is_none) {
@@ -96,12 +133,12 @@ pub(super) async fn serve(
     let entry = Entry { upstream: Some(&address), attempts: 1, ..log.entry() };
     let Some(mut up) = opened.flatten() else {
         log.write(down, &Entry { flags: Flags::UPSTREAM_CONNECTION_FAILURE, ..entry });
-        return Next::Reset;
+        return Break(Next::Reset);
     };
     let mut unobserved = ();
     let has_failed = tokio::select! {
         biased;
-        () = until_denied(current, (called, name), rules, &is_verified) => true,
+        () = until_denied((current, tell), (called, name), rules, &is_verified) => true,
         ended = tunnel(down, &mut up, tcp.proxy.idle, HalfClose::Allowed, &mut unobserved) => ended.is_err(),
     };
     target.stats.sent(up.sent);
@@ -109,9 +146,22 @@ pub(super) async fn serve(
     log.write(down, &entry);
     if has_failed {
         up.reset();
-        return Next::Reset;
+        return Break(Next::Reset);
     }
-    Next::Close
+    Break(Next::Close)
+}
+
+/// Reports a connection to the agent.
+type Tell = fn(SocketAddr, Option<&str>, Outcome);
+
+/// The cluster of the terminating gateway that an allowed connection has to pass.
+fn gateway<'a>(rules: &'a Rules, called: SocketAddr, name: Option<&str>) -> Option<&'a str> {
+    rules.deciding(about(called, name)).filter(|rule| rule.is_allowed)?.via.as_deref()
+}
+
+fn gateway_cluster(current: &ListenerHandle, name: &str) -> Option<Arc<Target>> {
+    let Service::Tcp(tcp) = &current.get()?.service else { return None };
+    tcp.target_named(name).filter(|target| target.cluster.name == name).map(|target| Arc::clone(target.member()))
 }
 
 const fn about(called: SocketAddr, name: Option<&str>) -> Called<'_> {
@@ -143,6 +193,11 @@ fn hosts(rules: &Rules, port: u16) -> impl Iterator<Item = (&str, bool)> {
 
 /// Whether the proxy may connect to an address before it knows a name, so that a server that speaks first does not wait.
 fn is_open(rules: &Rules, called: SocketAddr) -> bool {
+    // A firewall may drop the packets that go around a gateway.
+    let has_gateway = |rule: &Rule| rule.via.is_some() && rule.pattern.is_name();
+    if gateway(rules, called, None).is_some() || rules.at(called.port()).any(has_gateway) {
+        return false;
+    }
     let has_address = |name| addresses::known(name).contains(&called.ip());
     let is_harmless = |(name, is_allowed)| is_allowed || (addresses::was_asked(name, RECENT) && !has_address(name));
     (rules.allows(about(called, None)) && hosts(rules, called.port()).all(is_harmless))
@@ -184,13 +239,17 @@ async fn name(down: &mut Conn, first: First, (rules, called): (&Rules, SocketAdd
             name
         }
     };
-    // A name that no rule has must not hide the address of a denied host.
+    Some(if is_open { claim } else { unhidden(rules, called, claim).await })
+}
+
+/// The name by which a claim is judged. A name that no rule has must not hide the address of a denied host.
+async fn unhidden(rules: &Rules, called: SocketAddr, claim: String) -> String {
     let is_unlisted = rules.deciding(about(called, Some(&claim))).is_none_or(|rule| !rule.pattern.is_name());
-    let may_hide = is_unlisted && is_allowed && !is_open && rules.denies_name(called.port());
+    let may_hide = is_unlisted && rules.allows(about(called, None)) && rules.denies_name(called.port());
     if may_hide && !addresses::resolve(&claim, called.ip(), URGENT).await.contains(&called.ip()) {
-        return host_at(rules, called).await.or(Some(claim));
+        return host_at(rules, called).await.unwrap_or(claim);
     }
-    Some(claim)
+    claim
 }
 
 /// The host of a rule that has this address. An allowed one goes first.
@@ -217,7 +276,8 @@ async fn candidates(rules: &Rules, called: SocketAddr, name: Option<&str>) -> Ve
     if !rules.allows(about(called, name)) {
         return Vec::new();
     }
-    let needs_name = !rules.allows(about(called, None)) || rules.denies_name(called.port());
+    let is_direct = rules.allows(about(called, None)) && gateway(rules, called, None).is_none();
+    let needs_name = !is_direct || rules.denies_name(called.port());
     let rule = rules.deciding(about(called, name)).filter(|rule| needs_name && rule.pattern.is_name());
     let Some((name, rule)) = name.zip(rule) else { return vec![called.ip()] };
     let mut all = addresses::resolve(name, called.ip(), URGENT).await;
@@ -253,14 +313,14 @@ async fn reported_name(
 }
 
 /// Reports a new connection, which does not wait for the lookups.
-async fn report(rules: Arc<Rules>, called: SocketAddr, name: Option<String>, is_verified: Rc<Cell<bool>>) {
-    agent::outside(called, reported_name(&rules, called, name, &is_verified).await.as_deref(), Outcome::Opened);
+async fn report(tell: Tell, rules: Arc<Rules>, called: SocketAddr, name: Option<String>, is_verified: Rc<Cell<bool>>) {
+    tell(called, reported_name(&rules, called, name, &is_verified).await.as_deref(), Outcome::Opened);
 }
 
 /// Reports a connection every minute, and returns when the rules deny it. A name allows it only if it `is_verified` that the
 /// connection has reached an address of that name.
 async fn until_denied(
-    current: &ListenerHandle,
+    (current, tell): (&ListenerHandle, Tell),
     (called, claim): (SocketAddr, Option<String>),
     mut judged: Arc<Rules>,
     is_verified: &Cell<bool>,
@@ -276,12 +336,16 @@ async fn until_denied(
             continue;
         }
         pause.set(sleep(agent::REPORT_AGAIN));
-        let name = reported_name(&rules, called, claim.clone(), is_verified).await;
+        let name = match reported_name(&rules, called, claim.clone(), is_verified).await {
+            Some(name) if !is_verified.get() => Some(unhidden(&rules, called, name).await),
+            name => name,
+        };
         let is_proven = name != claim || is_verified.get() || rules.allows(about(called, None));
-        if !rules.allows(about(called, name.as_deref())) || !is_proven {
-            return agent::outside(called, name.as_deref(), Outcome::Refused);
+        let has_gateway = gateway(&rules, called, name.as_deref()).is_some();
+        if !rules.allows(about(called, name.as_deref())) || !is_proven || has_gateway {
+            return tell(called, name.as_deref(), Outcome::Refused);
         }
-        agent::outside(called, name.as_deref(), Outcome::StillOpen);
+        tell(called, name.as_deref(), Outcome::StillOpen);
         judged = rules;
     }
 }

@@ -41,6 +41,9 @@ pub struct Rule {
     pub is_allowed: bool,
     /// The end of the grant that allows it, in milliseconds since 1970.
     pub until: Option<u64>,
+    /// The connections pass a terminating gateway. The proxy gets the name of its cluster, and sends it a header of the PROXY
+    /// protocol with the called address first.
+    pub via: Option<String>,
 }
 
 /// The rules of one caller.
@@ -115,6 +118,16 @@ impl Pattern {
         }
     }
 
+    /// Whether it has more than one host.
+    #[must_use]
+    pub fn is_range(&self) -> bool {
+        match self {
+            Self::Network(network) => *network != Network::around(network.address(), 128),
+            Self::Host(_) => false,
+            Self::Suffix(_) => true,
+        }
+    }
+
     #[must_use]
     pub const fn is_name(&self) -> bool {
         !matches!(self, Self::Network(_))
@@ -148,7 +161,14 @@ impl Rules {
 
     #[must_use]
     pub fn allows_all(&self) -> bool {
-        !self.denies_others && self.list.iter().all(|rule| rule.is_allowed && rule.until.is_none())
+        !self.denies_others && self.list.iter().all(|rule| rule.is_allowed && rule.until.is_none() && rule.via.is_none())
+    }
+
+    /// The rules of a proxy that cannot tell a terminating gateway the host.
+    #[must_use]
+    pub fn without_gateways(mut self) -> Self {
+        self.list.iter_mut().for_each(|rule| rule.is_allowed &= rule.via.take().is_none());
+        self
     }
 
     pub fn at(&self, port: u16) -> impl Iterator<Item = &Rule> {
@@ -186,14 +206,15 @@ impl Rules {
     }
 }
 
-/// `deny +*.example.com,443 -192.0.2.0/24,22`. The end of a grant follows its port.
+/// `deny +*.example.com,443 -192.0.2.0/24,22`. The end of a grant follows its port, and a gateway follows `>`.
 impl fmt::Display for Rules {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.denies_others { "deny" } else { "allow" })?;
         let sign = |rule: &Rule| if rule.is_allowed { '+' } else { '-' };
         self.list.iter().try_for_each(|rule| {
             write!(f, " {}{},{}", sign(rule), rule.pattern, rule.port)?;
-            rule.until.map_or(Ok(()), |until| write!(f, ",{until}"))
+            rule.until.map_or(Ok(()), |until| write!(f, ",{until}"))?;
+            rule.via.as_ref().map_or(Ok(()), |via| write!(f, ">{via}"))
         })
     }
 }
@@ -202,6 +223,7 @@ impl Rules {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let rule = |word: &str| {
+            let (word, via) = word.split_once('>').map_or((word, None), |(word, via)| (word, Some(via.to_owned())));
             let (pattern, port) = word.strip_prefix(['+', '-'])?.split_once(',')?;
             let (port, until) = port.split_once(',').map_or((port, None), |(port, until)| (port, Some(until)));
             let until = until.map(str::parse).transpose().ok()?;
@@ -210,6 +232,7 @@ impl Rules {
                 port: port.parse().ok()?,
                 is_allowed: word.starts_with('+'),
                 until,
+                via,
             })
         };
         let mut words = text.split(' ');
@@ -263,6 +286,13 @@ mod tests {
         let rules = Rules::parse("allow +a.test,443,9 +b.test,443,7").unwrap();
         assert_eq!((rules.next_end(), rules.allows_all()), (Some(7), false));
         assert_eq!(rules.at_time(7).to_string(), "allow +a.test,443,9 -b.test,443");
+    }
+
+    #[test]
+    fn a_proxy_without_gateways_refuses_their_hosts() {
+        let rules = Rules::parse("allow +*.a.test,443,9>a.b +b.test,443").unwrap();
+        assert_eq!(rules.to_string(), "allow +*.a.test,443,9>a.b +b.test,443");
+        assert_eq!(rules.without_gateways().to_string(), "allow -*.a.test,443,9 +b.test,443");
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! `Destination` of `service-defaults`: addresses outside the mesh that transparent proxies call through a terminating
-//! gateway. Each address is a subset of the service, so that the server name tells the gateway which one was called.
+//! gateway. Each address is a subset of the service, so that the server name tells the gateway which one was called. Wildcards
+//! and networks share the subset [`RANGES`], whose connections begin with the called address.
 
 use weft_model::config_entry::{Destination, Kind, ServiceDefaults};
 use weft_model::discovery_chain::{Target, digest};
@@ -7,6 +8,8 @@ use weft_model::{ServiceName, Topic, TransparentTopic};
 use weft_state::StateView;
 
 use crate::endpoints::{Endpoint, Endpoints, Named};
+
+pub(crate) const RANGES: &str = "destination-ranges";
 
 /// All destinations, by their services. The result does not depend on other `service-defaults`.
 pub(crate) fn all(view: &StateView<'_>) -> Vec<(ServiceName, Destination)> {
@@ -18,9 +21,9 @@ pub(crate) fn all(view: &StateView<'_>) -> Vec<(ServiceName, Destination)> {
         .collect()
 }
 
-/// Each address of a destination behind a gateway with each port, and the name of their subset.
+/// Each single address of a destination behind a gateway with each port, and the name of their subset.
 pub(crate) fn subsets(destination: &Destination) -> impl Iterator<Item = (&str, u16, String)> {
-    destination.sockets().filter(|_| !destination.direct).map(|(address, port)| {
+    destination.sockets().filter(|(address, _)| !destination.direct && !Destination::is_range(address)).map(|(address, port)| {
         let key = if destination.ports.is_empty() { address.to_owned() } else { format!("{address} {port}") };
         (address, port, format!("destination-{}", digest(&key)))
     })
@@ -37,7 +40,8 @@ pub(crate) fn endpoints(view: &StateView<'_>, target: &Target) -> Option<Endpoin
             Err(_) => found.names.extend(host(address).map(|host| Named { host, port, weight: 1, locality: None })),
         }
     }
-    (!found.is_empty()).then_some(found)
+    let has_ranges = (is_all || target.subset == RANGES) && !destination.direct && destination.has_ranges();
+    (has_ranges || !found.is_empty()).then_some(found)
 }
 
 /// A host name in the form in which clients send it; `None` if the address is not a valid one.

@@ -1,4 +1,4 @@
-//! Which hosts outside the mesh the transparent proxies of a service may call: the direct destinations that intentions allow,
+//! Which hosts outside the mesh the transparent proxies of a service may call: the destinations that intentions allow,
 //! and all others unless `Outside` is `deny`.
 
 use std::collections::BTreeSet;
@@ -12,6 +12,7 @@ use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::call::{Basis, Caller, Guard};
+use crate::gateway::hosts;
 use crate::{Notice, authz, destinations, effective};
 
 /// The number of services that a notice names.
@@ -21,7 +22,7 @@ const NAMED_MAX: usize = 5;
 pub struct Destinations(Vec<(ServiceName, Destination)>);
 
 /// What decides about a connection.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub struct Ruling {
     pub is_allowed: bool,
     /// The service whose `Destination` has the host. Without one, `Outside` decides.
@@ -39,7 +40,31 @@ impl Destinations {
         rules(&self.0, view, default, caller)
     }
 
-    /// Decides as weft's own proxy does. The destinations of gateways go first.
+    /// Whether Envoy refuses a connection whatever address its name has. It enforces only networks, and single addresses behind
+    /// gateways.
+    #[must_use]
+    pub fn envoy_refuses(
+        &self,
+        view: &StateView<'_>,
+        default: DefaultPolicy,
+        caller: &ServiceName,
+        called: Called<'_>,
+    ) -> bool {
+        let mut behind_gateways = self.0.iter().filter(|(_, to)| !to.direct).flat_map(|(_, to)| patterns(to));
+        if behind_gateways.any(|(it, port)| port == called.port && !it.is_range() && it.closeness(called).is_some()) {
+            return false;
+        }
+        let rules = self.rules(view, default, caller).without_gateways();
+        match called.address {
+            Some(address) => !rules.allows_address(address, called.port),
+            None => {
+                (rules.denies_others || rules.denies_name(called.port))
+                    && !rules.at(called.port).any(|rule| rule.is_allowed && !rule.pattern.is_name())
+            }
+        }
+    }
+
+    /// Decides as weft's own proxy does. The single addresses behind gateways go first.
     #[must_use]
     pub fn ruling(
         &self,
@@ -53,7 +78,7 @@ impl Destinations {
             all.filter(|(.., (_, port))| *port == called.port).filter_map(|(name, is_direct, (pattern, _))| {
                 let closeness = pattern.closeness(called)?;
                 let has_way = is_direct || view.is_linked(name) || !is_denied(view, caller);
-                Some((!is_direct, closeness, !(has_way && authz::check(view, caller, name, default)), name))
+                Some((!is_direct && !pattern.is_range(), closeness, !(has_way && authz::check(view, caller, name, default)), name))
             });
         let closest = matching.max();
         Ruling {
@@ -73,12 +98,28 @@ pub(crate) fn rules(
     default: DefaultPolicy,
     caller: &ServiceName,
 ) -> Rules {
-    let list = all.iter().filter(|(_, to)| to.direct).flat_map(|(name, to)| {
-        let is_allowed = authz::check(view, caller, name, default);
+    let denies_others = is_denied(view, caller);
+    let list = all.iter().filter(|(_, to)| to.direct || to.has_ranges()).flat_map(|(name, to)| {
+        let is_linked = view.is_linked(name);
+        let has_way = if is_linked { hosts::is_name(name.local()) } else { to.direct || !denies_others };
+        let is_allowed = has_way && authz::check(view, caller, name, default);
         let until = is_allowed.then(|| end_of_grants(view, default, caller, name)).flatten();
-        patterns(to).map(move |(pattern, port)| Rule { pattern, port, is_allowed, until })
+        let via = (is_allowed && is_linked).then(|| name.to_string());
+        let own = patterns(to).filter(|(pattern, _)| to.direct || pattern.is_range());
+        own.map(move |(pattern, port)| Rule { pattern, port, is_allowed, until, via: via.clone() })
     });
-    Rules { list: list.collect(), denies_others: is_denied(view, caller) }.shortened()
+    Rules { list: list.collect(), denies_others }.shortened()
+}
+
+/// The rules of a terminating gateway for the wildcards and networks of a service. A closer address of another destination has
+/// other intentions, so it is refused.
+pub(crate) fn of_gateway(all: &[(ServiceName, Destination)], service: &ServiceName) -> Rules {
+    let of = |is_own: bool| all.iter().filter(move |(name, _)| (name == service) == is_own).flat_map(|(_, to)| patterns(to));
+    let own = Vec::from_iter(of(true));
+    let others = of(false).filter(|socket| !own.contains(socket)).map(|socket| (socket, false));
+    let list = own.iter().filter(|(pattern, _)| pattern.is_range()).map(|socket| (socket.clone(), true)).chain(others);
+    let list = list.map(|((pattern, port), is_allowed)| Rule { pattern, port, is_allowed, until: None, via: None });
+    Rules { list: list.collect(), denies_others: true }.shortened()
 }
 
 /// When the last grant ends without which a caller would be refused, in milliseconds since 1970.
@@ -126,7 +167,7 @@ pub(crate) fn notices(view: &StateView<'_>, entry: &ConfigEntry) -> Vec<Notice> 
     } else if outside.is_some() && defaults.is_some_and(|it| is_denied(view, &it.name.as_str().into())) {
         reasons.push("Outside = \"allow\" has no effect, because the mesh entry denies the outside".to_owned());
     }
-    if let Some(own) = defaults.and_then(|it| it.destination.as_ref()).filter(|it| it.direct) {
+    if let Some(own) = defaults.and_then(|it| it.destination.as_ref()).filter(|it| it.direct || it.has_ranges()) {
         let own = Vec::from_iter(patterns(own));
         let overlaps = |(pattern, port): &(Pattern, u16)| {
             own.iter().any(|(one, at)| at == port && (one.contains(pattern) || pattern.contains(one)))

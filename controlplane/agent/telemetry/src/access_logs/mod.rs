@@ -94,7 +94,8 @@ impl LocalAccessLogs {
         let now = weft_host::now();
         let selects = |name: &ServiceName| query.from.iter().chain(&query.service).all(|wanted| wanted == name);
         let reporting = self.reporting_plain(selects, now.minus(query.window.min(PLAIN_REPORT_DELAY)));
-        OutsideCalls { calls: self.outside.lock().select(query, now), since: self.started, reporting }
+        let envoys = self.taps.proxies(selects, |record| record.identity.agent.starts_with("envoy"));
+        OutsideCalls { calls: self.outside.lock().select(query, now), since: self.started, reporting, envoys }
     }
 
     fn plain_callers(&self, query: &RefusalQuery) -> PlainCallers {

@@ -139,8 +139,10 @@ pub(crate) fn listing(report: Option<&TrialReport>) -> String {
     if *id == Some(0) {
         return result;
     }
+    // The servers judge the connections to hosts outside the mesh.
+    let place = if *proxies == 0 { String::new() } else { format!(" on {reporting} of {proxies} proxies") };
     format!(
-        "Trial on {reporting} of {proxies} proxies: of {requests} calls, {refused} more would be refused and {allowed} more \
+        "Trial{place}: of {requests} calls, {refused} more would be refused and {allowed} more \
          allowed.\n{pairs}{result}"
     )
 }

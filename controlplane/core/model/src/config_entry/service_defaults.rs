@@ -127,7 +127,7 @@ impl Entry for ServiceDefaults {
     }
 
     fn level(&self) -> u32 {
-        if self.outside.is_some() || self.destination.as_ref().is_some_and(|it| it.direct || !it.ports.is_empty()) {
+        if self.outside.is_some() || self.destination.as_ref().is_some_and(|it| it.is_beyond_consul()) {
             return OUTSIDE;
         }
         let uses_tproxy = self.transparent_proxy.as_ref().is_some_and(|settings| settings.tproxy);
@@ -174,6 +174,9 @@ impl Entry for ServiceDefaults {
         envoy_extension::validate(&self.envoy_extensions, faults);
         if let Some(destination) = &self.destination {
             destination.validate(self.upstream_config.is_some(), faults);
+            if !destination.direct && destination.has_ranges() && !matches!(self.protocol.as_str(), "" | "tcp") {
+                faults.add("Protocol", "must be tcp for a Destination with a wildcard or a network");
+            }
         }
     }
 }
@@ -188,6 +191,21 @@ impl Destination {
         self.addresses.iter().flat_map(move |address| ports().map(move |port| (address.as_str(), port)))
     }
 
+    /// Whether an address is a wildcard or a network.
+    #[must_use]
+    pub fn has_ranges(&self) -> bool {
+        self.addresses.iter().any(|address| Self::is_range(address))
+    }
+
+    #[must_use]
+    pub fn is_range(address: &str) -> bool {
+        address.parse::<Pattern>().is_ok_and(|pattern| pattern.is_range())
+    }
+
+    fn is_beyond_consul(&self) -> bool {
+        self.direct || !self.ports.is_empty() || self.has_ranges()
+    }
+
     fn validate(&self, has_upstream_config: bool, faults: &mut Faults) {
         if has_upstream_config {
             faults.say("UpstreamConfig and Destination are mutually exclusive for service defaults");
@@ -199,12 +217,7 @@ impl Destination {
             let pattern = address.parse::<Pattern>();
             if let (true, Err(why)) = (self.direct, &pattern) {
                 faults.add(format!("Destination.Addresses[{position}]"), format!("{why}, not {address:?}"));
-            } else if !self.direct && address.starts_with("*.") && pattern.is_ok() {
-                faults.add(
-                    format!("Destination.Addresses[{position}]"),
-                    format!("the wildcard {address:?} needs Direct = true"),
-                );
-            } else if !self.direct && (address.is_empty() || address.contains('*')) {
+            } else if pattern.is_err() && (address.is_empty() || address.contains('*')) {
                 faults.add(format!("Destination.Addresses[{position}]"), format!("{address:?} is not an address"));
             }
             if self.addresses[..position].contains(address) {
@@ -217,7 +230,7 @@ impl Destination {
         if self.port != 0 && !self.ports.is_empty() {
             faults.add("Destination.Ports", "takes the place of Port: give only one of them");
         }
-        if (self.direct || !self.ports.is_empty()) && self.addresses.len() * self.ports.len().max(1) > DIRECT_MAX {
+        if self.is_beyond_consul() && self.addresses.len() * self.ports.len().max(1) > DIRECT_MAX {
             faults.add("Destination", format!("must not have more than {DIRECT_MAX} pairs of an address and a port"));
         } else if self.ports.iter().enumerate().any(|(at, port)| *port == 0 || self.ports[..at].contains(port)) {
             faults.add("Destination.Ports", "must be different numbers between 1 and 65535");

@@ -90,6 +90,7 @@ pub(super) fn add(
         });
         listener.add_chain(plan, name, prepared);
     }
+    listener.add_gateways(plan, mesh, view, (sidecar, listeners));
     listener.add_outside(plan);
     // A deny replaces these chains, which closes their connections.
     for (service, address, port, _) in direct {
@@ -171,19 +172,56 @@ impl TransparentListener {
         named.collect()
     }
 
+    /// Gives each rule that leads to a terminating gateway the name of its cluster, or makes the rule a deny.
+    fn add_gateways(
+        &mut self,
+        plan: &mut Plan,
+        mesh: &Mesh,
+        view: &StateView<'_>,
+        (sidecar, listeners): (&Service, &Listeners),
+    ) {
+        let services: BTreeSet<_> = self.outside.list.iter().filter_map(|rule| rule.via.clone()).collect_ordered();
+        for name in services {
+            let (service, datacenter) = (ServiceName::from(&name), mesh.scope().datacenter.clone());
+            let about = format!("calls of {} to the wildcards and networks of {service}", plan.proxy.id);
+            let subset = destinations::RANGES.to_owned();
+            let target = Target { service: service.clone(), subset, datacenter, ..Target::default() };
+            let chain = mesh.chain(view, &service).value.to(target, Vec::new());
+            let upstream = effective::unregistered_upstream(view, sidecar, &service, "");
+            let called = (&upstream, format!("{service}?ranges"), &chain);
+            let prepared = outbound::prepare_chain(plan, mesh, view, &about, listeners, called, self.bind.clone());
+            let cluster = prepared.and_then(|(outbound, parts)| {
+                let (Some(cluster), Some(trust)) = (outbound.cluster, &mesh.trust(view).value) else {
+                    return Err("they need the protocol tcp".to_owned());
+                };
+                if !outbound.connection_filters.is_empty() {
+                    return Err("the sidecar cannot apply its outbound extensions to them".to_owned());
+                }
+                if self.form.is_surely_envoy() {
+                    return Err("Envoy cannot tell the gateway the host".to_owned());
+                }
+                plan.parts.extend(parts);
+                Ok(cluster.name(&trust.domain))
+            });
+            let cluster = cluster.map_err(|why| plan.notice(about, format!("{why}; the calls are refused"))).ok();
+            let cluster = cluster.filter(|_| self.form == ListenerForm::OwnProxy);
+            for rule in Arc::make_mut(&mut self.outside).list.iter_mut().filter(|it| it.via.as_ref() == Some(&name)) {
+                (rule.is_allowed, rule.via) = (cluster.is_some(), cluster.clone());
+            }
+        }
+    }
+
     /// Adds the chains of [`Self::networks`], and says which rules cannot work.
     fn add_outside(&mut self, plan: &mut Plan) {
         for (.., name, is_allowed) in self.networks() {
             self.chains.insert(name, TransparentChain::Outside { is_allowed });
         }
-        // The checks of entries plan for the default form, whichever proxy runs.
-        let is_envoy = ![ListenerForm::OwnProxy, ListenerForm::default()].contains(&self.form);
         let (rules, mut told) = (&self.outside, BTreeSet::new());
         for Rule { pattern, port, is_allowed, .. } in &rules.list {
             let is_restricted = rules.denies_others || rules.denies_name(*port);
             let reason = if *is_allowed && self.hosts.get(port).is_some_and(|hosts| hosts.http.is_some()) {
                 "an HTTP destination without Direct takes all connections to this port"
-            } else if pattern.is_name() && is_restricted && is_envoy {
+            } else if pattern.is_name() && is_restricted && self.form.is_surely_envoy() {
                 "Envoy cannot enforce rules about names, so it only connects to allowed networks at this port"
             } else {
                 continue;

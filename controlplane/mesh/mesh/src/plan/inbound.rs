@@ -84,6 +84,8 @@ pub struct Linked {
     pub rewrites_host: bool,
     /// The parts of a request that a consistent hash is computed from.
     pub hash: Vec<HashPolicy>,
+    /// The wildcards and networks that weft's own proxy connects to, in place of the cluster, which has no endpoints.
+    pub outside: Option<Arc<weft_names::outside::Rules>>,
 }
 
 impl Inbound {

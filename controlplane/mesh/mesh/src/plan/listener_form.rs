@@ -29,6 +29,11 @@ pub enum ListenerForm {
 }
 
 impl ListenerForm {
+    /// The checks of entries plan for the default form, whichever proxy runs.
+    pub(crate) fn is_surely_envoy(self) -> bool {
+        ![Self::OwnProxy, Self::default()].contains(&self)
+    }
+
     /// The form of the Envoys that this version starts.
     pub const LATEST: Self = Self::Handshaking;
 

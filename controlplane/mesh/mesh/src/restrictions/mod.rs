@@ -16,6 +16,7 @@ mod sizes;
 #[cfg(test)]
 mod tests;
 
+use weft_model::config_entry::Destination;
 use serde_json::Value;
 use weft_model::catalog::{Service, setting};
 use weft_model::config_entry::{
@@ -114,11 +115,9 @@ fn service_defaults(defaults: &ServiceDefaults, faults: &mut Faults) {
     for (position, address) in
         defaults.destination.iter().filter(|it| !it.direct).flat_map(|it| &it.addresses).enumerate()
     {
-        if address.parse::<std::net::IpAddr>().is_err() && crate::destinations::host(address).is_none() {
-            let reason = match weft_names::Network::parse(address) {
-                Some(_) => format!("the network {address:?} needs Direct = true"),
-                None => format!("must be an IP address or a host name, not {address:?}"),
-            };
+        let is_exact = address.parse::<std::net::IpAddr>().is_ok() || crate::destinations::host(address).is_some();
+        if !is_exact && !Destination::is_range(address) {
+            let reason = format!("must be an IP address, a network without host bits, a host name or a wildcard, not {address:?}");
             faults.add(format!("Destination.Addresses[{position}]"), reason);
         }
     }

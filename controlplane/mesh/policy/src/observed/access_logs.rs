@@ -103,6 +103,8 @@ pub struct OutsideCalls {
     pub since: Timestamp,
     /// The node and the ID of each proxy that has had the time to report all its connections.
     pub reporting: BTreeSet<(String, String)>,
+    /// The same of each Envoy.
+    pub envoys: BTreeSet<(String, String)>,
 }
 
 /// The connections of a service to a port of a host outside the mesh, since it last made a pause of an hour.
@@ -147,6 +149,12 @@ impl OutsideCall {
 }
 
 impl OutsideCalls {
+    #[must_use]
+    pub fn has_envoy(answers: &[Self], view: &StateView<'_>, service: &ServiceName) -> bool {
+        let mut proxies = view.mesh_registrations(service).map(|(node, one)| (node.to_string(), one.id.to_string()));
+        proxies.any(|proxy| answers.iter().any(|answer| answer.envoys.contains(&proxy)))
+    }
+
     /// Whether a transparent sidecar of a service may have connections that none of these answers has.
     #[must_use]
     pub fn lacks_proxy(answers: &[Self], view: &weft_state::StateView<'_>, service: &ServiceName) -> bool {

@@ -74,7 +74,7 @@ pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings:
     }
 }
 
-fn metadata(rules: &Rules) -> Metadata {
+pub(super) fn metadata(rules: &Rules) -> Metadata {
     let fields = [(outside::METADATA.to_owned(), Value { kind: Some(Kind::StringValue(rules.to_string())) })].into();
     Metadata { filter_metadata: [(outside::METADATA.to_owned(), Struct { fields })].into(), ..Metadata::default() }
 }

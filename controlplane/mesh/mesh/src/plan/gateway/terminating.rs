@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use weft_model::ServiceName;
-use weft_model::config_entry::{Kind, LinkedService, ServiceResolver, TerminatingGateway};
+use weft_model::config_entry::{Kind, LinkedService, Protocol, ServiceResolver, TerminatingGateway};
 use weft_model::discovery_chain::Target;
 use weft_model::peering::RoutedTarget;
+use weft_names::outside::Rules;
 use weft_state::StateView;
 
 use super::{
@@ -19,9 +20,9 @@ use crate::defaults::Defaults;
 use crate::gateway::hosts;
 use crate::opaque::Opaque;
 use crate::plan::inbound::{self, CONNECT_TIMEOUT_MS, Linked};
-use crate::plan::{ClusterId, Inbound, Part, Plan, Tokens, Tracing, TrustBundle, filters, telemetry};
+use crate::plan::{ClusterId, Inbound, ListenerForm, Part, Passthrough, Plan, Tokens, Tracing, TrustBundle, filters, telemetry};
 use crate::routing::{Action, Balance, HashPolicy, Hashed};
-use crate::{Mesh, Notice, destinations, peers};
+use crate::{Mesh, Notice, destinations, outside, peers};
 
 /// The plan of a terminating gateway while it is built.
 struct Planner<'a> {
@@ -148,6 +149,8 @@ impl Planner<'_> {
                 self.plan.notice(&about, format!("another service or subset has the server name {server_name}"));
                 continue;
             }
+            let has_ranges = target.subset == destinations::RANGES;
+            let outside = has_ranges.then(|| self.ranges(service, linked, inbound.protocol)).flatten();
             let (id, rewrites_host) = (ClusterId::plain(target), !linked.disable_auto_host_rewrite);
             let linked = Linked {
                 cluster: id.name(self.trust_domain),
@@ -155,6 +158,7 @@ impl Planner<'_> {
                 is_for_peer: false,
                 rewrites_host,
                 hash: hash.clone(),
+                outside,
             };
             let chain = Arc::new(Inbound { linked: Some(linked), ..inbound.clone() });
             self.add_peers(&id.target, &chain);
@@ -174,6 +178,22 @@ impl Planner<'_> {
             self.chains.push(chain);
         }
         Ok(())
+    }
+
+    /// The rules for the wildcards and networks of a service's `Destination`; `None`: their connections are closed.
+    fn ranges(&mut self, service: &ServiceName, linked: &LinkedService, protocol: Protocol) -> Option<Arc<Rules>> {
+        let obstacle = if protocol.is_http() {
+            "its wildcards and networks need the protocol tcp"
+        } else if !linked.ca_file.is_empty() {
+            "the gateway cannot begin TLS for a wildcard or a network"
+        } else if self.gateway.form == ListenerForm::OwnProxy {
+            self.plan.parts.insert(Part::Passthrough(Passthrough::Anywhere));
+            return Some(Arc::new(outside::of_gateway(&self.mesh.outside(self.view).value, service)));
+        } else {
+            self.gateway.form.is_surely_envoy().then_some("only weft's own proxy connects to wildcards and networks")?
+        };
+        self.plan.notice(self.about(service), format!("{obstacle}; the gateway refuses these calls"));
+        None
     }
 
     /// Repeats the filter chain of a target for each server name by which a peer calls it.
@@ -213,6 +233,8 @@ impl Planner<'_> {
         let target = |subset| Target { subset, ..all.clone() }.named_in(self.view);
         let outside = self.view.service_defaults(service.as_str()).and_then(|defaults| defaults.destination);
         let addresses = outside.as_deref().into_iter().flat_map(destinations::subsets).map(|(.., subset)| subset);
+        let ranges = outside.as_ref().filter(|it| it.has_ranges()).map(|_| destinations::RANGES.to_owned());
+        let addresses = addresses.chain(ranges);
         std::iter::once(String::new()).chain(subsets).chain(addresses).map(target).collect()
     }
 

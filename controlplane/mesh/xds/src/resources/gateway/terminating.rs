@@ -15,7 +15,7 @@ use weft_state::StateView;
 use crate::resources::cluster::{balancer, by_name, circuit_breakers, keepalive, outlier_detection, protocol_options};
 use crate::resources::common::{ads, bind_address, millis};
 use crate::resources::listener::{inbound_chain, inbound_logs, tls_inspector};
-use crate::resources::{Built, callers, endpoint, route, tls};
+use crate::resources::{Built, callers, endpoint, route, tls, transparent};
 use crate::set::Resource;
 
 /// How long an idle HTTP connection to a service stays open. Servers commonly close theirs after 5 seconds, and a request
@@ -33,6 +33,7 @@ pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingList
         let server_names = Vec::from_iter(btree_set([weft_names::server_name::for_tls(&name), name]));
         let mut chain = FilterChain {
             filter_chain_match: Some(FilterChainMatch { server_names, ..FilterChainMatch::default() }),
+            metadata: linked.outside.as_deref().map(transparent::metadata),
             ..inbound_chain(&linked.cluster, inbound, authorization, &settings)
         };
         if linked.is_for_peer {
