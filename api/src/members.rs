@@ -38,9 +38,29 @@ pub(crate) async fn ask_chosen<T: DeserializeOwned>(
     datacenter: &Datacenter,
     path: &str,
 ) -> Result<T, String> {
+    send(call, datacenter, Request::get(path), Body::empty()).await
+}
+
+/// Writes a document to a path in another datacenter.
+pub(crate) async fn put(
+    call: &Call,
+    datacenter: &Datacenter,
+    path: &str,
+    document: &serde_json::Value,
+) -> Result<(), String> {
+    check_token(call, datacenter)?;
+    send::<bool>(call, datacenter, Request::put(path), Body::from(document.to_string())).await.map(drop)
+}
+
+async fn send<T: DeserializeOwned>(
+    call: &Call,
+    datacenter: &Datacenter,
+    head: http::request::Builder,
+    body: Body,
+) -> Result<T, String> {
     let mut token = HeaderValue::from_str(call.token.reveal()).map_err(|_| "the token has invalid characters")?;
     token.set_sensitive(true);
-    let request = Request::get(path).header("x-consul-token", token).body(Body::empty());
+    let request = head.header("x-consul-token", token).body(body);
     let request = request.map_err(|error| error.to_string())?;
     let response =
         call.host.server().map_err(|error| error.to_string())?.datacenters.pass_on(datacenter.as_str(), request);

@@ -39,6 +39,9 @@ impl Call {
         let subjects = write_notices::subjects(&command);
         let topics = written_policy::topics(&command);
         let before = (!topics.is_empty()).then(|| self.host.store.current());
+        if before.is_some() {
+            Box::pin(crate::v1::canary::check_returns(self, &command, &topics)).await?;
+        }
         let span = self.span.and_then(|parent| self.host.metrics.spans.of_command(parent, command.kind()));
         let outcome = self.propose_proven(command, self.overrides()?).await;
         self.host.metrics.write(area, begun.elapsed());

@@ -34,9 +34,10 @@ export const HEALTHS = ['failing', 'degraded', 'unknown', 'healthy'];
 /**
  * Any of the three answers may be missing.
  * @param {string} dc
+ * @param {boolean} [isFiltered] whether ACLs have hidden services of the topology
  * @returns {Mesh}
  */
-export function join(dc, topology, edges, refusals) {
+export function join(dc, topology, edges, refusals, isFiltered) {
   const figures = new Map(edges?.Services.map((row) => [row.Name, row]));
   /** @type {Map<string, Service>} */
   const services = new Map();
@@ -48,7 +49,7 @@ export function join(dc, topology, edges, refusals) {
   const service = (name, datacenter, peer) => {
     const place = peer ? `peer ${peer}` : datacenter && datacenter !== dc ? datacenter : undefined;
     const id = JSON.stringify(place ? [name, place] : [name]);
-    const group = place ?? 'not registered';
+    const group = place ?? (isFiltered ? 'not readable' : 'not registered');
     if (!services.has(id))
       services.set(id, { id, name, group, place, dc: peer ? undefined : place, health: 'unknown' });
     return /** @type {Service} */ (services.get(id));

@@ -34,6 +34,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const GRACE: Duration = Duration::from_secs(5);
 const ACCEPTING_MAX: Duration = Duration::from_secs(4);
 
+/// A proxy takes part in three failing hot restarts within this time.
+const FAILURES_WINDOW: Duration = Duration::from_secs(60);
+
 /// The settings of a proxy.
 pub struct Settings {
     /// The xDS node that identifies the proxy.
@@ -161,11 +164,21 @@ fn admin_socket(wanted: SocketAddr, inherited: &mut Sockets) -> anyhow::Result<T
 /// Applies the configuration of the control plane until another proxy process has taken over the listening sockets.
 async fn until_replaced(proxy: &mut Proxy, control_plane: &ControlPlane, state_dir: Option<&Path>, admin: OwnedFd) {
     // A new process that failed has replaced the hot restart socket with its own: create it again.
+    let mut failures = Vec::<Instant>::new();
     while let Some(successors) = state_dir.and_then(listen_for_successors) {
+        // Each attempt costs the stream to the control plane, so a process that fails again and again has to wait.
+        failures.retain(|at| at.elapsed() < FAILURES_WINDOW);
+        let next = async {
+            if let [first, _, _, ..] = failures[..] {
+                tokio::time::sleep(FAILURES_WINDOW.saturating_sub(first.elapsed())).await;
+            }
+            successors.next().await
+        };
         let successor = tokio::select! {
             () = proxy.follow(control_plane) => continue,
-            successor = successors.next() => successor,
+            successor = next => successor,
         };
+        failures.push(Instant::now());
         let handed_over = async { proxy.hand_over(control_plane, successor?, admin.try_clone()?).await };
         match handed_over.await {
             Ok(()) => return,

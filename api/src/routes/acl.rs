@@ -63,6 +63,11 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("AclToken")
         .about("Clone a token: create one with the same permissions"),
     Route::act(Delete, "/v1/acl/token/{accessor_id}", AclWrite, AclObjects, task!(token::delete))
+        .params(&[super::param(
+            "revoke",
+            crate::route::Form::Bool,
+            "Revoke its certificates; the default in a cluster that version 0.3 or later has created.",
+        )])
         .answers("True")
         .about("Delete a token"),
     Route::read("/v1/acl/policies", AclRead, AclObjects, policy::list)

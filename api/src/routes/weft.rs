@@ -7,10 +7,10 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::namespace::Named;
 use crate::namespace::Namespaces::FullNames;
-use crate::route::Access::{IntentionRead, Open, OperatorRead, OperatorWrite};
+use crate::route::Access::{AclRead, AclWrite, IntentionRead, Open, OperatorRead, OperatorWrite};
 use crate::route::Verb::{Get, Post, Put};
 use crate::route::{Form, Param, Route};
-use crate::v1::connect::rotation;
+use crate::v1::connect::{revocation, rotation};
 use crate::v1::{arrival, explain, troubleshoot, weft};
 
 const FROM: Param =
@@ -84,9 +84,30 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("Rotation")
         .about("Show the CA roots, and the proxies that do not trust a new one yet"),
     Route::act(Post, "/v1/weft/rotation", OperatorWrite, FullNames, task!(rotation::rotate))
-        .params(&[param("force", Form::Bool, "Activate the staged root now, although proxies may not trust it.")])
+        .params(&[
+            param("force", Form::Bool, "Activate the staged root now, although proxies may not trust it."),
+            param(
+                "distrust-old",
+                Form::Bool,
+                "Remove the former roots instead, once all leaves are replaced; with `force`, at once.",
+            ),
+        ])
         .answers("Rotation")
+        .statuses(&[409])
         .about("Replace the CA root by a generated one, once all proxies trust that"),
+    Route::act(Get, "/v1/weft/ca/revocations", AclRead, FullNames, task!(revocation::list))
+        .params(&[param("wait", Form::Duration, "How long to wait until all proxies refuse the certificates.")])
+        .answers("Revocations")
+        .about("List the revoked certificates, and who is not known to refuse them"),
+    Route::act(Put, "/v1/weft/ca/revocations", AclWrite, FullNames, task!(revocation::put))
+        .body("RevocationRequests")
+        .answers("Bool")
+        .statuses(&[409])
+        .about("Revoke the certificates that tokens have got"),
+    Route::act(Get, "/v1/weft/ca/certificates", OperatorRead, FullNames, task!(revocation::local))
+        .params(&[param("accessor", Form::Text, "List only the services for which this token has got certificates.")])
+        .answers("LocalCertificates")
+        .about("List the proxies of this datacenter that ignore revocations, or may need a former root"),
     Route::act(Post, "/v1/weft/ca/request", OperatorWrite, FullNames, task!(rotation::request))
         .params(&[param("new-key", Form::Bool, "Replace the key of the pending request.")])
         .answers_bytes("application/pkcs10")

@@ -1,15 +1,18 @@
 //! `/v1/weft/canaries`: start canaries, show their progress, and pause, resume, promote or abort them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::Value;
 use weft_host::canary::{observe, situation, unconfirmed};
 use weft_host::cut;
+use weft_model::Topic;
 use weft_model::acl::AccessLevel;
 use weft_model::config_entry::canary::{Phase, Progress};
 use weft_model::config_entry::{Canary, Kind};
 use weft_model::{Command, Reply, rfc3339};
+use weft_ordered::CollectOrdered as _;
 use weft_policy::canary::{Action, Decision, Situation, Transition, versions, weight};
 use weft_state::{State, StateView};
 
@@ -38,13 +41,13 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
 /// Returns one canary with the figures of its step.
 pub(crate) async fn get(call: Call) -> Outcome {
     authorize(&call, AccessLevel::Read)?;
-    let (state, server) = (call.caught_up().await?, call.host.server()?);
+    let state = call.caught_up().await?;
     let (canary, _permit) = (find(&call, &state)?, Wait::of(&call, "wait")?);
     let mut row = row(&StateView::untracked(&state), canary);
     if canary.phase().has_ended() {
         let last = canary.progress.iter().filter(|it| it.routing.is_some()).find_map(|progress| progress.events.last());
         if last.is_some_and(|last| weft_host::now().since(last.at) < SETTLING) {
-            row.waiting = unconfirmed(server, &state, &canary.name).await;
+            row.waiting = unconfirmed(&call.host, &state, &canary.name).await;
         }
         return Ok(Answer::json(row));
     }
@@ -52,7 +55,7 @@ pub(crate) async fn get(call: Call) -> Outcome {
         assess(&call, &state, canary, |situation| (situation.figures(), situation.decide())).await?;
     let waiting = match decision {
         Decision::Wait(why) => Some(why),
-        Decision::Change(_) if canary.phase() == Phase::Running => unconfirmed(server, &state, &canary.name).await,
+        Decision::Change(_) if canary.phase() == Phase::Running => unconfirmed(&call.host, &state, &canary.name).await,
         Decision::Change(_) => None,
     };
     Ok(Answer::json(CanaryRow { figures, waiting, ..row }))
@@ -82,8 +85,11 @@ pub(crate) async fn start(call: Call) -> Outcome {
             stored.phase()
         ))),
         // The mark or the resource that the entry comes from stays.
-        Some(stored) if wanted.meta.is_empty() => Ok(Canary { meta: stored.meta.clone(), ..wanted.clone() }),
-        Some(_) | None => Ok(wanted.clone()),
+        Some(stored) => {
+            let meta = if wanted.meta.is_empty() { &stored.meta } else { &wanted.meta }.clone();
+            Ok(Canary { meta, promotions: stored.all_promotions(), ..wanted.clone() })
+        }
+        None => Ok(wanted.clone()),
     };
     write(&call, choose, |situation| situation.canary.progress.is_none().then(|| situation.start()).transpose()).await
 }
@@ -103,6 +109,26 @@ pub(crate) async fn act(call: Call) -> Outcome {
         }
     };
     write(&call, |state| find(&call, state).cloned(), |situation| situation.act(action)).await
+}
+
+/// Refuses a write that moves the calls of a service with a canary, if the version that would get the calls cannot serve them.
+pub(crate) async fn check_returns(call: &Call, command: &Command, topics: &[Topic]) -> Result<(), ApiError> {
+    let before = call.host.store.current();
+    let stored =
+        |state: &'_ State, name: &str| StateView::untracked(state).config_entry(Kind::Canary, name).map(|it| it.value);
+    let names =
+        topics.iter().filter_map(|topic| if let Topic::ConfigEntry(_, name) = topic { Some(name) } else { None });
+    let names: BTreeSet<_> = names.filter(|name| stored(&before, name).is_some()).collect_ordered();
+    let Some(server) = call.host.server.as_ref().filter(|_| !names.is_empty()) else { return Ok(()) };
+    let after = before.after(command.clone(), weft_host::now()).state;
+    let is_derived =
+        |name| StateView::untracked(&before).document::<Canary>(name).is_some_and(|it| it.derived().is_some());
+    for name in names.into_iter().filter(|name| is_derived(name) || stored(&before, name) != stored(&after, name)) {
+        weft_host::canary::check_return(server, [&before, &after], &call.host.agent.node.datacenter, name)
+            .await
+            .map_err(conflict)?;
+    }
+    Ok(())
 }
 
 /// Makes the change that `decide` wants for the canary that `choose` returns, and answers with the result.
@@ -140,7 +166,7 @@ async fn assess<T>(
     canary: &Canary,
     read: impl FnOnce(&Situation<'_>) -> T,
 ) -> Result<T, ApiError> {
-    let observed = observe(call.host.server()?, state, &call.host.agent.node.datacenter, canary).await;
+    let observed = observe(&call.host, call.host.server()?, state, canary).await;
     let read = || read(&situation(&call.host, &StateView::untracked(state), canary, &observed));
     // Only the checks before the first step can take long.
     if canary.phase().is_active() { Ok(read()) } else { prove_for_read(read).await }
@@ -161,11 +187,16 @@ fn row(view: &StateView<'_>, canary: &Canary) -> CanaryRow {
     let timed = progress.filter(|progress| matches!(progress.phase, Phase::Pending | Phase::Running));
     let mut status = progress.map(Progress::status).unwrap_or_default();
     if let Some(routing) = progress.and_then(|progress| progress.routing.as_ref())
-        && view.document(&canary.name).is_none_or(|splitter| !routing.has_written(splitter))
+        && (routing.is_superseded
+            || (!routing.is_derived && view.document(&canary.name).is_none_or(|it| !routing.has_written(it))))
     {
         status.weight = weight(view, canary).map_or(status.weight, |weight| f64::from(weight) / 100.0);
         if status.phase.has_ended() {
-            status.reason += "; the service-splitter has changed since";
+            status.reason += if routing.is_derived {
+                "; the service's own entries decide since"
+            } else {
+                "; the service-splitter has changed since"
+            };
         }
     }
     CanaryRow {

@@ -53,7 +53,8 @@ impl ChangeReport {
     /// Waits for the proxies that a change concerns, in all datacenters of the federation.
     pub(crate) async fn of(call: &Call, change: Change, max_wait: Duration) -> Self {
         let Some(server) = &call.host.server else { return Self::default() };
-        let elsewhere = server.datacenters.enforcement(change, call.token.clone(), max_wait);
+        let elsewhere =
+            server.datacenters.enforcement(change, weft_host::RolloutReader::Token(call.token.clone()), max_wait);
         let (here, elsewhere) = tokio::join!(server.proxies.enforcement(change, max_wait), elsewhere);
         let mut report = Self::new(call, change.index, here);
         for (name, answer) in elsewhere {

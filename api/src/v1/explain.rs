@@ -238,11 +238,11 @@ fn with_peer<'a>(call: &'a Call, view: &StateView<'_>, parameter: &str) -> Resul
 
 /// Converts an explanation to JSON, without the names of services that the token may not read. The second filter is for
 /// the services of peers.
-struct Reader<'a>(AclFilter<'a>, AclFilter<'a>);
+struct Reader<'a>(AclFilter<'a>, AclFilter<'a>, State);
 
 impl<'a> Reader<'a> {
     fn new(call: &'a Call, state: &State) -> Result<Self, ApiError> {
-        Ok(Self(call.acl_filter(state)?, call.acl_filter(state)?.for_imported(true)))
+        Ok(Self(call.acl_filter(state)?, call.acl_filter(state)?.for_imported(true), state.clone()))
     }
 
     fn may_read_imported(&self) -> bool {
@@ -347,11 +347,12 @@ impl<'a> Reader<'a> {
             return TargetRow::default();
         }
         let at_peer = (!target.peer.is_empty()).then(|| peers::routed_target(target));
+        let has_instances = at_peer.is_some() || !StateView::untracked(&self.2).is_direct_destination(&target.service);
         TargetRow {
             service: Some(target.service.clone()),
             service_subset: at_peer.as_ref().map_or(&target.subset, |routed| &routed.subset).clone(),
-            healthy: Some(count.healthy),
-            instances: Some(count.all),
+            healthy: has_instances.then_some(count.healthy),
+            instances: has_instances.then_some(count.all),
             datacenter: (reach.is_some() && at_peer.is_none()).then(|| target.datacenter.clone()),
             peer: at_peer.is_some().then(|| target.peer.clone()),
             routed_to: at_peer.map(|routed| routed.service).filter(|service| *service != target.service),

@@ -16,6 +16,7 @@ use weft_state::{StateView, secret_hash};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::v1::connect::revocation;
 use crate::wire::datacenters::JoinTokenAnswer;
 use crate::wire::machine::{MachineRow, MachineTokenRequest};
 
@@ -81,11 +82,29 @@ pub(crate) async fn remove(call: Call) -> Outcome {
     if !has_joined && !StateView::new(&state).machine_grants().contains_key(&node) {
         return Err(ApiError::not_found(format!("No machine has the name {node}: see `weft machine list`")));
     }
+    let (revokes, subject) = (revocation::is_wanted(&call, &state)?, format!("machine {node}"));
     call.propose(MachineOp::Remove(node.clone()).into()).await?;
+    let revoked = match has_joined {
+        true if revokes => revocation::revoke(&call, &subject, tokens(&state, &node), true).await,
+        true => {
+            revocation::note_valid(&call, &state, &subject);
+            Ok(())
+        }
+        false => Ok(()),
+    };
     if has_joined && !is_server(&StateView::new(&state), &node) {
         call.propose(Command::Deregister { node, target: Target::Node }).await?;
     }
-    Ok(Answer::json(true))
+    revoked.map(|()| Answer::json(true))
+}
+
+/// The accessor IDs of a machine's tokens, also of former ones that have got certificates.
+pub(crate) fn tokens(state: &weft_state::State, node: &NodeName) -> std::collections::BTreeSet<Uuid> {
+    let machine = StateView::untracked(state).machines().get(node);
+    let present = machine.into_iter().flat_map(|machine| machine.service_tokens.values().chain([&machine.agent_token]));
+    let former =
+        state.holdings().filter(|(_, holding)| holding.machine.as_ref() == Some(node)).map(|(accessor, _)| accessor);
+    weft_ordered::btree_set(present.chain(former).copied())
 }
 
 pub(crate) fn token_directory(call: &Call, _: &StateView<'_>) -> Outcome {

@@ -66,7 +66,13 @@ fn asked(from: ServiceName, text: &str) -> Option<OutsideCall> {
     })
 }
 
-fn rows(call: &Call, view: &StateView<'_>, filter: &AclFilter<'_>, answers: &[OutsideCalls], calls: Vec<OutsideCall>) -> Vec<OutsideRow> {
+fn rows(
+    call: &Call,
+    view: &StateView<'_>,
+    filter: &AclFilter<'_>,
+    answers: &[OutsideCalls],
+    calls: Vec<OutsideCall>,
+) -> Vec<OutsideRow> {
     let (destinations, rules) = (Destinations::of(view), call.calls(view));
     let row = |one: OutsideCall| {
         let (host, OutsideCall { from, name, addresses, port, connections, refused, last }) = (one.host(), one);

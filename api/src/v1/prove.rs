@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use weft_mesh::authz::space::Unknown;
 use weft_model::Faults;
+use weft_model::acl::NamedResource;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::{Assertion, AssertionMode, Calls, Invariant, Kind};
 use weft_model::intention::{DefaultPolicy, HeaderPermission};
@@ -90,10 +91,22 @@ async fn answer(call: Call, state: Arc<State>, base: Option<u64>) -> Outcome {
 
 /// The assertions of the invariants, and rows that stand for those about intentions that the token may not read.
 fn stored(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), ApiError> {
-    call.require(state, &Permission::Global(GlobalResource::Mesh, AccessLevel::Read))?;
     let (view, acl_filter) = (StateView::new(state), call.acl_filter(state)?);
+    let is_of_team =
+        state.uses_namespaces() && acl_filter.allows(&Permission::Any(NamedResource::Service, AccessLevel::Write));
+    if !is_of_team {
+        call.require(state, &Permission::Global(GlobalResource::Mesh, AccessLevel::Read))?;
+    }
     let (mut questions, mut hidden) = (Vec::new(), Vec::new());
     for invariant in view.config_entries(Kind::Invariant).iter().filter_map(|one| one.value.document::<Invariant>()) {
+        if Kind::Invariant.permission(&invariant.name, AccessLevel::Read).is_some_and(|need| !acl_filter.shows(&need)) {
+            // A refused write would name the invariant, too.
+            let writes = |one: Assertion<'_>| {
+                acl_filter.allows(&Permission::Intention(one.calls.to.to_string(), AccessLevel::Write))
+            };
+            hidden.extend(invariant.assertions().any(writes).then(|| ProofRow::hidden(invariant.name.clone())));
+            continue;
+        }
         let (shown, others): (Vec<_>, Vec<_>) =
             invariant.assertions().partition(|one| may_prove(&view, *one, &|need| acl_filter.shows(need)));
         questions.extend(
@@ -113,7 +126,9 @@ fn asked(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), A
         return Ok((vec![(String::new(), mode, calls, false)], Vec::new()));
     }
     if mode == AssertionMode::NeverThrough {
-        return Err(ApiError::forbidden("Permission denied: ?through needs 'intention:read' on all services"));
+        return Err(ApiError::forbidden(
+            "Permission denied: ?through needs 'intention:read' on all services, or with the default policy deny on those from which calls lead to this one",
+        ));
     }
     let reason = "routes lead to a service whose intentions the token may not read";
     Ok((Vec::new(), vec![ProofRow::new(String::new(), statement(assertion), Proof::Unknown(Unknown::new(reason)))]))

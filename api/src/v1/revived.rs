@@ -1,5 +1,6 @@
 //! `/v1/weft/revived`: the tokens and rules that were deleted, and that a restore or a new primary has brought back.
 
+use weft_model::config_entry::{Canary, Kind};
 use weft_model::datacenter::FederationOp;
 use weft_state::{Object, State, StateView};
 
@@ -25,9 +26,10 @@ pub(super) fn rows(state: &State) -> Vec<RevivedRow> {
 }
 
 /// Names the first objects; `None` if there are none.
-pub(super) fn summary(state: &State) -> Option<String> {
-    let (view, count) = (StateView::new(state), state.revived().len());
-    let mut named: Vec<_> = state.revived().take(NAMED_MAX).map(|object| row(&view, object).to_string()).collect();
+pub(super) fn summary(state: &State, selects: &dyn Fn(&Object) -> bool) -> Option<String> {
+    let all = || state.revived().filter(|object| selects(object));
+    let (view, count) = (StateView::new(state), all().count());
+    let mut named: Vec<_> = all().take(NAMED_MAX).map(|object| row(&view, object).to_string()).collect();
     named.extend((count > NAMED_MAX).then(|| format!("and {} more", count - NAMED_MAX)));
     (count > 0).then(|| named.join(", "))
 }
@@ -37,19 +39,35 @@ fn row(view: &StateView<'_>, object: &Object) -> RevivedRow {
         kind: kind.to_owned(),
         name: name.to_string(),
         detail: detail.unwrap_or_default(),
+        changed_back: view.state().has_changed_back(object),
         ..RevivedRow::default()
     };
     match object {
         Object::Intention { destination, peer, source, allows } => {
             let action = allows.map_or("permissions", |allows| if allows { "allow" } else { "deny" });
+            let is_gone = view.intention_of_peer(peer, &source.into(), &destination.into()).is_none();
             RevivedRow {
                 source: source.clone(),
                 source_peer: peer.clone(),
-                changed_back: view.state().has_changed_back(object),
-                ..row("intention", destination, Some(action.into()))
+                ..row(
+                    "intention",
+                    destination,
+                    Some(if is_gone { format!("{action}, now missing") } else { action.into() }),
+                )
             }
         }
-        Object::Entry(kind, name) => row(kind.as_str(), name, None),
+        Object::Entry(kind, name) => {
+            let canary = view.document::<Canary>(name).filter(|_| *kind == Kind::Canary);
+            let status = canary.and_then(|canary| Some(canary.progress.as_ref()?.status().to_string()));
+            row(
+                kind.as_str(),
+                name,
+                status.or_else(|| view.config_entry(*kind, name).is_none().then(|| "now missing".into())),
+            )
+        }
+        Object::Query(id) => row("query", id, None),
+        Object::Instance(node, id) => row("instance", id, Some(node.to_string())),
+        Object::DefaultPolicy => row("default-policy", &view.default_policy().map_or("", |it| it.as_str()), None),
         Object::BindingRule(id) => {
             row("acl-binding-rule", id, view.binding_rule(*id).map(|it| it.value.description.clone()))
         }

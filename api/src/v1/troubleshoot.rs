@@ -120,9 +120,14 @@ impl Inquiry {
             let is_own = |it: &ProxyId| {
                 view.own_service(&it.node, &it.id).is_some_and(|own| own.value.proxy_identity() == Some(&asked.from))
             };
-            found.filter(is_own).ok_or_else(|| {
-                ApiError::bad_request(format!("proxy {text:?} is invalid: expected node/id of a proxy of the caller"))
-            })
+            found
+                .filter(is_own)
+                .filter(|_| call.require(&state, &access::service(&asked.from, AccessLevel::Read)).is_ok())
+                .ok_or_else(|| {
+                    ApiError::bad_request(format!(
+                        "proxy {text:?} is invalid: expected node/id of a proxy of the caller"
+                    ))
+                })
         });
         let end = call.query.get("subset").map(|subset| Target {
             service: asked.to.clone(),
@@ -134,6 +139,7 @@ impl Inquiry {
         let (proxy, filter) = (proxy.transpose()?, call.acl_filter(&state)?);
         let other = diagnosis::called_name(&call.host.mesh, &view, &asked.from, &asked.to).filter(|name| {
             let needs = [question::intentions(name), access::service(name, AccessLevel::Read)];
+            let needs = [&needs[..], &[access::service(&asked.from, AccessLevel::Read)]].concat();
             end.is_none() && proxy.is_none() && asked.peer.is_empty() && needs.iter().all(|need| filter.allows(need))
         });
         let detour = other.map(|name| {
@@ -248,9 +254,13 @@ impl Inquiry {
 }
 
 fn authorize(call: &Call, state: &State, asked: &Asked) -> Result<(), ApiError> {
-    call.require(state, &question::intentions(&asked.to))?;
-    let mut names = [&asked.to].into_iter().chain(asked.peer.is_empty().then_some(&asked.from));
-    names.try_for_each(|name| call.require(state, &access::service(name, AccessLevel::Read)))
+    let of_called = [question::intentions(&asked.to), access::service(&asked.to, AccessLevel::Read)];
+    let of_caller = asked.peer.is_empty().then(|| access::service(&asked.from, AccessLevel::Read));
+    let missing = of_called.iter().try_for_each(|need| call.require(state, need));
+    let both = [missing, of_caller.map_or(Ok(()), |need| call.require(state, &need))];
+    // Between two teams, each gets the steps of its own side.
+    let is_between_teams = asked.peer.is_empty() && asked.from.namespace() != asked.to.namespace();
+    if is_between_teams && both.iter().any(Result::is_ok) { Ok(()) } else { both.into_iter().collect() }
 }
 
 fn shown(stored: Indexed<ConfigEntry>) -> Value {

@@ -68,7 +68,7 @@ impl fmt::Display for CallEnd {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RevivedRow {
-    /// `intention`, the kind of a config entry, or `acl-` and `token`, `role`, `policy`, `auth-method` or `binding-rule`.
+    /// `intention`, `query`, `instance`, `default-policy`, the kind of a config entry, or `acl-` and `token`, `role`, `policy`, `auth-method` or `binding-rule`.
     pub kind: String,
     /// The name or the ID; of an intention, its destination.
     pub name: String,
@@ -78,7 +78,7 @@ pub struct RevivedRow {
     pub source_peer: String,
     /// The description of a token, the name of a role or a policy, or the action of an intention.
     pub detail: String,
-    /// Whether the intention was not deleted, but had got another action.
+    /// Whether the object was not deleted, but changed or added later.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub changed_back: bool,
 }

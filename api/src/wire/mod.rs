@@ -30,6 +30,7 @@ pub mod plan;
 pub(crate) mod prepared_query;
 pub mod prove;
 pub mod revision;
+pub mod revocation;
 pub mod rotation;
 pub mod session;
 pub mod topology;

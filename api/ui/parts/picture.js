@@ -27,8 +27,8 @@ export function ofServices({ services, calls }, centre) {
 }
 
 /** @param {import('../mesh.js').Service} service */
-function detail({ name, row, figures, place, health }) {
-  if (!row) return place ?? (name === OUTSIDE ? 'no certificate' : 'not registered');
+function detail({ name, row, figures, group, health }) {
+  if (!row) return name === OUTSIDE ? 'no certificate' : group;
   if (row.Passing < row.Instances) return `${row.Passing} of ${row.Instances} passing`;
   if (health === 'unknown' && figures?.Unobserved) return 'requests not counted';
   if (health !== 'healthy') return `${percent(figures?.ErrorRate)} errors`;

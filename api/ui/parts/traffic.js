@@ -43,7 +43,8 @@ export function readMesh(window = currentWindow()) {
     endpoints.edges({ window }),
     endpoints.refusals({ window }),
   ];
-  return { topology, edges, refusals, mesh: join(state.route.dc, topology.value, edges.value, refusals.value) };
+  const mesh = join(state.route.dc, topology.value, edges.value, refusals.value, topology.filtered);
+  return { topology, edges, refusals, mesh };
 }
 
 /** @param {import('../reads.js').Answer} edges says why figures are missing, if some are */

@@ -72,7 +72,7 @@ pub(crate) fn time(time: &str) -> String {
 /// The author of a revision: the description of a token, else its accessor ID, or an address.
 pub(crate) fn author(revision: &RevisionRow) -> String {
     let known = [&revision.author, &revision.accessor].into_iter().find(|text| !text.is_empty());
-    let known = known.map_or("unknown", String::as_str);
+    let known = known.map_or("an unnamed author", String::as_str);
     match revision.cause {
         OpenEnum::Known(Cause::Replication) => "the primary datacenter".to_owned(),
         OpenEnum::Known(Cause::Restore) => format!("{known} (snapshot restore)"),

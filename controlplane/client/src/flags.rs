@@ -70,6 +70,7 @@ impl HttpFlags {
             changes: std::sync::Arc::default(),
             datacenter: non_empty(&self.datacenter).map(str::to_owned),
             namespace: self.namespace(env).to_owned(),
+            tells_filtered: true,
             stale: self.stale,
         })
     }

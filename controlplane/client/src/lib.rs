@@ -92,6 +92,7 @@ pub struct Client {
     datacenter: Option<String>,
     /// Empty if the user has chosen none.
     namespace: String,
+    tells_filtered: bool,
     stale: bool,
 }
 
@@ -163,6 +164,11 @@ impl Client {
         if namespace::is_default(&self.namespace) { "" } else { &self.namespace }
     }
 
+    /// The client of a command that is about the services which its token may read, so that hidden ones are no news.
+    pub fn expecting_filtered(self) -> Self {
+        Self { tells_filtered: false, ..self }
+    }
+
     /// The client for requests that have only full names.
     pub fn without_namespace(self) -> Self {
         Self { namespace: String::new(), ..self }
@@ -213,9 +219,10 @@ impl Client {
     fn request(&self, method: http::Method, path: &str) -> Request<'_> {
         let (target, body) = (format!("{}{path}", self.path_prefix), Body::Empty);
         let is_write = method != http::Method::GET;
+        let method_keeps_rules = !is_write || method == http::Method::DELETE;
         let request = Request { client: self, method, target, body, timeout: REQUEST_TIMEOUT };
         // Tokens have no namespaces. The agent refuses one where it would change the meaning of rules.
-        let is_global = path.starts_with("/v1/acl/log") || (path.starts_with("/v1/acl/") && !is_write);
+        let is_global = path.starts_with("/v1/acl/log") || (path.starts_with("/v1/acl/") && method_keeps_rules);
         let namespace = Some(self.namespace()).filter(|name| !name.is_empty() && !is_global);
         let request = request.param_if("dc", self.datacenter.as_deref()).param_if("ns", namespace);
         self.write_params.iter().filter(|_| is_write).fold(request, |request, (name, value)| request.param(name, value))

@@ -62,10 +62,11 @@ async fn check_status(
 ) -> Result<(ResponseBody, u64), ClientError> {
     let token_source = &request.client.token_source;
     // The user has not chosen the token of a service, which reads only its own namespace.
-    request
-        .client
-        .notices
-        .print_new(answer.headers(), Some(token_source).filter(|_| request.client.token_dir.is_none()));
+    request.client.notices.print_new(
+        answer.headers(),
+        Some(token_source)
+            .filter(|it| request.client.token_dir.is_none() && (request.client.tells_filtered || it.token.is_none())),
+    );
     let number = |name| answer.headers().get(name).and_then(|number| number.to_str().ok()?.parse::<u64>().ok());
     {
         let mut changes = request.client.changes.lock().unwrap_or_else(PoisonError::into_inner);

@@ -59,9 +59,10 @@ impl Servers {
         unless(StatusCode::NOT_FOUND, self.get(&format!("/v1/kv/{key}?raw")).await)
     }
 
-    /// Deletes an ACL token if it exists.
+    /// Deletes an ACL token if it exists. The end of a pod is no reason to revoke its certificates.
     pub(crate) async fn delete_token(&self, accessor: &str) -> Result<(), Error> {
-        match self.write::<IgnoredAny>(&Method::DELETE, &format!("/v1/acl/token/{}", encode(accessor)), b"").await {
+        let path = format!("/v1/acl/token/{}?revoke=false", encode(accessor));
+        match self.write::<IgnoredAny>(&Method::DELETE, &path, b"").await {
             Err(Error::Status { status: StatusCode::NOT_FOUND, .. }) | Ok(_) => Ok(()),
             Err(error) => Err(error),
         }

@@ -31,7 +31,7 @@ fn add_objects(page: &mut String, shape: Tracer, steps: &[&'static str], path: &
         Asked::Map => add_objects(page, shape, &below(""), &format!("{path}.*")),
         Asked::Fields(names) => {
             // Only servers set the first three fields. The aliases of a field differ in case and underscores only.
-            let mut seen = BTreeSet::from(["legacy", "parsedfromcheck", "progress"].map(str::to_owned));
+            let mut seen = BTreeSet::from(["legacy", "parsedfromcheck", "progress", "promotions"].map(str::to_owned));
             let names =
                 Vec::from_iter(names.iter().copied().filter(|name| seen.insert(name.to_lowercase().replace('_', ""))));
             let fields =

@@ -12,7 +12,7 @@ use weft_testkit::{
 const START: &str =
     "canary start api --from api --to next --steps 50 --interval 1s --min-requests 10 --max-latency 10s";
 
-/// An ingress gateway in front of `api`, and the service `next`.
+/// A gateway in front of `api`, and the service `next`.
 struct Release {
     port: u16,
     _proxies: [Sidecar; 3],
@@ -22,13 +22,20 @@ struct Release {
 }
 
 impl Release {
-    async fn start(gateway: ProxyKind, protocol: &str, new: &Backend) -> Self {
+    async fn start(gateway: ProxyKind, kind: &str, protocol: &str, new: &Backend) -> Self {
         let (scratch, port, old) = (Scratch::new(), free_port(), Backend::http("api").await);
         let agent = Agent::dev(&scratch).await;
         let config = json!({"protocol": protocol, "report_interval_ms": 1000});
         agent.write_config(&json!({"Kind": "proxy-defaults", "Name": "global", "Config": config})).await;
         let listener = json!({"Port": port, "Protocol": protocol, "Services": [{"Name": "api", "Hosts": ["*"]}]});
-        agent.write_config(&json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": [listener]})).await;
+        if kind == "ingress" {
+            agent.write_config(&json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": [listener]})).await;
+        } else {
+            let listeners = json!([{"Name": "http", "Port": port, "Protocol": protocol}]);
+            agent.write_config(&json!({"Kind": "api-gateway", "Name": "edge", "Listeners": listeners})).await;
+            let (parents, rules) = (json!([{"Name": "edge"}]), json!([{"Services": [{"Name": "api"}]}]));
+            agent.write_config(&json!({"Kind": "http-route", "Name": "api", "Parents": parents, "Rules": rules})).await;
+        }
         agent.register(&callee("api", "api", old.port, free_port())).await;
         agent.register(&callee("next", "next", new.port, free_port())).await;
         let of_old = Sidecar::own_sidecar_for(&scratch, &agent, "api").await;
@@ -40,7 +47,7 @@ impl Release {
             passes("api").await && passes("next").await
         })
         .await;
-        let proxies = [gateway.gateway(&scratch, &agent, "ingress", "edge", free_port(), &[]).await, of_old, of_new];
+        let proxies = [gateway.gateway(&scratch, &agent, kind, "edge", free_port(), &[]).await, of_old, of_new];
         let (first, _) = until_ok("the gateway listens", 20 * SECOND, async || call_once(port).await).await;
         assert_eq!(first.status, 200, "{first:?}");
         Self { port, _proxies: proxies, _old: old, agent, _scratch: scratch }
@@ -60,7 +67,7 @@ async fn grpc_errors_roll_a_canary_back(gateway: ProxyKind, _: ProxyKind) {
         response.body(Full::<Bytes>::default()).unwrap()
     })
     .await;
-    let release = Release::start(gateway, "grpc", &new).await;
+    let release = Release::start(gateway, "ingress", "grpc", &new).await;
     release.agent.intend("edge", "next", "deny").await;
     release.expect(START, 1, "next refuses edge, which api admits").await;
     release.agent.forget_intention("edge", "next").await;
@@ -72,8 +79,12 @@ async fn grpc_errors_roll_a_canary_back(gateway: ProxyKind, _: ProxyKind) {
 
 with_both_proxies!(a_mirror_and_a_header_keep_a_bad_version_from_other_callers);
 async fn a_mirror_and_a_header_keep_a_bad_version_from_other_callers(gateway: ProxyKind, _: ProxyKind) {
+    tokio::join!(mirror_and_header(gateway, "ingress"), mirror_and_header(gateway, "api"));
+}
+
+async fn mirror_and_header(gateway: ProxyKind, kind: &str) {
     let new = Backend::http("next").await;
-    let release = Release::start(gateway, "http", &new).await;
+    let release = Release::start(gateway, kind, "http", &new).await;
     let calls = BackgroundCalls::http(release.port);
     release.expect(&format!("{START} --mirror --header x-canary=yes"), 0, "step mirror").await;
     until("the header leads to the new version", 20 * SECOND, async || {

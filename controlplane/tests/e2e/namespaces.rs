@@ -34,6 +34,12 @@ async fn namespaces_are_apart(own: OwnProxy) {
     let _web = own.sidecar_for(&scratch, &agent, "team-a/web").await;
     answers(ports[0], "team-a GET").await;
     answers(ports[1], "team-b GET").await;
+    until_ok("each namespace has its figures", 10 * SECOND, async || {
+        let edges = agent.get("/v1/weft/edges?ns=team-a&from=web").await;
+        let called: Value = edges["Edges"].as_array().unwrap().iter().map(|edge| edge["To"].clone()).collect();
+        if called == json!(["team-a/orders", "team-b/orders"]) { Ok(()) } else { Err(edges.to_string()) }
+    })
+    .await;
 
     let of_b =
         |sources| json!({"Kind": "service-intentions", "Namespace": "team-b", "Name": "orders", "Sources": sources});
@@ -45,12 +51,6 @@ async fn namespaces_are_apart(own: OwnProxy) {
     answers(ports[0], "*/*~*/*@").await;
     agent.intend("team-a/*", "team-a/*", "allow").await;
     answers(ports[0], "team-a GET").await;
-    until_ok("each namespace has its figures", 10 * SECOND, async || {
-        let edges = agent.get("/v1/weft/edges?ns=team-a&from=web").await;
-        let called: Value = edges["Edges"].as_array().unwrap().iter().map(|edge| edge["To"].clone()).collect();
-        if called == json!(["team-a/orders", "team-b/orders"]) { Ok(()) } else { Err(edges.to_string()) }
-    })
-    .await;
 }
 
 #[tokio::test]

@@ -8,7 +8,9 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use weft_testkit::{Agent, Process, ProxyKind, SECOND, Scratch, Sidecar, free_port, in_own_network, run, until_ok};
+use weft_testkit::{
+    Agent, Process, ProxyKind, SECOND, Scratch, Sidecar, free_port, in_own_network, run, until, until_ok,
+};
 
 use crate::transparent::sh;
 use crate::transparent_machine::{Unit, call, command, neighbour, output, until_answered};
@@ -193,7 +195,7 @@ impl Machine {
     /// An open connection ends with the intention that has allowed it.
     async fn a_deny_closes_connections(&self, destination: &str) {
         let mut held = Process::start("held", &mut command(&self.client(WEB, "mail.test hold")), self.scratch.path());
-        weft_testkit::until("the greeting arrives", 5 * SECOND, async || held.log().contains("10.79.0.4")).await;
+        until("the greeting arrives", 5 * SECOND, async || held.log().contains("10.79.0.4")).await;
         self.weft(&format!("intention create --deny --replace web {destination} --wait"), 0).await;
         tokio::time::timeout(20 * SECOND, held.exit()).await.unwrap();
         assert_eq!(output(self.client(WEB, "mail.test")).await, "");
@@ -268,6 +270,10 @@ async fn a_gateway_resolves_wildcards_and_reaches_networks() {
     }
     machine.until_listed("web", "a.files.test", "web => far").await;
     machine.weft("explain web https://b.files.test", 0).await;
+    until("the calls count for the destination", 10 * SECOND, async || {
+        machine.agent.get("/v1/weft/edges?to=far").await["Edges"][0]["From"] == "web"
+    })
+    .await;
     machine.destination("closer", &["a.files.test"], &[80]).await;
     assert_eq!(call(WEB, "http://a.files.test").await, "10.79.0.3");
     machine.a_deny_closes_connections("far").await;

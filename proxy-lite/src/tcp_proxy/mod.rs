@@ -147,7 +147,8 @@ async fn serve_outside(
             Break(next) => next,
             Continue(gateway) => {
                 let log = Log::begin(log.live, &gateway, down.ends, None);
-                serve_balanced(down, (&log, &gateway), tcp, (current, pools), Detection::new(&gateway, current, None)).await
+                serve_balanced(down, (&log, &gateway), tcp, (current, pools), Detection::new(&gateway, current, None))
+                    .await
             }
         };
     }

@@ -51,7 +51,12 @@ enum First {
 }
 
 /// Serves the connection of a sidecar at a terminating gateway.
-pub(super) async fn serve_caller(down: &mut Conn, to: (&Log<'_>, &Target), tcp: &Tcp, current: &ListenerHandle) -> Next {
+pub(super) async fn serve_caller(
+    down: &mut Conn,
+    to: (&Log<'_>, &Target),
+    tcp: &Tcp,
+    current: &ListenerHandle,
+) -> Next {
     let header = async {
         loop {
             match proxy_header::read(&down.input) {

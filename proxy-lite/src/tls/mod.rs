@@ -12,6 +12,7 @@ mod invalid_name;
 mod peer;
 mod pem;
 mod records;
+mod revoked;
 mod secret;
 mod stream;
 #[cfg(test)]
@@ -142,7 +143,9 @@ impl Identity {
     /// the certificate has expired since the handshake.
     pub(crate) fn believes(&self, peer: &Peer) -> bool {
         let Some((certificate, above)) = peer.chain.split_first() else { return false };
-        let Some(roots) = self.roots.of_identity(&peer.id) else { return false };
+        let Some(roots) = self.roots.of_identity(&peer.id).filter(|_| !self.roots.has_revoked(peer)) else {
+            return false;
+        };
         let time = peer.ends.map_or_else(SystemTime::now, |ends| ends.min(SystemTime::now()));
         let time = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         ChainOnly::new(Arc::clone(roots), &provider(&self.suites)).verify(
@@ -191,14 +194,17 @@ impl Identity {
         let name = ServerName::try_from(weft_names::server_name::for_tls(&wanted.server_name));
         let name = name.unwrap_or_else(|_| Ipv4Addr::UNSPECIFIED.into());
         let connecting = handshake::connect(stream, Arc::clone(&self.client), name, protocols);
-        let (stream, certificates) = connecting.await?;
-        self.proven(&certificates, &wanted.peers)?;
+        let (mut stream, certificates) = connecting.await?;
+        stream.revocable = revoked::Revocable::of(self.proven(&certificates, &wanted.peers)?.holder.as_ref());
         Ok(stream)
     }
 
     /// The peer of a TLS connection, if it has one of the `wanted` SPIFFE ids, signed by a CA of that trust domain.
     fn proven(&self, certificates: &[CertificateDer<'_>], wanted: &[TextMatcher]) -> Result<Rc<Peer>, HandshakeError> {
         let peer = Peer::of(certificates).map_err(HandshakeError::Identity)?;
+        if self.roots.has_revoked(&peer) {
+            return Err(HandshakeError::Identity(format!("the certificate of {} is revoked", peer.id)));
+        }
         if self.roots.has_domains() && !self.believes(&peer) {
             return Err(HandshakeError::Identity(format!("a CA of another trust domain has signed {}", peer.id)));
         }

@@ -19,6 +19,8 @@ pub(crate) struct Peer {
     pub(crate) id: String,
     /// The description of the certificate in `x-forwarded-client-cert`, without the `By` part.
     pub(crate) description: String,
+    /// The trust domain and the [holder](weft_names::holder), if the certificate can be revoked.
+    pub(crate) holder: Option<String>,
     /// When the certificate expires.
     pub(crate) ends: Option<SystemTime>,
     /// The certificate chain of the peer.
@@ -72,7 +74,9 @@ impl Peer {
         let ends = u64::try_from(parsed.validity().not_after.timestamp()).ok();
         let ends = ends.map(|ends| SystemTime::UNIX_EPOCH + Duration::from_secs(ends));
         let chain = chain.iter().map(|certificate| certificate.clone().into_owned()).collect();
-        Ok(Self { id: (*id).to_owned(), description, ends, chain })
+        let unit = parsed.subject().iter_organizational_unit().find_map(|unit| unit.as_str().ok());
+        let holder = weft_names::spiffe::trust_domain_of(id).zip(unit).map(|(domain, unit)| format!("{domain} {unit}"));
+        Ok(Self { id: (*id).to_owned(), holder, description, ends, chain })
     }
 
     /// The value of `x-forwarded-client-cert` in a request from this client to the service `called`.

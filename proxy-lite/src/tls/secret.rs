@@ -37,6 +37,7 @@ pub(crate) struct Roots {
     /// The roots of each trust domain. Empty if all roots vouch for all identities.
     by_domain: BTreeMap<String, Arc<RootCertStore>>,
     pub(crate) bundle: Bundle,
+    revoked: std::collections::BTreeSet<String>,
 }
 
 /// The supported types of SDS secrets.
@@ -158,7 +159,12 @@ impl SecretContent {
 impl Roots {
     pub(crate) fn from_pem(pem: &[u8]) -> Result<Self, Fault> {
         let bundle = Bundle::read(pem)?;
-        Ok(Self { store: store(&bundle.certificates)?, by_domain: BTreeMap::new(), bundle })
+        Ok(Self {
+            store: store(&bundle.certificates)?,
+            by_domain: BTreeMap::new(),
+            bundle,
+            revoked: super::revoked::read(pem),
+        })
     }
 
     pub(super) fn read(context: &CertificateValidationContext) -> Result<Self, Fault> {
@@ -167,16 +173,21 @@ impl Roots {
             return Self::from_pem(bytes(context.trusted_ca.as_ref())?);
         };
         let config = validator.typed_config.as_ref().ok_or("the certificate validator has no typed_config")?;
-        let (mut all, mut by_domain) = (Vec::new(), BTreeMap::new());
+        let (mut all, mut by_domain, mut revoked) = (Vec::new(), BTreeMap::new(), std::collections::BTreeSet::new());
         for domain in unpack::<SpiffeCertValidatorConfig>(config)?.trust_domains {
             let certificates = Bundle::read(bytes(domain.trust_bundle.as_ref())?)?.certificates;
+            revoked.extend(super::revoked::read(bytes(domain.trust_bundle.as_ref())?));
             by_domain.insert(domain.name, store(&certificates)?);
             all.extend(certificates);
         }
         if by_domain.is_empty() {
             return Err("the certificate validator has no trust domain".to_owned());
         }
-        Ok(Self { store: store(&all)?, by_domain, bundle: Bundle { certificates: all, ..Bundle::default() } })
+        Ok(Self { store: store(&all)?, by_domain, revoked, bundle: Bundle { certificates: all, ..Bundle::default() } })
+    }
+
+    pub(super) fn has_revoked(&self, peer: &super::Peer) -> bool {
+        peer.holder.as_ref().is_some_and(|holder| self.revoked.contains(holder))
     }
 
     /// Whether each root vouches only for the identities of its trust domain.

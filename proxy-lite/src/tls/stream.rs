@@ -29,6 +29,7 @@ pub(crate) struct TlsStream {
     written: usize,
     is_closed: bool,
     needs_close_notify: bool,
+    pub(super) revocable: super::revoked::Revocable,
 }
 
 impl TlsStream {
@@ -44,6 +45,7 @@ impl TlsStream {
             written: 0,
             is_closed: false,
             needs_close_notify: true,
+            revocable: Default::default(),
             external_chain: Vec::new(),
         }
     }
@@ -69,6 +71,7 @@ impl TlsStream {
         reader: &mut Reader,
         input: &mut Vec<u8>,
     ) -> Poll<io::Result<usize>> {
+        self.revocable.check()?;
         let begin = input.len();
         loop {
             if let Some(end) = self.records.end.clone() {
@@ -106,6 +109,7 @@ impl TlsStream {
 
     /// Encrypts some of `data` once the socket has accepted all former records, and returns how much.
     pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+        self.revocable.check()?;
         if self.is_closed {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }

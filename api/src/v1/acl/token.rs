@@ -14,6 +14,7 @@ use super::{check_same, id, propose, secret};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::v1::connect::revocation;
 use crate::wire::acl::{Expanded, HIDDEN, PolicyRow, RoleRow, TokenRow};
 
 const DECODE_FAILED: &str = "Bad request: Token decoding failed";
@@ -243,6 +244,17 @@ pub(crate) async fn delete(call: Call) -> Outcome {
     if own.is_some_and(|own| own.value.accessor == accessor) {
         return Err(ApiError::failed("Deletion of the request's authorization token is not permitted"));
     }
+    let (revokes, view) = (revocation::is_wanted(&call, &state)?, StateView::new(&state));
+    let is_local = view.token(accessor).is_some_and(|token| token.value.local);
+    // The deletion of an agent's token removes its machine.
+    let machine =
+        view.machines().iter().find(|(_, machine)| machine.agent_token == accessor).map(|(node, _)| node.clone());
+    let accessors =
+        machine.map_or_else(|| weft_ordered::btree_set([accessor]), |node| crate::v1::machines::tokens(&state, &node));
+    drop(view);
     propose(&call, AclOp::TokenDelete(accessor)).await?;
+    if revokes {
+        revocation::revoke(&call, &format!("token {accessor}"), accessors, is_local).await?;
+    }
     Ok(Answer::json(true))
 }

@@ -31,18 +31,23 @@ pub(crate) async fn leaf(call: Call) -> Outcome {
     }
     let service = ServiceName::from(&call.rest);
     let authority = &call.host.server()?.authority;
-    let mut issued = authority.leaf(service.clone()).await?;
+    let token = call.host.access.or_default(&call.token);
+    let mut issued = authority.leaf(service.clone(), &token).await?;
     let asked = call.options.index;
     if asked > 0 && issued.index <= asked {
         let deadline = blocking::deadline(call.options.wait);
         let newer = tokio::select! {
-            newer = timeout_at(deadline, authority.leaf_after(service.clone(), asked)) => newer.ok(),
+            newer = timeout_at(deadline, authority.leaf_after(service.clone(), &token, asked)) => newer.ok(),
             () = call.host.store.waits_ended() => None,
         };
         issued = match newer {
             Some(newer) => newer?,
-            None => authority.leaf(service).await?,
+            None => authority.leaf(service, &token).await?,
         };
+    }
+    // The leaf of a token that was deleted meanwhile would name no holder.
+    if call.host.access.enabled() {
+        call.bearer(&call.host.store.current())?;
     }
     let index = issued.index.max(1);
     Ok(Answer::json(LeafRow::from(issued)).number(INDEX, index).cache_hit())

@@ -23,6 +23,9 @@ pub(crate) async fn get(call: Call) -> Outcome {
 
 /// Begins a rotation to a generated root, or with `force` activates the staged root.
 pub(crate) async fn rotate(call: Call) -> Outcome {
+    if call.flag("distrust-old")? {
+        return distrust_former(&call).await;
+    }
     change(&call, if call.flag("force")? { RootChange::Force } else { RootChange::Generate }).await
 }
 
@@ -43,6 +46,26 @@ pub(crate) async fn install(call: Call) -> Outcome {
     }
     let chain = decode::text(&call.body).map_err(|error| ApiError::bad_request(error.to_string()))?;
     change(&call, RootChange::Install(chain.into())).await
+}
+
+/// Removes the former roots, unless a proxy still needs one.
+async fn distrust_former(call: &Call) -> Outcome {
+    call.require_primary()?;
+    let state = call.caught_up().await?;
+    if state.level() < weft_model::feature::REVOCABLE_LEAVES {
+        return Err(call.too_early("the distrust of a root", weft_model::feature::REVOCABLE_LEAVES));
+    }
+    let is_staged = StateView::new(&state).ca().is_some_and(|ca| rotation::staged(&ca.value).is_some());
+    let open = match is_staged {
+        true => vec!["the new root is not active yet: see `weft connect ca rotation`".to_owned()],
+        false if call.flag("force")? => Vec::new(),
+        false => super::revocation::everywhere(call, |found| found.not_replaced).await?,
+    };
+    if !open.is_empty() {
+        let text = format!("The former root stays trusted:\n{}", open.join("\n"));
+        return Err(ApiError::new(http::StatusCode::CONFLICT, text));
+    }
+    change(call, RootChange::DistrustFormer).await
 }
 
 async fn change(call: &Call, change: RootChange) -> Outcome {

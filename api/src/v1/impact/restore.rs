@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use weft_mesh::Mesh;
 use weft_mesh::call::{CallView, Caller};
 use weft_model::catalog::ServiceKind;
+use weft_model::config_entry::Canary;
 use weft_model::config_entry::Protocol;
+use weft_model::config_entry::canary::Phase;
 use weft_model::intention::Action;
 use weft_model::names::WILDCARD;
 use weft_ordered::CollectOrdered as _;
@@ -95,7 +97,14 @@ pub(crate) fn notes(before: &State, after: &State) -> Vec<String> {
             machines.len()
         ));
     }
-    notes.extend(revived::summary(after).map(|names| {
+    notes.extend(revived::summary(after, &|object| after.has_changed_back(object)).map(|names| {
+        format!("later changes are undone: {names}. `weft operator revived` lists them until they are written again")
+    }));
+    let canaries = StateView::new(after).documents::<Canary>().filter(|canary| canary.phase() == Phase::Paused);
+    notes.extend(canaries.map(|Canary { name, .. }| {
+        format!("the canary of {name} is paused: `weft canary resume {name}` continues it")
+    }));
+    notes.extend(revived::summary(after, &|object| !after.has_changed_back(object)).map(|names| {
         format!("deleted objects come back: {names}. `weft operator revived --delete` deletes them again")
     }));
     notes

@@ -66,7 +66,7 @@ pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outc
     require(call, &trial, AccessLevel::Write)?;
     call.propose(Command::TrialStart(Box::new(trial.clone()))).await?;
     let state = call.host.store.current();
-    let started = StateView::new(&state).trial().filter(|started| *started.value == trial);
+    let started = StateView::new(&state).trials().find(|started| *started.value == trial);
     let id = started.ok_or_else(|| ApiError::failed("another client has ended the trial"))?.create_index;
     Ok(Answer::json(report::report(call, &state, id, &trial, &budget).await?))
 }
@@ -100,7 +100,7 @@ async fn running(call: &Call, wanted: AccessLevel) -> Result<(Arc<State>, u64, A
     let id = go_uint(&call.rest).map_err(invalid)?;
     call.require_primary()?;
     let state = call.caught_up().await?;
-    let trial = StateView::new(&state).trial().filter(|trial| trial.create_index == id);
+    let trial = StateView::new(&state).trials().find(|trial| trial.create_index == id).cloned();
     let trial = trial.ok_or_else(|| ApiError::not_found(format!("trial {id} is not running")))?.value;
     require(call, &trial, wanted)?;
     Ok((state, id, trial))

@@ -44,7 +44,7 @@ impl Datacenters for Alone {
     fn enforcement(
         &self,
         _: Change,
-        _: Secret,
+        _: weft_host::RolloutReader,
         _: Duration,
     ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<VisibleEnforcement, String>>> {
         nothing()

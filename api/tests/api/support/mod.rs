@@ -313,6 +313,7 @@ fn first_ca() -> Command {
     let ca = CaState {
         trust_domain: TRUST_DOMAIN.into(),
         request_key: None,
+        revoked: Default::default(),
         config: CaConfig {
             provider: "consul".into(),
             config: config.as_object().unwrap().clone(),
@@ -393,11 +394,20 @@ impl Ca {
 }
 
 impl Authority for Ca {
-    fn leaf(&self, service: ServiceName) -> BoxFuture<'_, Result<IssuedLeaf, AuthorityError>> {
+    fn leaf(
+        &self,
+        service: ServiceName,
+        _: &weft_model::secret::Secret,
+    ) -> BoxFuture<'_, Result<IssuedLeaf, AuthorityError>> {
         async move { Ok(self.issued(service)) }.boxed()
     }
 
-    fn leaf_after(&self, service: ServiceName, index: u64) -> BoxFuture<'_, Result<IssuedLeaf, AuthorityError>> {
+    fn leaf_after(
+        &self,
+        service: ServiceName,
+        _: &weft_model::secret::Secret,
+        index: u64,
+    ) -> BoxFuture<'_, Result<IssuedLeaf, AuthorityError>> {
         async move {
             while self.leaf_index.load(Ordering::SeqCst) <= index {
                 tokio::time::sleep(std::time::Duration::from_millis(5)).await;

@@ -219,6 +219,10 @@ fn recovery_rules(node: &NodeName) -> Rules {
 }
 
 impl AccessControl for Acl {
+    fn or_default(&self, token: &Secret) -> Secret {
+        if token.is_empty() { self.default_token() } else { token.clone() }
+    }
+
     fn enabled(&self) -> bool {
         self.shared.enabled
     }

@@ -36,9 +36,14 @@ pub trait Datacenters: Send + Sync {
     fn enforcement(
         &self,
         change: Change,
-        token: Secret,
+        reader: RolloutReader,
         max_wait: Duration,
     ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<VisibleEnforcement, String>>>;
+
+    /// Waits for a moment until all secondaries and peers have the revocations with this ID. Returns those that have not confirmed it.
+    fn distribute_revocations(&self, _id: String) -> BoxFuture<'_, Vec<OpenCluster>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
 
     /// Observes the step of a canary in the other datacenters of the federation.
     fn canary(&self, step: StepQuestion) -> BoxFuture<'_, BTreeMap<Datacenter, Result<Observation, String>>>;
@@ -103,4 +108,12 @@ pub fn nearest_first(links: &BTreeMap<Datacenter, DatacenterLink>) -> Vec<Datace
     let mut all: Vec<_> = links.iter().collect();
     all.indirect_sort_by_key(|(_, link)| (!link.is_reachable, link.round_trip.map_or(0, |time| time.as_millis() / 10)));
     all.into_iter().map(|(name, _)| name.clone()).collect()
+}
+
+/// Which proxies the answer about a change names.
+pub enum RolloutReader {
+    /// Those that this token may read.
+    Token(Secret),
+    /// Those that may call this service. The others are not counted either.
+    CanaryOf(ServiceName),
 }

@@ -47,7 +47,7 @@ use weft_state::Store;
 use crate::access::AccessControl;
 use crate::http_settings::RequestLimits;
 use crate::metrics::ApiMetrics;
-pub use datacenters::{DatacenterLink, Datacenters, OpenCluster, nearest_first};
+pub use datacenters::{DatacenterLink, Datacenters, OpenCluster, RolloutReader, nearest_first};
 pub use peerings::{PEERING_STREAMS, PeeringRequest, Peerings, StreamStatus, peering_streams};
 pub use permits::{ChangeWaits, EventStreams, STREAMS_MAX, WAITS_MAX};
 pub use provers::{ProvenWrite, Provers};
@@ -230,10 +230,19 @@ pub struct Authorship {
 /// The certificate authority, as used by an agent.
 pub trait Authority: Send + Sync {
     /// Returns the current leaf certificate of a service. Issues one if needed and keeps it renewed from then on.
-    fn leaf(&self, service: ServiceName) -> BoxFuture<'_, Result<IssuedLeaf, AuthorityError>>;
+    fn leaf(
+        &self,
+        service: ServiceName,
+        token: &weft_model::secret::Secret,
+    ) -> BoxFuture<'_, Result<IssuedLeaf, AuthorityError>>;
 
     /// Waits until the leaf certificate of a service has an index above `index`.
-    fn leaf_after(&self, service: ServiceName, index: u64) -> BoxFuture<'_, Result<IssuedLeaf, AuthorityError>>;
+    fn leaf_after(
+        &self,
+        service: ServiceName,
+        token: &weft_model::secret::Secret,
+        index: u64,
+    ) -> BoxFuture<'_, Result<IssuedLeaf, AuthorityError>>;
 
     /// Changes the CA's configuration. Rotates the root if the change requires it.
     fn configure(&self, config: CaConfig, by: Authorship) -> BoxFuture<'_, Result<(), AuthorityError>>;
@@ -260,6 +269,8 @@ pub trait Authority: Send + Sync {
 /// A step of a root rotation that an operator asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RootChange {
+    /// Removes the former roots at once.
+    DistrustFormer,
     /// Stage a generated root, unless a root is staged.
     Generate,
     /// Stage the root for this certificate chain of an outside CA, in PEM.

@@ -87,6 +87,9 @@ pub struct ProxyStream {
     /// Why a certificate of the proxy cannot be used. Such a proxy is not in step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_fault: Option<String>,
+    /// The IDs of the roots that have signed its leaves.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeSet::is_empty")]
+    pub leaf_roots: std::collections::BTreeSet<String>,
     /// The stream's element of [`ProxyLedger::proxies`].
     pub record: Option<Value>,
 }
@@ -203,4 +206,18 @@ pub struct ResourcesQuery {
     pub node: String,
     pub id: String,
     pub bodies: bool,
+}
+
+impl ProxyStream {
+    /// Why the xDS client accepts revoked certificates.
+    #[must_use]
+    pub fn ignores_revocations(&self) -> Option<&'static str> {
+        match self.agent.rsplit_once(' ').unwrap_or((&self.agent, "")) {
+            ("envoy", _) => None,
+            ("weft", version) => {
+                (version.starts_with("0.1.") || version.starts_with("0.2.")).then_some("it has an earlier version")
+            }
+            _ => Some("it is a program without a sidecar"),
+        }
+    }
 }

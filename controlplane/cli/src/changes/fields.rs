@@ -29,6 +29,9 @@ pub(super) fn lines(before: &Value, after: &Value) -> Vec<String> {
         // The sources have another order, or have lost their IDs.
         lines = differences(&fields(before, false), &fields(after, false));
     }
+    if lines.is_empty() && kind == Some(Kind::Canary) {
+        lines.push("~ Status: its result follows the written entries".to_owned());
+    }
     if lines.is_empty() {
         let field = if kind == Some(Kind::InlineCertificate) { "PrivateKey" } else { "a field" };
         lines.push(format!("~ {field}: the value is hidden"));

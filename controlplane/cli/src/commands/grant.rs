@@ -91,6 +91,9 @@ pub(crate) struct GrantFlags {
     /// Limit the grant to requests whose path begins with this text
     #[arg(long, value_name = "PATH", requires = "duration", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     path_prefix: Option<String>,
+    /// Limit the grant to requests with exactly this path
+    #[arg(long, value_name = "PATH", requires = "duration", conflicts_with = "path_prefix", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    path_exact: Option<String>,
 }
 
 impl Grants {
@@ -141,8 +144,8 @@ impl GrantFlags {
         let id = self.name.clone().unwrap_or_else(|| format!("{:08x}", rand::random::<u32>()));
         let prefix = Grant::name_of(&to.as_str().into(), "");
         let name = if id.starts_with(&prefix) { id } else { prefix + &id };
-        let http = json!({ "Methods": self.method, "PathPrefix": self.path_prefix });
-        let is_limited = !self.method.is_empty() || self.path_prefix.is_some();
+        let http = json!({ "Methods": self.method, "PathPrefix": self.path_prefix, "PathExact": self.path_exact });
+        let is_limited = !self.method.is_empty() || self.path_prefix.is_some() || self.path_exact.is_some();
         let permissions = Vec::from_iter(is_limited.then(|| json!({ "Action": "allow", "HTTP": http })));
         let reason = self.reason.as_deref().or(note).map(str::trim);
         let document = json!({

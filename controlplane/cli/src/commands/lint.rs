@@ -81,6 +81,11 @@ impl Lint {
             return self.view.show(async || self.read_snapshot(snapshot).map(|found| self.view_of(found))).await;
         }
         let client = self.http.client(env)?.writing_with("override", &self.overrides);
+        let client = if client.namespace().is_empty() && self.files.is_empty() && self.file.is_empty() {
+            client
+        } else {
+            client.expecting_filtered()
+        };
         let read = async || {
             let findings = match paths.as_slice() {
                 [] => client.get(PATH).fetch().await.context(DOING)?,

@@ -52,13 +52,15 @@ pub(crate) struct Token {
     http: HttpFlags,
 }
 
-/// Revoke the credentials and the join token of a machine, and deregister its node
+/// Revoke the credentials, the certificates and the join token of a machine, and deregister its node
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  weft machine remove web-1")]
+#[command(after_help = "Examples:\n  weft machine remove web-1 --wait")]
 pub(crate) struct Remove {
     /// Node name of the machine
     #[arg(value_name = "NODE")]
     node: String,
+    #[command(flatten)]
+    revoke: super::connect::revocation::RevokeFlags,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -70,10 +72,12 @@ impl Machine {
             Self::List(query) => {
                 query.print(env, MACHINES, "Error listing machines", |rows: &Vec<_>| table(rows)).await
             }
-            Self::Remove(Remove { node, http }) => {
-                let sent = http.client(env)?.delete(format!("{MACHINES}/{}", encode_segment(node))).send().await;
+            Self::Remove(Remove { node, revoke, http }) => {
+                let client = revoke.add_to(http.client(env)?);
+                let sent = client.delete(format!("{MACHINES}/{}", encode_segment(node))).send().await;
                 sent.context("Error removing the machine")?;
-                output::finish(&format!("Removed the machine {node}."))
+                output::print(&format!("Removed the machine {node}."))?;
+                revoke.finish(&client).await
             }
         }
     }
@@ -81,14 +85,22 @@ impl Machine {
 
 impl Token {
     async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.http.client(env)?;
         let body = MachineTokenRequest {
             node: self.node.clone(),
-            services: self.service.iter().map(|name| name.given().to_owned()).collect(),
-            gateways: self.gateway.iter().cloned().collect_ordered(),
+            services: self.service.iter().map(|name| name.full(&client)).collect(),
+            gateways: self
+                .gateway
+                .iter()
+                .map(|(name, kind)| {
+                    // Mesh gateways serve all namespaces.
+                    (if kind == "mesh-gateway" { name.clone() } else { client.qualify(name) }, kind.clone())
+                })
+                .collect_ordered(),
             ttl: self.ttl.clone(),
             replace: self.replace,
         };
-        let answer = self.http.client(env)?.post(MACHINES).json(json!(body)).read::<JoinTokenAnswer>().await;
+        let answer = client.post(MACHINES).json(json!(body)).read::<JoinTokenAnswer>().await;
         output::finish(&answer.context("Error creating a join token")?.token)
     }
 }

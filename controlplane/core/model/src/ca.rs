@@ -118,6 +118,26 @@ pub struct CaState {
     /// The private key of the certificate request for an outside CA, until the signed certificate is installed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request_key: Option<PrivateKeyPem>,
+    /// The holders whose leaves no proxy accepts, and the IDs of distrusted roots. Apply keeps each one until its end.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub revoked: std::collections::BTreeMap<String, Revocation>,
+}
+
+/// The revocation of all leaves of one holder or root.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Revocation {
+    /// The services of the leaves. Envoy has to close the connections of the services that admit them.
+    pub services: std::collections::BTreeSet<ServiceName>,
+    /// What was revoked, for people: `machine web-1`.
+    pub subject: String,
+    /// When the last of the leaves has expired.
+    pub until: Timestamp,
+}
+
+impl Revocation {
+    /// The largest number of revocations. Envoy compares each request with all of them.
+    pub const COUNT_MAX: usize = 1000;
 }
 
 impl CaRoot {

@@ -105,7 +105,15 @@ pub enum Command {
     /// Replaces the CA state if its modify index is still `expected_modify_index`.
     CaUpdate { expected_modify_index: u64, ca: Box<CaState> },
     /// Reserves the serial number of a leaf certificate before the certificate is issued.
-    CaIssue { service: ServiceName },
+    CaIssue {
+        service: ServiceName,
+        /// The accessor ID of the token that asks for a revocable leaf.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        holder: Option<Uuid>,
+        /// When the leaf expires.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        until: Option<crate::Timestamp>,
+    },
     /// Writes, locks, unlocks or deletes a key of the key/value store, or deletes all keys with a prefix. The reply is
     /// [`Reply::Swapped`].
     Kv(KvOp),

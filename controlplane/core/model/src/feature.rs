@@ -134,6 +134,23 @@ pub const PROTOCOL_DETECTION: u32 = VERSION_0_3;
 /// The feature level from which destinations may be direct or have several ports, and hosts outside the mesh may be denied.
 pub const OUTSIDE: u32 = VERSION_0_3;
 
+/// The feature level from which a new canary writes no splitter and no router: chains derive them from its entry.
+pub const DERIVED_CANARIES: u32 = VERSION_0_3;
+
+/// The feature level from which a restore pauses canaries, and lists what it has changed back.
+pub const CAREFUL_RESTORES: u32 = VERSION_0_3;
+
+/// A cluster that was created below this level may have ACL rules with full names, which had no effect then.
+pub const FULL_NAME_RULES: u32 = VERSION_0_3;
+
+/// The feature level from which namespaces have invariants and trials of their own. In a cluster that was created with it or
+/// a later one, sidecars are isolated from other namespaces.
+pub const TEAMS: u32 = VERSION_0_3;
+
+/// The feature level from which certificates can be revoked. In a cluster that was created with it or a later one, leaves name
+/// their holder, and the deletion of a token or a machine revokes them.
+pub const REVOCABLE_LEAVES: u32 = VERSION_0_3;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers
@@ -253,10 +270,19 @@ pub const FEATURES: &[Feature] = &[
     Feature { level: SPELLINGS, name: "the spelling of references and upstreams", is_written_by: writes_untyped },
     Feature {
         level: LONG_RESPONSES,
-        name: "long responses, and rules for hosts outside the mesh",
+        name: "long responses, rules for hosts outside the mesh, and canaries without a splitter",
         is_written_by: |command| {
             writes_entry(command, |entry| entry.level() >= LONG_RESPONSES)
                 || copies(command, |row| matches!(row, Row::Entry(entry) if entry.value.level() >= LONG_RESPONSES))
+        },
+    },
+    Feature {
+        level: REVOCABLE_LEAVES,
+        name: "revoked certificates",
+        is_written_by: |command| {
+            matches!(command, Command::CaIssue { holder: Some(_), .. } | Command::CaIssue { until: Some(_), .. })
+                || copies(command, |row| matches!(row, Row::Roots(ca) if !ca.revoked.is_empty()))
+                || matches!(command, Command::CaUpdate { ca, .. } if !ca.revoked.is_empty())
         },
     },
     Feature {

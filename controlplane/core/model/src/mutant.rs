@@ -3,7 +3,7 @@
 //! With the feature `mutants`, `WEFT_MUTANT=M3` activates mutant M3 in this process, and its test must fail. Release
 //! builds refuse the feature; without it, [`active`] is a constant and the binary contains no mutants.
 
-/// The mutants, in the order of their numbers M1 to M33.
+/// The mutants, in the order of their numbers M1 to M34.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
     /// Bug: a log append is acknowledged before it is synced to disk.
@@ -72,6 +72,8 @@ pub enum Mutant {
     RebuildConfiguresEarly,
     /// Bug: a purge also deletes a table file that ends with the first entry that must stay.
     PurgeDeletesLiveEntry,
+    /// Bug: proxies get no revoked certificates.
+    RevocationIsIgnored,
 }
 
 /// Whether the mutant is active in this process: never without the feature `mutants`.

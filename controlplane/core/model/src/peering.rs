@@ -116,6 +116,9 @@ pub struct PeerCluster {
     /// Only on a stream, and never stored: the IDs of those roots of the receiver that all its proxies trust.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trusted_roots: Option<BTreeSet<String>>,
+    /// The holders and roots whose leaves it has revoked.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub revoked: BTreeSet<String>,
 }
 
 /// The protocols of an exported service, as its config entries name them.

@@ -42,6 +42,16 @@ pub struct TrialService {
 }
 
 impl Trial {
+    /// Whether both trials are about one namespace. That of the default policy is about all.
+    #[must_use]
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let [own, others] = [self, other].map(|trial| {
+            let all = trial.services.keys().chain(trial.outside.keys()).map(ServiceName::namespace);
+            weft_ordered::btree_set(all)
+        });
+        self.default_policy.or(other.default_policy).is_some() || !own.is_disjoint(&others)
+    }
+
     /// The services that would stop accepting connections without TLS.
     pub fn strict_services(&self) -> impl Iterator<Item = &ServiceName> {
         self.services.iter().filter(|(_, service)| service.becomes_strict).map(|(name, _)| name)

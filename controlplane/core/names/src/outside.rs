@@ -161,7 +161,8 @@ impl Rules {
 
     #[must_use]
     pub fn allows_all(&self) -> bool {
-        !self.denies_others && self.list.iter().all(|rule| rule.is_allowed && rule.until.is_none() && rule.via.is_none())
+        !self.denies_others
+            && self.list.iter().all(|rule| rule.is_allowed && rule.until.is_none() && rule.via.is_none())
     }
 
     /// The rules of a proxy that cannot tell a terminating gateway the host.

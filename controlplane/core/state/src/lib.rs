@@ -10,6 +10,7 @@
 
 mod acl;
 mod apply;
+mod canaries;
 mod candidate;
 mod case_index;
 mod codec;
@@ -18,6 +19,7 @@ mod diff;
 mod federation;
 mod hash;
 pub mod history;
+pub mod holders;
 mod kv;
 mod lock_delay;
 mod mesh_destinations;

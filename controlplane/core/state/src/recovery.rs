@@ -12,13 +12,13 @@ use std::time::Duration;
 use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use weft_model::Timestamp;
 use weft_model::catalog::Indexed;
-use weft_model::config_entry::{ConfigEntry, Kind, ServiceIntentions};
-use weft_model::feature::{DATACENTERS, RECOVERY};
+use weft_model::config_entry::{ConfigEntry, Kind, ServiceIntentions, Source};
+use weft_model::feature::{CAREFUL_RESTORES, DATACENTERS, RECOVERY};
 use weft_model::intention::Action;
 use weft_model::mutant::{self, Mutant};
 use weft_model::replication::Feed;
+use weft_model::{NodeName, ServiceId, Timestamp};
 use weft_ordered::CollectOrdered as _;
 
 use crate::StateView;
@@ -41,7 +41,7 @@ pub(crate) struct Recovery {
     pub(crate) awaited: OrdSet<Feed>,
     /// The objects that a datacenter of a federation has deleted, with their create indexes; oldest first.
     pub(crate) tombstones: Vector<(Object, u64)>,
-    /// With each object, whether it has replaced a later form of itself.
+    /// With each object, whether it has replaced a later form of itself, or is a restriction that the restore has removed.
     pub(crate) revived: OrdMap<Object, bool>,
     pub(crate) deleted_peerings: Vector<Uuid>,
     /// Whether the cluster has had peerings at a feature level that did not record their deletion.
@@ -66,6 +66,10 @@ pub enum Object {
     Token(Uuid),
     Role(Uuid),
     Policy(Uuid),
+    Query(Uuid),
+    /// An instance that no agent keeps in step.
+    Instance(NodeName, ServiceId),
+    DefaultPolicy,
 }
 
 /// Which of the objects that a log entry adds were deleted before.
@@ -103,7 +107,7 @@ impl State {
         self.recovery.revived.keys()
     }
 
-    /// Whether a revived intention has replaced one with another action. Deleting it would not bring that one back.
+    /// Whether a revived object has replaced a later form, or is gone. Deleting it would not bring that form back.
     #[must_use]
     pub fn has_changed_back(&self, object: &Object) -> bool {
         self.recovery.revived.get(object) == Some(&true)
@@ -138,6 +142,9 @@ impl State {
 
     /// Compares the tables, so that no kind of command can be missed.
     pub(crate) fn record_deletions(&mut self, before: &Self, revives: Revives, now: Timestamp) {
+        if self.level >= CAREFUL_RESTORES {
+            self.record_changed_back(before, revives == Revives::All);
+        }
         let is_federated = before.place().is_some();
         let is_same = self.config.ptr_eq(&before.config) && self.acl.changed_at == before.acl.changed_at;
         if self.level < RECOVERY || is_same || (!is_federated && revives == Revives::None && self.revived().len() == 0)
@@ -155,7 +162,9 @@ impl State {
                 .map(|token| (token.value.local, token.value.expires.is_some_and(|at| at <= now)))
         };
         for (object, created) in former.iter().filter(|(object, _)| !present.contains_key(object)) {
-            self.recovery.revived.remove(object);
+            if revives != Revives::All || self.recovery.revived.get(object) != Some(&true) {
+                self.recovery.revived.remove(object);
+            }
             if is_federated && token(before, object).is_none_or(|(is_local, has_expired)| !is_local && !has_expired) {
                 push_bounded(&mut self.recovery.tombstones, (object.clone(), *created), TOMBSTONES_MAX);
             }
@@ -173,6 +182,88 @@ impl State {
                     if StateView::new(before).intention_of_peer(peer, &source.into(), &destination.into()).is_some());
                 self.recovery.revived.insert(object, is_changed);
             }
+        }
+    }
+}
+
+impl State {
+    /// Lists what a restore has undone besides the deletions of rules and credentials. A later write unlists its object.
+    fn record_changed_back(&mut self, before: &Self, is_restore: bool) {
+        if !is_restore {
+            let is_decided = |object: &Object, is_changed: bool| {
+                (is_changed || matches!(object, Object::Query(_) | Object::Instance(..)))
+                    && !is_same(object, before, self)
+            };
+            let decided = self.recovery.revived.iter().filter(|(object, is_changed)| is_decided(object, **is_changed));
+            for object in Vec::from_iter(decided.map(|(object, _)| object.clone())) {
+                self.recovery.revived.remove(&object);
+            }
+            return;
+        }
+        let (later, restored) = (differing(before, self), differing(self, before));
+        let restricts = |object: &Object| match object {
+            Object::Intention { allows, destination, peer, source } => {
+                *allows != Some(true) && intention(self, destination, peer, source).is_none()
+            }
+            Object::Entry(kind, _) => !matches!(kind, Kind::Grant | Kind::Canary),
+            Object::BindingRule(_) | Object::AuthMethod(_) | Object::Token(_) | Object::Role(_) | Object::Policy(_) => {
+                false
+            }
+            Object::Query(_) | Object::Instance(..) | Object::DefaultPolicy => false,
+        };
+        let changed = later.into_keys().filter(|object| restored.contains_key(object) || restricts(object));
+        let with_tokens = before
+            .entries_of(Kind::ServiceIntentions)
+            .map(|(name, _)| Object::Entry(Kind::ServiceIntentions, name.clone()));
+        let changed =
+            changed.chain(with_tokens).chain([Object::DefaultPolicy]).filter(|object| !is_same(object, before, self));
+        let mut found = Vec::from_iter(changed.map(|object| (object, true)));
+        let queries = self.queries.keys().map(|id| (Object::Query(*id), before.queries.contains_key(id)));
+        found.extend(queries.filter(|(object, _)| !is_same(object, before, self)));
+        let has_agent =
+            |node: &NodeName| self.checks.contains_key(&(node.clone(), weft_model::health::SERF_HEALTH.into()));
+        let instances = self.services.keys().filter(|key| !before.services.contains_key(*key) && !has_agent(&key.0));
+        found.extend(
+            instances.take(TOMBSTONES_MAX).map(|(node, id)| (Object::Instance(node.clone(), id.clone()), false)),
+        );
+        self.recovery.revived.extend(found);
+    }
+}
+
+fn intention<'a>(state: &'a State, destination: &str, peer: &str, source: &str) -> Option<&'a Source> {
+    let entry = StateView::untracked(state).document::<ServiceIntentions>(destination)?;
+    entry.sources.iter().find(|one| one.peer == peer && one.name.as_str() == source)
+}
+
+/// Whether two states have an object with the same content, or both lack it.
+fn is_same(object: &Object, one: &State, other: &State) -> bool {
+    fn row<K: Ord, T: PartialEq>(key: &K, one: &OrdMap<K, Indexed<T>>, other: &OrdMap<K, Indexed<T>>) -> bool {
+        one.get(key).map(|row| &row.value) == other.get(key).map(|row| &row.value)
+    }
+    match object {
+        Object::Intention { destination, peer, source, .. } => {
+            let rule = |state| intention(state, destination, peer, source).map(|it| (it.action, &it.permissions));
+            rule(one) == rule(other)
+        }
+        // Its sources are objects of their own.
+        Object::Entry(Kind::ServiceIntentions, name) => {
+            let tokens =
+                |state| StateView::untracked(state).document::<ServiceIntentions>(name).and_then(|it| it.jwt.as_ref());
+            tokens(one) == tokens(other)
+        }
+        Object::Entry(kind, name) => row(&(*kind, name.clone()), &one.config, &other.config),
+        Object::BindingRule(id) => row(id, &one.acl.rules, &other.acl.rules),
+        Object::AuthMethod(name) => row(name, &one.acl.methods, &other.acl.methods),
+        Object::Token(id) => row(id, &one.acl.tokens, &other.acl.tokens),
+        Object::Role(id) => row(id, &one.acl.roles, &other.acl.roles),
+        Object::Policy(id) => row(id, &one.acl.policies, &other.acl.policies),
+        Object::Query(id) => row(id, &one.queries, &other.queries),
+        Object::Instance(node, id) => {
+            let key = (node.clone(), id.clone());
+            one.services.contains_key(&key) == other.services.contains_key(&key)
+        }
+        Object::DefaultPolicy => {
+            StateView::untracked(one).default_policy() == StateView::untracked(other).default_policy()
         }
     }
 }

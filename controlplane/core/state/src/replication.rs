@@ -203,6 +203,7 @@ impl State {
             config: CaConfig::default(),
             roots,
             request_key: None,
+            revoked: ca.revoked.clone(),
         }))
     }
 }

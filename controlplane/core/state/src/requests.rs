@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     fn remember(requests: &mut Requests, origin: u64, sequence: u64, settled: u64, index: u64) {
-        let command = Command::CaIssue { service: "web".into() };
+        let command = Command::CaIssue { service: "web".into(), holder: None, until: None };
         let id = RequestId { origin, sequence };
         requests.remember(&Envelope::new(id, settled, Timestamp(0), command), index, Ok(Reply::Serial(index)));
     }
@@ -170,7 +170,7 @@ mod tests {
         let mut requests = Requests::default();
         let once = |id: u128| Command::Once {
             id: Uuid::from_u128(id),
-            command: Box::new(Command::CaIssue { service: "web".into() }),
+            command: Box::new(Command::CaIssue { service: "web".into(), holder: None, until: None }),
         };
         let mut remember = |id: u64, index: u64| {
             let request = RequestId { origin: 1, sequence: index };

@@ -99,6 +99,15 @@ pub struct State {
     /// `None` is not encoded, because older servers must get the same bytes and hashes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) trial: Option<Indexed<Trial>>,
+    /// The trials that have started while one of other namespaces was running, by their IDs.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) further_trials: OrdMap<u64, Indexed<Trial>>,
+    /// The revocable leaves, by the accessor ID of their token.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) holdings: OrdMap<Uuid, crate::holders::Holding>,
+    /// See [`crate::StateView::last_revoked_caller`].
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) revoked_callers: OrdMap<ServiceName, u64>,
     /// The log index of the last cut of each service's connections. An empty table is not encoded, for the same reason.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub(crate) cuts: OrdMap<ServiceName, u64>,

@@ -8,7 +8,7 @@ use weft_model::config_entry::Kind;
 use weft_model::decode::shape::{Asked, Tracer};
 
 /// The fields that only the servers set.
-const LEFT_OUT: [&str; 3] = ["Legacy", "Progress", "ParsedFromCheck"];
+const LEFT_OUT: [&str; 4] = ["Legacy", "Progress", "Promotions", "ParsedFromCheck"];
 
 pub(super) fn of(kind: Kind) -> Value {
     let mut schema = at(kind.shape(), &[]);

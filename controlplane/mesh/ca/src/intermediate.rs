@@ -60,6 +60,7 @@ pub fn follow(own: &CaState, primary: &CaState) -> Result<CaState, CaError> {
         config: without_root(&own.config)?,
         roots,
         request_key: None,
+        revoked: primary.revoked.clone(),
     })
 }
 

@@ -55,9 +55,20 @@ pub(crate) struct Authority<'a> {
 
 /// A distinguished name that holds only a common name.
 pub(crate) fn common_name(text: &str) -> Vec<u8> {
+    subject(text, None)
+}
+
+/// The same after an organizational unit.
+pub(crate) fn subject(common_name: &str, unit: Option<&str>) -> Vec<u8> {
     const COMMON_NAME: [u8; 3] = [0x55, 0x04, 0x03];
-    let attribute = der::sequence(&[&der::element(OID, &COMMON_NAME), &der::element(UTF8_STRING, text.as_bytes())]);
-    der::sequence(&[&der::element(SET, &attribute)])
+    const UNIT: [u8; 3] = [0x55, 0x04, 0x0b];
+    let attribute = |kind: &[u8], text: &str| {
+        der::element(SET, &der::sequence(&[&der::element(OID, kind), &der::element(UTF8_STRING, text.as_bytes())]))
+    };
+    der::sequence(&[
+        &unit.map(|text| attribute(&UNIT, text)).unwrap_or_default(),
+        &attribute(&COMMON_NAME, common_name),
+    ])
 }
 
 /// Signs the certificate that `template` describes. Returns DER.

@@ -26,6 +26,8 @@ pub struct LeafParams {
     pub now: Timestamp,
     /// `LeafCertTTL`.
     pub ttl: Duration,
+    /// The bytes of the [holder](weft_names::holder), if the leaf can be revoked.
+    pub holder: Option<u128>,
 }
 
 /// A signed leaf. Its private key stays with the author of the CSR.
@@ -105,7 +107,10 @@ impl Signer {
         }
         let template = Template {
             serial_number: params.serial_number,
-            subject: issue::common_name(&common_name(&grant.identity)),
+            subject: issue::subject(
+                &common_name(&grant.identity),
+                params.holder.map(|it| format!("{it:032x}")).as_deref(),
+            ),
             not_before: params.now.minus(BACK_DATE),
             not_after: params.now.plus(params.ttl).min(self.info.not_after),
             usage: Usage::Leaf,

@@ -80,6 +80,7 @@ pub fn bootstrap(
         config: checked.config,
         roots: vec![first],
         request_key: None,
+        revoked: Default::default(),
     })
 }
 
@@ -172,15 +173,35 @@ pub fn retire_foreign(state: &CaState, now: Timestamp) -> Option<CaState> {
 pub fn prune(state: &CaState, now: Timestamp) -> Result<Option<CaState>, CaError> {
     let retention = retention(state)?;
     let is_needed = |root: &CaRoot| root.active || root.rotated_out_at.is_none_or(|at| now.since(at) < retention);
+    let mut next = with_roots(state, &is_needed)?;
+    next.revoked.retain(|_, revocation| revocation.until > now);
+    Ok(Some(next).filter(|next| next.roots.len() < state.roots.len() || next.revoked.len() < state.revoked.len()))
+}
+
+/// Removes the former roots at once, and records them, so that no restore brings them back.
+///
+/// # Errors
+/// A stored certificate is invalid.
+pub fn distrust_former(state: &CaState) -> Result<CaState, CaError> {
+    let is_former = |root: &CaRoot| !root.active && root.rotated_out_at.is_some();
+    let mut next = with_roots(state, &|root| !is_former(root))?;
+    next.revoked.extend(state.roots.iter().filter(|root| is_former(root)).map(|root| {
+        let services = weft_ordered::btree_set([weft_names::namespace::ALL.into()]);
+        (
+            root.id.clone(),
+            weft_model::ca::Revocation { services, subject: format!("root {}", root.id), until: root.not_after },
+        )
+    }));
+    Ok(next)
+}
+
+fn with_roots(state: &CaState, is_needed: &dyn Fn(&CaRoot) -> bool) -> Result<CaState, CaError> {
     let (mut kept, gone): (Vec<_>, Vec<_>) = state.roots.iter().cloned().partition(is_needed);
-    if gone.is_empty() {
-        return Ok(None);
-    }
     let gone = gone.iter().map(|root| parse_certificate(&root.root_cert)).collect::<Result<Vec<_>, _>>()?;
     for root in &mut kept {
         drop_cross_certs_by(root, &gone)?;
     }
-    Ok(Some(CaState { roots: kept, ..state.clone() }))
+    Ok(CaState { roots: kept, ..state.clone() })
 }
 
 /// How long a root stays trusted after it was rotated out: 2 x `LeafCertTTL`.
@@ -292,6 +313,7 @@ pub(crate) fn add_successor(
         config,
         roots,
         request_key: state.request_key.clone(),
+        revoked: state.revoked.clone(),
     };
     let active = state.active_root().ok_or(CaError::NoActiveRoot)?;
     // A staged root (not active yet) has signed nothing, so it can be removed.

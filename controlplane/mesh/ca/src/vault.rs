@@ -41,7 +41,7 @@ pub fn unsigned(trust_domain: String, config: &CaConfig, mut roots: Vec<CaRoot>)
         root.signing_key_id = own.signing_key_id();
         root.intermediate_certs.clear();
     }
-    Ok(CaState { trust_domain, config: config::check(config)?.config, roots, request_key: None })
+    Ok(CaState { trust_domain, config: config::check(config)?.config, roots, ..CaState::default() })
 }
 
 /// Whether the active root has a private key.

@@ -23,10 +23,12 @@ pub(crate) fn all(view: &StateView<'_>) -> Vec<(ServiceName, Destination)> {
 
 /// Each single address of a destination behind a gateway with each port, and the name of their subset.
 pub(crate) fn subsets(destination: &Destination) -> impl Iterator<Item = (&str, u16, String)> {
-    destination.sockets().filter(|(address, _)| !destination.direct && !Destination::is_range(address)).map(|(address, port)| {
-        let key = if destination.ports.is_empty() { address.to_owned() } else { format!("{address} {port}") };
-        (address, port, format!("destination-{}", digest(&key)))
-    })
+    destination.sockets().filter(|(address, _)| !destination.direct && !Destination::is_range(address)).map(
+        |(address, port)| {
+            let key = if destination.ports.is_empty() { address.to_owned() } else { format!("{address} {port}") };
+            (address, port, format!("destination-{}", digest(&key)))
+        },
+    )
 }
 
 /// The addresses that a target stands for; `None` if it stands for registered instances.

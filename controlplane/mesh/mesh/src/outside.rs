@@ -78,7 +78,12 @@ impl Destinations {
             all.filter(|(.., (_, port))| *port == called.port).filter_map(|(name, is_direct, (pattern, _))| {
                 let closeness = pattern.closeness(called)?;
                 let has_way = is_direct || view.is_linked(name) || !is_denied(view, caller);
-                Some((!is_direct && !pattern.is_range(), closeness, !(has_way && authz::check(view, caller, name, default)), name))
+                Some((
+                    !is_direct && !pattern.is_range(),
+                    closeness,
+                    !(has_way && authz::check(view, caller, name, default)),
+                    name,
+                ))
             });
         let closest = matching.max();
         Ruling {
@@ -114,7 +119,8 @@ pub(crate) fn rules(
 /// The rules of a terminating gateway for the wildcards and networks of a service. A closer address of another destination has
 /// other intentions, so it is refused.
 pub(crate) fn of_gateway(all: &[(ServiceName, Destination)], service: &ServiceName) -> Rules {
-    let of = |is_own: bool| all.iter().filter(move |(name, _)| (name == service) == is_own).flat_map(|(_, to)| patterns(to));
+    let of =
+        |is_own: bool| all.iter().filter(move |(name, _)| (name == service) == is_own).flat_map(|(_, to)| patterns(to));
     let own = Vec::from_iter(of(true));
     let others = of(false).filter(|socket| !own.contains(socket)).map(|socket| (socket, false));
     let list = own.iter().filter(|(pattern, _)| pattern.is_range()).map(|socket| (socket.clone(), true)).chain(others);

@@ -20,8 +20,7 @@ use crate::{Mesh, effective, queries};
 #[must_use]
 pub fn subscriptions(mesh: &Mesh, view: &StateView<'_>) -> BTreeMap<Datacenter, BTreeSet<ServiceName>> {
     let local = &mesh.scope().datacenter;
-    let kinds = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
-    let entries = kinds.into_iter().flat_map(|kind| view.config_entries(kind));
+    let entries = crate::call::CHAIN_KINDS.into_iter().flat_map(|kind| view.entries_in_effect(kind));
     let mut chains: BTreeSet<_> = entries.map(|entry| (ServiceName::from(entry.value.name()), local)).collect_ordered();
     let is_far = |upstream: &&Upstream| {
         let is_service = upstream.destination_type == DestinationType::Service && upstream.destination_peer.is_empty();

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use weft_model::ServiceName;
+use weft_model::mutant::{self, Mutant};
 use weft_model::peering::PeerCluster;
+use weft_names::holder;
 use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
@@ -13,7 +15,7 @@ pub struct Trust {
     /// The trust domain of the mesh: `<cluster uuid>.consul`.
     pub domain: String,
     /// All root certificates in PEM format, sorted so that the text does not depend on the order in which they were
-    /// added.
+    /// added. The revoked holders follow them.
     pub roots_pem: String,
 }
 
@@ -26,14 +28,37 @@ pub fn trust(view: &StateView<'_>) -> Option<Trust> {
     roots.retain(|pem| !pem.is_empty());
     roots.sort_unstable();
     roots.dedup();
-    Some(Trust { domain: view.trust_domain()?.to_owned(), roots_pem: roots.join("\n") + "\n" })
+    let domain = view.trust_domain()?.to_owned();
+    Some(Trust { roots_pem: roots.join("\n") + "\n" + &revoked_lines(&domain, ca.value.revoked.keys()), domain })
+}
+
+/// The lines from which weft's own proxy learns the revoked holders.
+fn revoked_lines<'a>(domain: &str, keys: impl Iterator<Item = &'a String>) -> String {
+    let holders = keys.filter(|key| holder::is_valid(key) && !mutant::active(Mutant::RevocationIsIgnored));
+    holders.flat_map(|key| [holder::REVOKED_LINE, domain, " ", key, "\n"]).collect()
+}
+
+/// The revoked holders that may call a service, each after its trust domain.
+pub(crate) fn revoked_callers(view: &StateView<'_>, service: &ServiceName, own: &str) -> Vec<(String, Vec<String>)> {
+    let peers = crate::peers::consumers(view, service).into_iter().filter_map(|name| view.peer(&name));
+    let of_peers = peers
+        .filter(|peer| peer.trust_domain != own)
+        .map(|peer| (peer.trust_domain.clone(), Vec::from_iter(peer.revoked.clone())));
+    let mut all = Vec::from_iter(
+        std::iter::once((own.to_owned(), Vec::from_iter(view.revoked().keys().cloned()))).chain(of_peers),
+    );
+    all.iter_mut()
+        .for_each(|(_, keys)| keys.retain(|key| holder::is_valid(key) && !mutant::active(Mutant::RevocationIsIgnored)));
+    all.retain(|(_, holders)| !holders.is_empty());
+    all
 }
 
 impl Trust {
     /// The trust bundle of a cluster peer.
     #[must_use]
-    pub fn of_peer(peer: &PeerCluster) -> Self {
-        let roots_pem = peer.roots.iter().flat_map(|root| [root.as_str(), "\n"]).collect();
+    pub fn of_peer(peer: &PeerCluster, own: &str) -> Self {
+        let mut roots_pem: String = peer.roots.iter().flat_map(|root| [root.as_str(), "\n"]).collect();
+        roots_pem += &revoked_lines(&peer.trust_domain, peer.revoked.iter().filter(|_| peer.trust_domain != own));
         Self { domain: peer.trust_domain.clone(), roots_pem }
     }
 }
@@ -45,6 +70,6 @@ pub fn importers(view: &StateView<'_>, service: &ServiceName, own: &str) -> BTre
     let peers = crate::peers::consumers(view, service).into_iter().filter_map(|name| Some((view.peer(&name)?, name)));
     peers
         .filter(|(peer, _)| peer.trust_domain != own)
-        .map(|(peer, name)| (name, Trust::of_peer(&peer)))
+        .map(|(peer, name)| (name, Trust::of_peer(&peer, own)))
         .collect_ordered()
 }

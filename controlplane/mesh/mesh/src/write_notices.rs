@@ -2,6 +2,7 @@
 //! The configuration of proxies does not depend on this module; the plan of each proxy reports its own notices.
 
 use weft_model::catalog::{DestinationType, Node, Service, ServiceKind};
+use weft_model::config_entry::Canary;
 use weft_model::config_entry::{Kind, ServiceDefaults};
 use weft_model::intention::Rule;
 use weft_model::registration::listeners::{self, ByPlace, Listener};
@@ -203,6 +204,13 @@ fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notic
     notices
         .extend(literal_matches::of_entry(&entry.value).into_iter().map(|reason| Notice::new(about.clone(), reason)));
     notices.extend(gateway::notices(mesh, view, &entry.value));
+    if matches!(kind, Kind::ServiceSplitter | Kind::ServiceResolver) {
+        let canary = view
+            .document::<Canary>(name)
+            .filter(|_| kind == Kind::ServiceSplitter || view.config_entry(Kind::ServiceSplitter, name).is_none());
+        let reason = canary.and_then(|canary| canary.unwritten(view.state().written_routes(name)));
+        notices.extend(reason.map(|reason| Notice::new(about.clone(), reason)));
+    }
     if let Some(defaults) = entry.value.document::<ServiceDefaults>() {
         notices.extend(restrictions::on_tcp_ports(view, defaults));
         notices.extend(outside::notices(view, &entry.value));

@@ -72,7 +72,7 @@ impl<'a> Affected<'a> {
             found.services.extend(with_peers.map(|entry| entry.name.clone()));
         }
         let chains: Vec<_> =
-            found.views.iter().flat_map(|view| CHAIN_KINDS.map(|kind| view.config_entries(kind))).collect();
+            found.views.iter().flat_map(|view| CHAIN_KINDS.map(|kind| view.entries_in_effect(kind))).collect();
         let named = found.services.iter().map(ToString::to_string).collect_ordered();
         found.services = leading_to(named, chains.iter().flatten().map(|it| &*it.value))
             .into_iter()
@@ -92,7 +92,11 @@ impl<'a> Affected<'a> {
                         view.documents::<ServiceIntentions>().filter(|it| it.jwt_providers().any(|it| it == name));
                     self.services.extend(users.map(|entry| entry.name.clone()));
                 }
-                Kind::ServiceDefaults | Kind::ServiceRouter | Kind::ServiceSplitter | Kind::ServiceResolver => {
+                Kind::ServiceDefaults
+                | Kind::ServiceRouter
+                | Kind::ServiceSplitter
+                | Kind::ServiceResolver
+                | Kind::Canary => {
                     self.services.insert(name.into());
                     self.has_upstreams = true;
                     // The subset `v1` of `api` changes the cluster names of a service `v1.api`.
@@ -113,7 +117,6 @@ impl<'a> Affected<'a> {
                 | Kind::TcpRoute
                 | Kind::InlineCertificate
                 | Kind::FileSystemCertificate
-                | Kind::Canary
                 | Kind::Invariant => {}
             }
         }

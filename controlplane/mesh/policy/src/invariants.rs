@@ -1,21 +1,35 @@
 //! Why a write is refused for an invariant, as far as its author may read the reason.
 
+use std::collections::BTreeSet;
+use weft_mesh::authz::may_call;
 use weft_model::ApplyError;
+use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, Permission};
+use weft_model::config_entry::ServiceIntentions;
 use weft_model::config_entry::{Assertion, AssertionMode, Grant, Invariant, Kind};
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::WILDCARD;
+use weft_ordered::CollectOrdered as _;
 use weft_state::{State, StateView};
 
 use crate::prove::{self, Breach, Proof};
 
 const INVARIANTS_MAX: usize = 1000;
+const OF_NAMESPACE_MAX: usize = 20;
 
 /// Refuses a write that adds invariants beyond their limit.
 pub fn check_count(before: &State, after: &State) -> Result<(), String> {
     let count = |state: &State| StateView::new(state).config_entries(Kind::Invariant).len();
     if count(after) > count(before).max(INVARIANTS_MAX) {
         return Err(format!("a cluster can have at most {INVARIANTS_MAX} invariants"));
+    }
+    let of_namespace =
+        |state: &State, own| StateView::new(state).documents::<Invariant>().filter(|it| it.namespace() == own).count();
+    let mut new = StateView::new(after)
+        .documents::<Invariant>()
+        .filter(|it| StateView::new(before).document::<Invariant>(&it.name).is_none());
+    if new.any(|one| one.namespace().is_some() && of_namespace(after, one.namespace()) > OF_NAMESPACE_MAX) {
+        return Err(format!("a namespace can have at most {OF_NAMESPACE_MAX} invariants"));
     }
     Ok(())
 }
@@ -90,5 +104,30 @@ pub fn may_prove(view: &StateView<'_>, assertion: Assertion<'_>, allows: &dyn Fn
             .all(reads)
     };
     prove::services_of(view, assertion.calls).iter().all(|service| reads(service.as_str()))
-        && (assertion.mode != AssertionMode::NeverThrough || reads_all())
+        && (assertion.mode != AssertionMode::NeverThrough || reads_all() || reads_chains(view, assertion, &reads))
+}
+
+/// Whether a token may read the intentions of all services from which a chain of calls can lead to that of an assertion.
+fn reads_chains(view: &StateView<'_>, assertion: Assertion<'_>, reads: &dyn Fn(&str) -> bool) -> bool {
+    let registered = view.registered_services().flat_map(|one| one.proxy_identity().into_iter().chain([&one.name]));
+    let named = view
+        .documents::<ServiceIntentions>()
+        .map(|entry| &entry.name)
+        .chain(view.documents::<Grant>().map(|it| &it.to));
+    // A source with a wildcard also stands for services that do not exist yet.
+    let sources = view.documents::<ServiceIntentions>().flat_map(|entry| &entry.sources).map(|source| &source.name);
+    let sources = sources.chain(view.documents::<Grant>().map(|it| &it.from));
+    let known: BTreeSet<&ServiceName> =
+        registered.chain(named).filter(|name| !name.is_wildcard()).chain(sources).collect_ordered();
+    let (mut ahead, mut seen) = (Vec::from_iter(prove::services_of(view, assertion.calls)), BTreeSet::new());
+    while let Some(service) = ahead.pop() {
+        if !reads(service.as_str()) {
+            return false;
+        }
+        let others =
+            known.iter().filter(|name| ***name != assertion.calls.from && !assertion.calls.except.contains(name));
+        let callers = others.filter(|name| may_call(view, DefaultPolicy::Deny, name, &service) && seen.insert(**name));
+        ahead.extend(callers.map(|name| (*name).clone()));
+    }
+    view.default_policy() == Some(DefaultPolicy::Deny)
 }

@@ -50,7 +50,8 @@ pub fn route_changes<'a>(
     let read = view.reads().topics;
     let is_route = move |subject: &&Subject| {
         let Subject::Entry(kind, name) = subject else { return false };
-        CHAIN_KINDS.contains(kind) && read.contains(&Topic::ConfigEntry(*kind, name.clone()))
+        let kind = if *kind == Kind::Canary { Kind::ServiceSplitter } else { *kind };
+        CHAIN_KINDS.contains(&kind) && read.contains(&Topic::ConfigEntry(kind, name.clone()))
     };
     let changes = state.revisions().filter_map(move |one| Some((one.subjects().find(&is_route)?.clone(), one)));
     changes.take(ROUTE_CHANGES_MAX)

@@ -59,7 +59,8 @@ impl Interceptor for Authenticator {
     }
 }
 
-fn token<T>(request: &Request<T>) -> Secret {
+/// The ACL token of a request.
+pub fn token<T>(request: &Request<T>) -> Secret {
     Secret::from(request.metadata().get("x-consul-token").and_then(|token| token.to_str().ok()).unwrap_or_default())
 }
 

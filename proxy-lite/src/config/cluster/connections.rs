@@ -85,7 +85,8 @@ impl ConnectionSettings {
 
     /// Takes the place of the `former` settings of the cluster, whose protocol `is_declared` as HTTP now.
     pub(crate) fn follow(&self, former: &Self, is_declared: bool) {
-        if let Some(end) = is_declared.then(|| Instant::now() + CHANGE).or_else(|| former.changes_until.get().copied()) {
+        if let Some(end) = is_declared.then(|| Instant::now() + CHANGE).or_else(|| former.changes_until.get().copied())
+        {
             self.changes_until.get_or_init(|| end);
         }
     }

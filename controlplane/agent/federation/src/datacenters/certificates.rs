@@ -76,6 +76,12 @@ impl Datacenters {
         let first = || CaState { config: self.0.parts.ca.clone(), ..CaState::default() };
         let own = ca.as_ref().map_or_else(|| Arc::new(first()), |ca| Arc::clone(&ca.value));
         let mut next = intermediate::follow(&own, roots)?;
+        // Apply keeps these anyway.
+        let lasting = own.revoked.iter().filter(|(_, one)| one.until > weft_host::now());
+        next.revoked.extend(lasting.map(|(key, one)| (key.clone(), one.clone())));
+        if state.level() < weft_model::feature::REVOCABLE_LEAVES {
+            next.revoked.clear();
+        }
         let is_late = roots.active_root().is_some_and(|active| own.roots.iter().all(|root| root.id != active.id));
         if is_late && own.trust_domain == roots.trust_domain && !is_awaited {
             // The proxies here must trust the root before they meet its leaves. The write begins the next round.

@@ -69,6 +69,9 @@ pub trait LocalRollouts: Send + Sync {
 
     /// Like [`Self::of_change`], and also waits for deregistered proxies that still run.
     fn of_policy(&self, change: Change, max_wait: Duration) -> BoxFuture<'_, Enforcement>;
+
+    /// Whether a proxy or program of a service that is exported to a peer may accept revoked certificates.
+    fn ignores_revocations<'a>(&'a self, peer: &'a str) -> BoxFuture<'a, bool>;
 }
 
 /// The parts of a server that other datacenters concern.

@@ -8,6 +8,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use weft_host;
+use weft_host::RolloutReader;
 use weft_host::canary::StepQuestion;
 use weft_host::{Change, ClusterError, DatacenterLink, VisibleEnforcement};
 use weft_model::datacenter::{Federation, FederationOp, JoinGrant};
@@ -61,11 +62,19 @@ impl weft_host::Datacenters for Datacenters {
     fn enforcement(
         &self,
         change: Change,
-        token: Secret,
+        reader: RolloutReader,
         max_wait: Duration,
     ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<VisibleEnforcement, String>>> {
-        let token = if token.is_empty() { self.0.parts.acl.default_token() } else { token };
-        async move { self.ask_members(change, &token, max_wait).await }.boxed()
+        let (token, callers_of) = match reader {
+            RolloutReader::Token(token) if !token.is_empty() => (token, None),
+            RolloutReader::Token(_) => (self.0.parts.acl.default_token(), None),
+            RolloutReader::CanaryOf(service) => (self.0.parts.acl.default_token(), Some(service)),
+        };
+        async move { self.ask_members((change, callers_of), &token, max_wait).await }.boxed()
+    }
+
+    fn distribute_revocations(&self, id: String) -> BoxFuture<'_, Vec<weft_host::OpenCluster>> {
+        async move { self.distribute_root(&id).await }.boxed()
     }
 
     fn canary(&self, step: StepQuestion) -> BoxFuture<'_, BTreeMap<Datacenter, Result<Observation, String>>> {

@@ -63,6 +63,9 @@ pub(super) struct Question {
     /// The request ID of the cut that the change is.
     cut: Option<Uuid>,
     timeout_ms: u64,
+    /// The primary asks for a canary, and so only about the proxies that may call this service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    callers_of: Option<ServiceName>,
 }
 
 /// Asks for a cut of connections after a change.
@@ -77,7 +80,7 @@ impl Datacenters {
     /// Waits until the proxies of all other members enforce or have refused a change, for at most `max_wait`.
     pub(super) async fn ask_members(
         &self,
-        change: Change,
+        (change, callers_of): (Change, Option<ServiceName>),
         token: &Secret,
         max_wait: Duration,
     ) -> BTreeMap<Datacenter, Result<VisibleEnforcement, String>> {
@@ -86,7 +89,7 @@ impl Datacenters {
             return BTreeMap::new();
         }
         let question = match self.question(change, max_wait).await {
-            Ok(Some(question)) => question,
+            Ok(Some(question)) => Question { callers_of, ..question },
             Ok(None) => return BTreeMap::new(),
             Err(why) => return members.into_iter().map(|name| (name, Err(why.clone()))).collect_ordered(),
         };
@@ -110,7 +113,14 @@ impl Datacenters {
             }
         }
         let cut = is_cut(&state, change).then(|| self.cut_id(change.index));
-        Ok(Some(Question { primary: place.primary.clone(), primary_index, topics, cut, timeout_ms: 0 }))
+        Ok(Some(Question {
+            primary: place.primary.clone(),
+            primary_index,
+            topics,
+            cut,
+            timeout_ms: 0,
+            callers_of: None,
+        }))
     }
 
     async fn ask_member(
@@ -156,6 +166,10 @@ impl Datacenters {
             }
             None => Enforcement::default(),
         };
+        if let Some(service) = question.callers_of.as_ref().filter(|_| *caller == question.primary) {
+            let (view, mesh) = (StateView::untracked(&state), &self.0.parts.mesh);
+            return Ok(weft_host::canary::of_callers(enforcement, &view, mesh, service).visible(|_| true));
+        }
         let acl = &self.0.parts.acl;
         let bearer = acl.enabled().then(|| acl.bearer(token, &self.registry().store.current()));
         Ok(enforcement.visible(|need| match &bearer {
@@ -199,7 +213,8 @@ impl Datacenters {
                 return false;
             };
             let is_known = |root: &CaRoot| own.value.roots.iter().any(|known| known.id == root.id);
-            if copied.roots.iter().all(is_known) {
+            if copied.roots.iter().all(is_known) && copied.revoked.keys().all(|key| own.value.revoked.contains_key(key))
+            {
                 return true;
             }
             changes.changed().await;

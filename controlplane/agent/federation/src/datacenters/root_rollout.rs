@@ -1,4 +1,4 @@
-//! Who outside the primary trusts a staged root: the proxies of the secondaries, and the cluster peers of all datacenters.
+//! Who outside the primary trusts a staged root, or refuses the revoked certificates: the proxies of the secondaries, and the cluster peers of all datacenters.
 
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use weft_model::secret::Secret;
 use weft_model::{Datacenter, ErrorCode, Topic};
 use weft_ordered::btree_set;
 use weft_state::StateView;
+use weft_state::holders::{REVOCATIONS_ID, revocations_id};
 
 use super::{Datacenters, RETRY_MIN};
 
@@ -61,7 +62,10 @@ impl Datacenters {
     pub(super) async fn root_rollout(&self, root_id: &str) -> bool {
         let store = &self.registry().store;
         let mut changes = store.subscribe(btree_set([Topic::Ca, Topic::Replication]));
-        let has_root = |ca: &CaState| ca.roots.iter().any(|root| root.id == root_id);
+        let has_root = |ca: &CaState| {
+            ca.roots.iter().any(|root| root.id == root_id)
+                || revocations_id(ca.revoked.keys()).is_some_and(|id| id == root_id)
+        };
         let copied = async {
             loop {
                 let state = store.current();
@@ -103,6 +107,7 @@ impl Datacenters {
         // A peer with an older version of weft acknowledges no roots. Its stream has brought it the root if it still works.
         let trusts = |stream: &StreamStatus| match &stream.trusted_roots {
             Some(roots) => roots.contains(root_id),
+            None if root_id.starts_with(REVOCATIONS_ID) => false,
             None => stream.working > 0 && stream.last_heartbeat > Some(begun.plus(PEERS_MAX / 4)),
         };
         loop {

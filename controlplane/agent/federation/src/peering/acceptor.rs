@@ -136,7 +136,7 @@ impl Peerings {
         let Exchange { stream, cluster } = exchange;
         description::check(&cluster)?;
         let own = self.describe_acceptor(&StateView::new(&self.registry.store.current()), &peering.name)?;
-        let cluster = Arc::new(PeerCluster { trusted_roots: None, ..cluster });
+        let cluster = Arc::new(PeerCluster { trusted_roots: None, revoked: Default::default(), ..cluster });
         self.propose(PeeringOp::Accept { id: peering.id, secret, stream, cluster }).await?;
         tracing::info!(peer = peering.name, "a cluster peer has presented its token");
         Ok(own)

@@ -39,15 +39,25 @@ async fn run(store: Arc<Store>, rollouts: Arc<dyn LocalRollouts>, peer: String, 
     loop {
         let Some(row) = StateView::new(&store.current()).peering(&peer) else { return };
         let roots = row.value.peer().into_iter().flat_map(|cluster| &cluster.roots);
-        let stored: BTreeSet<_> =
+        let revoked = row.value.peer().and_then(|cluster| weft_state::holders::revocations_id(&cluster.revoked));
+        let mut stored: BTreeSet<_> =
             roots.filter_map(|root| Some(CertificateInfo::from_pem(root).ok()?.id)).collect_ordered();
-        if *ids.borrow() == stored {
+        let (change, known) = (Change::at(row.modify_index), ids.borrow().clone());
+        if stored.iter().chain(&revoked).cloned().collect_ordered::<BTreeSet<_>>() == known {
             backoff.reset();
             changes.changed().await;
-        } else if rollouts.of_change(Change::at(row.modify_index), ATTEMPT).await.open.is_empty() {
-            ids.send_replace(stored);
-        } else {
-            sleep(backoff.pause()).await;
+            continue;
         }
+        if rollouts.of_change(change, ATTEMPT).await.open.is_empty() {
+            let is_refused = revoked.is_none()
+                || (!rollouts.ignores_revocations(&peer).await
+                    && rollouts.of_policy(change, ATTEMPT).await.open.is_empty());
+            stored.extend(revoked.filter(|_| is_refused));
+            ids.send_if_modified(|ids| std::mem::replace(ids, stored) != *ids);
+            if is_refused {
+                continue;
+            }
+        }
+        sleep(backoff.pause()).await;
     }
 }

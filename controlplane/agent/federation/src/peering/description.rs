@@ -84,7 +84,13 @@ pub(super) fn check(cluster: &PeerCluster) -> Result<(), String> {
     if !(1..=ROOTS_MAX).contains(&cluster.roots.len()) {
         return Err(fault("trust bundle", format!("expected 1 to {ROOTS_MAX} roots, found {}", cluster.roots.len())));
     }
-    if cluster.trusted_roots.iter().any(|ids| ids.len() > ROOTS_MAX || ids.iter().any(|id| id.len() > ROOT_ID_MAX)) {
+    if cluster.revoked.len() > 2 * weft_model::ca::Revocation::COUNT_MAX
+        || cluster.revoked.iter().any(|key| key.len() > ROOT_ID_MAX)
+    {
+        return Err("the peer has revoked more certificates than a cluster can".to_owned());
+    }
+    if cluster.trusted_roots.iter().any(|ids| ids.len() > ROOTS_MAX + 1 || ids.iter().any(|id| id.len() > ROOT_ID_MAX))
+    {
         return Err(fault("list of trusted roots", format!("expected at most {ROOTS_MAX} IDs")));
     }
     if cluster.routes.values().map(String::len).sum::<usize>() > ROUTES_BYTES_MAX {

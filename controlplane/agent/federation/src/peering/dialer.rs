@@ -92,7 +92,7 @@ impl Peerings {
             name,
             meta,
             dialer,
-            cluster: Arc::new(PeerCluster { trusted_roots: None, ..cluster }),
+            cluster: Arc::new(PeerCluster { trusted_roots: None, revoked: Default::default(), ..cluster }),
         })
     }
 

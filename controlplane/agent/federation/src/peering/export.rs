@@ -68,6 +68,7 @@ impl Export for PeerExport {
             size += routes.len();
             size <= super::description::ROUTES_BYTES_MAX
         });
+        cluster.revoked = view.ca().iter().flat_map(|ca| ca.value.revoked.keys().cloned()).collect_ordered();
         cluster.trusted_roots = Some(self.trusted.ids.borrow_and_update().clone());
         let cluster = Arc::new(cluster);
         let Update { mut changes, mut topics, .. } = self.instances.update(state)?;

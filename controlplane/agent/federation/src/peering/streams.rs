@@ -138,6 +138,7 @@ impl Drop for Working<'_> {
 
 /// The limits on the rows of a peer.
 struct PeerAdmission<'a> {
+    store: &'a weft_state::Store,
     quota: Quota,
     guard: &'a AddressGuard,
     working: &'a Working<'a>,
@@ -148,6 +149,9 @@ impl Admission for PeerAdmission<'_> {
         self.quota.admit(change)?;
         if let Change::Set(Row::Peer(cluster)) = change {
             let trusted = Arc::make_mut(cluster).trusted_roots.take();
+            if self.store.current().level() < weft_model::feature::REVOCABLE_LEAVES {
+                Arc::make_mut(cluster).revoked.clear();
+            }
             self.working.streams.update(self.working.session.id, |status| status.trusted_roots = trusted);
         }
         self.guard.mark(change).await
@@ -183,7 +187,8 @@ impl Peerings {
             }
         };
         let guard = AddressGuard::new(&session.name, &self.allowed_networks, server);
-        let admission = PeerAdmission { quota: Quota::default(), guard: &guard, working: &working };
+        let admission =
+            PeerAdmission { store: &self.registry.store, quota: Quota::default(), guard: &guard, working: &working };
         let copying = replication::receive(store, feed, body, admission, || working.caught_up());
         tokio::select! {
             // Nothing of a former peer may be stored under a name that another one has got.

@@ -40,6 +40,11 @@ pub trait AccessControl: Send + Sync {
     /// The reset index that an administrator wrote to this machine to allow another ACL bootstrap; 0 if there is none.
     fn bootstrap_reset(&self) -> u64;
 
+    /// The token of a request, or the agent's default token for a request without one.
+    fn or_default(&self, token: &Secret) -> Secret {
+        token.clone()
+    }
+
     /// Validates a new or changed auth method against `state`, and returns it in its stored form, in which secrets may
     /// be encrypted.
     ///

@@ -7,7 +7,10 @@
 
 mod observe;
 
-pub use observe::{Reporter, STEP_COUNTS, StepCounts, StepQuestion, confirm, observe, observe_here, unconfirmed};
+pub use observe::{
+    Reporter, STEP_COUNTS, StepCounts, StepQuestion, check_return, confirm, observe, observe_here, of_callers,
+    unconfirmed,
+};
 
 use weft_model::config_entry::Canary;
 use weft_policy::canary::{Observation, Situation};

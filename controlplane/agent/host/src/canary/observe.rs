@@ -5,14 +5,20 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weft_calls::{AllServers, Call};
+use weft_mesh::Mesh;
+use weft_mesh::call::CallView;
 use weft_model::config_entry::canary::{Phase, Version};
-use weft_model::config_entry::{Canary, Kind};
+use weft_model::config_entry::{Canary, Kind, ServiceSplitter};
+use weft_model::health::{Check, CheckStatus};
+use weft_model::intention::Action;
 use weft_model::{Datacenter, NodeName, ServiceId, ServiceName, Timestamp, Topic};
 use weft_policy::canary::{Observation, Windows, healthy_instances, versions};
 use weft_state::{State, StateView};
 
 use super::RUNNING_MAX;
-use crate::{Change, ServerParts, UnconfirmedProxy, UnconfirmedReason, VisibleEnforcement};
+use crate::{
+    Change, Enforcement, Host, RolloutReader, ServerParts, UnconfirmedProxy, UnconfirmedReason, VisibleEnforcement,
+};
 
 /// Asks a server for its counts of a step. The first question makes the server count.
 pub const STEP_COUNTS: Call<StepQuestion, StepCounts> = Call::new("canary-step");
@@ -36,6 +42,9 @@ pub struct StepQuestion {
     pub is_enforced: bool,
     /// How long the servers may take to answer.
     pub max_wait: Duration,
+    /// The time that the reports of each caller have to cover.
+    #[serde(default, skip_serializing_if = "Duration::is_zero")]
+    pub interval: Duration,
 }
 
 /// What one server has counted in a step.
@@ -60,7 +69,8 @@ pub struct Reporter {
 }
 
 /// Observes a canary that has not ended. Once its step is enforced, the servers are told so.
-pub async fn observe(server: &ServerParts, state: &State, local: &Datacenter, canary: &Canary) -> Observation {
+pub async fn observe(host: &Host, server: &ServerParts, state: &State, canary: &Canary) -> Observation {
+    let local = &host.agent.node.datacenter;
     let question = question(state, canary);
     let observed = ask_all(server, state, local, &question).await;
     if !canary.phase().is_active() {
@@ -71,18 +81,22 @@ pub async fn observe(server: &ServerParts, state: &State, local: &Datacenter, ca
     if observed.is_counting || canary.phase() == Phase::Paused {
         return observed;
     }
-    match unconfirmed(server, state, &canary.name).await {
+    match unconfirmed_by(host, state, &canary.name).await {
         None => ask_all(server, state, local, &StepQuestion { is_enforced: true, ..question }).await,
-        gap => Observation { gap, ..observed },
+        Some((is_gap_foreign, gap)) => Observation { gap: Some(gap), is_gap_foreign, ..observed },
     }
 }
 
 /// Observes a step once more before it passes. A proxy that has lost its server since the step began has reported nothing.
-pub async fn confirm(server: &ServerParts, state: &State, local: &Datacenter, canary: &Canary) -> Observation {
+pub async fn confirm(host: &Host, server: &ServerParts, state: &State, canary: &Canary) -> Observation {
+    let local = &host.agent.node.datacenter;
     let question = StepQuestion { max_wait: CONFIRMATION_MAX, ..question(state, canary) };
     let (observed, gap) =
-        tokio::join!(ask_all(server, state, local, &question), unconfirmed(server, state, &canary.name));
-    Observation { gap: gap.or(observed.gap), ..observed }
+        tokio::join!(ask_all(server, state, local, &question), unconfirmed_by(host, state, &canary.name));
+    match gap {
+        Some((is_gap_foreign, gap)) => Observation { gap: Some(gap), is_gap_foreign, ..observed },
+        None => observed,
+    }
 }
 
 fn question(state: &State, canary: &Canary) -> StepQuestion {
@@ -94,7 +108,37 @@ fn question(state: &State, canary: &Canary) -> StepQuestion {
         follows_step: progress.is_some_and(|progress| progress.follows_step),
         is_enforced: false,
         max_wait: ANSWER_MAX,
+        interval: canary.interval(),
     }
+}
+
+/// Refuses a write that sends the calls of a canary's service back to a version without healthy instances.
+///
+/// # Errors
+/// The version, and the datacenter that lacks it.
+pub async fn check_return(
+    server: &ServerParts,
+    [before, after]: [&State; 2],
+    local: &Datacenter,
+    name: &str,
+) -> Result<(), String> {
+    let [was, is] = [before, after].map(|state| state.splits_in_effect(name));
+    let versions =
+        |splitter: &ServiceSplitter| Vec::from_iter(splitter.splits.iter().map(|split| Version::of(name, split)));
+    let Some(losing) = versions(&was).into_iter().find(|one| one.weight(&was) > one.weight(&is)) else { return Ok(()) };
+    for gaining in versions(&is).into_iter().filter(|one| one.weight(&is) > one.weight(&was)) {
+        // The subsets are those of the state before, which is the one that other datacenters have.
+        let resolver = before.written_routes(name).resolver;
+        if gaining.subset.as_ref().is_some_and(|subset| resolver.is_none_or(|it| !it.subsets.contains_key(subset))) {
+            continue;
+        }
+        let versions = [gaining.clone(), losing.clone()];
+        let question =
+            StepQuestion { versions, ..question(before, &Canary { name: name.to_owned(), ..Canary::default() }) };
+        let checked = ask_all(server, before, local, &question).await.check_instances(0, &gaining);
+        checked.map_err(|why| format!("the calls of {name} would leave {losing}, but {why}"))?;
+    }
+    Ok(())
 }
 
 async fn ask_all(server: &ServerParts, state: &State, local: &Datacenter, question: &StepQuestion) -> Observation {
@@ -103,7 +147,10 @@ async fn ask_all(server: &ServerParts, state: &State, local: &Datacenter, questi
     for (name, answer) in others {
         match answer {
             Ok(more) => observed += more,
-            Err(why) => observed.gap = Some(format!("the reports of {name} are missing: {why}")),
+            Err(why) => {
+                (observed.gap, observed.is_gap_foreign) =
+                    (Some(format!("the reports of {name} are missing: {why}")), false)
+            }
         }
     }
     observed
@@ -119,12 +166,39 @@ pub async fn observe_here(all: &AllServers, state: &State, local: &Datacenter, q
     };
     let view = StateView::untracked(state);
     let healthy = question.versions.clone().map(|version| healthy_instances(&view, local, version));
-    let service = |reporter: &Reporter| view.own_service(&reporter.node, &reporter.id)?.value.proxy_identity().cloned();
-    Observation { healthy: [(local.clone(), healthy)].into(), ..merge(&answers, service) }
+    let service = |Reporter { node, id, .. }: &Reporter| {
+        view.own_service(node, id).filter(|_| !is_stopped(&view, node, id))?.value.proxy_identity().cloned()
+    };
+    Observation { healthy: [(local.clone(), healthy)].into(), ..merge(&answers, question, service) }
+}
+
+/// Whether the agent of a proxy finds the proxy's port closed. The checks of a node that is cut off keep their last status.
+fn is_stopped(view: &StateView<'_>, node: &NodeName, id: &ServiceId) -> bool {
+    let is_closed =
+        |check: &Check| check.service_id == *id && check.kind == "tcp" && check.status == CheckStatus::Critical;
+    view.instance_checks(node, id).iter().any(|check| is_closed(&check.value))
+}
+
+/// Leaves out the proxies that cannot call a service: those that are stopped, deregistered, or denied by its intentions.
+pub fn of_callers(mut all: Enforcement, view: &StateView<'_>, mesh: &Mesh, service: &ServiceName) -> Enforcement {
+    let calls = CallView::of(mesh, view, Some(crate::now()));
+    let receivers = view.state().splits_in_effect(service.as_str()).splits;
+    let receivers = Vec::from_iter(receivers.iter().map(|split| Version::of(service.as_str(), split).service));
+    all.open.retain(|UnconfirmedProxy { node, proxy, service: caller, standing, .. }| {
+        let is_sidecar = view.own_service(node, proxy).is_some_and(|it| !it.value.kind.is_gateway());
+        let is_denied = is_sidecar && receivers.iter().all(|to| calls.ruling(caller, to).action == Some(Action::Deny));
+        let is_down = *standing == UnconfirmedReason::Away && is_stopped(view, node, proxy);
+        *standing != UnconfirmedReason::Deregistered && !is_denied && !is_down
+    });
+    all
 }
 
 /// `service` is that of a proxy that is still registered. Readers of a service may know its callers, but not their instances.
-fn merge(answers: &[StepCounts], service: impl Fn(&Reporter) -> Option<ServiceName>) -> Observation {
+fn merge(
+    answers: &[StepCounts],
+    question: &StepQuestion,
+    service: impl Fn(&Reporter) -> Option<ServiceName>,
+) -> Observation {
     let (mut windows, mut reporters) = (Windows::default(), BTreeMap::new());
     answers.iter().for_each(|answer| windows += &answer.windows);
     for more in answers.iter().flat_map(|answer| &answer.reporters) {
@@ -135,40 +209,61 @@ fn merge(answers: &[StepCounts], service: impl Fn(&Reporter) -> Option<ServiceNa
     }
     // An Envoy sends each report to another server, and a server notices only the proxies that have called a version.
     let turns = u32::try_from(answers.len()).unwrap_or_default() + 1;
-    let gap = |one: &Reporter| match (one.silence > one.interval * turns, one.covered.is_zero()) {
-        (true, _) => Some(format!("the reports of a proxy of {} are missing", service(one)?)),
-        (false, true) => Some(format!("a proxy of {} has not reported on the step yet", service(one)?)),
-        (false, false) => None,
+    let covered = reporters.values().map(|reporter| reporter.covered).max().unwrap_or_default();
+    let gap = |one: &Reporter| {
+        // A proxy that has been there from the beginning of the step has to report all of it.
+        let is_short = one.covered.mul_f64(1.01) < question.interval.min(covered);
+        let owes = is_short
+            && covered.mul_f64(1.01) >= question.interval
+            && one.covered + one.silence + one.interval * 2 >= covered;
+        let caller = service(one)?;
+        let text = match (one.silence > one.interval * turns, one.covered.is_zero() || owes) {
+            (true, _) => format!("the reports of a proxy of {caller} are missing"),
+            (false, true) => format!("a proxy of {caller} has not reported on the step yet"),
+            (false, false) => return None,
+        };
+        Some((caller.namespace() != question.canary.namespace(), text))
     };
+    let (is_gap_foreign, gap) = reporters.values().filter_map(gap).min().unzip();
+    let is_counting = answers.iter().all(|answer| answer.is_counting);
     Observation {
         windows,
-        is_counting: answers.iter().all(|answer| answer.is_counting),
-        covered: reporters.values().map(|reporter| reporter.covered).max().unwrap_or_default(),
+        is_counting,
+        covered,
         healthy: BTreeMap::new(),
-        gap: reporters.values().find_map(gap),
+        gap,
+        is_gap_foreign: is_gap_foreign == Some(true),
     }
 }
 
 /// Says who is not known to enforce the splitter and the router of a service.
-pub async fn unconfirmed(server: &ServerParts, state: &State, service: &str) -> Option<String> {
+pub async fn unconfirmed(host: &Host, state: &State, service: &str) -> Option<String> {
+    unconfirmed_by(host, state, service).await.map(|(_, text)| text)
+}
+
+/// The same, after whether that is only a proxy of another namespace.
+async fn unconfirmed_by(host: &Host, state: &State, service: &str) -> Option<(bool, String)> {
+    let (server, name) = (host.server.as_ref()?, ServiceName::from(service));
     let written = |kind| state.touched_at(&Topic::ConfigEntry(kind, service.to_owned()));
     let change = Change::at(written(Kind::ServiceSplitter).max(written(Kind::ServiceRouter)));
-    let elsewhere = server.datacenters.enforcement(change, Default::default(), ANSWER_MAX);
+    let elsewhere = server.datacenters.enforcement(change, RolloutReader::CanaryOf(name.clone()), ANSWER_MAX);
     let (here, elsewhere) = tokio::join!(server.proxies.enforcement(change, ANSWER_MAX), elsewhere);
-    // A deregistered proxy gets no changes any more, and may have nothing to do with the service.
-    let is_gone = |proxy: &&UnconfirmedProxy| proxy.standing == UnconfirmedReason::Deregistered;
-    let of_datacenter = |(name, answer): (Datacenter, Result<VisibleEnforcement, String>)| match answer {
-        Ok(all) => (all.enforced + all.open.iter().filter(is_gone).count() < all.concerned)
-            .then(|| format!("all proxies in {name}")),
-        Err(why) => Some(format!("{name}: {why}")),
+    let here = of_callers(here, &StateView::untracked(state), &host.mesh, &name);
+    let is_foreign = |proxy: &UnconfirmedProxy| proxy.service.namespace() != name.namespace();
+    let of_datacenter = |(datacenter, answer): (Datacenter, Result<VisibleEnforcement, String>)| match answer {
+        Ok(all) => {
+            // An earlier version names no proxy, or also the deregistered ones.
+            let gone = all.open.iter().filter(|proxy| proxy.standing == UnconfirmedReason::Deregistered).count();
+            let is_foreign = all.enforced + all.open.iter().filter(|proxy| is_foreign(proxy)).count() == all.concerned;
+            (all.enforced + gone < all.concerned).then(|| (is_foreign, format!("all proxies in {datacenter}")))
+        }
+        Err(why) => Some((false, format!("{datacenter}: {why}"))),
     };
-    let of_proxy = here
-        .open
-        .iter()
-        .find(|proxy| !is_gone(proxy))
-        .map(|first| format!("a proxy of {}: see `weft proxies`", first.service));
-    let who = of_proxy.or_else(|| elsewhere.into_iter().find_map(of_datacenter))?;
-    Some(format!("the weights of revision {} are not enforced by {who}", change.index))
+    let of_proxies =
+        here.open.iter().map(|one| (is_foreign(one), format!("a proxy of {}: see `weft proxies`", one.service)));
+    let (is_foreign, who) =
+        of_proxies.chain(elsewhere.into_iter().filter_map(of_datacenter)).min_by_key(|(it, _)| *it)?;
+    Some((is_foreign, format!("the weights of revision {} are not enforced by {who}", change.index)))
 }
 
 #[cfg(test)]
@@ -184,12 +279,17 @@ mod tests {
     #[test]
     fn the_reports_of_a_proxy_add_up_across_servers_and_a_silent_proxy_is_a_gap() {
         let merged = |answers: &[StepCounts]| {
-            let observed = merge(answers, |reporter| (reporter.id != "gone").then(|| "web".into()));
+            let canary = Canary { interval: Some(weft_model::GoDuration::from_secs(10)), ..Canary::default() };
+            let observed = merge(answers, &question(&State::default(), &canary), |reporter| {
+                (reporter.id != "gone").then(|| "web".into())
+            });
             (observed.covered.as_secs(), observed.gap.is_some())
         };
         assert_eq!(merged(&[counts("a", 5, 30), counts("a", 5, 1)]), (10, false));
         assert_eq!(merged(&[counts("a", 10, 1), counts("b", 5, 30)]), (10, true));
         assert_eq!(merged(&[counts("a", 10, 1), counts("b", 0, 1)]), (10, true));
+        assert_eq!(merged(&[counts("a", 10, 1), counts("b", 5, 6)]), (10, true));
+        assert_eq!(merged(&[counts("a", 60, 1), counts("new", 5, 1)]), (60, false));
         assert_eq!(merged(&[counts("a", 10, 1), counts("gone", 0, 30)]), (10, false));
     }
 }

@@ -27,6 +27,7 @@ pub(crate) struct CsrResponse {
     pub(crate) chain: Option<String>,
     /// The validity of the leaf that the requester has from now on.
     pub(crate) validity: Range<Timestamp>,
+    pub(crate) root_id: String,
     schedule: Schedule,
     leaves: Weak<Leaves>,
     roots: Subscription,
@@ -41,15 +42,16 @@ impl LocalAuthority {
     /// The CSR is invalid, or the CA cannot sign at the moment.
     pub(crate) async fn sign_csr(
         &self,
-        service: &ServiceName,
+        (service, token): (&ServiceName, &weft_model::secret::Secret),
         request: &str,
         current: &str,
     ) -> Result<CsrResponse, AuthorityError> {
-        let leaves = &self.leaves;
+        let (leaves, key) = (&self.leaves, self.key(service.clone(), token));
         let roots = leaves.store.subscribe([Topic::Ca].into());
         let answer = |chain, leaf: &Leaf, schedule| CsrResponse {
             chain,
             validity: leaf.valid_after..leaf.valid_before,
+            root_id: leaf.root_id.clone(),
             schedule,
             leaves: Arc::downgrade(leaves),
             roots,
@@ -61,7 +63,8 @@ impl LocalAuthority {
         let uri = identity.to_string();
         let checked = csr::check_key(request, Grant::of(identity));
         let checked = checked.map_err(|fault| invalid(format!("invalid CSR: {fault}")))?;
-        let kept = reusable_leaf(current, &uri, &ca, now()).map(|leaf| (Schedule::of(&leaf, rand::random()), leaf));
+        let kept = reusable_leaf(current, (&uri, key.holder), &ca, now())
+            .map(|leaf| (Schedule::of(&leaf, rand::random()), leaf));
         if let Some((schedule, leaf)) = kept.filter(|(schedule, _)| !schedule.is_due(now())) {
             return Ok(answer(None, &leaf, schedule));
         }
@@ -69,7 +72,7 @@ impl LocalAuthority {
             || tracing::debug!(%service, "a proxy's certificate is delayed by CSRMaxPerSecond or CSRMaxConcurrent");
         let _permit = leaves.rate_limiter.acquire(|| Some(leaves.csr_limit()), late).await;
         let holder = KeyHolder::Requester(checked);
-        let issued = issue(leaves, service, holder).await?;
+        let issued = issue(leaves, &key, holder).await?;
         Ok(answer(Some(issued.leaf.cert_pem.clone()), &issued.leaf, Schedule::of(&issued.leaf, rand::random())))
     }
 }
@@ -81,12 +84,14 @@ impl CsrResponse {
     }
 }
 
-/// The first certificate of `chain`, if it has this SPIFFE ID, is valid, and was signed by the active root.
-fn reusable_leaf(chain: &str, uri: &str, ca: &CaState, now: Timestamp) -> Option<Leaf> {
+/// The first certificate of `chain`, if it has this SPIFFE ID and holder, is valid, and was signed by the active root.
+fn reusable_leaf(chain: &str, (uri, holder): (&str, Option<uuid::Uuid>), ca: &CaState, now: Timestamp) -> Option<Leaf> {
     let end = chain.find(END)? + END.len();
     let info = CertificateInfo::from_pem(chain.get(..end)?).ok()?;
     let root = ca.active_root()?;
+    let names = |holder: String| info.subject.windows(holder.len()).any(|part| part == holder.as_bytes());
     let is_reusable = info.uris == [uri]
+        && holder.map(weft_state::holders::holder_text).is_none_or(names)
         && info.is_valid_at(now)
         && info.is_issued_by(&CertificateInfo::from_pem(&root.root_cert).ok()?);
     is_reusable.then(|| Leaf {

@@ -17,6 +17,7 @@ use weft_model::ca::{Leaf, PrivateKeyPem};
 use weft_model::{ServiceName, Topic};
 use weft_state::{StateView, Subscription};
 
+use super::holder::LeafKey;
 use super::issue::{KeyHolder, identity, issue};
 use super::leaf_renewal::{LeafState, due};
 use super::leaves::Leaves;
@@ -26,7 +27,7 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_s
 
 /// The renewal of a leaf with host names.
 struct Renewal {
-    service: ServiceName,
+    key: LeafKey,
     hosts: BTreeSet<String>,
     leaves: Weak<Leaves>,
     leaf_state: watch::Sender<LeafState>,
@@ -34,9 +35,15 @@ struct Renewal {
 
 impl LocalAuthority {
     /// Issues a leaf of the service that is also valid for `hosts`, and renews it until the watch is dropped.
-    pub(crate) fn watch_with_hosts(&self, service: ServiceName, hosts: BTreeSet<String>) -> LeafWatch {
+    pub(crate) fn watch_with_hosts(
+        &self,
+        service: ServiceName,
+        token: &weft_model::secret::Secret,
+        hosts: BTreeSet<String>,
+    ) -> LeafWatch {
         let (sender, leaf_state) = watch::channel(LeafState::default());
-        let renewal = Renewal { service, hosts, leaves: Arc::downgrade(&self.leaves), leaf_state: sender };
+        let renewal =
+            Renewal { key: self.key(service, token), hosts, leaves: Arc::downgrade(&self.leaves), leaf_state: sender };
         let roots = self.store.subscribe([Topic::Ca].into());
         weft_tasks::spawn(async move {
             tokio::select! {
@@ -62,7 +69,7 @@ impl Renewal {
                     drop(due(&mut schedule, &self.leaves, &mut roots).await?);
                 }
                 Err(error) => {
-                    tracing::warn!(service = %self.service, %error, "cannot issue the certificate for a gateway's hosts");
+                    tracing::warn!(service = %self.key.service, %error, "cannot issue the certificate for a gateway's hosts");
                     tokio::select! {
                     () = clock.sleep(backoff.pause()) => {}
                     _ = roots.changed() => {}
@@ -77,14 +84,14 @@ impl Renewal {
             self.request(leaves).map_err(|error| AuthorityError::Unavailable(error.to_string()))?;
         let _permit = leaves.rate_limiter.acquire(|| Some(leaves.csr_limit()), || ()).await;
         let holder = KeyHolder::Requester(request);
-        let issued = issue(leaves, &self.service, holder).await?;
+        let issued = issue(leaves, &self.key, holder).await?;
         Ok(IssuedLeaf { leaf: Arc::new(Leaf { private_key_pem, ..Leaf::clone(&issued.leaf) }), ..issued })
     }
 
     /// A new key, of the type that all TLS clients support, and its CSR.
     fn request(&self, leaves: &Leaves) -> Result<(CheckedCsr, PrivateKeyPem), CaError> {
         let ca = StateView::new(&leaves.store.current()).ca().ok_or(CaError::NoActiveRoot)?;
-        let mut grant = Grant::of(identity(&ca.value, &leaves.datacenter, &self.service)?);
+        let mut grant = Grant::of(identity(&ca.value, &leaves.datacenter, &self.key.service)?);
         for host in &self.hosts {
             match host.trim_matches(['[', ']']).parse::<IpAddr>() {
                 Ok(ip) => grant.ip_addresses.push(ip),

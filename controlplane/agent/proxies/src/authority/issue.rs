@@ -7,9 +7,11 @@ use weft_ca::seal::{self, Keyring};
 use weft_ca::{CaError, CaKey, config, intermediate, succession};
 use weft_host::{AuthorityError, IssuedLeaf, now};
 use weft_model::ca::{CaRoot, CaState, Leaf, PrivateKeyPem};
+use weft_model::feature::REVOCABLE_LEAVES;
 use weft_model::{Command, Datacenter, Reply, ServiceName};
 use weft_names::SpiffeId;
 
+use super::holder::LeafKey;
 use super::leaves::Leaves;
 use super::{current_ca, unavailable};
 
@@ -27,22 +29,21 @@ pub(super) enum KeyHolder {
 }
 
 /// Issues a new leaf. Its index is that of its record in the Raft log, so that it stays the same after a restart.
-pub(super) async fn issue(
-    leaves: &Leaves,
-    service: &ServiceName,
-    holder: KeyHolder,
-) -> Result<IssuedLeaf, AuthorityError> {
+pub(super) async fn issue(leaves: &Leaves, key: &LeafKey, holder: KeyHolder) -> Result<IssuedLeaf, AuthorityError> {
     let Leaves { store, keys, datacenter, .. } = leaves;
     // Check the CA's signing key first, so that failed attempts use up no serial numbers.
-    open_root(&current_ca(store)?.value, keys).map_err(|error| unavailable(&error))?;
-    let command = Command::CaIssue { service: service.clone() };
+    let ca = current_ca(store)?.value;
+    open_root(&ca, keys).map_err(|error| unavailable(&error))?;
+    let lifetime = weft_ca::config::settings(&ca.config).map_err(|error| unavailable(&error))?.leaf_cert_ttl.0;
+    let until = (store.current().level() >= REVOCABLE_LEAVES).then(|| now().plus(lifetime));
+    let command = Command::CaIssue { service: key.service.clone(), holder: key.holder, until };
     let (index, reply) = store.propose(command).await.map_err(|error| unavailable(&error))?;
     let Reply::Serial(serial_number) = reply else {
         return Err(AuthorityError::Unavailable("the servers returned no serial number".to_owned()));
     };
     let (ca, keys) = (current_ca(store)?.value, keys.clone());
-    let (datacenter, service) = (datacenter.clone(), service.clone());
-    let signing = weft_tasks::spawn_blocking(move || sign(&ca, &keys, &datacenter, &service, holder, serial_number));
+    let (datacenter, key) = (datacenter.clone(), key.clone());
+    let signing = weft_tasks::spawn_blocking(move || sign(&ca, &keys, &datacenter, &key, holder, serial_number));
     let leaf = signing.await.map_err(|error| unavailable(&error))?;
     let leaf = leaf.map_err(|error| unavailable(&error))?;
     Ok(IssuedLeaf { leaf: leaf.into(), index, create_index: index })
@@ -64,7 +65,7 @@ fn sign(
     ca: &CaState,
     keys: &Keyring,
     datacenter: &Datacenter,
-    service: &ServiceName,
+    LeafKey { service, holder: accessor }: &LeafKey,
     holder: KeyHolder,
     serial_number: u64,
 ) -> Result<Leaf, CaError> {
@@ -79,6 +80,11 @@ fn sign(
     };
     let root = open_root(ca, keys)?;
     let signer = Signer::new(&root)?;
-    let params = LeafParams { serial_number, now: now(), ttl: settings.leaf_cert_ttl.0 };
+    let params = LeafParams {
+        serial_number,
+        now: now(),
+        ttl: settings.leaf_cert_ttl.0,
+        holder: accessor.map(weft_state::holders::holder_of),
+    };
     Ok(signer.sign(&request, params)?.with_key(service.clone(), key))
 }

@@ -13,8 +13,9 @@ use weft_ca::CaKey;
 use weft_ca::cert::CertificateInfo;
 use weft_host::IssuedLeaf;
 use weft_model::ca::{CaState, Leaf};
-use weft_model::{Datacenter, ServiceName, Timestamp};
+use weft_model::{Datacenter, Timestamp};
 
+use super::holder::LeafKey;
 use super::issue::identity;
 
 const END: &str = "-----END CERTIFICATE-----\n";
@@ -39,30 +40,30 @@ impl LeafFiles {
 
     /// Writes a leaf, readable only by its owner. The file is not synced: a leaf that a crash loses or damages is
     /// issued again. Blocks.
-    pub(super) fn save(&self, issued: &IssuedLeaf) -> io::Result<()> {
+    pub(super) fn save(&self, key: &LeafKey, issued: &IssuedLeaf) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.path)?;
         let stored = Stored { leaf: (*issued.leaf).clone(), index: issued.index, create_index: issued.create_index };
-        let path = self.file(&issued.leaf.service);
+        let path = self.file(key);
         weft_base::secret_file::replace(&path, &weft_codec::json::to_vec(&stored)?, Durability::Replaceable)
     }
 
     /// Removes the saved leaf certificate of a service. Blocks.
-    pub(super) fn remove(&self, service: &ServiceName) -> io::Result<()> {
-        fs::remove_file(self.file(service))
+    pub(super) fn remove(&self, key: &LeafKey) -> io::Result<()> {
+        fs::remove_file(self.file(key))
     }
 
     /// The saved leaf of a service, if it is still valid. Blocks.
     pub(super) fn load(
         &self,
-        service: &ServiceName,
+        key: &LeafKey,
         datacenter: &Datacenter,
         ca: &CaState,
         now: Timestamp,
     ) -> Option<IssuedLeaf> {
-        let stored: Stored = weft_codec::json::from_slice(&fs::read(self.file(service)).ok()?).ok()?;
-        let expected = identity(ca, datacenter, service).ok()?.to_string();
+        let stored: Stored = weft_codec::json::from_slice(&fs::read(self.file(key)).ok()?).ok()?;
+        let expected = identity(ca, datacenter, &key.service).ok()?.to_string();
         let leaf = stored.leaf;
-        let usable = leaf.service == *service
+        let usable = leaf.service == key.service
             && leaf.service_uri == expected
             && leaf.valid_after <= now
             && now < leaf.valid_before
@@ -72,8 +73,9 @@ impl LeafFiles {
     }
 
     /// The file name of a leaf certificate is a digest, because a service name may have any characters and any length.
-    fn file(&self, service: &ServiceName) -> PathBuf {
-        let digest = Sha256::digest(service.as_str().as_bytes());
+    fn file(&self, LeafKey { service, holder }: &LeafKey) -> PathBuf {
+        let digest =
+            Sha256::digest(holder.map_or_else(|| service.to_string(), |holder| format!("{service}\0{holder}")));
         let name: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
         self.path.join(name).with_extension("json")
     }

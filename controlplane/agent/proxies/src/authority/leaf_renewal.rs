@@ -9,10 +9,11 @@ use weft_base::backoff::Backoff;
 use weft_base::clock_jumps::ClockJumps;
 use weft_ca::renewal::Schedule;
 use weft_host::{AuthorityError, IssuedLeaf, now};
-use weft_model::{ServiceName, Topic};
+use weft_model::Topic;
 use weft_ordered::btree_set;
 use weft_state::{StateView, Store, Subscription};
 
+use super::holder::LeafKey;
 use super::issue::{KeyHolder, issue};
 use super::leaves::Leaves;
 use super::rate_limit::{Permit, RATE_LIMITED};
@@ -69,7 +70,7 @@ impl LeafState {
 
 /// The task that renews the leaf certificate of one service.
 pub(super) struct LeafRenewal {
-    pub(super) service: ServiceName,
+    pub(super) key: LeafKey,
     pub(super) leaves: Weak<Leaves>,
     pub(super) leaf_state: watch::Sender<LeafState>,
 }
@@ -81,7 +82,7 @@ impl LeafRenewal {
         drop(store);
         let Some(mut schedule) = self.load_or_issue(&mut roots).await else { return };
         while let Some(leaves) = due(&mut schedule, &self.leaves, &mut roots).await {
-            if leaves.remove_if_unused(&self.service, &self.leaf_state) {
+            if leaves.remove_if_unused(&self.key, &self.leaf_state) {
                 return self.remove_file(&leaves).await;
             }
             drop(leaves);
@@ -116,7 +117,7 @@ impl LeafRenewal {
     async fn load(&self, leaves: &Leaves) -> Option<IssuedLeaf> {
         let disk = leaves.disk.clone()?;
         let ca = StateView::new(&leaves.store.current()).ca()?.value;
-        let (service, datacenter) = (self.service.clone(), leaves.datacenter.clone());
+        let (service, datacenter) = (self.key.clone(), leaves.datacenter.clone());
         weft_tasks::spawn_blocking(move || disk.load(&service, &datacenter, &ca, now())).await.ok()?
     }
 
@@ -126,7 +127,7 @@ impl LeafRenewal {
         let limit = self.leaves.upgrade()?.rate_limiter.clone();
         let allowed = || Some(self.leaves.upgrade()?.csr_limit());
         let late = || {
-            tracing::debug!(service = %self.service, "a new leaf is delayed by CSRMaxPerSecond or CSRMaxConcurrent");
+            tracing::debug!(service = %self.key.service, "a new leaf is delayed by CSRMaxPerSecond or CSRMaxConcurrent");
             let failure = Some(AuthorityError::Unavailable(RATE_LIMITED.to_owned()));
             self.leaf_state.send_modify(|leaf_state| leaf_state.failure = failure);
         };
@@ -137,7 +138,7 @@ impl LeafRenewal {
     async fn renew(&self) -> Option<Schedule> {
         let _permit = self.permit().await?;
         let leaves = &*self.leaves.upgrade()?;
-        match issue(leaves, &self.service, KeyHolder::Agent).await {
+        match issue(leaves, &self.key, KeyHolder::Agent).await {
             Ok(mut issued) => {
                 if let Some(former) = &self.leaf_state.borrow().issued {
                     issued.create_index = former.create_index;
@@ -149,7 +150,7 @@ impl LeafRenewal {
             }
             Err(failure) => {
                 if self.leaf_state.borrow().is_news(&failure) {
-                    tracing::warn!(service = %self.service, error = %failure, "cannot issue a new leaf certificate");
+                    tracing::warn!(service = %self.key.service, error = %failure, "cannot issue a new leaf certificate");
                 }
                 self.leaf_state.send_modify(|leaf_state| leaf_state.failure = Some(failure));
                 None
@@ -159,17 +160,17 @@ impl LeafRenewal {
 
     async fn save(&self, leaves: &Leaves, issued: &IssuedLeaf) {
         let Some(disk) = leaves.disk.clone() else { return };
-        let issued = issued.clone();
-        let saved = weft_tasks::spawn_blocking(move || disk.save(&issued)).await;
+        let (issued, key) = (issued.clone(), self.key.clone());
+        let saved = weft_tasks::spawn_blocking(move || disk.save(&key, &issued)).await;
         if let Err(error) = saved.map_err(std::io::Error::other).flatten() {
             // A leaf that cannot be saved is still served; after a restart a new one is issued.
-            tracing::warn!(service = %self.service, %error, "cannot save the leaf certificate in the data directory");
+            tracing::warn!(service = %self.key.service, %error, "cannot save the leaf certificate in the data directory");
         }
     }
 
     async fn remove_file(&self, leaves: &Leaves) {
         let Some(disk) = leaves.disk.clone() else { return };
-        let service = self.service.clone();
+        let service = self.key.clone();
         // If the leaf's file cannot be deleted, it does no harm: leaves are validated again when they are loaded.
         drop(weft_tasks::spawn_blocking(move || disk.remove(&service)).await);
     }

@@ -15,6 +15,7 @@ use weft_model::{Datacenter, ServiceName};
 use weft_state::{StateView, Store};
 
 use super::current_ca;
+use super::holder::LeafKey;
 use super::issue::identity;
 use super::leaf_files::LeafFiles;
 use super::leaf_renewal::{LeafRenewal, LeafState};
@@ -63,7 +64,7 @@ pub(super) struct Leaves {
     pub(super) rate_limiter: RateLimiter,
     /// Counts the leaves that were issued for CSRs: each of them holds a reference to this.
     pub(super) requested: Arc<()>,
-    managed: Mutex<HashMap<ServiceName, ManagedLeaf>>,
+    managed: Mutex<HashMap<LeafKey, ManagedLeaf>>,
 }
 
 struct ManagedLeaf {
@@ -86,8 +87,8 @@ impl Leaves {
     }
 
     /// The current leaf certificate of a service, or why it could not be issued. Never one that is not valid.
-    pub(super) async fn current(self: &Arc<Self>, service: ServiceName) -> Result<IssuedLeaf, AuthorityError> {
-        let mut leaf_state = self.leaf_state(service)?;
+    pub(super) async fn current(self: &Arc<Self>, key: LeafKey) -> Result<IssuedLeaf, AuthorityError> {
+        let mut leaf_state = self.leaf_state(key)?;
         let is_begun = |leaf_state: &LeafState| leaf_state.issued.is_some() || leaf_state.failure.is_some();
         drop(leaf_state.wait_for(is_begun).await.map_err(|_| gone())?);
         let is_settled = |leaf_state: &LeafState| leaf_state.valid().is_some() || leaf_state.failure.is_some();
@@ -98,35 +99,31 @@ impl Leaves {
     }
 
     /// Waits for a leaf certificate of the service with a Raft index above `index`.
-    pub(super) async fn after(
-        self: &Arc<Self>,
-        service: ServiceName,
-        index: u64,
-    ) -> Result<IssuedLeaf, AuthorityError> {
-        let mut leaf_state = self.leaf_state(service)?;
+    pub(super) async fn after(self: &Arc<Self>, key: LeafKey, index: u64) -> Result<IssuedLeaf, AuthorityError> {
+        let mut leaf_state = self.leaf_state(key)?;
         let newer = |leaf_state: &LeafState| leaf_state.issued.as_ref().is_some_and(|issued| issued.index > index);
         let leaf_state = leaf_state.wait_for(newer).await.map_err(|_| gone())?;
         leaf_state.issued.clone().ok_or_else(gone)
     }
 
     /// Watches the leaf.
-    pub(super) fn watch(self: &Arc<Self>, service: ServiceName) -> Result<LeafWatch, AuthorityError> {
-        let mut leaf_state = self.leaf_state(service)?;
+    pub(super) fn watch(self: &Arc<Self>, key: LeafKey) -> Result<LeafWatch, AuthorityError> {
+        let mut leaf_state = self.leaf_state(key)?;
         leaf_state.mark_changed();
         Ok(LeafWatch { leaf_state })
     }
 
-    fn leaf_state(self: &Arc<Self>, service: ServiceName) -> Result<watch::Receiver<LeafState>, AuthorityError> {
+    fn leaf_state(self: &Arc<Self>, key: LeafKey) -> Result<watch::Receiver<LeafState>, AuthorityError> {
         let mut managed = self.managed.lock();
-        if let Some(managed) = managed.get_mut(&service) {
+        if let Some(managed) = managed.get_mut(&key) {
             managed.asked = true;
             return Ok(managed.leaf_state.clone());
         }
-        self.admit(&service)?;
+        self.admit(&key.service)?;
         let (sender, leaf_state) = watch::channel(LeafState::default());
-        let renewal = LeafRenewal { service: service.clone(), leaves: Arc::downgrade(self), leaf_state: sender };
+        let renewal = LeafRenewal { key: key.clone(), leaves: Arc::downgrade(self), leaf_state: sender };
         let renewal = AbortOnDropHandle::new(weft_tasks::spawn(renewal.run(Arc::clone(&self.store))));
-        managed.insert(service, ManagedLeaf { leaf_state: leaf_state.clone(), asked: true, _renewal: renewal });
+        managed.insert(key, ManagedLeaf { leaf_state: leaf_state.clone(), asked: true, _renewal: renewal });
         Ok(leaf_state)
     }
 
@@ -145,15 +142,15 @@ impl Leaves {
 
     /// Called when a leaf is due for renewal. Removes the leaf if it has no watcher and was not requested since its
     /// last renewal; a later request issues a new one.
-    pub(super) fn remove_if_unused(&self, service: &ServiceName, leaf_state: &watch::Sender<LeafState>) -> bool {
+    pub(super) fn remove_if_unused(&self, key: &LeafKey, leaf_state: &watch::Sender<LeafState>) -> bool {
         let mut managed = self.managed.lock();
-        let Some(entry) = managed.get_mut(service) else { return true };
+        let Some(entry) = managed.get_mut(key) else { return true };
         // A leaf with more than one receiver is watched: `managed` itself holds one, and others are only created while
         // `managed` is locked.
         if std::mem::take(&mut entry.asked) || leaf_state.receiver_count() > 1 {
             return false;
         }
-        managed.remove(service);
+        managed.remove(key);
         true
     }
 

@@ -2,7 +2,7 @@
 //! this agent.
 //!
 //! ```text
-//! request for a leaf ─> renewal task (one per service) ─CaIssue─> serial ─> key, CSR, signature ─> watchers, disk
+//! request for a leaf ─> renewal task (per service and token) ─CaIssue─> serial ─> key, CSR, signature ─> watchers, disk
 //! CSR from a proxy ─CaIssue─> serial ─> signature ─> that proxy
 //! configure ─> plan ─CaUpdate─> staged root ─every proxy of every server trusts it─> active ─> leaves are renewed
 //! ```
@@ -10,6 +10,7 @@
 mod bootstrap;
 mod csr;
 mod distribution;
+mod holder;
 mod host_leaf;
 mod issue;
 mod leaf_files;
@@ -28,12 +29,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use holder::LeafKey;
 use weft_ca::seal::Keyring;
 use weft_ca::seal::state::{Condition, condition};
 use weft_host::{Authority, AuthorityError, Authorship, IssuedLeaf, OpenCluster, RootChange, RootDistribution};
 use weft_model::ca::{CaConfig, CaState};
 use weft_model::catalog::Indexed;
+use weft_model::secret::Secret;
 use weft_model::{Datacenter, ServiceName};
+use weft_state::secret_hash;
 use weft_state::{StateView, Store};
 
 pub use bootstrap::create_first_root;
@@ -104,18 +108,30 @@ impl LocalAuthority {
     ///
     /// # Errors
     /// The service name is not valid in a SPIFFE ID.
-    pub(crate) fn watch(&self, service: ServiceName) -> Result<LeafWatch, AuthorityError> {
-        self.leaves.watch(service)
+    pub(crate) fn watch(&self, service: ServiceName, token: &Secret) -> Result<LeafWatch, AuthorityError> {
+        self.leaves.watch(self.key(service, token))
+    }
+
+    fn key(&self, service: ServiceName, token: &Secret) -> LeafKey {
+        let state = self.store.current();
+        let holder =
+            state.has_revocable_leaves().then(|| StateView::untracked(&state).token_by_secret(&secret_hash(token)));
+        LeafKey { service, holder: holder.flatten().map(|token| token.value.accessor) }
     }
 }
 
 impl Authority for LocalAuthority {
-    fn leaf(&self, service: ServiceName) -> BoxFuture<'_, Result<IssuedLeaf, AuthorityError>> {
-        Box::pin(self.leaves.current(service))
+    fn leaf(&self, service: ServiceName, token: &Secret) -> BoxFuture<'_, Result<IssuedLeaf, AuthorityError>> {
+        Box::pin(self.leaves.current(self.key(service, token)))
     }
 
-    fn leaf_after(&self, service: ServiceName, index: u64) -> BoxFuture<'_, Result<IssuedLeaf, AuthorityError>> {
-        Box::pin(self.leaves.after(service, index))
+    fn leaf_after(
+        &self,
+        service: ServiceName,
+        token: &Secret,
+        index: u64,
+    ) -> BoxFuture<'_, Result<IssuedLeaf, AuthorityError>> {
+        Box::pin(self.leaves.after(self.key(service, token), index))
     }
 
     fn configure(&self, config: CaConfig, by: Authorship) -> BoxFuture<'_, Result<(), AuthorityError>> {
@@ -134,6 +150,13 @@ impl Authority for LocalAuthority {
             match change {
                 RootChange::Generate => self.stage_generated(by).await?,
                 RootChange::Install(chain) => self.stage_outside(chain, by).await?,
+                RootChange::DistrustFormer => {
+                    self.change_as(
+                        by,
+                        |ca| Ok(Some(weft_ca::rotation::distrust_former(ca)?).filter(|next| next != ca)),
+                    )
+                    .await?;
+                }
                 RootChange::Force => return self.force_activation().await,
             }
             self.activate_if_trusted().await

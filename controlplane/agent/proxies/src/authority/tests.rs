@@ -52,11 +52,11 @@ impl Rig {
     }
 
     async fn leaf(&self, service: &str) -> IssuedLeaf {
-        self.authority.leaf(service.into()).await.unwrap()
+        self.authority.leaf(service.into(), &Default::default()).await.unwrap()
     }
 
     async fn newer(&self, former: &IssuedLeaf) -> IssuedLeaf {
-        let next = self.authority.leaf_after(former.leaf.service.clone(), former.index);
+        let next = self.authority.leaf_after(former.leaf.service.clone(), &Default::default(), former.index);
         timeout(Duration::from_secs(30), next).await.unwrap().unwrap()
     }
 }
@@ -84,7 +84,7 @@ async fn a_leaf_has_the_serial_number_and_index_of_its_record() {
 async fn service_names_that_are_invalid_in_a_spiffe_id_are_refused() {
     let rig = Rig::start(State::default(), None).await;
     let index = rig.store.current().index();
-    let refused = rig.authority.leaf("".into()).await.unwrap_err();
+    let refused = rig.authority.leaf("".into(), &Default::default()).await.unwrap_err();
     assert!(matches!(refused, AuthorityError::Invalid(_)), "{refused:?}");
     assert_eq!(rig.store.current().index(), index);
 }
@@ -149,7 +149,7 @@ async fn an_unused_leaf_is_removed() {
     let rig = Rig::start(State::default(), Some(&dir)).await;
     let files = || std::fs::read_dir(dir.path().join("leaves")).unwrap().count();
     let (web, api) = (rig.leaf("web").await, rig.leaf("api").await);
-    let _wanted = rig.authority.watch("web".into()).unwrap();
+    let _wanted = rig.authority.watch("web".into(), &Default::default()).unwrap();
     // Both leaves were requested since they were issued, so both survive the first rotation.
     rotate(&rig).await;
     rig.newer(&web).await;
@@ -260,7 +260,7 @@ async fn without_the_seal_key_the_error_names_it_and_no_serial_number_is_used() 
     for keys in [Keyring::default(), seal_keys(&[2])] {
         let other = with_keys(&rig, keys).await;
         let index = other.store.current().index();
-        let refused = other.authority.leaf("web".into()).await.unwrap_err().to_string();
+        let refused = other.authority.leaf("web".into(), &Default::default()).await.unwrap_err().to_string();
         assert!(refused.contains(&id) && refused.contains("connect.ca_seal_key_file"), "{refused}");
         assert_eq!(other.store.current().index(), index);
     }
@@ -301,9 +301,9 @@ async fn requests_over_the_rate_limit_are_refused_and_their_leaves_issued_later(
     rig.authority.configure(wanted, Default::default()).await.unwrap();
     rig.leaf("a").await;
     let asked = tokio::time::Instant::now();
-    let refused = rig.authority.leaf("b".into()).await.unwrap_err();
+    let refused = rig.authority.leaf("b".into(), &Default::default()).await.unwrap_err();
     assert_eq!(refused, AuthorityError::Unavailable("Rate limit reached, try again later".into()));
-    let mut watch = rig.authority.watch("b".into()).unwrap();
+    let mut watch = rig.authority.watch("b".into(), &Default::default()).unwrap();
     let issued = async {
         while watch.current().is_none() {
             watch.changed().await;
@@ -326,19 +326,30 @@ async fn a_leaf_from_a_csr_has_the_identity_of_the_service_and_is_not_saved() {
     let dir = TempDir::new().unwrap();
     let rig = Rig::start(State::default(), Some(&dir)).await;
     let service = "web".into();
-    let issued = rig.authority.sign_csr(&service, &signing_request(), "").await.unwrap().chain.unwrap();
+    let issued =
+        rig.authority.sign_csr((&service, &Default::default()), &signing_request(), "").await.unwrap().chain.unwrap();
     let info = CertificateInfo::from_pem(&issued).unwrap();
     assert_eq!(info.uris, [format!("spiffe://{}/ns/default/dc/dc1/svc/web", rig.ca().trust_domain)]);
     assert!(!dir.path().join("leaves").exists());
 
     let index = rig.store.current().index();
-    assert_eq!(rig.authority.sign_csr(&service, &signing_request(), &issued).await.unwrap().chain, None);
+    assert_eq!(
+        rig.authority.sign_csr((&service, &Default::default()), &signing_request(), &issued).await.unwrap().chain,
+        None
+    );
     assert_eq!(rig.store.current().index(), index, "a valid certificate is not issued again");
     for (service, current) in [("api", issued.as_str()), ("web", "garbage")] {
-        assert!(rig.authority.sign_csr(&service.into(), &signing_request(), current).await.unwrap().chain.is_some());
+        assert!(
+            rig.authority
+                .sign_csr((&service.into(), &Default::default()), &signing_request(), current)
+                .await
+                .unwrap()
+                .chain
+                .is_some()
+        );
     }
     let index = rig.store.current().index();
-    let refused = rig.authority.sign_csr(&service, "garbage", "").await;
+    let refused = rig.authority.sign_csr((&service, &Default::default()), "garbage", "").await;
     assert!(matches!(refused, Err(AuthorityError::Invalid(_))));
     assert_eq!(rig.store.current().index(), index, "an invalid CSR uses no serial number");
 }
@@ -347,10 +358,17 @@ async fn a_leaf_from_a_csr_has_the_identity_of_the_service_and_is_not_saved() {
 async fn a_leaf_from_a_csr_is_due_after_a_root_rotation() {
     let rig = Rig::start(State::default(), None).await;
     let service = "web".into();
-    let mut requested = rig.authority.sign_csr(&service, &signing_request(), "").await.unwrap();
+    let mut requested = rig.authority.sign_csr((&service, &Default::default()), &signing_request(), "").await.unwrap();
     assert!(timeout(Duration::from_millis(100), requested.due()).await.is_err());
     rotate(&rig).await;
     timeout(Duration::from_secs(30), requested.due()).await.unwrap();
     let former = requested.chain.unwrap();
-    assert!(rig.authority.sign_csr(&service, &signing_request(), &former).await.unwrap().chain.is_some());
+    assert!(
+        rig.authority
+            .sign_csr((&service, &Default::default()), &signing_request(), &former)
+            .await
+            .unwrap()
+            .chain
+            .is_some()
+    );
 }

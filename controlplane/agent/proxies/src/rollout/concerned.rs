@@ -101,6 +101,8 @@ fn topics(subject: &Subject) -> Vec<Topic> {
     let mut topics = vec![subject.topic()];
     if let Subject::Entry(kind, name) = subject {
         topics.push(Topic::ConfigKind(*kind));
+        let derived = [Kind::ServiceRouter, Kind::ServiceSplitter].into_iter().filter(|_| *kind == Kind::Canary);
+        topics.extend(derived.flat_map(|kind| [Topic::ConfigEntry(kind, name.clone()), Topic::ConfigKind(kind)]));
         topics.extend((*kind == Kind::ProxyDefaults).then_some(Topic::ListenerDefaults));
         if let Some(name) = kind.destination(name) {
             topics.extend([Topic::Intentions(name.watched_as()), Topic::Intentions(name), Topic::AllIntentions]);

@@ -65,6 +65,16 @@ enum Counted {
 }
 
 impl Rollouts {
+    /// Whether a proxy or program of a service that is exported to a peer may accept revoked certificates.
+    pub async fn ignores_revocations(&self, peer: &str) -> bool {
+        let (streams, state) = (crate::streams::ledger::ask_all(&self.all).await, self.store.current());
+        let view = weft_state::StateView::untracked(&state);
+        let ignoring = streams.iter().filter(|stream| stream.ignores_revocations().is_some());
+        let proxies = ignoring.filter_map(|it| view.own_service(&it.node, &it.id)?.value.proxy_identity().cloned());
+        let natives = view.registered_services().filter(|one| one.native).map(|one| one.name.clone());
+        proxies.chain(natives).any(|service| view.consumers_of(&service).iter().any(|name| name == peer))
+    }
+
     pub fn new(all: AllServers, store: Arc<Store>, mesh: &Mesh, runtime: Handle) -> Self {
         let resources = SharedResources::new(Arc::new(mesh.with_destinations(BTreeSet::new())));
         Self { all, store, resources, compiling: Arc::new(Semaphore::new(1)), runtime }

@@ -32,8 +32,18 @@ pub struct Issuer {
 
 /// The next step of the response stream to a certificate request: issue a certificate, or wait until a new one is due.
 enum Step {
-    Issue { shared: Arc<Shared>, service: ServiceName, request: IssueRequest, held: HeldLeaves },
-    Wait { shared: Arc<Shared>, issued: CsrResponse, _held: HeldLeaves },
+    Issue {
+        shared: Arc<Shared>,
+        token: weft_model::secret::Secret,
+        service: ServiceName,
+        request: IssueRequest,
+        held: HeldLeaves,
+    },
+    Wait {
+        shared: Arc<Shared>,
+        issued: CsrResponse,
+        _held: HeldLeaves,
+    },
 }
 
 pub(super) fn service(shared: Arc<Shared>) -> Certificates {
@@ -48,6 +58,7 @@ impl CertificateService for Issuer {
     async fn issue(&self, request: Request<IssueRequest>) -> Result<Response<Self::IssueStream>, Status> {
         let IssueRequest { proxy_id, node_name, .. } = request.get_ref();
         let (proxy, service) = Authenticator(self.shared.clone()).authenticate(&request, proxy_id, node_name)?;
+        let token = weft_xds::authenticator::token(&request);
         let (shared, request) = (Arc::clone(&self.shared), request.into_inner());
         if !request.current.is_empty() && shared.lags_behind_proxies() {
             return Err(Status::unavailable("the cluster is being rebuilt, and the proxy keeps its certificate"));
@@ -56,7 +67,7 @@ impl CertificateService for Issuer {
             return Err(Status::resource_exhausted("this proxy has requested too many certificates; try again later"));
         }
         let held = shared.own_leaves.of(&proxy);
-        let steps = stream::try_unfold(Step::Issue { shared, service, request, held }, Step::take);
+        let steps = stream::try_unfold(Step::Issue { shared, token, service, request, held }, Step::take);
         Ok(Response::new(steps.boxed()))
     }
 }
@@ -66,11 +77,14 @@ impl Step {
     /// another request.
     async fn take(self) -> Result<Option<(IssueResponse, Self)>, Status> {
         match self {
-            Self::Issue { shared, service, request, held } => {
+            Self::Issue { shared, token, service, request, held } => {
                 let IssueRequest { signing_request, current, .. } = request;
-                let issued = shared.authority.sign_csr(&service, &signing_request, &current).await;
+                let issued = shared
+                    .authority
+                    .sign_csr((&service, &shared.acl.or_default(&token)), &signing_request, &current)
+                    .await;
                 let mut issued = issued.inspect_err(|_| held.note_failure()).map_err(status)?;
-                held.set([issued.validity.clone()]);
+                held.set([(issued.validity.clone(), issued.root_id.clone())]);
                 let response = IssueResponse { certificate_chain: issued.chain.take().unwrap_or_default() };
                 Ok(Some((response, Self::Wait { shared, issued, _held: held })))
             }

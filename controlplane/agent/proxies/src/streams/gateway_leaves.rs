@@ -61,12 +61,16 @@ impl GatewayLeaves {
         for request in requests {
             let known = former.remove(&request);
             let watch = match &request {
-                LeafRequest::Hosts(hosts) => {
-                    known.unwrap_or_else(|| (shared.authority.watch_with_hosts(own.clone(), hosts.clone()), 0))
-                }
+                LeafRequest::Hosts(hosts) => known.unwrap_or_else(|| {
+                    (shared.authority.watch_with_hosts(own.clone(), &shared.acl.or_default(token), hosts.clone()), 0)
+                }),
                 LeafRequest::Linked(service) => {
                     let new = || {
-                        shared.authority.watch(service.clone()).map(|watch| (watch, 0)).map_err(|why| why.to_string())
+                        shared
+                            .authority
+                            .watch(service.clone(), &shared.acl.or_default(token))
+                            .map(|watch| (watch, 0))
+                            .map_err(|why| why.to_string())
                     };
                     match permit(service).and_then(|()| known.map_or_else(new, Ok)) {
                         Ok(watch) => watch,
@@ -82,7 +86,7 @@ impl GatewayLeaves {
         let mut validities = Vec::new();
         for (request, (watch, index)) in &mut self.watched {
             let Some(issued) = watch.current() else { continue };
-            validities.push(issued.leaf.valid_after..issued.leaf.valid_before);
+            validities.push((issued.leaf.valid_after..issued.leaf.valid_before, issued.leaf.root_id.clone()));
             if std::mem::replace(index, issued.index) != issued.index {
                 compiler.set_requested_leaf(request, &issued.leaf);
             }

@@ -1,5 +1,6 @@
 //! When the leaves of a proxy are valid, so that the ledger does not call a proxy in step whose handshakes fail.
 
+use std::collections::BTreeSet;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::{Arc, Weak};
@@ -20,14 +21,16 @@ enum Held {
     /// The first leaf could not be issued.
     Lacking,
     /// All leaves are valid during this time.
-    Valid(Range<Timestamp>),
+    /// With the IDs of their roots.
+    Valid(Range<Timestamp>, BTreeSet<String>),
 }
 
 impl HeldLeaves {
     /// Replaces the leaves by those with these validities.
-    pub(super) fn set(&self, validities: impl IntoIterator<Item = Range<Timestamp>>) {
+    pub(super) fn set(&self, leaves: impl IntoIterator<Item = (Range<Timestamp>, String)>) {
+        let (validities, roots): (Vec<_>, Vec<_>) = leaves.into_iter().unzip();
         let common = validities.into_iter().reduce(|one, other| one.start.max(other.start)..one.end.min(other.end));
-        *self.0.lock() = common.map_or(Held::Unknown, Held::Valid);
+        *self.0.lock() = common.map_or(Held::Unknown, |time| Held::Valid(time, weft_ordered::btree_set(roots)));
     }
 
     /// Records that a leaf could not be issued. A proxy that has one keeps it.
@@ -40,17 +43,26 @@ impl HeldLeaves {
 
     /// A function for the ledger that returns the first fault of these leaves.
     pub(super) fn reader(all: [Self; 2]) -> source::CertificateFault {
-        Arc::new(move || all.iter().find_map(|leaves| leaves.fault(weft_host::now())))
+        let roots =
+            |leaves: &Self| if let Held::Valid(_, roots) = &*leaves.0.lock() { roots.clone() } else { BTreeSet::new() };
+        Arc::new(move || {
+            (
+                all.iter().find_map(|leaves| leaves.fault(weft_host::now())),
+                weft_ordered::btree_set(all.iter().flat_map(roots)),
+            )
+        })
     }
 
     fn fault(&self, now: Timestamp) -> Option<String> {
         match &*self.0.lock() {
             Held::Lacking => Some("its certificate could not be issued".to_owned()),
-            Held::Valid(time) if time.end <= now => Some(format!("its certificate expired at {}", rfc3339(time.end))),
-            Held::Valid(time) if now < time.start => {
+            Held::Valid(time, _) if time.end <= now => {
+                Some(format!("its certificate expired at {}", rfc3339(time.end)))
+            }
+            Held::Valid(time, _) if now < time.start => {
                 Some(format!("its certificate is not valid before {}", rfc3339(time.start)))
             }
-            Held::Unknown | Held::Valid(_) => None,
+            Held::Unknown | Held::Valid(..) => None,
         }
     }
 }

@@ -89,3 +89,9 @@ impl LedgerView {
         weft_codec::json::value(&StreamRow { record, health })
     }
 }
+
+/// The streams of all servers that answer.
+pub(crate) async fn ask_all(all: &weft_calls::AllServers) -> Vec<ProxyStream> {
+    let answers = all.ask(PROXY_STREAMS, &StreamsQuery { index: 0, records: false }, STREAMS_WAIT).await;
+    answers.by_server.into_iter().flat_map(|(_, streams)| streams).collect()
+}

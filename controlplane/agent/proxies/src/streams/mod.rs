@@ -21,7 +21,7 @@ mod freshness;
 mod gateway_leaves;
 mod held_leaves;
 mod impact;
-mod ledger;
+pub(crate) mod ledger;
 mod notices;
 mod pool;
 mod resources;

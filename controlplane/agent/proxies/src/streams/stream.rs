@@ -56,6 +56,8 @@ pub struct ProxyStream {
     /// The service whose leaf is watched, and the index of the leaf that the compiler of xDS resources has.
     current_leaf: (ServiceName, u64),
     held_leaf: HeldLeaves,
+    /// Whether leaves named their holder when the stream began.
+    has_revocable_leaves: bool,
     gateway_leaves: GatewayLeaves,
     tap: Tap,
     /// Whether the session waits for the answer about the addresses that the proxy has asked for.
@@ -84,9 +86,10 @@ impl ProxyStream {
         key_holder: KeyHolder,
         (listeners, tap): (ListenerForm, Tap),
     ) -> Result<Self, StreamRefused> {
+        let has_revocable_leaves = shared.store.current().has_revocable_leaves();
         let compiler = ProxyCompiler::new(Arc::clone(&shared.resources), proxy.clone()).with_listeners(listeners);
         let (compiler, leaf, held_leaf) = match key_holder {
-            KeyHolder::Agent => (compiler, Some(watch_leaf(&shared, &service)?), HeldLeaves::default()),
+            KeyHolder::Agent => (compiler, Some(watch_leaf(&shared, &service, &token)?), HeldLeaves::default()),
             KeyHolder::Proxy => (compiler.without_leaf(), None, shared.own_leaves.of(&proxy)),
         };
         Ok(Self {
@@ -97,6 +100,7 @@ impl ProxyStream {
             leaf,
             current_leaf: (service, 0),
             held_leaf,
+            has_revocable_leaves,
             gateway_leaves: GatewayLeaves::default(),
             tap,
             is_asked: false,
@@ -139,6 +143,9 @@ impl ProxyStream {
         // Authorize the xDS stream again: the token may be deleted or have fewer permissions, and the proxy may have
         // another service.
         self.shared.admit(&state, &self.token, &self.proxy)?;
+        if state.has_revocable_leaves() && !self.has_revocable_leaves {
+            return Err(StreamRefused::Unavailable("the proxy needs a certificate that names its holder".to_owned()));
+        }
         let has_new_leaf = self.update_leaf()?;
         let of_gateway = self.gateway_leaves.update(&self.shared, &state, &self.token, &mut self.compiler);
         let has_new_tap = self.tap.update(&self.current_leaf.0, self.compiler.compiled());
@@ -206,13 +213,13 @@ impl ProxyStream {
         if let Some(service) = self.compiler.service()
             && *service != self.current_leaf.0
         {
-            *leaf = watch_leaf(&self.shared, service)?;
+            *leaf = watch_leaf(&self.shared, service, &self.token)?;
             self.current_leaf = (service.clone(), 0);
         }
         match leaf.current().filter(|issued| issued.index != self.current_leaf.1) {
             Some(issued) => {
                 self.current_leaf.1 = issued.index;
-                self.held_leaf.set([issued.leaf.valid_after..issued.leaf.valid_before]);
+                self.held_leaf.set([(issued.leaf.valid_after..issued.leaf.valid_before, issued.leaf.root_id.clone())]);
                 Ok(self.compiler.set_leaf(&issued.leaf).resources)
             }
             None => {
@@ -323,6 +330,9 @@ async fn leaf_changed(leaf: &mut Option<LeafWatch>) {
     }
 }
 
-fn watch_leaf(shared: &Shared, service: &ServiceName) -> Result<LeafWatch, StreamRefused> {
-    shared.authority.watch(service.clone()).map_err(|error| StreamRefused::Unavailable(error.to_string()))
+fn watch_leaf(shared: &Shared, service: &ServiceName, token: &Secret) -> Result<LeafWatch, StreamRefused> {
+    shared
+        .authority
+        .watch(service.clone(), &shared.acl.or_default(token))
+        .map_err(|error| StreamRefused::Unavailable(error.to_string()))
 }

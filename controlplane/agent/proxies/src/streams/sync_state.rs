@@ -26,6 +26,7 @@ pub(super) fn answer(ledger: &Ledger, query: StreamsQuery) -> Vec<ProxyStream> {
             in_force,
             refusal,
             certificate_fault: record.certificate_fault.clone(),
+            leaf_roots: record.leaf_roots.clone(),
             record: query.records.then(|| weft_codec::json::value(&record)),
         }
     });

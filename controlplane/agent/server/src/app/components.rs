@@ -188,6 +188,10 @@ impl LocalRollouts for RolloutsHere {
     fn of_policy(&self, change: Change, max_wait: Duration) -> BoxFuture<'_, Enforcement> {
         self.0.of_policy(change, max_wait).boxed()
     }
+
+    fn ignores_revocations<'a>(&'a self, peer: &'a str) -> BoxFuture<'a, bool> {
+        self.0.ignores_revocations(peer).boxed()
+    }
 }
 
 /// Lets the authority wait for the proxies of secondary datacenters.

@@ -55,10 +55,10 @@ fn names_in(state: &State, phase: Phase) -> Vec<String> {
 async fn advance(host: &Host, server: &ServerParts, name: &str) -> Option<()> {
     let state = &*host.store.current();
     let canary = StateView::untracked(state).document::<Canary>(name)?;
-    let mut observed = observe(server, state, &host.agent.node.datacenter, canary).await;
+    let mut observed = observe(host, server, state, canary).await;
     let mut change = decide(host, state, canary, &observed).await?;
     if canary.phase() == Phase::Running && matches!(change.phase, Phase::Running | Phase::Promoted) {
-        observed = confirm(server, state, &host.agent.node.datacenter, canary).await;
+        observed = confirm(host, server, state, canary).await;
         change = decide(host, state, canary, &observed).await?;
     }
     // A refused step leads to a rollback, and a refused rollback to a pause.

@@ -97,10 +97,19 @@ impl<'a> Reader<'a> {
         Some(self.refusal(common, to, Some(caller), rule.unwrap_or(UNKNOWN_RULE)))
     }
 
-    /// A call of its own application that a transparent proxy has refused. The refusal is listed under another service,
+    /// A call of its own application that a transparent or isolated proxy has refused. The refusal is listed under another service,
     /// so the proxy does not choose the rule.
     fn refused_by_caller(&self, common: &AccessLogCommon) -> Option<Refusal> {
-        let to = called_service(self.mesh, self.view, socket(common.downstream_local_address.as_ref())?)?;
+        let called = socket(common.downstream_local_address.as_ref())?;
+        let of_upstream = || {
+            let proxies = self.view.mesh_registrations(self.service).filter_map(|(_, one)| one.proxy.as_deref());
+            let mut upstreams = proxies.flat_map(|proxy| &proxy.upstreams);
+            let upstream =
+                upstreams.find(|one| one.local_bind_port == called.port() && one.destination_peer.is_empty())?;
+            Some(upstream.destination_name.clone())
+                .filter(|to| denying_rule(self.mesh, self.view, self.service, to).is_some())
+        };
+        let to = called_service(self.mesh, self.view, called).or_else(of_upstream)?;
         let rule = denying_rule(self.mesh, self.view, self.service, &to);
         let caller =
             Caller { service: self.service.clone(), peer: None, trust_domain: self.view.trust_domain()?.to_owned() };

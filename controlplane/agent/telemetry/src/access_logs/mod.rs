@@ -119,7 +119,7 @@ impl LocalAccessLogs {
 
     /// A server that does not know the trial yet has no counts, and none of its proxies reports.
     fn trial_counts(&self, id: u64) -> TrialCounts {
-        let trial = StateView::new(&self.store.current()).trial().filter(|trial| trial.create_index == id);
+        let trial = StateView::new(&self.store.current()).trials().find(|trial| trial.create_index == id).cloned();
         trial.map_or_else(TrialCounts::default, |trial| {
             let reporting = self.taps.tapping(|name| trial.value.services.get(name).is_some_and(|one| one.is_http));
             let is_strict = |name: &ServiceName| trial.value.services.get(name).is_some_and(|one| one.becomes_strict);

@@ -123,10 +123,10 @@ impl Receiver {
                 self.record(logs.log_entry.iter().filter_map(|entry| reader.refused_connection(entry)).collect());
             }
             (Log::Tap, Some(LogEntries::HttpLogs(logs))) => {
-                let (trial, mut requests) = (view.trial(), Vec::new());
+                let mut requests = Vec::new();
                 for entry in &logs.log_entry {
                     let Some(request) = reader.tapped(entry) else { continue };
-                    if let Some(trial) = &trial {
+                    if let Some(trial) = request.to.as_ref().and_then(|to| view.trial_of(to)) {
                         self.count(trial, entry, &request);
                     }
                     requests.push(request);
@@ -135,7 +135,7 @@ impl Receiver {
             }
             (Log::PlainCallers, Some(LogEntries::TcpLogs(logs))) => {
                 let is_tried = |trial: &Trial| trial.services.get(&service).is_some_and(|one| one.becomes_strict);
-                let trial = view.trial().filter(|trial| is_tried(&trial.value));
+                let trial = view.trial_of(&service).filter(|trial| is_tried(&trial.value));
                 for (address, is_new) in logs.log_entry.iter().filter_map(plain_caller) {
                     self.logs.plain_callers.lock().add(&service, address, is_new, weft_host::now());
                     if let Some(trial) = &trial {

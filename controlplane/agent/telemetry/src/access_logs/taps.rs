@@ -130,8 +130,8 @@ impl Taps {
     fn switch(&self, open: &BTreeMap<Uuid, Tap>) {
         let state = self.store.current();
         let view = StateView::new(&state);
-        let (trial, of_trial) = (view.trial(), TapSwitch { percent: 100, is_at_callers: false });
-        let tried = trial.iter().flat_map(|trial| trial.value.http_services());
+        let of_trial = TapSwitch { percent: 100, is_at_callers: false };
+        let tried = view.trials().flat_map(|trial| trial.value.http_services());
         let mut switches: BTreeMap<_, _> = tried.map(|service| (service.clone(), of_trial)).collect_ordered();
         for Tap { poll, .. } in open.values() {
             let switch = switches.entry(poll.query.service.clone()).or_default();

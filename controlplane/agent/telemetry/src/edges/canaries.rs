@@ -60,7 +60,13 @@ impl Steps {
         now: Timestamp,
     ) -> Result<StepCounts, String> {
         let key = (question.canary.clone(), question.since);
+        let mut earlier = Vec::new();
         if self.0.get(&key).is_none_or(|step| step.is_ahead_of(now)) {
+            // A caller that has fallen silent at the end of a step is still expected in the next one.
+            let former = self.0.iter().filter(|((name, _), _)| *name == key.0 && question.follows_step);
+            earlier.extend(
+                former.flat_map(|(_, step)| &step.reporters).map(|(proxy, (one, _))| (proxy.clone(), one.interval)),
+            );
             self.0.retain(|(name, since), step| step.is_kept(now) && (*name != key.0 || *since > key.1));
             if self.0.len() >= 4 * RUNNING_MAX {
                 return Err("too many canaries are running".to_owned());
@@ -82,7 +88,7 @@ impl Steps {
                 windows: Windows::default(),
                 period_start: now,
                 former_period: Samples::default(),
-                reporters: connected.into_iter().take(REPORTERS_MAX).map(expected).collect_ordered(),
+                reporters: connected.into_iter().chain(earlier).take(REPORTERS_MAX).map(expected).collect_ordered(),
             }
         });
         step.asked = now;
@@ -187,6 +193,7 @@ mod tests {
     fn question(is_enforced: bool) -> StepQuestion {
         let versions = ["v1", "v2"].map(|subset| Version { service: "api".into(), subset: Some(subset.to_owned()) });
         StepQuestion {
+            interval: Duration::ZERO,
             canary: "api".into(),
             since: at(0),
             versions,

@@ -30,7 +30,7 @@ pub(super) fn aggregates(
     let own = view.own_service(&proxy.node, &proxy.id);
     let of_transparent = own.filter(|own| is_transparent(view, &own.value)).map(|_| {
         let called = clusters.iter().filter_map(|name| Some(Callee::in_state(name, mesh, view)?.service.to_string()));
-        let chains = CHAIN_KINDS.map(|kind| view.config_entries(kind));
+        let chains = CHAIN_KINDS.map(|kind| view.entries_in_effect(kind));
         let names = leading_to(called.collect_ordered(), chains.iter().flatten().map(|entry| &*entry.value));
         mesh.with_destinations(names.into_iter().map(Into::into).collect_ordered())
     });

@@ -198,11 +198,11 @@ pub(super) fn detected(bits: u64) -> impl Iterator<Item = Protocol> {
     all.into_iter().filter(move |(bit, _)| bits & *bit as u64 != 0).map(|(_, protocol)| protocol)
 }
 
-/// Whether a subset stands for an address of a `Destination`.
+/// Whether a subset stands for addresses of a `Destination`.
 fn is_of_destination(subset: &str) -> bool {
     subset
         .strip_prefix("destination-")
-        .is_some_and(|digest| digest.len() == 8 && u32::from_str_radix(digest, 16).is_ok())
+        .is_some_and(|digest| digest == "ranges" || (digest.len() == 8 && u32::from_str_radix(digest, 16).is_ok()))
 }
 
 /// The named port to which a cluster leads; empty for the default port.

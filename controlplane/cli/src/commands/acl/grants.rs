@@ -35,9 +35,12 @@ impl Grants {
     }
 
     /// The identities and the templated policy in the flags.
-    pub(super) fn identities(&self) -> Result<IdentityRows, Failure> {
+    pub(super) fn identities(&self, namespace: &str) -> Result<IdentityRows, Failure> {
         let template = |name: &String| -> Result<_, Failure> {
-            let template_variables = self.var.as_deref().map(variables).transpose()?;
+            let mut template_variables = self.var.as_deref().map(variables).transpose()?;
+            if let Some(named) = template_variables.as_mut().filter(|_| name != "builtin/node") {
+                named.name = weft_names::namespace::qualify(namespace, &named.name);
+            }
             Ok(TemplatedPolicyBody {
                 template_name: name.clone(),
                 template_variables,
@@ -45,7 +48,11 @@ impl Grants {
             })
         };
         Ok(IdentityRows {
-            service_identities: self.service_identity.iter().map(|given| service(given)).collect(),
+            service_identities: self
+                .service_identity
+                .iter()
+                .map(|given| service(&weft_names::namespace::qualify(namespace, given)))
+                .collect(),
             node_identities: self.node_identity.iter().map(|given| node(given)).collect::<Result<_, _>>()?,
             templated_policies: self.templated_policy.iter().map(template).collect::<Result<_, _>>()?,
         })

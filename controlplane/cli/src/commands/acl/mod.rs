@@ -11,6 +11,7 @@ mod policy;
 mod role;
 mod set_agent_token;
 mod show;
+mod team;
 mod templated_policy;
 mod token;
 mod translate_rules;
@@ -32,6 +33,7 @@ pub(crate) enum Acl {
     #[command(subcommand)]
     Role(role::Role),
     SetAgentToken(set_agent_token::SetAgentToken),
+    Team(team::Team),
     #[command(subcommand)]
     TemplatedPolicy(templated_policy::TemplatedPolicy),
     #[command(subcommand)]
@@ -48,6 +50,7 @@ impl Acl {
             Self::Policy(policy) => policy.run(env).await,
             Self::Role(role) => role.run(env).await,
             Self::SetAgentToken(set) => set.run(env).await,
+            Self::Team(team) => team.run(env).await,
             Self::TemplatedPolicy(template) => template.run(env).await,
             Self::Token(token) => token.run(env).await,
             Self::TranslateRules(translate) => translate.run(env).await,

@@ -86,8 +86,8 @@ pub(crate) struct Fields {
 
 impl Fields {
     /// The role with the given permissions after those of `kept`.
-    fn body(&self, name: String, kept: RoleRow) -> Result<Value, Failure> {
-        let (former, given) = (kept.identities, self.grants.identities()?);
+    fn body(&self, (name, namespace): (String, &str), kept: RoleRow) -> Result<Value, Failure> {
+        let (former, given) = (kept.identities, self.grants.identities(namespace)?);
         Ok(json!(RoleBody {
             name,
             description: self.description.clone().unwrap_or(kept.description),
@@ -121,7 +121,12 @@ impl Role {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
             Self::Create { name, fields, flags } => {
-                ROLE.create(&flags.http.client(env)?, flags, fields.body(name.clone(), RoleRow::default())?).await
+                ROLE.create(
+                    &flags.http.client(env)?.without_namespace(),
+                    flags,
+                    fields.body((name.clone(), flags.http.namespace(env)), RoleRow::default())?,
+                )
+                .await
             }
             Self::Delete { selector, http } => {
                 let client = http.client(env)?;
@@ -129,15 +134,18 @@ impl Role {
             }
             Self::List(flags) => ROLE.list_by_name(&flags.http.client(env)?, flags).await,
             Self::Read { selector, flags } => {
-                let client = flags.http.client(env)?;
+                let client = flags.http.client(env)?.without_namespace();
                 ROLE.read(&client, flags, &selector.id(&client).await?).await
             }
             Self::Update { id, name, fields, no_merge, flags } => {
-                let client = flags.http.client(env)?;
+                let client = flags.http.client(env)?.without_namespace();
                 let id = ROLE.find(&client, id.as_deref(), name.as_deref()).await?;
                 let change = |former: Json<RoleRow>| {
                     let name = name.clone().unwrap_or_else(|| former.typed.name.clone());
-                    fields.body(name, if *no_merge { RoleRow::default() } else { former.typed })
+                    fields.body(
+                        (name, flags.http.namespace(env)),
+                        if *no_merge { RoleRow::default() } else { former.typed },
+                    )
                 };
                 ROLE.update(&client, flags, &id, change).await
             }

@@ -42,6 +42,8 @@ pub(crate) enum Token {
         #[command(flatten)]
         selector: TokenSelector,
         #[command(flatten)]
+        revoke: crate::commands::connect::revocation::RevokeFlags,
+        #[command(flatten)]
         http: HttpFlags,
     },
     /// List tokens, without their secrets
@@ -176,10 +178,14 @@ impl Token {
                 let made = client.put(path).json(json!(body)).read_json().await.context("Error cloning token")?;
                 flags.print(&made, show::token)
             }
-            Self::Create(create) => TOKEN.create(&create.flags.http.client(env)?, &create.flags, create.body()?).await,
-            Self::Delete { selector, http } => {
-                let client = http.client(env)?;
-                TOKEN.delete(&client, &selector.id(&client).await?).await
+            Self::Create(create) => {
+                let body = create.body(create.flags.http.namespace(env))?;
+                TOKEN.create(&create.flags.http.client(env)?.without_namespace(), &create.flags, body).await
+            }
+            Self::Delete { selector, revoke, http } => {
+                let client = revoke.add_to(http.client(env)?);
+                TOKEN.delete(&client, &selector.id(&client).await?).await?;
+                revoke.finish(&client).await
             }
             Self::List(flags) => {
                 let client = flags.http.client(env)?;
@@ -197,10 +203,10 @@ impl Token {
 }
 
 impl Create {
-    fn body(&self) -> Result<Value, Failure> {
+    fn body(&self, namespace: &str) -> Result<Value, Failure> {
         let secret = self.secret.as_deref().map(arguments::text).transpose()?.unwrap_or_default();
         let IdentityRows { service_identities, node_identities, templated_policies } =
-            self.fields.grants.identities()?;
+            self.fields.grants.identities(namespace)?;
         Ok(json!(TokenBody {
             accessor_id: self.accessor.clone().unwrap_or_default(),
             secret_id: secret.trim().to_owned(),
@@ -220,10 +226,10 @@ impl Create {
 impl Update {
     async fn run(&self, env: &Env) -> CommandResult {
         self.legacy.refuse()?;
-        let client = self.flags.http.client(env)?;
+        let client = self.flags.http.client(env)?.without_namespace();
         let path = TOKEN.path(&self.selector.id(&client).await?);
         let former: TokenRow = client.get(&path).read().await.context("Error updating token")?;
-        let (had, given) = (former.identities, self.fields.grants.identities()?);
+        let (had, given) = (former.identities, self.fields.grants.identities(self.flags.http.namespace(env))?);
         let (append, merge, fields) = (self.append, &self.merge, &self.fields);
         let roles = grants::links(&fields.role_id, &fields.role_name);
         let (adds_services, adds_nodes) =

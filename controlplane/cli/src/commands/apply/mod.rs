@@ -86,7 +86,7 @@ impl Apply {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let saved = self.plan.as_deref().map(SavedPlan::read).transpose()?;
         let note = self.note.or_note(saved.as_ref().and_then(|saved| saved.note.as_deref()));
-        let client = note.add_to(self.http.client(env)?);
+        let client = note.add_to(self.http.client(env)?.expecting_filtered());
         let (reviewed, plan) = if let Some(saved) = saved {
             self.plan_again(&client, saved).await?
         } else {

@@ -82,7 +82,7 @@ impl Canary {
 
 impl Status {
     async fn run(&self, env: &Env) -> CommandResult {
-        let client = self.http.client(env)?;
+        let client = self.http.client(env)?.expecting_filtered();
         let Some(service) = &self.service else { return self.view.show(async || list(&client).await).await };
         let read =
             async || client.get(path(service)).read_json::<CanaryRow>().await.context("Error reading the canary");
@@ -96,7 +96,7 @@ impl Status {
 
 impl Action {
     async fn run(&self, env: &Env, action: &str) -> CommandResult {
-        let client = self.note.add_to(self.http.client(env)?);
+        let client = self.note.add_to(self.http.client(env)?.expecting_filtered());
         let answer = client.post(path(&self.service)).param("action", action).read().await;
         let row: CanaryRow = answer.context(format!("Cannot {action} the canary of {}", self.service))?;
         let wanted = if action == "abort" { row.status.phase } else { Phase::Promoted };

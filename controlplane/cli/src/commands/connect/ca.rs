@@ -14,6 +14,10 @@ const CONFIGURATION: &str = "/v1/connect/ca/configuration";
 /// Configure the certificate authority, and replace its root
 #[derive(Debug, Subcommand)]
 pub(crate) enum Ca {
+    Revoke(super::revocation::Revoke),
+    /// List the revoked certificates, and the proxies that are not known to refuse them
+    #[command(after_help = "Examples:\n  weft connect ca revocations")]
+    Revocations(crate::output::QueryFlags),
     /// Print the CA configuration as JSON
     #[command(after_help = "Examples:\n  weft connect ca get-config > ca.json")]
     GetConfig(HttpFlags),
@@ -45,6 +49,8 @@ Example file, which replaces the whole Config:
 impl Ca {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
+            Self::Revoke(revoke) => revoke.run(env).await,
+            Self::Revocations(query) => super::revocation::list(query, env).await,
             Self::GetConfig(http) => {
                 let config = http.client(env)?.get(CONFIGURATION).fetch().await;
                 output::finish(&output::json_text(&config.context("Error querying CA configuration")?, "\t"))

@@ -10,6 +10,7 @@ mod grpc;
 mod lookup;
 mod proxy;
 pub(super) mod redirect_traffic;
+pub(crate) mod revocation;
 mod rotation;
 mod saved_config;
 mod sidecar;

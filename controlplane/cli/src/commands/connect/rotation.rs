@@ -30,6 +30,13 @@ pub(crate) struct Rotate {
     /// List the calls that would stop, and change nothing; exit code 2 means that some would, or may
     #[arg(long, requires = "force")]
     dry_run: bool,
+    /// Then wait until all leaves are replaced, and stop trusting the former roots, which closes all older connections.
+    /// With --force, do not wait
+    #[arg(long, conflicts_with = "dry_run")]
+    distrust_old: bool,
+    /// Longest wait of --distrust-old
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = weft_model::GoDuration::parse)]
+    timeout: weft_model::GoDuration,
     /// Reason for the change, which "weft history" shows
     #[arg(long, value_name = "TEXT", conflicts_with = "force")]
     note: Option<String>,
@@ -94,8 +101,34 @@ impl Rotate {
         {
             eprintln!("{}\n", impact::text(&found));
         }
+        if self.distrust_old {
+            client.post(ROTATION).send().await.context("Error rotating the CA root")?;
+            return self.distrust(&client).await;
+        }
         let rotation = client.post(ROTATION).param_if("force", self.force.then_some("")).read_json().await;
         print(rotation.context("Error rotating the CA root")?)
+    }
+
+    async fn distrust(&self, client: &weft_client::Client) -> CommandResult {
+        let (deadline, mut is_forced) = (std::time::Instant::now() + self.timeout.0, self.force);
+        loop {
+            let request = client.post(ROTATION).param("distrust-old", "").param_if("force", self.force.then_some(""));
+            match request.read_json().await {
+                Err(weft_client::ClientError::Status { status, .. })
+                    if status.as_u16() == 409 && std::time::Instant::now() < deadline =>
+                {
+                    if std::mem::take(&mut is_forced) {
+                        client.post(ROTATION).param("force", "").send().await.context("Error rotating the CA root")?;
+                    }
+                    tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+                }
+                answer => {
+                    return print(
+                        answer.context("Error distrusting the former root; --force does not wait for proxies")?,
+                    );
+                }
+            }
+        }
     }
 }
 

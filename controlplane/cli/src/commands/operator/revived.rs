@@ -15,7 +15,7 @@ use crate::view::FOUND_FAULT;
 
 const REVIVED: &str = "/v1/weft/revived";
 
-/// List or delete the tokens and rules that a restore or a forced promotion has brought back
+/// List or delete what a restore or a forced promotion has brought back or undone
 ///
 /// All datacenters of the federation are asked. Exit code 2 means that objects are listed, or that a datacenter has not answered.
 #[derive(Debug, clap::Args)]
@@ -69,7 +69,9 @@ impl Revived {
             rows.iter().try_for_each(|row| output::print(&printable(&format!("{verb} {row}"))))?;
         }
         let is_open = !seen.is_empty() && !self.delete && !self.keep;
-        if is_open {
+        if is_open && seen.iter().all(|row| row.changed_back) {
+            output::print("Accept all with --keep.")?;
+        } else if is_open {
             output::print("Delete the revived objects again with --delete, or accept all with --keep.")?;
         } else if seen.is_empty() {
             output::print("No deleted object is known to have come back.")?;
@@ -104,6 +106,10 @@ async fn delete(client: &Client, row: &RevivedRow) -> Result<(), Failure> {
         ("intention", _) if !row.source_peer.is_empty() => return delete_of_peer(client, row, &failed).await,
         ("intention", _) => {
             client.delete("/v1/connect/intentions/exact").param("source", &row.source).param("destination", &row.name)
+        }
+        ("query", _) => client.delete(format!("/v1/query/{name}")),
+        ("instance", _) => {
+            client.put("/v1/catalog/deregister").json(serde_json::json!({ "Node": row.detail, "ServiceID": row.name }))
         }
         (kind, _) => client.delete(format!("/v1/config/{kind}/{name}")),
     };

@@ -89,7 +89,16 @@ impl Proxies {
             // With `stale`, the list does not need a leader.
             request = request.param("all", "").param("detailed", "").param("stale", "");
         }
-        let json = request.fetch().await.context(FAILED)?;
+        let json = match request.fetch().await {
+            // The streams need `operator:read`. A team gets its own proxies instead.
+            Err(error @ weft_client::ClientError::Status { code: Some(weft_model::ErrorCode::Denied), .. })
+                if !self.detailed && !self.view.is_json() =>
+            {
+                let own = self.fetch(client.get(PATH)).await.ok().filter(|own| own.typed.total > 0);
+                return own.map(|own| registered::view(own, false)).ok_or(error).context(FAILED);
+            }
+            answer => answer.context(FAILED)?,
+        };
         // Older agents ignore `all`, and list their own streams.
         let all: AllProxies =
             if json.is_array() { AllProxies::default() } else { parse_value(&json).context(FAILED)? };

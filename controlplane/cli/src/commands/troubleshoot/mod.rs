@@ -61,7 +61,7 @@ impl Troubleshoot {
         match &self.command {
             Some(OfSidecar::Proxy(proxy)) => proxy.run(env).await,
             Some(OfSidecar::Upstreams(upstreams)) => upstreams.run(env).await,
-            None => self.diagnose(&self.http.client(env)?).await,
+            None => self.diagnose(&self.http.client(env)?.expecting_filtered()).await,
         }
     }
 

@@ -25,7 +25,8 @@ pub struct Authorizer {
 
 impl Authorizer {
     #[must_use]
-    pub const fn new(rules: Rules, fallback: Fallback) -> Self {
+    pub fn new(mut rules: Rules, fallback: Fallback) -> Self {
+        rules.place_full_names();
         Self { rules, fallback }
     }
 

@@ -81,10 +81,21 @@ impl Rules {
     /// The rule for the grants to a service: the exact one, else that of the longest prefix.
     pub(super) fn of_grant(&self, service: &str) -> Option<GrantRule> {
         let (namespace, name) = namespace::split(service);
-        self.blocks(namespace).find_map(|block| {
+        let own = self.blocks(namespace).find_map(|block| {
             let of_prefix = block.grant_prefixes.iter().rfind(|(prefix, _)| name.starts_with(*prefix));
             block.grants.get(name).or(of_prefix.map(|(_, rule)| rule)).copied()
-        })
+        });
+        own.or_else(|| self.denial_of_all_grants())
+    }
+
+    fn denial_of_all_grants(&self) -> Option<GrantRule> {
+        self.grant_prefixes.get("").filter(|rule| rule.policy == RulePolicy::Deny).copied()
+    }
+
+    /// Whether a rule outside all blocks denies the grants of each namespace that has no rule for them.
+    #[must_use]
+    pub fn denies_all_grants(&self) -> bool {
+        self.denial_of_all_grants().is_some()
     }
 
     /// Whether there is a rule for grants.

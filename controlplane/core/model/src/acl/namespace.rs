@@ -44,6 +44,39 @@ impl Rules {
         Ok(())
     }
 
+    /// The rules for services and grants whose label is a full name, each in the block that it stands for.
+    #[must_use]
+    pub fn of_full_names(&self) -> Self {
+        let mut placed = Self::default();
+        let exact = self.namespaces.iter().map(|(label, block)| (label.as_str(), false, block));
+        let prefixes = self.namespace_prefixes.iter().map(|(label, block)| (label.as_str(), true, block));
+        for (outer, is_outer_prefix, block) in exact.chain(prefixes).chain([("", true, self)]) {
+            let split = |label: &'_ str| {
+                let (own, name) = label.split_once('/')?;
+                let is_covered = if is_outer_prefix { own.starts_with(outer) } else { own == outer };
+                (namespace::is_valid(own) && is_covered).then(|| (own.to_owned(), name.to_owned()))
+            };
+            for (rules, is_prefix) in [(&block.exact, false), (&block.prefix, true)] {
+                let services = rules.iter().filter(|((resource, _), _)| *resource == Service);
+                for ((own, name), rule) in services.filter_map(|((_, label), rule)| Some((split(label)?, rule))) {
+                    placed.within(&own).set(Service, &name, is_prefix, *rule);
+                }
+            }
+            for (rules, is_prefix) in [(&block.grants, false), (&block.grant_prefixes, true)] {
+                for ((own, name), rule) in rules.iter().filter_map(|(label, rule)| Some((split(label)?, rule))) {
+                    placed.within(&own).set_grant(&name, is_prefix, *rule);
+                }
+            }
+        }
+        placed
+    }
+
+    /// The rules also keep their place, because a service of `default` may have such a name.
+    pub(super) fn place_full_names(&mut self) {
+        let placed = self.of_full_names();
+        self.merge(&placed);
+    }
+
     /// Whether there is such a block.
     pub(super) fn has_namespaces(&self) -> bool {
         !self.namespaces.is_empty() || !self.namespace_prefixes.is_empty()
@@ -78,7 +111,19 @@ mod tests {
         let needs = [&services[..], &intentions, &[Permission::LiteralService("a/web".into(), Write)]].concat();
         for (text, fallback, expected) in [
             (all.to_owned(), Fallback::Deny, [1, 0, 0, 1, 0, 0, 1]),
-            (all.replace("\"\"", "\"a/\""), Fallback::Deny, [0, 0, 0, 0, 0, 0, 1]),
+            (all.replace("\"\"", "\"a/\""), Fallback::Deny, [0, 1, 0, 0, 1, 0, 1]),
+            (
+                format!(r#"namespace_prefix "" {{ {all} }} service "b/web" {{ policy = "deny" }}"#),
+                Fallback::Deny,
+                [1, 1, 0, 0, 1, 0, 1],
+            ),
+            (format!(r#"{all} service "default/web" {{ policy = "deny" }}"#), Fallback::Deny, [0, 0, 0, 0, 0, 0, 1]),
+            (
+                r#"namespace "a" { service "a/web" { policy = "write" } service "b/web" { policy = "write" } }"#
+                    .to_owned(),
+                Fallback::Deny,
+                [0, 1, 0, 0, 0, 0, 0],
+            ),
             (format!(r#"namespace "a" {{ {all} }}"#), Fallback::Deny, [0, 1, 0, 0, 1, 0, 0]),
             (
                 format!(r#"namespace_prefix "" {{ {all} }} namespace "b" {{ {closed} }}"#),
@@ -90,6 +135,19 @@ mod tests {
         ] {
             let authorizer = Authorizer::new(Rules::parse(&text).unwrap(), fallback);
             assert_eq!(Vec::from_iter(needs.iter().map(|need| u8::from(authorizer.allows(need)))), expected, "{text}");
+        }
+        let team = format!(r#"namespace "a" {{ {all} }}"#);
+        for (more, is_allowed) in [
+            ("", true),
+            (r#"grant "a/web" { policy = "deny" }"#, false),
+            (r#"grant_prefix "" { policy = "deny" }"#, false),
+        ] {
+            let authorizer = Authorizer::new(Rules::parse(&format!("{team} {more}")).unwrap(), Fallback::Deny);
+            assert_eq!(
+                authorizer.allows(&Permission::Grant("a/web".into(), Write, Default::default())),
+                is_allowed,
+                "{more}"
+            );
         }
         for wider in [r#"acl = "write""#, r#"key_prefix "" { policy = "write" }"#] {
             assert!(Rules::parse(&format!(r#"namespace "a" {{ {wider} }}"#)).is_err());

@@ -78,6 +78,12 @@ pub enum AssertionMode {
 }
 
 impl Invariant {
+    /// The namespace in the invariant's name, whose team owns it; `None` for an invariant of the whole mesh.
+    #[must_use]
+    pub fn namespace(&self) -> Option<&str> {
+        Some(weft_names::namespace::split(&self.name).0).filter(|own| *own != weft_names::namespace::DEFAULT)
+    }
+
     /// The items of `Never`, then those of `Always`.
     pub fn assertions(&self) -> impl Iterator<Item = Assertion<'_>> {
         let mode = if self.through { AssertionMode::NeverThrough } else { AssertionMode::Never };
@@ -137,12 +143,19 @@ impl Entry for Invariant {
     }
 
     fn level(&self) -> u32 {
-        if self.except_grants { GRANTS } else { REVISIONS }
+        if self.namespace().is_some() {
+            crate::feature::TEAMS
+        } else if self.except_grants {
+            GRANTS
+        } else {
+            REVISIONS
+        }
     }
 
     fn validate(&self, faults: &mut Faults) {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-        if !(1..=128).contains(&self.name.len()) || !self.name.bytes().all(is_plain) {
+        let local = weft_names::namespace::split(&self.name).1;
+        if !(1..=128).contains(&local.len()) || !local.bytes().all(is_plain) {
             faults.add("Name", "must have 1 to 128 letters, digits, '-', '_' or '.'");
         }
         let count = self.never.len() + self.always.len();
@@ -161,6 +174,13 @@ impl Entry for Invariant {
                 Some(position) => format!("Always[{position}]"),
             };
             assertion.validate(&place, faults);
+            if let Some(own) = self.namespace().filter(|own| assertion.calls.to.namespace() != *own) {
+                faults
+                    .add(format!("{place}.To"), format!("must be the full name of a service in {own}, as {own}/NAME"));
+            }
+        }
+        if self.through && self.namespace().is_some() {
+            faults.add("Through", "depends on all namespaces, so the Name of such an invariant cannot have one");
         }
     }
 }

@@ -126,6 +126,9 @@ pub fn set_default(document: &mut Value, namespace: &str) {
 pub fn to_full_names(kind: Kind, document: &mut Value) -> Result<(), String> {
     let Some(object) = document.as_object_mut() else { return Ok(()) };
     let own = text(object, NAMESPACE);
+    if kind == Kind::Invariant && !namespace::is_default(&own) {
+        return Err(format!("Namespace: an invariant has only full names: begin its Name and each To with \"{own}/\""));
+    }
     if !kind.has_namespaces() && !namespace::is_default(&own) {
         return Err(format!("Namespace: {} applies to all namespaces, and cannot be in {own:?}", kind.as_str()));
     }

@@ -31,15 +31,22 @@ impl<'a> Chains<'a> {
     /// # Errors
     /// A discovery chain no longer compiles; the text is Consul's reason.
     pub(super) fn validate(&mut self, kind: Kind, name: &str) -> Result<(), ApplyError> {
+        // A canary changes the chains as its splitter would.
+        let derives = |state: &State| state.derived_entry(Kind::ServiceSplitter, name).is_some();
+        let is_splitter = kind == Kind::Canary && (derives(self.before) || derives(self.after));
+        let kind = if is_splitter { Kind::ServiceSplitter } else { kind };
         // The chains that lead to a service which was checked have been checked with it.
         if kind != Kind::ProxyDefaults && self.checked.contains(name) {
             return Ok(());
         }
         let (before, after) = (self.before, self.after);
         // A chain that reaches the entry only over a new link depends on the entry with this link, too.
-        let former = ROUTING.into_iter().flat_map(|kind| before.entries_of(kind)).map(|(_, entry)| entry);
-        let entries = former.chain(after.config.get(&(kind, name.to_owned())));
-        let mut affected_services = affected(kind, name, entries.map(|entry| &*entry.value));
+        if affected(kind, name, std::iter::empty()).is_empty() && kind != Kind::ProxyDefaults {
+            return Ok(());
+        }
+        let former = ROUTING.into_iter().flat_map(|kind| before.entries_in_effect(kind));
+        let entries = Vec::from_iter(former.chain(after.entry_in_effect(kind, name)));
+        let mut affected_services = affected(kind, name, entries.iter().map(|entry| &*entry.value));
         // The datacenter appears only in the error texts of discovery chains, so the one of any node will do.
         let datacenter = before.nodes.values().next().map(|node| node.value.datacenter.clone()).unwrap_or_default();
         // The discovery chain of the changed config entry comes first, because its error is the one that the writer

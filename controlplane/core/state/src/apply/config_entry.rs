@@ -1,5 +1,7 @@
 //! Writes config entries, unless a discovery chain would no longer compile. Writing an unchanged entry changes nothing.
 
+use std::collections::BTreeSet;
+
 use weft_model::ErrorCode::StaleIndex;
 use weft_model::catalog::Indexed;
 use weft_model::command::ApplyError;
@@ -7,9 +9,13 @@ use weft_model::config_entry::{ConfigEntry, Grant, JwtProvider, Kind, ServiceInt
 use weft_model::{ConfigOp, Reply, Topic, TxnError, TxnOp, TxnResult};
 
 use super::Txn;
+use super::canary::concerns_canary;
 use super::chains::Chains;
 use crate::State;
 use crate::ops::OpOutcome;
+
+/// The kinds of the entries that a canary derives.
+const DERIVED: [Kind; 2] = [Kind::ServiceRouter, Kind::ServiceSplitter];
 
 impl Txn {
     pub(super) fn config_upsert(&mut self, entry: &ConfigEntry, cas: Option<u64>) -> Result<Reply, ApplyError> {
@@ -18,7 +24,7 @@ impl Txn {
         }
         let before = self.state.clone();
         self.put_config(self.with_progress(entry));
-        self.take_back_dropped_canary(&before, entry.kind(), entry.name());
+        self.fit_canary(&before, entry.kind(), entry.name())?;
         self.check_written(&mut Chains::new(&before, &self.state), entry.kind(), entry.name())?;
         Ok(Reply::Swapped(true))
     }
@@ -29,7 +35,7 @@ impl Txn {
         }
         let before = self.state.clone();
         self.remove_config(kind, name);
-        self.take_back_dropped_canary(&before, kind, name);
+        self.fit_canary(&before, kind, name)?;
         self.check_written(&mut Chains::new(&before, &self.state), kind, name)?;
         Ok(Reply::Swapped(true))
     }
@@ -68,8 +74,14 @@ impl Txn {
 
     /// Completes and checks the config entries that a transaction has written, in the state after its last operation.
     pub(super) fn finish_config_ops(&mut self, before: &State, ops: &[TxnOp]) -> Result<(), Vec<TxnError>> {
-        for (kind, name) in ops.iter().filter_map(|op| if let TxnOp::Config(op) = op { op.entry() } else { None }) {
-            self.take_back_dropped_canary(before, kind, name);
+        let mut fitted = BTreeSet::new();
+        for (op, written) in ops.iter().enumerate() {
+            if let TxnOp::Config(written) = written
+                && let Some((kind, name)) = written.entry().filter(|(kind, _)| concerns_canary(*kind))
+                && fitted.insert(name)
+            {
+                self.fit_canary(before, kind, name).map_err(|error| vec![TxnError { op, what: error.to_string() }])?;
+            }
         }
         let mut chains = Chains::new(before, &self.state);
         let check = |(op, written): (usize, &TxnOp)| {
@@ -149,11 +161,29 @@ impl Txn {
             |entry: &ConfigEntry| Some(entry.document::<JwtProvider>()?.key_set.as_ref()?.remote.as_ref()?.uri.clone());
         let has_other_issuer = former.is_some_and(|former| uri(&former.value) != uri(&entry));
         let stored = Indexed::written(entry, former, self.index);
-        self.touch_config(kind, &name);
         if kind == Kind::JwtProvider && has_other_issuer {
             self.state.jwt_keys.remove(&name);
         }
-        self.state.config.insert((kind, name), stored);
+        self.store_config(kind, &name, Some(stored));
+    }
+
+    /// Changes a row, and touches the topics of the entries that a canary derives from it.
+    fn store_config(&mut self, kind: Kind, name: &str, row: Option<Indexed<ConfigEntry>>) {
+        let derived = |state: &State| {
+            let is_read = matches!(kind, Kind::Canary | Kind::ServiceResolver);
+            DERIVED.map(|kind| is_read.then(|| state.derived_entry(kind, name)).flatten().map(|entry| entry.value))
+        };
+        let (key, before) = ((kind, name.to_owned()), derived(&self.state));
+        match row {
+            Some(row) => self.state.config.insert(key, row),
+            None => self.state.config.remove(&key),
+        };
+        self.touch_config(kind, name);
+        for (kind, (was, is)) in DERIVED.into_iter().zip(before.into_iter().zip(derived(&self.state))) {
+            if was != is {
+                self.touch_config(kind, name);
+            }
+        }
     }
 
     pub(super) fn set_create_index(&mut self, kind: Kind, name: &str, create_index: u64) {
@@ -165,8 +195,8 @@ impl Txn {
     }
 
     pub(super) fn remove_config(&mut self, kind: Kind, name: &str) {
-        if self.state.config.remove(&(kind, name.to_owned())).is_some() {
-            self.touch_config(kind, name);
+        if self.state.config.contains_key(&(kind, name.to_owned())) {
+            self.store_config(kind, name, None);
             self.drop_invalid_chosen_ips(&name.into());
             if kind == Kind::JwtProvider {
                 self.state.jwt_keys.remove(name);

@@ -61,6 +61,9 @@ pub fn apply(state: &State, index: u64, envelope: &Envelope) -> Applied {
     if reply.is_ok() && state.lacks_proof(envelope, &txn.state, &txn.touched) {
         reply = Err(ApplyError::Unproven);
     }
+    if txn.touched.contains(&Topic::Ca) || txn.touched.contains(&Topic::Peerings) {
+        txn.record_revoked_callers(state);
+    }
     if txn.touched.iter().any(|topic| txn.state.begins_namespaces(topic)) {
         txn.state.uses_namespaces = true;
         txn.touch(Topic::Intentions(WILDCARD.into()));
@@ -119,7 +122,7 @@ impl Txn {
             Command::IntentionUpsert(write) => self.intention_upsert(write),
             Command::IntentionDelete(key) => self.intention_delete(key),
             Command::CaUpdate { expected_modify_index, ca } => self.ca_update(*expected_modify_index, ca),
-            Command::CaIssue { .. } => self.ca_issue(),
+            Command::CaIssue { service, holder, until } => self.ca_issue(service, *holder, *until),
             Command::Kv(op) => self.kv(op),
             Command::SessionCreate(session) => self.session_create(session),
             Command::SessionDestroy(id) => {

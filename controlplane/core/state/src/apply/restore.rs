@@ -91,7 +91,7 @@ impl Txn {
         // A join token that is unused in the snapshot may have been used since.
         restored.acl.machine_grants = former.acl.machine_grants.clone();
         // A trial is about the policy from which it was made, and its counts are in no snapshot.
-        restored.trial = None;
+        (restored.trial, restored.further_trials) = Default::default();
         // Other indexes of cuts and revocations would close connections.
         restored.cuts = former.cuts.clone();
         restored.revocations = former.revocations.clone();
@@ -120,10 +120,14 @@ impl Txn {
             restored.keep_roots(former, self.at);
             self.revives = Revives::All;
         }
+        restored.keep_revocations(former, self.at);
         let former = std::mem::replace(&mut self.state, restored);
         self.touch(Topic::Everything);
         if is_own {
             self.keep_machines(&former);
+        }
+        if former.level >= weft_model::feature::CAREFUL_RESTORES && !self.state.is_secondary() {
+            self.hold_restored_canaries(&former, is_own);
         }
         if takes_place { Ok(()) } else { self.keep_copies(&former) }
     }

@@ -1,4 +1,4 @@
-//! Starts and ends the trial of intentions. A datacenter has one at a time.
+//! Starts and ends the trial of intentions. Each namespace has one at a time.
 
 use weft_model::catalog::Indexed;
 use weft_model::trial::Trial;
@@ -8,19 +8,31 @@ use super::Txn;
 
 impl Txn {
     pub(super) fn trial_start(&mut self, trial: &Trial) -> Result<Reply, ApplyError> {
-        if let Some(running) = &self.state.trial {
+        let is_in_the_way =
+            |running: &&Indexed<Trial>| self.state.level < weft_model::feature::TEAMS || running.value.overlaps(trial);
+        if let Some(running) = crate::StateView::untracked(&self.state).trials().find(is_in_the_way) {
             let id = running.create_index;
             return Err(ApplyError::Refused(format!(
                 "trial {id} is still running: wait for its end, or end it with DELETE /v1/weft/trial/{id}"
             )));
         }
-        self.state.trial = Some(Indexed::written(trial.clone(), None, self.index));
+        let started = Indexed::written(trial.clone(), None, self.index);
+        match self.state.trial {
+            None => self.state.trial = Some(started),
+            Some(_) => drop(self.state.further_trials.insert(self.index, started)),
+        }
         self.touch(Topic::Trial);
         Ok(Reply::Done)
     }
 
     pub(super) fn trial_end(&mut self, id: u64) -> Reply {
-        if self.state.trial.take_if(|trial| trial.create_index == id).is_some() {
+        if self
+            .state
+            .trial
+            .take_if(|trial| trial.create_index == id)
+            .or_else(|| self.state.further_trials.remove(&id))
+            .is_some()
+        {
             self.touch(Topic::Trial);
         }
         Reply::Done

@@ -73,15 +73,31 @@ impl<'a> StateView<'a> {
     }
 }
 
+impl StateView<'_> {
+    /// An entry as discovery chains read it: a router or a splitter is the one that the service's canary makes of it.
+    #[must_use]
+    pub fn entry_in_effect(&self, kind: Kind, name: &str) -> Option<Indexed<ConfigEntry>> {
+        self.note(Topic::ConfigEntry(kind, name.to_owned()));
+        self.state.entry_in_effect(kind, name)
+    }
+
+    /// All such entries of a kind.
+    #[must_use]
+    pub fn entries_in_effect(&self, kind: Kind) -> Vec<Indexed<ConfigEntry>> {
+        self.note(Topic::ConfigKind(kind));
+        self.state.entries_in_effect(kind).collect()
+    }
+}
+
 /// Discovery chains read config entries through the view, so that readers of a chain wake when an entry changes.
 impl Entries for StateView<'_> {
     fn entry(&self, kind: Kind, name: &str) -> Option<Arc<ConfigEntry>> {
-        self.config_entry(kind, name).map(|entry| entry.value)
+        self.entry_in_effect(kind, name).map(|entry| entry.value)
     }
 }
 
 impl Entries for State {
     fn entry(&self, kind: Kind, name: &str) -> Option<Arc<ConfigEntry>> {
-        self.config.get(&(kind, name.to_owned())).map(|entry| Arc::clone(&entry.value))
+        self.entry_in_effect(kind, name).map(|entry| entry.value)
     }
 }

@@ -10,7 +10,7 @@ use weft_model::{ServiceName, Topic};
 
 use super::StateView;
 
-impl StateView<'_> {
+impl<'a> StateView<'a> {
     /// All intentions.
     #[must_use]
     pub fn intentions(&self) -> Vec<Intention> {
@@ -107,11 +107,16 @@ impl StateView<'_> {
         self.state.default_policy.as_ref().map(|policy| *policy.value)
     }
 
-    /// The running trial of intentions.
-    #[must_use]
-    pub fn trial(&self) -> Option<Indexed<Trial>> {
+    /// The running trials of intentions. No two have a service in the same namespace.
+    pub fn trials(&self) -> impl Iterator<Item = &'a Indexed<Trial>> + use<'a> {
         self.note(Topic::Trial);
-        self.state.trial.clone()
+        self.state.trial.iter().chain(self.state.further_trials.values())
+    }
+
+    /// The trial of the intentions of a service.
+    #[must_use]
+    pub fn trial_of(&self, service: &ServiceName) -> Option<&'a Indexed<Trial>> {
+        self.trials().find(|trial| trial.value.services.contains_key(service))
     }
 
     /// The log index of the last write that may have denied a caller of a service; 0 if there was none. `None` while the

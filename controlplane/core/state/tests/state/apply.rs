@@ -177,7 +177,7 @@ fn the_ca_is_replaced_only_if_unchanged_and_serial_numbers_continue_from_its_roo
         let ca = CaState { trust_domain: trust_domain.into(), roots, ..CaState::default() };
         Command::CaUpdate { expected_modify_index, ca: Box::new(ca) }
     };
-    let issue = || Command::CaIssue { service: "web".into() };
+    let issue = || Command::CaIssue { service: "web".into(), holder: None, until: None };
     assert!(matches!(refused(&State::default(), issue()), ApplyError::Refused(_)));
     let state = with_ca();
     assert_eq!(accepted(&state, issue()).1, Reply::Serial(4));

@@ -2,11 +2,11 @@
 
 use uuid::Uuid;
 use weft_model::acl::{AclOp, MachineGrant, MachineOp, MachineRequest, SecretHash};
-use weft_model::ca::{CaRoot, CaState};
+use weft_model::ca::{CaRoot, CaState, Revocation};
 use weft_model::config_entry::{ServiceIntentions, Source};
 use weft_model::datacenter::{Federation, FederationOp, OtherDatacenter};
-use weft_model::feature::RECOVERY;
-use weft_model::intention::Action;
+use weft_model::feature::{CAREFUL_RESTORES, RECOVERY};
+use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::peering::PeeringOp;
 use weft_model::replication::{Feed, Origin};
 use weft_model::{Command, Timestamp};
@@ -140,7 +140,7 @@ fn a_restore_keeps_the_roots_that_have_signed_since_the_snapshot() {
     {
         let snapshot = world.state.clone();
         set_root(&mut world, "t.consul", "second");
-        world.run(Command::CaIssue { service: "web".into() }).unwrap();
+        world.run(Command::CaIssue { service: "web".into(), holder: None, until: None }).unwrap();
         restore(&mut world, &snapshot);
         assert_eq!(roots(&world), expected);
     }
@@ -204,4 +204,28 @@ fn a_restore_keeps_the_machines_and_marks_an_intention_that_had_only_changed() {
     restore(&mut world, &snapshot);
     assert_eq!([revoked, current].map(|secret| world.view().token_by_secret(&secret).is_some()), [false, true]);
     assert_eq!((revived(&world), world.state.has_changed_back(&allowed("web"))), (vec![allowed("web")], true));
+}
+
+#[test]
+fn a_restore_lists_the_restrictions_that_it_undoes_and_keeps_revocations() {
+    let mut world = cluster("t.consul", "first");
+    world.run(Command::Level(CAREFUL_RESTORES)).unwrap();
+    world.run(Command::DefaultPolicySet { policy: DefaultPolicy::Allow, cas: None }).unwrap();
+    let snapshot = world.state.clone();
+    world.run(Command::DefaultPolicySet { policy: DefaultPolicy::Deny, cas: None }).unwrap();
+    let sources = vec![Source { name: "web".into(), action: Some(Action::Deny), ..Source::default() }];
+    let entry = ServiceIntentions { name: "db".into(), sources, ..Default::default() };
+    world.run(Command::ConfigUpsert { entry: Box::new(entry.into()), cas: None }).unwrap();
+    let stored = world.view().ca().unwrap();
+    let revocation = Revocation { services: ["web".into()].into(), subject: "m1".into(), until: Timestamp(i64::MAX) };
+    let ca = Box::new(CaState { revoked: [("a".repeat(32), revocation)].into(), ..CaState::clone(&stored.value) });
+    world.run(Command::CaUpdate { expected_modify_index: stored.modify_index, ca }).unwrap();
+
+    restore(&mut world, &snapshot);
+    let denial =
+        Object::Intention { destination: "db".into(), peer: String::new(), source: "web".into(), allows: Some(false) };
+    assert_eq!(revived(&world), [denial.clone(), Object::DefaultPolicy]);
+    assert_eq!(world.view().revoked().len(), 1);
+    world.run(Command::DefaultPolicySet { policy: DefaultPolicy::Deny, cas: None }).unwrap();
+    assert_eq!(revived(&world), [denial]);
 }

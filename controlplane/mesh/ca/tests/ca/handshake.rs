@@ -95,7 +95,7 @@ fn a_gateway_certificate_is_valid_for_the_granted_names_only() {
         ..Grant::of(service("gateway"))
     };
     let request = csr::check(&csr::create(&key, &grant).unwrap(), grant).unwrap();
-    let params = LeafParams { serial_number: 8, now: now(), ttl: LEAF_TTL };
+    let params = LeafParams { holder: None, serial_number: 8, now: now(), ttl: LEAF_TTL };
     let signed = Signer::new(&root).unwrap().sign(&request, params).unwrap();
     let gateway = signed.with_key("gateway".into(), key.private_pem().clone());
     let valid_for = |name| common::server_chain_is_valid_for(&gateway, &root, name, now());

@@ -72,7 +72,7 @@ fn no_leaf_outlives_its_root_and_an_expired_root_signs_none() {
     let grant = weft_ca::csr::Grant::of(common::service("web"));
     let request = weft_ca::csr::check(&weft_ca::csr::create(&key, &grant).unwrap(), grant).unwrap();
     let sign = |serial_number, now| {
-        let params = weft_ca::leaf::LeafParams { serial_number, now, ttl: LEAF_TTL };
+        let params = weft_ca::leaf::LeafParams { holder: None, serial_number, now, ttl: LEAF_TTL };
         Signer::new(&root).unwrap().sign(&request, params)
     };
     assert_eq!(sign(1, root.not_after.plus(DAY)), Err(CaError::RootNotValid { id: root.id.clone() }));

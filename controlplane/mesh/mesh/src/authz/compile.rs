@@ -52,6 +52,7 @@ pub(super) fn compile_for(
         refuse_underscores: refuse_underscores(intentions),
         audit: None,
         trial: None,
+        revoked: Vec::new(),
         notices: Vec::new(),
     };
     let (mut decided, mut refused, mut wildcards) = (BTreeSet::new(), BTreeSet::new(), Vec::<&ServiceName>::new());

@@ -112,6 +112,8 @@ pub struct Authorization {
     pub audit: Option<Box<Self>>,
     /// The ID of the trial whose candidate is in `audit` instead, while it runs.
     pub trial: Option<u64>,
+    /// The holders whose leaves are revoked, after their trust domain.
+    pub revoked: Vec<(String, Vec<String>)>,
     pub notices: Vec<Notice>,
 }
 
@@ -143,6 +145,7 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
     let any = &view.any_caller();
     let importers = trust::importers(view, destination, trust_domain);
     let mut compiled = peers::compile_all(&enforced, terms, (any, trust_domain), &importers);
+    compiled.revoked = trust::revoked_callers(view, destination, trust_domain);
     compiled.refuse_underscores |= has_own_headers(view, destination, &enforced);
     let has_http_port = || Ports::of(view, destination, Basis::Entries).has_http();
     if !terms.protocol.is_http() && !compiled.notices.is_empty() && has_http_port() {
@@ -164,7 +167,7 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
             compiled.notices.push(Notice::new(format!("intentions of {destination}"), reason));
         }
     }
-    if let Some(trial) = view.trial().filter(|_| terms.protocol.is_http())
+    if let Some(trial) = view.trial_of(destination).filter(|_| terms.protocol.is_http())
         && let Some(tried) = trial.value.services.get(destination)
     {
         let terms = Terms { default: trial.value.default_policy.unwrap_or(terms.default), ..terms };
@@ -226,7 +229,8 @@ pub fn check(view: &StateView<'_>, source: &ServiceName, destination: &ServiceNa
 }
 
 /// Whether the intentions allow at least some calls.
-pub(crate) fn may_call(view: &StateView<'_>, default: DefaultPolicy, from: &ServiceName, to: &ServiceName) -> bool {
+#[must_use]
+pub fn may_call(view: &StateView<'_>, default: DefaultPolicy, from: &ServiceName, to: &ServiceName) -> bool {
     match applying(&view.enforced_intentions_to(to), from).first().map(|intention| &intention.rule) {
         Some(rule) => *rule != Rule::Action(Action::Deny),
         None => default == DefaultPolicy::Allow,

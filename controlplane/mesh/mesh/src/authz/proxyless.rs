@@ -25,7 +25,7 @@ impl Authorization {
     #[must_use]
     pub fn for_grpc(&self, service: &ServiceName) -> Self {
         // The server trusts no roots of peers, and reports no calls.
-        let mut own = Self { peer_domains: Vec::new(), audit: None, trial: None, ..self.clone() };
+        let mut own = Self { peer_domains: Vec::new(), audit: None, trial: None, revoked: Vec::new(), ..self.clone() };
         let mut unknown = BTreeSet::new();
         for rule in own.layer7.iter_mut().flat_map(|policy| &mut policy.rules) {
             *rule = rule.for_grpc(self.listed == Action::Deny, &mut unknown);

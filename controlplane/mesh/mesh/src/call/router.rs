@@ -189,13 +189,13 @@ impl<'a> Router<'a> {
     /// Whether a router, splitter or resolver has this name.
     #[must_use]
     pub fn has_chain(&self, name: &ServiceName) -> bool {
-        CHAIN_KINDS.into_iter().any(|kind| self.view.config_entry(kind, name.as_str()).is_some())
+        CHAIN_KINDS.into_iter().any(|kind| self.view.entry_in_effect(kind, name.as_str()).is_some())
     }
 
     fn names_of(&self, kinds: &[Kind]) -> BTreeSet<ServiceName> {
         kinds
             .iter()
-            .flat_map(|kind| self.view.config_entries(*kind))
+            .flat_map(|kind| self.view.entries_in_effect(*kind))
             .map(|entry| entry.value.name().into())
             .collect_ordered()
     }

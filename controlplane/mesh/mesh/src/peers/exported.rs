@@ -81,7 +81,7 @@ pub fn consumers(view: &StateView<'_>, service: &ServiceName) -> Vec<String> {
 fn routed_names(view: &StateView<'_>) -> BTreeSet<ServiceName> {
     CHAIN_KINDS
         .into_iter()
-        .flat_map(|kind| view.config_entries(kind))
+        .flat_map(|kind| view.entries_in_effect(kind))
         .map(|entry| entry.value.name().into())
         .collect_ordered()
 }

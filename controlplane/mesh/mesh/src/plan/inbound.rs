@@ -159,7 +159,7 @@ fn add_listener(
                     connection_filters: filters.of_connections(inbound.protocol),
                     logs: filters.logs.clone(),
                     tracing: listeners.tracing.clone(),
-                    cut: view.last_cut(&inbound.service),
+                    cut: last_cut(view, &inbound.service, listeners.form),
                     ..with_defaults(inbound, Defaults::of(view))
                 },
             );
@@ -393,4 +393,10 @@ fn local(proxy: &Proxy) -> Result<Local, String> {
         0 => Err("the port of the application, Proxy.LocalServicePort, is not set".into()),
         port => Ok(Local::Tcp { host: host.to_owned(), port }),
     }
+}
+
+/// The log index of the last event after which the connections to a service end. Only weft's own proxy can close those of a
+/// revoked certificate alone.
+pub(super) fn last_cut(view: &StateView<'_>, service: &ServiceName, form: ListenerForm) -> u64 {
+    view.last_cut(service).max(if form == ListenerForm::OwnProxy { 0 } else { view.last_revoked_caller(service) })
 }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use weft_model::ServiceName;
 use weft_model::config_entry::Backend;
+use weft_model::config_entry::{PROXY_DEFAULTS_NAME, ProxyDefaults};
 use weft_model::discovery_chain::{Selection, Target};
+use weft_model::feature::TEAMS;
 use weft_names::namespace::DEFAULT;
 use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
@@ -15,21 +17,36 @@ use super::virtual_ports::is_absent;
 use super::{Plan, denying_rule};
 use crate::Mesh;
 use crate::names::RULE_HEADER;
+use crate::opaque::Opaque;
 use crate::routing::{Action, Respond, Route, Routing};
 
 /// The key in the `Meta` of a proxy that isolates the proxy, with the value `true`.
 pub const ISOLATED: &str = "weft-isolated";
 
-/// The routing as the proxy of a plan may know it.
+/// The key in the `Config` of `proxy-defaults` that isolates all sidecars. That of a registration has no effect.
+const KEY: &str = "namespace_isolation";
+
+fn is_isolated(plan: &Plan, view: &StateView<'_>) -> bool {
+    let of_mesh = || {
+        let all = view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME);
+        let chosen = all.and_then(|all| Opaque::new("", [&all.config]).flag(KEY, &mut Vec::new()));
+        chosen.unwrap_or_else(|| view.state().first_level() >= TEAMS)
+    };
+    plan.registration.meta.get(ISOLATED).is_some_and(|value| value == "true")
+        || (!plan.registration.kind.is_gateway() && of_mesh())
+}
+
+/// The routing as the proxy of a plan may know it, and the rule that denies its calls if it may make none.
 pub(super) fn visible(
     plan: &mut Plan,
     mesh: &Mesh,
     view: &StateView<'_>,
     about: &str,
     (routing, is_http): (Arc<Routing>, bool),
-) -> Arc<Routing> {
-    if plan.registration.meta.get(ISOLATED).is_none_or(|value| value != "true") {
-        return routing;
+) -> (Arc<Routing>, Option<Arc<str>>) {
+    let is_foreign = |to: &Target| ![DEFAULT, plan.service.namespace()].contains(&to.service.namespace());
+    if !routing.all_targets().any(is_foreign) || !is_isolated(plan, view) {
+        return (routing, None);
     }
     let caller = plan.service.clone();
     let is_hidden = |to: &&Target| {
@@ -41,7 +58,7 @@ pub(super) fn visible(
     };
     let hidden: BTreeSet<_> = routing.all_targets().filter(is_hidden).cloned().collect_ordered();
     if hidden.is_empty() {
-        return routing;
+        return (routing, None);
     }
     let mut routing = Arc::unwrap_or_clone(routing);
     for destination in routing.targets.values_mut() {
@@ -57,9 +74,9 @@ pub(super) fn visible(
     if is_http {
         refuse_requests(&mut routing.routes, &hidden, closed.as_ref(), |to| refusal(mesh, view, &caller, to));
     }
-    Arc::new(
-        routing.with_targets(|to| if hidden.contains(to) { without_endpoints(mesh, view, to) } else { to.clone() }),
-    )
+    let routing =
+        routing.with_targets(|to| if hidden.contains(to) { without_endpoints(mesh, view, to) } else { to.clone() });
+    (Arc::new(routing), closed.and_then(|to| denying_rule(mesh, view, &caller, &to)))
 }
 
 /// Lets the routes that lead only to `hidden` targets refuse their requests, and drops the routes that the proxy does not

@@ -59,6 +59,8 @@ pub struct Outbound {
     /// The access logs that the user added.
     pub logs: Vec<OtlpLog>,
     pub tracing: Option<Tracing>,
+    /// The rule by which an isolated proxy refuses and reports all calls itself.
+    pub denial: Option<Arc<str>>,
 }
 
 /// The route table of an HTTP upstream.
@@ -218,7 +220,9 @@ pub(super) fn prepare_chain(
     let (mut routing, filters) = (routing?, &listeners.extensions.outbound);
     limits::UPSTREAM.check(&upstream.config, policy.protocol)?;
     filters.check(policy.protocol)?;
-    routing = isolation::visible(plan, mesh, view, about, (routing, policy.protocol.is_http()));
+    let denial;
+    (routing, denial) = isolation::visible(plan, mesh, view, about, (routing, policy.protocol.is_http()));
+    let denial = denial.filter(|_| listeners.is_sidecar && listeners.form.reports());
     if listeners.is_sidecar {
         routing = for_sidecar(routing, view, &plan.proxy);
     }
@@ -270,7 +274,15 @@ pub(super) fn prepare_chain(
         hashes_source: has_source_ip && !listeners.is_sidecar && listeners.form.hashes_source(),
         logs: filters.logs.clone(),
         tracing: listeners.tracing.clone(),
+        denial,
     };
+    parts.extend(outbound.denial.clone().map(|rule| {
+        if policy.protocol.is_http() {
+            Part::DeniedRoutes(rule)
+        } else {
+            Part::Passthrough(super::Passthrough::Nowhere)
+        }
+    }));
     // When a port stops speaking HTTP, Envoy's draining connections still need routes to clusters that exist.
     if policy.protocol.is_http() || (has_backends && listeners.is_sidecar && !is_for_own_proxy) {
         parts.push(Part::Routes(Arc::new(table)));
@@ -347,7 +359,7 @@ fn own_call(
     let routing = chain.connections.clone().and_then(|routing| known(routing, mesh, view, about, &mut notices));
     plan.notices.append(&mut notices);
     let routing = peers::routed(mesh, view, (routing?, false), about, &mut Vec::new());
-    let routing = isolation::visible(plan, mesh, view, about, (routing, false));
+    let (routing, _) = isolation::visible(plan, mesh, view, about, (routing, false));
     policy.remote = remote_targets::targets(mesh, view, &plan.registration, upstream, &routing);
     let (customization, parts) = policy.clusters(about, &routing, plan, view);
     plan.parts.extend(parts);

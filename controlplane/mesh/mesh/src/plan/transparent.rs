@@ -299,7 +299,7 @@ impl<'a> Access<'a> {
             }
             CHAIN_KINDS
                 .into_iter()
-                .any(|kind| StateView::untracked(self.view.state()).config_entry(kind, service.as_str()).is_some())
+                .any(|kind| StateView::untracked(self.view.state()).entry_in_effect(kind, service.as_str()).is_some())
         };
         *self.reached.borrow_mut().entry(service.clone()).or_insert_with(|| {
             self.is_allowed(service)

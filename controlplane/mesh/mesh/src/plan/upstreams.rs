@@ -28,8 +28,8 @@ impl Plan {
         let planned = |outbound: &Outbound, listener: String, ips: Vec<IpAddr>| PlannedUpstream {
             name: outbound.name.clone(),
             listener,
-            routes: outbound.cluster.is_none().then(|| outbound.name.clone()),
-            cluster: outbound.cluster.as_ref().map(|cluster| cluster.name(trust_domain)),
+            routes: (outbound.cluster.is_none() && outbound.denial.is_none()).then(|| outbound.name.clone()),
+            cluster: outbound.cluster.as_ref().filter(|_| outbound.denial.is_none()).map(|it| it.name(trust_domain)),
             clusters: Vec::new(),
             ips,
         };

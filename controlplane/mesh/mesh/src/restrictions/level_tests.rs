@@ -53,6 +53,8 @@ const LEVELS: &[(&str, &str, u32, &str)] = &[
     ("canary", "Name", 11, "{}"),
     ("canary", "Meta", 11, "{}"),
     ("canary", "Progress", 11, "{}"),
+    // Only servers write it.
+    ("canary", "Promotions", 11, "{}"),
     ("canary", "From", 11, "{}"),
     ("canary", "To", 11, "{}"),
     ("canary", "Release", 11, "{}"),

@@ -16,9 +16,9 @@ mod sizes;
 #[cfg(test)]
 mod tests;
 
-use weft_model::config_entry::Destination;
 use serde_json::Value;
 use weft_model::catalog::{Service, setting};
+use weft_model::config_entry::Destination;
 use weft_model::config_entry::{
     ApiGatewayTls, ConfigEntry, EnvoyExtension, ExtensionSettings, HttpRoute, Protocol, ProxyDefaults, RateLimits,
     RemoteKeySet, ServiceDefaults,
@@ -117,7 +117,9 @@ fn service_defaults(defaults: &ServiceDefaults, faults: &mut Faults) {
     {
         let is_exact = address.parse::<std::net::IpAddr>().is_ok() || crate::destinations::host(address).is_some();
         if !is_exact && !Destination::is_range(address) {
-            let reason = format!("must be an IP address, a network without host bits, a host name or a wildcard, not {address:?}");
+            let reason = format!(
+                "must be an IP address, a network without host bits, a host name or a wildcard, not {address:?}"
+            );
             faults.add(format!("Destination.Addresses[{position}]"), reason);
         }
     }

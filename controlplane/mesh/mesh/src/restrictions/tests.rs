@@ -18,8 +18,8 @@ const EXT_AUTHZ: &str = "builtin/ext-authz";
 fn leaves(tracer: Tracer, path: &[&'static str]) -> Vec<Vec<&'static str>> {
     let below = |step: &'static str| leaves(tracer, &[path, &[step]].concat());
     match tracer(path).unwrap() {
-        // Upstreams have a section of their own, and only servers write `Legacy` and `Progress`.
-        _ if matches!(path, ["Upstreams" | "Progress"] | [.., "Legacy"]) => vec![path.to_vec()],
+        // Upstreams have a section of their own, and only servers write `Legacy`, `Progress` and `Promotions`.
+        _ if matches!(path, ["Upstreams" | "Progress" | "Promotions"] | [.., "Legacy"]) => vec![path.to_vec()],
         Asked::Plain(_) => vec![path.to_vec()],
         Asked::List | Asked::Map => below(""),
         Asked::Fields(names) => names.iter().copied().flat_map(below).collect(),

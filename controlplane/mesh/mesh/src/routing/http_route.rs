@@ -58,18 +58,30 @@ pub(crate) fn routes(
     let mut forward = |parts: &[(&HttpRouteService, &Forward)]| {
         Action::Forward(Box::new(forward(rule, &criteria, parts, is_grpc, defaults, ignored)))
     };
+    let with = |own: &Criteria| {
+        let headers = [&criteria.headers[..], &own.headers].concat();
+        Criteria { cookies: own.cookies.clone(), headers, ..criteria.clone() }
+    };
     match services {
         [] => vec![route(criteria.clone(), error("the route has no service\n"))],
         // A splitter with a cookie has a route for each value of the cookie.
-        [(service, routing)] => default_routes(routing)
-            .map(|(own, to)| {
-                route(Criteria { cookies: own.cookies.clone(), ..criteria.clone() }, forward(&[(service, to)]))
-            })
+        [(service, routing)] => canary_routes(routing)
+            .chain(default_routes(routing))
+            .map(|(own, to)| route(with(own), forward(&[(service, to)])))
             .collect(),
         several => {
             let parts =
                 several.iter().filter_map(|(service, routing)| Some((*service, default_routes(routing).last()?.1)));
-            vec![route(criteria.clone(), forward(&parts.collect::<Vec<_>>()))]
+            let (parts, mut routes) = (Vec::from_iter(parts), Vec::new());
+            for (service, routing) in several {
+                for (own, to) in canary_routes(routing).filter(|(own, _)| !own.headers.is_empty()) {
+                    let replaced =
+                        parts.iter().map(|part| if part.0.name == service.name { (part.0, to) } else { *part });
+                    routes.push(route(with(own), forward(&Vec::from_iter(replaced))));
+                }
+            }
+            routes.push(route(criteria.clone(), forward(&parts)));
+            routes
         }
     }
 }
@@ -82,10 +94,22 @@ pub(crate) fn has_jwt(rule: &HttpRouteRule) -> bool {
 /// The routes of a service for requests that no route of its router matches.
 fn default_routes(routing: &Routing) -> impl Iterator<Item = (&Criteria, &Forward)> {
     let last = routing.routes.last().map(|route| &route.name);
-    routing.routes.iter().filter(move |route| Some(&route.name) == last).filter_map(|route| match &route.action {
+    routing.routes.iter().filter(move |route| Some(&route.name) == last).filter_map(forwarded)
+}
+
+/// The routes that the step of a canary puts before the default routes. They apply at gateways too, unlike those of the router.
+fn canary_routes(routing: &Routing) -> impl Iterator<Item = (&Criteria, &Forward)> {
+    let others = &routing.routes[..routing.routes.len() - default_routes(routing).count()];
+    let first =
+        others.iter().rposition(|route| route.name != weft_model::config_entry::canary::ROUTE).map_or(0, |at| at + 1);
+    others[first..].iter().filter_map(forwarded)
+}
+
+fn forwarded(route: &Route) -> Option<(&Criteria, &Forward)> {
+    match &route.action {
         Action::Forward(forward) => Some((&route.criteria, &**forward)),
         Action::Redirect(_) | Action::Respond(_) => None,
-    })
+    }
 }
 
 fn forward(
@@ -125,7 +149,7 @@ fn forward(
         retries: Retries::of(&to, is_grpc, defaults),
         hash: hashed.map(|forward| forward.hash.clone()).unwrap_or_default(),
         is_sticky: parts.iter().any(|(_, forward)| forward.is_sticky),
-        mirrors: Vec::new(),
+        mirrors: if let [(_, only)] = parts { only.mirrors.clone() } else { Vec::new() },
         fault: None,
     };
     forward.with_merged_headers()

@@ -1,6 +1,8 @@
 //! Judges the calls of a step. Each bound is a share of bad requests: those that fail, or those above a latency. A clear
 //! excess fails the step at once; one that may be chance keeps the step waiting for more calls.
 
+use std::time::Duration;
+
 use weft_model::GoDuration;
 use weft_model::config_entry::ServiceRouter;
 use weft_model::config_entry::canary::{Sample, Step, Summary};
@@ -34,6 +36,8 @@ const CLIENT_ERROR_INCREASE: f64 = 10.0;
 /// it is compared with an earlier window, in which the old version had less load.
 const LATENCY: (f64, f64) = (2.0, 25.0);
 const LATENCY_WITH_ALL_CALLS: (f64, f64) = (4.0, 100.0);
+
+const RECENT: Duration = Duration::from_secs(10);
 
 /// These milliseconds for a chosen ratio: Envoy reports whole ones.
 const SLACK: f64 = 2.0;
@@ -73,7 +77,8 @@ impl<'a> Judge<'a> {
         };
         clear(&windows.all, 0.0)
             .or_else(|| Some(format!("in the last seconds, {}", clear(&windows.recent, CLEAR_BURST)?)))
-            .or_else(|| self.hanging(&windows.enforced))
+            .or_else(|| self.hanging(&windows.enforced, self.situation.observed.covered))
+            .or_else(|| Some(format!("in the last seconds, {}", self.hanging(&windows.recent, self.recent_span()?)?)))
     }
 
     /// Why the step cannot pass yet.
@@ -104,11 +109,9 @@ impl<'a> Judge<'a> {
         if samples.new.finished() == 0.0 && (canary.max_latency.is_some() || canary.max_latency_ratio.is_some()) {
             return Some(format!("no proxy has reported the latency of {new}"));
         }
-        self.excesses(samples)
-            .into_iter()
-            .next()
-            .map(|excess| excess.text)
-            .or_else(|| self.unanswered(samples, samples.new.quantile(0.95).unwrap_or_default(), CHANCE))
+        self.excesses(samples).into_iter().next().map(|excess| excess.text).or_else(|| {
+            self.unanswered((samples, observed.covered), samples.new.quantile(0.95).unwrap_or_default(), CHANCE)
+        })
     }
 
     pub(super) fn summaries(&self, samples: &Samples) -> [Summary; 2] {
@@ -195,24 +198,31 @@ impl<'a> Judge<'a> {
         found
     }
 
+    /// The least time that the recent calls cover; `None` at the beginning of a step.
+    fn recent_span(&self) -> Option<Duration> {
+        let age = self.situation.now.since(self.situation.canary.progress.as_ref()?.since);
+        (age >= 2 * RECENT).then_some(RECENT)
+    }
+
     /// Why the new version is bad, if many of its requests have had no response for longer than any bound allows.
-    fn hanging(&self, samples: &Samples) -> Option<String> {
+    fn hanging(&self, samples: &Samples, span: Duration) -> Option<String> {
         let canary = self.situation.canary;
         let fixed = canary.max_latency.map(|bound| bound.0.as_secs_f64() * 1000.0);
         let ratio = canary.max_latency_ratio.unwrap_or(LATENCY_WITH_ALL_CALLS.0);
         let allowed = fixed.or_else(|| Some(self.reference(samples)?.quantile(0.99)? * ratio))?;
-        self.unanswered(samples, allowed.max(1000.0), CLEAR_BURST).filter(|_| samples.new.attempts >= SAMPLE_MIN)
+        self.unanswered((samples, span), allowed.max(1000.0), CLEAR_BURST)
+            .filter(|_| samples.new.attempts >= SAMPLE_MIN)
     }
 
     /// Requests that hang, or that their callers give up, have neither an error nor a latency. `millis` is the time for which
     /// a request may be on its way.
-    fn unanswered(&self, samples: &Samples, millis: f64, evidence: f64) -> Option<String> {
+    fn unanswered(&self, (samples, span): (&Samples, Duration), millis: f64, evidence: f64) -> Option<String> {
         let missing =
             |it: &Sample| proportion(it.attempts.saturating_sub(it.responses).saturating_sub(it.retries), it.attempts);
         let (old, new) = (missing(&self.reference(samples).unwrap_or_default()), missing(&samples.new));
         let margin = self.situation.canary.max_error_rate.unwrap_or(ERROR_INCREASE).max(ERROR_INCREASE) / 100.0;
         // The requests that were on their way at the end of the window are missing, too.
-        let in_flight = millis / 1000.0 / self.situation.observed.covered.as_secs_f64();
+        let in_flight = millis / 1000.0 / span.as_secs_f64();
         let text = || format!("{} has not answered {} of its requests", self.situation.canary.to, percent(new));
         (new.bad >= BAD_MIN && new.above(old.share() + margin + in_flight) > evidence).then(text)
     }

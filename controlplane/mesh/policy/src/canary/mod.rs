@@ -1,7 +1,7 @@
 //! Decides what a canary does next. Time and figures are inputs, so each server comes to the same decision.
 //!
 //! ```text
-//! entry, Observation, now ─preflight, judge─> Decision ─Transition─> one transaction: entry, splitter, router
+//! entry, Observation, now ─preflight, judge─> Decision ─Transition─> one transaction with the entry
 //! ```
 
 mod judge;
@@ -63,6 +63,9 @@ pub struct Observation {
     pub healthy: BTreeMap<Datacenter, [usize; 2]>,
     /// Why the figures prove nothing: the step is not enforced, or reports are missing.
     pub gap: Option<String>,
+    /// Whether a proxy of another namespace causes the gap. Another team must not roll a canary back.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_gap_foreign: bool,
 }
 
 /// What the leader does with a canary now.
@@ -131,12 +134,16 @@ impl Situation<'_> {
         };
         let phase = self.canary.phase();
         // The former weights can return after the end, for example with a folder that has the splitter.
+        if phase == wanted && self.canary.derived().is_some() && phase == Phase::RolledBack {
+            return Ok(None);
+        }
         let is_undone =
             phase.has_ended() && weight(self.view, self.canary).is_some_and(|now| now != phase.weight(None));
         if phase == wanted && !is_undone {
             return Ok(None);
         }
-        if !phase.is_active() && phase != wanted && wanted != Phase::NotStarted {
+        let can_return = wanted == Phase::RolledBack && self.canary.derived().is_some_and(|it| !it.is_superseded);
+        if !phase.is_active() && phase != wanted && wanted != Phase::NotStarted && !can_return {
             return Err(format!("it is {phase}, and cannot be {verb}"));
         }
         match (self.started(), action) {
@@ -146,7 +153,10 @@ impl Situation<'_> {
             (Some((_, routing)), Action::Abort) => self.observed.check_instances(OLD, &routing.old)?,
             (None, _) | (_, Action::Pause) => {}
         }
-        Ok(Some(self.to(wanted, format!("{verb} on request"))))
+        let change = self.to(wanted, format!("{verb} on request"));
+        // A restore leaves a canary that was rolled back without a step.
+        let first = self.canary.all_steps().first().copied().filter(|_| action == Action::Resume);
+        Ok(Some(Transition { step: change.step.or(first), ..change }))
     }
 
     /// The change in place of one that the cluster has refused, for example because of an invariant.
@@ -167,7 +177,7 @@ impl Situation<'_> {
 
     fn decide_step(&self, progress: &Progress, routing: &Routing) -> Decision {
         let hold = |why: String| self.pause(why.clone()).map_or(Decision::Wait(why), Decision::Change);
-        if let Some(why) = self.foreign_change(progress, routing) {
+        if let Some(why) = (!routing.is_derived).then(|| self.foreign_change(progress, routing)).flatten() {
             return hold(why);
         }
         let roll_back = |why| match self.observed.check_instances(OLD, &routing.old) {
@@ -183,7 +193,12 @@ impl Situation<'_> {
         }
         match judge.doubt() {
             Some(why) if self.is_overdue() => {
-                roll_back(format!("the deadline of {} has passed: {why}", GoDuration(self.canary.deadline())))
+                let why = format!("the deadline of {} has passed: {why}", GoDuration(self.canary.deadline()));
+                if self.observed.gap.as_ref().is_some_and(|_| self.observed.is_gap_foreign) {
+                    hold(why)
+                } else {
+                    roll_back(why)
+                }
             }
             Some(why) => Decision::Wait(why),
             None => {
@@ -243,15 +258,15 @@ impl Situation<'_> {
 /// canary has not started, or no splitter leads to its versions.
 #[must_use]
 pub fn weight(view: &StateView<'_>, canary: &Canary) -> Option<u32> {
-    let (routing, splitter) = (canary.progress.as_ref()?.routing.as_ref()?, view.document(&canary.name)?);
-    let [old, new] =
-        [&routing.old, &routing.new].map(|it| it.splits(splitter).map(|(_, split)| split.hundredths()).sum::<u32>());
-    (new * 10_000).checked_div(old + new)
+    canary.progress.as_ref()?.routing.as_ref()?.share(&view.state().splits_in_effect(&canary.name))
 }
 
 impl Observation {
     /// The splitter applies in each datacenter, so a version that gets calls must run wherever the other one does.
-    fn check_instances(&self, position: usize, version: &Version) -> Result<(), String> {
+    ///
+    /// # Errors
+    /// The version at this position lacks healthy instances.
+    pub fn check_instances(&self, position: usize, version: &Version) -> Result<(), String> {
         match self.healthy.iter().find(|(_, counts)| counts[position] == 0 && **counts != [0, 0]) {
             Some((datacenter, _)) => Err(format!("{version} has no healthy instance in {datacenter}")),
             None => Ok(()),
@@ -280,6 +295,8 @@ impl AddAssign for Observation {
         self.is_counting &= other.is_counting;
         self.covered = self.covered.max(other.covered);
         self.healthy.extend(other.healthy);
-        self.gap = self.gap.take().or(other.gap);
+        if self.gap.is_none() || (self.is_gap_foreign && other.gap.is_some()) {
+            (self.gap, self.is_gap_foreign) = (other.gap, other.is_gap_foreign);
+        }
     }
 }

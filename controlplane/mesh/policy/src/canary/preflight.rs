@@ -8,6 +8,7 @@ use weft_model::config_entry::{
     Canary, Kind, PROXY_DEFAULTS_NAME, Protocol, ProxyDefaults, ServiceResolver, ServiceSplitter,
 };
 use weft_model::discovery_chain::{Target, protocol};
+use weft_model::feature::DERIVED_CANARIES;
 use weft_model::{Datacenter, GoDuration, ServiceName};
 use weft_state::StateView;
 
@@ -90,7 +91,7 @@ fn check_versions(view: &StateView<'_>, canary: &Canary, [old, new]: [&Version; 
     }
     for version in [old, new] {
         let name = version.service.as_str();
-        let is_split = name != canary.name && view.document::<ServiceSplitter>(name).is_some();
+        let is_split = name != canary.name && view.entry_in_effect(Kind::ServiceSplitter, name).is_some();
         if is_split
             || view.document::<ServiceResolver>(name).is_some_and(|it| it.redirect.is_some() || it.has_backends())
         {
@@ -109,7 +110,8 @@ fn check_versions(view: &StateView<'_>, canary: &Canary, [old, new]: [&Version; 
 fn check_routes(view: &StateView<'_>, canary: &Canary, [old, new]: [&Version; 2]) -> Result<(), String> {
     let name = &canary.name;
     let router = (canary.mirror.is_some() || !canary.header.is_empty()).then_some(Kind::ServiceRouter);
-    for entry in router.into_iter().chain([Kind::ServiceSplitter]).filter_map(|kind| view.config_entry(kind, name)) {
+    let written = router.into_iter().chain([Kind::ServiceSplitter]).filter(|_| view.state().level() < DERIVED_CANARIES);
+    for entry in written.filter_map(|kind| view.config_entry(kind, name)) {
         if entry.value.meta().get("external-source").is_some_and(|source| source == "kubernetes") {
             let kind = entry.value.kind().as_str();
             return Err(format!(
@@ -117,7 +119,8 @@ fn check_routes(view: &StateView<'_>, canary: &Canary, [old, new]: [&Version; 2]
             ));
         }
     }
-    if let Some(splitter) = view.document::<ServiceSplitter>(name) {
+    let base = canary.base(view.state().written_routes(name));
+    if let Some(splitter) = view.document::<ServiceSplitter>(name).map(|_| &base) {
         return match (
             old.splits(splitter).any(|(_, split)| split.weight > 0.0),
             [old, new].iter().any(|it| it.splits(splitter).count() > 1),
@@ -129,11 +132,7 @@ fn check_routes(view: &StateView<'_>, canary: &Canary, [old, new]: [&Version; 2]
             (true, false) => Ok(()),
         };
     }
-    let resolver = view.document::<ServiceResolver>(name).cloned().unwrap_or_default();
-    let (service, subset) =
-        resolver.redirect.map_or((String::new(), resolver.default_subset), |to| (to.service, to.service_subset));
-    let service = ServiceName::from(if service.is_empty() { name } else { &service }.as_str());
-    let current = Version { service, subset: Some(subset).filter(|subset| !subset.is_empty()) };
+    let current = Version::of(name, &base.splits[0]);
     match current.includes(old) || old.includes(&current) || !view.is_in_mesh(&current.service) {
         true => Ok(()),
         false => Err(format!("the calls for {name} go to {current}, not to {old}")),

@@ -4,8 +4,8 @@
 use serde_json::{Value, json};
 use weft_model::Command;
 use weft_model::config_entry::canary::BOUNDS_MS;
-use weft_model::config_entry::{ConfigEntry, ServiceRouter, ServiceSplitter};
-use weft_model::feature::CANARIES;
+use weft_model::config_entry::{ConfigEntry, Kind, ServiceRouter, ServiceSplitter};
+use weft_model::feature::{CANARIES, DERIVED_CANARIES};
 use weft_state::State;
 use weft_state::history::LaterChanges;
 
@@ -21,9 +21,13 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new() -> Self {
+        Self::at(CANARIES)
+    }
+
+    fn at(level: u32) -> Self {
         let observed = Observation { healthy: [("dc1".into(), [2, 1])].into(), ..Observation::default() };
         let mut world = Self { state: State::default(), now: Timestamp(1), observed };
-        world.run(Command::Level(CANARIES));
+        world.run(Command::Level(level));
         world.write("proxy-defaults", json!({"Name": "global", "Config": {"protocol": "http"}}));
         world.write("service-resolver", json!({"Subsets": {"v1": {}, "v2": {}, "v3": {}}}));
         world
@@ -87,7 +91,8 @@ impl World {
     }
 
     fn splits(&self) -> String {
-        let splitter = StateView::untracked(&self.state).document::<ServiceSplitter>("api");
+        let entry = StateView::untracked(&self.state).entry_in_effect(Kind::ServiceSplitter, "api");
+        let splitter = entry.as_ref().and_then(|entry| entry.value.document::<ServiceSplitter>());
         let splits = splitter.iter().flat_map(|it| &it.splits);
         Vec::from_iter(splits.map(|it| format!("{}{}={}", it.service, it.service_subset, it.weight))).join(" ")
     }
@@ -385,4 +390,99 @@ fn invalid_settings_name_their_field() {
         let faults = entry("canary", settings(json!({field: value}))).validate().unwrap_err().to_string();
         assert!(faults.contains(field), "{field}: {faults}");
     }
+}
+
+fn resolver(default: &str) -> Value {
+    json!({"DefaultSubset": default, "Subsets": {"v1": {}, "v2": {}, "v3": {}}})
+}
+
+impl World {
+    /// A new cluster, in which a canary from the default subset `v1` to `v2` runs.
+    fn derived(fields: Value) -> Self {
+        let mut world = Self::at(DERIVED_CANARIES);
+        world.write("service-resolver", resolver("v1"));
+        begins(&world.start(fields), "step ");
+        world
+    }
+
+    fn refusal(&self, command: Command) -> String {
+        self.state.after(command, self.now).reply.unwrap_err().to_string()
+    }
+}
+
+fn deletion() -> Command {
+    Command::ConfigDelete { kind: Kind::Canary, name: "api".into(), cas: None }
+}
+
+#[test]
+fn a_promotion_lasts_until_somebody_writes_other_weights() {
+    let mut world = World::derived(json!({}));
+    let entry = Box::new(entry("service-resolver", resolver("v2")));
+    assert!(world.refusal(Command::ConfigUpsert { entry, cas: None }).contains("weft canary promote api"));
+    world.write("service-resolver", merged(resolver("v1"), json!({"ConnectTimeout": "1s"})));
+    assert_eq!(world.splits(), "v1=80 v2=20");
+    world.act(Action::Promote);
+    world.write("service-resolver", resolver("v1"));
+    assert_eq!(world.splits(), "v2=100");
+    assert!(StateView::untracked(&world.state).document::<ServiceSplitter>("api").is_none());
+    assert!(world.refusal(deletion()).contains("make it the DefaultSubset"));
+
+    let mut next = world.clone();
+    next.start(json!({"From": "v2", "To": "v3"}));
+    assert_eq!(next.splits(), "v2=80 v3=20");
+    next.act(Action::Abort);
+    assert_eq!(next.splits(), "v2=100");
+
+    for default in ["v2", "v1"] {
+        world.write("service-resolver", resolver(default));
+        assert_eq!(world.splits(), "");
+    }
+    world.run(deletion());
+}
+
+#[test]
+fn the_routes_of_a_canary_end_with_its_entry() {
+    let mut marked = World::derived(json!({"Meta": {"weft-apply": "git"}}));
+    marked.act(Action::Promote);
+    for mut world in [marked, World::derived(json!({"Header": [{"Name": "x", "Present": true}]}))] {
+        world.run(deletion());
+        let view = StateView::untracked(&world.state);
+        assert_eq!(
+            [Kind::ServiceRouter, Kind::ServiceSplitter].map(|kind| view.entry_in_effect(kind, "api")),
+            [None, None]
+        );
+    }
+}
+
+#[test]
+fn a_canary_that_writes_its_splitter_goes_on_after_an_upgrade() {
+    let mut world = started(json!({}));
+    world.run(Command::Level(DERIVED_CANARIES));
+    world.pass();
+    assert_eq!(world.splits(), "v1=50 v2=50");
+    world.act(Action::Promote);
+    world.start(json!({"From": "v2", "To": "v3"}));
+    assert_eq!(world.splits(), "v2=80 v3=20");
+    world.act(Action::Promote);
+    world.run(deletion());
+    assert_eq!(world.splits(), "v3=100");
+}
+
+#[test]
+fn the_callers_of_another_namespace_cannot_roll_a_canary_back() {
+    let mut world = World::derived(json!({}));
+    (world.observed.gap, world.observed.is_gap_foreign) = (Some("a gap".to_owned()), true);
+    world.now = world.now.plus(Duration::from_secs(60));
+    begins(&world.pass(), "paused");
+}
+
+#[test]
+fn a_paused_canary_notices_calls_that_have_begun_to_hang() {
+    let mut world = World::derived(json!({"MaxLatency": "200ms"}));
+    world.act(Action::Pause);
+    world.now = world.now.plus(Duration::from_secs(3600));
+    let (good, hanging) = (calls(90_000, 0, 3.0), Sample { attempts: 200, ..Sample::default() });
+    let all = Samples { old: good, new: good };
+    world.observed.windows = Windows { all, enforced: all, recent: Samples { old: calls(800, 0, 3.0), new: hanging } };
+    begins(&world.round(), "rolled back: in the last seconds, v2 has not answered");
 }

@@ -1,7 +1,8 @@
 //! Turns a change of a canary into one transaction, which fails if one of its entries has changed since the decision.
 
-use weft_model::config_entry::canary::{Event, Phase, Routing, Status, Step, Summary};
+use weft_model::config_entry::canary::{Event, Phase, Promotion, Routing, Status, Step, Summary, Version};
 use weft_model::config_entry::{Canary, ConfigEntry, Kind};
+use weft_model::feature::DERIVED_CANARIES;
 use weft_model::{ConfigOp, TxnOp};
 
 use super::judge::Judge;
@@ -44,6 +45,7 @@ impl Situation<'_> {
     /// The splitter does not lead to the versions.
     pub fn operations(&self, change: &Transition) -> Result<Vec<TxnOp>, String> {
         let (mut progress, mut ops) = (self.canary.progress.clone().unwrap_or_default(), Vec::new());
+        let mut promotions = self.canary.promotions.clone();
         if self.canary.progress.is_none() {
             (progress.started, progress.since) = (self.now, self.now);
         }
@@ -52,16 +54,50 @@ impl Situation<'_> {
             progress.reference = Judge::new(self).reference(&self.observed.windows.enforced).unwrap_or_default();
         }
         if matches!(change.phase, Phase::Running | Phase::Promoted | Phase::RolledBack) {
-            let first = || Routing::new(versions(self.view, self.canary), self.view.document(&self.canary.name));
-            ops = self.routes(progress.routing.get_or_insert_with(first), change)?;
+            let routing = progress.routing.get_or_insert_with(|| self.first_routing(&mut promotions));
+            if routing.is_derived {
+                self.check_derived(routing, &promotions, change)?;
+            } else {
+                ops = self.routes(routing, change)?;
+            }
         }
         progress.old_is_down =
             progress.routing.as_ref().is_some_and(|it| self.observed.check_instances(OLD, &it.old).is_err());
         (progress.phase, progress.step) = (change.phase, change.step);
         progress.events.push(Event { at: self.now, revision: 0, status: change.status(), figures: change.figures });
         progress.events.drain(..progress.events.len().saturating_sub(EVENTS_MAX));
-        ops.push(self.write(Kind::Canary, Some(Canary { progress: Some(progress), ..self.canary.settings() }.into())));
+        let canary = Canary { progress: Some(progress), promotions, ..self.canary.settings() };
+        canary.router(self.view.document(&canary.name)).map_or(Ok(()), |router| check_router(&router.into()))?;
+        ops.push(self.write(Kind::Canary, Some(canary.into())));
         Ok(ops)
+    }
+
+    /// A service without a splitter may send its calls to all instances. They then stay with the old version after a rollback.
+    fn first_routing(&self, promotions: &mut Vec<Promotion>) -> Routing {
+        let (name, state) = (&self.canary.name, self.view.state());
+        let routing =
+            Routing::new(versions(self.view, self.canary), self.view.document(name), state.level() >= DERIVED_CANARIES);
+        let written = state.written_routes(name);
+        if routing.is_derived && written.splitter.is_none() && routing.old.weight(&self.canary.base(written)) == 0 {
+            let from = Version::of(name, &written.splits().splits[0]);
+            *promotions = Vec::from_iter((from != routing.old).then(|| Promotion { from, to: routing.old.clone() }));
+        }
+        routing
+    }
+
+    fn check_derived(
+        &self,
+        routing: &mut Routing,
+        promotions: &[Promotion],
+        change: &Transition,
+    ) -> Result<(), String> {
+        let earlier = Canary { promotions: promotions.to_vec(), ..Canary::default() };
+        let base = earlier.base(self.view.state().written_routes(&self.canary.name));
+        routing.is_superseded = false;
+        match routing.share(&base).is_none() && change.phase != Phase::RolledBack {
+            true => Err(format!("the entries of {} send no calls to {} or {}", base.name, routing.old, routing.new)),
+            false => Ok(()),
+        }
     }
 
     fn routes(&self, routing: &mut Routing, change: &Transition) -> Result<Vec<TxnOp>, String> {
@@ -75,10 +111,7 @@ impl Situation<'_> {
         let router = routing.route(self.canary, current, change.step.filter(|_| change.phase == Phase::Running));
         if router.as_ref() != current {
             let router = router.map(ConfigEntry::from);
-            router
-                .iter()
-                .try_for_each(|router| weft_mesh::restrictions::check_size(router).and_then(|()| router.validate()))
-                .map_err(|faults| format!("the service-router would be invalid: {faults}"))?;
+            router.iter().try_for_each(check_router)?;
             ops.push(self.write(Kind::ServiceRouter, router));
         }
         Ok(ops)
@@ -91,4 +124,9 @@ impl Situation<'_> {
             entry.map_or(ConfigOp::Delete { kind, name, cas }, |entry| ConfigOp::Set { entry: Box::new(entry), cas }),
         )
     }
+}
+
+fn check_router(router: &ConfigEntry) -> Result<(), String> {
+    let checked = weft_mesh::restrictions::check_size(router).and_then(|()| router.validate());
+    checked.map_err(|faults| format!("the service-router would be invalid: {faults}"))
 }

@@ -39,6 +39,9 @@ pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
     if !peer.is_empty() {
         return Vec::new();
     }
+    if !case.reads(from) {
+        return vec![super::hidden_side(case, from)];
+    }
     if proxies.is_empty() {
         let is_native = case.view.instances(from).iter().any(|one| one.service.value.native);
         let native = is_native.then(|| Step::note(format!("{from} is Connect-native: it has no sidecar")));
@@ -82,7 +85,9 @@ fn without_upstream(case: &Case<'_>, sidecar: &Instance, replicas: &[Instance]) 
     let lacks = format!("{} has no upstream {to}{with_port}", placed(sidecar));
     let is_unknown = |name: &ServiceName| {
         let kinds = [Kind::ServiceResolver, Kind::ServiceSplitter, Kind::ServiceRouter];
-        case.is_unknown(name) && kinds.iter().all(|kind| case.view.config_entry(*kind, name.as_str()).is_none())
+        case.reads(name)
+            && case.is_unknown(name)
+            && kinds.iter().all(|kind| case.view.entry_in_effect(*kind, name.as_str()).is_none())
     };
     if place.is_none() && is_unknown(to) {
         return instances::without_sidecar(case, to);

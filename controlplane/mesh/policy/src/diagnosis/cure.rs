@@ -125,6 +125,7 @@ impl Case<'_> {
         if current.is_null() {
             return step;
         }
+        let patch = &self.for_this_upstream(&current, patch).unwrap_or_else(|| patch.clone());
         if let Some(owner) = current["Meta"]["external-source"].as_str() {
             return step
                 .advising(&format!("Make the change in {owner}, which would overwrite it here: {}", edits(patch)));
@@ -181,6 +182,29 @@ impl Case<'_> {
     /// Like [`Self::cured`], with a new value for a field; `null` removes it.
     pub(super) fn changed(&self, step: Step, field: &Field<'_>, value: Value) -> Step {
         self.cured(step, field.document, &field.patch(value))
+    }
+}
+
+impl Case<'_> {
+    /// Turns a change of `UpstreamConfig.Defaults`, which all upstreams have, into an override for the called service.
+    fn for_this_upstream(&self, current: &Value, patch: &Patch) -> Option<Patch> {
+        let (config, to) = (&current["UpstreamConfig"], self.question.to);
+        let position =
+            config["Overrides"].as_array().and_then(|all| all.iter().position(|one| one["Name"] == to.as_str()));
+        let named = || serde_json::json!({ "Name": super::caller::reference(self, to) });
+        let mut own = position.map_or_else(named, |at| config["Overrides"][at].clone());
+        for (pointer, value) in patch.set.first().map(|_| &patch.set)? {
+            let path = Vec::from_iter(pointer.strip_prefix("/UpstreamConfig/Defaults/")?.split('/'));
+            // An override replaces a whole block, such as `Limits`.
+            if own[path[0]].is_null() {
+                own[path[0]] = config["Defaults"][path[0]].clone();
+            }
+            *path.iter().fold(&mut own, |place, key| &mut place[*key]) = value.clone();
+        }
+        Some(match position {
+            Some(at) => Patch::set(format!("/UpstreamConfig/Overrides/{at}"), own),
+            None => Patch::insert("/UpstreamConfig/Overrides/-", own),
+        })
     }
 }
 

@@ -144,8 +144,14 @@ impl<'a> Case<'a> {
         let targets = legs.filter_map(|leg| leg.targets.first()).map(|(first, _)| first).chain([target]);
         let domain = self.view.trust_domain().unwrap_or_default();
         let names: Vec<_> = targets.map(|one| one.cluster_name(domain).to_string()).collect();
-        let mut all =
-            series(self, &self.callers(), |_, name| without_prefixes(name).is_some_and(|name| names.contains(&name)));
+        // The addresses of a destination are subsets of its service.
+        let is_destination =
+            self.view.service_defaults(target.service.as_str()).is_some_and(|it| it.destination.is_some());
+        let is_wanted = |name: String| {
+            let parent = name.split_once('.').map(|(_, rest)| rest).filter(|_| is_destination);
+            names.iter().any(|one| *one == name || Some(one.as_str()) == parent)
+        };
+        let mut all = series(self, &self.callers(), |_, name| without_prefixes(name).is_some_and(is_wanted));
         // A cluster with older calls than another one of its proxy has been replaced.
         let age = |one: &Series<'_>| one.cluster.samples.first().map_or(Duration::MAX, |sample| sample.age);
         all.indirect_sort_by_key(age);

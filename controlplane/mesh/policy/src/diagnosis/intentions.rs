@@ -6,6 +6,7 @@ use weft_mesh::authz::{ListedRule, Verdict};
 use weft_mesh::call::{Decision, Guard};
 use weft_mesh::request::Request;
 use weft_model::acl::{AccessLevel, permission};
+use weft_model::config_entry::Grant;
 use weft_model::config_entry::{Kind, Protocol, ServiceIntentions};
 use weft_model::discovery_chain::Target;
 use weft_model::intention::{Action, DefaultPolicy, Intention, Permission, Rule};
@@ -171,6 +172,9 @@ fn allowed(
     request: Option<&Request>,
 ) -> Step {
     let Question { from, peer, to, .. } = case.question;
+    if let Some(ended) = ended_grant(case, service) {
+        return granted_again(case, step, &ended, request);
+    }
     // A service that gets the calls for another one must not admit more of them.
     let original = (to != service).then(|| self::matching(case, case.view, to).into_iter().next()).flatten();
     let entry = case.view.document::<ServiceIntentions>(service.as_str());
@@ -250,6 +254,48 @@ fn allowed(
     let remove =
         others.filter_map(|name| Some(case.field(document, &format!("/Sources/{at}/{name}"))?.pointer)).collect();
     case.cured(step, document, &Patch { remove, ..Patch::set(format!("/Sources/{at}/{key}"), value) })
+}
+
+/// The last grant that has allowed the caller anything, if no intention for the service was written since its start.
+fn ended_grant(case: &Case<'_>, service: &ServiceName) -> Option<Grant> {
+    let (state, now) = (case.view.state(), case.question.now?);
+    let concerns = |subject: &&Subject| matches!(subject, Subject::Entry(kind, name) if kind.destination(name).is_some_and(|it| it == *service));
+    let changes =
+        state.revisions().filter_map(|revision| Some((revision.index, revision.subjects().find(concerns)?.clone())));
+    let of_grants = changes.take(VERSIONS_MAX).map_while(|(index, subject)| match subject {
+        Subject::Entry(Kind::Grant, name) => Some((index, name)),
+        Subject::Entry(..) | Subject::DefaultPolicy | Subject::CaConfig | Subject::CaRoot => None,
+    });
+    let is_own = |grant: &Grant| grant.from == *case.question.from && case.question.peer.is_empty();
+    let is_open = |grant: &Grant| case.view.document::<Grant>(&grant.name).is_some_and(|it| it.end() > now);
+    let mut former = of_grants.filter_map(|(index, name)| {
+        let at = |index| StateView::new(&state.as_of(index)?).document::<Grant>(&name).cloned();
+        at(index).or_else(|| at(index - 1))
+    });
+    former.find(is_own).filter(|grant| !is_open(grant))
+}
+
+/// A caller that had temporary access gets no lasting one, and no wider one.
+fn granted_again(case: &Case<'_>, step: Step, ended: &Grant, request: Option<&Request>) -> Step {
+    let step = step.advising(&format!("The grant {} has ended.", ended.name));
+    if ended
+        .permissions
+        .iter()
+        .any(|one| one.jwt.is_some() || one.http.as_ref().is_some_and(|http| !http.header.is_empty()))
+    {
+        return step.advising(
+            "It required headers or a JWT. If the caller should make this call again, write the same grant.",
+        );
+    }
+    let names = [&ended.from, &ended.to].map(|name| quoted(&caller::reference(case, name))).join(" ");
+    let limits = match request {
+        Some(request) => format!(" --method {} --path-exact {}", quoted(&request.method), quoted(request.bare_path())),
+        None if ended.permissions.is_empty() => String::new(),
+        None => return step.advising("It allowed only some requests: name the request with --method and --path."),
+    };
+    let command = format!("weft intention create{} --for 1h{limits} --wait -- {names}", case.in_primary());
+    step.advising(&format!("If {} should make this call again, grant it for another hour.", ended.from))
+        .run(None, command)
 }
 
 /// Permissions that allow one request, and decide about all others as the deciding intention does.

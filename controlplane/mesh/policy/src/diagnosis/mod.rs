@@ -32,6 +32,7 @@ use weft_mesh::{Mesh, ProxyId, endpoints};
 use weft_model::acl::{AccessLevel, Permission, permission};
 use weft_model::catalog::{Indexed, ServiceKind};
 use weft_model::config_entry::ConfigEntry;
+use weft_model::config_entry::Kind;
 use weft_model::decode::spelling_hint;
 use weft_model::discovery_chain::Target;
 use weft_model::{ServiceName, Timestamp};
@@ -74,6 +75,8 @@ pub struct Case<'a> {
     pub hides_routes: bool,
 }
 
+const REFUSAL_RECENT: Duration = Duration::from_secs(60);
+
 /// What the servers know beside the state.
 #[derive(Default)]
 pub struct Observations {
@@ -100,8 +103,13 @@ pub fn diagnose(case: &Case<'_>) -> (Diagnosis, bool) {
     if case.view.is_direct_destination(case.question.to) && case.reads(case.question.to) {
         return (to_outside(case), false);
     }
-    let mut steps = case.end.map_or_else(|| configuration(case), |target| instances::check(case, target));
-    let needs_calls = !has(&steps, Outcome::Failed);
+    let reads_called = case.reads(case.question.to) && case.reads_entry(Kind::ServiceIntentions, case.question.to);
+    let mut steps = match case.end {
+        _ if !reads_called => of_caller_alone(case),
+        Some(target) => instances::check(case, target),
+        None => configuration(case),
+    };
+    let needs_calls = reads_called && !has(&steps, Outcome::Failed);
     if needs_calls {
         steps.extend(traffic::check(case).into_iter().chain(plain::check(case)));
     }
@@ -117,6 +125,38 @@ pub fn diagnose(case: &Case<'_>) -> (Diagnosis, bool) {
         [false, false] => Verdict::Works,
     };
     (Diagnosis { verdict, steps }, needs_calls)
+}
+
+/// The steps for the team of the caller, which may not read the called service.
+fn of_caller_alone(case: &Case<'_>) -> Vec<Step> {
+    let (Question { from, to, .. }, mut steps) = (case.question, caller::check(case));
+    let state = case.view.state();
+    let changed = state.revision(state.touched_at(&weft_model::Topic::Intentions(to.clone()))).map(|it| it.at);
+    let is_asked = |one: &Refusal| {
+        case.question.request.zip(one.request.as_ref()).is_none_or(|(asked, line)| asked.bare_path() == line.path)
+    };
+    let recent = |one: &&Refusal| {
+        one.pair.to == *to
+            && case.seen.now.since(one.time) < REFUSAL_RECENT
+            && changed < Some(one.time)
+            && is_asked(one)
+    };
+    steps.extend(case.seen.refusals.iter().find(recent).map(|last| {
+        let message = format!("{to} has refused a call of {from} in the last minute, by the rule {}", last.pair.rule);
+        Step::failed(
+            "intention",
+            message,
+            format!("If {from} should make this call, ask the team of {to} for an intention."),
+        )
+    }));
+    steps.push(hidden_side(case, to));
+    steps
+}
+
+fn hidden_side(case: &Case<'_>, service: &ServiceName) -> Step {
+    let Question { from, to, .. } = case.question;
+    let advice = format!("Its team sees that side with \"weft troubleshoot {from} {to}\".");
+    Step::unknown(format!("The token may not read {service}"), advice)
 }
 
 fn configuration(case: &Case<'_>) -> Vec<Step> {
@@ -175,7 +215,7 @@ impl<'a> Case<'a> {
     /// The sidecars of the caller, or its instances if it is a gateway.
     pub fn callers(&self) -> Vec<Instance> {
         let from = self.question.from;
-        if self.end.is_some() || !self.question.peer.is_empty() {
+        if self.end.is_some() || !self.question.peer.is_empty() || !self.reads(from) {
             return Vec::new();
         }
         let mut all = [self.view.connect_instances(from), self.view.instances(from)].concat();

@@ -139,11 +139,7 @@ pub(super) fn mismatch(case: &Case<'_>, target: &Target) -> Option<Step> {
         );
         let step = Step::failed("protocol-mismatch", message, "Give both the same protocol.");
         Some(match case.upstream_setting(caller, "Protocol").filter(|_| own != of_sidecar(case, target, None)) {
-            Some(field) if !field.pointer.contains("/Defaults/") => case.changed(step, &field, other.as_str().into()),
-            Some(field) => {
-                let own = serde_json::json!({"Name": case.question.to, "Protocol": other.as_str()});
-                case.cured(step, field.document, &Patch::insert("/UpstreamConfig/Overrides/-", own))
-            }
+            Some(field) => case.changed(step, &field, other.as_str().into()),
             None if !own.is_http() && needs_http(case, target) => declared(case, step, target, None, *other),
             None => declared(case, step, target, source(case, target, Some(sidecar)), own),
         })

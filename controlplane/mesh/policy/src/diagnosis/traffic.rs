@@ -20,7 +20,7 @@ const SUCCESS_MAX: Duration = Duration::from_secs(60);
 /// How much earlier than its report a refusal may seem to be.
 const CLOCK_SLACK: Duration = Duration::from_millis(250);
 
-const ROUTING: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
+const ROUTING: [Kind; 4] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver, Kind::Canary];
 
 /// The calls to one target.
 struct Traffic<'a> {

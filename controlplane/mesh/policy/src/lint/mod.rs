@@ -160,7 +160,7 @@ impl Code {
             Self::ChangedByUpgrade => (
                 "changed-by-upgrade",
                 Info,
-                "If version 0.1.0 has used this, read the security fixes on the page Upgrade notes",
+                "If an earlier version has used this, read the security fixes on the page Upgrade notes",
             ),
         }
     }

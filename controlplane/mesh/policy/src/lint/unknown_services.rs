@@ -110,7 +110,7 @@ fn is_unknown(context: &Context<'_>, service: &ServiceName) -> bool {
 
 /// Whether config entries route the calls to this name, so that it needs no instances of its own.
 fn is_virtual(context: &Context<'_>, service: &ServiceName) -> bool {
-    CHAIN_KINDS.into_iter().any(|kind| context.view.config_entry(kind, service.as_str()).is_some())
+    CHAIN_KINDS.into_iter().any(|kind| context.view.entry_in_effect(kind, service.as_str()).is_some())
 }
 
 /// Whether the name stands for addresses outside the catalog.

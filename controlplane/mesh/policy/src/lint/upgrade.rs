@@ -1,4 +1,4 @@
-//! The stored objects whose effect the security fixes of version 0.2.0 change. Each check has a row on the
+//! The stored objects whose effect the security fixes of versions 0.2.0 and 0.3.0 change. Each check has a row on the
 //! manual's page "Upgrade notes".
 
 use std::collections::BTreeSet;
@@ -7,13 +7,16 @@ use std::net::IpAddr;
 use serde_json::Value;
 use weft_mesh::{gateway, mesh_gateways};
 use weft_model::ServiceName;
-use weft_model::acl::{AccessLevel, Authorizer, BindingRule, Fallback, GlobalResource, NamedResource, Permission};
+use weft_model::acl::{
+    AccessLevel, Authorizer, BindingRule, Fallback, GlobalResource, NamedResource, Permission, Rules,
+};
 use weft_model::catalog::{Meta, ServiceKind};
 use weft_model::config_entry::{
     ApiGateway, ConfigEntry, HttpRoute, Invariant, JwtProvider, Kind, Mesh, ProxyDefaults, ServiceDefaults,
     ServiceIntentions, ServiceResolver, ServiceRouter,
 };
 use weft_model::discovery_chain::{is_ambiguous, protocol};
+use weft_model::feature::FULL_NAME_RULES;
 use weft_model::filter::{CLAIMS, Filter, SERVICE_ACCOUNT};
 use weft_model::replication::Origin;
 use weft_ordered::{CollectOrdered as _, IndirectSort as _};
@@ -46,7 +49,7 @@ pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code,
 /// The findings about names of services, cluster peers, prepared queries, binding rules and tokens.
 pub(super) fn of_cluster(context: &Context<'_>) -> impl Iterator<Item = Finding> {
     let mut found = [names(context), foreign_gateways(context)].concat();
-    let of_acls = [binding_rules(context), gateway_tokens(context), query_tokens(context)].concat();
+    let of_acls = [binding_rules(context), gateway_tokens(context), query_tokens(context), policies(context)].concat();
     for (resource, more) in [(GlobalResource::Peering, peer_gateways(context)), (GlobalResource::Acl, of_acls)] {
         // A permission that the reader lacks marks the answer as filtered.
         if !more.is_empty() && (context.allows)(&Permission::Global(resource, AccessLevel::Read)) {
@@ -294,6 +297,23 @@ fn gateway_tokens(context: &Context<'_>) -> Vec<Found> {
         lacks_mesh.then(|| ("token", grant.accessor.to_string(), message))
     });
     found.collect()
+}
+
+/// The rules that version 0.2.0 has applied only to services of `default`.
+fn policies(context: &Context<'_>) -> Vec<Found> {
+    let state = context.view.state();
+    let mut found = Vec::new();
+    for policy in
+        context.view.policies().into_iter().map(|policy| policy.value).filter(|_| state.first_level() < FULL_NAME_RULES)
+    {
+        let Ok(rules) = Rules::parse(&policy.rules) else { continue };
+        let placed = Vec::from_iter(rules.of_full_names().to_string().split_whitespace().map(str::to_owned)).join(" ");
+        let of_names = (!placed.is_empty()).then(|| format!("its rules with full names also mean: {placed}"));
+        let of_grants = (rules.denies_all_grants() && state.uses_namespaces())
+            .then(|| "its deny of grant_prefix \"\" applies to all namespaces".to_owned());
+        found.extend(of_names.into_iter().chain(of_grants).map(|message| ("policy", policy.name.clone(), message)));
+    }
+    found
 }
 
 fn query_tokens(context: &Context<'_>) -> Vec<Found> {

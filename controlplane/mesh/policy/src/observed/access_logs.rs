@@ -150,7 +150,7 @@ impl OutsideCall {
 
 impl OutsideCalls {
     #[must_use]
-    pub fn has_envoy(answers: &[Self], view: &StateView<'_>, service: &ServiceName) -> bool {
+    pub fn has_envoy(answers: &[Self], view: &weft_state::StateView<'_>, service: &ServiceName) -> bool {
         let mut proxies = view.mesh_registrations(service).map(|(node, one)| (node.to_string(), one.id.to_string()));
         proxies.any(|proxy| answers.iter().any(|answer| answer.envoys.contains(&proxy)))
     }

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use weft_model::config_entry::{Assertion, Invariant, Kind};
 use weft_model::intention::DefaultPolicy;
+use weft_names::namespace;
 use weft_ordered::CollectOrdered as _;
 use weft_state::history::Subject;
 use weft_state::{State, StateView};
 
 use super::grants::{self, Ignored};
-use super::{Proof, Prover};
+use super::{Proof, Prover, Unknown};
 
 /// An assertion of an invariant that a write breaks, or that cannot be proven after it.
 #[derive(Clone, Debug, PartialEq)]
@@ -29,8 +30,13 @@ pub struct Breach {
 /// repair nor unrelated writes.
 #[must_use]
 pub fn breaches(before: &State, after: &State, default: DefaultPolicy) -> Vec<Breach> {
-    let changes_rules =
-        after.differences(before).iter().any(|one| !matches!(one.subject, Subject::Entry(Kind::Invariant, _)));
+    let differences = after.differences(before);
+    let changes_rules = differences.iter().any(|one| !matches!(one.subject, Subject::Entry(Kind::Invariant, _)));
+    // The invariant of one team refuses no write of another team.
+    let binds = |invariant: &Invariant| {
+        let is_foreign = |subject: &Subject, own| matches!(subject, Subject::Entry(_, name) if ![own, namespace::DEFAULT, "*"].contains(&namespace::split(name).0));
+        invariant.namespace().is_none_or(|own| !differences.iter().all(|one| is_foreign(&one.subject, own)))
+    };
     let (before, after) = (StateView::untracked(before), StateView::untracked(after));
     let first_breach = |invariant: &Invariant, is_removed: bool| {
         let other = if is_removed { &after } else { &before }.config_entry(Kind::Invariant, &invariant.name);
@@ -40,7 +46,16 @@ pub fn breaches(before: &State, after: &State, default: DefaultPolicy) -> Vec<Br
             if is_removed && is_kept {
                 return None;
             }
-            let proof = breach((is_kept || is_removed).then_some(&before), &after, default, assertion)?;
+            // The result would tell a team about the intentions of another one.
+            let leaves = |view, own| super::services_of(view, assertion.calls).iter().any(|it| it.namespace() != own);
+            let proof = match invariant.namespace().filter(|own| leaves(&after, *own)) {
+                Some(own) if is_kept && leaves(&before, own) => return None,
+                Some(own) => Proof::Unknown(Unknown::new(&format!(
+                    "the routes of {} leave the namespace {own}",
+                    assertion.calls.to
+                ))),
+                None => breach((is_kept || is_removed).then_some(&before), &after, default, assertion)?,
+            };
             Some(Breach { invariant: invariant.name.clone(), position, is_removed, proof })
         })
     };
@@ -48,7 +63,10 @@ pub fn breaches(before: &State, after: &State, default: DefaultPolicy) -> Vec<Br
     // A write of invariants alone may remove any assertion, also one that cannot be proven.
     let former =
         before.config_entries(Kind::Invariant).into_iter().filter(|_| changes_rules).map(|entry| (entry, true));
-    current.chain(former).filter_map(|(entry, is_removed)| first_breach(entry.value.document()?, is_removed)).collect()
+    current
+        .chain(former)
+        .filter_map(|(entry, is_removed)| first_breach(entry.value.document().filter(|it| binds(it))?, is_removed))
+        .collect()
 }
 
 /// The names of the invariants that the grants of a write pass only because of `ExceptGrants`.

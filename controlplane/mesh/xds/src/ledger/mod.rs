@@ -84,9 +84,9 @@ impl Proxy {
 
     /// The record, with the fault that the proxy's certificates have at this time.
     fn current_record(&self) -> MutexGuard<'_, ProxyRecord> {
-        let fault = self.certificate_fault.get().and_then(|fault| fault());
+        let (fault, leaf_roots) = self.certificate_fault.get().map(|fault| fault()).unwrap_or_default();
         let mut record = self.record.lock();
-        record.certificate_fault = fault;
+        (record.certificate_fault, record.leaf_roots) = (fault, leaf_roots);
         record
     }
 

@@ -60,6 +60,9 @@ pub struct ProxyRecord<P = Protocol> {
     /// Why a certificate of the proxy cannot be used, for example because it has expired.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_fault: Option<String>,
+    /// The IDs of the roots that have signed its leaves.
+    #[serde(skip)]
+    pub leaf_roots: std::collections::BTreeSet<String>,
     /// The changes to the proxy's resources that the proxy does not have yet.
     #[serde(skip)]
     pub(super) unsettled: UnsettledChanges,
@@ -123,6 +126,7 @@ impl ProxyRecord {
             types: BTreeMap::new(),
             notices: Vec::new(),
             certificate_fault: None,
+            leaf_roots: Default::default(),
             unsettled: UnsettledChanges::default(),
         }
     }

@@ -59,7 +59,9 @@ pub(super) fn trust_bundle(view: &StateView<'_>, bundle: &TrustBundle, own: &Tru
     let callers =
         |service| by_trust_domain(std::iter::once(own).chain(trust::importers(view, service, &own.domain).values()));
     Some(match bundle {
-        TrustBundle::Peer(name) => validation(of_peer(name), trusting(&Trust::of_peer(&*view.peer(name)?).roots_pem)),
+        TrustBundle::Peer(name) => {
+            validation(of_peer(name), trusting(&Trust::of_peer(&*view.peer(name)?, &own.domain).roots_pem))
+        }
         TrustBundle::Callers(service) => validation(CALLERS.to_owned(), callers(service)),
         TrustBundle::LinkedCallers(service) => validation(of_linked_callers(service), callers(service)),
     })

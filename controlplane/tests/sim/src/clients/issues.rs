@@ -7,7 +7,7 @@ use crate::history::{Issue, OperationResult};
 
 impl Client {
     pub(super) async fn issue(&mut self) {
-        let (span, outcome) = self.propose(Command::CaIssue { service: "web".into() }).await;
+        let (span, outcome) = self.propose(Command::CaIssue { service: "web".into(), holder: None, until: None }).await;
         let outcome = match outcome {
             OperationResult::Done((index, Ok(Reply::Serial(serial)))) => OperationResult::Done((index, serial)),
             OperationResult::Done(_) | OperationResult::Failed => OperationResult::Failed,

@@ -61,7 +61,7 @@ pub(crate) async fn check(cluster: &Cluster) -> Option<Arc<State>> {
 /// Issues one more certificate serial number, which the check of invariant I7 needs.
 pub(crate) async fn last_serial(cluster: &Cluster) -> Option<u64> {
     let server = cluster.servers().into_iter().next()?;
-    match server.store.propose(Command::CaIssue { service: "web".into() }).await {
+    match server.store.propose(Command::CaIssue { service: "web".into(), holder: None, until: None }).await {
         Ok((_, Reply::Serial(serial))) => Some(serial),
         Ok((_, Reply::Done | Reply::Swapped(_) | Reply::Txn(_) | Reply::Assigned(_))) => None,
         Err(error) => {

@@ -305,6 +305,7 @@ async fn invariants_reveal_only_readable_rules_and_only_operators_override_them(
     let (agent, client, _dir) = start().await;
     for entry in [
         json!({"Kind": "service-intentions", "Name": "vault", "Sources": [{"Name": "web", "Action": "allow"}]}),
+        json!({"Kind": "service-intentions", "Name": "web", "Sources": [{"Name": "db", "Action": "allow"}]}),
         json!({"Kind": "invariant", "Name": "keys", "Through": true, "Never": [{"From": "api", "To": "vault"}]}),
     ] {
         as_root(&client, "PUT", "/v1/config", &entry).await;

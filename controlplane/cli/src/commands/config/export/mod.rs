@@ -16,7 +16,7 @@ use weft_api::wire::intention::DefaultPolicyDocument;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure, plain_io};
 use weft_client::{Client, ClientError, HttpFlags, parse_value};
-use weft_model::config_entry::canary::Status;
+use weft_model::config_entry::canary::{Phase, Status};
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, KINDS, Kind};
 use weft_model::txn::KUBERNETES_OWNER;
 use weft_policy::policy_document::{DEFAULT_POLICY, HIDDEN_KEY};
@@ -173,7 +173,7 @@ impl Export {
             let mut stored = Stored::read(client, |kind| self.has_kind(kind) && kind != Kind::Grant.as_str()).await?;
             if stored.is_partial && !self.partial {
                 return Err(Failure::new(
-                    "Nothing was exported: ACLs hide entries from the token. --partial exports the others",
+                    "Nothing was exported: ACLs hide entries from the token. --namespace exports those of a team, and --partial all that it may read",
                 ));
             }
             if has_default {
@@ -212,10 +212,10 @@ impl Export {
             return Ok(None);
         }
         let status = crate::document::field(row, "Status").and_then(|status| parse_value::<Status>(status).ok());
-        if status.is_some_and(|status| status.phase.is_active()) {
+        if status.is_some_and(|status| !matches!(status.phase, Phase::Pending | Phase::NotStarted)) {
             notice(
-                "the splitter and the router of a running canary are those of one step, which an apply would bring back. \
-                 Export again after its end",
+                "the progress of a canary is left out, so it starts again in another cluster. \"weft lint\" says if the other \
+                 entries lack its result",
             );
         }
         let entry = (object != DEFAULT_POLICY).then(|| ConfigEntry::decode(row.clone())).transpose();

@@ -97,7 +97,7 @@ type Pairs<'a> = BTreeMap<(&'a ServiceName, &'a ServiceName), String>;
 
 impl Suggest {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let client = self.http.client(env)?;
+        let client = self.http.client(env)?.expecting_filtered();
         // Callers and wildcards of all namespaces count.
         let all = client.clone().without_namespace();
         let intentions = async || {

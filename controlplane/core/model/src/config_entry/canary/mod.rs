@@ -1,5 +1,6 @@
 //! `canary`: moves the calls of a service to a new version in steps, and takes them back if the figures are bad.
 
+mod in_effect;
 mod progress;
 mod routing;
 mod sample;
@@ -13,11 +14,12 @@ use super::shared::{validate_name, validate_no_controls, validate_percent};
 use super::{Entry, RouteHeader, Split};
 use crate::catalog::Meta;
 use crate::faults::Faults;
-use crate::feature::CANARIES;
+use crate::feature::{CANARIES, DERIVED_CANARIES};
 use crate::{GoDuration, ServiceName};
 
+pub use in_effect::{Promotion, Written};
 pub use progress::{Event, Phase, Progress, Status, Step, Summary};
-pub use routing::{Routing, Version};
+pub use routing::{ROUTE, Routing, Version};
 pub use sample::{BOUNDS_MS, Sample};
 
 const STEPS: [f64; 4] = [5.0, 20.0, 50.0, 100.0];
@@ -73,6 +75,9 @@ pub struct Canary {
     /// Only servers write the progress. Responses have its [`Status`] instead.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub progress: Option<Box<Progress>>,
+    /// The results of earlier canaries that the service's own entries do not have yet. Only servers write them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub promotions: Vec<Promotion>,
 }
 
 /// A canary as responses show it.
@@ -149,7 +154,7 @@ impl Canary {
     /// The canary as its author has written it.
     #[must_use]
     pub fn settings(&self) -> Self {
-        Self { progress: None, ..self.clone() }
+        Self { progress: None, promotions: Vec::new(), ..self.clone() }
     }
 
     /// Whether all settings but `Meta` are equal.
@@ -221,7 +226,7 @@ impl Canary {
 
 impl Entry for Canary {
     fn normalize(&mut self) {
-        self.progress = None;
+        (self.progress, self.promotions) = (None, Vec::new());
         self.steps.iter_mut().for_each(|weight| *weight = (*weight * 100.0).round() / 100.0);
     }
 
@@ -244,7 +249,7 @@ impl Entry for Canary {
     }
 
     fn level(&self) -> u32 {
-        CANARIES
+        if self.promotions.is_empty() && self.derived().is_none() { CANARIES } else { DERIVED_CANARIES }
     }
 }
 

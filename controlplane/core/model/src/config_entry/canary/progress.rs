@@ -94,10 +94,17 @@ impl Progress {
     /// step that a person has undone.
     pub fn pause_for_rollback(&mut self) {
         if self.phase.is_active() {
-            self.phase = Phase::Paused;
-            let status = Status { phase: self.phase, reason: "a revision was rolled back".to_owned(), ..self.status() };
-            self.events.push(Event { at: self.since, revision: 0, status, figures: None });
+            self.enter(Phase::Paused, "a revision was rolled back");
         }
+    }
+
+    /// Changes the phase without a judgement.
+    pub fn enter(&mut self, phase: Phase, reason: &str) {
+        let step = self.step.map(|step| step.to_string()).unwrap_or_default();
+        let status =
+            Status { phase, step, weight: f64::from(phase.weight(self.step)) / 100.0, reason: reason.to_owned() };
+        self.phase = phase;
+        self.events.push(Event { at: self.since, revision: 0, status, figures: None });
     }
 
     #[must_use]

@@ -1,5 +1,5 @@
-//! The splitter and the router of a service in each step of its canary. Apply uses these functions when a running canary
-//! is deleted, so another result needs a feature level.
+//! The splitter and the router of a service in each step of its canary. Apply uses these functions,
+//! so another result needs a feature level.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use crate::ServiceName;
 use crate::config_entry::{Route, RouteMirror, ServiceRouter, ServiceSplitter, Split, Sticky};
 
 /// The name of the routes that a canary adds.
-const ROUTE: &str = "weft-canary";
+pub const ROUTE: &str = "weft-canary";
 
 /// A service, or one of its subsets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,14 +22,21 @@ pub struct Version {
     pub subset: Option<String>,
 }
 
-/// The versions of a canary that has started, and the splitter that it has written last.
+/// The versions of a canary that has started.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Routing {
     pub old: Version,
     pub new: Version,
     /// Whether the splitter had a split for the new version before the canary.
     had_new: bool,
+    /// The splitter that a canary has written last, unless it `is_derived`.
     written: (Vec<Split>, Option<Sticky>),
+    /// Whether chains derive the routes from the canary. Below [`crate::feature::DERIVED_CANARIES`], it writes them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_derived: bool,
+    /// Whether somebody has given the versions other weights since the promotion, which ends its effect.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_superseded: bool,
 }
 
 impl Version {
@@ -41,14 +48,24 @@ impl Version {
 
     /// The splits of a splitter that lead to this version, with their positions.
     pub fn splits<'a>(&'a self, splitter: &'a ServiceSplitter) -> impl Iterator<Item = (usize, &'a Split)> {
-        splitter.splits.iter().enumerate().filter(|(_, split)| {
-            let service = if split.service.is_empty() { &splitter.name } else { &split.service };
-            self.service == **service && self.subset.as_deref().unwrap_or_default() == split.service_subset
-        })
+        splitter.splits.iter().enumerate().filter(|(_, split)| *self == Self::of(&splitter.name, split))
+    }
+
+    /// The version to which a split of the service `own` leads.
+    #[must_use]
+    pub fn of(own: &str, split: &Split) -> Self {
+        let service = if split.service.is_empty() { own } else { &split.service }.into();
+        Self { service, subset: Some(split.service_subset.clone()).filter(|subset| !subset.is_empty()) }
+    }
+
+    /// The weight that a splitter gives this version, in hundredths of a percent.
+    #[must_use]
+    pub fn weight(&self, splitter: &ServiceSplitter) -> u32 {
+        self.splits(splitter).map(|(_, split)| split.hundredths()).sum()
     }
 
     /// The fields `Service` and `ServiceSubset` in an entry of the service `own`.
-    fn fields(&self, own: &str) -> (String, String) {
+    pub(super) fn fields(&self, own: &str) -> (String, String) {
         let service = if self.service == *own { String::new() } else { self.service.to_string() };
         (service, self.subset.clone().unwrap_or_default())
     }
@@ -62,9 +79,9 @@ impl fmt::Display for Version {
 
 impl Routing {
     #[must_use]
-    pub fn new([old, new]: [Version; 2], splitter: Option<&ServiceSplitter>) -> Self {
+    pub fn new([old, new]: [Version; 2], splitter: Option<&ServiceSplitter>, is_derived: bool) -> Self {
         let had_new = splitter.is_some_and(|splitter| new.splits(splitter).next().is_some());
-        Self { old, new, had_new, written: Default::default() }
+        Self { old, new, had_new, written: Default::default(), is_derived, is_superseded: false }
     }
 
     /// Whether a splitter is the one that the canary has written last, apart from `Meta`.

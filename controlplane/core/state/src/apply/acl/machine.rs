@@ -68,7 +68,7 @@ impl Txn {
                 return Err(format!("the join token of the machine {node} did not name the service {service}"));
             }
             if let Some(former) = machine.service_tokens.insert(service.clone(), token.0) {
-                self.remove_token(former);
+                self.remove_token_of(node, former);
             }
             let description = format!("Service {service} on the machine {node}");
             self.machine_token(*token, description, machine.service_identities(service))?;
@@ -102,6 +102,10 @@ impl Txn {
     pub(in crate::apply) fn keep_machines(&mut self, former: &State) {
         for (node, _) in self.state.acl.machines.clone() {
             self.remove_machine(&node);
+            // Writes and rotations would wait for the proxies of a machine that has been removed.
+            if former.level >= weft_model::feature::CAREFUL_RESTORES && !former.nodes.contains_key(&node) {
+                self.remove_node(&node);
+            }
         }
         self.state.acl.machines = former.acl.machines.clone();
         let accessors =
@@ -114,7 +118,13 @@ impl Txn {
     fn remove_machine(&mut self, node: &NodeName) {
         let Some(machine) = self.state.acl.machines.remove(node) else { return };
         for accessor in machine.service_tokens.into_values().chain([machine.agent_token]) {
-            self.remove_token(accessor);
+            self.remove_token_of(node, accessor);
         }
+    }
+
+    /// The leaves of the token stay with the machine, whose removal revokes them.
+    fn remove_token_of(&mut self, node: &NodeName, accessor: Uuid) {
+        self.state.holdings.get_mut(&accessor).into_iter().for_each(|holding| holding.machine = Some(node.clone()));
+        self.remove_token(accessor);
     }
 }

@@ -177,7 +177,7 @@ fn a_retry_is_applied_once_and_gets_the_same_answer() {
         RequestId { origin: 1, sequence: 7 },
         7,
         Timestamp(1),
-        Command::CaIssue { service: "web".into() },
+        Command::CaIssue { service: "web".into(), holder: None, until: None },
     );
     let state = support::with_ca();
     let first = apply(&state, 10, &envelope);

@@ -159,7 +159,7 @@ pub(crate) fn command() -> impl Strategy<Value = Command> {
         1 => (pick(&NAMES), pick(&NAMES)).prop_map(|(source, destination)| {
             Command::IntentionDelete(IntentionKey::Exact { source: source.into(), destination: destination.into() })
         }),
-        1 => pick(&NAMES).prop_map(|service| Command::CaIssue { service: service.into() }),
+        1 => pick(&NAMES).prop_map(|service| Command::CaIssue { service: service.into(), holder: None, until: None }),
         12 => sessions::command(),
     ]
 }

@@ -63,7 +63,7 @@ pub(crate) fn leaf_of_kind(root: &CaRoot, name: &str, at: Timestamp, spec: KeySp
     let key = CaKey::generate(spec).unwrap();
     let grant = Grant::of(service(name));
     let request = csr::check(&csr::create(&key, &grant).unwrap(), grant).unwrap();
-    let params = LeafParams { serial_number: 8, now: at, ttl: LEAF_TTL };
+    let params = LeafParams { holder: None, serial_number: 8, now: at, ttl: LEAF_TTL };
     Signer::new(root).unwrap().sign(&request, params).unwrap().with_key(name.into(), key.private_pem().clone())
 }
 

@@ -20,7 +20,9 @@ use crate::defaults::Defaults;
 use crate::gateway::hosts;
 use crate::opaque::Opaque;
 use crate::plan::inbound::{self, CONNECT_TIMEOUT_MS, Linked};
-use crate::plan::{ClusterId, Inbound, ListenerForm, Part, Passthrough, Plan, Tokens, Tracing, TrustBundle, filters, telemetry};
+use crate::plan::{
+    ClusterId, Inbound, ListenerForm, Part, Passthrough, Plan, Tokens, Tracing, TrustBundle, filters, telemetry,
+};
 use crate::routing::{Action, Balance, HashPolicy, Hashed};
 use crate::{Mesh, Notice, destinations, outside, peers};
 
@@ -130,6 +132,7 @@ impl Planner<'_> {
         let of_service = self.view.service_defaults(service.as_str()).and_then(|own| own.max_request_headers_kb);
         let inbound = Inbound {
             form: self.gateway.form,
+            cut: inbound::last_cut(self.view, service, self.gateway.form),
             tracing: self.tracing.clone(),
             has_tokens,
             has_separate_callers: self.gateway.form.separates_callers(inbound.protocol),

@@ -1,4 +1,4 @@
-//! The filters with which a transparent proxy refuses the calls that no intention allows. They reply and report as the
+//! The filters with which a transparent or isolated proxy refuses the calls that no intention allows. They reply and report as the
 //! public listener of the called service would.
 
 use weft_mesh::names;
@@ -6,7 +6,7 @@ use weft_mesh::plan::{ListenerForm, Passthrough};
 use weft_mesh::settings::Settings;
 use weft_proto::any;
 use weft_proto::envoy::accesslog::AccessLog;
-use weft_proto::envoy::core::Http1ProtocolOptions;
+use weft_proto::envoy::core::{Http1ProtocolOptions, HttpProtocolOptions};
 use weft_proto::envoy::filter::http::router::Router;
 use weft_proto::envoy::filter::network::http_connection_manager::http_connection_manager::{
     RouteSpecifier, UpgradeConfig,
@@ -20,7 +20,7 @@ use weft_proto::envoy::route::{
 };
 
 use super::{hcm, network, rbac, router, rule, tcp_proxy};
-use crate::resources::common::ads;
+use crate::resources::common::{ads, uint};
 use crate::resources::{access_log, agent_log};
 use crate::set::Resource;
 
@@ -47,6 +47,9 @@ pub(in crate::resources) fn requests(rule: &str, form: ListenerForm, settings: &
             route_config_name: routes_name(rule),
         })),
         http_filters: filters.into(),
+        // Envoy would refuse the next request of an open connection also after the call is allowed.
+        common_http_protocol_options: (form != ListenerForm::OwnProxy)
+            .then(|| HttpProtocolOptions { max_requests_per_connection: Some(uint(1)), ..Default::default() }),
         http_protocol_options: Some(hcm::tolerant(Http1ProtocolOptions::default())),
         upgrade_configs: vec![UpgradeConfig { upgrade_type: "websocket".to_owned(), ..UpgradeConfig::default() }],
         local_reply_config: Some(rule::in_replies()),

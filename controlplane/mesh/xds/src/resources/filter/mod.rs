@@ -139,7 +139,13 @@ pub(super) fn plain_text(spec: &Inbound, settings: &Settings) -> Vec<Filter> {
 
 /// The network filters of an upstream's listener.
 pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings) -> Vec<Filter> {
-    if spec.protocol.is_http() {
+    if let Some(rule) = &spec.denial {
+        vec![if spec.protocol.is_http() {
+            denied::requests(rule, spec.form, settings)
+        } else {
+            denied::connections(spec.form, settings)
+        }]
+    } else if spec.protocol.is_http() {
         connection::before(&spec.connection_filters, network(hcm::NAME, hcm::outbound(spec, settings)))
     } else {
         let proxy = network(tcp_proxy::NAME, tcp_proxy::outbound(spec, trust_domain, settings));

@@ -33,6 +33,7 @@ pub(in crate::resources) const NETWORK: &str = "envoy.filters.network.rbac";
 const LAYER4: &str = "consul-intentions-layer4";
 const LAYER7: &str = "consul-intentions-layer7";
 const SEVERAL_DOMAINS: &str = "several-trust-domains";
+const REVOKED: &str = "revoked";
 
 /// The RBAC filter for HTTP, which denies requests whose route has no authorization rules.
 pub(super) fn http(listener: &Listener<'_>) -> Option<FilterSettings> {
@@ -118,7 +119,11 @@ fn rules(authorization: &Authorization, form: ListenerForm) -> Rbac {
     policies
         .extend(authorization.grants.iter().map(|one| super::grant::policy(one, &authorization.trust_domain, form)));
     if let Some(forged) = of_several_domains(&authorization.trust_domains().collect::<Vec<_>>()) {
-        deny(&mut policies, listed, forged);
+        deny(&mut policies, (SEVERAL_DOMAINS, listed), forged);
+    }
+    // weft's own proxy gets the holders with its roots, and gRPC matches no subject.
+    if !authorization.revoked.is_empty() && !matches!(form, ListenerForm::OwnProxy | ListenerForm::Proxyless) {
+        deny(&mut policies, (REVOKED, listed), any_of(authorization.revoked.iter().map(revoked).collect()));
     }
     let action = match listed {
         intention::Action::Allow => Action::Allow,
@@ -161,12 +166,22 @@ fn of_several_domains(domains: &[&str]) -> Option<Principal> {
     Some(any_of(std::iter::once(both).chain([left, right].into_iter().filter_map(of_several_domains)).collect()))
 }
 
+/// The callers of a trust domain whose subject names one of these holders. A rule matches the subject like the other names.
+fn revoked((domain, holders): &(String, Vec<String>)) -> Principal {
+    let named = |pattern| {
+        let principal_name = Some(common::pattern(pattern));
+        identified(principal::Identifier::Authenticated(principal::Authenticated { principal_name }))
+    };
+    let subjects = holders.iter().map(|holder| named(TextPattern::Contains(weft_names::holder::in_subject(holder))));
+    all_of(vec![named(TextPattern::Prefix(spiffe::prefix(domain))), any_of(subjects.collect())])
+}
+
 /// Makes policies with the action `listed` deny all requests of some callers.
-fn deny(policies: &mut HashMap<String, Policy>, listed: intention::Action, callers: Principal) {
+fn deny(policies: &mut HashMap<String, Policy>, (name, listed): (&str, intention::Action), callers: Principal) {
     match listed {
         intention::Action::Deny => {
             let (principals, permissions) = (vec![callers], vec![rule(permission::Rule::Any(true))]);
-            policies.insert(SEVERAL_DOMAINS.to_owned(), Policy { principals, permissions, ..Policy::default() });
+            policies.insert(name.to_owned(), Policy { principals, permissions, ..Policy::default() });
         }
         intention::Action::Allow => {
             let others = identified(principal::Identifier::NotId(Box::new(callers)));

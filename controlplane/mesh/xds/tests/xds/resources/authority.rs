@@ -48,7 +48,7 @@ pub(crate) fn real_leaf(ca: &CaState, service: &str) -> Leaf {
     let grant = Grant::of(identity);
     let request = csr::check(&csr::create(&key, &grant).unwrap(), grant).unwrap();
     let signer = Signer::new(ca.active_root().unwrap()).unwrap();
-    let params = LeafParams { serial_number: 7, now: now(), ttl: std::time::Duration::from_secs(3600) };
+    let params = LeafParams { holder: None, serial_number: 7, now: now(), ttl: std::time::Duration::from_secs(3600) };
     signer.sign(&request, params).unwrap().with_key(service.into(), key.private_pem().clone())
 }
 

@@ -1,0 +1,292 @@
+//! `/v1/weft/ca/revocations`: revokes the certificates of tokens, and says who refuses them. The primary datacenter has the rows.
+//!
+//! ```text
+//! deleted token ─> its services in all datacenters ─> row in the CA ─> roots and RBAC of all proxies, secondaries and peers
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use http::StatusCode;
+use tokio::time::Instant;
+use uuid::Uuid;
+use weft_host::{Change, StreamsQuery};
+use weft_mesh::Notice;
+use weft_model::ca::Revocation;
+use weft_model::feature::REVOCABLE_LEAVES;
+use weft_model::{Command, Topic, rfc3339};
+use weft_ordered::CollectOrdered as _;
+use weft_policy::observed::proxies::SyncState;
+use weft_state::holders::{Holding, REVOCABLE_KEY, holder_text, revocations_id};
+use weft_state::{State, StateView};
+
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::members;
+use crate::v1::changes::Wait;
+use crate::wire::changes::ChangeReport;
+use crate::wire::revocation::{LocalCertificates, RevocationRequest, RevocationRow, Revocations};
+
+const PATH: &str = "/v1/weft/ca/revocations";
+const LOCAL: &str = "/v1/weft/ca/certificates";
+
+/// How long Envoy keeps the connections of a listener that it has replaced.
+const DRAIN: Duration = Duration::from_millis(1200);
+
+/// How much longer than its certificates a revocation lasts.
+const CLOCK_ERROR: Duration = Duration::from_secs(3600);
+
+/// The number of proxies that an answer names for each reason, of tokens in a request, and of attempts to write the CA.
+const NAMED_MAX: usize = 1000;
+const TOKENS_MAX: usize = 1000;
+const ATTEMPTS_MAX: usize = 8;
+const SUBJECT_MAX: usize = 256;
+
+const DISTRUST: &str = "`weft connect ca rotate --distrust-old` ends all certificates that were issued so far";
+
+/// Whether the deletion of a token or a machine revokes its certificates.
+pub(crate) fn is_wanted(call: &Call, state: &State) -> Result<bool, ApiError> {
+    if !call.query.has("revoke") {
+        return Ok(state.has_revocable_leaves() && state.first_level() >= REVOCABLE_LEAVES);
+    }
+    let is_wanted = call.flag("revoke")?;
+    if is_wanted && !state.has_revocable_leaves() {
+        return Err(not_revocable());
+    }
+    Ok(is_wanted)
+}
+
+fn not_revocable() -> ApiError {
+    let text = format!(
+        "certificates can only be revoked with {REVOCABLE_KEY} = true in the Config of proxy-defaults. {DISTRUST}"
+    );
+    ApiError::new(StatusCode::CONFLICT, text)
+}
+
+/// Says for how long the certificates of something that was deleted go on working.
+pub(crate) fn note_valid(call: &Call, state: &State, subject: &str) {
+    let lifetime = StateView::new(state).ca().and_then(|ca| weft_ca::config::settings(&ca.value.config).ok());
+    let until = rfc3339(weft_host::now().plus(lifetime.unwrap_or_default().leaf_cert_ttl.0));
+    call.notices
+        .note(Notice::new(subject, format!("its certificates stay valid until {until} at the latest. {DISTRUST}")));
+}
+
+/// Revokes the certificates of deleted tokens. `is_local`: no other datacenter knows the tokens.
+pub(crate) async fn revoke(
+    call: &Call,
+    subject: &str,
+    accessors: BTreeSet<Uuid>,
+    is_local: bool,
+) -> Result<(), ApiError> {
+    let (state, mut requests) = (call.host.store.current(), Vec::new());
+    for accessor_id in accessors {
+        let mut request = RevocationRequest { accessor_id, subject: subject.to_owned(), ..Default::default() };
+        let is_known = complete(call, &state, &mut request, is_local).await;
+        requests.extend((!request.services.is_empty() || !is_known).then_some(request));
+    }
+    if requests.is_empty() {
+        return Ok(());
+    }
+    let again = |one: &RevocationRequest| format!("\n  weft connect ca revoke --accessor-id {}", one.accessor_id);
+    let again = String::from_iter(requests.iter().map(again));
+    let written = match state.place().filter(|place| place.is_secondary()) {
+        Some(place) => members::put(call, &place.primary, PATH, &weft_codec::json::value(&requests)).await,
+        None => write(call, requests).await.map_err(|error| error.text),
+    };
+    written.map_err(|why| {
+        ApiError::failed(format!(
+            "{subject} is deleted, but its certificates are not revoked: {why}. Try again with a global token:{again}"
+        ))
+    })
+}
+
+/// Adds what the datacenters know about the certificates of a token. Returns whether all have answered.
+async fn complete(call: &Call, state: &State, request: &mut RevocationRequest, is_local: bool) -> bool {
+    let mut answers = vec![Ok(held(state, request.accessor_id))];
+    if !is_local {
+        answers
+            .extend(members::ask_all(call, &format!("{LOCAL}?accessor={}", request.accessor_id)).await.into_values());
+    }
+    for found in answers.iter().flatten() {
+        request.services.extend(found.services.iter().cloned());
+        request.valid_seconds = request.valid_seconds.max(found.valid_seconds);
+    }
+    answers.iter().all(Result::is_ok)
+}
+
+fn held(state: &State, accessor: Uuid) -> LocalCertificates {
+    let Holding { services, until, .. } = state.holding(accessor).cloned().unwrap_or_default();
+    let valid_seconds = u32::try_from(until.since(weft_host::now()).as_secs()).unwrap_or(u32::MAX);
+    LocalCertificates { services, valid_seconds, ..LocalCertificates::default() }
+}
+
+/// Revokes the certificates of the tokens in the body.
+pub(crate) async fn put(call: Call) -> Outcome {
+    let mut requests: Vec<RevocationRequest> = call.decode()?;
+    if requests.len() > TOKENS_MAX
+        || requests
+            .iter()
+            .any(|one| one.accessor_id.is_nil() || one.subject.len() > SUBJECT_MAX || one.services.len() > TOKENS_MAX)
+    {
+        let expected =
+            format!("at most {TOKENS_MAX} items, each with an AccessorID and a Subject of at most {SUBJECT_MAX} bytes");
+        return Err(ApiError::bad_request(format!("Request decode failed: expected {expected}")));
+    }
+    call.require_primary()?;
+    let state = call.caught_up().await?;
+    for request in requests.iter_mut().filter(|request| request.services.is_empty()) {
+        complete(&call, &state, request, false).await;
+        if request.services.is_empty() && !state.has_revocable_leaves() {
+            return Err(not_revocable());
+        }
+    }
+    write(&call, requests).await?;
+    Ok(Answer::json(true))
+}
+
+async fn write(call: &Call, requests: Vec<RevocationRequest>) -> Result<(), ApiError> {
+    let mut failure = ApiError::failed("CA is uninitialized");
+    for _ in 0..ATTEMPTS_MAX {
+        let Some(stored) = StateView::new(&*call.caught_up().await?).ca() else { break };
+        let (mut ca, now) = (weft_model::ca::CaState::clone(&stored.value), weft_host::now());
+        let retention = weft_ca::rotation::retention(&ca).map_err(|error| ApiError::failed(error.to_string()))?;
+        ca.revoked.retain(|_, one| one.until > now);
+        for RevocationRequest { accessor_id, services, subject, valid_seconds } in requests.iter().cloned() {
+            let until = now.plus(retention.max(Duration::from_secs(valid_seconds.into()) + CLOCK_ERROR));
+            let subject = if subject.is_empty() { format!("token {accessor_id}") } else { subject };
+            ca.revoked.entry(holder_text(accessor_id)).or_insert(Revocation { services, subject, until });
+        }
+        if ca.revoked.len() > Revocation::COUNT_MAX.max(stored.value.revoked.len()) {
+            return Err(ApiError::new(
+                StatusCode::CONFLICT,
+                format!(
+                    "a mesh can have {} revocations: until one has ended, delete with --revoke=false. {DISTRUST}",
+                    Revocation::COUNT_MAX
+                ),
+            ));
+        }
+        match call.propose(Command::CaUpdate { expected_modify_index: stored.modify_index, ca: Box::new(ca) }).await {
+            Ok(_) => return Ok(()),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+/// Lists the revocations, and who is not known to enforce them. With `wait`, waits until all do.
+pub(crate) async fn list(call: Call) -> Outcome {
+    call.require_primary()?;
+    let (state, wait) = (call.caught_up().await?, Wait::of(&call, "wait")?);
+    let (revoked, duration) =
+        (StateView::untracked(&state).revoked(), if call.query.has("wait") { wait.duration } else { Duration::ZERO });
+    let row = |(holder, one): (&String, &Revocation)| RevocationRow {
+        holder: holder.clone(),
+        subject: one.subject.clone(),
+        services: one.services.clone(),
+        until: rfc3339(one.until),
+    };
+    let mut answer = Revocations { revocations: revoked.iter().map(row).collect(), ..Revocations::default() };
+    let Some(id) = revocations_id(revoked.keys()) else {
+        answer.not_known = everywhere(&call, |found| found.not_enforcing).await?;
+        return Ok(Answer::json(answer));
+    };
+    let (server, deadline) = (call.host.server()?, Instant::now() + duration);
+    let of_peers = async {
+        loop {
+            let mut open = server.datacenters.distribute_revocations(id.clone()).await;
+            open.retain(|one| !one.peer.is_empty() || !one.connected);
+            if open.iter().all(|one| !one.connected) || Instant::now() >= deadline {
+                return open;
+            }
+        }
+    };
+    let (report, peers) =
+        tokio::join!(ChangeReport::of(&call, Change::at(state.touched_at(&Topic::Ca)), duration), of_peers);
+    answer.enforced = report.enforced;
+    for one in &report.open {
+        let place = one.datacenter.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
+        answer.not_known.push(format!("the proxy {} on {}{place}: {}", one.proxy, one.node, one.why));
+    }
+    let unnamed = report.concerned - report.enforced - report.open.len();
+    answer.not_known.extend((unnamed > 0).then(|| format!("{unnamed} more proxies")));
+    let silent = report
+        .datacenters
+        .iter()
+        .flatten()
+        .filter_map(|one| Some(format!("the datacenter {}: {}", one.name, one.unreported.as_ref()?)));
+    answer.not_known.extend(silent);
+    answer.not_known.extend(peers.iter().map(|one| match one.peer.as_str() {
+        "" => format!("the peers of {}: it does not answer", one.datacenter),
+        peer => format!(
+            "the peer {peer} of {}: it has not confirmed them; `weft proxies --lagging` there names its proxies",
+            one.datacenter
+        ),
+    }));
+    answer.not_known.extend(everywhere(&call, |found| found.not_enforcing).await?);
+    if !duration.is_zero() {
+        tokio::time::sleep(DRAIN).await;
+    }
+    Ok(Answer::json(answer))
+}
+
+/// One list of [`LocalCertificates`], from all datacenters.
+pub(super) async fn everywhere(
+    call: &Call,
+    list: fn(LocalCertificates) -> Vec<String>,
+) -> Result<Vec<String>, ApiError> {
+    let mut all = list(here(call).await?);
+    for (name, answer) in members::ask_all::<LocalCertificates>(call, LOCAL).await {
+        match answer {
+            Ok(found) => all.extend(list(found).into_iter().map(|text| format!("in {name}, {text}"))),
+            Err(why) => all.push(format!("the datacenter {name}: {why}")),
+        }
+    }
+    Ok(all)
+}
+
+pub(crate) async fn local(call: Call) -> Outcome {
+    let Some(text) = call.query.get("accessor") else { return here(&call).await.map(Answer::json) };
+    let accessor =
+        text.parse().map_err(|_| ApiError::bad_request(format!("accessor {text:?} is invalid: expected a UUID")))?;
+    Ok(Answer::json(held(&*call.caught_up().await?, accessor)))
+}
+
+async fn here(call: &Call) -> Result<LocalCertificates, ApiError> {
+    let state = call.caught_up().await?;
+    let (view, query) =
+        (StateView::untracked(&state), StreamsQuery { index: state.touched_at(&Topic::Ca), records: false });
+    let (_, streams) = call.host.server()?.proxies.streams(query).await;
+    let mut by_proxy = BTreeMap::<_, Vec<_>>::new();
+    streams.iter().for_each(|stream| by_proxy.entry((&stream.node, &stream.id)).or_default().push(stream));
+    // A secondary signs with a former root until it has the intermediate of the new one.
+    let ca = view.primary_roots().filter(|_| state.is_secondary()).or_else(|| Some(view.ca()?.value));
+    let active: BTreeSet<_> = ca.iter().filter_map(|ca| Some(ca.active_root()?.id.clone())).collect_ordered();
+    let mut found = LocalCertificates::default();
+    if state.has_unrevocable_leaves(weft_host::now()) {
+        found.not_enforcing.push(format!(
+            "the certificates that were issued without {REVOCABLE_KEY}: they name no holder. {DISTRUST}"
+        ));
+    }
+    for (node, service) in view.registrations() {
+        let streams = by_proxy.remove(&(node, &service.id)).unwrap_or_default();
+        let (name, is_proxy) =
+            (format!("{} on {node}", service.id), service.proxy_identity().is_some() && !service.native);
+        let obstacle = streams
+            .iter()
+            .find_map(|stream| stream.ignores_revocations())
+            .or(service.native.then_some("it is Connect-native"));
+        found.not_enforcing.extend(obstacle.map(|why| format!("{name}: {why}, and does not check for revocations")));
+        if is_proxy && streams.is_empty() {
+            found.not_replaced.push(format!("{name}: it is not connected"));
+        } else if streams
+            .iter()
+            .any(|stream| !stream.leaf_roots.is_subset(&active) || stream.state != SyncState::InStep)
+        {
+            found.not_replaced.push(format!("{name}: it does not have its new certificate yet"));
+        }
+    }
+    found.not_enforcing.truncate(NAMED_MAX);
+    found.not_replaced.truncate(NAMED_MAX);
+    Ok(found)
+}

@@ -1,0 +1,54 @@
+//! Revoked certificates.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use weft_model::ServiceName;
+
+/// The certificates of one token.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RevocationRequest {
+    #[serde(rename = "AccessorID")]
+    pub accessor_id: Uuid,
+    /// The services for which another datacenter knows that the token has certificates.
+    pub services: BTreeSet<ServiceName>,
+    pub subject: String,
+    /// For how long another datacenter knows that they are valid.
+    pub valid_seconds: u32,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RevocationRow {
+    pub holder: String,
+    pub subject: String,
+    pub services: BTreeSet<ServiceName>,
+    pub until: String,
+}
+
+/// The response of `/v1/weft/ca/revocations`.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Revocations {
+    pub revocations: Vec<RevocationRow>,
+    /// The number of proxies in the federation that refuse all these certificates.
+    pub enforced: usize,
+    /// Each proxy, program, datacenter and peer for which that is not known, with the reason.
+    pub not_known: Vec<String>,
+}
+
+/// What one datacenter knows about the certificates of its proxies.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct LocalCertificates {
+    /// The services for which the token in the query has got certificates.
+    pub services: BTreeSet<ServiceName>,
+    /// For how long these certificates are valid.
+    pub valid_seconds: u32,
+    /// The proxies and programs that accept a revoked certificate.
+    pub not_enforcing: Vec<String>,
+    /// The proxies that may still have a certificate of a former root.
+    pub not_replaced: Vec<String>,
+}

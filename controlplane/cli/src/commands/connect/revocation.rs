@@ -1,0 +1,115 @@
+//! `weft connect ca revoke` and `revocations`, and the flags with which a deletion revokes certificates.
+
+use std::time::Duration;
+
+use serde_json::json;
+use weft_api::wire::revocation::{RevocationRow, Revocations};
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE};
+use weft_client::{Client, HttpFlags};
+use weft_model::GoDuration;
+
+use crate::output::{self, QueryFlags, printable};
+use crate::view::FOUND_FAULT;
+
+const PATH: &str = "/v1/weft/ca/revocations";
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct RevokeFlags {
+    /// Revoke the certificates too [default: true in a cluster that version 0.3 or later has created]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    revoke: Option<bool>,
+    #[command(flatten)]
+    pub(crate) wait: RevocationWait,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct RevocationWait {
+    /// Wait until every proxy refuses the certificates; exit code 2 means that this is not known of some
+    #[arg(long)]
+    wait: bool,
+    /// Longest time of --wait
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = GoDuration::parse)]
+    timeout: GoDuration,
+}
+
+/// Revoke the certificates that a token has got, also a deleted one
+///
+/// "weft machine remove" and "weft acl token delete" do this too. The token gets no further certificate.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  weft connect ca revoke --accessor-id 59f86a9b-d3b6-166c-32a0-be4ab2f94caa --wait")]
+pub(crate) struct Revoke {
+    /// Accessor ID of the token
+    #[arg(long, value_name = "UUID")]
+    accessor_id: uuid::Uuid,
+    #[command(flatten)]
+    wait: RevocationWait,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+impl RevokeFlags {
+    /// The client for the deletion. A wait needs a revocation.
+    pub(crate) fn add_to(&self, client: Client) -> Client {
+        let wanted = self.revoke.or(self.wait.wait.then_some(true));
+        client.writing_with("revoke", wanted.map(|wanted| wanted.to_string()).as_slice())
+    }
+
+    pub(crate) async fn finish(&self, client: &Client) -> CommandResult {
+        if self.revoke == Some(false) { Ok(DONE) } else { self.wait.finish(client).await }
+    }
+}
+
+impl RevocationWait {
+    async fn finish(&self, client: &Client) -> CommandResult {
+        if self.wait { wait(client, self.timeout).await } else { Ok(DONE) }
+    }
+}
+
+impl Revoke {
+    pub(super) async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.http.client(env)?;
+        client
+            .put(PATH)
+            .json(json!([{ "AccessorID": self.accessor_id }]))
+            .send()
+            .await
+            .context("Error revoking the certificates")?;
+        output::print(&format!("Revoked the certificates of the token {}.", self.accessor_id))?;
+        self.wait.finish(&client).await
+    }
+}
+
+async fn wait(client: &Client, time: GoDuration) -> CommandResult {
+    let request = client.get(PATH).param("wait", &time.to_string()).timeout(time.0 + Duration::from_secs(30));
+    let answer: Revocations = request.read().await.context("Error waiting for the proxies")?;
+    output::print(&enforcement(&answer))?;
+    Ok(if answer.not_known.is_empty() { DONE } else { FOUND_FAULT })
+}
+
+pub(super) async fn list(query: &QueryFlags, env: &Env) -> CommandResult {
+    let row =
+        |one: &RevocationRow| [one.subject.clone(), output::joined(&one.services, ", "), output::time(&one.until)];
+    let text = |answer: &Revocations| match answer.revocations.as_slice() {
+        [] => enforcement(answer),
+        all => output::table_with_heading(["Revoked", "Services", "Until"], all.iter().map(row)) + &enforcement(answer),
+    };
+    let mut is_known = true;
+    let code = query
+        .print(env, PATH, "Error listing the revocations", |answer: &Revocations| {
+            is_known = answer.not_known.is_empty();
+            text(answer)
+        })
+        .await?;
+    Ok(if is_known { code } else { FOUND_FAULT })
+}
+
+fn enforcement(answer: &Revocations) -> String {
+    let open = answer.not_known.iter().map(|text| format!("Not known for {}", printable(text)));
+    let all = if answer.not_known.is_empty() { "all " } else { "" };
+    let first = match answer.revocations.is_empty() {
+        true => "No certificate is revoked.".to_owned(),
+        false => format!("The revoked certificates are refused by {all}{} proxies.", answer.enforced),
+    };
+    Vec::from_iter(std::iter::once(first).chain(open)).join("\n")
+}
