@@ -13,7 +13,7 @@ unset MAKEFLAGS
 form=${1:-}
 case $form in
     nightly)
-        stages=(build release clients stack outside ui-endurance real-servers slow-tests gateways kubernetes conformance conformance-envoy
+        stages=(build release clients stack outside ui-endurance real-servers slow-tests gateways teams kubernetes conformance conformance-envoy
             without-k8s sim fuzz-api fuzz measuring-tests deadlines upgrades jepsen wan-outage enforced recovery selftest compare)
         ;;
     soak)
@@ -45,6 +45,7 @@ run() {
         measuring-tests) shipped ignored_tests "$measuring" --no-capture ;;
         deadlines) WEFT_DEADLINES=1 shipped scripts/test.sh --test-threads 1 -E "binary(e2e) & test(/^($(timed_modules))::/)" ;;
         gateways) for proxies in weft envoy swapped; do $(size shipped '') gateway_tests $proxies || return; done ;;
+        teams) seq 100 | shipped xargs -P 3 -I{} env WEFT_SEED={} scripts/test.sh --run-ignored only -E 'test(teams::actions::)' ;;
         without-k8s) cargo clippy -p weft --no-default-features --locked --target-dir "$CARGO_TARGET_DIR/check" -- -D warnings ;;
         upgrades) make upgrades FROM="$(size "$(scripts/releases.sh | tail -n 1)" '')" ;;
         jepsen) make jepsen ;;
@@ -64,7 +65,7 @@ run() {
 group() {
     case $1 in
         build | release) echo first ;;
-        clients | stack | outside | ui-endurance | real-servers | slow-tests | gateways) echo tests ;;
+        clients | stack | outside | ui-endurance | real-servers | slow-tests | gateways | teams) echo tests ;;
         kubernetes | conformance | conformance-envoy) echo cluster ;;
         without-k8s | sim | fuzz-api | fuzz) echo spare ;;
         *) echo alone ;;

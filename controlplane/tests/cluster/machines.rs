@@ -2,77 +2,16 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
 use weft_settings::MachineToken;
 use weft_testkit::{
-    Backend, Cluster, Process, SECOND, Server, Setup, Sidecar, binary, envoy_binary, free_port, run, tcp, until,
-    until_ok,
+    Backend, Process, SECOND, Server, Setup, Sidecar, binary, envoy_binary, free_port, tcp, until, until_ok,
 };
 
-/// A server with the files of `weft init`.
-struct Datacenter {
-    cluster: Cluster,
-    config: PathBuf,
-    management: String,
-}
-
-impl Datacenter {
-    async fn start() -> Self {
-        let mut cluster = Cluster::start(0);
-        let (config, mut setup) = (cluster.path().join("weft.d"), cluster.alone(1));
-        weft(&format!("init --config-dir {} --data-dir {}", config.display(), setup.data_dir.display())).await.unwrap();
-        setup.more = vec!["--config-dir".to_owned(), config.display().to_string()];
-        cluster.add(setup);
-        cluster.servers[0].leader().await;
-        let management = read(config.join("management.token"));
-        Self { cluster, config, management }
-    }
-
-    fn server(&mut self) -> &mut Server {
-        &mut self.cluster.servers[0]
-    }
-
-    /// Runs a command as the operator.
-    async fn weft(&self, line: &str) -> Result<String, String> {
-        on(&self.cluster.servers[0], &format!("{line} --token {}", self.management)).await
-    }
-
-    async fn token(&self, flags: &str) -> String {
-        self.weft(&format!("machine token --for {flags}")).await.unwrap()
-    }
-
-    /// The setup of an agent that has only a join token, saved as Windows does, and these services.
-    fn machine(&self, number: u8, name: &str, token: &str, services: Value) -> Setup {
-        let dir = self.cluster.path().join(format!("config{number}"));
-        fs::create_dir_all(&dir).unwrap();
-        fs::write(dir.join("join.token"), format!("\u{feff}{}\r\n", token.trim())).unwrap();
-        fs::write(dir.join("services.json"), json!({ "services": services }).to_string()).unwrap();
-        let more = vec!["--config-dir".to_owned(), dir.display().to_string()];
-        Setup { name: name.to_owned(), is_server: false, expect: 0, more, ..self.cluster.alone(number) }
-    }
-
-    async fn join(&self, setup: Setup) -> Server {
-        let agent = Server::start(setup, self.cluster.path());
-        agent.leader().await;
-        agent
-    }
-
-    async fn until(&self, path: &str, fits: impl Fn(&Value) -> bool) -> Value {
-        self.cluster.servers[0].until(&format!("{path}?token={}", self.management), fits).await
-    }
-
-    async fn delete_token(&self, secret: &str) {
-        let token = self.cluster.servers[0].get(&format!("/v1/acl/token/self?token={secret}")).await;
-        self.weft(&format!("acl token delete --id {}", token["AccessorID"].as_str().unwrap())).await.unwrap();
-    }
-
-    async fn knows(&self, secret: &str) -> bool {
-        self.cluster.servers[0].ask(&format!("/v1/acl/token/self?token={secret}")).await.is_ok()
-    }
-}
+use crate::secured::{Datacenter, logged, on, read, service_token, weft};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_token_changes_nothing_and_no_token_is_stored_or_logged() {
@@ -272,8 +211,7 @@ async fn a_machine_returns_after_a_restart_a_rebuild_and_a_new_join_secret() {
 async fn a_service_whose_token_was_deleted_does_not_stay_healthy() {
     let dc = Datacenter::start().await;
     let agent = dc.join(dc.machine(2, "m1", &dc.token("m1").await, json!([]))).await;
-    let token = dc.weft("acl token create --service-identity web --format json").await.unwrap();
-    let token = serde_json::from_str::<Value>(&token).unwrap()["SecretID"].as_str().unwrap().to_owned();
+    let token = dc.acl_token("--service-identity web").await;
     let web = json!({"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}}).to_string();
     agent.put(&format!("/v1/agent/service/register?token={token}"), &web).await;
     dc.until("/v1/health/checks/web", |checks| checks[0]["Status"] == "passing").await;
@@ -326,25 +264,4 @@ async fn init_writes_all_files_or_none_and_a_secondary_restarts_without_its_toke
         secondary.restart();
         secondary.get(&of_primary).await;
     }
-}
-
-async fn weft(line: &str) -> Result<String, String> {
-    let output = run(&line.split(' ').collect::<Vec<_>>()).await;
-    if output.code == 0 { Ok(output.stdout) } else { Err(output.stderr) }
-}
-
-async fn on(agent: &Server, line: &str) -> Result<String, String> {
-    weft(&format!("{line} --http-addr {}", agent.setup.http_address())).await
-}
-
-async fn logged(agent: &Server, words: &str) {
-    until(words, 20 * SECOND, async || agent.log().contains(words)).await;
-}
-
-fn service_token(agent: &Server, service: &str) -> String {
-    read(agent.setup.data_dir.join(format!("service-tokens/{service}.service-token")))
-}
-
-fn read(file: PathBuf) -> String {
-    fs::read_to_string(file).unwrap().trim().to_owned()
 }
