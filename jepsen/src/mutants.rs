@@ -41,14 +41,14 @@ const fn quick(mutant: Mutant) -> Mutant {
 /// flap; `rot` runs W2 and damages the disk of one of two servers that hold writes which the third has missed;
 /// `operator` runs W10 alone, because a restore replaces all keys; `upgrade` starts with servers of the released
 /// version; `federation` runs W11 in two datacenters; `enforced` runs W6 with faults of the sidecars too; `tokens`
-/// runs W9; `recovery` runs W12; `purge` runs W13.
+/// runs W9; `recovery` runs W12; `purge` runs W13; `revocation` runs W14.
 ///
 /// M6 (`LateLogTruncation`) is missing: it needs a crash between a truncation of the log and the first entries
 /// after it, which simulated clusters hit and real ones hardly ever do. M16 (`RootWithoutCrossSigning`) is missing
 /// too: it needs a proxy that misses a new root while another one gets a leaf of it, and no fault cuts off a single
 /// proxy. M26 (`UnconfirmedStream`) needs a proxy that moves to a server at the moment at which that server lags; the
 /// `cluster` tests arrange this.
-pub const MUTANTS: [Mutant; 30] = [
+pub const MUTANTS: [Mutant; 31] = [
     quick(mutant("M1", "AckAppendBeforeSync", "a log append is acknowledged before it is synced", "S2", "C2")),
     mutant("M2", "AckVoteBeforeSync", "a vote is answered before it is synced", "S2", "C8"),
     mutant("M3", "AckWriteBeforeCommit", "a write is acknowledged before it is committed", "S1", "C1"),
@@ -107,6 +107,7 @@ pub const MUTANTS: [Mutant; 30] = [
     )
     .under(&["rebuild-primary-old", "rebuild-secondary-old"]),
     mutant("M33", "PurgeDeletesLiveEntry", "a purge deletes the first entry that must stay", "purge", "C10"),
+    mutant("M34", "RevocationIsIgnored", "proxies get no revoked certificates", "revocation", "C15"),
 ];
 
 impl Mutant {

@@ -16,6 +16,7 @@ pub mod process;
 pub mod raft_invariants;
 pub mod recovery;
 pub mod restore;
+pub mod revocation;
 pub mod set;
 pub mod slowness;
 #[cfg(test)]
@@ -45,6 +46,7 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::new(federation::Federation),
         Box::new(tokens::Tokens),
         Box::new(mesh::Mesh),
+        Box::new(revocation::Revocation),
         Box::new(coverage::Coverage),
     ]
 }

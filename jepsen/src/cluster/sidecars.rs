@@ -55,7 +55,9 @@ impl Service {
         self.address(0)
     }
 
-    fn public_listener(self) -> SocketAddr {
+    /// The address at which this service's sidecar accepts mutual TLS.
+    #[must_use]
+    pub fn public_listener(self) -> SocketAddr {
         self.address(1)
     }
 

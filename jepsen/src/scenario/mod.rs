@@ -97,13 +97,13 @@ impl Scenario {
     /// Whether a workload needs services with sidecars.
     #[must_use]
     pub fn has_sidecars(&self) -> bool {
-        self.workloads.iter().any(|name| name == "authz")
+        self.workloads.iter().any(|name| name == "authz" || name == "revocation")
     }
 
     /// Whether a workload needs servers with access control.
     #[must_use]
     pub fn has_acls(&self) -> bool {
-        self.workloads.iter().any(|name| name == "tokens")
+        self.workloads.iter().any(|name| name == "tokens" || name == "revocation")
     }
 
     /// Whether a fault of the test scenario has this requirement.

@@ -1,5 +1,5 @@
-//! The table of test scenarios. Every change must pass `S1` to `S9`, `federation`, `tokens` and `purge`; the others
-//! run at night or for the self-test.
+//! The table of test scenarios. Every change must pass `S1` to `S9`, `federation`, `tokens`, `revocation` and `purge`;
+//! the others run at night or for the self-test.
 
 use super::Scenario;
 use crate::nemesis::{FAULTS, Need};
@@ -20,6 +20,7 @@ pub static SCENARIOS: &[(&str, bool, Build)] = &[
     ("S9", true, s9),
     ("federation", true, federation),
     ("tokens", true, tokens),
+    ("revocation", true, revocation),
     ("purge", true, purge),
     ("wan-outage", false, wan_outage),
     ("enforced", false, enforced),
@@ -105,6 +106,14 @@ fn federation() -> Scenario {
 fn tokens() -> Scenario {
     let what = "requests with live and deleted ACL tokens while servers pause, are partitioned and are killed";
     Scenario::new("tokens", what, &["tokens"], &["pause", "partition", "kill"], 30).both(&["F3"])
+}
+
+fn revocation() -> Scenario {
+    let what = "calls with copied keys that are being revoked, while servers pause, are partitioned and are killed";
+    let mut scenario = Scenario::new("revocation", what, &["revocation"], &["pause", "partition", "kill"], 45);
+    // A report is complete only once the sidecars have found a server again.
+    scenario.rest_ms = 4000;
+    scenario.both(&["F3"])
 }
 
 fn purge() -> Scenario {

@@ -19,6 +19,7 @@ pub mod mesh;
 pub mod modes;
 pub mod operator;
 pub mod register;
+pub mod revocation;
 pub mod session;
 pub mod set;
 pub mod spec;
@@ -58,6 +59,7 @@ pub fn named(name: &str, system: &str) -> Option<Arc<dyn Workload>> {
         "mesh" if weft => Some(Arc::new(mesh::MeshWorkload)),
         "modes" if weft => Some(Arc::new(modes::ModesWorkload::default())),
         "operator" if weft => Some(Arc::new(operator::OperatorWorkload::default())),
+        "revocation" if weft => Some(Arc::new(revocation::RevocationWorkload::default())),
         "tokens" if weft => Some(Arc::new(tokens::TokensWorkload::default())),
         "watch" if weft => Some(Arc::new(watch::WatchWorkload::default())),
         "register" => Some(Arc::new(register::RegisterWorkload::new(store))),

@@ -101,16 +101,7 @@ impl Workload for TokensWorkload {
     }
 
     fn prepare<'a>(&'a self, session: &'a mut Session) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            for _ in 0..SETUP_TRIES {
-                let response = ask(session, MANAGEMENT, Method::GET, "/v1/acl/token/self", String::new()).await;
-                if response.is_ok_and(|reply| reply.status == 200) {
-                    return Ok(());
-                }
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-            bail!("the leader has not created the management token")
-        })
+        Box::pin(wait_for_management(session))
     }
 
     fn step<'a>(&'a self, session: &'a mut Session) -> BoxFuture<'a, Result<Step>> {
@@ -147,6 +138,17 @@ impl Workload for TokensWorkload {
     }
 }
 
+pub(super) async fn wait_for_management(session: &mut Session) -> Result<()> {
+    for _ in 0..SETUP_TRIES {
+        let response = ask(session, MANAGEMENT, Method::GET, "/v1/acl/token/self", String::new()).await;
+        if response.is_ok_and(|reply| reply.status == 200) {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    bail!("the leader has not created the management token")
+}
+
 /// Creates or deletes a token. Returns whether that was acknowledged.
 async fn manage(session: &mut Session, kind: &str, token: Token, method: Method, path: &str, body: String) -> bool {
     let pending = session.invoke(kind, &token.accessor.to_string(), Value::Null);
@@ -156,7 +158,7 @@ async fn manage(session: &mut Session, kind: &str, token: Token, method: Method,
     done.end(session, pending, |done| json!(done)) == Some(true)
 }
 
-async fn ask(session: &mut Session, secret: &str, method: Method, path: &str, body: String) -> ReplyResult {
+pub(super) async fn ask(session: &mut Session, secret: &str, method: Method, path: &str, body: String) -> ReplyResult {
     let (headers, timeout) = (vec![("x-consul-token".to_owned(), secret.to_owned())], session.timeout());
     session.send(Request { method, path: path.to_owned(), headers, body: body.into(), timeout }).await
 }

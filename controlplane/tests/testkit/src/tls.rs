@@ -1,5 +1,6 @@
 //! A TLS client without a sidecar, which connects to a sidecar's public port with any certificate or none.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SanType};
@@ -87,9 +88,18 @@ impl Handshake {
         Self::connect(port, config_of(provider, Some(identity), &[version])).await
     }
 
+    /// Connects with TLS 1.3 to a sidecar at any address.
+    pub async fn dial_at(address: SocketAddr, identity: &Identity) -> Result<Self, String> {
+        Self::connect_to(address, any_server(Some(identity))).await
+    }
+
     async fn connect(port: u16, config: ClientConfig) -> Result<Self, String> {
+        Self::connect_to(([127, 0, 0, 1], port).into(), config).await
+    }
+
+    async fn connect_to(address: SocketAddr, config: ClientConfig) -> Result<Self, String> {
         let connector = TlsConnector::from(Arc::new(config));
-        let tcp = TcpStream::connect(("127.0.0.1", port)).await.map_err(|error| error.to_string())?;
+        let tcp = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
         tcp.set_nodelay(true).map_err(|error| error.to_string())?;
         let name = ServerName::try_from("api.default.dc1.internal").unwrap();
         let handshake = tokio::time::timeout(TIMEOUT, connector.connect(name, tcp)).await;
