@@ -84,6 +84,10 @@ impl Step {
                     .sign_csr((&service, &shared.acl.or_default(&token)), &signing_request, &current)
                     .await;
                 let mut issued = issued.inspect_err(|_| held.note_failure()).map_err(status)?;
+                // The leaf of a token that was deleted meanwhile would name no holder.
+                if shared.acl.enabled() && shared.acl.bearer(&token, &shared.store.current()).is_err() {
+                    return Err(Status::permission_denied("ACL not found"));
+                }
                 held.set([(issued.validity.clone(), issued.root_id.clone())]);
                 let response = IssueResponse { certificate_chain: issued.chain.take().unwrap_or_default() };
                 Ok(Some((response, Self::Wait { shared, issued, _held: held })))
