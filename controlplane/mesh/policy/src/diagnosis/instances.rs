@@ -105,6 +105,13 @@ fn without_instance(case: &Case<'_>, target: &Target) -> Step {
 pub(super) fn without_sidecar(case: &Case<'_>, service: &ServiceName) -> Step {
     let instances = case.view.instances(service);
     let Some(instance) = instances.first() else {
+        let mut all = case.view.registered_services().filter_map(|one| one.proxy_identity());
+        if let Some(other) = all.find(|name| name.local() == service.local() && *name != service && case.reads(name)) {
+            let message =
+                format!("{service} is not registered in {}: did you mean {other}?", case.mesh.scope().datacenter);
+            let advice = "If so, give the upstream a destination_namespace. If not, register the service.";
+            return Step::failed("not-registered", message, advice);
+        }
         let hint = case.meant(service.as_str()).map(|name| format!(": did you mean {name}?")).unwrap_or_default();
         let message = format!("{service} is not registered in {}{hint}", case.mesh.scope().datacenter);
         let advice =
