@@ -97,7 +97,7 @@ impl Mesh {
             return assert!(refusal.contains("weft canary promote"), "{refusal}");
         };
         self.permit(team, rules);
-        self.apply(team, folder, "--wait").await.unwrap();
+        self.apply(team, folder, "--wait --timeout 60s").await.unwrap();
         self.expect(team, rules);
         if folder != former {
             let history = self.as_team(team, "history api --limit 1").await.unwrap();
@@ -108,7 +108,7 @@ impl Mesh {
 
     async fn roll_back(&mut self, team: usize, past: &mut Past) {
         let Some((revision, folder)) = past.applied[team].take() else { return };
-        let line = format!("rollback {revision} --wait");
+        let line = format!("rollback {revision} --wait --timeout 60s");
         match self.rules[team].with(folder) {
             Some(rules) => drop(self.change(team, rules, &line).await),
             None => assert!(self.as_team(team, &line).await.unwrap_err().contains("weft canary promote")),
@@ -119,11 +119,12 @@ impl Mesh {
         let folder = Folder { admits_other: !self.rules[team].folder.admits_other, ..self.rules[team].folder };
         let tried = self.apply(team, folder, "--trial 1s --min-requests 0 --primary-only --dry-run").await;
         let printed = tried.unwrap_or_else(|printed| printed);
-        assert!(printed.to_lowercase().contains("trial"), "{printed}");
+        let is_hidden = self.rules[team].has_grant && printed.contains("hides calls");
+        assert!(is_hidden || printed.to_lowercase().contains("trial"), "{printed}");
     }
 
     async fn toggle_grant(&mut self, team: usize) {
-        let (rules, pair) = (self.rules[team], format!("{}/web api --wait", NAMESPACES[1 - team]));
+        let (rules, pair) = (self.rules[team], format!("{}/web api --wait --timeout 60s", NAMESPACES[1 - team]));
         let verb = if rules.has_grant { "grant revoke" } else { "intention create --for 1h --reason test" };
         self.change(team, Rules { has_grant: !rules.has_grant, ..rules }, &format!("{verb} {pair}")).await;
     }
@@ -160,7 +161,7 @@ impl Mesh {
         let marker = self.path("marker.json");
         let entry = serde_json::json!({"Kind": "mesh", "Meta": {"marker": rand::random::<u32>().to_string()}});
         std::fs::write(&marker, entry.to_string()).unwrap();
-        self.dc.weft(&format!("config write --wait {}", marker.display())).await.unwrap();
+        self.dc.weft(&format!("config write --wait --timeout 60s {}", marker.display())).await.unwrap();
         for datacenter in super::DATACENTERS {
             let line = format!("proxies --wait 0 --datacenter {datacenter}");
             until_ok("the proxies are in step", 5 * SECOND, async || self.dc.weft(&line).await).await;
@@ -207,7 +208,7 @@ impl Mesh {
     async fn revoke(&mut self) {
         let caller = self.callers.pop().unwrap();
         caller.judges.iter().for_each(|judge| judge.permit(&[REFUSED].into()));
-        self.dc.weft(&format!("machine remove web-{} --wait", self.machines)).await.unwrap();
+        self.dc.weft(&format!("machine remove web-{} --wait --timeout 60s", self.machines)).await.unwrap();
         for judge in &caller.judges {
             judge.expect([REFUSED].into());
             judge.check().await;

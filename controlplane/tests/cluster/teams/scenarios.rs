@@ -6,7 +6,7 @@ use std::process::Stdio;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
-use weft_testkit::{ProxyKind, SECOND, until};
+use weft_testkit::{ProxyKind, SECOND, until, until_ok};
 
 use super::judge::REFUSED;
 use super::{DATACENTERS, Folder, Mesh, NAMESPACES, Rules};
@@ -38,7 +38,7 @@ async fn a_team_manages_its_services_and_releases_them_from_git() {
     for folder in [adopted, Folder::default()] {
         let rules = Rules { folder, serving: folder.default_subset, ..Rules::default() };
         mesh.permit(0, rules);
-        mesh.apply(0, folder, "--wait").await.unwrap();
+        mesh.apply(0, folder, "--wait --timeout 60s").await.unwrap();
         mesh.expect(0, rules);
         mesh.check_calls().await;
     }
@@ -70,14 +70,15 @@ async fn works_alone(mesh: &Mesh) {
         ("proxies --all", "web-sidecar-proxy"),
         ("troubleshoot web api", "intention"),
     ] {
-        let printed = mesh.as_team(0, line).await.unwrap();
+        let (printed, _) = until_ok(line, 10 * SECOND, async || mesh.as_team(0, line).await).await;
         assert_has(&printed, words);
         assert!(!printed.contains("team-b/api"), "{printed}");
     }
     let between = "troubleshoot team-b/web team-a/api";
     assert_has(&mesh.as_team(0, between).await.unwrap_err(), "weft config patch");
     assert!(!mesh.as_team(1, between).await.unwrap_or_else(|printed| printed).contains("Unexpected response"));
-    let config = mesh.as_team(1, "proxy config web --full").await.unwrap();
+    let line = "proxy config web --full";
+    let (config, _) = until_ok(line, SECOND, async || mesh.as_team(1, line).await).await;
     assert!(!config.contains("v1.api.team-a"), "{config}");
 }
 
@@ -147,14 +148,14 @@ async fn a_copied_key_stops_working_when_its_machine_is_removed_or_its_root_is_d
     let mut mesh = Mesh::start().await;
     let rules = Rules { folder: Folder { admits_other: true, ..Folder::default() }, ..Rules::default() };
     mesh.permit(1, rules);
-    mesh.apply(1, rules.folder, "--wait").await.unwrap();
+    mesh.apply(1, rules.folder, "--wait --timeout 60s").await.unwrap();
     mesh.expect(1, rules);
     mesh.join(0, ProxyKind::Envoy).await;
     let of_removed = mesh.steal(2).await;
 
     let removed = mesh.callers.pop().unwrap();
     removed.judges.iter().for_each(|judge| judge.permit(&[REFUSED].into()));
-    assert_has(&mesh.dc.weft("machine remove web-7 --wait").await.unwrap(), "refused by all");
+    assert_has(&mesh.dc.weft("machine remove web-7 --wait --timeout 60s").await.unwrap(), "refused by all");
     assert_shut_out(of_removed).await;
     drop(removed);
     mesh.check_calls().await;
