@@ -274,6 +274,11 @@ async fn a_gateway_resolves_wildcards_and_reaches_networks() {
         machine.agent.get("/v1/weft/edges?to=far").await["Edges"][0]["From"] == "web"
     })
     .await;
+    until_ok("troubleshoot sees the calls", 10 * SECOND, async || {
+        let printed = run(&["troubleshoot", "web", "far", "--http-addr", &machine.agent.address()]).await.stdout;
+        if printed.contains("has answered the last calls") { Ok(()) } else { Err(printed) }
+    })
+    .await;
     machine.destination("closer", &["a.files.test"], &[80]).await;
     assert_eq!(call(WEB, "http://a.files.test").await, "10.79.0.3");
     machine.a_deny_closes_connections("far").await;

@@ -16,10 +16,62 @@ const SWEEP_EVERY: Duration = Duration::from_secs(60);
 const OF_SERVICE_MAX: usize = 200;
 const ALL_MAX: usize = 20_000;
 
+/// Counts are kept for each second at first, and for each minute from this age on.
+const EXACT_FOR: Duration = Duration::from_secs(60);
+
+/// What happened to the connections of a row in one second or minute.
+#[derive(Clone, Copy, Default)]
+struct Counts {
+    last: Timestamp,
+    opened: u32,
+    refused: u32,
+    /// Whether a proxy has reported an open connection again.
+    is_open: bool,
+}
+
+struct Row {
+    /// Without its counts.
+    call: OutsideCall,
+    /// The oldest first.
+    counts: Vec<Counts>,
+}
+
+impl Row {
+    fn count(&mut self, kind: AccessLogType, now: Timestamp) {
+        let (opened, is_open) = (kind == AccessLogType::TcpUpstreamConnected, kind == AccessLogType::TcpPeriodic);
+        self.counts.retain(|one| now.since(one.last) < KEPT);
+        self.counts.push(Counts { last: now, opened: opened.into(), refused: (!opened && !is_open).into(), is_open });
+        let period = |one: &Counts| {
+            let second = one.last.since(Timestamp::default()).as_secs();
+            if now.since(one.last) < EXACT_FOR { (false, second) } else { (true, second / 60) }
+        };
+        self.counts.dedup_by(|next, sum| {
+            let is_same = period(next) == period(sum);
+            if is_same {
+                (sum.last, sum.is_open) = (next.last, sum.is_open || next.is_open);
+                sum.opened = sum.opened.saturating_add(next.opened);
+                sum.refused = sum.refused.saturating_add(next.refused);
+            }
+            is_same
+        });
+        self.call.last = now;
+    }
+
+    /// A connection that was opened before the window and is still open counts once.
+    fn within(&self, window: Duration, now: Timestamp) -> Option<OutsideCall> {
+        let counts = || self.counts.iter().filter(|one| now.since(one.last) <= window);
+        counts().next()?;
+        let opened: u64 = counts().map(|one| u64::from(one.opened)).sum();
+        let connections = opened.max(counts().any(|one| one.is_open).into());
+        let refused = counts().map(|one| u64::from(one.refused)).sum();
+        Some(OutsideCall { connections, refused, ..self.call.clone() })
+    }
+}
+
 /// The rows of each service, by their host and port.
 #[derive(Default)]
 pub(super) struct OutsideTable {
-    services: BTreeMap<ServiceName, BTreeMap<(String, u16), OutsideCall>>,
+    services: BTreeMap<ServiceName, BTreeMap<(String, u16), Row>>,
     size: usize,
     swept: Timestamp,
 }
@@ -43,7 +95,7 @@ impl OutsideTable {
         now: Timestamp,
     ) {
         if now.since(self.swept).max(self.swept.since(now)) >= SWEEP_EVERY {
-            self.services.values_mut().for_each(|rows| rows.retain(|_, row| now.since(row.last) < KEPT));
+            self.services.values_mut().for_each(|rows| rows.retain(|_, row| now.since(row.call.last) < KEPT));
             self.services.retain(|_, rows| !rows.is_empty());
             (self.size, self.swept) = (self.services.values().map(BTreeMap::len).sum(), now);
         }
@@ -53,31 +105,39 @@ impl OutsideTable {
         let (key, name) = if has_room { (key, name) } else { Default::default() };
         self.size += usize::from(!rows.contains_key(&key));
         let port = key.1;
-        let row =
-            rows.entry(key).or_insert_with(|| OutsideCall { from: from.clone(), name, port, ..OutsideCall::default() });
-        row.addresses.extend((has_room && row.addresses.len() < OutsideCall::ADDRESSES_MAX).then_some(address));
-        row.last = now;
-        if kind == AccessLogType::TcpUpstreamConnected || (kind == AccessLogType::TcpPeriodic && row.connections == 0) {
-            row.connections += 1;
-        } else if kind != AccessLogType::TcpPeriodic {
-            row.refused += 1;
-        }
+        let call = || OutsideCall { from: from.clone(), name, port, ..OutsideCall::default() };
+        let row = rows.entry(key).or_insert_with(|| Row { call: call(), counts: Vec::new() });
+        let addresses = &mut row.call.addresses;
+        addresses.extend((has_room && addresses.len() < OutsideCall::ADDRESSES_MAX).then_some(address));
+        row.count(kind, now);
     }
 
     pub(super) fn select(&self, query: &RefusalQuery, now: Timestamp) -> Vec<OutsideCall> {
         let services =
             self.services.iter().filter(|(from, _)| query.from.iter().chain(&query.service).all(|it| it == *from));
-        services
-            .flat_map(|(_, rows)| rows.values())
-            .filter(|row| now.since(row.last) <= query.window)
-            .cloned()
-            .collect()
+        services.flat_map(|(_, rows)| rows.values()).filter_map(|row| row.within(query.window, now)).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_window_has_only_its_own_connections() {
+        let (mut table, from) = (OutsideTable::default(), "web".into());
+        let at = |second: u64| Timestamp::default().plus(KEPT + Duration::from_secs(second));
+        let mut add = |kind, second| table.add(&from, (None, ([192, 0, 2, 1], 443).into()), kind, at(second));
+        add(AccessLogType::TcpConnectionEnd, 0);
+        (1..=3000).for_each(|second| add(AccessLogType::TcpUpstreamConnected, second));
+        add(AccessLogType::TcpPeriodic, 3010);
+        let counts = |seconds| {
+            let query = RefusalQuery { window: Duration::from_secs(seconds), ..RefusalQuery::default() };
+            table.select(&query, at(3015)).first().map(|row| (row.connections, row.refused))
+        };
+        assert_eq!([1, 10, 24, 3600].map(counts), [None, Some((1, 0)), Some((10, 0)), Some((3000, 1))]);
+        assert!(table.services[&from].values().all(|row| row.counts.len() <= 120));
+    }
 
     #[test]
     fn further_hosts_share_a_row_until_old_ones_are_forgotten() {

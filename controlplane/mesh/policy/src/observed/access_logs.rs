@@ -107,7 +107,7 @@ pub struct OutsideCalls {
     pub envoys: BTreeSet<(String, String)>,
 }
 
-/// The connections of a service to a port of a host outside the mesh, since it last made a pause of an hour.
+/// The connections of a service to a port of a host outside the mesh, in the window of a query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct OutsideCall {
