@@ -87,7 +87,7 @@ pub(crate) async fn remove(call: Call) -> Outcome {
     let revoked = match has_joined {
         true if revokes => revocation::revoke(&call, &subject, tokens(&state, &node), true).await,
         true => {
-            revocation::note_valid(&call, &state, &subject);
+            revocation::note_valid(&call, &state, &subject, tokens(&state, &node));
             Ok(())
         }
         false => Ok(()),

@@ -14,7 +14,7 @@ use weft_host::{Change, StreamsQuery};
 use weft_mesh::Notice;
 use weft_model::ca::Revocation;
 use weft_model::feature::REVOCABLE_LEAVES;
-use weft_model::{Command, Topic, rfc3339};
+use weft_model::{Command, ServiceName, Topic, rfc3339};
 use weft_ordered::CollectOrdered as _;
 use weft_policy::observed::proxies::SyncState;
 use weft_state::holders::{Holding, REVOCABLE_KEY, holder_text, revocations_id};
@@ -64,10 +64,11 @@ fn not_revocable() -> ApiError {
     ApiError::new(StatusCode::CONFLICT, text)
 }
 
-/// Says for how long the certificates of something that was deleted go on working.
-pub(crate) fn note_valid(call: &Call, state: &State, subject: &str) {
+/// Says for how long the certificates of deleted tokens go on working. They may have a longer lifetime than new ones.
+pub(crate) fn note_valid(call: &Call, state: &State, subject: &str, accessors: BTreeSet<Uuid>) {
     let lifetime = StateView::new(state).ca().and_then(|ca| weft_ca::config::settings(&ca.value.config).ok());
-    let until = rfc3339(weft_host::now().plus(lifetime.unwrap_or_default().leaf_cert_ttl.0));
+    let recorded = accessors.into_iter().chain([Uuid::nil()]).filter_map(|one| Some(state.holding(one)?.until));
+    let until = rfc3339(recorded.fold(weft_host::now().plus(lifetime.unwrap_or_default().leaf_cert_ttl.0), Ord::max));
     call.notices
         .note(Notice::new(subject, format!("its certificates stay valid until {until} at the latest. {DISTRUST}")));
 }
@@ -82,8 +83,8 @@ pub(crate) async fn revoke(
     let (state, mut requests) = (call.host.store.current(), Vec::new());
     for accessor_id in accessors {
         let mut request = RevocationRequest { accessor_id, subject: subject.to_owned(), ..Default::default() };
-        let is_known = complete(call, &state, &mut request, is_local).await;
-        requests.extend((!request.services.is_empty() || !is_known).then_some(request));
+        complete(call, &state, &mut request, is_local).await;
+        requests.extend((!request.services.is_empty()).then_some(request));
     }
     if requests.is_empty() {
         return Ok(());
@@ -101,8 +102,8 @@ pub(crate) async fn revoke(
     })
 }
 
-/// Adds what the datacenters know about the certificates of a token. Returns whether all have answered.
-async fn complete(call: &Call, state: &State, request: &mut RevocationRequest, is_local: bool) -> bool {
+/// Adds what the datacenters know about the certificates of a token. In one that does not answer, it may be any service.
+async fn complete(call: &Call, state: &State, request: &mut RevocationRequest, is_local: bool) {
     let mut answers = vec![Ok(held(state, request.accessor_id))];
     if !is_local {
         answers
@@ -112,7 +113,7 @@ async fn complete(call: &Call, state: &State, request: &mut RevocationRequest, i
         request.services.extend(found.services.iter().cloned());
         request.valid_seconds = request.valid_seconds.max(found.valid_seconds);
     }
-    answers.iter().all(Result::is_ok)
+    request.services.extend(answers.iter().any(Result::is_err).then(|| weft_model::names::ALL.into()));
 }
 
 fn held(state: &State, accessor: Uuid) -> LocalCertificates {
@@ -137,7 +138,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
     let state = call.caught_up().await?;
     for request in requests.iter_mut().filter(|request| request.services.is_empty()) {
         complete(&call, &state, request, false).await;
-        if request.services.is_empty() && !state.has_revocable_leaves() {
+        if request.services.iter().all(ServiceName::is_wildcard) && !state.has_revocable_leaves() {
             return Err(not_revocable());
         }
     }
@@ -192,6 +193,7 @@ pub(crate) async fn list(call: Call) -> Outcome {
         return Ok(Answer::json(answer));
     };
     let (server, deadline) = (call.host.server()?, Instant::now() + duration);
+    let own = &call.host.mesh.scope().datacenter;
     let of_peers = async {
         loop {
             let mut open = server.datacenters.distribute_revocations(id.clone()).await;
@@ -223,7 +225,11 @@ pub(crate) async fn list(call: Call) -> Outcome {
             one.datacenter
         ),
     }));
-    answer.not_known.extend(everywhere(&call, |found| found.not_enforcing).await?);
+    let is_open = |name: &String| peers.iter().any(|one| one.peer == *name && one.datacenter == *own);
+    answer.peers = StateView::untracked(&state).peers().keys().filter(|name| !is_open(name)).cloned().collect();
+    if !call.flag("roots")? {
+        answer.not_known.extend(everywhere(&call, |found| found.not_enforcing).await?);
+    }
     if !duration.is_zero() {
         tokio::time::sleep(DRAIN).await;
     }
@@ -256,7 +262,7 @@ async fn here(call: &Call) -> Result<LocalCertificates, ApiError> {
     let state = call.caught_up().await?;
     let (view, query) =
         (StateView::untracked(&state), StreamsQuery { index: state.touched_at(&Topic::Ca), records: false });
-    let (_, streams) = call.host.server()?.proxies.streams(query).await;
+    let (servers, streams) = call.host.server()?.proxies.streams(query).await;
     let mut by_proxy = BTreeMap::<_, Vec<_>>::new();
     streams.iter().for_each(|stream| by_proxy.entry((&stream.node, &stream.id)).or_default().push(stream));
     // A secondary signs with a former root until it has the intermediate of the new one.
@@ -278,6 +284,8 @@ async fn here(call: &Call) -> Result<LocalCertificates, ApiError> {
             .or(service.native.then_some("it is Connect-native"));
         found.not_enforcing.extend(obstacle.map(|why| format!("{name}: {why}, and does not check for revocations")));
         if is_proxy && streams.is_empty() {
+            let silent = servers.unreported.join(", ");
+            found.not_enforcing.extend((!silent.is_empty()).then(|| format!("{name}: {silent} does not answer")));
             found.not_replaced.push(format!("{name}: it is not connected"));
         } else if streams
             .iter()

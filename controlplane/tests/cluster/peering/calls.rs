@@ -236,3 +236,31 @@ async fn a_namespace_is_exported_and_admitted_by_its_wildcard() {
     let imported = json!([{"Service": "api", "Namespace": "shop", "SourcePeer": "supplier"}]);
     assert_eq!(get(west, "/v1/imported-services").await, imported);
 }
+
+#[tokio::test]
+async fn a_revocation_waits_for_the_proxies_of_a_peer() {
+    let acls = format!("acl {{ enabled = true default_policy = \"allow\" tokens {{ initial_management = \"{}\" }} }}", super::ROOT);
+    let clusters = two_clusters(&acls).await;
+    let ([east, west], dir) = (&clusters.servers[..], clusters.path()) else { unreachable!() };
+    register(east, "api", 9, json!([])).await;
+    export(east, "customer", &["api"]).await;
+    peer(east, west).await;
+    let api = Sidecar::start_own(dir, "api", &east.setup.address).await;
+    let distrusted = weft(west, "connect ca rotate --distrust-old").await.unwrap();
+    assert!(distrusted.contains("The peer supplier has confirmed"), "{distrusted}");
+
+    // The revocation lasts as long as the certificate, although new ones have a shorter lifetime.
+    let token = put(west, "/v1/acl/token", json!({"ServiceIdentities": [{"ServiceName": "web"}]})).await;
+    let [accessor, secret] = ["AccessorID", "SecretID"].map(|field| token[field].as_str().unwrap());
+    let leaf = west.get(&format!("/v1/agent/connect/ca/leaf/web?token={secret}")).await;
+    put(west, "/v1/connect/ca/configuration", json!({"Provider": "consul", "Config": {"LeafCertTTL": "1h"}})).await;
+    drop(api);
+    weft(west, &format!("acl token delete --id {accessor}")).await.unwrap();
+    let report = get(west, "/v1/weft/ca/revocations").await;
+    assert!(report["NotKnown"].to_string().contains("the peer supplier"), "{report}");
+    let row = report["Revocations"].as_array().unwrap().iter().find(|row| row["Services"] == json!(["web"]));
+    assert!(row.unwrap()["Until"].as_str() > leaf["ValidBefore"].as_str(), "{report}");
+    let _api = Sidecar::start_own(dir, "api", &east.setup.address).await;
+    let report = get(west, "/v1/weft/ca/revocations?wait=60s").await;
+    assert_eq!((&report["Peers"], &report["NotKnown"]), (&json!(["supplier"]), &json!([])));
+}

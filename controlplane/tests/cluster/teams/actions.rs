@@ -200,7 +200,6 @@ impl Mesh {
     pub(super) async fn distrust(&mut self) {
         self.callers.iter().flat_map(|caller| &caller.judges).for_each(|judge| judge.permit(&[REFUSED].into()));
         self.dc.weft("connect ca rotate --distrust-old").await.unwrap();
-        self.wait_for_proxies().await;
         (0..2).for_each(|team| self.expect(team, self.rules[team]));
     }
 

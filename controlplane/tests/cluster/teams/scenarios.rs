@@ -74,6 +74,15 @@ async fn works_alone(mesh: &Mesh) {
         assert_has(&printed, words);
         assert!(!printed.contains("team-b/api"), "{printed}");
     }
+    let leaving = json!({"Kind": "service-resolver", "Name": "old", "Redirect": {"Service": "api", "Namespace": "team-b"}});
+    let spying = json!({"Kind": "invariant", "Name": "team-a/spy", "Never": [{"From": "team-a/web", "To": "team-a/old"}]});
+    for (name, entry) in [("leaving.json", leaving), ("spying.json", spying)] {
+        fs::write(mesh.path(name), entry.to_string()).unwrap();
+    }
+    let write = async |name| mesh.as_team(0, &format!("config write {}", mesh.path(name).display())).await;
+    write("leaving.json").await.unwrap();
+    assert_has(&write("spying.json").await.unwrap_err(), "leave the namespace team-a");
+    mesh.as_team(0, "config delete --kind service-resolver --name old").await.unwrap();
     let between = "troubleshoot team-b/web team-a/api";
     assert_has(&mesh.as_team(0, between).await.unwrap_err(), "weft config patch");
     assert!(!mesh.as_team(1, between).await.unwrap_or_else(|printed| printed).contains("Unexpected response"));
@@ -160,11 +169,8 @@ async fn a_copied_key_stops_working_when_its_machine_is_removed_or_its_root_is_d
     drop(removed);
     mesh.check_calls().await;
 
-    let mut of_first = mesh.steal(0).await;
+    let of_first = mesh.steal(0).await;
     mesh.distrust().await;
-    for (_, thief) in &mut of_first.1 {
-        thief.until_closed().await;
-    }
     assert_shut_out(of_first).await;
     mesh.check_calls().await;
 }

@@ -69,10 +69,16 @@ impl Rollouts {
     pub async fn ignores_revocations(&self, peer: &str) -> bool {
         let (streams, state) = (crate::streams::ledger::ask_all(&self.all).await, self.store.current());
         let view = weft_state::StateView::untracked(&state);
-        let ignoring = streams.iter().filter(|stream| stream.ignores_revocations().is_some());
-        let proxies = ignoring.filter_map(|it| view.own_service(&it.node, &it.id)?.value.proxy_identity().cloned());
-        let natives = view.registered_services().filter(|one| one.native).map(|one| one.name.clone());
-        proxies.chain(natives).any(|service| view.consumers_of(&service).iter().any(|name| name == peer))
+        let mut refuses = BTreeMap::new();
+        for stream in &streams {
+            *refuses.entry((&stream.node, &stream.id)).or_insert(true) &= stream.ignores_revocations().is_none();
+        }
+        // A proxy without a stream may be connected to a server that has not answered.
+        view.registrations().any(|(node, one)| {
+            let service = if one.native { Some(&one.name) } else { one.proxy_identity() };
+            (one.native || refuses.get(&(node, &one.id)) != Some(&true))
+                && service.is_some_and(|service| view.consumers_of(service).iter().any(|name| name == peer))
+        })
     }
 
     pub fn new(all: AllServers, store: Arc<Store>, mesh: &Mesh, runtime: Handle) -> Self {

@@ -62,7 +62,7 @@ impl RevokeFlags {
 
 impl RevocationWait {
     async fn finish(&self, client: &Client) -> CommandResult {
-        if self.wait { wait(client, self.timeout).await } else { Ok(DONE) }
+        if self.wait { wait(client, self.timeout, false).await } else { Ok(DONE) }
     }
 }
 
@@ -80,8 +80,10 @@ impl Revoke {
     }
 }
 
-async fn wait(client: &Client, time: GoDuration) -> CommandResult {
-    let request = client.get(PATH).param("wait", &time.to_string()).timeout(time.0 + Duration::from_secs(30));
+/// Waits until all proxies and peers refuse what is revoked, or with `only_roots` the distrusted roots.
+pub(super) async fn wait(client: &Client, time: GoDuration, only_roots: bool) -> CommandResult {
+    let request = client.get(PATH).param("wait", &time.to_string()).param_if("roots", only_roots.then_some(""));
+    let request = request.timeout(time.0 + Duration::from_secs(30));
     let answer: Revocations = request.read().await.context("Error waiting for the proxies")?;
     output::print(&enforcement(&answer))?;
     Ok(if answer.not_known.is_empty() { DONE } else { FOUND_FAULT })
@@ -111,5 +113,6 @@ fn enforcement(answer: &Revocations) -> String {
         true => "No certificate is revoked.".to_owned(),
         false => format!("The revoked certificates are refused by {all}{} proxies.", answer.enforced),
     };
-    Vec::from_iter(std::iter::once(first).chain(open)).join("\n")
+    let peers = answer.peers.iter().map(|name| format!("The peer {} has confirmed that for its own.", printable(name)));
+    Vec::from_iter(std::iter::once(first).chain(peers).chain(open)).join("\n")
 }

@@ -13,6 +13,9 @@ use crate::{impact, wait};
 
 const ROTATION: &str = "/v1/weft/rotation";
 
+/// How long --distrust-old waits for proxies and peers to remove the former roots.
+const REMOVAL_MAX: std::time::Duration = std::time::Duration::from_secs(30);
+
 /// Replace the CA root by a generated one, which Vault signs if it is the provider
 ///
 /// The new root signs when all proxies trust it. Exit code 2 means that some do not yet; the servers continue without this
@@ -123,9 +126,9 @@ impl Rotate {
                     tokio::time::sleep(std::time::Duration::from_millis(500)).await;
                 }
                 answer => {
-                    return print(
-                        answer.context("Error distrusting the former root; --force does not wait for proxies")?,
-                    );
+                    print(answer.context("Error distrusting the former root; --force does not wait for proxies")?)?;
+                    let time = weft_model::GoDuration(self.timeout.0.min(REMOVAL_MAX));
+                    return super::revocation::wait(client, time, true).await;
                 }
             }
         }

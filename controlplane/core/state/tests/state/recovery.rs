@@ -3,6 +3,9 @@
 use uuid::Uuid;
 use weft_model::acl::{AclOp, MachineGrant, MachineOp, MachineRequest, SecretHash};
 use weft_model::ca::{CaRoot, CaState, Revocation};
+use weft_model::catalog::Node;
+use weft_model::command::Target;
+use weft_model::registration::Registration;
 use weft_model::config_entry::{ServiceIntentions, Source};
 use weft_model::datacenter::{Federation, FederationOp, OtherDatacenter};
 use weft_model::feature::{CAREFUL_RESTORES, RECOVERY};
@@ -204,6 +207,16 @@ fn a_restore_keeps_the_machines_and_marks_an_intention_that_had_only_changed() {
     restore(&mut world, &snapshot);
     assert_eq!([revoked, current].map(|secret| world.view().token_by_secret(&secret).is_some()), [false, true]);
     assert_eq!((revived(&world), world.state.has_changed_back(&allowed("web"))), (vec![allowed("web")], true));
+
+    // The node of a machine that was removed after the snapshot does not return.
+    world.run(Command::Level(CAREFUL_RESTORES)).unwrap();
+    let node = Node { name: "n1".into(), address: "10.0.0.1".into(), ..Node::default() };
+    world.run(Command::Register(Box::new(Registration { node, ..Registration::default() }))).unwrap();
+    let snapshot = world.state.clone();
+    world.run(MachineOp::Remove("n1".into()).into()).unwrap();
+    world.run(Command::Deregister { node: "n1".into(), target: Target::Node }).unwrap();
+    restore(&mut world, &snapshot);
+    assert_eq!((world.view().nodes().len(), world.view().machines().len()), (0, 0));
 }
 
 #[test]
