@@ -29,7 +29,7 @@ async fn a_team_manages_its_services_and_releases_them_from_git() {
     mesh.end_canary(0, true).await;
     assert_has(&mesh.apply(0, Folder::default(), "").await.unwrap(), "No changes");
     mesh.check_calls().await;
-    assert_has(&mesh.as_team(0, "lint").await.unwrap_or_else(|printed| printed), "make it the DefaultSubset");
+    assert_has(&mesh.as_team(0, "lint").await.unwrap_or_else(|printed| printed), "unwritten-promotion");
     assert_has(&mesh.as_team(0, "config delete --kind canary --name api").await.unwrap_err(), "DefaultSubset");
     let export = mesh.path("export");
     mesh.as_team(0, &format!("config export {}", export.display())).await.unwrap();

@@ -53,6 +53,7 @@ pub enum Code {
     PortClash,
     /// Proxies ignore or replace a setting.
     IgnoredSetting,
+    UnwrittenPromotion,
     UnusedIntention,
     /// A security fix has changed the effect of a stored object.
     ChangedByUpgrade,
@@ -154,6 +155,9 @@ impl Code {
             ),
             Self::PortClash => ("port-clash", Warning, "Change one of the ports"),
             Self::IgnoredSetting => ("ignored-setting", Warning, "Correct or remove the setting"),
+            Self::UnwrittenPromotion => {
+                ("unwritten-promotion", Warning, "Write the promoted version down, so that the canary can be deleted")
+            }
             Self::UnusedIntention => {
                 ("unused-intention", Info, "Delete the intention if the caller no longer needs it")
             }
@@ -260,7 +264,13 @@ pub fn lint(
         }
         let subject = format!("{} {}", entry.kind().as_str(), entry.name());
         let message = |notice: Notice| if notice.about == subject { notice.reason } else { notice.to_string() };
-        let mut found: Vec<_> = notices.into_iter().map(|notice| (Code::IgnoredSetting, message(notice))).collect();
+        let canary = view.document::<weft_model::config_entry::Canary>(entry.name());
+        let unwritten = canary.and_then(|canary| canary.unwritten(view.state().written_routes(entry.name())));
+        let code = |notice: &Notice| match unwritten.as_ref() == Some(&notice.reason) {
+            true => Code::UnwrittenPromotion,
+            false => Code::IgnoredSetting,
+        };
+        let mut found: Vec<_> = notices.into_iter().map(|notice| (code(&notice), message(notice))).collect();
         found.extend(unknown_services::of_entry(&context, &entry));
         found.extend(remote::of_entry(&context, &entry));
         found.extend(shadows::of_entry(&context, &entry));
