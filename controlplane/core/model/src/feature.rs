@@ -128,6 +128,9 @@ pub const LONG_RESPONSES: u32 = VERSION_0_3;
 /// 127.0.0.1, and transparent proxies call the own addresses of instances with mutual TLS, and ask only in narrow networks.
 pub const ORIGINAL_ADDRESSES: u32 = VERSION_0_3;
 
+/// In a cluster that was created with this level, Envoy tries another instance if it cannot connect.
+pub const CONNECT_RETRIES: u32 = VERSION_0_3;
+
 /// In a cluster that is created with this level, weft's own proxy detects the protocols that nobody has declared.
 pub const PROTOCOL_DETECTION: u32 = VERSION_0_3;
 

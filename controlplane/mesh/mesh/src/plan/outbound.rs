@@ -72,6 +72,7 @@ pub struct RouteTable {
     /// Whether the table is for weft's own proxy.
     pub is_for_own_proxy: bool,
     pub default_timeout: DefaultTimeout,
+    pub retries_connects: bool,
     pub routing: Arc<Routing>,
     /// The customization of all clusters of the upstream; see [`ClusterId`].
     pub customization: String,
@@ -244,6 +245,7 @@ pub(super) fn prepare_chain(
         protocol: policy.protocol,
         is_for_own_proxy,
         default_timeout: DefaultTimeout::of(view),
+        retries_connects: crate::settings::retries_connects(view),
         routing,
         customization,
     };

@@ -20,6 +20,10 @@ use weft_proto::envoy::listener::AdditionalAddress;
 use weft_proto::envoy::matcher::{RegexMatcher, StringMatcher, string_matcher};
 use weft_proto::google::protobuf::{BoolValue, Duration, UInt32Value};
 
+/// The number of instances to which Envoy tries to connect, as weft's own proxy does. A mesh gateway always tries them, because
+/// its callers do not see the failures of single instances behind it.
+pub(super) const CONNECT_ATTEMPTS: u32 = 3;
+
 /// The cluster of the agent in the bootstrap configuration of a proxy.
 pub(super) const AGENT: &str = "local_agent";
 

@@ -10,15 +10,13 @@ use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::ClusterSpecifier;
 use weft_proto::envoy::listener::{Filter, FilterChain, FilterChainMatch, Listener, filter::ConfigType};
 use weft_proto::{Any, any};
 
+use super::common::CONNECT_ATTEMPTS;
 use super::common::{bind_address, uint};
 use super::filter::connection;
 use super::listener::tls_inspector;
 use super::{access_log, cluster, endpoint};
 use crate::set::Resource;
 
-/// How many endpoints a gateway tries for one connection. Callers see the gateway as one endpoint, and would eject it for
-/// the failures of single instances behind it.
-const CONNECT_ATTEMPTS: u32 = 3;
 
 pub(super) fn listener(spec: &MeshGatewayListener, settings: &Settings) -> Resource {
     let chains = spec.chains.iter().map(|(server_name, chain)| FilterChain {

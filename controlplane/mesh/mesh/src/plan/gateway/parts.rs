@@ -163,6 +163,7 @@ pub struct VirtualHost {
     pub has_shared_limit: bool,
     pub is_for_own_proxy: bool,
     pub default_timeout: DefaultTimeout,
+    pub retries_connects: bool,
     /// The routes in matching order.
     pub groups: Vec<RouteGroup>,
 }

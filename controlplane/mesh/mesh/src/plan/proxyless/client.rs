@@ -66,6 +66,7 @@ pub(super) fn plan(
         protocol: Protocol::Grpc,
         is_for_own_proxy: false,
         default_timeout: Default::default(),
+        retries_connects: false,
         routing,
         customization,
     };

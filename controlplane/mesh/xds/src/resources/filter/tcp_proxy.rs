@@ -12,7 +12,7 @@ use weft_proto::{Any, any};
 
 use super::inbound_stat_prefix;
 use crate::resources::access_log;
-use crate::resources::common::{millis, uint};
+use crate::resources::common::{CONNECT_ATTEMPTS, millis, uint};
 
 pub(super) const NAME: &str = "envoy.filters.network.tcp_proxy";
 
@@ -43,6 +43,7 @@ pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings)
     let idle_timeout = spec.raised.idle_ms.map(millis);
     any(&TcpProxy {
         idle_timeout,
+        max_connect_attempts: settings.retries_connects.then(|| uint(CONNECT_ATTEMPTS)),
         hash_policy: spec.hashes_source.then(source_ip).into_iter().collect(),
         ..after(&spec.connection_filters, proxy)
     })

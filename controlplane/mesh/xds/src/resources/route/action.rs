@@ -25,7 +25,7 @@ use weft_proto::envoy::route::{
 };
 
 use super::{criteria, deadlines};
-use crate::resources::common::{boolean, millionths, millis, regex, uint};
+use crate::resources::common::{CONNECT_ATTEMPTS, boolean, millionths, millis, regex, uint};
 use crate::resources::filter::fault;
 
 /// The methods that may be repeated (RFC 9110, 9.2.2).
@@ -39,6 +39,7 @@ pub(in crate::resources) struct Clusters<'a> {
     pub(in crate::resources) protocol: Protocol,
     pub(in crate::resources) is_for_own_proxy: bool,
     pub(in crate::resources) default_timeout: DefaultTimeout,
+    pub(in crate::resources) retries_connects: bool,
     /// Returns the name of a target's cluster.
     pub(in crate::resources) name: &'a dyn Fn(&Target) -> String,
 }
@@ -137,6 +138,7 @@ fn forwarding(forward: &Forward, to: &Clusters<'_>) -> RouteAction {
             .retries
             .as_ref()
             .map(|retries| retry_policy(retries, timeouts, to.protocol))
+            .or_else(|| (to.retries_connects && !to.is_for_own_proxy).then(|| connect_retries(timeouts)))
             .or_else(|| one_try(timeouts)),
         hedge_policy: forward
             .retries
@@ -222,11 +224,23 @@ pub(super) fn one_try(timeouts: Timeouts) -> Option<RetryPolicy> {
     Some(RetryPolicy { num_retries: Some(uint(0)), per_try_timeout, ..RetryPolicy::default() })
 }
 
-fn retry_policy(retries: &Retries, timeouts: Timeouts, protocol: Protocol) -> RetryPolicy {
+/// Sends a request to another instance if there is no connection for it.
+fn connect_retries(timeouts: Timeouts) -> RetryPolicy {
     let predicate = RetryHostPredicate {
         name: "envoy.retry_host_predicates.previous_hosts".to_owned(),
         config_type: Some(retry_host_predicate::ConfigType::TypedConfig(any(&PreviousHostsPredicate {}))),
     };
+    RetryPolicy {
+        retry_on: "connect-failure".to_owned(),
+        num_retries: Some(uint(CONNECT_ATTEMPTS - 1)),
+        per_try_timeout: timeouts.try_ms.map(millis),
+        retry_host_predicate: vec![predicate],
+        host_selection_retry_max_attempts: RESELECT_MAX,
+        ..RetryPolicy::default()
+    }
+}
+
+fn retry_policy(retries: &Retries, timeouts: Timeouts, protocol: Protocol) -> RetryPolicy {
     let methods = match retries.methods.as_slice() {
         // All gRPC calls are POST requests, and their callers choose the conditions for retries by status.
         [] if protocol == Protocol::Grpc => None,
@@ -242,9 +256,7 @@ fn retry_policy(retries: &Retries, timeouts: Timeouts, protocol: Protocol) -> Re
             .map(|(base, max)| RetryBackOff { base_interval: Some(millis(base)), max_interval: Some(millis(max)) }),
         retriable_status_codes: retries.status_codes.clone(),
         retriable_request_headers: methods.into_iter().collect(),
-        retry_host_predicate: vec![predicate],
-        host_selection_retry_max_attempts: RESELECT_MAX,
-        ..RetryPolicy::default()
+        ..connect_retries(timeouts)
     }
 }
 
