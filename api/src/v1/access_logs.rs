@@ -133,12 +133,16 @@ fn refusal_row(Refusal { time, pair, revision, address, proxy, request }: &Refus
 /// paths can contain personal data. The stream ends when the token loses the permission.
 pub(crate) async fn tap(call: Call) -> Outcome {
     let query = tap_query(&call)?;
-    let need = access::service(&query.service, AccessLevel::Write);
-    call.require_now(&need)?;
+    let (reader, service) = (call.clone(), query.service.clone());
+    let authorize = move || {
+        let level = reader.bearer(&reader.host.store.current()).map_or(AccessLevel::Write, |it| it.authorizer.tap_level());
+        reader.require_now(&access::service(&service, level))
+    };
+    authorize()?;
     let events = call.host.server()?.taps.tap(query);
     let events = events.map_err(|many| ApiError::new(StatusCode::TOO_MANY_REQUESTS, many.to_string()))?;
     let store = Arc::clone(&call.host.store);
-    let events = events.take_while(move |_| ready(call.require_now(&need).is_ok()));
+    let events = events.take_while(move |_| ready(authorize().is_ok()));
     let lines = events.take_until(async move { store.waits_ended().await }).map(|event| {
         let line = match event {
             TapEvent::Status(status) => TapLine::Status(status),

@@ -36,6 +36,12 @@ impl Authorizer {
         self.rules.is_for_proxy
     }
 
+    /// The access to a service with which the ACL token may tap it.
+    #[must_use]
+    pub const fn tap_level(&self) -> AccessLevel {
+        if self.rules.may_tap { AccessLevel::Read } else { AccessLevel::Write }
+    }
+
     /// Whether the ACL token has this permission.
     #[must_use]
     pub fn allows(&self, need: &Permission) -> bool {

@@ -16,6 +16,8 @@ pub enum Template {
     Service,
     /// weft's own: grants nothing, and keeps its token from the endpoints of the REST API that a proxy does not need.
     Proxy,
+    /// weft's own: lets its token tap the services that it may read.
+    Tap,
 }
 
 impl Template {
@@ -34,13 +36,14 @@ impl Template {
             Self::NomadServer => "builtin/nomad-server",
             Self::Service => "builtin/service",
             Self::Proxy => "weft/proxy",
+            Self::Tap => "weft/tap",
         }
     }
 
     /// Parses a templated policy's name in Consul's API, such as `builtin/service`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        Self::ALL.into_iter().chain([Self::Proxy]).find(|template| template.as_str() == text)
+        Self::ALL.into_iter().chain([Self::Proxy, Self::Tap]).find(|template| template.as_str() == text)
     }
 
     /// Whether the templated policy needs the name of a service or node.
@@ -60,6 +63,7 @@ impl Template {
             Self::NomadServer => "Lets a Nomad server register itself and create tokens",
             Self::Service => "Lets a service and its sidecar proxy register, and discover other services",
             Self::Proxy => "Limits a token to what the proxy of a registered service needs",
+            Self::Tap => "Lets a token tap the services that it may read",
         }
     }
 
@@ -71,6 +75,7 @@ impl Template {
             Self::Service => service_identity(name),
             Self::Node => node_identity(name),
             Self::Proxy => Rules { is_for_proxy: true, ..Rules::default() },
+            Self::Tap => Rules { may_tap: true, ..Rules::default() },
             Self::Dns => {
                 prefixes(&[(NamedResource::Node, Read), (NamedResource::Service, Read), (NamedResource::Query, Read)])
             }

@@ -44,6 +44,9 @@ pub struct Rules {
     /// Whether the rules have the templated policy `weft/proxy`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_for_proxy: bool,
+    /// The same for `weft/tap`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) may_tap: bool,
 }
 
 impl Rules {
@@ -161,6 +164,7 @@ impl Rules {
     /// Adds the rules of another ACL policy.
     pub fn merge(&mut self, other: &Self) {
         self.is_for_proxy |= other.is_for_proxy;
+        self.may_tap |= other.may_tap;
         let blocks =
             [(&mut self.namespaces, &other.namespaces), (&mut self.namespace_prefixes, &other.namespace_prefixes)];
         for (own, others) in blocks {
