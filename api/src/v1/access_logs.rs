@@ -68,7 +68,7 @@ pub(crate) async fn plain_callers(call: Call) -> Outcome {
     let mut not_known = btree_set(view.registered_services().filter_map(Service::mesh_destination).cloned());
     not_known.retain(|name| {
         query.to.iter().chain(&query.service).all(|wanted| wanted == name)
-            && is_permissive(&view, name, &mut Vec::new())
+            && is_permissive(&view, name)
             && (answers.iter().any(|answer| answer.is_new) || view.mesh_registrations(name).any(is_silent))
             && shows(name)
     });

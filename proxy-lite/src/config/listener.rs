@@ -57,6 +57,8 @@ pub(crate) struct Admission {
     pub(crate) accepts_proxy_header: bool,
     /// The clients are other proxies, so that one address stands for many callers.
     pub(crate) is_behind_proxies: bool,
+    /// A redirected connection reaches the port of the application that it has called.
+    pub(crate) keeps_called_port: bool,
     /// A further address of the listener, of IPv6.
     pub(crate) ipv6: Option<SocketAddr>,
     /// The number of open connections that the filter chain may have.
@@ -218,6 +220,9 @@ impl Listener {
                     .as_ref()
                     .is_some_and(|metadata| metadata.filter_metadata.contains_key(OPTIONAL_PROXY_HEADER)),
                 is_behind_proxies: has_hops || wire.traffic_direction() != TrafficDirection::Outbound,
+                keeps_called_port: chain.metadata.as_ref().is_some_and(|metadata| {
+                    metadata.filter_metadata.contains_key(weft_names::caller_address::CALLED_PORT_METADATA)
+                }),
                 ipv6: further_address(wire)?,
                 connections_max,
             },

@@ -18,7 +18,7 @@ impl Forwarding<'_> {
     pub(super) async fn connect(&mut self, want: Want) -> Result<PooledConn, Failure> {
         let Self { client, request, state, pools, outcome, caller, .. } = self;
         let any = Choice {
-            client: caller.ends.map(|ends| Client { ends, has_identity: caller.peer.is_some() }),
+            client: caller.ends.map(|ends| Client { ends, has_identity: caller.peer.is_some(), port: None }),
             ..Choice::default()
         };
         state.iter_mut().for_each(|state| state.choice.client = any.client);

@@ -176,7 +176,8 @@ async fn serve_balanced(
         Err(entry) => return log.write(down, &entry),
     };
     let hash = down.ends.filter(|_| tcp.proxy.hashes_source).map(|(remote, _)| hash_of_source(remote.ip()));
-    let client = down.ends.map(|ends| Client { ends, has_identity: caller.is_some() });
+    let port = down.called.filter(|_| live.admission.keeps_called_port).map(|called| called.port());
+    let client = down.ends.map(|ends| Client { ends, has_identity: caller.is_some(), port });
     let (choice, tries_max) =
         (Choice { hash, client, ..Choice::default() }, tcp.proxy.tries_max.map_or(TRIES_MAX, |most| most as usize));
     // HTTP servers get a connection without requests of others.

@@ -21,12 +21,14 @@ pub(crate) struct Client {
     pub(crate) ends: Ends,
     /// Whether it has a certificate of the mesh.
     pub(crate) has_identity: bool,
+    /// The port that a client without a certificate has called, and would reach without the mesh.
+    pub(crate) port: Option<u16>,
 }
 
 /// Connects to `application` for a client. With [`Source::Caller`], the application may listen on the address that the
 /// client has called, on `application`, or on both.
 pub(super) async fn connect(source: Source, application: SocketAddr, client: Option<Client>) -> io::Result<TcpStream> {
-    let Some(Client { ends: (remote, local), has_identity }) = client.filter(|_| source == Source::Caller) else {
+    let Some(Client { ends: (remote, local), has_identity, port }) = client.filter(|_| source == Source::Caller) else {
         return from_proxy(application).await;
     };
     let caller = remote.ip().to_canonical();
@@ -39,7 +41,7 @@ pub(super) async fn connect(source: Source, application: SocketAddr, client: Opt
     let is_possible = !caller.is_loopback() && !own.is_loopback() && caller.is_ipv4() == own.is_ipv4();
     // Without the rules, the connection would lead to the caller's machine. Another firewall may drop all such datagrams.
     if is_possible && is_dropped(PROBE) && !is_dropped(SocketAddrV4::new(Ipv4Addr::LOCALHOST, PROBE.port())) {
-        match exchanged(own, (caller, application.port()).into()).await {
+        match exchanged(own, (caller, port.unwrap_or(application.port())).into()).await {
             Ok(stream) if is_dropped(PROBE) => return Ok(stream),
             // A stranger reaches only what it would reach without the mesh.
             Err(error) if !has_identity && application.ip().is_loopback() => return Err(error),

@@ -73,11 +73,13 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
     }
     if let Some(plain_text) = plain_text {
         let accepted = ListenerHandle::new(Arc::clone(plain_text));
+        let called = plain_text.admission.keeps_called_port.then(|| super::first_bytes::called(&stream, ends.1));
+        let called = called.flatten().filter(|called| called.port() != ends.1.port());
         drop(live);
         return tokio::select! {
             biased;
             () = crate::access_log::agent::plain_caller(remote) => {}
-            () = serve(Conn::of_client(Stream::Tcp(stream), ends, None), None, None, accepted, pools) => {}
+            () = serve(Conn::of_client(Stream::Tcp(stream), ends, called), None, None, accepted, pools) => {}
             () = until_only_tls(&current) => {}
         };
     }

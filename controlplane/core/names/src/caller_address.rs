@@ -27,3 +27,6 @@ pub const PROXY_METADATA: &str = "weft.from_proxy_address";
 
 /// The key in the metadata of a cluster that tells weft's own proxy to try the caller's address first.
 pub const CALLER_METADATA: &str = "weft.from_caller_address";
+
+/// The key in the metadata of a filter chain for callers without TLS, whose connections keep the port that they have called.
+pub const CALLED_PORT_METADATA: &str = "weft.to_called_port";

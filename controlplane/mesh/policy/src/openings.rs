@@ -37,7 +37,11 @@ pub(crate) fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> B
         }
     }
     let exposed = paths.into_iter().filter(|path| path.listener_port != 0).map(|path| Opening::Exposed(path.path));
-    exposed.chain(plan::is_permissive(view, service, &mut Vec::new()).then_some(Opening::Permissive)).collect_ordered()
+    let is_permissive = match basis == Basis::Registrations {
+        true => plan::is_permissive(view, service),
+        false => plan::is_written_permissive(view, service, &mut Vec::new()) == Some(true),
+    };
+    exposed.chain(is_permissive.then_some(Opening::Permissive)).collect_ordered()
 }
 
 /// The services whose config entries may give them other openings than `*` has.

@@ -100,7 +100,7 @@ impl LocalAccessLogs {
 
     fn plain_callers(&self, query: &RefusalQuery) -> PlainCallers {
         let (now, state) = (weft_host::now(), self.store.current());
-        let selects = |name: &ServiceName| is_permissive(&StateView::new(&state), name, &mut Vec::new());
+        let selects = |name: &ServiceName| is_permissive(&StateView::new(&state), name);
         let reporting = self.reporting_plain(selects, now.minus(query.window.min(PLAIN_REPORT_DELAY)));
         PlainCallers {
             callers: self.plain_callers.lock().select(query, now),

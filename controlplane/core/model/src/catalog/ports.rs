@@ -14,6 +14,9 @@ pub const REDIRECTED_PORTS_META: &str = "weft-redirected-ports";
 pub const EXCLUDED_PORTS_META: &str = "weft-excluded-ports";
 /// The key in the metadata of a sidecar whose listeners stay the same when another port becomes the default one.
 pub const STABLE_PORTS_META: &str = "weft-stable-ports";
+/// The key in the metadata of a sidecar that accepts connections without TLS, unless a config entry makes it strict. These
+/// reach the port that they have called.
+pub const PERMISSIVE_META: &str = "weft-permissive";
 
 /// A port of a service with several ports. A sidecar has a public listener for each port of its service, with the same
 /// name.

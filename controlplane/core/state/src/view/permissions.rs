@@ -1,7 +1,7 @@
 //! The ACL permissions that a write to the catalog needs, for the REST API, for agents and for transactions alike.
 
 use weft_model::acl::{AccessLevel, GlobalResource, NamedResource, Permission};
-use weft_model::catalog::{Node, Service, ServiceKind};
+use weft_model::catalog::{Node, PERMISSIVE_META, Service, ServiceKind};
 use weft_model::command::Target;
 use weft_model::health::Check;
 use weft_model::registration::Registration;
@@ -133,6 +133,9 @@ impl StateView<'_> {
             // Callers of a service connect to every sidecar that names it.
             ServiceKind::ConnectProxy => {
                 required.extend(service.proxy.iter().map(|proxy| service_write(&proxy.destination_service_name)));
+                // The key takes the place of the consent in the `mesh` entry.
+                let consent = Permission::Global(GlobalResource::Mesh, AccessLevel::Write);
+                required.extend(service.meta.contains_key(PERMISSIVE_META).then_some(consent));
             }
             ServiceKind::MeshGateway if !self.is_mesh_gateway(&service.name) => required.push(NEW_MESH_GATEWAY),
             ServiceKind::Typical

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use weft_model::ServiceName;
-use weft_model::catalog::{Indexed, LISTEN_IPV6, Proxy, REDIRECTED_PORTS_META, STABLE_PORTS_META, Service};
+use weft_model::catalog::{Indexed, LISTEN_IPV6, PERMISSIVE_META, Proxy, REDIRECTED_PORTS_META, STABLE_PORTS_META, Service};
 use weft_model::config_entry::Protocol;
 use weft_model::registration::transparent;
 use weft_state::StateView;
@@ -48,6 +48,8 @@ pub struct Inbound {
     pub balance: bool,
     /// Whether connections without TLS are forwarded to the application, without any check: for migrations.
     pub is_permissive: bool,
+    /// Whether the kernel redirects all ports of the application to the listener, and these connections keep their port.
+    pub keeps_called_port: bool,
     /// Whether the listener tells Envoy's cluster the address of the caller; see [`Source::Caller`].
     pub passes_caller: bool,
     /// Whether the proxy verifies JWTs; their providers are a resource of their own.
@@ -240,7 +242,9 @@ fn with_filters(
     inbound: Inbound,
 ) -> Inbound {
     let mut notices = Vec::new();
-    let is_permissive = is_permissive(view, &plan.service, &mut notices);
+    let is_permissive = admits_plain_text(view, &plan.service, &plan.registration, &mut notices);
+    let inbound =
+        Inbound { keeps_called_port: is_permissive && plan.registration.meta.contains_key(PERMISSIVE_META), ..inbound };
     let tokens = Tokens::of(view, &plan.service, &mut notices);
     plan.of_entries.append(&mut notices);
     let defaults = view.service_defaults(plan.service.as_str()).unwrap_or_default();
@@ -287,13 +291,31 @@ fn with_filters(
     }
 }
 
-/// Whether the config entries allow connections without TLS. This needs the consent of the `mesh` entry.
-pub fn is_permissive(view: &StateView<'_>, service: &ServiceName, notices: &mut Vec<Notice>) -> bool {
+/// Whether a sidecar of a service accepts connections without TLS.
+#[must_use]
+pub fn is_permissive(view: &StateView<'_>, service: &ServiceName) -> bool {
+    is_written_permissive(view, service, &mut Vec::new())
+        .unwrap_or_else(|| view.mesh_registrations(service).any(|(_, it)| it.meta.contains_key(PERMISSIVE_META)))
+}
+
+/// The same for one sidecar, whose plan must not depend on the others.
+pub(super) fn admits_plain_text(
+    view: &StateView<'_>,
+    service: &ServiceName,
+    sidecar: &Service,
+    notices: &mut Vec<Notice>,
+) -> bool {
+    is_written_permissive(view, service, notices).unwrap_or_else(|| sidecar.meta.contains_key(PERMISSIVE_META))
+}
+
+/// Whether the config entries allow connections without TLS, which needs the consent of the `mesh` entry. `None` if they leave
+/// that to the registrations.
+pub fn is_written_permissive(view: &StateView<'_>, service: &ServiceName, notices: &mut Vec<Notice>) -> Option<bool> {
     let own = view.service_defaults(service.as_str()).map(|defaults| defaults.mutual_tls_mode);
     let general = || view.proxy_defaults().map(|defaults| defaults.mutual_tls_mode);
     let mode = own.filter(|mode| !mode.is_empty()).or_else(general).unwrap_or_default();
     if mode != "permissive" {
-        return false;
+        return (mode == "strict").then_some(false);
     }
     let is_allowed = view.mesh().is_some_and(|mesh| mesh.allow_enabling_permissive_mutual_tls);
     if !is_allowed {
@@ -301,7 +323,7 @@ pub fn is_permissive(view: &StateView<'_>, service: &ServiceName, notices: &mut 
                       AllowEnablingPermissiveMutualTLS";
         notices.push(Notice::new(format!("public listener of {service}"), reason));
     }
-    is_allowed
+    is_allowed.then_some(true)
 }
 
 fn parts(
@@ -350,6 +372,7 @@ fn listener(
         keeps_header_case,
         balance: config.is("balance_inbound_connections", EXACT, notices).unwrap_or_default(),
         is_permissive: false,
+        keeps_called_port: false,
         passes_caller: false,
         has_tokens: false,
         has_rate_limits: false,

@@ -13,9 +13,10 @@ use weft_model::health::CheckStatus;
 use weft_names::outside::Called;
 use weft_state::{MeshDestination, Sidecar, StateView};
 
+use super::inbound::admits_plain_text;
 use super::transparent::{Access, REFUSED, upstream};
 use super::{
-    Listeners, Outbound, Part, Passthrough, Plan, TransparentChain, TransparentListener, destinations, is_permissive,
+    Listeners, Outbound, Part, Passthrough, Plan, TransparentChain, TransparentListener, destinations,
     outbound,
 };
 use crate::effective;
@@ -90,7 +91,7 @@ fn has_direct_calls(view: &StateView<'_>, instance: &Sidecar) -> bool {
 
 /// Whether an instance accepts calls without TLS, and its sidecar does not listen: it is moving into the mesh.
 fn is_moving_in(view: &StateView<'_>, service: &ServiceName, instance: &Sidecar) -> bool {
-    is_permissive(view, service, &mut Vec::new()) && {
+    admits_plain_text(view, service, &instance.registration, &mut Vec::new()) && {
         let checks = view.instance_checks(&instance.node, &instance.registration.id);
         checks.iter().any(|check| check.value.kind == "tcp" && check.value.status == CheckStatus::Critical)
     }
@@ -136,7 +137,7 @@ impl TransparentListener {
                 self.deny(access, (*address, Some(*port)), || Protocol::Tcp);
             }
             // Other calls would leave in plain text, only to be refused.
-            if redirection.is_some() && !is_permissive(view, service, &mut Vec::new()) {
+            if redirection.is_some() && !admits_plain_text(view, service, &instance.registration, &mut Vec::new()) {
                 self.addresses.entry(*address).or_default().others.get_or_insert_with(|| REFUSED.to_owned());
                 self.chains.insert(REFUSED.to_owned(), TransparentChain::Passthrough(Passthrough::Nowhere));
             }

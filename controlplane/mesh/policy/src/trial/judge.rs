@@ -92,7 +92,7 @@ pub fn judge(
     }
     let has_joined = |name: &ServiceName| {
         let is_new = view.connect_instances(name).iter().all(|one| one.service.create_index > trial.based_on);
-        is_new && weft_mesh::plan::is_permissive(view, name, &mut Vec::new())
+        is_new && weft_mesh::plan::is_permissive(view, name)
     };
     if permissive > 0 && in_mesh(view).into_iter().any(|name| !trial.services.contains_key(name) && has_joined(name)) {
         gaps.push("a permissive service has joined the mesh during the trial".to_owned());

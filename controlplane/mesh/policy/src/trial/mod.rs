@@ -39,7 +39,7 @@ pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, T
     let mut services = BTreeMap::new();
     for name in names {
         let (was, intentions) = (enforced(&before, name), enforced(&after, name));
-        let is_permissive = |view| plan::is_permissive(view, name, &mut Vec::new());
+        let is_permissive = |view| plan::is_permissive(view, name);
         let becomes_strict = is_permissive(&before) && !is_permissive(&after) && sidecars(&before, name) > 0;
         let is_same = was.is_empty() && intentions.is_empty() && !has_other_default && !becomes_strict;
         if is_same || before.connect_instances(name).is_empty() {

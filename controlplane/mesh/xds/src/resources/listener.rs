@@ -5,7 +5,7 @@ use std::net::Ipv6Addr;
 use weft_mesh::address::Bind;
 use weft_mesh::authz::Authorization;
 use weft_mesh::names;
-use weft_mesh::plan::{ExposedPort, Inbound, Outbound, ServerNameListener};
+use weft_mesh::plan::{ExposedPort, Inbound, ListenerForm, Outbound, ServerNameListener};
 use weft_mesh::settings::Settings;
 use weft_names::detection;
 use weft_names::patterns::MESH_SERVER_NAME;
@@ -36,10 +36,10 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, chain: FilterChain, setting
         additional_addresses: with_ipv6(&inbound.bind, inbound.has_ipv6.then_some(Ipv6Addr::UNSPECIFIED)),
         ..listener(name, &inbound.bind, inbound.balance, Vec::new(), None)
     };
-    if inbound.passes_caller {
+    if inbound.passes_caller || (inbound.keeps_called_port && inbound.form != ListenerForm::OwnProxy) {
         by_called_port(&mut listener, inbound, settings);
     } else if inbound.is_permissive {
-        add_plain_text(&mut listener, filter::plain_text(inbound, settings));
+        add_plain_text(&mut listener, filter::plain_text(inbound, settings), inbound.keeps_called_port);
     }
     Resource::of(&Listener { access_log: inbound_logs(inbound.form.reports(), settings), ..listener })
 }
@@ -67,13 +67,14 @@ pub(super) fn inbound_chain(
 }
 
 /// Lets a listener also accept connections without TLS, which get these filters.
-fn add_plain_text(listener: &mut Listener, filters: Vec<Filter>) {
+fn add_plain_text(listener: &mut Listener, filters: Vec<Filter>, keeps_called_port: bool) {
     let transport = |protocol: &str| {
         Some(FilterChainMatch { transport_protocol: protocol.to_owned(), ..FilterChainMatch::default() })
     };
     listener.filter_chains.iter_mut().for_each(|chain| chain.filter_chain_match = transport("tls"));
     let filter_chain_match = transport("raw_buffer");
-    listener.filter_chains.push(FilterChain { filter_chain_match, filters, ..FilterChain::default() });
+    let metadata = keeps_called_port.then(|| marked(weft_names::caller_address::CALLED_PORT_METADATA));
+    listener.filter_chains.push(FilterChain { filter_chain_match, filters, metadata, ..FilterChain::default() });
     listener.listener_filters = vec![tls_inspector()];
     // With protocols like that of MySQL, the server speaks first: its clients send nothing that could be inspected.
     listener.listener_filters_timeout = Some(millis(INSPECTION_MS));
