@@ -101,7 +101,7 @@ impl Derived {
         if service.kind.is_gateway() {
             self.gateways.remove(&(node.clone(), service.id.clone()));
         }
-        if let Some(key) = at(node, service) {
+        for key in at(node, service) {
             self.instances_at.remove(&key);
         }
         if let Some(destination) = service.mesh_destination() {
@@ -189,10 +189,10 @@ impl Derived {
     }
 }
 
-/// The key of a service instance in [`Derived::instances_at`]; `None` without an IP address of its own.
-fn at(node: &NodeName, service: &Service) -> Option<(IpAddr, ServiceName, NodeName, ServiceId)> {
-    let address = service.address.parse().ok()?;
-    Some((address, service.name.clone(), node.clone(), service.id.clone()))
+/// The keys of a service instance in [`Derived::instances_at`], one for each IP address of its own.
+fn at(node: &NodeName, service: &Service) -> impl Iterator<Item = (IpAddr, ServiceName, NodeName, ServiceId)> {
+    let addresses = service.address.parse().ok().into_iter().chain(Sidecar::second_of_pod(service));
+    addresses.map(|address| (address, service.name.clone(), node.clone(), service.id.clone()))
 }
 
 /// The lower-case form of a name, for lookups that ignore case as DNS does.

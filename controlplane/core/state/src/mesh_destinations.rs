@@ -71,11 +71,18 @@ impl Sidecar {
         node.tagged_addresses.get("lan_ipv6").filter(|second| **second != node.address)?.parse().ok()
     }
 
-    /// The second address of the node, if the sidecar listens there and has no address of its own.
+    /// The address of the other family that the sidecar of a pod has besides its own.
+    pub(crate) fn second_of_pod(service: &Service) -> Option<IpAddr> {
+        let tagged = ["lan_ipv4", "lan_ipv6"].into_iter().filter_map(|tag| service.tagged_addresses.get(tag));
+        let mut others = tagged.filter(|it| it.address != service.address && service.meta.contains_key(REDIRECTED_PORTS_META));
+        others.next()?.address.parse().ok()
+    }
+
+    /// The second address of the pod, or of the node for a sidecar without an address, if the sidecar listens there.
     pub(crate) fn at_second(node: &Node, service: &Service) -> Option<IpAddr> {
         let listens =
             setting(&service.proxy.as_ref()?.config, LISTEN_IPV6).is_some_and(|set| set == true || set == "true");
-        Self::second_address(node).filter(|_| listens && service.address.is_empty())
+        if service.address.is_empty() { Self::second_address(node) } else { Self::second_of_pod(service) }.filter(|_| listens)
     }
 
     fn at_each_address(

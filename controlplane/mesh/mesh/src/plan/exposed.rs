@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
+use weft_model::catalog::REDIRECTED_PORTS_META;
 use weft_model::catalog::{ExposePath, Proxy, Service};
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::digest;
@@ -85,6 +86,10 @@ pub(super) fn add(
         Some(inbound.bind.clone())
     });
     let ip = match public {
+        // These listeners have one address, and the kubelet calls the first one of a pod.
+        Some(Bind::Tcp { ip, .. }) if ip.is_unspecified() && sidecar.meta.contains_key(REDIRECTED_PORTS_META) => {
+            sidecar.address.parse().ok().filter(IpAddr::is_ipv6).unwrap_or(ip)
+        }
         Some(Bind::Tcp { ip, .. }) => ip,
         Some(Bind::Pipe { .. }) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         None => return,
