@@ -20,7 +20,7 @@ use crate::admin::{Admin, ProxyView, SetLogLevel};
 use crate::clients::ClientLimits;
 use crate::control_plane::ControlPlane;
 use crate::hot_restart::{ADMIN, Predecessor, Sockets, Successors};
-use crate::lifecycle::{self, DRAIN_TIME, Lifecycle, Listeners};
+use crate::lifecycle::{self, Lifecycle, Listeners};
 use crate::proxy::Proxy;
 use crate::reports;
 use crate::state::{StateDir, StateStore};
@@ -52,6 +52,8 @@ pub struct Settings {
     pub state: Option<StateDir>,
     /// The running process that this one replaces in a hot restart.
     pub predecessor: Option<Predecessor>,
+    /// How long the proxy keeps its connections after another process has taken over.
+    pub drain_time: Duration,
 }
 
 /// Runs a proxy until `stop` resolves, the admin interface ends the proxy, or another process has taken over.
@@ -59,7 +61,7 @@ pub struct Settings {
 /// # Errors
 /// The proxy cannot start, or does not replace its predecessor in time.
 pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
-    let Settings { node, control_plane, admin, threads, gateway, set_log_level, state, mut predecessor } = settings;
+    let Settings { node, control_plane, admin, threads, gateway, set_log_level, state, mut predecessor, drain_time } = settings;
     raise_file_limit();
     let is_sidecar = gateway.is_none();
     let mut inherited = predecessor.as_mut().map(Predecessor::take_sockets).unwrap_or_default();
@@ -99,7 +101,7 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
         // end.
         tokio::select! {
             () = proxy.follow(&control_plane) => {}
-            _ = timeout(DRAIN_TIME, until_no_clients(&stats, LOOK_EVERY)) => {}
+            _ = timeout(drain_time, until_no_clients(&stats, LOOK_EVERY)) => {}
         }
     };
     let outcome = tokio::select! {

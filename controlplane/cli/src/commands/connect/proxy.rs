@@ -64,6 +64,9 @@ pub(crate) struct Proxy {
     /// Take over from the process that uses the same state directory, without refusing connections
     #[arg(long)]
     hot_restart: bool,
+    /// Longest time for which the proxy keeps its connections after another process has taken over
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = weft_model::GoDuration::parse)]
+    drain_time: weft_model::GoDuration,
     /// Address of the admin interface; /help lists its pages, such as /ready, /stats and /logging
     /// [default: 127.0.0.1:19000; with --all any free port]
     #[arg(long, value_name = "IP:PORT")]
@@ -143,6 +146,7 @@ impl Proxy {
             set_log_level: Some(Box::new(move |wanted| level.reload(wanted).map_err(|error| error.to_string()))),
             state,
             predecessor,
+            drain_time: self.drain_time.0,
         };
         let stop = stop_signal()?.map(drop);
         let mut running = pin!(weft_proxy_lite::run(settings, stop));
