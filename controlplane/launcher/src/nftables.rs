@@ -41,6 +41,8 @@ pub struct Rules {
     pub excluded_inbound_ports: Vec<u16>,
     pub excluded_outbound_ports: Vec<u16>,
     pub excluded_cidrs: Vec<String>,
+    /// The addresses whose connections to applications are not redirected.
+    pub excluded_callers: Vec<IpAddr>,
     /// Where DNS queries go; `None`: where the application sends them.
     pub dns: Option<SocketAddr>,
     pub uses_tproxy: bool,
@@ -131,8 +133,11 @@ impl Rules {
             let all = format!("{SYN} redirect to :{port}");
             // Connections through this machine, such as those of containers, are not for its applications.
             let passing = "fib daddr type != local return".to_owned();
-            let rules = [passing].into_iter().chain(excluded("tcp dport", &kept)).chain(named).chain([all]);
+            let callers = Vec::from_iter(self.excluded_callers.iter().filter(|it| it.is_ipv6() == (family == Family::Ipv6)));
+            let callers = excluded(&format!("{ip} saddr"), &callers);
+            let rules = [passing].into_iter().chain(callers.clone()).chain(excluded("tcp dport", &kept)).chain(named).chain([all]);
             chains.push(chain("inbound", "type nat hook prerouting priority -100", rules));
+            arriving.extend(callers);
             // Another packet has made the entry of this connection, so that no rule of `inbound` has seen its beginning.
             let known = "ct status & (confirmed | dnat) == confirmed";
             arriving.push(format!("{SYN} iif != lo tcp dport != {{ {} }} {known} drop", listed(&kept)));
@@ -248,6 +253,7 @@ mod tests {
             excluded_inbound_ports: vec![22],
             excluded_outbound_ports: vec![5432],
             excluded_cidrs: vec!["10.0.0.0/8".to_owned()],
+            excluded_callers: Vec::new(),
             dns: Some(([127, 0, 0, 1], 8600).into()),
             uses_tproxy: false,
             refuses_ipv6: false,

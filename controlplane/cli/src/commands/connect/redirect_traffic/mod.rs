@@ -49,6 +49,9 @@ pub(crate) struct RedirectTraffic {
     /// Port whose inbound connections are not redirected; may be given several times
     #[arg(long, value_name = "PORT", value_delimiter = ',')]
     exclude_inbound_port: Vec<u16>,
+    /// Address whose inbound connections are not redirected; may be given several times
+    #[arg(long, value_name = "IP")]
+    exclude_inbound_address: Vec<IpAddr>,
     /// Port to which outbound connections are not redirected; may be given several times
     #[arg(long, value_name = "PORT")]
     exclude_outbound_port: Vec<u16>,
@@ -68,6 +71,9 @@ pub(crate) struct RedirectTraffic {
     /// remove this rule
     #[arg(long)]
     refuse_ipv6: bool,
+    /// Redirect IPv6 like IPv4 [default: with listen_ipv6 in the registration]
+    #[arg(long, conflicts_with = "proxy_id")]
+    ipv6: bool,
     /// Refuse the outgoing packets that the proxy does not see: UDP except DNS, and IPv6 unless it is redirected
     #[arg(long)]
     refuse_unproxied: bool,
@@ -144,6 +150,8 @@ impl RedirectTraffic {
             excluded_inbound_ports: [&self.exclude_inbound_port[..], &registered.excluded_inbound_ports].concat(),
             excluded_outbound_ports: self.exclude_outbound_port.clone(),
             excluded_cidrs: self.exclude_outbound_cidr.clone(),
+            excluded_callers: self.exclude_inbound_address.clone(),
+            has_ipv6: self.ipv6 || registered.has_ipv6,
             dns,
             refuses_ipv6: self.refuse_ipv6,
             refuses_unproxied: self.refuse_unproxied,

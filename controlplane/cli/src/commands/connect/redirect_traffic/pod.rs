@@ -26,8 +26,12 @@ impl RedirectTraffic {
         if self.run_with("nft", &["list", "table", "ip", TABLE], None).is_ok() {
             return Ok(());
         }
-        let test = format!("insert rule ip {TABLE} outbound ip daddr {test_address} redirect\n");
-        self.run_with("nft", &["-f", "-"], Some(&(self.with_flags(None)?.script() + &test)))
+        self.run_with("nft", &["-f", "-"], Some(&self.script(test_address)?))
+    }
+
+    /// The script for these rules.
+    pub(crate) fn script(&self, test_address: Ipv4Addr) -> Result<String, Failure> {
+        Ok(self.with_flags(None)?.script() + &format!("insert rule ip {TABLE} outbound ip daddr {test_address} redirect\n"))
     }
 }
 
