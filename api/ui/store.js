@@ -1,6 +1,12 @@
 // @ts-check
 // The state of the tab. Event handlers change it with `update`, and app.js draws the page from it.
 
+// `weft ui` prints an address with a token, which must not stay in the history.
+if (location.hash.startsWith('#token=')) {
+  sessionStorage.setItem('weft.token', location.hash.slice('#token='.length));
+  history.replaceState(null, '', location.pathname + location.search);
+}
+
 export const state = {
   /** The address: the datacenter, the decoded segments after it, and the query. */
   route: { dc: '', path: /** @type {string[]} */ ([]), query: new URLSearchParams() },

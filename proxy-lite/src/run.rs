@@ -61,7 +61,8 @@ pub struct Settings {
 /// # Errors
 /// The proxy cannot start, or does not replace its predecessor in time.
 pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
-    let Settings { node, control_plane, admin, threads, gateway, set_log_level, state, mut predecessor, drain_time } = settings;
+    let Settings { node, control_plane, admin, threads, gateway, set_log_level, state, mut predecessor, drain_time } =
+        settings;
     raise_file_limit();
     let is_sidecar = gateway.is_none();
     let mut inherited = predecessor.as_mut().map(Predecessor::take_sockets).unwrap_or_default();

@@ -96,8 +96,10 @@ pub(super) const ROUTES: &[Route] = &[
         .statuses(&[409])
         .about("Replace the CA root by a generated one, once all proxies trust that"),
     Route::act(Get, "/v1/weft/ca/revocations", AclRead, FullNames, task!(revocation::list))
-        .params(&[param("wait", Form::Duration, "How long to wait until all proxies refuse the certificates."),
-param("roots", Form::Bool, "Ask only about distrusted roots, which programs without a sidecar refuse too.")])
+        .params(&[
+            param("wait", Form::Duration, "How long to wait until all proxies refuse the certificates."),
+            param("roots", Form::Bool, "Ask only about distrusted roots, which programs without a sidecar refuse too."),
+        ])
         .answers("Revocations")
         .about("List the revoked certificates, and who is not known to refuse them"),
     Route::act(Put, "/v1/weft/ca/revocations", AclWrite, FullNames, task!(revocation::put))

@@ -135,7 +135,8 @@ pub(crate) async fn tap(call: Call) -> Outcome {
     let query = tap_query(&call)?;
     let (reader, service) = (call.clone(), query.service.clone());
     let authorize = move || {
-        let level = reader.bearer(&reader.host.store.current()).map_or(AccessLevel::Write, |it| it.authorizer.tap_level());
+        let level =
+            reader.bearer(&reader.host.store.current()).map_or(AccessLevel::Write, |it| it.authorizer.tap_level());
         reader.require_now(&access::service(&service, level))
     };
     authorize()?;

@@ -114,6 +114,7 @@ enum Command {
     #[command(subcommand)]
     Transparent(crate::commands::transparent::Transparent),
     Troubleshoot(Box<troubleshoot::Troubleshoot>),
+    Ui(crate::commands::ui::Ui),
     Validate(validate::Validate),
     Version(version::Version),
     Watch(watch::Watch),
@@ -177,6 +178,7 @@ impl Cli {
             Command::Top(top) => run_async(top.run(env)),
             Command::Transparent(transparent) => run_async(transparent.run(env)),
             Command::Troubleshoot(troubleshoot) => run_async(troubleshoot.run(env)),
+            Command::Ui(ui) => run_async(ui.run(env)),
             Command::Validate(validate) => validate.run(),
             Command::Version(version) => version.run(env),
             Command::Watch(watch) => run_async(watch.run(env)),

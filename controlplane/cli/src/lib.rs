@@ -13,6 +13,7 @@ mod document;
 mod figures;
 mod folder;
 mod impact;
+mod kubeconfig;
 mod kv;
 mod labels;
 mod lock;

@@ -77,10 +77,15 @@ impl HttpFlags {
 
     /// Whether a flag or a variable shows that the user means a cluster: its address, a datacenter, or credentials.
     pub fn names_cluster(&self, env: &Env) -> bool {
+        self.datacenter.is_some() || self.names_agent(env)
+    }
+
+    /// Like [`Self::names_cluster`], but a datacenter alone does not count.
+    pub fn names_agent(&self, env: &Env) -> bool {
         const VARIABLES: [&str; 8] =
             ["HTTP_ADDR", "HTTP_TOKEN", "HTTP_TOKEN_FILE", "HTTP_AUTH", "HTTP_SSL", "CACERT", "CAPATH", "CLIENT_CERT"];
         self.token.is_some()
-            || [&self.http_addr, &self.token_file, &self.datacenter].iter().any(|flag| flag.is_some())
+            || [&self.http_addr, &self.token_file].iter().any(|flag| flag.is_some())
             || [&self.tls.ca_file, &self.tls.ca_path, &self.tls.client_cert].iter().any(|flag| flag.is_some())
             || VARIABLES.iter().any(|name| env.has(name))
     }

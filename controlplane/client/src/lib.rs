@@ -169,6 +169,11 @@ impl Client {
         Self { tells_filtered: false, ..self }
     }
 
+    /// The client for this namespace, or with an empty name for none.
+    pub fn in_namespace(self, namespace: &str) -> Self {
+        Self { namespace: namespace.to_owned(), ..self }
+    }
+
     /// The client for requests that have only full names.
     pub fn without_namespace(self) -> Self {
         Self { namespace: String::new(), ..self }

@@ -1,30 +1,36 @@
 //! A service that an argument of a command names.
 
 use std::fmt;
+use std::sync::OnceLock;
 
 use super::Client;
 
 /// `NAME` or `NAMESPACE/NAME`. It cannot be compared with a name in a response before it has its namespace.
 #[derive(Clone, Debug)]
-pub struct ServiceArg(String);
+pub struct ServiceArg(String, OnceLock<String>);
 
 impl ServiceArg {
     /// The text for a request, to which the agent adds the request's namespace.
     #[must_use]
     pub fn given(&self) -> &str {
-        &self.0
+        self.1.get().unwrap_or(&self.0)
+    }
+
+    /// Gives an argument such as `deploy/web` the name of its service.
+    pub fn stands_for(&self, service: String) {
+        self.1.get_or_init(|| service);
     }
 
     /// The full name, as responses have it.
     #[must_use]
     pub fn full(&self, client: &Client) -> String {
-        client.qualify(&self.0)
+        client.qualify(self.given())
     }
 }
 
 impl From<String> for ServiceArg {
     fn from(given: String) -> Self {
-        Self(given)
+        Self(given, OnceLock::new())
     }
 }
 

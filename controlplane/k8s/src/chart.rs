@@ -26,6 +26,7 @@ pub(crate) const FILES: &[(&str, &str)] = files![
     "templates/roles.yaml",
     "templates/servers.yaml",
     "templates/services.yaml",
+    "templates/uninstall.yaml",
     "templates/user-roles.yaml",
     "templates/validation.yaml",
     "values.yaml",

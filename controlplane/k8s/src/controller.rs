@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -13,7 +12,7 @@ use crate::kubernetes::lease::Lease;
 use crate::report::{Reporter, Retries};
 use crate::servers::Servers;
 use crate::settings::Settings;
-use crate::{bootstrap, cluster, config, endpoints, owners, report, sync, webhook};
+use crate::{access, bootstrap, cluster, config, endpoints, enrolment, owners, report, sync, webhook};
 
 /// One process of the controller.
 pub struct Replica {
@@ -53,7 +52,7 @@ pub async fn run(
     replica: Replica,
     stop: impl Future<Output = ()>,
 ) -> Result<(), Error> {
-    let listener = TcpListener::bind(replica.listen).await;
+    let listener = crate::http::listen(replica.listen, false);
     let listener = listener.map_err(|error| Error::Invalid(format!("cannot listen on {}: {error}", replica.listen)))?;
     let lease = Lease { kubernetes: kubernetes.clone(), key: settings.own("controller"), holder: replica.name };
     let mut stop = std::pin::pin!(stop);
@@ -99,6 +98,8 @@ async fn lead(context: Context, replica: String) {
     let (groups_sender, groups) = watch::channel(None);
     tasks.spawn(endpoints::run(context.clone(), cluster.clone(), groups_sender));
     tasks.spawn(config::run(context.clone(), cluster.clone(), groups.clone()));
+    tasks.spawn(access::tokens::run(context.clone(), cluster.clone()));
+    tasks.spawn(enrolment::run(context.clone(), cluster.clone()));
     tasks.spawn(sync::to_catalog::run(context.clone(), cluster.clone(), groups));
     tasks.spawn(sync::to_kubernetes::run(context, cluster));
     tasks.join_next().await;

@@ -17,6 +17,7 @@ use crate::kubernetes::resource::{NAMESPACE, POD, SERVICE, SERVICE_ACCOUNT};
 use crate::kubernetes::watch::{Table, changes, in_namespace};
 use crate::kubernetes::{Key, Object};
 use crate::new_ports::{NewPorts, POLL_PAUSE};
+use crate::pod::NodeState;
 use crate::pod::registration::{Group, Registration, register};
 use crate::pod::selection::{ServiceIndex, selects};
 use crate::report::Problem;
@@ -121,7 +122,8 @@ impl Pods {
                 old.filter(|old| !old.has_ended && new.is_none_or(|new| new.uid != old.uid || new.has_ended))
                     .map(|old| old.uid.clone()),
             );
-            let left = old.filter(|old| new.is_none_or(|new| new.uid != old.uid));
+            let left =
+                old.filter(|old| new.is_none_or(|new| new.uid != old.uid) && old.node_state() != Some(NodeState::Left));
             self.departed[0].pods.extend(left.map(|old| old.uid.clone()));
             match old.zip(new).filter(|(old, new)| old.differs_only_in_readiness(new)) {
                 Some((_, new)) => readiness.push((key.clone(), new.is_ready)),

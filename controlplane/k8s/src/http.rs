@@ -1,5 +1,6 @@
 //! JSON requests over pooled connections: to the API server, to weft's servers, and to the controller.
 
+use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +11,7 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::net::{TcpListener, TcpSocket};
 use weft_model::ErrorCode;
 
 /// The time for a request with its response. A write to weft may wait for the election of a leader.
@@ -114,8 +116,8 @@ impl Http {
     async fn exchange(&self, request: Request<'_>) -> Result<Bytes, Error> {
         let mut builder = http::Request::builder().method(request.method).uri(request.path);
         builder = builder.header(header::CONTENT_TYPE, request.content_type);
-        if let Some((name, value)) = request.header {
-            builder = builder.header(name, value);
+        for (name, value) in request.headers {
+            builder = builder.header(*name, *value);
         }
         if let Some(token) = request.token {
             builder = builder.header(header::AUTHORIZATION, format!("Bearer {token}"));
@@ -154,13 +156,13 @@ pub(crate) struct Request<'a> {
     pub(crate) path: &'a str,
     pub(crate) content_type: &'a str,
     pub(crate) token: Option<&'a str>,
-    pub(crate) header: Option<(&'a str, &'a str)>,
+    pub(crate) headers: &'a [(&'a str, &'a str)],
     pub(crate) body: &'a [u8],
 }
 
 impl<'a> Request<'a> {
     pub(crate) const fn new(method: &'a Method, path: &'a str, body: &'a [u8]) -> Self {
-        Self { method, path, content_type: JSON, token: None, header: None, body }
+        Self { method, path, content_type: JSON, token: None, headers: &[], body }
     }
 
     fn name(&self) -> String {
@@ -172,4 +174,20 @@ impl<'a> Request<'a> {
 pub(crate) fn encode(text: &str) -> String {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
     utf8_percent_encode(text, ESCAPED).to_string()
+}
+
+/// Listens on an address. 0.0.0.0 includes IPv6, if the machine has it. After a hot restart, two processes share the port.
+pub(crate) fn listen(address: SocketAddr, is_shared: bool) -> std::io::Result<TcpListener> {
+    let at = |address: SocketAddr| {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        if address.is_ipv6() {
+            rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
+        }
+        socket.set_reuseaddr(true)?;
+        socket.set_reuseport(is_shared)?;
+        socket.bind(address)?;
+        socket.listen(1024)
+    };
+    let both = address.ip().is_unspecified().then(|| at((Ipv6Addr::UNSPECIFIED, address.port()).into()));
+    both.and_then(Result::ok).map_or_else(|| at(address), Ok)
 }

@@ -12,6 +12,7 @@
 //! Each loop computes what should exist from the current `Cluster`, compares it with what exists, and writes the
 //! difference. No loop depends on having seen an event. The controller uses only the REST API of the servers.
 
+pub mod access;
 mod bootstrap;
 mod catalog;
 pub mod chart;
@@ -21,13 +22,16 @@ pub mod cni;
 mod config;
 mod controller;
 mod endpoints;
+mod enrolment;
 mod gateway_api;
 #[cfg(test)]
 mod generated;
 mod http;
+mod installation;
 mod kubernetes;
 mod names;
 mod new_ports;
+mod openings;
 mod owners;
 mod pod;
 pub mod prober;
@@ -38,10 +42,12 @@ mod slices;
 mod sync;
 #[cfg(test)]
 mod testing;
+pub mod uninstall;
 mod webhook;
 
 pub use controller::{Replica, run};
 pub use kubernetes::Kubernetes;
+pub use openings::{Opening, default_rule};
 pub use settings::Settings;
 pub use webhook::login::{BOOTSTRAP_FILE, CA_FILE, Credentials, TOKEN_FILE, log_in};
 

@@ -6,6 +6,8 @@ use sha2::{Digest as _, Sha256};
 pub(crate) const INJECT_LABEL: &str = "weft.internal/inject";
 /// The label of the pods that the webhook has changed.
 pub(crate) const INJECTED_LABEL: &str = "weft.internal/injected";
+/// The value of both labels for proxies that the nodes run.
+pub(crate) const ON_NODE: &str = "node";
 /// The label of a pod that is a gateway: `api`, `ingress`, `mesh` or `terminating`.
 pub(crate) const GATEWAY_LABEL: &str = "weft.internal/gateway";
 /// The label of a Service that was copied from the catalog. Its value is the name of the cluster.

@@ -61,8 +61,12 @@ impl Servers {
 
     /// Deletes an ACL token if it exists. The end of a pod is no reason to revoke its certificates.
     pub(crate) async fn delete_token(&self, accessor: &str) -> Result<(), Error> {
-        let path = format!("/v1/acl/token/{}?revoke=false", encode(accessor));
-        match self.write::<IgnoredAny>(&Method::DELETE, &path, b"").await {
+        self.delete(&format!("/v1/acl/token/{}?revoke=false", encode(accessor))).await
+    }
+
+    /// Deletes an object if it exists.
+    pub(crate) async fn delete(&self, path: &str) -> Result<(), Error> {
+        match self.write::<IgnoredAny>(&Method::DELETE, path, b"").await {
             Err(Error::Status { status: StatusCode::NOT_FOUND, .. }) | Ok(_) => Ok(()),
             Err(error) => Err(error),
         }
@@ -118,7 +122,7 @@ impl Servers {
         let (number, client) = self.current.lock().clone();
         let request = Request {
             token: self.token.as_ref().map(Secret::reveal),
-            header: Some(FULL_NAMES),
+            headers: &[FULL_NAMES],
             ..Request::new(method, path, body)
         };
         let outcome = client.send(request).await;

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::http::Error;
 use crate::kubernetes::{Key, Object, selects};
-use crate::names::SERVICES_ANNOTATION;
+use crate::names::{INJECT_LABEL, ON_NODE, SERVICES_ANNOTATION};
 
 /// The settings of one installation.
 #[derive(Clone, Debug, Deserialize)]
@@ -34,9 +34,18 @@ pub struct Settings {
     pub(crate) sync: SyncSettings,
     #[serde(default)]
     pub(crate) switches: Switches,
-    /// Whether the installation began with a version that has the `switches`: see `bootstrap::defaults`.
+    /// The version with which the installation began, which decides the `switches`: see `bootstrap::defaults`.
     #[serde(skip)]
-    pub(crate) is_new: bool,
+    pub(crate) began: Began,
+}
+
+/// The versions of weft whose installations have different defaults.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Began {
+    #[default]
+    Version01,
+    Version02,
+    Version03,
 }
 
 /// The settings that are on in new installations and off in upgraded ones, unless a value of the chart sets them.
@@ -47,6 +56,13 @@ pub(crate) struct Switches {
     pub(crate) enforce_name_owners: Option<bool>,
     #[serde(rename = "consulNamespaces.mirroringK8S")]
     pub(crate) mirroring: Option<bool>,
+    /// This one and the following ones are on from version 0.3 on.
+    pub(crate) allow_plain_text: Option<bool>,
+    pub(crate) allow_by_default: Option<bool>,
+    pub(crate) protocols_from_port_names: Option<bool>,
+    pub(crate) kubeconfig_access: Option<bool>,
+    #[serde(rename = "metrics.defaultEnableMerging")]
+    pub(crate) merge_metrics: Option<bool>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -99,6 +115,9 @@ pub(crate) struct InjectSettings {
     pub(crate) init_resources: Value,
     /// The namespace of the CNI plugin's agents. `None` if an init container writes the rules of a pod.
     pub(crate) cni_namespace: Option<String>,
+    /// Whether these agents also run the proxies of pods.
+    #[serde(default)]
+    pub(crate) node_proxies: bool,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -153,9 +172,19 @@ impl Namespaces {
 }
 
 impl Settings {
-    /// The value of one of the `switches`.
+    /// The value of one of the `switches` of version 0.2.
     pub(crate) fn is_on(&self, switch: Option<bool>) -> bool {
-        switch.unwrap_or(self.is_new)
+        switch.unwrap_or(self.began >= Began::Version02)
+    }
+
+    /// The same for version 0.3.
+    pub(crate) fn is_on_in_latest(&self, switch: Option<bool>) -> bool {
+        switch.unwrap_or(self.began >= Began::Version03)
+    }
+
+    /// Whether the nodes run the proxies for the pods of a namespace.
+    pub(crate) fn has_node_proxies(&self, namespace: &Object) -> bool {
+        self.inject.node_proxies && namespace.name() != self.namespace && namespace.label(INJECT_LABEL) == Some(ON_NODE)
     }
 
     /// Whether the namespaces without a label are mirrored in the mesh.
@@ -230,7 +259,8 @@ impl Settings {
 
     /// Whether the pods and resources of a namespace belong to the mesh.
     pub(crate) fn is_in_mesh(&self, namespace: &Object) -> bool {
-        let is_selected = || selects(&self.inject.namespace_selector, namespace.labels());
+        let is_selected =
+            || selects(&self.inject.namespace_selector, namespace.labels()) || self.has_node_proxies(namespace);
         self.watches(namespace.name()) && (namespace.name() == self.namespace || is_selected())
     }
 }

@@ -2,7 +2,7 @@
 //! chooses. No IO.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -15,8 +15,8 @@ use crate::kubernetes::watch::{changes, in_namespace};
 use crate::kubernetes::{Key, Object, items, text};
 use crate::names;
 use crate::pod::registration::Group;
-use crate::pod::selection::cluster_ip;
-use crate::pod::{Pod, port_number};
+use crate::pod::selection::cluster_ips;
+use crate::pod::{Place, Pod, port_number};
 use crate::settings::Settings;
 
 /// The most endpoints of a Service that its config entry lists, counted for each port.
@@ -31,13 +31,13 @@ pub(crate) struct Slice {
     /// The names of the Service's TCP ports, with their targets.
     ports: Vec<(String, u16)>,
     endpoints: Vec<Endpoint>,
-    /// Whether it has endpoints with IPv6 addresses or host names.
+    /// Whether it has endpoints with host names.
     has_other_addresses: bool,
 }
 
 #[derive(Debug, PartialEq)]
 struct Endpoint {
-    address: Ipv4Addr,
+    address: IpAddr,
     is_ready: bool,
     /// Like `is_ready`, but also while its pod is being deleted.
     is_serving: bool,
@@ -51,7 +51,7 @@ impl Slice {
         let ports = items(&slice.ports).iter().filter(|port| matches!(text(&port["protocol"]), "" | "TCP"));
         let endpoint = |it: &Value| {
             Some(Endpoint {
-                address: text(&it["addresses"][0]).parse().ok()?,
+                address: text(&it["addresses"][0]).parse::<IpAddr>().ok()?.to_canonical(),
                 is_ready: it["conditions"]["ready"] != false,
                 is_serving: it["conditions"]["serving"] == true,
                 node: text(&it["nodeName"]).into(),
@@ -94,7 +94,7 @@ pub(crate) struct ListedPort {
 pub(crate) struct Slices {
     pub(crate) listed: OrdMap<Key, Arc<Listed>>,
     /// The Services with manual slices, and their addresses.
-    manual: BTreeMap<Key, BTreeSet<Ipv4Addr>>,
+    manual: BTreeMap<Key, BTreeSet<IpAddr>>,
 }
 
 /// The pods with sidecars.
@@ -106,10 +106,14 @@ pub(crate) struct Meshed<'a> {
 }
 
 /// The namespace that has an address, and its pod if that has a proxy.
-type Owners<'a> = BTreeMap<Ipv4Addr, (&'a str, Option<&'a Key>)>;
+type Owners<'a> = BTreeMap<IpAddr, (&'a str, Option<&'a Key>)>;
 
-fn address_of(pod: &Pod) -> Option<Ipv4Addr> {
-    pod.place.as_ref()?.address.parse().ok()
+fn addresses_of(pod: &Pod) -> impl Iterator<Item = IpAddr> {
+    pod.place.iter().flat_map(Place::addresses)
+}
+
+fn addresses_of_service(service: &Object) -> impl Iterator<Item = IpAddr> {
+    cluster_ips(service).filter_map(|address| address.parse().ok())
 }
 
 impl Slices {
@@ -130,15 +134,27 @@ impl Slices {
         }
         for (key, old, new) in changes(&before.table(&SERVICE), &cluster.table(&SERVICE)) {
             due.insert(key.clone());
-            addresses.extend(old.into_iter().chain(new).filter_map(|it| cluster_ip(it)?.parse::<Ipv4Addr>().ok()));
+            addresses.extend(old.into_iter().chain(new).flat_map(addresses_of_service));
         }
         let versions = pods.iter().flat_map(|key| [before.pods.get(key), cluster.pods.get(key)]);
-        addresses.extend(versions.filter_map(|pod| address_of(pod?)));
+        addresses.extend(versions.flatten().flat_map(|pod| addresses_of(pod)));
+        // A running pod can get and lose a proxy of its node, which changes no slice.
+        let is_on_node = |cluster: &Cluster, key| cluster.pods.get(key).is_some_and(|pod| pod.node_state().is_some());
+        for key in pods.iter().filter(|key| is_on_node(before, *key) || is_on_node(cluster, *key)) {
+            let slices = in_namespace(&cluster.slices, &key.namespace).map(|(_, slice)| slice);
+            let own = slices.filter(|slice| slice.endpoints.iter().any(|endpoint| *endpoint.pod == key.name));
+            due.extend(own.map(|slice| Key::new(&key.namespace, &slice.service)));
+        }
         due.extend(self.manual.iter().filter(|(_, own)| !own.is_disjoint(&addresses)).map(|(key, _)| key.clone()));
         let owners = std::cell::LazyCell::new(|| owners(cluster));
         for key in due {
             let slices = in_namespace(&cluster.slices, &key.namespace).map(|(_, slice)| slice);
-            let slices: Vec<_> = slices.filter(|slice| slice.service == key.name).collect();
+            let mut slices: Vec<_> = slices.filter(|slice| slice.service == key.name).collect();
+            // With both families, each pod is in two slices.
+            let has_ipv4 = |slice: &&Slice| slice.endpoints.iter().any(|endpoint| endpoint.address.is_ipv4());
+            if slices.iter().any(has_ipv4) {
+                slices.retain(has_ipv4);
+            }
             let has_selector = cluster.get(&SERVICE, &key).is_some_and(|it| it.spec["selector"].is_object());
             let (mut listed, mut manual) = (Listed::default(), BTreeSet::new());
             let has_ready = slices.iter().flat_map(|slice| &slice.endpoints).any(|endpoint| endpoint.is_ready);
@@ -148,7 +164,7 @@ impl Slices {
                 listed.add(settings, cluster, (&key, slice, has_ready), is_manual.then(|| &*owners), meshed);
             }
             if slices.iter().any(|it| it.has_other_addresses) && slices.iter().all(|it| it.endpoints.is_empty()) {
-                listed.fault = Some("its EndpointSlices have no IPv4 address".to_owned());
+                listed.fault = Some("its EndpointSlices have no IP address".to_owned());
             }
             self.manual.remove(&key);
             self.manual.extend((!manual.is_empty()).then(|| (key.clone(), manual)));
@@ -169,9 +185,12 @@ fn owners(cluster: &Cluster) -> Owners<'_> {
         owners.extend(slice.endpoints.iter().map(|endpoint| (endpoint.address, (key.namespace.as_str(), None))));
     }
     // A cluster IP is no endpoint in any namespace.
-    owners.extend(cluster.all(&SERVICE).filter_map(|service| Some((cluster_ip(service)?.parse().ok()?, ("", None)))));
+    owners.extend(
+        cluster.all(&SERVICE).flat_map(|service| addresses_of_service(service)).map(|address| (address, ("", None))),
+    );
     let pods = cluster.pods.iter();
-    owners.extend(pods.filter_map(|(key, pod)| Some((address_of(pod)?, (key.namespace.as_str(), Some(key))))));
+    owners
+        .extend(pods.flat_map(|(key, pod)| addresses_of(pod).map(move |it| (it, (key.namespace.as_str(), Some(key))))));
     owners
 }
 
@@ -190,7 +209,11 @@ impl Listed {
         for endpoint in called.filter(|it| !(meshed.has_left)(&it.uid)) {
             let (address, named) = (endpoint.address, Key::new(&service.namespace, &endpoint.pod));
             let owner = owners.and_then(|owners| owners.get(&address));
-            let is_special = address.is_loopback() || address.is_link_local() || address.is_unspecified();
+            let is_link_local = match address {
+                IpAddr::V4(address) => address.is_link_local(),
+                IpAddr::V6(address) => address.is_unicast_link_local(),
+            };
+            let is_special = address.is_loopback() || is_link_local || address.is_unspecified();
             if is_special || owner.is_some_and(|(namespace, _)| *namespace != service.namespace) {
                 self.fault = Some(format!(
                     "its endpoint {address} is a local address, a cluster IP or a pod of another namespace: name the \

@@ -133,9 +133,15 @@ impl Rules {
             let all = format!("{SYN} redirect to :{port}");
             // Connections through this machine, such as those of containers, are not for its applications.
             let passing = "fib daddr type != local return".to_owned();
-            let callers = Vec::from_iter(self.excluded_callers.iter().filter(|it| it.is_ipv6() == (family == Family::Ipv6)));
+            let callers =
+                Vec::from_iter(self.excluded_callers.iter().filter(|it| it.is_ipv6() == (family == Family::Ipv6)));
             let callers = excluded(&format!("{ip} saddr"), &callers);
-            let rules = [passing].into_iter().chain(callers.clone()).chain(excluded("tcp dport", &kept)).chain(named).chain([all]);
+            let rules = [passing]
+                .into_iter()
+                .chain(callers.clone())
+                .chain(excluded("tcp dport", &kept))
+                .chain(named)
+                .chain([all]);
             chains.push(chain("inbound", "type nat hook prerouting priority -100", rules));
             arriving.extend(callers);
             // Another packet has made the entry of this connection, so that no rule of `inbound` has seen its beginning.

@@ -82,7 +82,17 @@ server:
   # YAML.
   tolerations: null
   nodeSelector: null
-  topologySpreadConstraints: null
+  # YAML. It spreads the servers as far as possible also without the affinity.
+  topologySpreadConstraints: |
+    {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
+    - topologyKey: {{ . }}
+      maxSkew: 1
+      whenUnsatisfiable: ScheduleAnyway
+      labelSelector:
+        matchLabels:
+          app.kubernetes.io/instance: {{ $.Release.Name }}
+          app.kubernetes.io/component: server
+    {{- end }}
   annotations: null
   priorityClassName: ""
 
@@ -146,6 +156,15 @@ connectInject:
     # Whether the services of a namespace are in the mesh's namespace with its name, instead of "default". The label
     # weft.internal/namespace of a namespace wins. null: as for enforceNameOwners.
     mirroringK8S: null
+  # For the next four, null means true in an installation that began with version 0.3 or later.
+  # Whether the pods of a mirrored namespace accept callers without a proxy, until "weft k8s require-mtls".
+  allowPlainText: null
+  # Whether calls to a mirrored namespace need no intention, until "weft k8s default-deny". With the servers of others, null is false.
+  allowByDefault: null
+  # Whether a port of a Service with a name such as http or grpc-web has that protocol.
+  protocolsFromPortNames: null
+  # Whether those who may view a namespace can read its services in weft with their kubeconfig, and its editors can tap them.
+  kubeconfigAccess: null
   # Whether the roles admin, edit and view cover weft's resources and the routes of the Gateway API, if owners are enforced.
   aggregateRoles: true
   # With "Ignore", pods start without a sidecar while no controller answers.
@@ -173,6 +192,8 @@ connectInject:
   metrics:
     defaultEnabled: false
     defaultPrometheusScrapePort: 20200
+    # Whether the address in the annotations prometheus.io/… also has the metrics of the proxy. null: as for allowPlainText.
+    defaultEnableMerging: null
   sidecarProxy:
     # weft or envoy.
     program: weft
@@ -191,8 +212,8 @@ connectInject:
     # The GatewayClass "weft", and the pods of all Gateways.
     managedGatewayClass:
       enabled: true
-      # The proxy of this class: weft or envoy.
-      program: envoy
+      # The proxy of this class: weft or envoy. null means weft in an installation that began with version 0.3 or later.
+      program: null
       serviceType: LoadBalancer
       deployment:
         defaultInstances: 1
@@ -213,10 +234,34 @@ connectInject:
               matchLabels:
                 app.kubernetes.io/instance: {{ .Release.Name }}
                 app.kubernetes.io/component: controller
-  tolerations: null
+  # YAML. The pods of each revision go to different nodes, as far as there are any.
+  topologySpreadConstraints: |
+    - topologyKey: kubernetes.io/hostname
+      maxSkew: 1
+      whenUnsatisfiable: DoNotSchedule
+      nodeTaintsPolicy: Honor
+      matchLabelKeys: [pod-template-hash]
+      labelSelector:
+        matchLabels:
+          app.kubernetes.io/instance: {{ .Release.Name }}
+          app.kubernetes.io/component: controller
+  # YAML. Without these, the pod of a lost node is replaced after five minutes.
+  tolerations:
+    - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 15}
+    - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 15}
   nodeSelector: null
   annotations: null
   priorityClassName: ""
+
+# The nodes run the proxies for the pods of the namespaces with the label weft.internal/inject=node. This turns on
+# connectInject.cni, whose agents then are privileged.
+nodeProxy:
+  enabled: false
+  # The limits of each pod's proxy, which Kubernetes does not count.
+  millicores: 1000
+  mebibytes: 256
+  # A directory of the node that is empty after a restart.
+  stateDir: /run/weft-proxies
 
 syncCatalog:
   enabled: false
@@ -238,8 +283,8 @@ syncCatalog:
 
 meshGateway:
   enabled: false
-  # weft or envoy.
-  program: envoy
+  # weft or envoy. null means weft in an installation that began with version 0.3 or later.
+  program: null
   replicas: 1
   consulServiceName: mesh-gateway
   containerPort: 8443

@@ -5,12 +5,13 @@ use weft_api::wire::access_logs::{OutsideAnswer, PlainCallersAnswer, RefusalsAns
 use weft_api::wire::edges::{EdgeRow, EdgesAnswer};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
-use weft_client::{Client, HttpFlags, Json, ServiceArg, retain_rows};
+use weft_client::{Client, Json, ServiceArg, retain_rows};
 use weft_model::ServiceName;
 use weft_policy::verdicts::Health;
 use weft_policy::verdicts::unused::UnusedRow;
 
 use crate::figures::{self, CallFlags};
+use crate::kubeconfig::MeshFlags;
 use crate::labels;
 use crate::output::{self, printable};
 use crate::view::{View, ViewFlags};
@@ -47,14 +48,15 @@ pub(crate) struct Edges {
     #[command(flatten)]
     view: ViewFlags,
     #[command(flatten)]
-    http: HttpFlags,
+    mesh: MeshFlags,
 }
 
 const PATH: &str = "/v1/weft/edges";
 
 impl Edges {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let client = self.http.client(env)?;
+        let connection = self.mesh.connect(env, self.calls.from.iter().chain(&self.calls.to)).await?;
+        let client = connection.client.clone();
         if self.refused {
             return self.view.show(async || self.refused(&client).await).await;
         }

@@ -58,6 +58,7 @@ pub(crate) mod tap;
 pub(crate) mod tls;
 pub(crate) mod transparent;
 pub(crate) mod troubleshoot;
+pub(crate) mod ui;
 pub(crate) mod validate;
 pub(crate) mod version;
 pub(crate) mod watch;

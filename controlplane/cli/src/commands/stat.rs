@@ -5,11 +5,12 @@ use weft_api::wire::edges::{CalledRow, EdgesAnswer};
 use weft_api::wire::topology::{ServiceRow, Topology};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
-use weft_client::{Client, HttpFlags, Json, ServiceArg};
+use weft_client::{Client, Json, ServiceArg};
 use weft_policy::observed::Figures;
 use weft_policy::verdicts::Health;
 
 use crate::figures::{self, CallFlags};
+use crate::kubeconfig::MeshFlags;
 use crate::labels;
 use crate::output::{self, or_empty};
 use crate::view::{View, ViewFlags};
@@ -34,7 +35,7 @@ pub(crate) struct Stat {
     #[command(flatten)]
     view: ViewFlags,
     #[command(flatten)]
-    http: HttpFlags,
+    mesh: MeshFlags,
 }
 
 const TCP_HINT: &str =
@@ -55,7 +56,9 @@ struct Row {
 
 impl Stat {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let client = self.http.client(env)?;
+        let connection =
+            self.mesh.connect(env, self.services.iter().chain(&self.calls.from).chain(&self.calls.to)).await?;
+        let client = connection.client.clone();
         self.view.show(async || self.read(&client).await).await
     }
 

@@ -74,7 +74,8 @@ impl Sidecar {
     /// The address of the other family that the sidecar of a pod has besides its own.
     pub(crate) fn second_of_pod(service: &Service) -> Option<IpAddr> {
         let tagged = ["lan_ipv4", "lan_ipv6"].into_iter().filter_map(|tag| service.tagged_addresses.get(tag));
-        let mut others = tagged.filter(|it| it.address != service.address && service.meta.contains_key(REDIRECTED_PORTS_META));
+        let mut others =
+            tagged.filter(|it| it.address != service.address && service.meta.contains_key(REDIRECTED_PORTS_META));
         others.next()?.address.parse().ok()
     }
 
@@ -82,7 +83,8 @@ impl Sidecar {
     pub(crate) fn at_second(node: &Node, service: &Service) -> Option<IpAddr> {
         let listens =
             setting(&service.proxy.as_ref()?.config, LISTEN_IPV6).is_some_and(|set| set == true || set == "true");
-        if service.address.is_empty() { Self::second_address(node) } else { Self::second_of_pod(service) }.filter(|_| listens)
+        if service.address.is_empty() { Self::second_address(node) } else { Self::second_of_pod(service) }
+            .filter(|_| listens)
     }
 
     fn at_each_address(

@@ -44,8 +44,7 @@ impl Secrets<'_> {
         if let Some(secret) = self.kubernetes.get(&SECRET, &key).await? {
             return Ok(secret);
         }
-        let labels =
-            json!({"app.kubernetes.io/name": "weft", defaults::LABEL: defaults::version(self.settings.is_new)});
+        let labels = json!({"app.kubernetes.io/name": "weft", defaults::LABEL: defaults::version(self.settings.began)});
         let secret = json!({"metadata": {"name": name, "labels": labels}, "stringData": content()?});
         match unless(StatusCode::CONFLICT, self.kubernetes.create(&SECRET, &key.namespace, secret).await)? {
             Some(created) => Ok(created),
@@ -106,7 +105,7 @@ fn new_token() -> String {
 
 /// Creates the missing Secrets, and reads those that the controller needs.
 pub(crate) async fn context(kubernetes: &Kubernetes, settings: &Settings) -> Result<Context, Error> {
-    let settings = &Arc::new(Settings { is_new: defaults::record(kubernetes, settings).await?, ..settings.clone() });
+    let settings = &Arc::new(Settings { began: defaults::record(kubernetes, settings).await?, ..settings.clone() });
     let secrets = Secrets { kubernetes, settings };
     if let Some(place) = &settings.join_secret {
         secrets.value(place, || STANDARD.encode(rand::random::<[u8; 32]>())).await?;

@@ -133,6 +133,7 @@ impl Installation<'_> {
             When::Inject => settings.inject.enabled,
             When::Gateways => settings.inject.enabled && settings.gateways.enabled,
             When::SyncToCatalog => settings.sync.to_catalog,
+            When::NodeProxies => settings.inject.node_proxies,
         };
         let needed: Vec<_> = rights().into_iter().filter(is_needed).collect();
         let reviews = needed.iter().flat_map(|right| right.verbs.iter().map(move |verb| self.lacks(right, verb)));
@@ -144,7 +145,7 @@ impl Installation<'_> {
         let settings = &self.settings;
         let (resource, subresource) = right.resource.split_once('/').unwrap_or((&right.resource, ""));
         let object = match right.scope {
-            Scope::Cluster => Key::default(),
+            Scope::Cluster => Key::new("", right.names.first().copied().unwrap_or_default()),
             Scope::OwnObject => Key::new("", &settings.name),
             Scope::OwnNamespace => Key::new(&settings.namespace, ""),
             Scope::SyncNamespace => Key::new(&settings.sync.write_namespace, ""),

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Installation, Lines, cluster, tenants};
+use super::network_policies::{self, Member};
+use super::{Installation, Lines, cluster, openings, tenants};
 use crate::http::Error;
-use crate::kubernetes::resource::{GATEWAY_CLASS, NAMESPACE, POD, SERVICE_ACCOUNT};
+use crate::kubernetes::resource::{GATEWAY_CLASS, NAMESPACE, NETWORK_POLICY, POD, SERVICE, SERVICE_ACCOUNT};
 use crate::kubernetes::{Object, items, text};
 use crate::names::{GATEWAY_CONTROLLER, INJECT_LABEL, INJECTED_LABEL};
 use crate::pod::injection::is_wanted;
-use crate::pod::{LOGIN_CONTAINER, Workload};
+use crate::pod::{LOGIN_CONTAINER, NodeState, Workload};
 
 /// What is wrong with the pods of the mesh.
 #[derive(Clone, Default)]
@@ -16,6 +17,9 @@ struct Findings {
     without_proxy: Vec<String>,
     unready: Vec<String>,
     outdated: Vec<String>,
+    with_older_connections: Vec<String>,
+    /// The commands that give NetworkPolicies the rules for proxies.
+    patches: Vec<String>,
     /// The namespaces in which each service runs.
     namespaces: BTreeMap<String, BTreeSet<String>>,
 }
@@ -38,8 +42,9 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
         namespaces.iter().flatten().filter(|namespace| !settings.is_in_mesh(namespace)).filter_map(|namespace| {
             let value = namespace.label(INJECT_LABEL).filter(|value| !matches!(*value, "enabled" | "disabled"))?;
             Some(format!(
-                "the namespace {} has the label {INJECT_LABEL}={value}, which has no effect",
-                namespace.name()
+                "the namespace {} has the label {INJECT_LABEL}={value}, which has no effect{}",
+                namespace.name(),
+                if value == crate::names::ON_NODE { " without nodeProxy.enabled" } else { "" }
             ))
         });
     let mislabelled: Vec<_> = mislabelled.collect();
@@ -65,6 +70,20 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
     lines.advise("all pods of these namespaces have a proxy", part(|it| it.without_proxy), restart);
     lines.advise("all proxies are ready", part(|it| it.unready), "kubectl -n NAMESPACE logs POD --container CONTAINER");
     lines.advise("all proxies have the image of the installation", part(|it| it.outdated), restart);
+    if settings.inject.node_proxies {
+        let remedy = "let their callers and the pods connect again, or restart the pods";
+        lines.advise(
+            "no pod has connections that are older than its proxy",
+            part(|it| it.with_older_connections),
+            remedy,
+        );
+    }
+    lines.advise(
+        "NetworkPolicies admit the proxies",
+        part(|it| it.patches),
+        "run these commands, before pods get proxies",
+    );
+    openings::check(installation, &namespaces, lines).await;
     let shared = part(|it| {
         let shared = it.namespaces.into_iter().filter(|(_, namespaces)| namespaces.len() > 1);
         shared
@@ -91,7 +110,10 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
 impl Installation<'_> {
     async fn examine(&self, namespaces: &[Object]) -> Result<Findings, Error> {
         let (settings, mut found) = (&self.settings, Findings::default());
+        let (mut members, mut policies) = (Vec::new(), Vec::new());
         for namespace in namespaces {
+            let services = self.kubernetes.list(&SERVICE, namespace.name(), "").await?;
+            policies.extend(self.kubernetes.list(&NETWORK_POLICY, namespace.name(), "").await?);
             let accounts = self.kubernetes.list(&SERVICE_ACCOUNT, namespace.name(), "").await?;
             let pods = self.kubernetes.list(&POD, namespace.name(), "").await?;
             for pod in pods
@@ -103,8 +125,17 @@ impl Installation<'_> {
                         && pod.spec["hostNetwork"] != true
                         && is_wanted(pod, namespace, settings) == Ok(true);
                     found.without_proxy.extend(is_missing.then(|| pod.key().to_string()));
+                    members.extend(Member::of(namespace, pod, &services).filter(|_| is_missing));
                     continue;
                 }
+                members.extend(Member::of(namespace, pod, &services));
+                let state = NodeState::of(pod);
+                found
+                    .with_older_connections
+                    .extend((state == Some(NodeState::OlderConnections)).then(|| pod.key().to_string()));
+                let waits = state.filter(|state| !state.gets_calls()).map(NodeState::as_str);
+                let log = format!("see the log of {} on {}", settings.own("cni").name, text(&pod.spec["nodeName"]));
+                found.unready.extend(waits.map(|state| format!("{}: its proxy is {state}: {log}", pod.key())));
                 let mut own = items(&pod.status["initContainerStatuses"])
                     .iter()
                     .filter(|it| text(&it["name"]).starts_with("weft-"));
@@ -121,6 +152,9 @@ impl Installation<'_> {
                 }
             }
         }
+        let own = namespaces.iter().find(|namespace| namespace.name() == settings.namespace);
+        found.patches =
+            own.map(|own| network_policies::patches(settings, own, &members, &policies)).unwrap_or_default();
         Ok(found)
     }
 }

@@ -5,19 +5,17 @@ mod cluster;
 mod cni;
 mod control_plane;
 mod data_plane;
+mod network_policies;
+mod openings;
+mod placement;
 mod tenants;
 
 use http::StatusCode;
 
-use crate::bootstrap::defaults;
-use crate::http::{Error, unless};
-use crate::kubernetes::resource::{CONFIG_MAP, DEPLOYMENT, STATEFUL_SET};
-use crate::kubernetes::{Kubernetes, Object, Resource, text};
-use crate::report::{CONFIG_MAP_KEY, CONFIG_MAP_SUFFIX, Report};
-use crate::settings::Settings;
-
-/// The labels of the ConfigMap with the controller's settings.
-const SETTINGS_LABELS: &str = "app.kubernetes.io/name=weft,app.kubernetes.io/component=controller";
+use crate::http::Error;
+use crate::installation::Installation;
+use crate::kubernetes::resource::{DEPLOYMENT, STATEFUL_SET};
+use crate::kubernetes::{Kubernetes, Object};
 
 /// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,6 +95,7 @@ pub async fn installation(kubernetes: &Kubernetes, namespace: Option<&str>) -> V
     lines.require("weft is installed", found.as_ref().map(|_| Vec::new()).map_err(Clone::clone), remedy);
     if let Ok(installation) = found {
         control_plane::check(&installation, &mut lines).await;
+        placement::check(&installation, &mut lines).await;
         cni::check(&installation, &mut lines).await;
         data_plane::check(&installation, &mut lines).await;
     }
@@ -146,43 +145,4 @@ fn replicas(object: &Object) -> (u64, u64) {
 
 fn capitalized(text: &str) -> String {
     text.chars().take(1).flat_map(char::to_uppercase).chain(text.chars().skip(1)).collect()
-}
-
-struct Installation<'a> {
-    kubernetes: &'a Kubernetes,
-    settings: Settings,
-}
-
-impl<'a> Installation<'a> {
-    async fn find(kubernetes: &'a Kubernetes, namespace: Option<&str>) -> Result<Self, Error> {
-        match &kubernetes.list(&CONFIG_MAP, namespace.unwrap_or_default(), SETTINGS_LABELS).await?[..] {
-            [one] => {
-                let mut settings = Settings::parse(text(&one.data["settings.json"]))?;
-                settings.is_new = defaults::read(kubernetes, &settings).await?.unwrap_or_default();
-                Ok(Self { kubernetes, settings })
-            }
-            [] => Err(Error::Invalid(format!(
-                "weft is not installed in {}",
-                namespace.map_or("the cluster".to_owned(), |it| format!("the namespace {it}"))
-            ))),
-            several => {
-                let namespaces: Vec<_> = several.iter().map(Object::namespace).collect();
-                Err(Error::Invalid(format!(
-                    "weft is installed several times, in the namespaces {}: choose one with --namespace",
-                    namespaces.join(", ")
-                )))
-            }
-        }
-    }
-
-    /// The object of the installation with this suffix.
-    async fn read(&self, resource: &Resource, suffix: &str) -> Result<Object, Error> {
-        self.kubernetes.read(&resource.path_of(&self.settings.own(suffix))).await
-    }
-
-    /// `None` if no controller has written a report.
-    async fn report(&self) -> Result<Option<Report>, Error> {
-        let found = unless(StatusCode::NOT_FOUND, self.read(&CONFIG_MAP, CONFIG_MAP_SUFFIX).await)?;
-        Ok(found.and_then(|found| weft_codec::json::from_str(text(&found.data[CONFIG_MAP_KEY])).ok()))
-    }
 }

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
 
 use super::plugin::{NewPod, TIMEOUT};
-use super::{SOCKET, WAIT_COMMAND, wait};
+use super::{Proxies, SOCKET, WAIT_COMMAND, wait};
 use crate::kubernetes::resource::POD;
 use crate::kubernetes::watch::{Table, Watch};
 use crate::kubernetes::{Key, Kubernetes, Object, items, text};
@@ -46,6 +46,8 @@ pub struct Agent {
     pub netns_dir: PathBuf,
     /// Writes the rules.
     pub redirect: Redirect,
+    /// `None` if the agent runs no proxies.
+    pub proxies: Option<Proxies>,
 }
 
 /// What the agent keeps of a pod that needs rules.
@@ -65,7 +67,13 @@ impl Pod {
         let [container, status] = [&pod.spec["initContainers"], &pod.status["initContainerStatuses"]]
             .map(|list| items(list).iter().find(|container| container["name"] == REDIRECT_CONTAINER));
         let arguments: Vec<_> = items(&container?["args"]).iter().map(text).collect();
-        let flags = arguments.strip_prefix(&WAIT_COMMAND)?.iter().map(|flag| (*flag).to_owned()).collect();
+        // Without flags, the container waits for a proxy of the node.
+        let flags = arguments
+            .strip_prefix(&WAIT_COMMAND)
+            .filter(|flags| !flags.is_empty())?
+            .iter()
+            .map(|flag| (*flag).to_owned())
+            .collect();
         let is_waiting = status.is_some_and(|status| status["state"]["running"].is_object());
         (pod.spec["hostNetwork"] != true).then(|| Self { key: pod.key(), uid: pod.uid().to_owned(), flags, is_waiting })
     }
@@ -84,7 +92,10 @@ impl Agent {
     }
 
     fn uninstall(&self) -> io::Result<()> {
-        self.remove_from_configs()?;
+        // After a restart of the node, only the plugin keeps some pods from starting unprotected.
+        if !fs::read_dir(self.required_dir()).is_ok_and(|mut files| files.next().is_some()) {
+            self.remove_from_configs()?;
+        }
         self.remove_files()
     }
 
@@ -94,8 +105,13 @@ impl Agent {
         let (sender, pods) = watch::channel(Table::new());
         let watch = Watch { resource: POD, labels: INJECTED_LABEL, read: |pod| Pod::read(&pod).map(Arc::new) };
         let (fields, publish) = (format!("spec.nodeName={}", self.node), |table| drop(sender.send_replace(table)));
+        let proxies = async {
+            let Some(proxies) = &self.proxies else { return std::future::pending().await };
+            proxies.run(&kubernetes, &fields, self.required_dir()).await
+        };
         tokio::select! {
-            () = watch.run_with_fields(&fields, kubernetes, Reporter::default(), publish) => Ok(()),
+            outcome = proxies => outcome,
+            () = watch.run_with_fields(&fields, kubernetes.clone(), Reporter::default(), publish) => Ok(()),
             never = self.keep_in_config() => match never {},
             outcome = self.answer_plugins(&listener, &pods) => outcome,
             outcome = self.repair(&pods) => outcome,
@@ -118,6 +134,15 @@ impl Agent {
         loop {
             let (mut plugin, _) = listener.accept().await?;
             let Some(new) = read_message(&mut plugin).await else { continue };
+            let required = new.uid.as_ref().filter(|uid| self.required_dir().join(uid).is_file());
+            if let (Some(proxies), Some(uid), Some(name)) = (&self.proxies, required, new.netns.file_name()) {
+                match proxies.close(uid, &self.netns_dir.join(name)).await {
+                    // The plugin may have given up.
+                    Ok(()) => drop(plugin.write_all(b"1").await),
+                    Err(error) => tracing::warn!("cannot protect the pod {}/{}: {error}", new.namespace, new.name),
+                }
+                continue;
+            }
             let pod = pods.borrow().get(&Key::new(&new.namespace, &new.name)).and_then(|pod| Option::clone(pod));
             let pod = pod.filter(|pod| new.uid.as_ref() == Some(&pod.uid));
             if let Some((pod, name)) = pod.zip(new.netns.file_name()) {
@@ -143,27 +168,21 @@ impl Agent {
         }
     }
 
-    /// Enters a network namespace on a thread of its own, and writes the rules of the pod that `find` returns there.
+    /// Writes the rules of the pod that `find` returns in a network namespace.
     async fn redirect_in(
         &self,
         netns: &Path,
         kind: &'static str,
         find: impl FnOnce() -> Option<Arc<Pod>> + Send + 'static,
     ) {
-        let (path, redirect, (done, ended)) = (netns.to_owned(), self.redirect, oneshot::channel::<()>());
-        std::thread::spawn(move || {
-            let _done = done;
-            match enter(&path).map(|has_entered| has_entered.then(find).flatten()) {
-                Ok(Some(pod)) => match redirect(&pod.flags) {
-                    Ok(()) => tracing::info!("redirected the {kind} pod {}", pod.key),
-                    Err(why) => tracing::warn!("cannot redirect the {kind} pod {}: {why}", pod.key),
-                },
-                Ok(None) => {}
-                Err(error) => tracing::warn!("cannot enter the network namespace {}: {error}", path.display()),
-            }
-        });
-        // The thread ends the wait by dropping the sender.
-        let _ = ended.await;
+        let redirect = self.redirect;
+        let work = move || find().map(|pod| (redirect(&pod.flags), pod));
+        match async { in_network(File::open(netns)?, work).await }.await {
+            Ok(Some((Ok(()), pod))) => tracing::info!("redirected the {kind} pod {}", pod.key),
+            Ok(Some((Err(why), pod))) => tracing::warn!("cannot redirect the {kind} pod {}: {why}", pod.key),
+            Ok(None) => {}
+            Err(error) => tracing::warn!("cannot enter the network namespace {}: {error}", netns.display()),
+        }
     }
 }
 
@@ -173,12 +192,17 @@ async fn read_message(plugin: &mut UnixStream) -> Option<NewPod> {
     weft_codec::json::from_slice(&message).ok()
 }
 
-/// Moves this thread into a network namespace. Returns false for that of the node, in which the agent runs.
-fn enter(netns: &Path) -> io::Result<bool> {
-    let file = File::open(netns)?;
-    if file.metadata()?.ino() == fs::metadata("/proc/self/ns/net")?.ino() {
-        return Ok(false);
+/// Runs `work` on a thread of its own in a network namespace, which must not be that of the node.
+pub(super) async fn in_network<T: Send + 'static>(
+    netns: File,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<T> {
+    if netns.metadata()?.ino() == fs::metadata("/proc/self/ns/net")?.ino() {
+        return Err(io::Error::other("it is the network of the node"));
     }
-    move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))?;
-    Ok(true)
+    let (done, ended) = oneshot::channel();
+    std::thread::spawn(move || {
+        done.send(move_into_link_name_space(netns.as_fd(), Some(LinkNameSpaceType::Network)).map(|()| work())).is_ok()
+    });
+    Ok(ended.await.map_err(io::Error::other)??)
 }

@@ -20,6 +20,11 @@ impl Agent {
         self.bin_dir.join(format!("{}.d", self.name))
     }
 
+    /// The directory with a file for each pod that must not start without the agent, by its UID.
+    pub(super) fn required_dir(&self) -> PathBuf {
+        self.bin_dir.join(format!("{}.pods", self.name))
+    }
+
     /// Writes the script, and then copies this binary with its loader and its libraries, which the node may lack.
     pub(super) fn copy_files(&self) -> io::Result<()> {
         let (dir, maps) = (self.own_dir(), fs::read_to_string("/proc/self/maps")?);

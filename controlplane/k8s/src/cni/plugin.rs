@@ -24,6 +24,8 @@ pub struct Invocation<'a> {
     pub netns: &'a str,
     /// The standard input.
     pub config: &'a Value,
+    /// Whether the pod must not start without an answer of the agent.
+    pub is_required: bool,
 }
 
 /// The message of the plugin to the agent, which closes the connection when it is done.
@@ -38,29 +40,38 @@ pub(super) struct NewPod {
 
 /// Runs an operation, and returns its result if it has one. The rules end with the network namespace, so only `ADD` has
 /// an effect.
-pub async fn plugin(invocation: &Invocation<'_>) -> Option<Value> {
+///
+/// # Errors
+/// The agent has not protected a pod that requires it.
+pub async fn plugin(invocation: &Invocation<'_>) -> io::Result<Option<Value>> {
     let version = &invocation.config["cniVersion"];
-    match invocation.command {
+    Ok(match invocation.command {
         "VERSION" => Some(json!({"cniVersion": version, "supportedVersions": VERSIONS})),
         "ADD" => {
             // Without an answer, a pod of the mesh waits in its init container.
-            let _ = tokio::time::timeout(TIMEOUT, tell_agent(invocation)).await;
+            let answer = tokio::time::timeout(TIMEOUT, tell_agent(invocation)).await;
+            if invocation.is_required && !answer?? {
+                return Err(io::Error::other("the agent has not protected the pod"));
+            }
             let mut result = invocation.config["prevResult"].as_object().cloned().unwrap_or_default();
             result.entry("cniVersion").or_insert_with(|| version.clone());
             Some(result.into())
         }
         _ => None,
-    }
+    })
 }
 
-async fn tell_agent(invocation: &Invocation<'_>) -> io::Result<()> {
+/// Returns whether the agent has closed the network of the pod until its proxy runs.
+async fn tell_agent(invocation: &Invocation<'_>) -> io::Result<bool> {
     let argument = |key: &str| invocation.arguments.split(';').find_map(|it| it.strip_prefix(key)).map(str::to_owned);
-    let Some((namespace, name)) = argument("K8S_POD_NAMESPACE=").zip(argument("K8S_POD_NAME=")) else { return Ok(()) };
+    let Some((namespace, name)) = argument("K8S_POD_NAMESPACE=").zip(argument("K8S_POD_NAME=")) else {
+        return Ok(false);
+    };
     let pod = NewPod { namespace, name, uid: argument("K8S_POD_UID="), netns: invocation.netns.into() };
     let mut agent = UnixStream::connect(SOCKET).await?;
     agent.write_all(&weft_codec::json::to_vec(&pod)?).await?;
     agent.shutdown().await?;
-    agent.read(&mut [0]).await.map(drop)
+    agent.read(&mut [0]).await.map(|length| length > 0)
 }
 
 #[cfg(test)]
@@ -72,7 +83,14 @@ mod tests {
         let result = json!({"cniVersion": "1.0.0", "ips": [{"address": "10.244.0.7/24"}]});
         let config = json!({"cniVersion": "1.0.0", "prevResult": result});
         let arguments = "IgnoreUnknown=1;K8S_POD_NAMESPACE=shop;K8S_POD_NAME=web";
-        let run = async |command| plugin(&Invocation { command, arguments, netns: "", config: &config }).await;
+        let run = async |command| {
+            plugin(&Invocation { command, arguments, netns: "", config: &config, is_required: false }).await.unwrap()
+        };
+        assert!(
+            plugin(&Invocation { command: "ADD", arguments, netns: "", config: &config, is_required: true })
+                .await
+                .is_err()
+        );
         assert_eq!(run("ADD").await, Some(result));
         assert_eq!(run("VERSION").await.unwrap()["supportedVersions"][3], "1.0.0");
         for command in ["DEL", "CHECK", "GC", "STATUS"] {

@@ -9,7 +9,15 @@ case $CNI_COMMAND in
         printf '{"cniVersion":%s,"supportedVersions":%s}\n' "${version%%[,\}]*}" '@VERSIONS@'
         ;;
     ADD)
+        # A pod with such a file has no init container that would wait for its proxy.
+        uid=${CNI_ARGS#*K8S_POD_UID=}
+        export WEFT_CNI_REQUIRED=
+        [ ! -f "$0.pods/${uid%%;*}" ] || WEFT_CNI_REQUIRED=true
         if ! result=$(cd "$0.d" && printf %s "$config" | @COMMAND@ k8s cni plugin); then
+            if [ -n "$WEFT_CNI_REQUIRED" ]; then
+                echo '{"cniVersion":"1.0.0","code":11,"msg":"the pod is in the mesh, and the agent of weft does not run yet"}'
+                exit 1
+            fi
             # Pass on the result of the previous plugin. Runtimes sort the keys, so it is the last one before "type".
             result=${config#*\"prevResult\":}
             result=${result%,\"type\":*}

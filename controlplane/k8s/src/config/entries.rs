@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use weft_model::config_entry::canary::Status;
 use weft_model::config_entry::{Canary, ConfigEntry, Kind, MESH_NAME, PROXY_DEFAULTS_NAME};
+use weft_model::names::namespace::ALL;
 use weft_ordered::{CollectOrdered as _, btree_set};
 
 use crate::kubernetes::text;
@@ -23,6 +24,8 @@ pub(crate) struct StoredEntry {
     protocol: String,
     port_protocols: Value,
     allows_permissive: bool,
+    /// The sources of the intentions for all services of the mesh.
+    general_sources: Value,
     pub(crate) mentions: BTreeSet<String>,
     /// The whole entry, if it may come from a resource.
     document: Option<Value>,
@@ -38,6 +41,7 @@ impl StoredEntry {
             protocol: protocol(document).to_owned(),
             port_protocols: document["PortProtocols"].clone(),
             allows_permissive: allows_permissive(document),
+            general_sources: if document["Name"] == ALL { document["Sources"].clone() } else { Value::Null },
             mentions: mentions(document),
             document: (meta[CLUSTER_META] == owner && !text(&document["Name"]).starts_with(&format!("{owner}_")))
                 .then(|| document.clone()),
@@ -164,6 +168,13 @@ impl<'a> Entries<'a> {
                 .stored
                 .keys()
                 .any(|key| is_gateway(key) && self.fixed(key).is_some_and(|it| it.mentions.contains(service)))
+    }
+
+    /// The sources of the intentions for all services of the mesh.
+    pub(crate) fn general_sources(&self) -> Value {
+        let key = (Kind::ServiceIntentions, ALL.to_owned());
+        let wanted = self.wanted.get(&key).map(|wanted| &wanted.fields["Sources"]);
+        wanted.or_else(|| Some(&self.fixed(&key)?.general_sources)).cloned().unwrap_or_default()
     }
 
     /// Whether the `mesh` entry lets services accept calls without TLS.

@@ -101,6 +101,7 @@ impl<'a> Plan<'a> {
         let gateway_api = gateway_api::plan(settings, cluster, certificates, &mut destinations, &mut entries);
         let (addresses, mut problems) = destinations.addresses(&mut entries);
         moves::complete(&cluster.owners, &mut entries);
+        problems.extend(crate::openings::plan(settings, cluster, &mut entries));
         problems.extend(resources.iter().flat_map(|resource| resource.problems(&entries)));
         problems.extend(hints::permissions_beside_tcp(cluster, groups, &entries));
         Self { entries, addresses, resources, gateway_api, problems }

@@ -11,8 +11,9 @@ use crate::kubernetes::resource::GATEWAY_CLASS;
 use crate::names::GATEWAY_CONTROLLER;
 use crate::pod::Program;
 use crate::pod::annotations::Annotations;
+use crate::settings::Settings;
 
-const FINALIZER: &str = "gateway-exists-finalizer.gateway.networking.k8s.io";
+pub(crate) const FINALIZER: &str = "gateway-exists-finalizer.gateway.networking.k8s.io";
 
 /// The features by which the conformance suite chooses its tests. The Gateway API demands this order.
 const FEATURES: &str = "BackendTLSPolicy BackendTLSPolicySANValidation GRPCRoute GRPCRouteNamedRouteRule Gateway \
@@ -31,9 +32,13 @@ pub(super) fn is_own(class: &Object) -> bool {
 }
 
 /// The proxy that runs the Gateways of a class.
-pub(super) fn program(class: &Object) -> Result<Program, Fault> {
+pub(super) fn program(class: &Object, settings: &Settings) -> Result<Program, Fault> {
+    chosen(class, Program::for_gateways(settings))
+}
+
+fn chosen(class: &Object, default: Program) -> Result<Program, Fault> {
     let fault = |why| Fault::new("InvalidParameters", format!("the GatewayClass {}: {why}", class.name()));
-    Program::of_gateway(Annotations(class.annotations())).map_err(fault)
+    Program::of_gateway(Annotations(class.annotations()), default).map_err(fault)
 }
 
 /// Why a class is not accepted.
@@ -46,7 +51,7 @@ pub(super) fn refusal(class: &Object) -> Option<Fault> {
     };
     (!class.spec["parametersRef"].is_null())
         .then(|| Fault::new("InvalidParameters", why()))
-        .or_else(|| program(class).err())
+        .or_else(|| chosen(class, Program::Envoy).err())
 }
 
 pub(super) fn update(object: &Arc<Object>, is_used: bool, outcome: &Outcome<'_>) -> Update {

@@ -20,7 +20,7 @@ use crate::kubernetes::resource::{GATEWAY, GATEWAY_API, GATEWAY_CLASS, SERVICE};
 use crate::kubernetes::{Key, Object, items, text};
 use crate::names::is_label;
 use crate::pod::Program;
-use crate::pod::selection::{cluster_ip, load_balancer};
+use crate::pod::selection::{cluster_ips, load_balancer};
 
 /// The most bytes that one route, and all routes, may take in the entries of a Gateway, which one transaction writes.
 const ROUTE_BYTES_MAX: usize = 128 << 10;
@@ -55,7 +55,7 @@ pub(super) fn plan(
         let mut gateway = PlannedGateway {
             object: Arc::clone(object),
             refusal,
-            program: class.and_then(|class| class::program(class).ok()),
+            program: class.and_then(|class| class::program(class, planner.settings).ok()),
             listeners,
             addresses: addresses(planner, object),
             bytes: 0,
@@ -126,7 +126,7 @@ fn addresses(planner: &Planner<'_, '_, '_>, gateway: &Object) -> Vec<String> {
         planner.cluster.get(&SERVICE, &gateway.key()).filter(|service| super::deployment::belongs_to(service, gateway));
     let of_service = |service: &Object| match service.spec["type"] == "LoadBalancer" {
         true => load_balancer(service).map(str::to_owned).collect(),
-        false => cluster_ip(service).map(str::to_owned).into_iter().collect(),
+        false => cluster_ips(service).map(str::to_owned).collect(),
     };
     service.map(of_service).unwrap_or_default()
 }

@@ -111,10 +111,14 @@ fn parent_ports(planner: &Planner<'_, '_, '_>, route: &Route, key: &Key, fields:
         return Err(missing(format!("the Service {key} has no cluster IP, by which proxies recognize its calls")));
     }
     if fields["port"].is_null() && fields["sectionName"].is_null() {
-        let declares = |port: &u16| app_protocol(service, *port).is_some_and(|it| (it != "http") == route.is_grpc());
+        let declares = |port: &u16| {
+            app_protocol(planner.settings, service, *port).is_some_and(|it| (it != "http") == route.is_grpc())
+        };
         let mut ports: Vec<_> = tcp_ports(service).map(|(port, _)| port).filter(declares).collect();
         let mut default = planner.destinations.default_ports(service);
-        default.retain(|port| !ports.contains(port) && (ports.is_empty() || app_protocol(service, *port).is_none()));
+        default.retain(|port| {
+            !ports.contains(port) && (ports.is_empty() || app_protocol(planner.settings, service, *port).is_none())
+        });
         ports.extend(default);
         return if ports.is_empty() { Err(missing(format!("the Service {key} has no TCP port"))) } else { Ok(ports) };
     }

@@ -26,6 +26,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
+pub(crate) use class::FINALIZER as CLASS_FINALIZER;
 pub(crate) use deployment::Deployed;
 pub(crate) use listeners::{Certificates, own_gateways, read_certificates};
 

@@ -54,6 +54,15 @@ impl Kubernetes {
         Http::new(config).map(Self)
     }
 
+    /// The namespace of the context.
+    pub(crate) fn namespace(&self) -> &str {
+        self.0.client.default_namespace()
+    }
+
+    pub(crate) const fn http(&self) -> &Http {
+        &self.0
+    }
+
     pub(crate) fn url(&self) -> &str {
         &self.0.url
     }

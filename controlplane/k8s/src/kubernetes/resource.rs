@@ -34,6 +34,7 @@ pub(crate) const DAEMON_SET: Resource = v1("apps", "DaemonSet", "daemonsets");
 pub(crate) const DEPLOYMENT: Resource = v1("apps", "Deployment", "deployments");
 pub(crate) const STATEFUL_SET: Resource = v1("apps", "StatefulSet", "statefulsets");
 pub(crate) const ENDPOINT_SLICE: Resource = v1("discovery.k8s.io", "EndpointSlice", "endpointslices");
+pub(crate) const NETWORK_POLICY: Resource = v1("networking.k8s.io", "NetworkPolicy", "networkpolicies");
 pub(crate) const LEASE: Resource = v1("coordination.k8s.io", "Lease", "leases");
 pub(crate) const STORAGE_CLASS: Resource = v1("storage.k8s.io", "StorageClass", "storageclasses");
 pub(crate) const TOKEN_REVIEW: Resource = v1("authentication.k8s.io", "TokenReview", "tokenreviews");

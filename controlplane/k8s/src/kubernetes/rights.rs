@@ -7,6 +7,7 @@ use super::resource::{
     CONFIG_MAP, DEPLOYMENT, ENDPOINT_SLICE, EVENT, GATEWAY_CLASS, LEASE, MUTATING_WEBHOOKS, NAMESPACE, NODE, POD,
     REFERENCE_GRANT, ROUTING_KINDS, SECRET, SERVICE, SERVICE_ACCOUNT, TOKEN_REVIEW, VALIDATING_WEBHOOKS,
 };
+use crate::access::SECRETS;
 use crate::config::kinds::CUSTOM_KINDS;
 use crate::kubernetes::Resource;
 
@@ -21,6 +22,8 @@ pub(crate) enum When {
     Gateways,
     /// `syncCatalog.enabled` and `syncCatalog.toConsul`.
     SyncToCatalog,
+    /// `nodeProxy.enabled`.
+    NodeProxies,
 }
 
 /// The objects for which the controller needs a right.
@@ -44,6 +47,9 @@ pub(crate) struct Right {
     /// The plural of the kind, possibly with a subresource.
     pub(crate) resource: String,
     pub(crate) verbs: &'static [&'static str],
+    /// The names of the objects; empty for all.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    pub(crate) names: &'static [&'static str],
 }
 
 const WATCH: &[&str] = &["list", "watch"];
@@ -52,15 +58,21 @@ const APPLY: &[&str] = &["get", "create", "patch"];
 
 pub(crate) fn rights() -> Vec<Right> {
     use Scope::{Cluster, OwnNamespace, OwnObject, SyncNamespace};
-    use When::{Always, Gateways, Inject, SyncToCatalog};
-    let right =
-        |when, scope, of: Resource, verbs| Right { when, scope, group: of.group, resource: of.plural.into(), verbs };
+    use When::{Always, Gateways, Inject, NodeProxies, SyncToCatalog};
+    let right = |when, scope, of: Resource, verbs| Right {
+        when,
+        scope,
+        group: of.group,
+        resource: of.plural.into(),
+        verbs,
+        names: &[],
+    };
     let status =
         |of: Resource| Right { resource: format!("{}/status", of.plural), ..right(Inject, Cluster, of, &["patch"]) };
     let mut rights = vec![
         right(Always, OwnNamespace, SECRET, APPLY),
         right(Always, OwnNamespace, LEASE, APPLY),
-        right(Always, OwnNamespace, CONFIG_MAP, APPLY),
+        right(Always, OwnNamespace, CONFIG_MAP, &["get", "list", "create", "patch"]),
         // The controller also removes the copies after the sync was turned off.
         right(Always, SyncNamespace, SERVICE, &["create", "delete"]),
         right(Always, Cluster, NAMESPACE, READ),
@@ -75,6 +87,10 @@ pub(crate) fn rights() -> Vec<Right> {
         right(Inject, Cluster, SERVICE_ACCOUNT, READ),
         right(Inject, Cluster, TOKEN_REVIEW, &["create"]),
         right(Inject, Cluster, REFERENCE_GRANT, WATCH),
+        Right { names: &SECRETS, ..right(Inject, Cluster, SECRET, &["create", "patch", "delete"]) },
+        right(NodeProxies, Cluster, POD, &["patch"]),
+        // Before an uninstall, a Job with this account stops the controller.
+        right(Inject, OwnNamespace, DEPLOYMENT, &["get", "patch"]),
         // The finalizer of a class.
         right(Inject, Cluster, GATEWAY_CLASS, &["patch"]),
         // The certificates and the pods of Gateways.

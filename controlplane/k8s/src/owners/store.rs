@@ -55,7 +55,8 @@ pub(crate) async fn watch(
     mut watched: watch::Receiver<Cluster>,
     tasks: &mut JoinSet<()>,
 ) -> watch::Receiver<Cluster> {
-    let owners = Arc::new(Owners { adopts: !context.settings.is_new, ..Owners::default() });
+    let owners =
+        Arc::new(Owners { adopts: context.settings.began == crate::settings::Began::Version01, ..Owners::default() });
     let ((sender, mut receiver), context) = (watch::channel(Cluster { owners, ..Cluster::default() }), context.clone());
     weft_tasks::spawn_in(tasks, async move {
         let (mut retries, mut next_audit) = (context.retries("claiming of names"), Instant::now());

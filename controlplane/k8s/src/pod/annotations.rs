@@ -39,6 +39,9 @@ annotations! {
     ENVOY_ARGUMENTS: "consul.hashicorp.com/envoy-extra-args",
     METRICS: "consul.hashicorp.com/enable-metrics",
     METRICS_PORT: "consul.hashicorp.com/prometheus-scrape-port",
+    MERGE_METRICS: "consul.hashicorp.com/enable-metrics-merging",
+    OWN_METRICS_PORT: "consul.hashicorp.com/service-metrics-port",
+    OWN_METRICS_PATH: "consul.hashicorp.com/service-metrics-path",
     WAN_SOURCE: "consul.hashicorp.com/gateway-wan-address-source",
     WAN_STATIC: "consul.hashicorp.com/gateway-wan-address-static",
     WAN_PORT: "consul.hashicorp.com/gateway-wan-port",
@@ -52,6 +55,10 @@ annotations! {
 pub(crate) const EXPOSED_PATHS: &str = "weft.internal/exposed-paths";
 /// Whether the unused public ports of the sidecar are not redirected. The webhook writes this annotation.
 pub(crate) const SPARE_PORTS: &str = "weft.internal/spare-ports";
+/// Whether IPv6 is redirected like IPv4. The webhook writes this annotation.
+pub(crate) const IPV6: &str = "weft.internal/ipv6";
+/// The [state](super::NodeState) of a proxy that the node runs. The controller writes this annotation.
+pub(crate) const NODE_STATE: &str = "weft.internal/node-proxy";
 /// The annotation of a service account, or of a Service that is copied to the catalog, with the name of its service.
 pub(crate) const SERVICE_NAME: &str = "consul.hashicorp.com/service-name";
 
@@ -130,7 +137,7 @@ impl<'a> Annotations<'a> {
 }
 
 fn is_known(key: &str) -> bool {
-    KNOWN.contains(&key) || key == SPARE_PORTS || key.starts_with(META_PREFIX)
+    KNOWN.contains(&key) || [SPARE_PORTS, IPV6].contains(&key) || key.starts_with(META_PREFIX)
 }
 
 /// The annotations of a pod, completed by those of its namespace, and then by the defaults of the installation.

@@ -5,7 +5,7 @@
 //! ```
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::num::NonZero;
 use std::time::Duration;
 
@@ -42,8 +42,13 @@ impl Program {
     }
 
     /// The choice of a gateway's pod or of a GatewayClass. It is not that for sidecars, because it has to fit the pod's image.
-    pub(crate) fn of_gateway(annotations: Annotations<'_>) -> Result<Self, String> {
-        Self::read(annotations, annotations::GATEWAY_PROXY, Self::Envoy)
+    pub(crate) fn of_gateway(annotations: Annotations<'_>, default: Self) -> Result<Self, String> {
+        Self::read(annotations, annotations::GATEWAY_PROXY, default)
+    }
+
+    /// The proxy of the gateways whose image weft chooses.
+    pub(crate) fn for_gateways(settings: &Settings) -> Self {
+        if settings.is_on_in_latest(None) { Self::Weft } else { Self::Envoy }
     }
 
     fn read(annotations: Annotations<'_>, key: &str, default: Self) -> Result<Self, String> {
@@ -91,17 +96,15 @@ impl Containers<'_> {
         container
     }
 
-    /// The only container with privileges, unless it merely waits for the CNI plugin. It has no token.
-    pub(super) fn redirect(&self, workload: &Workload, excluded_inbound: &[u16]) -> Result<Value, String> {
-        let has_plugin = self.settings.inject.cni_namespace.is_some();
-        let command = if has_plugin { &cni::WAIT_COMMAND.join(" ") } else { "connect redirect-traffic" };
-        let mut line =
-            format!("{command} --refuse-ipv6 --proxy-uid {PROXY_USER} --proxy-inbound-port {}", super::PUBLIC_PORT);
+    /// The flags of `weft connect redirect-traffic`, without the user of the proxy.
+    pub(super) fn rules(&self, workload: &Workload, excluded_inbound: &[u16]) -> Result<Vec<String>, String> {
+        let mut line = format!("--ipv6 --proxy-inbound-port {}", super::PUBLIC_PORT);
         let mut add = |flag: &str, value: String| line += &format!(" --{flag} {value}");
         for ((_, port), public) in workload.ports.iter().zip(workload.public_ports()).skip(1) {
             add("inbound-port", format!("{port}:{public}"));
         }
         let exposed = workload.exposed_paths().into_iter().map(|path| path.listener_port);
+        let exposed = exposed.chain(workload.merged_metrics.iter().map(|probe| probe.listener_port));
         exposed.chain(excluded_inbound.iter().copied()).for_each(|port| add("exclude-inbound-port", port.to_string()));
         if !workload.spare_ports().is_empty() {
             add("exclude-inbound-port", listed(workload.spare_ports()));
@@ -110,13 +113,10 @@ impl Containers<'_> {
             add("exclude-outbound-port", port.to_string());
         }
         for network in self.annotations.list(annotations::EXCLUDE_OUTBOUND_CIDRS) {
-            let (address, length) = network.split_once('/').unwrap_or((network, "32"));
-            if address.parse::<Ipv4Addr>().is_err() || !length.parse::<u8>().is_ok_and(|length| length <= 32) {
-                return Err(expected(
-                    annotations::EXCLUDE_OUTBOUND_CIDRS,
-                    "an IPv4 network such as 10.0.0.0/8",
-                    network,
-                ));
+            let (address, length) = network.split_once('/').unwrap_or((network, "0"));
+            let most = address.parse::<IpAddr>().map(|address| if address.is_ipv4() { 32 } else { 128 });
+            if !most.is_ok_and(|most| length.parse::<u8>().is_ok_and(|length| length <= most)) {
+                return Err(expected(annotations::EXCLUDE_OUTBOUND_CIDRS, "a network such as 10.0.0.0/8", network));
             }
             add("exclude-outbound-cidr", network.to_owned());
         }
@@ -128,16 +128,26 @@ impl Containers<'_> {
         if self.annotations.switch(annotations::REFUSE_UNPROXIED)? == Some(true) {
             line += " --refuse-unproxied";
         }
-        let mut container = self.container(REDIRECT_CONTAINER, &self.settings.image, "weft", &words(&line));
+        Ok(words(&line))
+    }
+
+    /// The only container with privileges, unless it merely waits for the CNI plugin. It has no token. Without `rules`, it waits
+    /// for a proxy of the node.
+    pub(super) fn redirect(&self, rules: Option<Vec<String>>) -> Value {
+        let has_plugin = self.settings.inject.cni_namespace.is_some();
+        let command = if has_plugin { &cni::WAIT_COMMAND.join(" ") } else { "connect redirect-traffic" };
+        let rules = rules.map(|rules| [words(&format!("--proxy-uid {PROXY_USER}")), rules].concat());
+        let arguments = [words(command), rules.unwrap_or_default()].concat();
+        let mut container = self.container(REDIRECT_CONTAINER, &self.settings.image, "weft", &arguments);
         container["resources"] = self.settings.inject.init_resources.clone();
         if has_plugin {
             container["env"] = json!([field("POD_UID", "metadata.uid")]);
-            return Ok(container);
+            return container;
         }
         let security = &mut container["securityContext"];
         (security["runAsUser"], security["runAsGroup"], security["runAsNonRoot"]) = (json!(0), json!(0), json!(false));
         security["capabilities"]["add"] = json!(["NET_ADMIN"]);
-        Ok(container)
+        container
     }
 
     /// The containers that run beside the application. weft's own proxy is also the prober.
@@ -172,15 +182,26 @@ impl Containers<'_> {
         Ok(container)
     }
 
+    fn threads(&self) -> Result<String, String> {
+        let threads = self.annotations.number::<NonZero<u16>>(annotations::CONCURRENCY, "a number of threads")?;
+        Ok(threads.map(|threads| format!("--concurrency {threads}")).unwrap_or_default())
+    }
+
+    /// The arguments of weft's own proxy, whose files are in `dir`.
+    pub(super) fn own_proxy(&self, dir: &str) -> Result<Vec<String>, String> {
+        Ok(words(&format!(
+            "connect proxy --state-dir {dir}/state --admin-bind 127.0.0.1:{ADMIN_PORT} {}",
+            self.threads()?
+        )))
+    }
+
     /// The fields that make a container run the proxy.
     pub(super) fn proxy(&self) -> Result<Value, String> {
-        let threads = self.annotations.number::<NonZero<u16>>(annotations::CONCURRENCY, "a number of threads")?;
-        let threads = threads.map(|threads| format!("--concurrency {threads}")).unwrap_or_default();
+        let threads = self.threads()?;
         let mut container = match self.program {
             Program::Weft => {
-                let line =
-                    format!("connect proxy --state-dir {DIR}/state --admin-bind 127.0.0.1:{ADMIN_PORT} {threads}");
-                let mut container = self.container(PROXY_CONTAINER, &self.settings.image, "weft", &words(&line));
+                let mut container =
+                    self.container(PROXY_CONTAINER, &self.settings.image, "weft", &self.own_proxy(DIR)?);
                 container["env"] = json!(self.environment());
                 container
             }
@@ -244,32 +265,33 @@ impl Containers<'_> {
         container
     }
 
-    /// The variables that tell `weft connect` the servers and the proxy's registration.
     fn environment(&self) -> Vec<Value> {
+        let fields = [("POD_NAMESPACE", "metadata.namespace"), ("NODE_NAME", "spec.nodeName")];
+        let fields = [("POD_NAME", "metadata.name")].into_iter().chain(fields).map(|(name, path)| field(name, path));
+        let all = self.variables(["$(POD_NAMESPACE)", "$(POD_NAME)", "$(NODE_NAME)"], DIR);
+        fields.chain(all.iter().map(|(name, value)| variable(name, value))).collect()
+    }
+
+    /// The variables that tell `weft connect` the servers and the proxy's registration.
+    pub(super) fn variables(&self, [of_pod, pod, node]: [&str; 3], dir: &str) -> Vec<(String, String)> {
         let settings = self.settings;
         let own = self.annotations.text(names::NAMESPACE_KEY).unwrap_or_default();
         let mut servers = settings.server_urls(settings.servers.grpc_port);
         servers.extend(settings.any_server_url().filter(|_| self.program != Program::Envoy));
         let mut all = vec![
-            field("POD_NAME", "metadata.name"),
-            field("POD_NAMESPACE", "metadata.namespace"),
-            field("NODE_NAME", "spec.nodeName"),
-            variable("CONNECT_PROXY_ID", &namespace::join(own, &names::proxy("$(POD_NAMESPACE)", "$(POD_NAME)"))),
-            variable("CONNECT_NODE_NAME", &names::node(&settings.cluster, "$(NODE_NAME)")),
-            variable(
-                "WEFT_HTTP_ADDR",
-                settings.server_urls(settings.servers.http_port).first().map_or("", String::as_str),
-            ),
-            variable("WEFT_GRPC_ADDR", &servers.join(",")),
-            variable("WEFT_HTTP_TOKEN_FILE", &format!("{DIR}/{TOKEN_FILE}")),
+            ("CONNECT_PROXY_ID", namespace::join(own, &names::proxy(of_pod, pod))),
+            ("CONNECT_NODE_NAME", names::node(&settings.cluster, node)),
+            ("WEFT_HTTP_ADDR", settings.server_urls(settings.servers.http_port).into_iter().next().unwrap_or_default()),
+            ("WEFT_GRPC_ADDR", servers.join(",")),
+            ("WEFT_HTTP_TOKEN_FILE", format!("{dir}/{TOKEN_FILE}")),
         ];
         if let Some(tls) = &settings.tls {
             all.extend([
-                variable("WEFT_CACERT", &format!("{DIR}/{CA_FILE}")),
-                variable("WEFT_TLS_SERVER_NAME", &tls.server_name),
+                ("WEFT_CACERT", format!("{dir}/{CA_FILE}")),
+                ("WEFT_TLS_SERVER_NAME", tls.server_name.clone()),
             ]);
         }
-        all
+        all.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
     fn resources(&self) -> Result<Value, String> {

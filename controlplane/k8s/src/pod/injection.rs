@@ -1,5 +1,7 @@
 //! Puts a proxy into a new pod.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use weft_model::names::namespace::split;
 use weft_ordered::CollectOrdered as _;
@@ -7,9 +9,11 @@ use weft_ordered::CollectOrdered as _;
 use super::annotations::{self, Annotations, with_defaults};
 use super::containers::{self, Containers, PROXY_USER, Program, variable};
 use super::workload::{Gateway, running_containers};
-use super::{CONTAINERS_MAX, LOGIN_CONTAINER, PROXY_CONTAINER, Workload, probes};
+use super::{
+    CONTAINERS_MAX, LOGIN_CONTAINER, NodeState, PROXY_CONTAINER, REDIRECT_CONTAINER, Workload, metrics, on_node, probes,
+};
 use crate::kubernetes::{Labels, Object, items, text};
-use crate::names::{GATEWAY_LABEL, INJECT_LABEL, INJECTED_LABEL, NAMESPACE_KEY};
+use crate::names::{GATEWAY_LABEL, INJECT_LABEL, INJECTED_LABEL, NAMESPACE_KEY, ON_NODE};
 use crate::owners::mirroring::Mirroring;
 use crate::prober::Probe;
 use crate::settings::Settings;
@@ -49,7 +53,16 @@ pub(crate) fn is_wanted(pod: &Object, namespace: &Object, settings: &Settings) -
 ///
 /// # Errors
 /// The pod cannot work in the mesh. The text says what to change.
-pub(crate) fn inject(mut pod: Object, around: Surroundings<'_>) -> Result<Injection, String> {
+pub(crate) fn inject(pod: Object, around: Surroundings<'_>) -> Result<Injection, String> {
+    add_proxy(pod, around, false)
+}
+
+/// Gives a running pod the label and the annotations by which its node runs a proxy for it.
+pub(crate) fn enrol(pod: Object, around: Surroundings<'_>) -> Result<Injection, String> {
+    add_proxy(pod, around, true)
+}
+
+fn add_proxy(mut pod: Object, around: Surroundings<'_>, is_running: bool) -> Result<Injection, String> {
     let Surroundings { settings, namespace, .. } = around;
     if !pod.spec["containers"][0].is_object() {
         return Err("expected a pod with containers".to_owned());
@@ -61,8 +74,9 @@ pub(crate) fn inject(mut pod: Object, around: Surroundings<'_>) -> Result<Inject
     }
     // The copy of a pod, from a backup or from `kubectl debug`, has its containers already, but may lack the label.
     if names.contains(&LOGIN_CONTAINER) {
-        return Ok(Injection { pod: Some(labelled(pod)), warnings: Vec::new() });
+        return Ok(Injection { pod: Some(labelled(pod, "true")), warnings: Vec::new() });
     }
+    let waits_for_node = names.contains(&REDIRECT_CONTAINER);
     if names.len() > CONTAINERS_MAX.into() {
         return Err(format!("a pod with a proxy can have at most {CONTAINERS_MAX} containers"));
     }
@@ -84,7 +98,18 @@ pub(crate) fn inject(mut pod: Object, around: Surroundings<'_>) -> Result<Inject
     let mut annotations = with_defaults(pod.annotations(), namespace.annotations(), &settings.inject.defaults);
     annotations.remove(annotations::EXPOSED_PATHS);
     annotations.insert(annotations::SPARE_PORTS.to_owned(), "true".to_owned());
+    annotations.insert(annotations::IPV6.to_owned(), "true".to_owned());
+    annotations.remove(annotations::NODE_STATE);
     annotations.remove(NAMESPACE_KEY);
+    if is_running {
+        // Prometheus would look for the new port before a proxy has it, and after the pod has left the mesh.
+        annotations.remove(annotations::MERGE_METRICS);
+    } else if pod.label(GATEWAY_LABEL).is_some() {
+        choose_gateway_proxy(settings, &mut pod.spec["containers"][0], &mut annotations);
+    } else {
+        metrics::record_own(settings, &mut annotations)?;
+    }
+    let wants_proxy = pod.annotations().get(annotations::INJECT).cloned();
     if Mirroring::of(settings, namespace) != Mirroring::Off {
         annotations.insert(NAMESPACE_KEY.to_owned(), namespace.name().to_owned());
     }
@@ -100,6 +125,29 @@ pub(crate) fn inject(mut pod: Object, around: Surroundings<'_>) -> Result<Inject
     let program =
         workload.gateway.as_ref().map_or_else(|| Program::of_sidecar(given), |gateway| Ok(gateway.program))?;
     let containers = Containers { settings, annotations: given, program };
+    let fits_node = workload.gateway.is_none() && workload.is_transparent && program == Program::Weft;
+    if fits_node && (settings.has_node_proxies(namespace) || waits_for_node) {
+        workload.check_ports(BTreeSet::new())?;
+        on_node::NodeProxy::of(settings, &pod)?;
+        let own = pod.metadata.annotations.get_or_insert_default();
+        let state = if is_running { NodeState::Joining } else { NodeState::Joined };
+        own.insert(annotations::NODE_STATE.to_owned(), state.as_str().to_owned());
+        // The pod leaves the mesh when the default of its namespace changes.
+        own.remove(annotations::INJECT);
+        own.extend(wants_proxy.map(|value| (annotations::INJECT.to_owned(), value)));
+        own.extend(recorded(&workload, given));
+        if !is_running && !waits_for_node {
+            name_upstreams(&mut pod.spec, &workload);
+            pod.spec["initContainers"] =
+                json!([&[containers.redirect(None)], items(&pod.spec["initContainers"])].concat());
+        }
+        return Ok(Injection { pod: Some(labelled(pod, ON_NODE)), warnings });
+    }
+    if is_running {
+        return Err(
+            "only a transparent proxy of weft can run on the node: restart the pod, which gets a sidecar".to_owned()
+        );
+    }
     let mut added = vec![containers.login(around.controller_ca)];
     match workload.gateway.clone() {
         Some(gateway) => {
@@ -111,6 +159,7 @@ pub(crate) fn inject(mut pod: Object, around: Surroundings<'_>) -> Result<Inject
             if workload.is_transparent {
                 added.push(redirect(&mut pod.spec, &containers, &mut workload, &mut probes)?);
             }
+            probes.extend(workload.merged_metrics.clone());
             workload.check_ports(probes.iter().map(|probe| probe.listener_port).collect_ordered())?;
             added.extend(containers.sidecars(&probes)?);
             name_upstreams(&mut pod.spec, &workload);
@@ -120,12 +169,23 @@ pub(crate) fn inject(mut pod: Object, around: Surroundings<'_>) -> Result<Inject
     // The proxy starts first, so that the pod's own init containers can call the mesh.
     pod.spec["initContainers"] = json!([&added[..], items(&pod.spec["initContainers"])].concat());
     pod.spec["volumes"] = json!([items(&pod.spec["volumes"]), &Containers::volumes()].concat());
-    Ok(Injection { pod: Some(labelled(pod)), warnings })
+    Ok(Injection { pod: Some(labelled(pod, "true")), warnings })
 }
 
-fn labelled(mut pod: Object) -> Object {
-    pod.metadata.labels.get_or_insert_default().insert(INJECTED_LABEL.to_owned(), "true".to_owned());
+fn labelled(mut pod: Object, value: &str) -> Object {
+    pod.metadata.labels.get_or_insert_default().insert(INJECTED_LABEL.to_owned(), value.to_owned());
     pod
+}
+
+/// A gateway with the image of weft runs weft's own proxy. The chart writes `auto`, because it cannot know the default.
+fn choose_gateway_proxy(settings: &Settings, container: &mut Value, all: &mut Labels) {
+    let chosen = Annotations(all).text(annotations::GATEWAY_PROXY);
+    if chosen == Some("auto") && Program::for_gateways(settings) == Program::Envoy {
+        container["image"] = json!(settings.envoy_image);
+        all.insert(annotations::GATEWAY_PROXY.to_owned(), "envoy".to_owned());
+    } else if chosen == Some("auto") || (chosen.is_none() && text(&container["image"]).trim() == settings.image) {
+        all.insert(annotations::GATEWAY_PROXY.to_owned(), "weft".to_owned());
+    }
 }
 
 /// Makes the first container of a gateway's pod run the proxy. Its image, ports and resources stay.
@@ -181,7 +241,7 @@ fn redirect(
         (workload.probes, *probes) = (rewritten.paths, rewritten.probes);
         excluded.extend(probes.iter().map(|probe| probe.listener_port));
     }
-    containers.redirect(workload, &excluded)
+    Ok(containers.redirect(Some(containers.rules(workload, &excluded)?)))
 }
 
 fn all_containers(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
@@ -217,10 +277,6 @@ fn recorded(workload: &Workload, given: Annotations<'_>) -> Labels {
     if !workload.probes.is_empty() {
         pairs.push((annotations::EXPOSED_PATHS, json!(workload.probes).to_string()));
     }
-    // A pod can name only one address for Prometheus, and that of the application stays.
-    if let Some(port) = workload.metrics_port.filter(|_| given.text("prometheus.io/scrape").is_none()) {
-        pairs.extend([("prometheus.io/scrape", "true".to_owned()), ("prometheus.io/port", port.to_string())]);
-        pairs.push(("prometheus.io/path", "/stats/prometheus".to_owned()));
-    }
+    pairs.extend(metrics::for_prometheus(workload, given));
     pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect_ordered()
 }

@@ -7,6 +7,8 @@
 pub(crate) mod annotations;
 mod containers;
 pub(crate) mod injection;
+mod metrics;
+pub(crate) mod on_node;
 pub(crate) mod ports;
 mod probes;
 pub(crate) mod registration;
@@ -16,7 +18,10 @@ mod tests;
 pub(crate) mod upstreams;
 mod workload;
 
+use std::net::IpAddr;
+
 pub(crate) use containers::Program;
+pub(crate) use on_node::{NodeProxy, NodeState};
 pub(crate) use workload::{Workload, port_number};
 
 use crate::kubernetes::{Labels, Object, items, text};
@@ -57,6 +62,14 @@ pub(crate) struct Place {
     pub(crate) node: String,
     pub(crate) node_address: String,
     pub(crate) address: String,
+    /// The address of the other family.
+    pub(crate) second_address: Option<IpAddr>,
+}
+
+impl Place {
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = IpAddr> + use<> {
+        self.address.parse().ok().into_iter().chain(self.second_address)
+    }
 }
 
 // With `Eq`, the comparison of two tables skips the pods that they share.
@@ -67,9 +80,15 @@ impl Pod {
         self.is_ready != other.is_ready && Self { is_ready: other.is_ready, ..self.clone() } == *other
     }
 
+    /// `None` unless the node runs the pod's proxy.
+    pub(crate) fn node_state(&self) -> Option<NodeState> {
+        self.workload.as_ref().ok()?.on_node
+    }
+
     pub(crate) fn read(pod: &Object) -> Self {
         let [node, node_address, address] =
             [&pod.spec["nodeName"], &pod.status["hostIP"], &pod.status["podIP"]].map(|value| text(value).to_owned());
+        let second_address = text(&pod.status["podIPs"][1]["ip"]).parse().ok();
         let has_ended = matches!(text(&pod.status["phase"]), "Succeeded" | "Failed");
         let runs = !has_ended && [&node, &node_address, &address].iter().all(|part| !part.is_empty());
         let is_ready =
@@ -77,7 +96,7 @@ impl Pod {
         Self {
             uid: pod.uid().to_owned(),
             labels: pod.labels().clone(),
-            place: runs.then_some(Place { node, node_address, address }),
+            place: runs.then_some(Place { node, node_address, address, second_address }),
             // A pod that is being deleted gets no new calls, but its proxy needs its registration until the end.
             is_ready: is_ready && !pod.is_being_deleted(),
             is_terminating: is_ready && pod.is_being_deleted(),

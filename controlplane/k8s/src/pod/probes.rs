@@ -1,11 +1,13 @@
 //! The probes and lifecycle hooks of a pod with a transparent proxy. The kubelet has no certificate of the mesh, so it
 //! calls the prober instead of the application, and for gRPC a path that the sidecar exposes.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use weft_model::catalog::ExposePath;
 
 use super::CONTAINERS_MAX;
-use super::workload::ContainerPorts;
+use super::workload::{ContainerPorts, running_containers};
 use crate::kubernetes::{items, text};
 use crate::prober::{Probe, Scheme};
 
@@ -53,6 +55,18 @@ pub(super) fn rewrite<'a>(containers: impl Iterator<Item = &'a mut Value>, exclu
         }
     }
     rewritten
+}
+
+/// The ports of a pod that the kubelet calls.
+pub(super) fn ports(spec: &Value) -> BTreeSet<u16> {
+    let mut found = BTreeSet::new();
+    for container in running_containers(spec) {
+        let probes =
+            PROBES.iter().flat_map(|(field, _)| ["grpc", "httpGet", "tcpSocket"].map(|kind| &container[field][kind]));
+        let handlers = probes.chain(HOOKS.iter().filter_map(|pointer| container.pointer(pointer)));
+        found.extend(handlers.filter_map(|handler| ContainerPorts::of([container]).resolve(&handler["port"])));
+    }
+    found
 }
 
 impl Rewritten {

@@ -3,20 +3,25 @@
 use serde_json::{Value, json};
 use weft_mesh::endpoints::{OUTBOUND_ONLY, TERMINATING};
 use weft_mesh::plan::ISOLATED;
-use weft_model::catalog::{EXCLUDED_PORTS_META, REDIRECTED_PORTS_META, STABLE_PORTS_META, ServiceKind};
+use weft_model::catalog::{
+    DIRECT_CALLS, EXCLUDED_PORTS_META, LISTEN_IPV6, PERMISSIVE_META, REDIRECTED_PORTS_META, STABLE_PORTS_META,
+    ServiceKind,
+};
 use weft_model::names::namespace::{DEFAULT, split};
+use weft_model::registration::transparent::BIND_ADDRESS;
 use weft_ordered::IndirectSort as _;
 
 use super::containers::listed;
 use super::ports::{Port, Ports};
 use super::selection::{Selection, ServiceIndex, cluster_ip, load_balancer};
 use super::workload::{Gateway, WanAddress};
-use super::{PUBLIC_PORT, Place, Pod, Workload, upstreams};
+use super::{NodeState, PUBLIC_PORT, Place, Pod, Workload, upstreams};
 use crate::catalog::{Instance, in_namespace_of};
 use crate::cluster::Cluster;
 use crate::kubernetes::resource::SERVICE_ACCOUNT;
 use crate::kubernetes::{Key, Object};
 use crate::names::{self, POD_UID_META};
+use crate::openings;
 use crate::settings::Settings;
 
 /// The pods of one service that the same Services select. The config entries and the virtual IPs depend on the groups,
@@ -52,7 +57,9 @@ pub(crate) fn register(
     key: &Key,
     pod: &Pod,
 ) -> Result<Registration, String> {
-    let Some(place) = pod.place.as_ref().filter(|_| settings.watches(&key.namespace)) else {
+    let Some(place) =
+        pod.place.as_ref().filter(|_| settings.watches(&key.namespace) && pod.node_state() != Some(NodeState::Left))
+    else {
         return Ok(Registration::default());
     };
     let namespace = cluster.mesh_namespace(settings, &key.namespace);
@@ -67,6 +74,8 @@ pub(crate) fn register(
     cluster.may_configure(settings, &key.namespace, &name)?;
     let services = index.selecting(&key.namespace, &pod.labels);
     let mut meta = workload.meta.clone();
+    // The controller has the permission for this key, and the author of a pod has not.
+    meta.remove(PERMISSIVE_META);
     let own = [("k8s-namespace", &key.namespace), ("pod-name", &key.name), (POD_UID_META, &pod.uid)];
     meta.extend(own.map(|(key, value)| (key.to_owned(), value.clone())));
     let common = json!({"Service": name, "Address": place.address, "Tags": workload.tags, "Meta": meta});
@@ -87,8 +96,12 @@ pub(crate) fn register(
     let id = names::instance(&key.namespace, &key.name);
     let mut sidecar = with_ports(common.clone(), &ports, |port| port.public, PUBLIC_PORT);
     sidecar["Tags"] = tags(settings, (key, pod), workload, &services);
-    if workload.is_transparent {
+    let is_joining = workload.on_node == Some(NodeState::Joining);
+    if workload.is_transparent && !is_joining {
         sidecar["Meta"][REDIRECTED_PORTS_META] = json!(listed(ports.redirected(workload)));
+    }
+    if workload.is_transparent && openings::is_permissive(settings, namespace) {
+        sidecar["Meta"][PERMISSIVE_META] = json!("true");
     }
     if !workload.excluded_ports.is_empty() {
         sidecar["Meta"][EXCLUDED_PORTS_META] = json!(listed(workload.excluded_ports.iter().copied()));
@@ -103,7 +116,7 @@ pub(crate) fn register(
         sidecar["Meta"][TERMINATING] = json!("true");
     }
     let has_port = ports.default != 0;
-    if !has_port {
+    if !has_port || is_joining {
         sidecar["Meta"][OUTBOUND_ONLY] = json!("true");
     }
     let upstreams = workload.upstreams.iter().map(|it| upstreams::registered(it, mirror, &cluster.owners)).collect();
@@ -112,14 +125,40 @@ pub(crate) fn register(
     let workload = &workload;
     sidecar["Kind"] = json!("connect-proxy");
     sidecar["Service"] = json!(format!("{name}-sidecar-proxy"));
-    sidecar["Proxy"] = proxy(workload, (&name, &id), &ports, &services);
+    sidecar["Proxy"] = proxy(workload, (&name, &id), &ports, if is_joining { &[] } else { &services });
+    if is_joining {
+        sidecar["Proxy"]["Config"][DIRECT_CALLS] = json!(false);
+    }
+    if workload.has_ipv6 && place.addresses().any(|address| address.is_ipv6()) {
+        listen_on_both_families(&mut sidecar, place);
+    }
     let application = with_ports(common, &ports, |port| port.number, 0);
     let selections =
         services.iter().map(|service| Selection::of(&settings.cluster, service, workload, &ports)).collect();
     Ok(Registration {
         instances: vec![instance(id, application), instance(proxy_id, sidecar)],
-        group: Some(Group { namespace: key.namespace.clone(), service: name, ports, selections, has_port }),
+        group: workload.on_node.is_none_or(NodeState::gets_calls).then(|| Group {
+            namespace: key.namespace.clone(),
+            service: name,
+            ports,
+            selections,
+            has_port,
+        }),
     })
+}
+
+fn listen_on_both_families(sidecar: &mut Value, place: &Place) {
+    sidecar["Proxy"]["Config"][BIND_ADDRESS] = json!("0.0.0.0");
+    sidecar["Proxy"]["Config"][LISTEN_IPV6] = json!(true);
+    if let Some(address) = place.second_address {
+        let port = sidecar["Port"].clone();
+        let port = crate::kubernetes::items(&sidecar["Ports"])
+            .iter()
+            .find(|it| it["Default"] == true)
+            .map_or(port, |it| it["Port"].clone());
+        sidecar["TaggedAddresses"][if address.is_ipv6() { "lan_ipv6" } else { "lan_ipv4" }] =
+            json!({"Address": address, "Port": port});
+    }
 }
 
 /// Gives an instance the number that `number` chooses for each port, or else `none`.

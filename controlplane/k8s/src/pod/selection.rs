@@ -61,9 +61,15 @@ pub(crate) fn tcp_ports(service: &Object) -> impl Iterator<Item = (u16, &Value)>
     ports.filter_map(|port| Some((port_number(&port["port"])?, port)))
 }
 
-/// The cluster IP of a Service; `None` if it is headless.
+/// The first cluster IP of a Service; `None` if it is headless.
 pub(crate) fn cluster_ip(service: &Object) -> Option<&str> {
     service.spec["clusterIP"].as_str().filter(|address| !matches!(*address, "" | "None"))
+}
+
+/// The cluster IPs of a Service, one for each of its address families.
+pub(crate) fn cluster_ips(service: &Object) -> impl Iterator<Item = &str> {
+    let further = items(&service.spec["clusterIPs"]).iter().skip(1).map(text);
+    cluster_ip(service).into_iter().chain(further)
 }
 
 /// The addresses and host names of a Service's load balancer.

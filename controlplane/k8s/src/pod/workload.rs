@@ -10,9 +10,10 @@ use weft_model::names::namespace::{DEFAULT, join};
 use weft_ordered::CollectOrdered as _;
 
 use super::annotations::{self, Annotations, expected};
-use super::{ADMIN_PORT, PUBLIC_PORT, Program, READY_PORT, upstreams};
+use super::{ADMIN_PORT, NodeState, PUBLIC_PORT, Program, READY_PORT, metrics, upstreams};
 use crate::kubernetes::{Labels, Object, items, text};
-use crate::names::{GATEWAY_LABEL, MESH_GATEWAYS_ANNOTATION, NAMESPACE_KEY, is_label};
+use crate::names::{GATEWAY_LABEL, INJECT_LABEL, MESH_GATEWAYS_ANNOTATION, NAMESPACE_KEY, is_label};
+use crate::prober::Probe;
 use crate::settings::{Settings, may_use};
 
 /// The most ports of a service instance.
@@ -48,6 +49,14 @@ pub(crate) struct Workload {
     pub(crate) probes: Vec<ExposePath>,
     /// The port at which the proxy serves its metrics.
     pub(crate) metrics_port: Option<u16>,
+    /// The request for the metrics of the application, if the prober serves them with those of the proxy.
+    pub(crate) merged_metrics: Option<Probe>,
+    /// Whether IPv6 is redirected like IPv4.
+    pub(super) has_ipv6: bool,
+    /// `None` unless the node runs the proxy.
+    pub(crate) on_node: Option<NodeState>,
+    /// The annotation `connect-inject`, or `false` for the label `disabled`.
+    pub(crate) wants_proxy: Option<bool>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -144,7 +153,12 @@ impl Workload {
             pod.label(GATEWAY_LABEL).map(|kind| Gateway::read(kind, chosen.first(), annotations)).transpose()?;
         let has_metrics = annotations.switch(annotations::METRICS)?.unwrap_or_default()
             && gateway.as_ref().is_none_or(|gateway| gateway.program == Program::Weft);
+        let is_disabled = pod.label(INJECT_LABEL) == Some("disabled");
         Ok(Self {
+            merged_metrics: metrics::merged(annotations, &declared_ports)?.filter(|_| gateway.is_none()),
+            has_ipv6: annotations.switch(annotations::IPV6)?.unwrap_or_default(),
+            on_node: NodeState::of(pod),
+            wants_proxy: if is_disabled { Some(false) } else { annotations.switch(annotations::INJECT)? },
             gateway,
             account: pod.spec["serviceAccountName"].as_str().unwrap_or("default").to_owned(),
             is_mirrored: annotations.text(NAMESPACE_KEY).is_some(),
@@ -250,12 +264,22 @@ impl Workload {
     }
 
     fn is_exposed(&self, port: u16) -> bool {
-        port == READY_PORT || self.metrics_port == Some(port) || self.probes.iter().any(|it| it.listener_port == port)
+        port == READY_PORT
+            || (port == metrics::MERGED_PORT && self.merged_metrics.is_some())
+            || self.metrics_port == Some(port)
+            || self.probes.iter().any(|it| it.listener_port == port)
+    }
+
+    pub(crate) fn is_excluded(&self, port: u16) -> bool {
+        self.excluded_ports.contains(&port)
     }
 
     /// Whether a port is meant for calls without mutual TLS.
     pub(crate) fn accepts_plain_text(&self, port: u16) -> bool {
-        self.gateway.is_some() || self.excluded_ports.contains(&port) || self.is_exposed(port)
+        self.on_node.is_some_and(|state| !state.gets_calls())
+            || self.gateway.is_some()
+            || self.is_excluded(port)
+            || self.is_exposed(port)
     }
 
     /// The paths that the proxy serves without mutual TLS.
@@ -319,7 +343,7 @@ impl Gateway {
         let wan_port = annotations.number(annotations::WAN_PORT, "a port")?.map_or(port, NonZero::get);
         Ok(Self {
             kind,
-            program: Program::of_gateway(annotations)?,
+            program: Program::of_gateway(annotations, Program::Envoy)?,
             port,
             wan: address.map(|address| (address, wan_port)),
         })

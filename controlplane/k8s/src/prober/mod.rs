@@ -4,8 +4,10 @@
 //! kubelet ─> prober ─the request of the pod's spec, and its redirects─> application
 //! ```
 //!
-//! Anybody can call the prober. So a caller chooses nothing of the request but `User-Agent`, and gets only the status.
+//! Anybody can call the prober. So a caller chooses nothing of the request but `User-Agent`, and gets only the status, or
+//! the metrics that the pod has published.
 
+mod metrics;
 mod request;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +57,8 @@ pub(crate) enum Scheme {
     Http,
     Https,
     Tcp,
+    /// The metrics of the application, followed by those of its proxy.
+    Metrics,
 }
 
 /// Opens the ports of the probes in the value of [`VARIABLE`], and serves them until the result is dropped.
@@ -65,7 +69,7 @@ pub async fn start(probes: &str) -> io::Result<JoinSet<()>> {
     let (probes, mut tasks) = (weft_codec::json::from_str::<Vec<Probe>>(probes)?, JoinSet::new());
     for port in probes.iter().map(|probe| probe.listener_port).collect_ordered::<BTreeSet<_>>() {
         let own = probes.iter().filter(|probe| probe.listener_port == port).cloned().collect();
-        weft_tasks::spawn_in(&mut tasks, serve(TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?, own));
+        weft_tasks::spawn_in(&mut tasks, serve(crate::http::listen((Ipv4Addr::UNSPECIFIED, port).into(), true)?, own));
     }
     Ok(tasks)
 }
@@ -96,7 +100,7 @@ async fn connection(stream: TcpStream, probes: Arc<[Probe]>, _client: Arc<()>) {
     builder.http1().keep_alive(false).max_buf_size(HEAD_BYTES_MAX).header_read_timeout(HEAD_TIMEOUT);
     let handler = Handler::new(move |request| {
         let probes = Arc::clone(&probes);
-        async move { Ok(answer(&probes, pod.ip(), request).await?) }
+        async move { Ok(answer(&probes, pod.ip().to_canonical(), request).await?) }
     });
     // The errors of a connection are those of its client.
     let _ = weft_http::serve_connection(&builder, Box::new(stream), handler, Stop::never()).await;
@@ -106,6 +110,7 @@ async fn answer(probes: &[Probe], pod: IpAddr, request: Request<Incoming>) -> Re
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     let mut response = Response::default();
     *response.status_mut() = match probes.iter().find(|probe| is_read && probe.is_at(request.uri().path())) {
+        Some(probe) if probe.scheme == Scheme::Metrics => return Ok(metrics::merged(probe, pod).await),
         None => StatusCode::NOT_FOUND,
         Some(probe) => match request::run(probe, pod, request.headers().get(header::USER_AGENT)).await {
             Ok(status) => status,

@@ -14,14 +14,14 @@ use crate::http::Http;
 const REQUESTS_MAX: usize = 10;
 const BODY_BYTES_MAX: usize = 10 << 10;
 
-type Failure = Box<dyn std::error::Error + Send + Sync>;
+pub(super) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// The status of the last response. `pod` is the address that the kubelet has called.
 pub(super) async fn run(probe: &Probe, pod: IpAddr, user_agent: Option<&HeaderValue>) -> Result<StatusCode, String> {
     let address = SocketAddr::new(pod, probe.port);
     let get = |scheme: &str| follow(probe, format!("{scheme}://{address}{}", probe.path), user_agent);
     let outcome = match probe.scheme {
-        Scheme::Http => get("http").await,
+        Scheme::Http | Scheme::Metrics => get("http").await,
         Scheme::Https => match get("https").await {
             // The kubelet also runs such a hook if the application speaks plain HTTP.
             Err(_) if probe.hook_path.is_some() => get("http").await,
@@ -39,7 +39,7 @@ pub(super) async fn run(probe: &Probe, pod: IpAddr, user_agent: Option<&HeaderVa
 async fn follow(probe: &Probe, url: String, user_agent: Option<&HeaderValue>) -> Result<StatusCode, Failure> {
     let mut url = Url::parse(&url)?;
     for _ in 0..REQUESTS_MAX {
-        let response = get(probe, &url, user_agent).await?;
+        let response = get(probe, &url, user_agent, BODY_BYTES_MAX).await?;
         let status = response.status();
         let location =
             response.headers().get(header::LOCATION).filter(|_| matches!(status.as_u16(), 301..=303 | 307 | 308));
@@ -52,7 +52,13 @@ async fn follow(probe: &Probe, url: String, user_agent: Option<&HeaderValue>) ->
     Err("too many redirects".into())
 }
 
-async fn get(probe: &Probe, url: &Url, user_agent: Option<&HeaderValue>) -> Result<Response<()>, Failure> {
+/// The response has no body if that is longer than `limit`, or may be incomplete.
+pub(super) async fn get(
+    probe: &Probe,
+    url: &Url,
+    user_agent: Option<&HeaderValue>,
+    limit: usize,
+) -> Result<Response<Option<bytes::Bytes>>, Failure> {
     let port = url.port_or_known_default().unwrap_or_default();
     let mut config = kube::Config::new(format!("{}://127.0.0.1:{port}", url.scheme()).parse()?);
     // The kubelet verifies no certificate either.
@@ -77,8 +83,8 @@ async fn get(probe: &Probe, url: &Url, user_agent: Option<&HeaderValue>) -> Resu
     // Many servers end a body without a length by closing the connection without an alert of TLS.
     let has_end = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING].iter().any(|it| head.headers.contains_key(it));
     // A hook may send its head at once, and end its body when its work is done.
-    match Limited::new(body, BODY_BYTES_MAX).collect().await {
+    match Limited::new(body, limit).collect().await {
         Err(error) if has_end && !error.is::<http_body_util::LengthLimitError>() => Err(error),
-        Ok(_) | Err(_) => Ok(Response::from_parts(head, ())),
+        body => Ok(Response::from_parts(head, body.ok().map(http_body_util::Collected::to_bytes))),
     }
 }

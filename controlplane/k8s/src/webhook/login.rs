@@ -68,19 +68,24 @@ pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Value, Refu
     // The error of the decoder could quote the token.
     let login: Login =
         weft_codec::json::from_slice(body).map_err(|_| (StatusCode::BAD_REQUEST, "expected bearerToken".to_owned()))?;
-    let unavailable = |error: Error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string());
-    let (pod, uid) = identify(context, &login.bearer_token)
-        .await
-        .map_err(unavailable)?
-        .map_err(|why| (StatusCode::FORBIDDEN, why))?;
-    let services = identities(context, &pod, &uid).await.map_err(unavailable)?;
+    let Bearer { pod, uid, .. } = identify(context, &login.bearer_token).await?;
+    credentials(context, &pod, &uid).await.map(|credentials| json!(credentials))
+}
+
+pub(super) fn unavailable(error: Error) -> Refusal {
+    (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+}
+
+/// Replaces the token of a pod, once the pod is registered.
+pub(super) async fn credentials(context: &Context, pod: &Key, uid: &str) -> Result<Credentials, Refusal> {
+    let services = identities(context, pod, uid).await.map_err(unavailable)?;
     let services =
         services.map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, format!("the pod {pod} is not registered: {why}")))?;
     let mut token = Secret::default();
     if context.settings.bootstrap_token.is_some() {
-        token = create_token(context, (&pod, &uid), &services).await.map_err(unavailable)?;
+        token = create_token(context, (pod, uid), &services).await.map_err(unavailable)?;
     }
-    Ok(json!(Credentials { token, ca: context.servers_ca.as_deref().unwrap_or_default().to_owned() }))
+    Ok(Credentials { token, ca: context.servers_ca.as_deref().unwrap_or_default().to_owned() })
 }
 
 async fn create_token(context: &Context, (pod, uid): (&Key, &str), services: &[String]) -> Result<Secret, Error> {
@@ -107,20 +112,31 @@ async fn create_token(context: &Context, (pod, uid): (&Key, &str), services: &[S
     Ok(text(&token["SecretID"]).into())
 }
 
-/// The name and the UID of the pod for which a token was issued, or why the token is refused.
-async fn identify(context: &Context, token: &Secret) -> Result<Result<(Key, String), String>, Error> {
+/// The pod for which a token was issued.
+pub(super) struct Bearer {
+    pub(super) pod: Key,
+    uid: String,
+    pub(super) account: String,
+    pub(super) node: Option<String>,
+}
+
+pub(super) async fn identify(context: &Context, token: &Secret) -> Result<Bearer, Refusal> {
     let review = json!({"spec": {"token": token, "audiences": [AUDIENCE]}});
-    let status = context.kubernetes.create(&TOKEN_REVIEW, "", review).await?.status;
+    let status = context.kubernetes.create(&TOKEN_REVIEW, "", review).await.map_err(unavailable)?.status;
     if status["authenticated"] != true || !items(&status["audiences"]).contains(&json!(AUDIENCE)) {
-        return Ok(Err(format!("expected a valid token of a service account with the audience {AUDIENCE:?}")));
+        return Err((
+            StatusCode::FORBIDDEN,
+            format!("expected a valid token of a service account with the audience {AUDIENCE:?}"),
+        ));
     }
     let extra = |key: &str| status["user"]["extra"][format!("authentication.kubernetes.io/{key}")][0].as_str();
     let account =
         text(&status["user"]["username"]).strip_prefix("system:serviceaccount:").and_then(|rest| rest.split_once(':'));
-    Ok(match (account, extra("pod-name"), extra("pod-uid")) {
-        (Some((namespace, _)), Some(pod), Some(uid)) => Ok((Key::new(namespace, pod), uid.to_owned())),
-        _ => Err("expected a token that is bound to a pod".to_owned()),
-    })
+    let (Some((namespace, account)), Some(pod), Some(uid)) = (account, extra("pod-name"), extra("pod-uid")) else {
+        return Err((StatusCode::FORBIDDEN, "expected a token that is bound to a pod".to_owned()));
+    };
+    let node = extra("node-name").map(str::to_owned);
+    Ok(Bearer { pod: Key::new(namespace, pod), uid: uid.to_owned(), account: account.to_owned(), node })
 }
 
 /// The services whose identities a pod gets once the catalog has its proxy, or why it gets none yet. The names come from

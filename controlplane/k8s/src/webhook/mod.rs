@@ -3,6 +3,7 @@
 
 mod admission;
 pub(crate) mod login;
+pub(crate) mod node;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -142,12 +143,12 @@ impl Server {
         let (head, body) = request.into_parts();
         let (path, limit) = match (head.method, head.uri.path()) {
             (Method::GET, "/ready") => return Ok(json!(true)),
-            (Method::POST, path @ "/login") => (path, LOGIN_BYTES_MAX),
+            (Method::POST, path @ ("/login" | node::PATH)) => (path, LOGIN_BYTES_MAX),
             (Method::POST, path @ ("/mutate" | "/validate")) => (path, REVIEW_BYTES_MAX),
             _ => {
                 return Err((
                     StatusCode::NOT_FOUND,
-                    "expected POST /mutate, /validate or /login, or GET /ready".to_owned(),
+                    "expected POST /mutate, /validate, /login or /node, or GET /ready".to_owned(),
                 ));
             }
         };
@@ -155,13 +156,14 @@ impl Server {
         let bytes = announced.unwrap_or(limit).min(limit).max(REQUEST_BYTES_MIN);
         let _bytes = budget.acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX)).await;
         let body = read(body, limit).await?;
-        let _request = if path == "/login" { &self.logins } else { &self.reviews }.acquire().await;
+        let _request = if limit == LOGIN_BYTES_MAX { &self.logins } else { &self.reviews }.acquire().await;
         let review = || {
             weft_codec::json::from_slice(&body)
                 .map_err(|error| (StatusCode::BAD_REQUEST, format!("expected an AdmissionReview: {error}")))
         };
         match path {
             "/login" => login::answer(&self.context, &body).await,
+            node::PATH => node::answer(&self.context, &body).await,
             "/mutate" => Ok(admission::mutate(&self.context, review()?).await),
             _ => Ok(admission::validate(&self.context, review()?).await),
         }

@@ -11,6 +11,7 @@ metadata:
     consul.hashicorp.com/sidecar-proxy-memory-request: 32Mi
     consul.hashicorp.com/transparent-proxy: "False"
     consul.hashicorp.com/transparent-proxy-overwrite-probes: "true"
+    weft.internal/ipv6: "true"
     weft.internal/proxy: envoy
     weft.internal/spare-ports: "true"
   labels:

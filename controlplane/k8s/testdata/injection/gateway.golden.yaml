@@ -12,6 +12,7 @@ metadata:
     consul.hashicorp.com/sidecar-proxy-memory-request: 32Mi
     consul.hashicorp.com/transparent-proxy: "true"
     consul.hashicorp.com/transparent-proxy-overwrite-probes: "true"
+    weft.internal/ipv6: "true"
     weft.internal/proxy: weft
     weft.internal/spare-ports: "true"
   labels:

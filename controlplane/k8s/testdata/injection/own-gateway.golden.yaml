@@ -15,6 +15,7 @@ metadata:
     prometheus.io/scrape: "true"
     weft.internal/gateway-limits: max-connections=100, header-timeout=5s
     weft.internal/gateway-proxy: weft
+    weft.internal/ipv6: "true"
     weft.internal/proxy: weft
     weft.internal/spare-ports: "true"
   labels:

@@ -26,6 +26,7 @@ metadata:
     prometheus.io/port: "20200"
     prometheus.io/scrape: "true"
     weft.internal/exposed-paths: "[{\"ListenerPort\":20302,\"Path\":\"/grpc.health.v1.Health/Check\",\"LocalPathPort\":9000,\"Protocol\":\"http2\",\"ParsedFromCheck\":false}]"
+    weft.internal/ipv6: "true"
     weft.internal/proxy: weft
     weft.internal/spare-ports: "true"
   labels:
@@ -105,9 +106,9 @@ spec:
     args:
     - connect
     - redirect-traffic
-    - --refuse-ipv6
     - --proxy-uid
     - "5995"
+    - --ipv6
     - --proxy-inbound-port
     - "20000"
     - --inbound-port

@@ -239,7 +239,10 @@ async fn a_namespace_is_exported_and_admitted_by_its_wildcard() {
 
 #[tokio::test]
 async fn a_revocation_waits_for_the_proxies_of_a_peer() {
-    let acls = format!("acl {{ enabled = true default_policy = \"allow\" tokens {{ initial_management = \"{}\" }} }}", super::ROOT);
+    let acls = format!(
+        "acl {{ enabled = true default_policy = \"allow\" tokens {{ initial_management = \"{}\" }} }}",
+        super::ROOT
+    );
     let clusters = two_clusters(&acls).await;
     let ([east, west], dir) = (&clusters.servers[..], clusters.path()) else { unreachable!() };
     register(east, "api", 9, json!([])).await;

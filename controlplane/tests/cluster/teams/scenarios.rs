@@ -74,8 +74,10 @@ async fn works_alone(mesh: &Mesh) {
         assert_has(&printed, words);
         assert!(!printed.contains("team-b/api"), "{printed}");
     }
-    let leaving = json!({"Kind": "service-resolver", "Name": "old", "Redirect": {"Service": "api", "Namespace": "team-b"}});
-    let spying = json!({"Kind": "invariant", "Name": "team-a/spy", "Never": [{"From": "team-a/web", "To": "team-a/old"}]});
+    let leaving =
+        json!({"Kind": "service-resolver", "Name": "old", "Redirect": {"Service": "api", "Namespace": "team-b"}});
+    let spying =
+        json!({"Kind": "invariant", "Name": "team-a/spy", "Never": [{"From": "team-a/web", "To": "team-a/old"}]});
     for (name, entry) in [("leaving.json", leaving), ("spying.json", spying)] {
         fs::write(mesh.path(name), entry.to_string()).unwrap();
     }

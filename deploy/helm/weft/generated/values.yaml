@@ -88,6 +88,10 @@ connectInject:
   enforceNameOwners: any
   consulNamespaces:
     mirroringK8S: any
+  allowPlainText: any
+  allowByDefault: any
+  protocolsFromPortNames: any
+  kubeconfigAccess: any
   aggregateRoles: switch
   failurePolicy: any
   installCRDs: switch
@@ -107,6 +111,7 @@ connectInject:
   metrics:
     defaultEnabled: switch
     defaultPrometheusScrapePort: any
+    defaultEnableMerging: any
   sidecarProxy:
     program: any
     concurrency: any
@@ -124,10 +129,16 @@ connectInject:
       resources: any
   resources: any
   affinity: any
+  topologySpreadConstraints: any
   tolerations: any
   nodeSelector: any
   annotations: any
   priorityClassName: any
+nodeProxy:
+  enabled: switch
+  millicores: any
+  mebibytes: any
+  stateDir: any
 syncCatalog:
   enabled: switch
   toConsul: switch

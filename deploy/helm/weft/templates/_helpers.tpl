@@ -112,8 +112,10 @@ securityContext:
 {{- define "weft.agentConfig" -}}
 {{- $global := .Values.global -}}
 {{- $config := dict "datacenter" $global.datacenter "domain" $global.domain "log_level" $global.logLevel -}}
-{{- $_ := set $config "client_addr" "0.0.0.0" -}}
-{{- $_ = set $config "bind_addr" "0.0.0.0" -}}
+{{- /* Pods have the first address family of the cluster, as this Service does. "helm template" finds no object. */ -}}
+{{- $any := ternary "::" "0.0.0.0" (contains ":" (dig "spec" "clusterIP" "" (lookup "v1" "Service" "default" "kubernetes"))) -}}
+{{- $_ := set $config "client_addr" $any -}}
+{{- $_ = set $config "bind_addr" $any -}}
 {{- if $global.tls.enabled -}}
 {{- $files := dict "cert_file" "/etc/weft-tls/tls.crt" "key_file" "/etc/weft-tls/tls.key" -}}
 {{- $_ = set $config "tls" (dict "https" $files "grpc" $files) -}}

@@ -15,12 +15,36 @@ and the controller decides them: see controlplane/k8s/src/bootstrap/defaults.rs.
   "standardAppProtocol" $inject.standardAppProtocol
   "consulNamespaces.mirroringK8S" $inject.consulNamespaces.mirroringK8S
   "enforceNameOwners" $inject.enforceNameOwners
+  "allowPlainText" $inject.allowPlainText
+  "allowByDefault" $inject.allowByDefault
+  "protocolsFromPortNames" $inject.protocolsFromPortNames
+  "kubeconfigAccess" $inject.kubeconfigAccess
+  "metrics.defaultEnableMerging" $inject.metrics.defaultEnableMerging
 -}}
 {{- if kindIs "bool" $value }}{{ $_ := set $switches $key $value }}
 {{- else if not (kindIs "invalid" $value) }}{{ fail (printf "connectInject.%s: expected true, false or null, found %q" $key (toString $value)) }}
 {{- end -}}
 {{- end -}}
+{{- /* A namespace of the mesh may then have services outside this cluster. */ -}}
+{{- if and (or .Values.externalServers.enabled .Values.global.federation.joinToken.secretName) (not (hasKey $switches "allowByDefault")) -}}
+{{- $_ := set $switches "allowByDefault" false -}}
+{{- end -}}
 {{- toJson $switches -}}
+{{- end -}}
+
+{{/*
+"true" if a switch is on. Arguments: the root, its value, and the first label of the installations in which it is on by default. This
+repeats the decision in controlplane/k8s/src/bootstrap/defaults.rs. "helm template" finds no object at all.
+*/}}
+{{- define "weft.isOn" -}}
+{{- $root := first . -}}
+{{- $isOn := index . 1 -}}
+{{- if and (kindIs "invalid" $isOn) (lookup "v1" "Namespace" "" "kube-system") -}}
+{{- $name := include "weft.name" $root -}}
+{{- $record := or (lookup "v1" "ConfigMap" $root.Release.Namespace (printf "%s-defaults" $name)) (lookup "v1" "Secret" $root.Release.Namespace (printf "%s-controller-ca" $name)) -}}
+{{- $isOn = or (not $record) (ge (int (dig "metadata" "labels" "weft.internal/defaults" "1" $record)) (index . 2)) -}}
+{{- end -}}
+{{- if $isOn }}true{{ end -}}
 {{- end -}}
 
 {{/* The settings of the controller, as JSON: see controlplane/k8s/src/settings.rs. */}}
@@ -96,7 +120,8 @@ and the controller decides them: see controlplane/k8s/src/bootstrap/defaults.rs.
   "namespaces" (dict "allow" $inject.k8sAllowNamespaces "deny" (concat $inject.k8sDenyNamespaces (list "kube-system" "kube-public")))
   "defaults" $defaults
   "initResources" (include "weft.json" (list . $inject.initContainer.resources) | fromJson)) -}}
-{{- if and $inject.enabled $inject.cni.enabled }}{{ $_ = set $settings.inject "cniNamespace" ($inject.cni.namespace | default $namespace) }}{{ end -}}
+{{- if .Values.nodeProxy.enabled }}{{ $_ = set $settings.inject "nodeProxies" true }}{{ end -}}
+{{- if and $inject.enabled (or $inject.cni.enabled .Values.nodeProxy.enabled) }}{{ $_ = set $settings.inject "cniNamespace" ($inject.cni.namespace | default $namespace) }}{{ end -}}
 
 {{- $class := $inject.apiGateway.managedGatewayClass -}}
 {{- $_ = set $settings "gateways" (dict

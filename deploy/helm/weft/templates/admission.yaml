@@ -9,6 +9,16 @@
 {{- end }}
 {{- $mesh := deepCopy $inject.namespaceSelector }}
 {{- $_ := set $mesh "matchExpressions" (concat ($mesh.matchExpressions | default list) $allowed) }}
+{{- $onNode := dict "matchLabels" (dict "weft.internal/inject" "node") "matchExpressions" $allowed }}
+{{- $notDisabled := dict "key" "weft.internal/inject" "operator" "NotIn" "values" (list "disabled") }}
+{{- $mutating := list
+  (list "sidecars" $mesh $notDisabled .Values.connectInject.failurePolicy)
+  (list "gateways" $own (dict "key" "weft.internal/gateway" "operator" "Exists") "Fail") }}
+{{- $validating := dict "resources" $mesh "own-resources" $own }}
+{{- if .Values.nodeProxy.enabled }}
+{{- $mutating = append $mutating (list "node-proxies" $onNode $notDisabled "Fail") }}
+{{- $_ := set $validating "node-resources" $onNode }}
+{{- end }}
 # The controller adds the CA of its certificates to these webhooks.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration
@@ -16,9 +26,7 @@ metadata:
   name: {{ $name }}
   {{- include "weft.labels" (list . "controller") | nindent 2 }}
 webhooks:
-  {{- range list
-    (list "sidecars" $mesh (dict "key" "weft.internal/inject" "operator" "NotIn" "values" (list "disabled")) .Values.connectInject.failurePolicy)
-    (list "gateways" $own (dict "key" "weft.internal/gateway" "operator" "Exists") "Fail") }}
+  {{- range $mutating }}
   - name: {{ index . 0 }}.weft.internal
     namespaceSelector: {{ index . 1 | toJson }}
     objectSelector: {matchExpressions: [{{ index . 2 | toJson }}]}
@@ -37,7 +45,7 @@ metadata:
   name: {{ $name }}
   {{- include "weft.labels" (list . "controller") | nindent 2 }}
 webhooks:
-  {{- range $webhook, $selector := dict "resources" $mesh "own-resources" $own }}
+  {{- range $webhook, $selector := $validating }}
   - name: {{ $webhook }}.weft.internal
     namespaceSelector: {{ toJson $selector }}
     failurePolicy: Fail
@@ -59,9 +67,9 @@ kind: GatewayClass
 metadata:
   name: weft
   {{- include "weft.labels" (list . "controller") | nindent 2 }}
-  {{- if eq (toString .Values.connectInject.apiGateway.managedGatewayClass.program) "weft" }}
+  {{- with .Values.connectInject.apiGateway.managedGatewayClass.program }}
   annotations:
-    weft.internal/gateway-proxy: weft
+    weft.internal/gateway-proxy: {{ . }}
   {{- end }}
 spec:
   controllerName: weft.internal/gateway-controller

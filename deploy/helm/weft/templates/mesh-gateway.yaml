@@ -10,8 +10,8 @@
 {{- range $key, $value := dict "connect-service-port" $gateway.containerPort "gateway-wan-address-source" $wan.source "gateway-wan-address-static" $wan.static "gateway-wan-port" $wanPort }}
 {{- $_ := set $annotations (printf "consul.hashicorp.com/%s" $key) (toString $value) }}
 {{- end }}
-{{- $isOwn := eq (toString $gateway.program) "weft" }}
-{{- if $isOwn }}{{ $_ := set $annotations "weft.internal/gateway-proxy" "weft" }}{{ end }}
+{{- $isOwn := ne (toString $gateway.program) "envoy" }}
+{{- if $isOwn }}{{ $_ := set $annotations "weft.internal/gateway-proxy" ($gateway.program | default "auto") }}{{ end }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -56,7 +56,7 @@ spec:
       automountServiceAccountToken: false
       {{- include "weft.placement" (list . $gateway) | nindent 6 }}
       containers:
-        - name: {{ ternary "weft" "envoy" $isOwn }}
+        - name: {{ $gateway.program | default "proxy" }}
           # Helm creates the webhook last. With a space in the image, no pod is valid until the webhook has removed it.
           image: {{ printf "%s " (ternary .Values.global.image .Values.global.imageEnvoy $isOwn) | quote }}
           {{- with .Values.global.imagePullPolicy }}

@@ -1,11 +1,12 @@
 {{/* The roles of the controller, from the list in controlplane/k8s/src/kubernetes/rights.rs. */}}
 {{- $name := include "weft.name" . }}
 {{- $settings := include "weft.settings" . | fromJson }}
-{{- $applies := dict "always" true "inject" $settings.inject.enabled "gateways" (and $settings.inject.enabled $settings.gateways.enabled) "syncToCatalog" $settings.sync.toCatalog }}
+{{- $applies := dict "always" true "inject" $settings.inject.enabled "gateways" (and $settings.inject.enabled $settings.gateways.enabled) "syncToCatalog" $settings.sync.toCatalog "nodeProxies" .Values.nodeProxy.enabled }}
 {{- $rules := dict "cluster" list "ownNamespace" list "syncNamespace" list }}
 {{- range .Files.Get "generated/rights.yaml" | fromYamlArray }}
 {{- if get $applies .when }}
 {{- $rule := dict "apiGroups" (list .group) "resources" (list .resource) "verbs" .verbs }}
+{{- with .names }}{{ $_ := set $rule "resourceNames" . }}{{ end }}
 {{- $scope := .scope }}
 {{- if eq $scope "ownObject" }}{{ $scope = "cluster" }}{{ $_ := set $rule "resourceNames" (list $name) }}{{ end }}
 {{- $_ := set $rules $scope (append (get $rules $scope) $rule) }}

@@ -1,12 +1,7 @@
 {{/* What the roles admin, edit and view of Kubernetes get. Writing is safe only if the controller enforces owners. */}}
 {{- $name := include "weft.name" . }}
 {{- $inject := .Values.connectInject }}
-{{- $isEnforced := $inject.enforceNameOwners }}
-{{- /* This repeats the decision in controlplane/k8s/src/bootstrap/defaults.rs. "helm template" finds no object at all. */}}
-{{- if and (kindIs "invalid" $isEnforced) (lookup "v1" "Namespace" "" "kube-system") }}
-{{- $record := or (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-defaults" $name)) (lookup "v1" "Secret" .Release.Namespace (printf "%s-controller-ca" $name)) }}
-{{- $isEnforced = or (not $record) (ne (dig "metadata" "labels" "weft.internal/defaults" "1" $record) "1") }}
-{{- end }}
+{{- $isEnforced := include "weft.isOn" (list . $inject.enforceNameOwners 2) }}
 {{- if and $inject.enabled $inject.aggregateRoles $isEnforced }}
 {{- range $role, $verbs := dict "view" (list "get" "list" "watch") "edit" (list "create" "update" "patch" "delete" "deletecollection") }}
 ---
@@ -33,4 +28,34 @@ rules:
   - {apiGroups: [weft.internal], resources: [jwtproviders], verbs: [get, list, watch]}
   {{- end }}
 {{- end }}
+{{- end }}
+{{- if and $inject.enabled .Values.global.acls.manageSystemACLs (include "weft.hasServers" .) (include "weft.isOn" (list . $inject.kubeconfigAccess 3)) }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $name }}-view-token
+  {{- include "weft.labels" (list . "controller") | nindent 2 }}
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
+rules:
+  - {apiGroups: [""], resources: [secrets], resourceNames: [weft-viewer], verbs: [get]}
+---
+# Every user may send reads to the servers, whose ACLs decide about them.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  {{- include "weft.metadata" (list . "api") | nindent 2 }}
+rules:
+  - apiGroups: [""]
+    resources: [services/proxy]
+    resourceNames: ["{{ ternary "https" "http" .Values.global.tls.enabled }}:{{ $name }}-api:{{ include "weft.httpPort" . }}"]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  {{- include "weft.metadata" (list . "api") | nindent 2 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-api}
+subjects:
+  - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:authenticated"}
 {{- end }}

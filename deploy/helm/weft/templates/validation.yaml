@@ -56,6 +56,8 @@ generated/values.yaml, their path.
   (list (not (has .Values.syncCatalog.nodePortSyncType (list "ExternalOnly" "ExternalFirst" "InternalOnly"))) "syncCatalog.nodePortSyncType: expected ExternalOnly, ExternalFirst or InternalOnly")
   (list (not (has (.Values.connectInject.apiGateway.managedGatewayClass.program | default "envoy") (list "weft" "envoy"))) "connectInject.apiGateway.managedGatewayClass.program: expected weft or envoy")
   (list (not (has (.Values.meshGateway.program | default "envoy") (list "weft" "envoy"))) "meshGateway.program: expected weft or envoy")
+  (list (and .Values.nodeProxy.enabled (not .Values.connectInject.enabled)) "nodeProxy.enabled: the proxies need connectInject.enabled")
+  (list (or (lt (int .Values.nodeProxy.millicores) 10) (lt (int .Values.nodeProxy.mebibytes) 16)) "nodeProxy: expected numbers of at least 10 millicores and 16 mebibytes")
   (list (and .Values.meshGateway.enabled (not .Values.connectInject.enabled)) "meshGateway.enabled: the gateways need connectInject.enabled")
 -}}
 {{- if first . }}{{ fail (last .) }}{{ end -}}

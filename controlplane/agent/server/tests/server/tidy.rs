@@ -39,6 +39,7 @@ const UNTYPED_JSON: &[(&str, &[&str])] = &[
     ("commands/datacenter/import.rs", &["PrivateKey", "Sources"]),
     ("commands/intention/create.rs", &["Permissions"]),
     ("commands/intention/suggest/outside.rs", &["Name", "Sources"]),
+    ("commands/k8s/closing.rs", &["Kind", "Name", "Meta", "Sources", "Action", "MutualTLSMode"]),
     ("commands/operator/policy.rs", &["Outside", "ModifyIndex"]),
     // `--format json` prints a part of the answer as it was sent, or adds one.
     ("commands/edges.rs", &["Unused", "UnusedNotKnown"]),

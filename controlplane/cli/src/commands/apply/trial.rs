@@ -23,7 +23,7 @@ const LAST_REPORTS: Duration = Duration::from_millis(1500);
 type Report = Json<Option<TrialReport>>;
 
 /// The flags for a trial and its budget.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub(crate) struct TrialFlags {
     /// First evaluate the new intentions on live requests for this long; write only if --max-refused is not exceeded
     #[arg(long, value_name = "DURATION", value_parser = GoDuration::parse)]
@@ -45,6 +45,16 @@ pub(crate) struct TrialFlags {
 impl TrialFlags {
     pub(super) const fn is_given(&self) -> bool {
         self.trial.is_some()
+    }
+
+    /// The flags of a command that always runs a trial, also in a namespace with few calls.
+    #[cfg(feature = "k8s")]
+    pub(crate) fn or_for(&self, duration: Duration) -> Self {
+        Self {
+            trial: self.trial.or(Some(GoDuration(duration))),
+            min_requests: self.min_requests.or(Some(0)),
+            ..self.clone()
+        }
     }
 
     /// Runs the trial that the flags ask for, and returns its last report; `None` without the flag. `transaction` is the

@@ -21,7 +21,49 @@ pub(crate) enum Cni {
 Examples:
   weft k8s cni plugin < network.json")]
     Plugin,
+    #[command(hide = true)]
+    Proxy(Proxy),
     Wait(Wait),
+}
+
+/// Run weft without privileges in the network namespace that is the standard input; the agent runs this command
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft k8s cni proxy --user 1900000001 -- connect proxy < /run/netns/pod")]
+pub(crate) struct Proxy {
+    /// Numeric ID of the user and of the group
+    #[arg(long, value_name = "UID")]
+    user: u32,
+    /// Arguments of weft
+    #[arg(last = true, value_name = "ARGUMENT")]
+    arguments: Vec<std::ffi::OsString>,
+}
+
+/// The flags with which the agent runs the proxies of pods.
+#[derive(Debug, clap::Args)]
+struct ProxyFlags {
+    /// URL of the controller; with it, the agent runs the proxies of the node's pods
+    #[arg(long, value_name = "URL")]
+    controller: Option<String>,
+    /// File with a token of the agent's service account for the audience "weft"
+    #[arg(long, value_name = "FILE", default_value = "/weft-account/token")]
+    bearer_token_file: PathBuf,
+    /// Directory of the node for the files of the proxies
+    #[arg(long, value_name = "DIR", default_value = "/host/state")]
+    state_dir: PathBuf,
+    /// Directory with the node's control groups
+    #[arg(long, value_name = "DIR", default_value = "/host/cgroup")]
+    cgroup_dir: PathBuf,
+    /// Processor time of one pod's proxy, in thousandths of a core
+    #[arg(long, value_name = "NUMBER", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(10..))]
+    proxy_millicores: u32,
+    /// Memory of one pod's proxy, in MiB
+    #[arg(long, value_name = "NUMBER", default_value_t = 256, value_parser = clap::value_parser!(u32).range(16..))]
+    proxy_mebibytes: u32,
+    /// Text whose change replaces the proxies, such as a digest of the image and the settings
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    revision: String,
 }
 
 /// Keep the plugin installed on this node, and write the rules of its pods; the chart runs this command
@@ -46,6 +88,8 @@ pub(crate) struct Agent {
     #[arg(long, value_name = "DIR")]
     netns_dir: PathBuf,
     #[command(flatten)]
+    proxies: ProxyFlags,
+    #[command(flatten)]
     log: LogFlag,
     #[command(flatten)]
     context: ContextFlag,
@@ -69,6 +113,9 @@ impl Cni {
         match self {
             Self::Agent(agent) => agent.run().await,
             Self::Plugin => plugin(env).await,
+            Self::Proxy(proxy) => {
+                Err(cni::become_proxy(proxy.user, &proxy.arguments)).context("cannot start the proxy")
+            }
             Self::Wait(wait) => wait.run(env).await,
         }
     }
@@ -87,10 +134,32 @@ impl Agent {
                 let written = RedirectTraffic::of_pod(flags).and_then(|command| command.write_once(cni::TEST_ADDRESS));
                 written.map_err(|failure| failure.to_string())
             },
+            proxies: self.proxies.controller.as_ref().map(|controller| self.proxies(controller)),
         };
         let stop = stop_signal()?.map(drop);
         agent.run(self.context.connect().await?, stop).await.context("cannot keep the plugin on this node")?;
         Ok(DONE)
+    }
+
+    fn proxies(&self, controller: &str) -> cni::Proxies {
+        let flags = &self.proxies;
+        cni::Proxies {
+            installation: self.name.trim_end_matches("-cni").to_owned(),
+            controller: controller.to_owned(),
+            bearer_token_file: flags.bearer_token_file.clone(),
+            state_dir: flags.state_dir.clone(),
+            cgroup_dir: flags.cgroup_dir.clone(),
+            millicores: flags.proxy_millicores,
+            mebibytes: flags.proxy_mebibytes,
+            revision: format!("{} {}", env!("CARGO_PKG_VERSION"), flags.revision),
+            script: |flags| {
+                RedirectTraffic::of_pod(flags).and_then(|it| it.script(cni::TEST_ADDRESS)).map_err(|it| it.to_string())
+            },
+            nft: |script| {
+                let ran = weft_launcher::nftables::run(std::process::Command::new("nft").args(["-f", "-"]), script);
+                ran.map(drop).map_err(|failure| failure.to_string())
+            },
+        }
     }
 }
 
@@ -99,13 +168,18 @@ async fn plugin(env: &Env) -> CommandResult {
     let [arguments, netns] = ["CNI_ARGS", "CNI_NETNS"].map(|name| env.plain(name).unwrap_or_default());
     let config =
         serde_json::from_reader(std::io::stdin().lock()).context("expected a network configuration as input")?;
-    let result = cni::plugin(&Invocation { command, arguments, netns, config: &config }).await;
+    let is_required = env.plain("WEFT_CNI_REQUIRED").is_some();
+    let result = cni::plugin(&Invocation { command, arguments, netns, config: &config, is_required })
+        .await
+        .context("no proxy")?;
     result.map_or(Ok(DONE), |result| output::finish(&format!("{result}\n")))
 }
 
 impl Wait {
     async fn run(&self, env: &Env) -> CommandResult {
-        RedirectTraffic::of_pod(&self.flags)?;
+        if !self.flags.is_empty() {
+            RedirectTraffic::of_pod(&self.flags)?;
+        }
         let uid = env.plain("POD_UID").ok_or_else(|| Failure::new("the variable POD_UID is not set"))?;
         let explain = || eprintln!("Waiting: weft's CNI plugin has not redirected this pod; see \"weft k8s check\"");
         // The command does not give up, because a failed init container would end the pod of a Job.

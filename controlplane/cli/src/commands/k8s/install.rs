@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 use tokio::process::Command;
 use weft_client::failure::{CommandResult, Context, DONE, FAILED, Failure, plain_io};
-use weft_client::non_empty;
 use weft_k8s::{chart, check};
 use weft_model::GoDuration;
 
@@ -74,25 +73,28 @@ impl Install {
         Ok(if has_failed(&lines) { FAILED } else { DONE })
     }
 
-    /// Runs a command of Helm with the chart and the values. Helm prints its own output.
+    /// Runs a command of Helm with the chart and the values.
     async fn helm(&self, command: &[&str]) -> Result<(), Failure> {
         let dir = tempfile::tempdir()
             .and_then(|dir| chart::write(dir.path()).map(|()| dir))
             .context("cannot write the chart")?;
-        let mut helm = Command::new("helm");
-        helm.args(command).arg(format!("--namespace={}", self.namespace));
-        helm.args(non_empty(&self.context.context).map(|context| format!("--kube-context={context}")));
+        let mut helm = self.context.helm(command, &self.namespace);
         for file in &self.values {
             helm.arg("--values").arg(file);
         }
         helm.args(self.set.iter().map(|value| format!("--set={value}"))).arg("--").arg(&self.name).arg(dir.path());
-        match helm.status().await {
-            Ok(status) if status.success() => Ok(()),
-            Ok(_) => Err(Failure::new("helm has failed")),
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                Err(Failure::new("helm is not on PATH: install Helm 3.14 or later"))
-            }
-            Err(error) => Err(Failure::new(format!("cannot run helm: {}", plain_io(&error)))),
+        run_helm(&mut helm).await
+    }
+}
+
+/// Helm prints its own output.
+pub(super) async fn run_helm(helm: &mut Command) -> Result<(), Failure> {
+    match helm.status().await {
+        Ok(status) if status.success() => Ok(()),
+        Ok(_) => Err(Failure::new("helm has failed")),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            Err(Failure::new("helm is not on PATH: install Helm 3.14 or later"))
         }
+        Err(error) => Err(Failure::new(format!("cannot run helm: {}", plain_io(&error)))),
     }
 }

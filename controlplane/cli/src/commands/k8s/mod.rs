@@ -1,11 +1,13 @@
 //! `weft k8s`: weft on Kubernetes.
 
 mod check;
+mod closing;
 mod cni;
 mod controller;
 mod install;
 mod login;
 pub(super) mod prober;
+mod uninstall;
 
 use std::io::IsTerminal as _;
 
@@ -27,10 +29,13 @@ pub(crate) enum K8s {
     #[command(subcommand)]
     Cni(cni::Cni),
     Controller(controller::Controller),
+    DefaultDeny(closing::DefaultDeny),
     Install(install::Install),
     Login(login::Login),
     Prober(prober::Prober),
+    RequireMtls(closing::RequireMtls),
     Status(check::Status),
+    Uninstall(uninstall::Uninstall),
 }
 
 impl K8s {
@@ -39,6 +44,9 @@ impl K8s {
             Self::Check(check) => run_async(check.run()),
             Self::Cni(cni) => run_async(cni.run(env)),
             Self::Controller(controller) => controller.run(env),
+            Self::DefaultDeny(deny) => run_async(deny.run(env)),
+            Self::RequireMtls(require) => run_async(require.run(env)),
+            Self::Uninstall(uninstall) => run_async(uninstall.run()),
             Self::Install(install) => run_async(install.run()),
             Self::Login(login) => run_async(login.run(env)),
             Self::Prober(_) => run_async(prober::Prober::run(env)),
@@ -58,6 +66,14 @@ struct ContextFlag {
 impl ContextFlag {
     async fn connect(&self) -> Result<Kubernetes, Failure> {
         Kubernetes::connect(non_empty(&self.context)).await.map_err(Failure::new)
+    }
+
+    /// A command of Helm for this cluster.
+    fn helm(&self, command: &[&str], namespace: &str) -> tokio::process::Command {
+        let mut helm = tokio::process::Command::new("helm");
+        helm.args(command).arg(format!("--namespace={namespace}"));
+        helm.args(non_empty(&self.context).map(|context| format!("--kube-context={context}")));
+        helm
     }
 }
 

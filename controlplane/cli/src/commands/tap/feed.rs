@@ -7,10 +7,11 @@ use tokio::time::timeout;
 use weft_api::wire::access_logs::TapLine;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
-use weft_client::{HttpFlags, Json, ServiceArg};
+use weft_client::{Json, ServiceArg};
 use weft_model::GoDuration;
 use weft_policy::observed::TapStatus;
 
+use crate::kubeconfig::MeshFlags;
 use crate::labels;
 
 /// The flags that select the requests of a tap.
@@ -37,7 +38,7 @@ pub(super) struct FeedFlags {
     #[arg(long, value_parser = GoDuration::parse)]
     pub(super) duration: Option<GoDuration>,
     #[command(flatten)]
-    http: HttpFlags,
+    mesh: MeshFlags,
 }
 
 impl FeedFlags {
@@ -48,7 +49,8 @@ impl FeedFlags {
         rate_max: u16,
         receive: impl FnMut(Json<TapLine>) -> Result<bool, Failure> + Send,
     ) -> CommandResult {
-        let client = self.http.client(env)?;
+        let connection = self.mesh.connect(env, self.from.iter().chain(&self.to).chain([&self.service])).await?;
+        let client = connection.client.clone();
         let request =
             client.get("/v1/weft/tap").param("service", self.service.given()).param("max-rps", &rate_max.to_string());
         let request = request.service("from", self.from.as_ref()).service("to", self.to.as_ref());

@@ -14,6 +14,7 @@ use weft_policy::observed::proxies::ProxyRow;
 
 use crate::commands::explain::CallFlags;
 use crate::commands::proxies;
+use crate::kubeconfig::MeshFlags;
 use crate::view::{View, ViewFlags};
 
 const PATH: &str = "/v1/weft/troubleshoot";
@@ -47,7 +48,7 @@ pub(crate) struct Troubleshoot {
     #[command(flatten)]
     view: ViewFlags,
     #[command(flatten)]
-    http: HttpFlags,
+    mesh: MeshFlags,
 }
 
 #[derive(Debug, Subcommand)]
@@ -61,7 +62,10 @@ impl Troubleshoot {
         match &self.command {
             Some(OfSidecar::Proxy(proxy)) => proxy.run(env).await,
             Some(OfSidecar::Upstreams(upstreams)) => upstreams.run(env).await,
-            None => self.diagnose(&self.http.client(env)?.expecting_filtered()).await,
+            None => {
+                let connection = self.mesh.connect(env, self.from.iter().chain(&self.to)).await?;
+                self.diagnose(&connection.client.clone().expecting_filtered()).await
+            }
         }
     }
 
@@ -72,7 +76,7 @@ impl Troubleshoot {
             let request = self.call.add_to(request).wait(self.timeout.0);
             let Json { typed, raw } = request.read_json::<Diagnosis>().await.context("Error following the call")?;
             Ok(View {
-                text: listing::diagnosis(&typed, &self.http),
+                text: listing::diagnosis(&typed, &self.mesh.http),
                 json: raw,
                 has_fault: typed.verdict != Verdict::Works,
             })

@@ -19,7 +19,8 @@ use crate::names::{Datacenter, NodeName, ServiceId, ServiceName};
 
 pub use locality::{LOCALITY_META, Locality};
 pub use ports::{
-    EXCLUDED_PORTS_META, PERMISSIVE_META, REDIRECTED_PORTS_META, STABLE_PORTS_META, ServicePort, find_port, settle as settle_ports,
+    EXCLUDED_PORTS_META, PERMISSIVE_META, REDIRECTED_PORTS_META, STABLE_PORTS_META, ServicePort, find_port,
+    settle as settle_ports,
 };
 pub use proxy::{
     CALLER_ADDRESS, DIRECT_CALLS, DestinationType, Expose, ExposePath, LISTEN_IPV6, MeshGateway, Proxy, ProxyMode,

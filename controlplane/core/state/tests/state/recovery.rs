@@ -5,12 +5,12 @@ use weft_model::acl::{AclOp, MachineGrant, MachineOp, MachineRequest, SecretHash
 use weft_model::ca::{CaRoot, CaState, Revocation};
 use weft_model::catalog::Node;
 use weft_model::command::Target;
-use weft_model::registration::Registration;
 use weft_model::config_entry::{ServiceIntentions, Source};
 use weft_model::datacenter::{Federation, FederationOp, OtherDatacenter};
 use weft_model::feature::{CAREFUL_RESTORES, RECOVERY};
 use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::peering::PeeringOp;
+use weft_model::registration::Registration;
 use weft_model::replication::{Feed, Origin};
 use weft_model::{Command, Timestamp};
 use weft_state::{Object, State, reconcile};

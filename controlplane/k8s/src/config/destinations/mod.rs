@@ -372,9 +372,12 @@ fn port_of(service: &Object, port: u16) -> &Value {
     tcp_ports(service).find(|(number, _)| *number == port).map_or(&Value::Null, |(_, fields)| fields)
 }
 
-/// The kind of HTTP that a Service declares for a port.
-pub(crate) fn app_protocol(service: &Object, port: u16) -> Option<&'static str> {
-    match text(&port_of(service, port)["appProtocol"]).to_lowercase().as_str() {
+/// The kind of HTTP that a Service declares for a port: by `appProtocol`, or else by a name such as `http` or `grpc-web`.
+pub(crate) fn app_protocol(settings: &Settings, service: &Object, port: u16) -> Option<&'static str> {
+    let port = port_of(service, port);
+    let prefix = text(&port["name"]).split('-').next();
+    let named = prefix.filter(|_| settings.is_on_in_latest(settings.switches.protocols_from_port_names));
+    match port["appProtocol"].as_str().or(named)?.to_lowercase().as_str() {
         "http" | "kubernetes.io/ws" => Some("http"),
         "http2" | "kubernetes.io/h2c" => Some("http2"),
         "grpc" => Some("grpc"),

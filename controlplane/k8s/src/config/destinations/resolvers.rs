@@ -12,7 +12,7 @@ use crate::config::protocols::Port;
 use crate::config::resources::source;
 use crate::kubernetes::Object;
 use crate::kubernetes::resource::SERVICE;
-use crate::pod::selection::{cluster_ip, tcp_ports};
+use crate::pod::selection::{cluster_ip, cluster_ips, tcp_ports};
 use crate::report::Problem;
 
 impl Destinations<'_> {
@@ -25,9 +25,11 @@ impl Destinations<'_> {
         services.indirect_sort_by_key(|service| service.age());
         for service in services {
             let mut fault = self.fault(service).map(|why| format!("sidecars do not call all its endpoints: {why}"));
-            if let Some(ip) = cluster_ip(service).filter(|_| self.is_destination(entries, service)) {
+            if cluster_ip(service).is_some() && self.is_destination(entries, service) {
                 match self.entry_point(entries, service, &all) {
-                    Ok((name, addresses)) => all.entry(name).or_insert(addresses).ips.push(ip.to_owned()),
+                    Ok((name, addresses)) => {
+                        all.entry(name).or_insert(addresses).ips.extend(cluster_ips(service).map(str::to_owned))
+                    }
                     Err(why) => fault = Some(format!("sidecars cannot call the Service: {why}")),
                 }
             }
@@ -72,7 +74,8 @@ impl Destinations<'_> {
             let mut routers = tcp_ports(service).filter_map(|(port, _)| self.routed.get(&(service.key(), port)));
             // Other namespaces than the owner must not displace the addresses that operators have assigned.
             let most = if self.is_copy(service) || self.check_owner(service, name).is_ok() { ADDRESSES_MAX } else { 1 };
-            let has_room = known.get(name).is_none_or(|addresses| addresses.ips.len() < most);
+            let has_room =
+                known.get(name).is_none_or(|addresses| addresses.ips.len() + cluster_ips(service).count() <= most);
             // Such a Service stands for all ports of its service.
             if is_new && has_room && routers.all(|(router, _)| router == name) {
                 // A service behind a terminating gateway has no instances in the mesh, so only a resolver lets it have
@@ -104,7 +107,7 @@ impl Destinations<'_> {
         let mut fields = json!({"Ports": ports});
         let mut members = ports.iter().flat_map(|it| self.members(service, it.port)).map(|member| member.port);
         if self.has_standard_app_protocol()
-            && ports.iter().any(|it| app_protocol(service, it.port).is_some())
+            && ports.iter().any(|it| app_protocol(self.settings, service, it.port).is_some())
             && members.all(|port| entries.port_protocol(port.service, port.name).is_none_or(|set| set == "tcp"))
         {
             fields["RequestTimeout"] = json!("-1s");

@@ -23,7 +23,7 @@ impl Destinations<'_> {
     ) -> Result<String, String> {
         let members = self.members(service, port);
         let known = members.iter().find_map(|it| self.protocols.of(entries, it.port).filter(|it| it != "tcp"));
-        let protocol = known.or_else(|| app_protocol(service, port).or(default).map(str::to_owned)).ok_or_else(|| {
+        let protocol = known.or_else(|| app_protocol(self.settings, service, port).or(default).map(str::to_owned)).ok_or_else(|| {
             format!(
                 "the port {port} of the Service {} has the protocol tcp, which a route of another namespace cannot change: \
                  set its appProtocol",
@@ -31,7 +31,7 @@ impl Destinations<'_> {
             )
         })?;
         // The callers apply a route. Envoy would close the connections to a port whose own protocol changes.
-        let is_for_callers = self.has_standard_app_protocol() && app_protocol(service, port).is_none();
+        let is_for_callers = self.has_standard_app_protocol() && app_protocol(self.settings, service, port).is_none();
         for member in members {
             let name = member.port.service;
             match self.protocols.of(entries, member.port) {
@@ -60,7 +60,9 @@ impl Destinations<'_> {
     pub(crate) fn add_protocols(&mut self, entries: &mut Entries<'_>) {
         let services: Vec<_> = self.selected.keys().filter_map(|key| self.cluster.get(&SERVICE, key)).collect();
         for service in services {
-            for (port, protocol) in tcp_ports(service).filter_map(|it| Some((it.0, app_protocol(service, it.0)?))) {
+            for (port, protocol) in
+                tcp_ports(service).filter_map(|it| Some((it.0, app_protocol(self.settings, service, it.0)?)))
+            {
                 let is_first = || {
                     self.default_ports(service).first() == Some(&port)
                         && self.members(service, port).iter().all(|member| member.port.is_default)
@@ -75,7 +77,8 @@ impl Destinations<'_> {
 
     /// The protocol with which sidecars call a port without routes. Bytes pass a listener of any protocol.
     pub(super) fn protocol(&self, entries: &Entries<'_>, service: &Object, port: u16) -> String {
-        let declared = app_protocol(service, port).filter(|_| self.has_standard_app_protocol()).unwrap_or("tcp");
+        let declared =
+            app_protocol(self.settings, service, port).filter(|_| self.has_standard_app_protocol()).unwrap_or("tcp");
         let of_member = |it: &Member<'_>| self.protocols.of(entries, it.port).unwrap_or_else(|| declared.to_owned());
         let all: BTreeSet<_> = self.members(service, port).iter().map(of_member).collect_ordered();
         let protocol = all.first().map_or(declared, String::as_str);

@@ -4,7 +4,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use weft_model::ServiceName;
-use weft_model::catalog::{Indexed, LISTEN_IPV6, PERMISSIVE_META, Proxy, REDIRECTED_PORTS_META, STABLE_PORTS_META, Service};
+use weft_model::catalog::{
+    Indexed, LISTEN_IPV6, PERMISSIVE_META, Proxy, REDIRECTED_PORTS_META, STABLE_PORTS_META, Service,
+};
 use weft_model::config_entry::Protocol;
 use weft_model::registration::transparent;
 use weft_state::StateView;

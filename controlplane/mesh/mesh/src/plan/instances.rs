@@ -16,8 +16,7 @@ use weft_state::{MeshDestination, Sidecar, StateView};
 use super::inbound::admits_plain_text;
 use super::transparent::{Access, REFUSED, upstream};
 use super::{
-    Listeners, Outbound, Part, Passthrough, Plan, TransparentChain, TransparentListener, destinations,
-    outbound,
+    Listeners, Outbound, Part, Passthrough, Plan, TransparentChain, TransparentListener, destinations, outbound,
 };
 use crate::effective;
 use crate::opaque::Opaque;
@@ -117,8 +116,10 @@ impl TransparentListener {
                 && !mesh.owners(view.state()).value.contains_key(&it.address)
         });
         let is_own = |(service, it): &(ServiceName, Sidecar)| {
-            let is_own_pod = it.redirection.is_some() && it.node == plan.proxy.node && it.registration.id == plan.proxy.id;
-            *service == plan.service && (is_own_pod || outbound::own_address(view, &plan.proxy).parse() == Ok(it.address))
+            let is_own_pod =
+                it.redirection.is_some() && it.node == plan.proxy.node && it.registration.id == plan.proxy.id;
+            *service == plan.service
+                && (is_own_pod || outbound::own_address(view, &plan.proxy).parse() == Ok(it.address))
         };
         let (own, mut others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_own);
         let outside = destinations::ips(mesh, view);

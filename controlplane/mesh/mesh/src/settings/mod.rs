@@ -48,7 +48,8 @@ impl Settings {
 /// Whether Envoy tries other instances if it cannot connect, as weft's own proxy always does.
 #[must_use]
 pub fn retries_connects(view: &StateView<'_>) -> bool {
-    view.state().first_level() >= weft_model::feature::CONNECT_RETRIES && !view.mesh().is_some_and(|it| it.consul_defaults)
+    view.state().first_level() >= weft_model::feature::CONNECT_RETRIES
+        && !view.mesh().is_some_and(|it| it.consul_defaults)
 }
 
 /// Reads the settings that all proxies share: those of the `mesh` entry, and the access logs of `proxy-defaults`.
@@ -82,5 +83,12 @@ pub fn settings(view: &StateView<'_>) -> Settings {
         notices.push(Notice::new("mesh TLS", reason));
     }
     let access_log = view.listener_defaults().access_logs.as_ref().and_then(AccessLog::read);
-    Settings { retries_connects: retries_connects(view), incoming, outgoing, http: HttpRules::read(&mesh), access_log, notices }
+    Settings {
+        retries_connects: retries_connects(view),
+        incoming,
+        outgoing,
+        http: HttpRules::read(&mesh),
+        access_log,
+        notices,
+    }
 }

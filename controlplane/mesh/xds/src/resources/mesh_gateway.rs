@@ -17,7 +17,6 @@ use super::listener::tls_inspector;
 use super::{access_log, cluster, endpoint};
 use crate::set::Resource;
 
-
 pub(super) fn listener(spec: &MeshGatewayListener, settings: &Settings) -> Resource {
     let chains = spec.chains.iter().map(|(server_name, chain)| FilterChain {
         name: server_name.clone(),

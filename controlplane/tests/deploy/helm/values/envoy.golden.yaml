@@ -405,7 +405,7 @@ spec:
               memory: 32Mi
           terminationMessagePolicy: FallbackToLogsOnError
           command: [weft, k8s, cni, agent, --name=weft-cni, "--node=$(NODE_NAME)", --log-level=info]
-          args: [--bin-dir=/host/bin, --net-dir=/host/net, --netns-dir=/host/netns]
+          args: ["--bin-dir=/host/bin","--net-dir=/host/net","--netns-dir=/host/netns"]
           env:
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
@@ -458,6 +458,8 @@ spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false
       affinity: {"podAntiAffinity":{"preferredDuringSchedulingIgnoredDuringExecution":[{"podAffinityTerm":{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft"}},"topologyKey":"kubernetes.io/hostname"},"weight":100}]}}
+      tolerations: [{"effect":"NoExecute","key":"node.kubernetes.io/unreachable","operator":"Exists","tolerationSeconds":15},{"effect":"NoExecute","key":"node.kubernetes.io/not-ready","operator":"Exists","tolerationSeconds":15}]
+      topologySpreadConstraints: [{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft"}},"matchLabelKeys":["pod-template-hash"],"maxSkew":1,"nodeTaintsPolicy":"Honor","topologyKey":"kubernetes.io/hostname","whenUnsatisfiable":"DoNotSchedule"}]
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -522,6 +524,7 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       affinity: {"podAntiAffinity":{"requiredDuringSchedulingIgnoredDuringExecution":[{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"server","app.kubernetes.io/instance":"weft"}},"topologyKey":"kubernetes.io/hostname"}]}}
+      topologySpreadConstraints: [{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"server","app.kubernetes.io/instance":"weft"}},"maxSkew":1,"topologyKey":"kubernetes.io/hostname","whenUnsatisfiable":"ScheduleAnyway"},{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"server","app.kubernetes.io/instance":"weft"}},"maxSkew":1,"topologyKey":"topology.kubernetes.io/zone","whenUnsatisfiable":"ScheduleAnyway"}]
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532

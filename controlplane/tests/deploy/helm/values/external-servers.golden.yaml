@@ -107,6 +107,9 @@ data:
         "httpPort": 8501,
         "replicas": 0
       },
+      "switches": {
+        "allowByDefault": false
+      },
       "sync": {
         "addsNamespaceSuffix": true,
         "catalogPrefix": "",
@@ -216,11 +219,13 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"130e86d607129402cd2b1e7c8d998e9eb8a56e198fea0bfc2da6011fdc6ad1c7"}
+      annotations: {"weft.internal/digest":"87c7ba9a507a000efb9f1fa66069184ab14d68a2be17d8b94153e24194b6fba6"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false
       affinity: {"podAntiAffinity":{"preferredDuringSchedulingIgnoredDuringExecution":[{"podAffinityTerm":{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft"}},"topologyKey":"kubernetes.io/hostname"},"weight":100}]}}
+      tolerations: [{"effect":"NoExecute","key":"node.kubernetes.io/unreachable","operator":"Exists","tolerationSeconds":15},{"effect":"NoExecute","key":"node.kubernetes.io/not-ready","operator":"Exists","tolerationSeconds":15}]
+      topologySpreadConstraints: [{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft"}},"matchLabelKeys":["pod-template-hash"],"maxSkew":1,"nodeTaintsPolicy":"Honor","topologyKey":"kubernetes.io/hostname","whenUnsatisfiable":"DoNotSchedule"}]
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532

@@ -261,6 +261,8 @@ spec:
       serviceAccountName: mesh-controller
       enableServiceLinks: false
       affinity: {"podAntiAffinity":{"preferredDuringSchedulingIgnoredDuringExecution":[{"podAffinityTerm":{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft"}},"topologyKey":"kubernetes.io/hostname"},"weight":100}]}}
+      tolerations: [{"effect":"NoExecute","key":"node.kubernetes.io/unreachable","operator":"Exists","tolerationSeconds":15},{"effect":"NoExecute","key":"node.kubernetes.io/not-ready","operator":"Exists","tolerationSeconds":15}]
+      topologySpreadConstraints: [{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft"}},"matchLabelKeys":["pod-template-hash"],"maxSkew":1,"nodeTaintsPolicy":"Honor","topologyKey":"kubernetes.io/hostname","whenUnsatisfiable":"DoNotSchedule"}]
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -324,6 +326,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
+      topologySpreadConstraints: [{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"server","app.kubernetes.io/instance":"weft"}},"maxSkew":1,"topologyKey":"kubernetes.io/hostname","whenUnsatisfiable":"ScheduleAnyway"},{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"server","app.kubernetes.io/instance":"weft"}},"maxSkew":1,"topologyKey":"topology.kubernetes.io/zone","whenUnsatisfiable":"ScheduleAnyway"}]
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532

@@ -142,6 +142,9 @@ data:
         "httpPort": 8501,
         "replicas": 3
       },
+      "switches": {
+        "allowByDefault": false
+      },
       "sync": {
         "addsNamespaceSuffix": true,
         "catalogPrefix": "",
@@ -413,11 +416,13 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"ada69b45914591a500c4fe53d1065c92068d17e74b26bff0b7756a58519c6f20"}
+      annotations: {"weft.internal/digest":"7b6fdbaba40bce7c0b8aa03c7d72e09117f3b0203a57d1a37944bb19f11c03b7"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false
       affinity: {"podAntiAffinity":{"preferredDuringSchedulingIgnoredDuringExecution":[{"podAffinityTerm":{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft"}},"topologyKey":"kubernetes.io/hostname"},"weight":100}]}}
+      tolerations: [{"effect":"NoExecute","key":"node.kubernetes.io/unreachable","operator":"Exists","tolerationSeconds":15},{"effect":"NoExecute","key":"node.kubernetes.io/not-ready","operator":"Exists","tolerationSeconds":15}]
+      topologySpreadConstraints: [{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft"}},"matchLabelKeys":["pod-template-hash"],"maxSkew":1,"nodeTaintsPolicy":"Honor","topologyKey":"kubernetes.io/hostname","whenUnsatisfiable":"DoNotSchedule"}]
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -520,6 +525,7 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       affinity: {"podAntiAffinity":{"requiredDuringSchedulingIgnoredDuringExecution":[{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"server","app.kubernetes.io/instance":"weft"}},"topologyKey":"kubernetes.io/hostname"}]}}
+      topologySpreadConstraints: [{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"server","app.kubernetes.io/instance":"weft"}},"maxSkew":1,"topologyKey":"kubernetes.io/hostname","whenUnsatisfiable":"ScheduleAnyway"},{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"server","app.kubernetes.io/instance":"weft"}},"maxSkew":1,"topologyKey":"topology.kubernetes.io/zone","whenUnsatisfiable":"ScheduleAnyway"}]
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532

@@ -31,7 +31,8 @@ impl RedirectTraffic {
 
     /// The script for these rules.
     pub(crate) fn script(&self, test_address: Ipv4Addr) -> Result<String, Failure> {
-        Ok(self.with_flags(None)?.script() + &format!("insert rule ip {TABLE} outbound ip daddr {test_address} redirect\n"))
+        Ok(self.with_flags(None)?.script()
+            + &format!("insert rule ip {TABLE} outbound ip daddr {test_address} redirect\n"))
     }
 }
 

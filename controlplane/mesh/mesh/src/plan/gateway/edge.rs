@@ -191,7 +191,13 @@ impl<'a> Edge<'a> {
         let mut filters = self.listeners.extensions.outbound.http.iter();
         let has_shared_limit = filters.any(|filter| filter.kind == ExtensionKind::SharedLimit);
         let is_for_own_proxy = self.listeners.form == ListenerForm::OwnProxy;
-        VirtualHost { has_shared_limit, is_for_own_proxy, default_timeout: DefaultTimeout::of(self.view), retries_connects: crate::settings::retries_connects(self.view), ..host }
+        VirtualHost {
+            has_shared_limit,
+            is_for_own_proxy,
+            default_timeout: DefaultTimeout::of(self.view),
+            retries_connects: crate::settings::retries_connects(self.view),
+            ..host
+        }
     }
 
     /// Whether the service of one of these targets needs the case of header names.

@@ -86,7 +86,8 @@ fn of_group(host: &plan::VirtualHost, group: &RouteGroup, trust_domain: &str) ->
     let clusters = Clusters {
         protocol: group.protocol,
         is_for_own_proxy: host.is_for_own_proxy,
-        default_timeout: host.default_timeout, retries_connects: host.retries_connects,
+        default_timeout: host.default_timeout,
+        retries_connects: host.retries_connects,
         name: &name,
     };
     let providers = Some(group.providers()).filter(|providers| !providers.is_empty());

@@ -108,7 +108,8 @@ pub(super) fn to_clusters(table: &RouteTable, name: impl Fn(&Target) -> String) 
     let clusters = action::Clusters {
         protocol: table.protocol,
         is_for_own_proxy: table.is_for_own_proxy,
-        default_timeout: table.default_timeout, retries_connects: table.retries_connects,
+        default_timeout: table.default_timeout,
+        retries_connects: table.retries_connects,
         name: &name,
     };
     let routes = table.routing.routes.iter().flat_map(|route| action::routes(route, &clusters)).collect();

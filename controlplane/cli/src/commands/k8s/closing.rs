@@ -1,0 +1,220 @@
+//! `weft k8s require-mtls` and `weft k8s default-deny`, which end what a namespace allows while it moves into the mesh.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+use weft_api::wire::edges::EdgesAnswer;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::{Client, HttpFlags};
+use weft_k8s::access::{Access, Forwarder};
+use weft_k8s::{Opening, default_rule};
+use weft_model::txn::KUBERNETES_OWNER;
+use weft_names::namespace::ALL;
+
+use super::ContextFlag;
+use crate::commands::apply::trial::{self, TrialFlags};
+use crate::output;
+use crate::view::FOUND_FAULT;
+
+/// Proxies report an open connection without TLS once a minute.
+const TRIAL: Duration = Duration::from_secs(70);
+/// How long the controller may take to write a change.
+const WRITE_MAX: Duration = Duration::from_secs(30);
+
+/// Let the pods of a namespace refuse callers without a proxy, if a trial sees none
+///
+/// The trial takes 70s by default. The command then gives the namespace the annotation weft.internal/mutual-tls=strict. Exit
+/// code 2 means that the trial has not passed.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft k8s require-mtls shop
+  weft k8s require-mtls shop --trial 1h --dry-run")]
+pub(crate) struct RequireMtls {
+    #[command(flatten)]
+    flags: Flags,
+}
+
+/// Write intentions for the calls of the last hour to a namespace, and deny all others, if a trial sees none of these
+///
+/// The trial takes 70s by default. The command then writes ServiceIntentions, and gives the namespace the annotation
+/// weft.internal/default-policy=deny. Exit code 2 means that the trial has not passed.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft k8s default-deny shop
+  weft k8s default-deny shop --trial 1h --dry-run")]
+pub(crate) struct DefaultDeny {
+    #[command(flatten)]
+    flags: Flags,
+}
+
+#[derive(Debug, clap::Args)]
+struct Flags {
+    /// Namespace of Kubernetes
+    #[arg(value_name = "NAMESPACE")]
+    name: String,
+    /// Run the trial, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    trial: TrialFlags,
+    #[command(flatten)]
+    context: ContextFlag,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+struct Session {
+    access: Arc<Access>,
+    client: Client,
+    services: BTreeSet<String>,
+    _forwarder: Option<Forwarder>,
+}
+
+impl Flags {
+    async fn open(&self, env: &Env) -> Result<Session, Failure> {
+        let access =
+            Arc::new(Access::as_administrator(&self.context.connect().await?, &self.name).await.map_err(Failure::new)?);
+        let (services, unseen) = access.members().await.map_err(Failure::new)?;
+        if !unseen.is_empty() {
+            return Err(Failure::new(format!(
+                "A trial would not see all connections of {}: see \"weft k8s check\"",
+                unseen.join(", ")
+            )));
+        }
+        if self.http.names_agent(env) {
+            return Ok(Session {
+                access,
+                client: self.http.client(env)?.without_namespace(),
+                services,
+                _forwarder: None,
+            });
+        }
+        let (client, forwarder) = crate::kubeconfig::forwarded(&self.http, Arc::clone(&access), 0).await?;
+        Ok(Session { access, client: client.without_namespace(), services, _forwarder: Some(forwarder) })
+    }
+
+    /// Tries these entries. Returns the exit code if the command ends here.
+    async fn try_out(&self, client: &Client, entries: Vec<Value>) -> Result<Option<u8>, Failure> {
+        let operation = |entry: Value| {
+            let is_empty = entry["Sources"].as_array().is_some_and(Vec::is_empty);
+            match is_empty {
+                true => json!({"Config": {"Verb": "delete", "Entry": {"Kind": entry["Kind"], "Name": entry["Name"]}}}),
+                false => json!({"Config": {"Verb": "set", "Entry": entry}}),
+            }
+        };
+        let transaction = client.put("/v1/txn").json(entries.iter().cloned().map(operation).collect());
+        let report = if entries.is_empty() { None } else { self.trial.or_for(TRIAL).run(client, transaction).await? };
+        let report = report.as_ref().and_then(|report| report.typed.as_ref());
+        output::print(&trial::listing(report))?;
+        Ok(if trial::has_passed(report) { self.dry_run.then_some(DONE) } else { Some(FOUND_FAULT) })
+    }
+}
+
+/// The stored entries of a kind, by their names.
+async fn stored(client: &Client, kind: &str) -> Result<BTreeMap<String, Value>, Failure> {
+    let all: Vec<Value> =
+        client.get(format!("/v1/config/{kind}")).read().await.context("Error reading the config entries")?;
+    Ok(all.into_iter().map(|entry| (entry["Name"].as_str().unwrap_or_default().to_owned(), entry)).collect())
+}
+
+fn sources(entry: Option<&Value>) -> Vec<Value> {
+    entry.and_then(|entry| entry["Sources"].as_array().cloned()).unwrap_or_default()
+}
+
+/// Waits until the controller has written something.
+async fn until_written(is_done: impl AsyncFn() -> Result<bool, Failure>) -> Result<(), Failure> {
+    let start = Instant::now();
+    while !is_done().await? {
+        if start.elapsed() > WRITE_MAX {
+            return Err(Failure::new("The controller has not written the change: see \"weft k8s check\""));
+        }
+        sleep(Duration::from_millis(250)).await;
+    }
+    Ok(())
+}
+
+impl RequireMtls {
+    pub(super) async fn run(&self, env: &Env) -> CommandResult {
+        let Session { access, client, services, .. } = &self.flags.open(env).await?;
+        let defaults = stored(client, "service-defaults").await?;
+        // The mode in a service's own entry stays.
+        let strict = services.iter().filter_map(|name| {
+            let mut entry =
+                defaults.get(name).cloned().unwrap_or_else(|| json!({"Kind": "service-defaults", "Name": name}));
+            let has_mode = entry["MutualTLSMode"].as_str().is_some_and(|mode| !mode.is_empty());
+            entry["MutualTLSMode"] = json!("strict");
+            (!has_mode).then_some(entry)
+        });
+        if let Some(code) = self.flags.try_out(client, strict.collect()).await? {
+            return Ok(code);
+        }
+        let annotation = access.close(Opening::PLAIN_TEXT).await.map_err(Failure::new)?;
+        let kept =
+            services.iter().filter(|name| defaults.get(*name).is_some_and(|it| it["MutualTLSMode"] == "permissive"));
+        let kept: String = kept.map(|name| format!("The service-defaults of {name} keep it permissive.\n")).collect();
+        output::finish(&format!("The namespace {} now has the annotation {annotation}.\n{kept}", self.flags.name))
+    }
+}
+
+impl DefaultDeny {
+    pub(super) async fn run(&self, env: &Env) -> CommandResult {
+        let (Session { access, client, .. }, name) = (&self.flags.open(env).await?, &self.flags.name);
+        let edges: EdgesAnswer =
+            client.get("/v1/weft/edges").param("window", "1h").read().await.context("Error reading the calls")?;
+        let (rule, mut needed) = (default_rule(name), BTreeMap::<_, BTreeSet<_>>::new());
+        for edge in edges
+            .edges
+            .iter()
+            .chain(&edges.incoming)
+            .filter(|it| it.calls.is_used() && it.allowed_by.as_ref() == Some(&rule))
+        {
+            needed.entry(edge.to.to_string()).or_default().insert(edge.from.to_string());
+        }
+        let (intentions, mut entries) = (stored(client, "service-intentions").await?, Vec::new());
+        for (to, callers) in &needed {
+            let mut entry =
+                intentions.get(to).cloned().unwrap_or_else(|| json!({"Kind": "service-intentions", "Name": to}));
+            if intentions.contains_key(to) && entry["Meta"][KUBERNETES_OWNER].is_null() {
+                return Err(Failure::new(format!(
+                    "The intentions of {to} are no resource: add {} to them",
+                    output::joined(callers, ", ")
+                )));
+            }
+            let added = callers.iter().map(|from| json!({"Name": from, "Action": "allow"}));
+            entry["Sources"] = sources(Some(&entry)).into_iter().chain(added).collect();
+            entries.push(entry);
+            callers
+                .iter()
+                .try_for_each(|from| output::print(&output::printable(&format!("New intention: {from} => {to}"))))?;
+        }
+        if let Some(mut entry) = intentions.get(&format!("{name}/*")).cloned() {
+            entry["Sources"] =
+                sources(Some(&entry)).into_iter().filter(|it| it["Name"] != ALL || it["Action"] != "allow").collect();
+            entries.push(entry);
+        }
+        if let Some(code) = self.flags.try_out(client, entries).await? {
+            return Ok(code);
+        }
+        for (to, callers) in &needed {
+            output::print(&format!("Wrote {}.", access.allow(to, callers).await.map_err(Failure::new)?))?;
+        }
+        // The servers must have the new intentions before they lose the default.
+        until_written(async || {
+            let all = stored(client, "service-intentions").await?;
+            Ok(needed.iter().all(|(to, callers)| {
+                callers.iter().all(|from| sources(all.get(to)).iter().any(|it| it["Name"] == **from))
+            }))
+        })
+        .await?;
+        let annotation = access.close(Opening::DEFAULT_ALLOW).await.map_err(Failure::new)?;
+        output::finish(&format!(
+            "The namespace {name} now has the annotation {annotation}.\nKeep the intentions with your manifests: kubectl -n {name} get serviceintentions -o yaml\n"
+        ))
+    }
+}

@@ -1,0 +1,101 @@
+//! The commands that show calls also work with a kubeconfig alone, if no agent is named and none runs on this machine.
+
+use weft_client::env::Env;
+use weft_client::failure::Failure;
+use weft_client::{Client, HttpFlags, ServiceArg};
+#[cfg(feature = "k8s")]
+use weft_k8s::access::{Access, Forwarder};
+
+/// The flags that choose an agent, or a cluster of Kubernetes.
+#[derive(Debug, clap::Args)]
+pub(crate) struct MeshFlags {
+    /// Context of the kubeconfig file; a SERVICE may then be deploy/NAME or svc/NAME [default: the current one, if there is no agent]
+    #[cfg(feature = "k8s")]
+    #[arg(long, value_name = "NAME", conflicts_with = "http_addr")]
+    context: Option<String>,
+    /// The same as --namespace
+    #[arg(short = 'n', value_name = "NAME", conflicts_with = "namespace")]
+    short_namespace: Option<String>,
+    #[command(flatten)]
+    pub(crate) http: HttpFlags,
+}
+
+/// A client, and the server of this process that it may use.
+pub(crate) struct Connection {
+    pub(crate) client: Client,
+    #[cfg(feature = "k8s")]
+    pub(crate) forwarder: Option<Forwarder>,
+}
+
+impl MeshFlags {
+    /// Connects, and resolves the arguments that name objects of Kubernetes.
+    pub(crate) async fn connect<'a>(
+        &self,
+        env: &Env,
+        arguments: impl IntoIterator<Item = &'a ServiceArg>,
+    ) -> Result<Connection, Failure> {
+        self.connect_at(env, &Vec::from_iter(arguments), 0).await
+    }
+
+    fn of_agent(&self, env: &Env) -> Result<Client, Failure> {
+        let client = self.http.client(env)?;
+        Ok(self.short_namespace.iter().fold(client, |client, name| client.in_namespace(name)))
+    }
+
+    #[cfg(not(feature = "k8s"))]
+    pub(crate) async fn connect_at(&self, env: &Env, _: &[&ServiceArg], _: u16) -> Result<Connection, Failure> {
+        std::future::ready(self.of_agent(env).map(|client| Connection { client })).await
+    }
+
+    /// `port` is that of the forwarder.
+    #[cfg(feature = "k8s")]
+    pub(crate) async fn connect_at(
+        &self,
+        env: &Env,
+        arguments: &[&ServiceArg],
+        port: u16,
+    ) -> Result<Connection, Failure> {
+        let (client, context) = (self.of_agent(env)?, weft_client::non_empty(&self.context));
+        let has_agent = context.is_none() && (self.http.names_agent(env) || !client.is_absent().await);
+        let kubernetes = if has_agent { None } else { Some(weft_k8s::Kubernetes::connect(context).await) };
+        let kubernetes = match kubernetes {
+            Some(Ok(kubernetes)) => kubernetes,
+            Some(Err(error)) if context.is_some() => return Err(Failure::new(error)),
+            Some(Err(_)) | None => return Ok(Connection { client, forwarder: None }),
+        };
+        let namespace =
+            self.short_namespace.as_deref().or(Some(self.http.namespace(env))).filter(|name| !name.is_empty());
+        let access = Access::open(&kubernetes, namespace).await.map_err(|error| match context {
+            Some(_) => Failure::new(error),
+            None => Failure::new(format!(
+                "No agent runs at {}. In the cluster of your kubeconfig file: {error}",
+                client.address()
+            )),
+        })?;
+        for argument in arguments {
+            access
+                .service_of(argument.given())
+                .await
+                .map_err(Failure::new)?
+                .into_iter()
+                .for_each(|name| argument.stands_for(name));
+        }
+        let (client, forwarder) = forwarded(&self.http, access.into(), port).await?;
+        Ok(Connection { client, forwarder: Some(forwarder) })
+    }
+}
+
+/// A client whose requests pass the API server, for as long as the forwarder exists.
+#[cfg(feature = "k8s")]
+pub(crate) async fn forwarded(
+    flags: &HttpFlags,
+    access: std::sync::Arc<Access>,
+    port: u16,
+) -> Result<(Client, Forwarder), Failure> {
+    access.check_servers().map_err(Failure::new)?;
+    let (mut flags, namespace) = (flags.clone(), access.mirror.clone());
+    let forwarder = Forwarder::start(access, port).await.map_err(Failure::new)?;
+    flags.http_addr = Some(forwarder.address.to_string());
+    let client = flags.client(&Env::default())?.with_token("your rights in Kubernetes", Some(forwarder.key.reveal()));
+    Ok((client.in_namespace(&namespace).expecting_filtered(), forwarder))
+}

@@ -1,0 +1,169 @@
+//! Access to the servers with a kubeconfig alone ([reasons](../../../../docs/decisions/0033-kubernetes-decides-who-reads.md)).
+//!
+//! ```text
+//! controller ─tokens─> Secrets in each namespace ─RBAC─> command ─forward─> proxy of the API server ─> servers
+//! ```
+
+mod forward;
+mod objects;
+pub(crate) mod tokens;
+
+use std::time::{Duration, Instant};
+
+use http::{Method, StatusCode};
+use parking_lot::Mutex;
+use serde_json::Value;
+use weft_model::names::namespace::{DEFAULT, FULL_NAMES};
+use weft_model::secret::Secret;
+
+pub use forward::Forwarder;
+
+use crate::http::{Error, Request, unless};
+use crate::installation::Installation;
+use crate::kubernetes::resource::{NAMESPACE, SECRET};
+use crate::kubernetes::{Key, Kubernetes};
+use crate::owners::mirroring::mirror;
+use crate::settings::Settings;
+
+/// The Secrets that the roles `edit` and `view` may read, in the order in which a command tries them.
+pub(crate) const SECRETS: [&str; 2] = ["weft-editor", "weft-viewer"];
+/// Their keys: the token, the path of the servers in the API server, and the prefix of the controller's names.
+const KEYS: [&str; 3] = ["token", "api", "owner"];
+const TOKEN_HEADER: &str = "x-consul-token";
+
+/// The age at which a command reads its token again, which the controller replaces every hour.
+const TOKEN_AGE_MAX: Duration = Duration::from_secs(60);
+
+/// The way of one user to the servers.
+pub struct Access {
+    kubernetes: Kubernetes,
+    api: String,
+    owner: String,
+    /// The Secret and the key of the token; `None` without ACLs.
+    source: Option<(Key, String)>,
+    token: Mutex<Option<(Secret, Instant)>>,
+    /// The namespace of Kubernetes in which the arguments name objects.
+    namespace: String,
+    /// Its mirror; empty if it has none.
+    pub mirror: String,
+}
+
+impl Access {
+    /// The widest access that the user has: to the whole mesh, or else to one namespace, by default that of the context.
+    ///
+    /// # Errors
+    /// The user may read no token.
+    pub async fn open(kubernetes: &Kubernetes, namespace: Option<&str>) -> Result<Self, Error> {
+        let namespace = namespace.unwrap_or_else(|| kubernetes.namespace());
+        let of_all = async {
+            let installation = Installation::find(kubernetes, None).await?;
+            Self::to_all(&installation).await?.within(&installation.settings, namespace).await
+        };
+        let why = match of_all.await {
+            Ok(access) => return Ok(access),
+            Err(error @ Error::Unreachable(_)) => return Err(error),
+            Err(error) if error.is(StatusCode::FORBIDDEN) => format!(
+                "you may not view the whole mesh, and {namespace} is no mirrored namespace in it that you may view: choose one with --namespace"
+            ),
+            Err(error) => error.to_string(),
+        };
+        let access = Self::from_secrets(kubernetes, namespace).await?.ok_or(Error::Invalid(why))?;
+        Ok(Self { namespace: namespace.to_owned(), mirror: namespace.to_owned(), ..access })
+    }
+
+    /// Access with the management token, for a namespace of the mesh.
+    ///
+    /// # Errors
+    /// The namespace is not in the mesh, or the user may not read the settings of the installation.
+    pub async fn as_administrator(kubernetes: &Kubernetes, namespace: &str) -> Result<Self, Error> {
+        let Installation { settings, .. } = Installation::find(kubernetes, None).await?;
+        if !kubernetes.get(&NAMESPACE, &Key::new("", namespace)).await?.is_some_and(|it| settings.is_in_mesh(&it)) {
+            return Err(Error::Invalid(format!("the namespace {namespace} is not in the mesh")));
+        }
+        Self::with_management_token(kubernetes, &settings).within(&settings, namespace).await
+    }
+
+    pub(crate) async fn to_all(Installation { kubernetes, settings }: &Installation<'_>) -> Result<Self, Error> {
+        let own = Self::from_secrets(kubernetes, &settings.namespace).await?;
+        let access = own.unwrap_or_else(|| Self::with_management_token(kubernetes, settings));
+        access.check_servers()?;
+        access.token().await.map(|_| access)
+    }
+
+    /// # Errors
+    /// The API server cannot reach the servers.
+    pub fn check_servers(&self) -> Result<(), Error> {
+        match self.api.is_empty() {
+            true => Err(Error::Invalid("the servers are outside the cluster: set --http-addr and a token".to_owned())),
+            false => Ok(()),
+        }
+    }
+
+    fn with_management_token(kubernetes: &Kubernetes, settings: &Settings) -> Self {
+        let source =
+            settings.bootstrap_token.as_ref().map(|it| (Key::new(&settings.namespace, &it.name), it.key.clone()));
+        Self::new(kubernetes, api_path(settings), settings.owner(), source)
+    }
+
+    fn new(kubernetes: &Kubernetes, api: String, owner: String, source: Option<(Key, String)>) -> Self {
+        let (kubernetes, token, namespace, mirror) =
+            (kubernetes.clone(), Mutex::default(), String::new(), String::new());
+        Self { kubernetes, api, owner, source, token, namespace, mirror }
+    }
+
+    async fn from_secrets(kubernetes: &Kubernetes, namespace: &str) -> Result<Option<Self>, Error> {
+        for key in SECRETS.map(|name| Key::new(namespace, name)) {
+            let Some(secret) = unless(StatusCode::FORBIDDEN, kubernetes.get(&SECRET, &key).await)?.flatten() else {
+                continue;
+            };
+            let [_, api, owner] = KEYS.map(|key| secret.secret(key).unwrap_or_default());
+            // The editors of a namespace can change the Secret, and must not choose other requests for its readers.
+            let segments = Vec::from_iter(api.split('/'));
+            let is_name = |text: &str| {
+                text.starts_with(char::is_alphanumeric)
+                    && text.chars().all(|it| it.is_ascii_alphanumeric() || "-:".contains(it))
+            };
+            if matches!(segments[..], ["", "api", "v1", "namespaces", of, "services", name, "proxy"] if is_name(of) && is_name(name))
+            {
+                return Ok(Some(Self::new(kubernetes, api, owner, Some((key, KEYS[0].to_owned())))));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn within(self, settings: &Settings, namespace: &str) -> Result<Self, Error> {
+        let found = self.kubernetes.get(&NAMESPACE, &Key::new("", namespace)).await?;
+        let found = found.ok_or_else(|| Error::Invalid(format!("the namespace {namespace} does not exist")))?;
+        let is_mirrored = settings.is_in_mesh(&found) && mirror(settings, &found) != DEFAULT;
+        Ok(Self {
+            namespace: namespace.to_owned(),
+            mirror: if is_mirrored { namespace } else { "" }.to_owned(),
+            ..self
+        })
+    }
+
+    async fn token(&self) -> Result<Secret, Error> {
+        let Some((key, field)) = &self.source else { return Ok(Secret::default()) };
+        if let Some((token, _)) = self.token.lock().clone().filter(|(_, read)| read.elapsed() < TOKEN_AGE_MAX) {
+            return Ok(token);
+        }
+        let text = self.kubernetes.get(&SECRET, key).await?.and_then(|secret| secret.secret(field));
+        let token = Secret::from(text.ok_or_else(|| Error::Invalid(format!("the Secret {key} has no token")))?.trim());
+        *self.token.lock() = Some((token.clone(), Instant::now()));
+        Ok(token)
+    }
+
+    pub(crate) async fn get(&self, path: &str) -> Result<Value, Error> {
+        let (path, token) = (format!("{}{path}", self.api), self.token().await?);
+        let headers = &[FULL_NAMES, (TOKEN_HEADER, token.reveal())];
+        self.kubernetes.http().send(Request { headers, ..Request::new(&Method::GET, &path, b"") }).await
+    }
+}
+
+/// The path under which the API server forwards requests to the servers; empty for external servers.
+fn api_path(settings: &Settings) -> String {
+    let (Key { namespace, name }, scheme) =
+        (settings.own("api"), if settings.tls.is_some() { "https" } else { "http" });
+    let path = format!("/api/v1/namespaces/{namespace}/services/{scheme}:{name}:{}/proxy", settings.servers.http_port);
+    if settings.servers.replicas == 0 { String::new() } else { path }
+}

@@ -1,0 +1,121 @@
+//! The objects of Kubernetes that commands read and write in the namespace of their access.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use weft_model::config_entry::Kind;
+use weft_model::names::namespace::{join, split};
+use weft_ordered::CollectOrdered as _;
+
+use super::Access;
+use crate::config::kinds::CUSTOM_KINDS;
+use crate::http::Error;
+use crate::kubernetes::resource::{DAEMON_SET, DEPLOYMENT, NAMESPACE, POD, SERVICE, STATEFUL_SET};
+use crate::kubernetes::{Key, Object, items, selects};
+use crate::names::{INJECTED_LABEL, NAMESPACE_KEY};
+use crate::openings::Opening;
+use crate::owners::Owners;
+use crate::pod::{NodeState, annotations, selection};
+
+impl Access {
+    /// The full name of the service for an argument such as `deploy/web` or `svc/web`. `None` for other arguments.
+    ///
+    /// # Errors
+    /// The object does not exist, or has the pods of no or of several services.
+    pub async fn service_of(&self, argument: &str) -> Result<Option<String>, Error> {
+        let Some((kind, name)) = argument.split_once('/') else { return Ok(None) };
+        let resource = match kind {
+            "deploy" | "deployment" | "deployments" | "deployment.apps" => DEPLOYMENT,
+            "sts" | "statefulset" | "statefulsets" | "statefulset.apps" => STATEFUL_SET,
+            "ds" | "daemonset" | "daemonsets" | "daemonset.apps" => DAEMON_SET,
+            "svc" | "service" | "services" => SERVICE,
+            "po" | "pod" | "pods" => POD,
+            _ => return Ok(None),
+        };
+        let key = Key::new(&self.namespace, name);
+        let failed = |why: &str| Error::Invalid(format!("the {} {key} {why}", resource.kind));
+        let object = self
+            .kubernetes
+            .get(&resource, &key)
+            .await?
+            .ok_or_else(|| failed("does not exist: choose its namespace with --namespace"))?;
+        let is_own = |pod: &&Object| match resource {
+            POD => pod.name() == name,
+            SERVICE => selection::selects(&object, pod.labels()),
+            _ => weft_codec::json::from_value(&object.spec["selector"]).is_ok_and(|it| selects(&it, pod.labels())),
+        };
+        let pods = self.kubernetes.list(&POD, &self.namespace, INJECTED_LABEL).await?;
+        let service = |pod: &Object| {
+            let name = pod.annotation(annotations::SERVICE)?;
+            Some(format!("{}/{name}", pod.annotation(NAMESPACE_KEY).unwrap_or("default")))
+        };
+        let names: BTreeSet<_> = pods.iter().filter(is_own).filter_map(service).collect_ordered();
+        match Vec::from_iter(names).as_slice() {
+            [one] => Ok(Some(one.clone())),
+            [] if resource == SERVICE => Ok(Some(format!("default/{name}.{}.svc", self.namespace))),
+            [] => Err(failed("has no pod with a proxy: see \"weft k8s check\"")),
+            several => Err(failed(&format!("has pods of several services: name one of {}", several.join(", ")))),
+        }
+    }
+
+    /// The services of the namespace's pods, and the pods that have connections which no proxy sees.
+    ///
+    /// # Errors
+    /// The API server refuses the request.
+    pub async fn members(&self) -> Result<(BTreeSet<String>, Vec<String>), Error> {
+        let mut pods = self.kubernetes.list(&POD, &self.namespace, "").await?;
+        pods.retain(|pod| pod.status["phase"] == "Running" && !pod.is_being_deleted());
+        let service = |pod: &Object| {
+            Some(join(pod.annotation(NAMESPACE_KEY).unwrap_or_default(), pod.annotation(annotations::SERVICE)?))
+        };
+        let services =
+            pods.iter().filter(|pod| pod.label(INJECTED_LABEL).is_some()).filter_map(service).collect_ordered();
+        let unseen = pods.iter().filter(|pod| NodeState::of(pod).is_some_and(|state| state < NodeState::Joined));
+        Ok((services, unseen.map(|pod| pod.name().to_owned()).collect()))
+    }
+
+    /// Gives the namespace the annotation that closes an opening.
+    ///
+    /// # Errors
+    /// The API server refuses the request.
+    pub async fn close(&self, Opening { annotation, values }: Opening) -> Result<String, Error> {
+        let patch = json!({"metadata": {"annotations": {annotation: values[1]}}});
+        self.kubernetes.merge_by_name(&NAMESPACE, &Key::new("", &self.namespace), patch).await?;
+        Ok(format!("{annotation}={}", values[1]))
+    }
+
+    /// Allows callers in the resource with the intentions of a service, which is created if it is missing. Returns its name.
+    ///
+    /// # Errors
+    /// The API server refuses a request.
+    pub async fn allow(&self, service: &str, callers: &BTreeSet<String>) -> Result<String, Error> {
+        let kind = CUSTOM_KINDS.iter().find(|kind| kind.entry == Kind::ServiceIntentions);
+        let kind = kind.ok_or_else(|| Error::Invalid("intentions are no resource".to_owned()))?;
+        let all = self.kubernetes.list(&kind.resource, &self.namespace, "").await?;
+        let stored = all
+            .iter()
+            .find(|it| kind.entry(it, &self.mirror, &Owners::default()).is_ok_and(|entry| entry.name() == service));
+        let source = |caller: &String| match split(caller) {
+            (namespace, name) if namespace == self.mirror => json!({"name": name, "action": "allow"}),
+            (namespace, name) => json!({"name": name, "namespace": namespace, "action": "allow"}),
+        };
+        let sources: Value = stored
+            .iter()
+            .flat_map(|it| items(&it.spec["sources"]))
+            .cloned()
+            .chain(callers.iter().map(source))
+            .collect();
+        let (name, resource) = (split(service).1, &kind.resource);
+        let written = match stored {
+            Some(stored) => self.kubernetes.merge(resource, stored, json!({"spec": {"sources": sources}})).await?,
+            None => {
+                let field = if all.iter().any(|it| it.name() == name) { "generateName" } else { "name" };
+                let spec = json!({"destination": {"name": name}, "sources": sources});
+                self.kubernetes
+                    .create(resource, &self.namespace, json!({"metadata": {field: name}, "spec": spec}))
+                    .await?
+            }
+        };
+        Ok(format!("{}/{}", resource.plural, written.name()))
+    }
+}

@@ -1,0 +1,50 @@
+//! The rules of nftables that a proxy of the node needs beside those of a sidecar. No IO.
+//!
+//! The probes of a running pod cannot be rewritten. So the node gives the connections of its root user to probed ports a source
+//! address that nothing else has, and the rules of the pod let this address pass. That user could enter the pod anyway.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+pub(super) const PROBE_SOURCES: [IpAddr; 2] =
+    [IpAddr::V4(Ipv4Addr::new(169, 254, 119, 102)), IpAddr::V6(Ipv6Addr::new(0xfd77, 0x6566, 0x7400, 0, 0, 0, 0, 1))];
+
+const CLOSED: &str = "inet weft_closed";
+const PROBES: &str = "inet weft_probes";
+
+/// The first line prevents an error if there is no such table.
+fn removal(table: &str) -> String {
+    format!("table {table}\ndelete table {table}\n")
+}
+
+/// Drops new connections, except those of the proxy. Clients repeat their first packet, so they get through when the proxy runs.
+pub(super) fn closed(proxy: u32) -> String {
+    const SYN: &str = "tcp flags & (syn | ack) == syn";
+    format!(
+        "{}table {CLOSED} {{\n  chain arriving {{ type filter hook input priority 0; iif != lo {SYN} drop; }}\n  \
+         chain leaving {{ type filter hook output priority 0; meta skuid {proxy} return; oif != lo {SYN} drop; }}\n}}\n",
+        removal(CLOSED)
+    )
+}
+
+/// Replaces all rules of a pod by these.
+pub(super) fn replacing(script: &str) -> String {
+    ["ip weft", "ip6 weft", "inet weft_unproxied", CLOSED].map(removal).concat() + script
+}
+
+/// The rules of the node for all probed ports.
+pub(super) fn of_probes(probed: &[SocketAddr]) -> String {
+    let rules = PROBE_SOURCES.into_iter().filter_map(|source| {
+        let own = probed
+            .iter()
+            .filter(|it| it.is_ipv4() == source.is_ipv4())
+            .map(|it| format!("{} . {}", it.ip(), it.port()));
+        let (own, ip) = (own.collect::<Vec<_>>().join(", "), if source.is_ipv4() { "ip" } else { "ip6" });
+        (!own.is_empty())
+            .then(|| format!("    meta skuid 0 {ip} daddr . tcp dport {{ {own} }} snat {ip} to {source}\n"))
+    });
+    // A connection to a cluster IP is no probe.
+    let chain =
+        format!("    type nat hook postrouting priority 90\n    ct status dnat return\n{}", rules.collect::<String>());
+    let table = format!("table {PROBES} {{\n  chain probes {{\n{chain}  }}\n}}\n");
+    removal(PROBES) + if probed.is_empty() { "" } else { &table }
+}
