@@ -79,7 +79,7 @@ conformance: build ## run the conformance suite of the Gateway API and write its
 	@scripts/setup.sh $$(command -v go >/dev/null || echo golang-go)
 	@PROXY='$(PROXY)' ONLY='$(ONLY)' PROFILES='$(PROFILES)' $(DEPLOY_TESTS)/kubernetes/conformance/test.sh
 
-kubernetes-shell: build ## open a shell in a Kubernetes cluster with one node, and with images of weft and Envoy
+kubernetes-shell: build ## open a shell in a Kubernetes cluster with two nodes, and with images of weft and Envoy
 	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh) WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft PATH=$$CARGO_TARGET_DIR/debug:$$PATH \
 	    $(DEPLOY_TESTS)/kubernetes/cluster.sh node bash
 

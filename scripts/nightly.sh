@@ -13,8 +13,8 @@ unset MAKEFLAGS
 form=${1:-}
 case $form in
     nightly)
-        stages=(build release clients stack outside ui-endurance real-servers slow-tests gateways teams kubernetes conformance conformance-envoy
-            without-k8s sim fuzz-api fuzz measuring-tests deadlines upgrades jepsen wan-outage enforced recovery selftest compare)
+        stages=(build release clients stack outside ui-endurance real-servers slow-tests gateways teams kubernetes conformance conformance-node
+            conformance-envoy without-k8s sim fuzz-api fuzz measuring-tests deadlines upgrades jepsen wan-outage enforced recovery selftest compare)
         ;;
     soak)
         stages=(build release ui-endurance slow-tests gateways sim fuzz-api fuzz upgrades enforced random-faults selftest
@@ -35,7 +35,7 @@ run() {
         build) make build-tests ;;
         release) make release FULL="$(size '' 1)" ;;
         clients | stack | outside | conformance) shipped make "$1" ;;
-        conformance-envoy) shipped make conformance PROXY=envoy ;;
+        conformance-*) shipped make conformance PROXY="${1#*-}" ;;
         kubernetes) shipped make kubernetes FULL=1 ;;
         ui-endurance) MINUTES=$(size 2 10) shipped make ui SCRIPT=endurance.js ;;
         real-servers)
@@ -66,7 +66,7 @@ group() {
     case $1 in
         build | release) echo first ;;
         clients | stack | outside | ui-endurance | real-servers | slow-tests | gateways | teams) echo tests ;;
-        kubernetes | conformance | conformance-envoy) echo cluster ;;
+        kubernetes | conformance*) echo cluster ;;
         without-k8s | sim | fuzz-api | fuzz) echo spare ;;
         *) echo alone ;;
     esac

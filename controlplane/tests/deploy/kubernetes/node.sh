@@ -1,118 +1,109 @@
-# The part of cluster.sh that starts the controllers, the scheduler, DNS, and one node with containerd and a kubelet.
+#!/usr/bin/env bash
+# Controls the nodes of the cluster of cluster.sh: containerd, a kubelet and kube-proxy.
+# usage: node.sh start NUMBER              the node has the files that it had before
+#        node.sh stop NUMBER               as a power failure does
+#        node.sh enter NUMBER COMMAND...
+# Node 1 has the network of the control plane, and routes for the others. Node N is behind its link node-N, at 10.0.N.2.
+set -euo pipefail
+action=${1:?expected start, stop or enter} number=${2:?expected the number of a node}
+work=/run/cluster name=node-$number
+disk=$work/$name
 
-python3 -B "$here/images.py" "${WEFT_BIN:?expected the weft binary}" "${WEFT_ENVOY:?expected the Envoy binary}" \
-    "$KUBERNETES_TOOLS/busybox" $work/images
-
-# The kubelet sets these parameters of the whole kernel unless they already have its values. It gets copies instead.
-for setting in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/panic_on_oops=1 \
-    kernel/keys/root_maxkeys=1000000 kernel/keys/root_maxbytes=25000000; do
-    echo "${setting#*=}" >"$work/${setting//\//.}"
-    mount --bind "$work/${setting//\//.}" "/proc/sys/${setting%=*}"
-done
-# The kubelet writes below /var/lib whatever its flags say. An overlay keeps these files from the machine.
-mkdir $work/{upper,overlay}
-mount -t overlay -o lowerdir=/var/lib,upperdir=$work/upper,workdir=$work/overlay overlay /var/lib
-for program in cni containerd kubelet; do
-    mkdir -p /var/lib/$program
-    mount -t tmpfs --make-shared tmpfs /var/lib/$program
-done
-mount --make-rshared /run
-echo 1 >/proc/sys/net/ipv4/ip_forward
-
-# With version 1 of control groups, new mounts put the containers below the groups of the caller, within its limits.
-while read -r target options; do
-    umount --lazy "$target"
-    mount -t cgroup -o "$options" cgroup "$target"
-done < <(findmnt --noheadings --list --types cgroup --output TARGET,FS-OPTIONS)
-
-# Control groups outlive all namespaces, so the cluster removes those of its containers itself. This shell is process 1
-# of the cluster's namespace, so that "kill -1" reaches only processes of the cluster.
-remove_control_groups() {
-    exec 2>/dev/null
-    kill -KILL -1 || true
-    wait
-    for _ in {1..50}; do
-        find /sys/fs/cgroup/{,*/}k8s.io -depth -type d -delete 2>/dev/null || true
-        compgen -G '/sys/fs/cgroup/k8s.io' || compgen -G '/sys/fs/cgroup/*/k8s.io' || return 0
-        sleep 0.1
-    done >/dev/null
+# Prints the arguments, one for IPv4 and one for IPv6, of the families of the cluster.
+by_family() {
+    local family chosen=()
+    for family in ${FAMILIES//,/ }; do chosen+=("$([ "$family" = ipv4 ] && echo "$1" || echo "$2")"); done
+    (IFS=,; echo "${chosen[*]}")
 }
-trap remove_control_groups EXIT
-trap 'exit 1' INT TERM
 
-mkdir $work/cni $work/cni-bin
-ln -s "$KUBERNETES_TOOLS"/{bridge,host-local,loopback} $work/cni-bin
-cat >$work/cni/pods.conflist <<'JSON'
+create_disk() {
+    mkdir -p "$disk"/{cni,cni-bin,lib/{cni,containerd,kubelet}} $work/{cni,cni-bin}
+    ln -s "$KUBERNETES_TOOLS"/{bridge,host-local,loopback} "$disk/cni-bin"
+    cat >"$disk/cni/pods.conflist" <<JSON
 {"cniVersion": "1.0.0", "name": "pods", "plugins": [
-  {"type": "bridge", "bridge": "pods", "isDefaultGateway": true, "hairpinMode": true,
-   "ipam": {"type": "host-local", "subnet": "10.244.0.0/24"}}]}
+  {"type": "bridge", "bridge": "pods", "isDefaultGateway": true, "hairpinMode": true, "ipam": {"type": "host-local",
+   "ranges": [$(by_family "[{\"subnet\": \"10.244.$number.0/24\"}]" "[{\"subnet\": \"fd00:244:$number::/64\"}]")]}}]}
 JSON
-cat >$work/containerd.toml <<TOML
-version = 2
-[plugins."io.containerd.grpc.v1.cri"]
-sandbox_image = "test/pause:1"
-disable_apparmor = true
-restrict_oom_score_adj = true
-cni = { bin_dir = "$work/cni-bin", conf_dir = "$work/cni" }
-[plugins."io.containerd.internal.v1.opt"]
-path = "$work/opt"
-TOML
-cat >$work/kubelet.yaml <<YAML
-apiVersion: kubelet.config.k8s.io/v1beta1
-kind: KubeletConfiguration
-containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
-authentication: {anonymous: {enabled: true}, webhook: {enabled: false}}
-authorization: {mode: AlwaysAllow}
-clusterDNS: [$address]
-clusterDomain: cluster.local
-resolvConf: ""
-cgroupsPerQOS: false
-enforceNodeAllocatable: []
-failSwapOn: false
-failCgroupV1: false
-makeIPTablesUtilChains: false
-oomScoreAdj: 0
-evictionHard: {memory.available: 1Mi}
-imageGCHighThresholdPercent: 100
-crashLoopBackOff: {maxContainerRestartPeriod: 2s}
-featureGates: {KubeletCrashLoopBackOffMax: true}
-YAML
-cat >$work/Corefile <<DNS
-. {
-    bind $address
-    kubernetes cluster.local {
-        kubeconfig $KUBECONFIG test
-        ttl 1
-    }
 }
-DNS
 
-start containerd --config $work/containerd.toml
-start kube-controller-manager --kubeconfig $KUBECONFIG --leader-elect=false --secure-port 0 \
-    --service-account-private-key-file $work/key.pem --root-ca-file $work/cert.pem
-start kube-scheduler --kubeconfig $KUBECONFIG --leader-elect=false --secure-port 0
-start coredns -conf $work/Corefile
-await ctr version
-for image in $work/images/*.tar; do
-    ctr --namespace k8s.io images import "$image" >/dev/null
-    rm "$image"
-done
-start kubelet --kubeconfig $KUBECONFIG --config $work/kubelet.yaml --node-ip $address
-await kubectl get node node-1
-# With masquerading, the replies of a pod pass the node also if the module br_netfilter is not loaded.
-start kube-proxy --kubeconfig $KUBECONFIG --proxy-mode nftables --cluster-cidr 10.244.0.0/24 --oom-score-adj 0 \
-    --conntrack-max-per-core 0 --masquerade-all
-# Volumes for servers, in the default class.
-for number in {1..8}; do
-    mkdir $work/volume-$number
-    cat <<YAML
-{apiVersion: v1, kind: PersistentVolume, metadata: {name: volume-$number}, spec: {
-  storageClassName: local, capacity: {storage: 10Gi}, accessModes: [ReadWriteOnce], local: {path: $work/volume-$number},
-  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: Exists}]}]}}}}
-YAML
-done | cat - <(cat <<'YAML'
-{apiVersion: storage.k8s.io/v1, kind: StorageClass, provisioner: kubernetes.io/no-provisioner,
-  metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}}
-YAML
-) | sed 's/^{apiVersion/---\n&/' | kubectl create -f - >/dev/null
-await kubectl wait --for condition=Ready node/node-1 --timeout 5s
+forward() {
+    echo 1 | tee /proc/sys/net/ipv4/ip_forward /proc/sys/net/ipv6/conf/all/forwarding >/dev/null
+}
+
+connect() {
+    ip netns add "$name"
+    ip netns exec "$name" bash -c 'echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad'
+    ip link add "$name" up type veth peer name eth0 netns "$name"
+    ip -batch - <<IP
+address add 10.0.$number.1/24 dev $name
+address add fd00:0:$number::1/64 dev $name nodad
+route add 10.244.$number.0/24 via 10.0.$number.2
+route add fd00:244:$number::/64 via fd00:0:$number::2
+IP
+    ip -netns "$name" -batch - <<IP
+link set lo up
+link set eth0 up
+address add 10.0.$number.2/24 dev eth0
+address add fd00:0:$number::2/64 dev eth0
+route add default via 10.0.$number.1
+route add ::/0 via fd00:0:$number::1
+IP
+}
+
+# This shell is process 1 of the node.
+boot() {
+    local directory image addresses
+    hostname "$name"
+    forward
+    # containerd would judge the inherited mount, which is private.
+    ! mountpoint -q /run/netns || umount --lazy /run/netns
+    for directory in /run/{containerd,netns,weft-proxies} /var/log/{pods,containers}; do
+        mkdir -p $directory
+        mount -t tmpfs --make-shared tmpfs $directory
+    done
+    for directory in cni containerd kubelet; do
+        mkdir -p /var/lib/$directory
+        mount --bind --make-shared "$disk/lib/$directory" /var/lib/$directory
+    done
+    for directory in cni cni-bin; do mount --bind "$disk/$directory" $work/$directory; done
+    containerd --config $work/containerd.toml >>"/var/log/containerd-$number.log" 2>&1 &
+    timeout 60 bash -c 'until ctr version; do sleep 0.2; done' >/dev/null 2>&1
+    if [ ! -e "$disk/has-images" ]; then
+        for image in $work/images/*.tar ${IMAGES:+"$IMAGES"/*.tar}; do ctr --namespace k8s.io images import "$image"; done
+        touch "$disk/has-images"
+    fi
+    addresses=$(by_family "10.0.$number.2" "fd00:0:$number::2")
+    [ "$number" != 1 ] || addresses=$(by_family 10.0.0.1 fd00::1)
+    kubelet --kubeconfig "$KUBECONFIG" --config $work/kubelet.yaml --node-ip "$addresses" >>"/var/log/kubelet-$number.log" 2>&1 &
+    timeout 60 bash -c "until kubectl get node $name; do sleep 0.2; done" >/dev/null 2>&1
+    # With masquerading, the replies of a pod pass the node also if the module br_netfilter is not loaded.
+    kube-proxy --kubeconfig "$KUBECONFIG" --proxy-mode nftables --cluster-cidr "$(by_family 10.244.0.0/16 fd00:244::/32)" \
+        --oom-score-adj 0 --conntrack-max-per-core 0 --masquerade-all >>"/var/log/kube-proxy-$number.log" 2>&1 &
+    wait
+}
+
+first_process() {
+    tr -d ' ' <"/proc/$(<"$disk/pid")/task/$(<"$disk/pid")/children"
+}
+
+case $action in
+    start)
+        [ -d "$disk" ] || create_disk
+        network=()
+        [ "$number" = 1 ] || { connect; network=("--net=/run/netns/$name"); }
+        nsenter "${network[@]}" unshare --mount --uts --pid --fork --kill-child --mount-proc --propagation private \
+            "$0" boot "$number" </dev/null >>"/var/log/$name.log" 2>&1 &
+        echo $! >"$disk/pid"
+        ;;
+    boot) boot ;;
+    stop)
+        [ "$number" != 1 ] || { echo "node 1 has the network of the control plane" >&2; exit 2; }
+        ip link delete "$name"
+        process=$(first_process)
+        kill -KILL "$process"
+        while [ -d "/proc/$process" ]; do sleep 0.1; done
+        ip netns delete "$name"
+        ;;
+    enter) exec nsenter --target "$(first_process)" --mount --net --uts --pid "${@:3}" ;;
+    *) echo "$action: expected start, stop or enter" >&2; exit 2 ;;
+esac

@@ -4,16 +4,15 @@ use weft_testkit::kubernetes::{apply, bash, sh, try_sh, until_prints};
 use weft_testkit::{Process, Scratch};
 
 use super::{
-    Diagnosis, VALUES, add_to_mesh, application, curl, intentions, secret, service, until_answers, until_available,
-    until_fails, weft,
+    CLOSED, Diagnosis, VALUES, add_to_mesh, application, curl, intentions, secret, service, until_answers,
+    until_available, until_fails, weft,
 };
 
 #[tokio::test]
 #[ignore = "needs a cluster: make kubernetes"]
 async fn pods_and_a_machine_form_one_mesh() {
     let (scratch, _diagnosis) = (Scratch::new(), Diagnosis);
-    let class = "connectInject.apiGateway.managedGatewayClass.program=weft";
-    sh(&format!("weft k8s install {VALUES} --set syncCatalog.enabled=true,client.enabled=true,{class}")).await;
+    sh(&format!("weft k8s install {VALUES} {CLOSED} --set syncCatalog.enabled=true,client.enabled=true")).await;
     add_to_mesh("shop").await;
     sh("kubectl annotate namespace shop 'weft.internal/services=*, billing, legacy'").await;
     let objects = [

@@ -3,15 +3,16 @@
 use weft_testkit::kubernetes::{apply, sh};
 
 use super::{
-    Diagnosis, VALUES, add_to_mesh, application, curl, intentions, secret, service, until_answers, until_available,
-    weft,
+    CLOSED, Diagnosis, VALUES, add_to_mesh, application, curl, intentions, secret, service, until_answers,
+    until_available, weft,
 };
 
 #[tokio::test]
 #[ignore = "needs a cluster, and takes minutes: make nightly"]
 async fn pods_call_another_datacenter_and_outlive_an_upgrade() {
     let _diagnosis = Diagnosis;
-    let common = format!("{VALUES} --set meshGateway.enabled=true,connectInject.replicas=1");
+    let common =
+        format!("{VALUES} {CLOSED} --set meshGateway.enabled=true,meshGateway.program=envoy,connectInject.replicas=1");
     sh(&format!("weft k8s install {common} --set 'connectInject.k8sAllowNamespaces={{shop}}'")).await;
     sh(&format!(
         "kubectl create namespace second

@@ -1,19 +1,33 @@
-//! The chart on a node that runs its pods: real servers, sidecars and gateways, and a machine outside the cluster.
+//! The chart on nodes that run its pods: real servers, sidecars and gateways, and a machine outside the cluster.
 
 mod calls;
 mod denied;
 mod federation;
+mod flagger;
+mod ipv6;
+mod lost_node;
+mod moving_in;
+mod node_proxies;
 mod probes;
 mod restricted;
 mod services;
+mod shop;
 mod tenants;
 mod upgrade;
 
 use weft_testkit::kubernetes::{sh, until_prints};
 
-/// The values of every installation in the test cluster, which has one node and no load balancer.
+/// The values of every installation in the test cluster, which has two nodes and no load balancer.
 const VALUES: &str = "--set global.image=test/weft:1,global.imageEnvoy=test/envoy:1,server.affinity=null \
     --set connectInject.apiGateway.managedGatewayClass.serviceType=ClusterIP,meshGateway.service.type=ClusterIP";
+
+/// The values with which the agents find the CNI plugins of the nodes.
+const CNI: &str = "--set connectInject.cni.cniBinDir=/run/cluster/cni-bin,connectInject.cni.cniNetDir=/run/cluster/cni";
+/// The values for tests that begin with mutual TLS, intentions and ports without a protocol.
+const CLOSED: &str = "--set connectInject.allowPlainText=false,connectInject.allowByDefault=false,connectInject.protocolsFromPortNames=false";
+const SMALL: &str = "--set server.replicas=1,connectInject.replicas=1";
+/// Starts, stops and enters the nodes.
+const NODE: &str = "controlplane/tests/deploy/kubernetes/node.sh";
 
 /// Prints the state of the cluster if the test fails.
 struct Diagnosis;

@@ -2,10 +2,10 @@
 
 use weft_testkit::kubernetes::{apply, sh, try_sh, until_prints};
 
-use super::{Diagnosis, VALUES, add_to_mesh, denied, intentions, probes, until_answers};
+use super::{CLOSED, CNI, Diagnosis, NODE, SMALL, VALUES, add_to_mesh, denied, intentions, probes, until_answers};
 
 /// The files of the node without the plugin's script, which stays.
-const FILES_OF_NODE: &str = "cd /run/cluster; stat -c '%n %a' cni/* cni-bin/* | grep -v '/weft-cni '; cat cni/*";
+const FILES_OF_NODE: &str = "cd /run/cluster/node-1; stat -c '%n %a' cni/* cni-bin/* | grep -v '/weft-cni '; cat cni/*";
 const AGENT_LOG: &str = "kubectl -n weft logs daemonset/weft-cni";
 
 /// The fields of a container that the level `restricted` demands.
@@ -16,12 +16,8 @@ pub(super) const CONTAINER: &str = "image: test/app:1, securityContext: {runAsNo
 #[ignore = "needs a cluster, and takes minutes: make nightly"]
 async fn pods_without_privileges_are_redirected() {
     let (_diagnosis, files) = (Diagnosis, sh(FILES_OF_NODE).await);
-    sh(&format!(
-        "weft k8s install {VALUES} --set server.replicas=1,connectInject.replicas=1,connectInject.cni.enabled=true \
-         --set connectInject.cni.cniBinDir=/run/cluster/cni-bin,connectInject.cni.cniNetDir=/run/cluster/cni"
-    ))
-    .await;
-    until_prints("cat /run/cluster/cni/*", "weft-cni").await;
+    sh(&format!("weft k8s install {VALUES} {SMALL} {CLOSED} {CNI} --set connectInject.cni.enabled=true")).await;
+    until_prints("cat /run/cluster/node-1/cni/*", "weft-cni").await;
     add_to_mesh("shop").await;
     sh("kubectl label namespace shop pod-security.kubernetes.io/enforce=restricted
         for name in api web; do kubectl -n shop create serviceaccount $name; done
@@ -39,12 +35,12 @@ async fn pods_without_privileges_are_redirected() {
     probes::check().await;
 
     // The product that owns the configuration writes it again.
-    sh(r#"sed -i 's/, {"type":"weft-cni"}//' /run/cluster/cni/pods.conflist"#).await;
-    until_prints("cat /run/cluster/cni/*", "weft-cni").await;
+    sh(r#"sed -i 's/, {"type":"weft-cni"}//' /run/cluster/node-1/cni/pods.conflist"#).await;
+    until_prints("cat /run/cluster/node-1/cni/*", "weft-cni").await;
     check_names_a_controller_without_pods().await;
-    sh("helm -n weft uninstall weft").await;
+    sh("helm -n weft uninstall --no-hooks weft").await;
     until_answers(FILES_OF_NODE, &files).await;
-    sh("test -x /run/cluster/cni-bin/weft-cni").await;
+    sh("test -x /run/cluster/node-1/cni-bin/weft-cni").await;
     run_outside_the_mesh("last").await;
 }
 
@@ -58,7 +54,9 @@ async fn run_outside_the_mesh(name: &str) {
 /// The agent hangs, and is then killed, so that its successor finds its files.
 async fn other_pods_start_without_the_agent() {
     let id = sh("kubectl -n weft get pods -l app.kubernetes.io/component=cni -o 'jsonpath={..containerID}'").await;
-    let signal = |name: &str| format!("ctr -n k8s.io tasks kill --signal {name} {}", id.rsplit('/').next().unwrap());
+    let signal = |name: &str| {
+        format!("{NODE} enter 1 ctr -n k8s.io tasks kill --signal {name} {}", id.rsplit('/').next().unwrap())
+    };
     sh(&signal("SIGSTOP")).await;
     run_outside_the_mesh("first").await;
     sh(&signal("SIGKILL")).await;

@@ -3,14 +3,15 @@
 use weft_testkit::kubernetes::{apply, sh, try_sh, until_prints};
 
 use super::{
-    Diagnosis, VALUES, add_to_mesh, application, curl, intentions, service, until_answers, until_available, weft,
+    CLOSED, Diagnosis, SMALL, VALUES, add_to_mesh, application, curl, intentions, service, until_answers,
+    until_available, weft,
 };
 use crate::k8s_api::resources::resource;
 
 const ENVOY: &str = "weft.internal/proxy: envoy";
 
 async fn install() {
-    sh(&format!("weft k8s install {VALUES} --set server.replicas=1,connectInject.replicas=1")).await;
+    sh(&format!("weft k8s install {VALUES} {SMALL} {CLOSED}")).await;
 }
 
 /// Applies objects as the user who has the role `edit` in this namespace.

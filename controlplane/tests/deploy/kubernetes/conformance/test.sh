@@ -1,15 +1,27 @@
 #!/usr/bin/env bash
 # Runs the conformance suite of the Gateway API in a new cluster, and writes report.yaml and suite.log into
 # $WEFT_CACHE/conformance/$PROXY. ONLY is a regular expression for the names of tests, PROFILES a list with commas.
-# PROXY is the proxy of the Gateways, weft or envoy. WEFT_BIN names another binary than the dev build.
+# PROXY is the proxy of the Gateways, weft or envoy. With PROXY=node, the nodes run the proxies of the pods, and only the
+# profiles of a mesh run. WEFT_BIN names another binary than the dev build.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "$here/../../../../.."
 source scripts/env.sh
 export PROXY=${PROXY:-weft}
-[ "$PROXY" = weft ] || [ "$PROXY" = envoy ] || { echo "PROXY=$PROXY: expected weft or envoy" >&2; exit 2; }
+class=connectInject.apiGateway.managedGatewayClass
+case $PROXY in
+    weft | envoy)
+        label=enabled values=$class.program=$PROXY profiles=GATEWAY-HTTP,GATEWAY-GRPC,GATEWAY-TLS,GATEWAY-TCP,MESH-HTTP,MESH-GRPC
+        ;;
+    node)
+        label=node profiles=MESH-HTTP,MESH-GRPC
+        values=nodeProxy.enabled=true,connectInject.cni.cniBinDir=/run/cluster/cni-bin,connectInject.cni.cniNetDir=/run/cluster/cni
+        ;;
+    *) echo "PROXY=$PROXY: expected weft, envoy or node" >&2; exit 2 ;;
+esac
 programs=$WEFT_CACHE/conformance
 results=$programs/$PROXY
+export IMAGES=$programs/images
 
 build() (
     go=$(scripts/go.sh)
@@ -21,15 +33,15 @@ build() (
     "$go" vet "${flags[@]}" ./...
     "$go" test "${flags[@]}" -vet=off -c -o "$programs/suite"
     "$go" build "${flags[@]}" -o "$programs/" ./echo tool
+    mkdir -p "$IMAGES"
+    python3 -B echo_images.py "$programs" "$IMAGES"
 )
 
 install_weft() {
-    python3 -B "$here/echo_images.py" "$programs" /run/cluster/images
-    for image in /run/cluster/images/echo-*.tar; do ctr --namespace k8s.io images import "$image" >/dev/null; done
-    local class=connectInject.apiGateway.managedGatewayClass
-    "$WEFT_BIN" k8s install --set global.image=test/weft:1,global.imageEnvoy=test/envoy:1 --set "$class.program=$PROXY" \
+    "$WEFT_BIN" k8s install --set global.image=test/weft:1,global.imageEnvoy=test/envoy:1 --set "$values" \
+        --set connectInject.allowPlainText=false,connectInject.allowByDefault=false \
         --set server.replicas=1,connectInject.replicas=1,$class.serviceType=ClusterIP,$class.resources.requests.cpu=10m
-    # ACLs are on, and the suite writes no intentions.
+    # The suite writes no intentions, and its calls must use mutual TLS.
     kubectl --namespace weft apply -f - <<'YAML'
 apiVersion: weft.internal/v1alpha1
 kind: ServiceIntentions
@@ -42,8 +54,8 @@ YAML
 
 run_suite() {
     "$programs/suite" -test.v -test.parallel 4 -test.run "TestConformance/(${ONLY:-.})" --gateway-class weft \
-        --conformance-profiles "${PROFILES:-GATEWAY-HTTP,GATEWAY-GRPC,GATEWAY-TLS,GATEWAY-TCP,MESH-HTTP,MESH-GRPC}" \
-        --namespace-labels weft.internal/inject=enabled --cleanup-base-resources=false \
+        --conformance-profiles "${PROFILES:-$profiles}" \
+        --namespace-labels "weft.internal/inject=$label" --cleanup-base-resources=false \
         --report-output "$results/report.yaml" --organization weft --project weft --url https://weft.internal \
         --contact weft --version "$("$WEFT_BIN" version | grep -om 1 '[0-9][0-9.]*' | sed -n 1p)" >"$results/suite.log" 2>&1
 }

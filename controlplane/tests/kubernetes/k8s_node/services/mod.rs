@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use weft_testkit::SECOND;
 use weft_testkit::kubernetes::{apply, sh};
 
-use super::{Diagnosis, VALUES, add_to_mesh, intentions, until_available};
+use super::{CLOSED, Diagnosis, SMALL, VALUES, add_to_mesh, intentions, until_available};
 
 const MESHED: &str = "meshed";
 const PROXIES: [&str; 2] = ["weft", "envoy"];
@@ -25,7 +25,7 @@ const NONE: &str = "none";
 #[ignore = "needs a cluster, and takes minutes: make kubernetes FULL=1"]
 async fn a_service_behaves_as_with_kube_proxy() {
     let _diagnosis = Diagnosis;
-    sh(&format!("weft k8s install {VALUES} --set server.replicas=1,connectInject.replicas=1")).await;
+    sh(&format!("weft k8s install {VALUES} {SMALL} {CLOSED}")).await;
     add_to_mesh(MESHED).await;
     let allowed = ["one", "two", "etcd"].map(|to| intentions(to, &[("caller", "allow"), (to, "allow")]));
     apply(MESHED, &allowed.concat()).await;

@@ -60,7 +60,7 @@ impl Installation {
                --set externalServers.enabled=true,externalServers.httpsPort={http},externalServers.grpcPort={grpc} \
                --set 'externalServers.hosts={{127.0.0.2,127.0.0.1}},connectInject.k8sAllowNamespaces={{{namespace},{name}-other}}' \
                --set 'syncCatalog.k8sAllowNamespaces={{{namespace},{name}}}' \
-               --set connectInject.consulNamespaces.mirroringK8S=false \
+               --set connectInject.consulNamespaces.mirroringK8S=false,connectInject.protocolsFromPortNames=false \
                --set connectInject.installCRDs=false,connectInject.apiGateway.managedGatewayClass.enabled=false {values}"
         ))
         .await;
