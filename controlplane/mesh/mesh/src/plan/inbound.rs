@@ -245,8 +245,7 @@ fn with_filters(
 ) -> Inbound {
     let mut notices = Vec::new();
     let is_permissive = admits_plain_text(view, &plan.service, &plan.registration, &mut notices);
-    let inbound =
-        Inbound { keeps_called_port: is_permissive && plan.registration.meta.contains_key(PERMISSIVE_META), ..inbound };
+    let inbound = Inbound { keeps_called_port: is_permissive && asks_for_plain_text(&plan.registration), ..inbound };
     let tokens = Tokens::of(view, &plan.service, &mut notices);
     plan.of_entries.append(&mut notices);
     let defaults = view.service_defaults(plan.service.as_str()).unwrap_or_default();
@@ -297,7 +296,7 @@ fn with_filters(
 #[must_use]
 pub fn is_permissive(view: &StateView<'_>, service: &ServiceName) -> bool {
     is_written_permissive(view, service, &mut Vec::new())
-        .unwrap_or_else(|| view.mesh_registrations(service).any(|(_, it)| it.meta.contains_key(PERMISSIVE_META)))
+        .unwrap_or_else(|| view.mesh_registrations(service).any(|(_, it)| asks_for_plain_text(it)))
 }
 
 /// The same for one sidecar, whose plan must not depend on the others.
@@ -307,7 +306,11 @@ pub(super) fn admits_plain_text(
     sidecar: &Service,
     notices: &mut Vec<Notice>,
 ) -> bool {
-    is_written_permissive(view, service, notices).unwrap_or_else(|| sidecar.meta.contains_key(PERMISSIVE_META))
+    is_written_permissive(view, service, notices).unwrap_or_else(|| asks_for_plain_text(sidecar))
+}
+
+fn asks_for_plain_text(sidecar: &Service) -> bool {
+    sidecar.meta.get(PERMISSIVE_META).is_some_and(|value| value == "true")
 }
 
 /// Whether the config entries allow connections without TLS, which needs the consent of the `mesh` entry. `None` if they leave

@@ -7,6 +7,7 @@ mod dry_run;
 mod gateway_routes;
 mod golden;
 mod growth;
+mod installations;
 mod laws;
 mod misdirected;
 mod on_demand;
