@@ -51,6 +51,8 @@ struct Observed {
     connections: BTreeMap<TrialPair, JudgedRequests>,
     reporting: BTreeSet<(String, String)>,
     reporting_plain: BTreeSet<(String, String)>,
+    /// Whether a TCP service has no connections, which the budget accepts.
+    has_idle_service: bool,
     /// The reasons why calls may be missing.
     gaps: Vec<String>,
 }
@@ -70,11 +72,12 @@ pub fn judge(
             observed.gaps.push("the reports about connections are incomplete".to_owned());
         }
         let ports = TcpPorts::new(calls, trial, summary, reports.now);
-        if trial.default_policy.is_some() && coverage.values().any(|service| service.narrows_connections) {
-            observed.gaps.extend(ports.silent_callers());
-        }
         for (name, service) in coverage.iter().filter(|(_, service)| service.has_tcp) {
             observed.add_connections(&ports, name, service, budget);
+        }
+        let narrows = coverage.values().any(|service| service.narrows_connections);
+        if observed.has_idle_service || (trial.default_policy.is_some() && narrows) {
+            observed.gaps.extend(ports.silent_callers());
         }
     }
     if let Some((answers, servers)) = &reports.outside {
@@ -85,7 +88,7 @@ pub fn judge(
             .gaps
             .extend(servers.unreported.iter().map(|server| format!("the server {server} has not named its hosts")));
     }
-    let Observed { requests, connections, reporting, reporting_plain, mut gaps } = observed;
+    let Observed { requests, connections, reporting, reporting_plain, mut gaps, .. } = observed;
     let permissive: usize = trial.strict_services().map(|name| trial::sidecars(view, name)).sum();
     if reporting_plain.len() < permissive {
         gaps.push(format!("only {} of {permissive} proxies report their callers without TLS", reporting_plain.len()));
@@ -189,7 +192,9 @@ impl Observed {
             self.connections.entry(pair).or_default().add(judged);
         }
         let is_unseen = seen.is_empty() && coverage.needs_calls;
-        if is_unseen && !service.is_http && !service.keeps_intentions {
+        let is_idle = is_unseen && !service.is_http && !service.keeps_intentions;
+        self.has_idle_service |= is_idle && budget.requests_min == 0;
+        if is_idle && budget.requests_min > 0 {
             self.gaps.push(format!("no proxy has reported a connection to the TCP service {name}"));
         } else if is_unseen && coverage.narrows_connections && budget.requests_min > 0 {
             self.gaps.push(format!("no proxy has reported a connection to a TCP port of {name}"));
