@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Request;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
@@ -22,17 +22,22 @@ use crate::stats::{Deltas, Stats};
 /// Envoy's default `stats_flush_interval`. The control plane can name another one in its responses.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Sends a report after each interval, forever. A report that cannot be sent is lost: the control plane shows a gap.
+/// How long a proxy that ends waits for the answer to its last report.
+pub(crate) const LAST_REPORT_MAX: Duration = Duration::from_millis(500);
+
+/// Sends a report after each interval, and the last one at `end`, which has all calls of a short job. A report that cannot be sent is lost: the control plane shows a gap.
 pub(crate) async fn send(
     node: Node,
     token: Option<AsciiMetadataValue>,
     stats: Arc<Stats>,
     connection: watch::Receiver<Option<Channel>>,
+    mut end: oneshot::Receiver<()>,
 ) {
     let mut deltas = Deltas::new(SystemTime::now());
     let (mut interval, mut last) = (INTERVAL, Instant::now());
-    loop {
-        sleep_until(last + interval).await;
+    let mut has_ended = false;
+    while !has_ended {
+        has_ended = timeout_at(last + interval, &mut end).await.is_ok();
         last = Instant::now();
         let metrics = deltas.next(&stats, SystemTime::now());
         let Some(channel) = connection.borrow().clone() else { continue };

@@ -75,8 +75,9 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
     let store = StateStore::new(state, &node);
     let seen_by = (view, Arc::clone(&stats), wished.clone());
     let mut proxy = Proxy::new(node.clone(), (threads, gateway.map(within_file_limit)), store, inherited, seen_by)?;
-    let reports = reports::send(node.clone(), control_plane.token.clone(), Arc::clone(&stats), proxy.connection());
-    let _reports = AbortOnDropHandle::new(weft_tasks::spawn(reports));
+    let (reporting, end) = tokio::sync::oneshot::channel();
+    let reports = reports::send(node.clone(), control_plane.token.clone(), Arc::clone(&stats), proxy.connection(), end);
+    let reports = AbortOnDropHandle::new(weft_tasks::spawn(reports));
     let logs = agent::Sender { node: node.clone(), token: control_plane.token.clone(), connection: proxy.connection() };
     let _logs = AbortOnDropHandle::new(weft_tasks::spawn(logs.run()));
     let interface = Admin {
@@ -126,6 +127,8 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
         let _ = timeout(ACCEPTING_MAX, until_no_clients(&stats, LOOK_EVERY / 100)).await;
     }
     proxy.end(until).await?;
+    drop(reporting);
+    let _ = timeout(reports::LAST_REPORT_MAX, reports).await;
     outcome
 }
 
