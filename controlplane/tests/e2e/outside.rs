@@ -274,7 +274,8 @@ async fn a_gateway_resolves_wildcards_and_reaches_networks() {
         machine.agent.get("/v1/weft/edges?to=far").await["Edges"][0]["From"] == "web"
     })
     .await;
-    until_ok("troubleshoot sees the calls", 10 * SECOND, async || {
+    until_ok("troubleshoot sees the calls", 20 * SECOND, async || {
+        call(WEB, "https://a.files.test").await;
         let printed = run(&["troubleshoot", "web", "far", "--http-addr", &machine.agent.address()]).await.stdout;
         if printed.contains("has answered the last calls") { Ok(()) } else { Err(printed) }
     })

@@ -41,6 +41,9 @@ async fn observe(mesh: &Mesh, case: &Case) -> Result<String, String> {
         ends.push(how);
         times.push(when - begin);
     }
+    // Envoy also repeats a failed connection if the service has no other instance, and says so in its reply.
+    let at_client = at_client
+        .replace("retried and the latest reset reason: connection timeout", "reset reason: connection timeout");
     let seen = format!("client: {at_client}; application: {ends:?}");
     // Envoy rounds its timers to milliseconds.
     let is_in_time = |time: &Duration| case.time.contains(&(*time + Duration::from_millis(10)));

@@ -78,13 +78,17 @@ async fn works_alone(mesh: &Mesh) {
         json!({"Kind": "service-resolver", "Name": "old", "Redirect": {"Service": "api", "Namespace": "team-b"}});
     let spying =
         json!({"Kind": "invariant", "Name": "team-a/spy", "Never": [{"From": "team-a/web", "To": "team-a/old"}]});
-    for (name, entry) in [("leaving.json", leaving), ("spying.json", spying)] {
+    let http = json!({"Kind": "service-defaults", "Name": "old", "Protocol": "http"});
+    for (name, entry) in [("http.json", http), ("leaving.json", leaving), ("spying.json", spying)] {
         fs::write(mesh.path(name), entry.to_string()).unwrap();
     }
     let write = async |name| mesh.as_team(0, &format!("config write {}", mesh.path(name).display())).await;
+    write("http.json").await.unwrap();
     write("leaving.json").await.unwrap();
-    assert_has(&write("spying.json").await.unwrap_err(), "leave the namespace team-a");
-    mesh.as_team(0, "config delete --kind service-resolver --name old").await.unwrap();
+    assert_has(&write("spying.json").await.unwrap_err(), "may break the invariant");
+    for kind in ["service-resolver", "service-defaults"] {
+        mesh.as_team(0, &format!("config delete --kind {kind} --name old")).await.unwrap();
+    }
     let between = "troubleshoot team-b/web team-a/api";
     assert_has(&mesh.as_team(0, between).await.unwrap_err(), "weft config patch");
     assert!(!mesh.as_team(1, between).await.unwrap_or_else(|printed| printed).contains("Unexpected response"));
