@@ -23,6 +23,7 @@ pub(crate) const FILES: &[(&str, &str)] = files![
     "templates/controller.yaml",
     "templates/crds.yaml",
     "templates/mesh-gateway.yaml",
+    "templates/probe-policy.yaml",
     "templates/roles.yaml",
     "templates/servers.yaml",
     "templates/services.yaml",

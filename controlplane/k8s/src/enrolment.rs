@@ -12,12 +12,14 @@ use crate::cluster::Cluster;
 use crate::controller::Context;
 use crate::http::{Error, unless};
 use crate::kubernetes::resource::{NAMESPACE, POD, SERVICE_ACCOUNT};
-use crate::kubernetes::{Key, Object, text};
+use crate::kubernetes::{Key, Labels, Object, text};
 use crate::names::INJECTED_LABEL;
+use crate::openings::{Opening, is_permissive};
 use crate::pod::annotations::{self, Annotations, with_defaults};
 use crate::pod::injection::{Surroundings, enrol};
 use crate::pod::{NodeState, Pod};
 use crate::report::Problem;
+use crate::settings::Settings;
 
 /// The pause between two searches for pods without a proxy, which only a failure of the webhook or a removed label leaves.
 const SEARCH_PAUSE: Duration = Duration::from_secs(30);
@@ -69,22 +71,37 @@ async fn add_pods(context: &Context, cluster: &Cluster) -> Result<(), Error> {
                 account: cluster.get(&SERVICE_ACCOUNT, &account),
                 controller_ca: "",
             };
-            match enrol(pod.clone(), around).map(|injection| injection.pod) {
+            let why = match enrol(pod.clone(), around).map(|injection| injection.pod) {
                 Ok(Some(changed)) => {
-                    let removed = pod.annotations().keys().map(|key| (key.clone(), Value::Null));
-                    let all: Value = removed
-                        .chain(changed.annotations().iter().map(|(key, value)| (key.clone(), json!(value))))
-                        .collect();
-                    patch(context, (&pod.key(), pod.uid()), json!({"labels": changed.labels(), "annotations": all}))
-                        .await?;
+                    // Others change the labels of a pod too, such as those that name the primary of a database.
+                    let metadata = json!({
+                        "labels": difference(pod.labels(), changed.labels()),
+                        "annotations": difference(pod.annotations(), changed.annotations()),
+                    });
+                    refusal(patch(context, (&pod.key(), pod.uid()), metadata).await)?
                 }
-                Ok(None) => {}
-                Err(why) => problems.push(Problem::of(POD, pod, format!("the pod gets no proxy: {why}"))),
-            }
+                Ok(None) => None,
+                Err(why) => Some(why),
+            };
+            problems.extend(why.map(|why| Problem::of(POD, pod, format!("the pod gets no proxy: {why}"))));
         }
     }
     context.reporter.set("pods that cannot join", problems.len(), problems);
     Ok(())
+}
+
+/// The merge patch from one map to another.
+fn difference(old: &Labels, new: &Labels) -> Value {
+    let changed = old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key));
+    changed.map(|key| (key.clone(), json!(new.get(key)))).collect()
+}
+
+/// The webhook of another product may refuse the change of one pod, which must not stop the others.
+fn refusal(outcome: Result<(), Error>) -> Result<Option<String>, Error> {
+    match outcome {
+        Err(error) if error.is_refusal() => Ok(Some(error.to_string())),
+        other => other.map(|()| None),
+    }
 }
 
 /// `leaving` has the time at which this process first saw each pod in that state.
@@ -93,8 +110,11 @@ async fn remove_pods(
     cluster: &Cluster,
     leaving: &mut BTreeMap<String, Instant>,
 ) -> Result<(), Error> {
-    let former = std::mem::take(leaving);
+    let (former, mut problems) = (std::mem::take(leaving), BTreeMap::new());
     for (key, pod) in &cluster.pods {
+        // The watch of namespaces may be behind that of pods.
+        let Some(namespace) = cluster.namespace(&key.namespace) else { continue };
+        let mut report = |why: String| drop(problems.insert(namespace.name(), Problem::of(NAMESPACE, namespace, why)));
         let next = match pod.node_state() {
             Some(NodeState::Leaving) => {
                 let since = former.get(&pod.uid).copied().unwrap_or_else(Instant::now);
@@ -103,29 +123,41 @@ async fn remove_pods(
             }
             Some(NodeState::Left) | None => None,
             Some(NodeState::Joining | NodeState::OlderConnections | NodeState::Joined) => {
-                (!stays(context, cluster, key, pod)).then_some(NodeState::Leaving)
+                let leaves = leaves(&context.settings, namespace, pod);
+                leaves.map_err(&mut report).unwrap_or_default().then_some(NodeState::Leaving)
             }
         };
-        if let Some(next) = next {
-            patch(context, (key, &pod.uid), json!({"annotations": {annotations::NODE_STATE: next}})).await?;
+        let Some(next) = next else { continue };
+        let patched = patch(context, (key, &pod.uid), json!({"annotations": {annotations::NODE_STATE: next}})).await;
+        if let Some(why) = refusal(patched)? {
+            report(format!("the pod {} cannot leave the mesh: {why}", key.name));
         }
     }
+    context.reporter.set("namespaces whose pods cannot leave", problems.len(), problems.into_values().collect());
     Ok(())
 }
 
-fn stays(context: &Context, cluster: &Cluster, key: &Key, pod: &Pod) -> bool {
-    let settings = &context.settings;
-    // The watch of namespaces may be behind that of pods.
-    let Some(namespace) = cluster.namespace(&key.namespace) else { return true };
+/// Whether a pod loses its proxy. The error says why it keeps it: a lost label must not open a closed namespace.
+pub(crate) fn leaves(settings: &Settings, namespace: &Object, pod: &Pod) -> Result<bool, String> {
     let defaults = with_defaults(&BTreeMap::new(), namespace.annotations(), &settings.inject.defaults);
     let own = pod.workload.as_ref().ok().and_then(|workload| workload.wants_proxy);
-    settings.is_in_mesh(namespace)
-        && own.or_else(|| Annotations(&defaults).switch(annotations::INJECT).ok()?) != Some(false)
+    let is_wanted = own.or_else(|| Annotations(&defaults).switch(annotations::INJECT).ok()?) != Some(false);
+    let stays = is_wanted && settings.is_in_mesh(namespace);
+    if stays || own == Some(false) || is_permissive(settings, namespace) {
+        return Ok(!stays);
+    }
+    let Opening { annotation, values: [open, _] } = Opening::PLAIN_TEXT;
+    Err(format!(
+        "the pods keep their proxies: they leave the mesh if the namespace has the annotation {annotation}={open}"
+    ))
 }
 
 /// Changes the metadata of a pod, unless it is gone or another pod has its name.
 pub(crate) async fn patch(context: &Context, (key, uid): (&Key, &str), mut metadata: Value) -> Result<(), Error> {
     metadata["uid"] = json!(uid);
     let patched = context.kubernetes.merge_by_name(&POD, key, json!({"metadata": metadata})).await;
-    unless(StatusCode::NOT_FOUND, unless(StatusCode::UNPROCESSABLE_ENTITY, patched)).map(drop)
+    match unless(StatusCode::NOT_FOUND, patched) {
+        Err(error) if error.is_refusal() && error.to_string().contains("metadata.uid") => Ok(()),
+        other => other.map(drop),
+    }
 }

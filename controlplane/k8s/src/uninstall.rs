@@ -6,13 +6,14 @@ use http::StatusCode;
 use serde_json::json;
 
 use crate::access;
+use crate::cni::WAIT_COMMAND;
 use crate::config::kinds::CUSTOM_KINDS;
 use crate::gateway_api::CLASS_FINALIZER;
 use crate::http::{Error, unless};
 use crate::installation::Installation;
 use crate::kubernetes::resource::{DEPLOYMENT, GATEWAY_CLASS, NAMESPACE, POD};
 use crate::kubernetes::{Kubernetes, Object, items, text};
-use crate::names::{FINALIZER, GATEWAY_CONTROLLER, INJECTED_LABEL};
+use crate::names::{FINALIZER, GATEWAY_CONTROLLER};
 use crate::pod::NodeState;
 
 const STOP_MAX: Duration = Duration::from_secs(120);
@@ -39,12 +40,14 @@ pub async fn find<'a>(
         let logs_in =
             items(&pod.spec["initContainers"]).iter().any(|it| items(&it["args"]).contains(&json!(controller)));
         let is_of_chart = pod.namespace() == settings.namespace && pod.label("app.kubernetes.io/name") == Some("weft");
-        (logs_in || (NodeState::of(pod).is_some() && settings.watches(pod.namespace())))
+        // A pod that has left keeps its init container, which waits again after a restart of the node.
+        let waits = items(&pod.spec["initContainers"]).iter().any(|it| it["args"] == json!(WAIT_COMMAND));
+        (logs_in || ((waits || NodeState::of(pod).is_some()) && settings.watches(pod.namespace())))
             && !is_of_chart
             && !pod.is_being_deleted()
             && matches!(text(&pod.status["phase"]), "Pending" | "Running")
     };
-    let pods = kubernetes.list(&POD, "", INJECTED_LABEL).await?;
+    let pods = kubernetes.list(&POD, "", "").await?;
     let pods: Vec<_> = pods.iter().filter(depends).map(|pod| pod.key().to_string()).collect();
     let release = installation
         .read(&DEPLOYMENT, "controller")

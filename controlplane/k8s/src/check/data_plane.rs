@@ -8,7 +8,7 @@ use crate::http::Error;
 use crate::kubernetes::resource::{GATEWAY_CLASS, NAMESPACE, NETWORK_POLICY, POD, SERVICE, SERVICE_ACCOUNT};
 use crate::kubernetes::{Object, items, text};
 use crate::names::{GATEWAY_CONTROLLER, INJECT_LABEL, INJECTED_LABEL};
-use crate::pod::injection::is_wanted;
+use crate::pod::injection::lacks_proxy;
 use crate::pod::{LOGIN_CONTAINER, NodeState, Workload};
 
 /// What is wrong with the pods of the mesh.
@@ -20,6 +20,8 @@ struct Findings {
     with_older_connections: Vec<String>,
     /// The commands that give NetworkPolicies the rules for proxies.
     patches: Vec<String>,
+    /// For each namespace, the first containers of the pods that have no service account of their own.
+    without_account: BTreeMap<String, BTreeSet<String>>,
     /// The namespaces in which each service runs.
     namespaces: BTreeMap<String, BTreeSet<String>>,
 }
@@ -84,6 +86,18 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
         "run these commands, before pods get proxies",
     );
     openings::check(installation, &namespaces, lines).await;
+    let mixed = part(|it| {
+        let mixed = it.without_account.into_iter().filter(|(_, containers)| containers.len() > 1);
+        let named = mixed.map(|(namespace, all)| (namespace, Vec::from_iter(all).join(", ")));
+        named
+            .map(|(namespace, all)| format!("in {namespace}, the pods with the containers {all} are one service"))
+            .collect()
+    });
+    lines.advise(
+        "applications have identities of their own",
+        mixed,
+        "give each a service account: an intention for one allows all",
+    );
     let shared = part(|it| {
         let shared = it.namespaces.into_iter().filter(|(_, namespaces)| namespaces.len() > 1);
         shared
@@ -121,9 +135,7 @@ impl Installation<'_> {
                 .filter(|pod| matches!(text(&pod.status["phase"]), "Pending" | "Running") && !pod.is_being_deleted())
             {
                 if pod.label(INJECTED_LABEL).is_none() {
-                    let is_missing = namespace.name() != settings.namespace
-                        && pod.spec["hostNetwork"] != true
-                        && is_wanted(pod, namespace, settings) == Ok(true);
+                    let is_missing = lacks_proxy(pod, namespace, settings);
                     found.without_proxy.extend(is_missing.then(|| pod.key().to_string()));
                     members.extend(Member::of(namespace, pod, &services).filter(|_| is_missing));
                     continue;
@@ -145,6 +157,10 @@ impl Installation<'_> {
                 let is_outdated = pod.spec["initContainers"][0]["name"] == LOGIN_CONTAINER && image != settings.image;
                 found.outdated.extend(is_outdated.then(|| format!("{} has {image}", pod.key())));
                 let Ok(workload) = Workload::read(pod) else { continue };
+                if workload.account == "default" {
+                    let container = text(&pod.spec["containers"][0]["name"]).to_owned();
+                    found.without_account.entry(namespace.name().to_owned()).or_default().insert(container);
+                }
                 if let Ok(service) =
                     workload.service(settings, namespace, accounts.iter().find(|it| it.name() == workload.account))
                 {

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use weft_ordered::{CollectOrdered as _, btree_map};
 
+use crate::cni::proxies::rules::PROBE_SOURCES;
 use crate::kubernetes::{Labels, Object, items, selects, text};
-use crate::pod::Workload;
+use crate::names::{INJECT_LABEL, ON_NODE};
 use crate::pod::ports::{Port, Ports};
 use crate::pod::selection;
+use crate::pod::{Workload, probes};
 use crate::settings::Settings;
 
 /// The port of the controller's pods.
@@ -19,6 +21,8 @@ pub(super) struct Member {
     namespace: Object,
     labels: Labels,
     ports: Vec<Port>,
+    /// The ports that the kubelet calls from the [`PROBE_SOURCES`], if the node runs the proxy.
+    probed: BTreeSet<u16>,
 }
 
 impl Member {
@@ -30,16 +34,18 @@ impl Member {
         let merged =
             workload.merged_metrics.map(|it| Port { name: String::new(), number: it.port, public: it.listener_port });
         ports.extend(merged);
-        Some(Self { namespace: namespace.clone(), labels: pod.labels().clone(), ports })
+        let is_on_node = namespace.label(INJECT_LABEL) == Some(ON_NODE);
+        let probed = if is_on_node { probes::ports(&pod.spec) } else { BTreeSet::new() };
+        Some(Self { namespace: namespace.clone(), labels: pod.labels().clone(), ports, probed })
     }
 
     fn is_peer(&self, policy: &Object, peers: &Value) -> bool {
         let fits =
             |selector: &Value, labels| weft_codec::json::from_value(selector).is_ok_and(|it| selects(&it, labels));
         let is_it = |peer: &Value| {
-            let is_there = match &peer["namespaceSelector"] {
-                Value::Null => self.namespace.name() == policy.namespace(),
-                selector => fits(selector, self.namespace.labels()),
+            let is_there = match peer["namespaceSelector"].is_null() {
+                true => self.namespace.name() == policy.namespace(),
+                false => fits(&peer["namespaceSelector"], self.namespace.labels()),
             };
             peer["ipBlock"].is_null()
                 && is_there
@@ -74,12 +80,16 @@ fn allows(rule: &Value, number: u16, name: &str) -> bool {
 /// A command for each policy that would refuse connections of proxies. `own` is the namespace of weft.
 pub(super) fn patches(settings: &Settings, own: &Object, members: &[Member], policies: &[Object]) -> Vec<String> {
     let add = |path: String, value: Value| json!({"op": "add", "path": path, "value": value});
+    let block = |source: std::net::IpAddr| json!({"ipBlock": {"cidr": format!("{source}/{}", if source.is_ipv4() { 32 } else { 128 })}});
+    let probes = json!(PROBE_SOURCES.map(block));
     let of_policy = |policy: &Object| {
         let mut operations = Vec::new();
         for (kind, peers) in [("Ingress", "from"), ("Egress", "to")] {
             let (field, subjects) =
                 (kind.to_lowercase(), Vec::from_iter(members.iter().filter(|it| it.is_subject(policy, kind))));
-            for (position, rule) in items(&policy.spec[&field]).iter().enumerate() {
+            for (position, rule) in
+                items(&policy.spec[&field]).iter().enumerate().filter(|(_, rule)| rule[peers] != probes)
+            {
                 let called = members.iter().filter(|it| match kind {
                     "Ingress" => it.is_subject(policy, kind),
                     _ => it.is_peer(policy, &rule[peers]),
@@ -97,8 +107,24 @@ pub(super) fn patches(settings: &Settings, own: &Object, members: &[Member], pol
                     .extend(wanted.into_iter().filter(is_missing).map(|port| add(path.clone(), json!({"port": port}))));
             }
         }
-        let is_first = |it: &&Member| policies.iter().find(|other| it.is_subject(other, "Egress")) == Some(policy);
-        if members.iter().filter(is_first).any(|it| !reaches_control_plane(settings, own, it, policies)) {
+        // A new rule goes into the first policy of a pod.
+        let subjects = |kind| {
+            members.iter().filter(move |it| policies.iter().find(|other| it.is_subject(other, kind)) == Some(policy))
+        };
+        let add_rule = |field: &str, rule: Value| match policy.spec[field].is_null() {
+            true => add(format!("/spec/{field}"), json!([rule])),
+            false => add(format!("/spec/{field}/-"), rule),
+        };
+        let admits = |it: &Member, port| {
+            it.rules(policies, "Ingress")
+                .any(|(_, rule)| (items(&rule["from"]).is_empty() || rule["from"] == probes) && allows(rule, port, ""))
+        };
+        let probed: BTreeSet<_> = subjects("Ingress")
+            .flat_map(|it| it.probed.iter().filter(move |port| !admits(it, **port)))
+            .collect_ordered();
+        let ports: Vec<_> = probed.into_iter().map(|port| json!({"port": port})).collect();
+        operations.extend((!ports.is_empty()).then(|| add_rule("ingress", json!({"from": probes, "ports": ports}))));
+        if subjects("Egress").any(|it| !reaches_control_plane(settings, own, it, policies)) {
             let ports = [settings.servers.http_port, settings.servers.grpc_port, CONTROLLER_PORT]
                 .map(|port| json!({"port": port}));
             let mut rule = json!({"ports": ports});
@@ -106,10 +132,7 @@ pub(super) fn patches(settings: &Settings, own: &Object, members: &[Member], pol
                 rule["to"] =
                     json!([{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": own.name()}}}]);
             }
-            operations.push(match policy.spec["egress"].is_null() {
-                true => add("/spec/egress".to_owned(), json!([rule])),
-                false => add("/spec/egress/-".to_owned(), rule),
-            });
+            operations.push(add_rule("egress", rule));
         }
         let (namespace, name) = (policy.namespace(), policy.name());
         (!operations.is_empty()).then(|| {
@@ -128,7 +151,7 @@ fn reaches_control_plane(settings: &Settings, own: &Object, member: &Member, pol
     needed.into_iter().all(|(component, port)| {
         let labels = [("app.kubernetes.io/name", "weft"), ("app.kubernetes.io/component", component)];
         let labels = btree_map(labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        let called = Member { namespace: own.clone(), labels, ports: Vec::new() };
+        let called = Member { namespace: own.clone(), labels, ports: Vec::new(), probed: BTreeSet::new() };
         let is_external = component == "server" && settings.servers.replicas == 0;
         member
             .rules(policies, "Egress")
@@ -178,5 +201,13 @@ mod tests {
             let found = patches(spec);
             assert!(found.contains(wanted) && found.is_empty() == wanted.is_empty(), "{spec}: {found}");
         }
+        let probed = [Member { probed: [8080].into(), ..member("api") }];
+        let mut policy =
+            object("{metadata: {namespace: shop, name: p}, spec: {podSelector: {}, policyTypes: [Ingress]}}");
+        let found = super::patches(&settings(), &namespace("weft"), &probed, &[policy.clone()]).concat();
+        let operations: Value = serde_json::from_str(found.split('\'').nth(1).unwrap()).unwrap();
+        policy.spec["ingress"] = operations[0]["value"].clone();
+        assert_eq!(policy.spec["ingress"][0]["from"][0]["ipBlock"]["cidr"], "169.254.119.102/32");
+        assert_eq!(super::patches(&settings(), &namespace("weft"), &probed, &[policy]), [""; 0]);
     }
 }

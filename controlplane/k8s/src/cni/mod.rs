@@ -12,7 +12,7 @@ mod agent;
 mod installation;
 mod network_config;
 mod plugin;
-mod proxies;
+pub(crate) mod proxies;
 mod wait;
 
 pub use agent::{Agent, Redirect};

@@ -182,26 +182,22 @@ impl Containers<'_> {
         Ok(container)
     }
 
-    fn threads(&self) -> Result<String, String> {
-        let threads = self.annotations.number::<NonZero<u16>>(annotations::CONCURRENCY, "a number of threads")?;
-        Ok(threads.map(|threads| format!("--concurrency {threads}")).unwrap_or_default())
+    pub(super) fn threads(&self) -> Result<Option<NonZero<u16>>, String> {
+        self.annotations.number(annotations::CONCURRENCY, "a number of threads")
     }
 
     /// The arguments of weft's own proxy, whose files are in `dir`.
-    pub(super) fn own_proxy(&self, dir: &str) -> Result<Vec<String>, String> {
-        Ok(words(&format!(
-            "connect proxy --state-dir {dir}/state --admin-bind 127.0.0.1:{ADMIN_PORT} {}",
-            self.threads()?
-        )))
+    pub(super) fn own_proxy(dir: &str, flags: &str) -> Vec<String> {
+        words(&format!("connect proxy --state-dir {dir}/state --admin-bind 127.0.0.1:{ADMIN_PORT} {flags}"))
     }
 
     /// The fields that make a container run the proxy.
     pub(super) fn proxy(&self) -> Result<Value, String> {
-        let threads = self.threads()?;
+        let threads = self.threads()?.map(|threads| format!("--concurrency {threads}")).unwrap_or_default();
         let mut container = match self.program {
             Program::Weft => {
                 let mut container =
-                    self.container(PROXY_CONTAINER, &self.settings.image, "weft", &self.own_proxy(DIR)?);
+                    self.container(PROXY_CONTAINER, &self.settings.image, "weft", &Self::own_proxy(DIR, &threads));
                 container["env"] = json!(self.environment());
                 container
             }

@@ -49,6 +49,14 @@ pub(crate) fn is_wanted(pod: &Object, namespace: &Object, settings: &Settings) -
     Ok(is_wanted && pod.label(INJECT_LABEL) != Some("disabled"))
 }
 
+/// Whether a pod that exists has no proxy, although a new one would get it.
+pub(crate) fn lacks_proxy(pod: &Object, namespace: &Object, settings: &Settings) -> bool {
+    pod.label(INJECTED_LABEL).is_none()
+        && namespace.name() != settings.namespace
+        && pod.spec["hostNetwork"] != true
+        && is_wanted(pod, namespace, settings) == Ok(true)
+}
+
 /// Adds the proxy to a pod.
 ///
 /// # Errors
@@ -125,8 +133,15 @@ fn add_proxy(mut pod: Object, around: Surroundings<'_>, is_running: bool) -> Res
     let program =
         workload.gateway.as_ref().map_or_else(|| Program::of_sidecar(given), |gateway| Ok(gateway.program))?;
     let containers = Containers { settings, annotations: given, program };
-    let fits_node = workload.gateway.is_none() && workload.is_transparent && program == Program::Weft;
-    if fits_node && (settings.has_node_proxies(namespace) || waits_for_node) {
+    // In a user namespace, the rules could not tell the connections of the node's proxy from those of the application.
+    let fits_node = workload.gateway.is_none()
+        && workload.is_transparent
+        && program == Program::Weft
+        && pod.spec["hostUsers"] != false;
+    // When a job has ended, its network is gone before a proxy of the node could report the last calls.
+    let is_new_job =
+        !is_running && !waits_for_node && matches!(text(&pod.spec["restartPolicy"]), "Never" | "OnFailure");
+    if fits_node && !is_new_job && (settings.has_node_proxies(namespace) || waits_for_node) {
         workload.check_ports(BTreeSet::new())?;
         on_node::NodeProxy::of(settings, &pod)?;
         let own = pod.metadata.annotations.get_or_insert_default();
@@ -145,7 +160,7 @@ fn add_proxy(mut pod: Object, around: Surroundings<'_>, is_running: bool) -> Res
     }
     if is_running {
         return Err(
-            "only a transparent proxy of weft can run on the node: restart the pod, which gets a sidecar".to_owned()
+            "the node runs only transparent proxies of weft, for pods with the users of the host: restart the pod, which gets a sidecar".to_owned()
         );
     }
     let mut added = vec![containers.login(around.controller_ca)];

@@ -8,9 +8,11 @@ pub(crate) mod annotations;
 mod containers;
 pub(crate) mod injection;
 mod metrics;
+#[cfg(test)]
+mod moving_tests;
 pub(crate) mod on_node;
 pub(crate) mod ports;
-mod probes;
+pub(crate) mod probes;
 pub(crate) mod registration;
 pub(crate) mod selection;
 #[cfg(test)]

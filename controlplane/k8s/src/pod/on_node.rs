@@ -17,6 +17,10 @@ use crate::names::{INJECTED_LABEL, ON_NODE};
 use crate::prober;
 use crate::settings::Settings;
 
+/// The threads of a proxy by default, and at most. All pods share the threads of their node.
+const THREADS: u16 = 2;
+const THREADS_MAX: u16 = 16;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum NodeState {
@@ -75,7 +79,9 @@ impl NodeProxy {
         variables
             .extend(workload.merged_metrics.iter().map(|it| (prober::VARIABLE.to_owned(), json!([it]).to_string())));
         let excluded = containers::ports(annotations, annotations::EXCLUDE_INBOUND_PORTS, &workload)?;
-        let (arguments, rules) = (containers.own_proxy(".")?, containers.rules(&workload, &excluded)?);
+        let threads = containers.threads()?.map_or(THREADS, |wanted| wanted.get().min(THREADS_MAX));
+        let (arguments, rules) =
+            (Containers::own_proxy(".", &format!("--concurrency {threads}")), containers.rules(&workload, &excluded)?);
         Ok(Self { arguments, variables, rules, probed_ports: probes::ports(&pod.spec) })
     }
 }

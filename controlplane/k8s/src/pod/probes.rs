@@ -58,7 +58,7 @@ pub(super) fn rewrite<'a>(containers: impl Iterator<Item = &'a mut Value>, exclu
 }
 
 /// The ports of a pod that the kubelet calls.
-pub(super) fn ports(spec: &Value) -> BTreeSet<u16> {
+pub(crate) fn ports(spec: &Value) -> BTreeSet<u16> {
     let mut found = BTreeSet::new();
     for container in running_containers(spec) {
         let probes =

@@ -19,7 +19,7 @@ fn admit(pod: Object, namespace: &Value) -> Result<Injection, String> {
     inject(pod, Surroundings { settings: &settings(), namespace: &namespace, account: None, controller_ca: "CA" })
 }
 
-fn annotated(annotations: &Value) -> Object {
+pub(super) fn annotated(annotations: &Value) -> Object {
     let containers = json!([{"name": "app", "ports": [{"name": "http", "containerPort": 8080}]}]);
     serde_json::from_value(json!({"metadata": {"annotations": annotations}, "spec": {"serviceAccountName": "web", "containers": containers}})).unwrap()
 }

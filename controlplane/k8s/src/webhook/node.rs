@@ -61,7 +61,9 @@ pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Value, Refu
         Wish::Reached(NodeState::Left) if state == NodeState::Left => {
             json!({"labels": {INJECTED_LABEL: null}, "annotations": {NODE_STATE: null}})
         }
-        Wish::Reached(next) if state < next && next.gets_calls() => json!({"annotations": {NODE_STATE: next}}),
+        Wish::Reached(next) if state <= NodeState::Joined && next.gets_calls() => {
+            json!({"annotations": {NODE_STATE: next}})
+        }
         Wish::Reached(_) => return Ok(Value::Null),
     };
     patch(context, (&key, &uid), metadata).await.map(|()| Value::Null).map_err(unavailable)

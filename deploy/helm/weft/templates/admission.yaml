@@ -15,7 +15,7 @@
   (list "sidecars" $mesh $notDisabled .Values.connectInject.failurePolicy)
   (list "gateways" $own (dict "key" "weft.internal/gateway" "operator" "Exists") "Fail") }}
 {{- $validating := dict "resources" $mesh "own-resources" $own }}
-{{- if .Values.nodeProxy.enabled }}
+{{- if $inject.nodeProxies }}
 {{- $mutating = append $mutating (list "node-proxies" $onNode $notDisabled "Fail") }}
 {{- $_ := set $validating "node-resources" $onNode }}
 {{- end }}

@@ -1,7 +1,7 @@
 {{- $cni := .Values.connectInject.cni }}
 {{- with $namespace := (include "weft.settings" . | fromJson).inject.cniNamespace }}
 {{- $name := printf "%s-cni" (include "weft.name" $) }}
-{{- $proxies := $.Values.nodeProxy }}
+{{- $proxies := $.Values.nodeProxy | default dict }}
 {{- $metadata := dict "name" $name "labels" (include "weft.selector" (list $ "cni") | fromYaml) }}
 apiVersion: v1
 kind: ServiceAccount

@@ -26,6 +26,16 @@ generated/values.yaml, their path.
 {{- if not .Chart.IsRoot }}{{ $_ := unset $values "global" }}{{ $_ = unset $values "enabled" }}{{ end -}}
 {{- with include "weft.faults" (list $values $known "") }}{{ fail (printf "invalid values:%s" .) }}{{ end -}}
 
+{{- /* With --reuse-values, the values of an earlier chart lack this map. */ -}}
+{{- $proxies := .Values.nodeProxy | default dict -}}
+{{- if and (not $proxies.enabled) (lookup "admissionregistration.k8s.io/v1" "ValidatingAdmissionPolicy" "" (printf "%s-probes" (include "weft.name" .))) -}}
+{{- range (lookup "v1" "Pod" "" "").items -}}
+{{- if eq (dig "metadata" "labels" "weft.internal/injected" "" .) "node" -}}
+{{- fail (printf "nodeProxy.enabled: the pod %s/%s has a proxy of its node; take its namespace out of the mesh first" .metadata.namespace .metadata.name) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- $global := .Values.global -}}
 {{- $hasServers := include "weft.hasServers" . -}}
 {{- $hasClients := include "weft.hasClients" . -}}
@@ -56,8 +66,8 @@ generated/values.yaml, their path.
   (list (not (has .Values.syncCatalog.nodePortSyncType (list "ExternalOnly" "ExternalFirst" "InternalOnly"))) "syncCatalog.nodePortSyncType: expected ExternalOnly, ExternalFirst or InternalOnly")
   (list (not (has (.Values.connectInject.apiGateway.managedGatewayClass.program | default "envoy") (list "weft" "envoy"))) "connectInject.apiGateway.managedGatewayClass.program: expected weft or envoy")
   (list (not (has (.Values.meshGateway.program | default "envoy") (list "weft" "envoy"))) "meshGateway.program: expected weft or envoy")
-  (list (and .Values.nodeProxy.enabled (not .Values.connectInject.enabled)) "nodeProxy.enabled: the proxies need connectInject.enabled")
-  (list (or (lt (int .Values.nodeProxy.millicores) 10) (lt (int .Values.nodeProxy.mebibytes) 16)) "nodeProxy: expected numbers of at least 10 millicores and 16 mebibytes")
+  (list (and $proxies.enabled (not .Values.connectInject.enabled)) "nodeProxy.enabled: the proxies need connectInject.enabled")
+  (list (and $proxies.enabled (or (lt (int $proxies.millicores) 10) (lt (int $proxies.mebibytes) 16))) "nodeProxy: expected numbers of at least 10 millicores and 16 mebibytes")
   (list (and .Values.meshGateway.enabled (not .Values.connectInject.enabled)) "meshGateway.enabled: the gateways need connectInject.enabled")
 -}}
 {{- if first . }}{{ fail (last .) }}{{ end -}}

@@ -6,7 +6,7 @@
 
 mod pod;
 mod process;
-mod rules;
+pub(crate) mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -65,6 +65,8 @@ struct Node<'a> {
     controller: Http,
     /// The directory of [`Agent::required_dir`](super::Agent::required_dir).
     required_dir: PathBuf,
+    /// Held while the rules of the node are written.
+    writing: tokio::sync::Mutex<()>,
 }
 
 impl Proxies {
@@ -74,7 +76,7 @@ impl Proxies {
         let controller = Retries::new(Reporter::default(), "search for the controller")
             .until_done(|| self.find_controller(kubernetes))
             .await;
-        let node = Node { settings: self, controller, required_dir };
+        let node = Node { settings: self, controller, required_dir, writing: tokio::sync::Mutex::default() };
         let (sender, mut pods) = watch::channel(BTreeMap::new());
         let watch = Watch { resource: POD, labels: "weft.internal/injected=node", read: |pod| Pod::read(&pod) };
         let watching = watch.run_with_fields(fields, kubernetes.clone(), Reporter::default(), |table| {

@@ -13,6 +13,7 @@ use rustix::process::Signal;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 use weft_ordered::CollectOrdered as _;
 
@@ -130,16 +131,20 @@ impl<'a> Supervised<'a> {
 
     /// Takes the next step towards a proxy that serves the pod. Returns the time until the next look.
     async fn follow(&mut self, pod: &Pod) -> io::Result<Duration> {
-        let required = self.node.required_dir.join(&self.uid);
+        let (required, user) = (self.node.required_dir.join(&self.uid), process::user_of(&self.uid));
         if !pod.waits && !required.exists() {
             File::create(required)?.sync_all()?;
             File::open(&self.node.required_dir)?.sync_all()?;
         }
-        let Some(network) = self.find_network(pod)? else { return Ok(PAUSE) };
+        let Some(network) = self.find_network(pod).await? else { return Ok(PAUSE) };
         let inode = network.metadata()?.ino();
         if self.record.network != inode {
-            // The pod has a new sandbox.
+            // The pod has a new sandbox, which may have been made without the plugin.
+            if pod.state.gets_calls() && !pod.waits {
+                self.node.settings.write_rules(network.try_clone()?, rules::closed(user)).await?;
+            }
             self.stop(Duration::ZERO).await;
+            self.record.older = None;
         }
         let processes = self.group.processes();
         if processes.len() > GENERATIONS_MAX {
@@ -162,22 +167,24 @@ impl<'a> Supervised<'a> {
             self.record.probed = probed;
             self.write_rules(pod, network).await?;
         }
-        if pod.state < NodeState::Joined {
-            let open = process::connections(self.record.pid, process::user_of(&self.uid));
-            let has_older = self.record.older.iter().flatten().any(|inode| open.contains(inode));
-            let state = if has_older { NodeState::OlderConnections } else { NodeState::Joined };
-            if state > pod.state {
-                self.node.ask::<IgnoredAny>(pod, Wish::Reached(state)).await?;
-            }
+        let older = self.record.older.get_or_insert_default();
+        if !older.is_empty() {
+            let open = process::connections(self.record.pid, user, true);
+            older.retain(|inode| open.contains(inode));
+        }
+        let state = if older.is_empty() { NodeState::Joined } else { NodeState::OlderConnections };
+        if state != pod.state && pod.state <= NodeState::Joined {
+            self.node.ask::<IgnoredAny>(pod, Wish::Reached(state)).await?;
         }
         Ok(PAUSE)
     }
 
-    fn find_network(&mut self, pod: &Pod) -> io::Result<Option<File>> {
+    async fn find_network(&mut self, pod: &Pod) -> io::Result<Option<File>> {
         let is_known = self.network.as_ref().is_some_and(|(_, known)| !known.is_disjoint(&pod.containers));
+        let containers = pod.containers.clone();
         if !is_known
-            && !pod.containers.is_empty()
-            && let Some(found) = process::network_of(&pod.containers)?
+            && !containers.is_empty()
+            && let Some(found) = spawn_blocking(move || process::network_of(&containers)).await??
         {
             self.network = Some((found, pod.containers.clone()));
         }
@@ -197,9 +204,9 @@ impl<'a> Supervised<'a> {
         }
         // A proxy that has ended returns without the controller.
         let known = self.record.proxy.clone().filter(|_| !runs);
-        let proxy: NodeProxy = match known {
-            Some(known) => known,
-            None => self.node.ask(pod, Wish::Proxy).await?,
+        let (proxy, revision): (NodeProxy, _) = match known {
+            Some(known) => (known, self.record.revision.clone()),
+            None => (self.node.ask(pod, Wish::Proxy).await?, settings.revision.clone()),
         };
         let log = File::options().append(true).create(true).mode(0o600).open(self.dir.join(LOG))?;
         let mut command = tokio::process::Command::new(std::env::current_exe()?);
@@ -214,7 +221,7 @@ impl<'a> Supervised<'a> {
         self.started = Some(Instant::now());
         self.group.add(pid, settings).inspect_err(|_| drop(child.start_kill()))?;
         (self.record.pid, self.record.network) = (pid.cast_signed(), inode);
-        (self.record.revision, self.record.proxy) = (settings.revision.clone(), Some(proxy));
+        (self.record.revision, self.record.proxy) = (revision, Some(proxy));
         tracing::info!("the proxy of {} runs as process {pid}", pod.key);
         self.save_record()
     }
@@ -226,24 +233,31 @@ impl<'a> Supervised<'a> {
         flags.extend(rules::PROBE_SOURCES.map(|source| format!("--exclude-inbound-address={source}")));
         let script = (settings.script)(&flags).map_err(io::Error::other)?;
         self.save_record()?;
-        self.write_rules_of_node()?;
-        let older = process::connections(self.record.pid, user);
-        settings.write_rules(network, rules::replacing(&script)).await?;
-        self.record.older.get_or_insert(older);
+        self.write_rules_of_node().await?;
+        // In a closed network, a connection that is being opened will pass the proxy.
+        let (pid, is_open) = (self.record.pid, pod.state == NodeState::Joining);
+        let before = process::connections(pid, user, is_open);
+        settings.write_rules(network, rules::replacing(&(script + &rules::only_probes(&self.record.probed)))).await?;
+        self.record.older.get_or_insert_with(|| &before | &process::connections(pid, user, is_open));
         self.has_rules_for = Some(self.record.pid);
         tracing::info!("redirected the pod {}", pod.key);
         self.save_record()
     }
 
-    fn write_rules_of_node(&self) -> io::Result<()> {
+    async fn write_rules_of_node(&self) -> io::Result<()> {
+        let _turn = self.node.writing.lock().await;
         let all =
             fs::read_dir(&self.node.settings.state_dir)?.flatten().filter_map(|entry| Record::read(&entry.path()));
         let probed: BTreeSet<_> = all.flat_map(|record| record.probed).collect_ordered();
-        (self.node.settings.nft)(&rules::of_probes(&Vec::from_iter(probed))).map_err(io::Error::other)
+        let nft = self.node.settings.nft;
+        spawn_blocking(move || nft(&rules::of_probes(&Vec::from_iter(probed)))).await?.map_err(io::Error::other)
     }
 
     async fn leave(&mut self, pod: &Pod) -> io::Result<()> {
-        if let Some(network) = self.find_network(pod)? {
+        if let Some(network) = self.find_network(pod).await? {
+            // The ends of the proxy's connections reach the application only while their addresses are translated.
+            self.node.settings.write_rules(network.try_clone()?, rules::emptied()).await?;
+            self.stop(STOP_MAX).await;
             self.node.settings.write_rules(network, rules::replacing("")).await?;
         } else if !self.group.processes().is_empty() {
             // Only a container that runs tells the network with the rules.
@@ -260,7 +274,7 @@ impl<'a> Supervised<'a> {
         fs::remove_dir_all(&self.dir).or_else(missing)?;
         fs::remove_file(self.node.required_dir.join(&self.uid)).or_else(missing)?;
         (self.record, self.has_rules_for) = Default::default();
-        self.write_rules_of_node()
+        self.write_rules_of_node().await
     }
 
     /// Ends all processes, which get this much time for their requests.

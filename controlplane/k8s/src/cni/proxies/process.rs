@@ -16,6 +16,7 @@ use super::Proxies;
 
 /// The control group with those of all proxies.
 const PARENT: &str = "weft-proxies";
+const THREADS_MAX: u32 = 256;
 const FILES_MAX: u64 = 65_536;
 
 /// The user of a pod's proxy, so that no proxy can read the files of another one. No other program uses these numbers.
@@ -63,19 +64,26 @@ fn by_age(mut pids: Vec<i32>) -> Vec<i32> {
 }
 
 /// The inodes of the established connections with other machines in the network of a process, except those of this user.
-pub(super) fn connections(pid: i32, except_user: u32) -> BTreeSet<String> {
+/// `with_new` adds those that are being opened.
+pub(super) fn connections(pid: i32, except_user: u32, with_new: bool) -> BTreeSet<String> {
     let tables = ["tcp", "tcp6"].map(|name| fs::read_to_string(format!("/proc/{pid}/net/{name}")).unwrap_or_default());
-    tables.iter().flat_map(|table| table.lines()).filter_map(|line| connection(line, except_user)).collect_ordered()
+    tables
+        .iter()
+        .flat_map(|table| table.lines())
+        .filter_map(|line| connection(line, except_user, with_new))
+        .collect_ordered()
 }
 
-fn connection(line: &str, except_user: u32) -> Option<String> {
-    let [_, local, remote, "01", _, _, _, user, _, inode, ..] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+fn connection(line: &str, except_user: u32, with_new: bool) -> Option<String> {
+    let [_, local, remote, state, _, _, _, user, _, inode, ..] = line.split_whitespace().collect::<Vec<_>>()[..] else {
         return None;
     };
     let [local, remote] = [local, remote].map(|end| end.split(':').next());
     let is_loopback =
         remote.is_some_and(|it| it.ends_with("7F") && (it.len() == 8 || it.starts_with("0000000000000000FFFF0000")));
-    (local != remote && !is_loopback && user.parse() != Ok(except_user) && inode != "0").then(|| inode.to_owned())
+    let is_open = state == "01" || (with_new && state == "02");
+    (is_open && local != remote && !is_loopback && user.parse() != Ok(except_user) && inode != "0")
+        .then(|| inode.to_owned())
 }
 
 pub(super) fn signal(pid: i32, signal: Signal) {
@@ -112,12 +120,13 @@ impl Group {
             ("cpu.cfs_quota_us", quota.to_string()),
             ("memory.max", bytes.clone()),
             ("memory.limit_in_bytes", bytes),
+            ("pids.max", THREADS_MAX.to_string()),
         ];
         let mut count = 0;
         for dir in &self.own {
             fs::create_dir_all(dir)?;
             // Only version 2 has this file. Without a controller, the limit is missing below.
-            for controller in ["+cpu", "+memory"] {
+            for controller in ["+cpu", "+memory", "+pids"] {
                 let _ = fs::write(dir.with_file_name("cgroup.subtree_control"), controller);
             }
             for (name, value) in limits.iter().filter(|(name, _)| dir.join(name).exists()) {
@@ -125,8 +134,10 @@ impl Group {
                 count += 1;
             }
         }
-        if count < 2 {
-            tracing::warn!("the node has no control groups for processor time and memory, so the proxy has no limits");
+        if count < 3 {
+            tracing::warn!(
+                "the node has no control groups for processor time, memory and threads, so the proxy lacks limits"
+            );
         }
         self.own.iter().chain(&self.roots).try_for_each(|dir| fs::write(dir.join("cgroup.procs"), pid.to_string()))
     }
@@ -151,7 +162,7 @@ mod tests {
             let line = format!(
                 "  0: 0500F40A:1F90 {remote}:A2B4 {state} 00000000:00000000 00:00000000 00000000 {user} 0 4711 1"
             );
-            super::connection(&line, 5).is_some()
+            super::connection(&line, 5, false).is_some()
         };
         let found = [
             counts("0601F40A", "01", 1000),

@@ -5,11 +5,12 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-pub(super) const PROBE_SOURCES: [IpAddr; 2] =
+pub(crate) const PROBE_SOURCES: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(169, 254, 119, 102)), IpAddr::V6(Ipv6Addr::new(0xfd77, 0x6566, 0x7400, 0, 0, 0, 0, 1))];
 
 const CLOSED: &str = "inet weft_closed";
 const PROBES: &str = "inet weft_probes";
+const OF_POD: [&str; 5] = ["ip weft", "ip6 weft", "inet weft_unproxied", CLOSED, PROBES];
 
 /// The first line prevents an error if there is no such table.
 fn removal(table: &str) -> String {
@@ -28,7 +29,22 @@ pub(super) fn closed(proxy: u32) -> String {
 
 /// Replaces all rules of a pod by these.
 pub(super) fn replacing(script: &str) -> String {
-    ["ip weft", "ip6 weft", "inet weft_unproxied", CLOSED].map(removal).concat() + script
+    OF_POD.map(removal).concat() + script
+}
+
+/// Removes the rules of a pod, and keeps their chains.
+pub(super) fn emptied() -> String {
+    OF_POD.map(|table| format!("table {table}\nflush table {table}\n")).concat()
+}
+
+/// Keeps the sources of probes from the other ports of a pod.
+pub(super) fn only_probes(probed: &[SocketAddr]) -> String {
+    let ports: String = probed.iter().map(|it| format!("    tcp dport {} return\n", it.port())).collect();
+    let [four, six] = PROBE_SOURCES;
+    format!(
+        "table {PROBES} {{\n  chain arriving {{\n    type filter hook prerouting priority raw\n{ports}    \
+         ip saddr {four} drop\n    ip6 saddr {six} drop\n  }}\n}}\n"
+    )
 }
 
 /// The rules of the node for all probed ports.
