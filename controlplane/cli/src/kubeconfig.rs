@@ -1,10 +1,12 @@
 //! The commands that show calls also work with a kubeconfig alone, if no agent is named and none runs on this machine.
 
+use serde::de::DeserializeOwned;
 use weft_client::env::Env;
 use weft_client::failure::Failure;
-use weft_client::{Client, HttpFlags, ServiceArg};
+use weft_client::{Client, ClientError, HttpFlags, Json, Request, ServiceArg};
 #[cfg(feature = "k8s")]
 use weft_k8s::access::{Access, Forwarder};
+use weft_names::namespace::split;
 
 /// The flags that choose an agent, or a cluster of Kubernetes.
 #[derive(Debug, clap::Args)]
@@ -25,6 +27,56 @@ pub(crate) struct Connection {
     pub(crate) client: Client,
     #[cfg(feature = "k8s")]
     pub(crate) forwarder: Option<Forwarder>,
+    /// The namespace of the mesh whose calls are shown. Only a namespace of Kubernetes limits them, as it does in kubectl.
+    only: Option<String>,
+}
+
+impl Connection {
+    fn with_agent(client: Client) -> Self {
+        Self {
+            client,
+            #[cfg(feature = "k8s")]
+            forwarder: None,
+            only: None,
+        }
+    }
+
+    pub(crate) const fn is_kubernetes(&self) -> bool {
+        #[cfg(feature = "k8s")]
+        return self.forwarder.is_some();
+        #[cfg(not(feature = "k8s"))]
+        false
+    }
+
+    pub(crate) fn shows(&self, service: &str) -> bool {
+        self.only.as_ref().is_none_or(|only| split(service).0 == only)
+    }
+
+    /// Reads lists of calls, and keeps those that begin or end in the chosen namespace.
+    pub(crate) async fn read_calls<T: DeserializeOwned + Default>(
+        &self,
+        request: Request<'_>,
+    ) -> Result<Json<T>, ClientError> {
+        let Json { typed, mut raw } = request.read_json().await?;
+        if self.only.is_none() {
+            return Ok(Json { typed, raw });
+        }
+        for rows in raw.as_object_mut().into_iter().flatten().filter_map(|(_, list)| list.as_array_mut()) {
+            rows.retain(|row| {
+                let ends = Vec::from_iter(["From", "To"].into_iter().filter_map(|end| row[end].as_str()));
+                ends.is_empty() || ends.iter().any(|end| self.shows(end))
+            });
+        }
+        Json::of(raw)
+    }
+
+    /// The name of a subset in a table. The controller names the pods of a Service by its name and a digest.
+    pub(crate) fn subset<'a>(&self, name: &'a str) -> &'a str {
+        let is_digest = |end: &str| end.len() == 6 && end.chars().all(|it| it.is_ascii_hexdigit());
+        name.rsplit_once('-')
+            .filter(|(_, end)| self.is_kubernetes() && is_digest(end))
+            .map_or(name, |(service, _)| service)
+    }
 }
 
 impl MeshFlags {
@@ -44,7 +96,7 @@ impl MeshFlags {
 
     #[cfg(not(feature = "k8s"))]
     pub(crate) async fn connect_at(&self, env: &Env, _: &[&ServiceArg], _: u16) -> Result<Connection, Failure> {
-        std::future::ready(self.of_agent(env).map(|client| Connection { client })).await
+        std::future::ready(self.of_agent(env).map(Connection::with_agent)).await
     }
 
     /// `port` is that of the forwarder.
@@ -61,7 +113,7 @@ impl MeshFlags {
         let kubernetes = match kubernetes {
             Some(Ok(kubernetes)) => kubernetes,
             Some(Err(error)) if context.is_some() => return Err(Failure::new(error)),
-            Some(Err(_)) | None => return Ok(Connection { client, forwarder: None }),
+            Some(Err(_)) | None => return Ok(Connection::with_agent(client)),
         };
         let namespace =
             self.short_namespace.as_deref().or(Some(self.http.namespace(env))).filter(|name| !name.is_empty());
@@ -80,8 +132,11 @@ impl MeshFlags {
                 .into_iter()
                 .for_each(|name| argument.stands_for(name));
         }
+        let only = namespace
+            .filter(|_| arguments.is_empty())
+            .map(|_| if access.mirror.is_empty() { "default" } else { &access.mirror }.to_owned());
         let (client, forwarder) = forwarded(&self.http, access.into(), port).await?;
-        Ok(Connection { client, forwarder: Some(forwarder) })
+        Ok(Connection { client, forwarder: Some(forwarder), only })
     }
 }
 

@@ -2,13 +2,13 @@
 
 use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
-use weft_model::names::namespace::{ALL, DEFAULT};
+use weft_model::names::namespace::{ALL, DEFAULT, join, split};
 
 use crate::cluster::Cluster;
 use crate::config::entries::{Entries, WantedEntry};
 use crate::kubernetes::resource::NAMESPACE;
-use crate::kubernetes::{Object, items};
-use crate::owners::mirroring::mirror;
+use crate::kubernetes::{Object, items, text};
+use crate::owners::mirroring::{Mirroring, mirror};
 use crate::report::Problem;
 use crate::settings::Settings;
 
@@ -25,9 +25,9 @@ impl Opening {
     /// Calls that no intention decides are allowed.
     pub const DEFAULT_ALLOW: Self = Self { annotation: "weft.internal/default-policy", values: ["allow", "deny"] };
 
-    /// A value that is misspelled closes. The services in `default` may also run elsewhere, so they are not open by default.
+    /// A value that is misspelled closes.
     fn is_open(self, settings: &Settings, namespace: &Object, switch: Option<bool>) -> bool {
-        let by_default = || mirror(settings, namespace) != DEFAULT && settings.is_on_in_latest(switch);
+        let by_default = || Mirroring::of(settings, namespace) != Mirroring::Off && settings.is_on_in_latest(switch);
         namespace.annotation(self.annotation).map_or_else(by_default, |value| value == self.values[0])
     }
 }
@@ -40,13 +40,23 @@ pub(crate) fn allows_by_default(settings: &Settings, namespace: &Object) -> bool
     Opening::DEFAULT_ALLOW.is_open(settings, namespace, settings.switches.allow_by_default)
 }
 
-/// The rule that `/v1/weft/edges` names for the calls that a namespace allows by default.
+/// The entry of intentions that allows the calls to a service by default. Other namespaces and machines also have services in
+/// `default`, so each one there has an entry of its own.
 #[must_use]
-pub fn default_rule(namespace: &str) -> String {
-    format!("{ALL} → {namespace}/*")
+pub fn default_entry(service: &str) -> String {
+    match split(service) {
+        (DEFAULT, name) => name.to_owned(),
+        (namespace, _) => join(namespace, "*"),
+    }
 }
 
-/// Adds the intention `*/* => NAMESPACE/*` for each namespace that allows by default.
+/// The rule of that entry, as `/v1/weft/edges` names it.
+#[must_use]
+pub fn default_rule(service: &str) -> String {
+    format!("{ALL} → {}", default_entry(service))
+}
+
+/// Adds an intention with the source `*/*` for the services of each namespace that allows by default.
 pub(crate) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries<'_>) -> Vec<Problem> {
     let mut problems = Vec::new();
     for namespace in cluster.all(&NAMESPACE).filter(|namespace| settings.is_in_mesh(namespace)) {
@@ -55,39 +65,44 @@ pub(crate) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
                 let found = namespace.annotation(annotation).filter(|found| !values.contains(found))?;
                 Some(format!("annotation {annotation}: expected {}, found {found:?}", values.join(" or ")))
             });
-        let refusal =
-            allows_by_default(settings, namespace).then(|| allow(settings, namespace, entries).err()).flatten();
-        let refusal = refusal.map(|why| format!("calls are not allowed by default: {why}"));
-        problems.extend(misspelled.chain(refusal).map(|why| Problem::of(NAMESPACE, namespace, why)));
+        let names = match mirror(settings, namespace) {
+            _ if !allows_by_default(settings, namespace) => Vec::new(),
+            DEFAULT => cluster.owners.run_by(namespace.name()).map(str::to_owned).collect(),
+            own => vec![join(own, "*")],
+        };
+        let refusals = names.into_iter().filter_map(|name| allow(namespace, name, entries).err());
+        let refusals = refusals.map(|why| format!("calls are not allowed by default: {why}"));
+        problems.extend(misspelled.chain(refusals).map(|why| Problem::of(NAMESPACE, namespace, why)));
     }
     problems
 }
 
-fn allow(settings: &Settings, namespace: &Object, entries: &mut Entries<'_>) -> Result<(), String> {
-    if mirror(settings, namespace) == DEFAULT {
-        return Err("the namespace is not mirrored: write intentions with the source *".to_owned());
-    }
-    let key = (Kind::ServiceIntentions, format!("{}/*", namespace.name()));
+fn allow(namespace: &Object, name: String, entries: &mut Entries<'_>) -> Result<(), String> {
+    // The entry takes precedence over those with wider destinations, so it repeats their decisions.
+    let wider = ["*", ALL].into_iter().filter(|wider| *wider == ALL || split(&name).0 == DEFAULT);
+    let mut layers: Vec<_> = wider.map(|wider| entries.wildcard_sources(wider)).collect();
+    layers.push(json!([{"Name": ALL, "Action": "allow"}]));
+    let key = (Kind::ServiceIntentions, name);
     if !entries.wanted.contains_key(&key) {
         entries.check_free(&key)?;
     }
-    // The entry takes precedence over the intentions of the whole mesh, so it repeats their denials.
-    let general = entries.general_sources();
-    let denials = items(&general)
-        .iter()
-        .filter(|source| source["Action"] == "deny" && source["Peer"].as_str().is_none_or(str::is_empty));
-    let added = denials
-        .map(|source| json!({"Name": source["Name"], "Action": "deny"}))
-        .chain([json!({"Name": ALL, "Action": "allow"})]);
     let new = || WantedEntry { source: format!("Namespace {}", namespace.name()), fields: json!({}) };
     let fields = &mut entries.wanted.entry(key).or_insert_with(new).fields;
     let mut sources = items(&fields["Sources"]).to_vec();
-    for source in added {
-        let is_same =
-            |known: &Value| known["Name"] == source["Name"] && known["Peer"].as_str().is_none_or(str::is_empty);
-        let is_new = !sources.iter().any(is_same);
-        sources.extend(is_new.then_some(source));
+    let is_local = |source: &&Value| text(&source["Peer"]).is_empty();
+    for layer in &layers {
+        let is_undecided = |source: &&Value| {
+            !sources.iter().filter(is_local).any(|known| covers(text(&known["Name"]), text(&source["Name"])))
+        };
+        let repeated = |source: &Value| json!({"Name": source["Name"], "Action": source["Action"]});
+        let added: Vec<_> = items(layer).iter().filter(is_local).filter(is_undecided).map(repeated).collect();
+        sources.extend(added);
     }
     fields["Sources"] = sources.into();
     Ok(())
+}
+
+/// Whether a source of an intention applies to all callers to which another one applies.
+fn covers(source: &str, other: &str) -> bool {
+    source == other || source == ALL || split(source) == (split(other).0, "*")
 }

@@ -164,7 +164,10 @@ connectInject:
   # Whether a port of a Service with a name such as http or grpc-web has that protocol.
   protocolsFromPortNames: null
   # Whether those who may view a namespace can read its services in weft with their kubeconfig, and its editors can tap them.
+  # With "helm template", null is false.
   kubeconfigAccess: null
+  # The users who may then send reads to the servers through the API server. ACLs decide about each one.
+  kubeconfigGroup: system:authenticated
   # Whether the roles admin, edit and view cover weft's resources and the routes of the Gateway API, if owners are enforced.
   aggregateRoles: true
   # With "Ignore", pods start without a sidecar while no controller answers.

@@ -11,7 +11,7 @@ use weft_policy::verdicts::Health;
 use weft_policy::verdicts::unused::UnusedRow;
 
 use crate::figures::{self, CallFlags};
-use crate::kubeconfig::MeshFlags;
+use crate::kubeconfig::{Connection, MeshFlags};
 use crate::labels;
 use crate::output::{self, printable};
 use crate::view::{View, ViewFlags};
@@ -56,43 +56,47 @@ const PATH: &str = "/v1/weft/edges";
 impl Edges {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let connection = self.mesh.connect(env, self.calls.from.iter().chain(&self.calls.to)).await?;
-        let client = connection.client.clone();
         if self.refused {
-            return self.view.show(async || self.refused(&client).await).await;
+            return self.view.show(async || self.refused(&connection).await).await;
         }
         if self.plain {
-            return self.view.show(async || self.plain(&client).await).await;
+            return self.view.show(async || self.plain(&connection).await).await;
         }
         if self.outside {
-            return self.view.show(async || self.outside(&client).await).await;
+            return self.view.show(async || self.outside(&connection).await).await;
         }
         if self.unused {
-            return self.view.show(async || self.unused(&client).await).await;
+            return self.view.show(async || self.unused(&connection.client).await).await;
         }
-        self.view.show(async || self.used(&client).await).await
+        self.view.show(async || self.used(&connection).await).await
     }
 
-    async fn used(&self, client: &Client) -> Result<View, Failure> {
+    async fn used(&self, connection: &Connection) -> Result<View, Failure> {
+        let client = &connection.client;
         let Json::<EdgesAnswer> { typed: answer, raw: json } =
-            self.calls.request(client, PATH).read_json().await.context("Error reading the calls")?;
+            connection.read_calls(self.calls.request(client, PATH)).await.context("Error reading the calls")?;
         let edges: Vec<_> = answer.edges.iter().chain(&answer.incoming).collect();
         let has_fault = edges.iter().any(|edge| edge.calls.state() == Health::Failing);
-        Ok(View { json, text: listing(&edges) + &figures::incomplete(&answer), has_fault })
+        Ok(View { json, text: listing(&edges, connection) + &figures::incomplete(&answer), has_fault })
     }
 
-    async fn refused(&self, client: &Client) -> Result<View, Failure> {
-        let Json::<RefusalsAnswer> { typed: answer, raw: json } =
-            self.calls.request(client, "/v1/weft/refusals").read_json().await.context("Error reading the refusals")?;
+    async fn refused(&self, connection: &Connection) -> Result<View, Failure> {
+        let client = &connection.client;
+        let Json::<RefusalsAnswer> { typed: answer, raw: json } = connection
+            .read_calls(self.calls.request(client, "/v1/weft/refusals"))
+            .await
+            .context("Error reading the refusals")?;
         let text = refused_listing(&answer)
             + &labels::unreported(&answer.servers)
             + &labels::not_known("Refusals in", &answer.not_known);
         Ok(View { json, text, has_fault: !answer.pairs.is_empty() || !answer.outgoing.is_empty() })
     }
 
-    async fn plain(&self, client: &Client) -> Result<View, Failure> {
+    async fn plain(&self, connection: &Connection) -> Result<View, Failure> {
+        let client = &connection.client;
         let request = self.calls.request(client, "/v1/weft/plain-callers");
         let Json::<PlainCallersAnswer> { typed: answer, raw: json } =
-            request.read_json().await.context("Error reading the callers")?;
+            connection.read_calls(request).await.context("Error reading the callers")?;
         let PlainCallersAnswer { servers, callers, not_known, other_datacenters } = answer;
         let rows = callers.iter().map(|caller| {
             let from = caller.address.map_or_else(|| "(further addresses)".to_owned(), |address| address.to_string());
@@ -120,10 +124,11 @@ impl Edges {
         })
     }
 
-    async fn outside(&self, client: &Client) -> Result<View, Failure> {
+    async fn outside(&self, connection: &Connection) -> Result<View, Failure> {
+        let client = &connection.client;
         let request = self.calls.request(client, "/v1/weft/outside");
         let Json::<OutsideAnswer> { typed: answer, raw: json } =
-            request.read_json().await.context("Error reading the calls")?;
+            connection.read_calls(request).await.context("Error reading the calls")?;
         let rows = answer.calls.iter().map(|row| {
             let rule = if row.allowed { row.rule.clone() } else { format!("(denied) {}", row.rule) };
             let last = row.last.as_deref().map(crate::changes::time).unwrap_or_default();
@@ -175,7 +180,7 @@ impl Edges {
     }
 }
 
-fn listing(edges: &[&EdgeRow]) -> String {
+fn listing(edges: &[&EdgeRow], connection: &Connection) -> String {
     if edges.is_empty() {
         return "No calls in the last hour. Sidecars report their calls every five seconds.\n".to_owned();
     }
@@ -191,7 +196,8 @@ fn listing(edges: &[&EdgeRow]) -> String {
             None => "-".to_owned(),
         };
         let whole = std::iter::once((to.clone(), calls));
-        let subsets = calls.subsets.iter().map(move |(subset, calls)| (figures::subset(&to, subset), calls));
+        let subsets =
+            calls.subsets.iter().map(move |(subset, calls)| (figures::subset(&to, connection.subset(subset)), calls));
         whole.chain(subsets).map(move |(to, calls)| {
             let (p95, open) = (figures::latency(calls.p95), figures::connections(calls));
             [from.clone(), to, figures::rate(calls), figures::errors(calls), p95, open, rule.clone()]

@@ -10,7 +10,7 @@ use weft_policy::observed::Figures;
 use weft_policy::verdicts::Health;
 
 use crate::figures::{self, CallFlags};
-use crate::kubeconfig::MeshFlags;
+use crate::kubeconfig::{Connection, MeshFlags};
 use crate::labels;
 use crate::output::{self, or_empty};
 use crate::view::{View, ViewFlags};
@@ -58,19 +58,20 @@ impl Stat {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let connection =
             self.mesh.connect(env, self.services.iter().chain(&self.calls.from).chain(&self.calls.to)).await?;
-        let client = connection.client.clone();
-        self.view.show(async || self.read(&client).await).await
+        self.view.show(async || self.read(&connection).await).await
     }
 
-    async fn read(&self, client: &Client) -> Result<View, Failure> {
+    async fn read(&self, connection: &Connection) -> Result<View, Failure> {
+        let client = &connection.client;
         let edges =
             self.calls.request(client, "/v1/weft/edges").read_json().await.context("Error reading the calls")?;
         let topology = client.get("/v1/weft/topology").read().await.context("Error listing services")?;
-        let services = self.services(client, &edges, &topology)?;
-        let remote = self.remote_services(client, &edges);
+        let (mut services, mut remote) =
+            (self.services(client, &edges, &topology)?, self.remote_services(client, &edges));
+        [&mut services, &mut remote].into_iter().for_each(|rows| rows.retain(|row| connection.shows(&row.name)));
         let all: Vec<_> = services.iter().chain(&remote).collect();
         let has_fault = all.iter().any(|service| service.state == Health::Failing);
-        let text = listing(&all) + &hints(&services, &edges.typed) + &figures::incomplete(&edges.typed);
+        let text = listing(&all, connection) + &hints(&services, &edges.typed) + &figures::incomplete(&edges.typed);
         let mut json = json!({
             "Window": edges.raw["Window"],
             "Since": edges.raw["Since"],
@@ -185,7 +186,7 @@ fn hints(services: &[Row], edges: &EdgesAnswer) -> String {
     text
 }
 
-fn listing(services: &[&Row]) -> String {
+fn listing(services: &[&Row], connection: &Connection) -> String {
     if services.is_empty() {
         return "No service of the mesh matches. Sidecars report their calls every five seconds.\n".to_owned();
     }
@@ -210,7 +211,12 @@ fn listing(services: &[&Row]) -> String {
     for Row { name, state, instances, figures: calls, protocol, .. } in services {
         rows.push(row(name.clone(), *state, [instances, protocol], calls));
         for (subset, calls) in &calls.subsets {
-            rows.push(row(figures::subset(name, subset), Health::of_calls(calls.error_rate), ["-"; 2], calls));
+            rows.push(row(
+                figures::subset(name, connection.subset(subset)),
+                Health::of_calls(calls.error_rate),
+                ["-"; 2],
+                calls,
+            ));
         }
     }
     output::table_with_heading(heading, rows.into_iter())

@@ -8,6 +8,7 @@ mod forward;
 mod objects;
 pub(crate) mod tokens;
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use http::{Method, StatusCode};
@@ -21,7 +22,7 @@ pub use forward::Forwarder;
 use crate::http::{Error, Request, unless};
 use crate::installation::Installation;
 use crate::kubernetes::resource::{NAMESPACE, SECRET};
-use crate::kubernetes::{Key, Kubernetes};
+use crate::kubernetes::{Key, Kubernetes, Object};
 use crate::owners::mirroring::mirror;
 use crate::settings::Settings;
 
@@ -54,9 +55,12 @@ impl Access {
     /// # Errors
     /// The user may read no token.
     pub async fn open(kubernetes: &Kubernetes, namespace: Option<&str>) -> Result<Self, Error> {
-        let namespace = namespace.unwrap_or_else(|| kubernetes.namespace());
+        let (is_chosen, namespace) = (namespace.is_some(), namespace.unwrap_or_else(|| kubernetes.namespace()));
         let of_all = async {
-            let installation = Installation::find(kubernetes, None).await?;
+            let installation = Installation::of(kubernetes, namespace).await?;
+            if is_chosen {
+                of_mesh(kubernetes, &installation.settings, namespace).await?;
+            }
             Self::to_all(&installation).await?.within(&installation.settings, namespace).await
         };
         let why = match of_all.await {
@@ -71,16 +75,15 @@ impl Access {
         Ok(Self { namespace: namespace.to_owned(), mirror: namespace.to_owned(), ..access })
     }
 
-    /// Access with the management token, for a namespace of the mesh.
+    /// Access with the management token for a namespace of the mesh, and the services of its pods.
     ///
     /// # Errors
-    /// The namespace is not in the mesh, or the user may not read the settings of the installation.
-    pub async fn as_administrator(kubernetes: &Kubernetes, namespace: &str) -> Result<Self, Error> {
-        let Installation { settings, .. } = Installation::find(kubernetes, None).await?;
-        if !kubernetes.get(&NAMESPACE, &Key::new("", namespace)).await?.is_some_and(|it| settings.is_in_mesh(&it)) {
-            return Err(Error::Invalid(format!("the namespace {namespace} is not in the mesh")));
-        }
-        Self::with_management_token(kubernetes, &settings).within(&settings, namespace).await
+    /// The namespace is not in the mesh, a pod has connections that no proxy sees, or the API server refuses a request.
+    pub async fn for_trial(kubernetes: &Kubernetes, namespace: &str) -> Result<(Self, BTreeSet<String>), Error> {
+        let Installation { settings, .. } = Installation::of(kubernetes, namespace).await?;
+        let found = of_mesh(kubernetes, &settings, namespace).await?;
+        let access = Self::with_management_token(kubernetes, &settings).within(&settings, namespace).await?;
+        access.services(&settings, &found).await.map(|services| (access, services))
     }
 
     pub(crate) async fn to_all(Installation { kubernetes, settings }: &Installation<'_>) -> Result<Self, Error> {
@@ -158,6 +161,11 @@ impl Access {
         let headers = &[FULL_NAMES, (TOKEN_HEADER, token.reveal())];
         self.kubernetes.http().send(Request { headers, ..Request::new(&Method::GET, &path, b"") }).await
     }
+}
+
+async fn of_mesh(kubernetes: &Kubernetes, settings: &Settings, namespace: &str) -> Result<Object, Error> {
+    let found = kubernetes.get(&NAMESPACE, &Key::new("", namespace)).await?.filter(|it| settings.is_in_mesh(it));
+    found.ok_or_else(|| Error::Invalid(format!("the namespace {namespace} is not in the mesh")))
 }
 
 /// The path under which the API server forwards requests to the servers; empty for external servers.

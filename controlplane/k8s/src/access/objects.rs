@@ -15,7 +15,9 @@ use crate::kubernetes::{Key, Object, items, selects};
 use crate::names::{INJECTED_LABEL, NAMESPACE_KEY};
 use crate::openings::Opening;
 use crate::owners::Owners;
+use crate::pod::injection::lacks_proxy;
 use crate::pod::{NodeState, annotations, selection};
+use crate::settings::Settings;
 
 impl Access {
     /// The full name of the service for an argument such as `deploy/web` or `svc/web`. `None` for other arguments.
@@ -58,11 +60,8 @@ impl Access {
         }
     }
 
-    /// The services of the namespace's pods, and the pods that have connections which no proxy sees.
-    ///
-    /// # Errors
-    /// The API server refuses the request.
-    pub async fn members(&self) -> Result<(BTreeSet<String>, Vec<String>), Error> {
+    /// The services of the namespace's pods, if proxies see all their connections.
+    pub(super) async fn services(&self, settings: &Settings, namespace: &Object) -> Result<BTreeSet<String>, Error> {
         let mut pods = self.kubernetes.list(&POD, &self.namespace, "").await?;
         pods.retain(|pod| pod.status["phase"] == "Running" && !pod.is_being_deleted());
         let service = |pod: &Object| {
@@ -70,8 +69,15 @@ impl Access {
         };
         let services =
             pods.iter().filter(|pod| pod.label(INJECTED_LABEL).is_some()).filter_map(service).collect_ordered();
-        let unseen = pods.iter().filter(|pod| NodeState::of(pod).is_some_and(|state| state < NodeState::Joined));
-        Ok((services, unseen.map(|pod| pod.name().to_owned()).collect()))
+        let is_unseen = |pod: &&Object| {
+            lacks_proxy(pod, namespace, settings) || NodeState::of(pod).is_some_and(|state| state < NodeState::Joined)
+        };
+        match pods.iter().filter(is_unseen).map(Object::name).collect::<Vec<_>>().join(", ") {
+            unseen if unseen.is_empty() => Ok(services),
+            unseen => Err(Error::Invalid(format!(
+                "a trial would not see all connections of the pods {unseen}: see \"weft k8s check\""
+            ))),
+        }
     }
 
     /// Gives the namespace the annotation that closes an opening.
@@ -96,7 +102,7 @@ impl Access {
             .iter()
             .find(|it| kind.entry(it, &self.mirror, &Owners::default()).is_ok_and(|entry| entry.name() == service));
         let source = |caller: &String| match split(caller) {
-            (namespace, name) if namespace == self.mirror => json!({"name": name, "action": "allow"}),
+            (namespace, name) if namespace == split(service).0 => json!({"name": name, "action": "allow"}),
             (namespace, name) => json!({"name": name, "namespace": namespace, "action": "allow"}),
         };
         let sources: Value = stored

@@ -91,6 +91,7 @@ async fn round(context: &Context, cluster: &Cluster, written: &mut BTreeMap<Stri
 
 fn rules(settings: &Settings, namespace: &str) -> String {
     let services = |prefix: &str| format!("service_prefix \"{prefix}\" {{ policy = \"read\" intentions = \"read\" }}");
+    let nodes = if namespace == settings.namespace { String::new() } else { crate::names::node(&settings.cluster, "") };
     let own = match namespace == settings.namespace {
         true => format!("{0}\nnamespace_prefix \"\" {{ {0} }}\noperator = \"read\"", services("")),
         false => format!(
@@ -99,7 +100,7 @@ fn rules(settings: &Settings, namespace: &str) -> String {
             services("")
         ),
     };
-    format!("node_prefix \"\" {{ policy = \"read\" }}\n{own}\n")
+    format!("node_prefix \"{nodes}\" {{ policy = \"read\" }}\n{own}\n")
 }
 
 async fn write_secrets(context: &Context, namespace: &str, policy: &str) -> Result<(), Error> {

@@ -133,6 +133,7 @@ impl Installation<'_> {
             When::Inject => settings.inject.enabled,
             When::Gateways => settings.inject.enabled && settings.gateways.enabled,
             When::SyncToCatalog => settings.sync.to_catalog,
+            When::Access => settings.inject.enabled && settings.is_on_in_latest(settings.switches.kubeconfig_access),
             When::NodeProxies => settings.inject.node_proxies,
         };
         let needed: Vec<_> = rights().into_iter().filter(is_needed).collect();

@@ -41,8 +41,8 @@ pub(super) async fn check(installation: &Installation<'_>, namespaces: &[Object]
         plain.iter().map(|it| listed(it, items(&callers["Callers"]).iter().filter(|row| is_to(row, it)).map(caller)));
     lines.advise("all namespaces require mutual TLS", Ok(details.collect()), "weft k8s require-mtls NAMESPACE");
     let details = allowing.iter().map(|namespace| {
-        let rule = crate::openings::default_rule(namespace.name());
-        let own = items(&edges["Edges"]).iter().filter(|row| row["AllowedBy"] == rule);
+        let own = items(&edges["Edges"]).iter().filter(|row| is_to(row, namespace));
+        let own = own.filter(|row| row["AllowedBy"] == crate::openings::default_rule(text(&row["To"])));
         listed(namespace, own.map(|row| format!("{} → {}", text(&row["From"]), text(&row["To"]))))
     });
     lines.advise("all calls need an intention", Ok(details.collect()), "weft k8s default-deny NAMESPACE");

@@ -24,8 +24,8 @@ pub(crate) struct StoredEntry {
     protocol: String,
     port_protocols: Value,
     allows_permissive: bool,
-    /// The sources of the intentions for all services of the mesh.
-    general_sources: Value,
+    /// The sources of the intentions for `*` or for `*/*`.
+    wildcard_sources: Value,
     pub(crate) mentions: BTreeSet<String>,
     /// The whole entry, if it may come from a resource.
     document: Option<Value>,
@@ -41,7 +41,11 @@ impl StoredEntry {
             protocol: protocol(document).to_owned(),
             port_protocols: document["PortProtocols"].clone(),
             allows_permissive: allows_permissive(document),
-            general_sources: if document["Name"] == ALL { document["Sources"].clone() } else { Value::Null },
+            wildcard_sources: if matches!(text(&document["Name"]), "*" | ALL) {
+                document["Sources"].clone()
+            } else {
+                Value::Null
+            },
             mentions: mentions(document),
             document: (meta[CLUSTER_META] == owner && !text(&document["Name"]).starts_with(&format!("{owner}_")))
                 .then(|| document.clone()),
@@ -170,11 +174,11 @@ impl<'a> Entries<'a> {
                 .any(|key| is_gateway(key) && self.fixed(key).is_some_and(|it| it.mentions.contains(service)))
     }
 
-    /// The sources of the intentions for all services of the mesh.
-    pub(crate) fn general_sources(&self) -> Value {
-        let key = (Kind::ServiceIntentions, ALL.to_owned());
+    /// The sources of the intentions for `*` or for `*/*`.
+    pub(crate) fn wildcard_sources(&self, destination: &str) -> Value {
+        let key = (Kind::ServiceIntentions, destination.to_owned());
         let wanted = self.wanted.get(&key).map(|wanted| &wanted.fields["Sources"]);
-        wanted.or_else(|| Some(&self.fixed(&key)?.general_sources)).cloned().unwrap_or_default()
+        wanted.or_else(|| Some(&self.fixed(&key)?.wildcard_sources)).cloned().unwrap_or_default()
     }
 
     /// Whether the `mesh` entry lets services accept calls without TLS.

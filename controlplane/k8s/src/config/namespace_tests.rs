@@ -212,3 +212,20 @@ fn a_resource_with_a_fault_keeps_no_entry_that_opens_another_namespace() {
         assert_eq!(faults(faulty, &stored).contains(&name.to_owned()), stays, "{name} {action}");
     }
 }
+
+#[test]
+fn a_namespace_that_allows_by_default_keeps_the_decisions_of_wider_intentions() {
+    let allowing = |name: &str| {
+        let mut namespace = namespace(name);
+        namespace["metadata"]["annotations"] = json!({"weft.internal/default-policy": "allow"});
+        vec![namespace, pod(name, "a", "web", &json!({}))]
+    };
+    let wider = "
+{kind: ServiceIntentions, metadata: {namespace: weft, name: all}, spec: {destination: {name: '*', namespace: '*'},
+ sources: [{name: '*', namespace: lab, action: deny}, {name: audit, namespace: lab, action: allow}, {name: x, action: allow}]}}
+---
+{kind: ServiceIntentions, metadata: {namespace: weft, name: default}, spec: {destination: {name: '*'}, sources: [{name: '*', action: deny}]}}";
+    let objects = [vec![namespace("weft")], allowing("default"), allowing("shop"), documents(wider)].concat();
+    let found = intentions(&claimed(&new(), &Cluster::default(), objects));
+    assert_eq!(found[2..], ["shop/*: !lab/* */* lab/audit x", "web: !* !lab/* */* lab/audit"]);
+}

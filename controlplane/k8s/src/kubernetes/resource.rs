@@ -41,6 +41,8 @@ pub(crate) const TOKEN_REVIEW: Resource = v1("authentication.k8s.io", "TokenRevi
 pub(crate) const ACCESS_REVIEW: Resource = v1(AUTHORIZATION, "SubjectAccessReview", "subjectaccessreviews");
 pub(crate) const OWN_ACCESS_REVIEW: Resource = v1(AUTHORIZATION, "SelfSubjectAccessReview", "selfsubjectaccessreviews");
 pub(crate) const CLUSTER_ROLE: Resource = v1("rbac.authorization.k8s.io", "ClusterRole", "clusterroles");
+pub(crate) const CLUSTER_ROLE_BINDING: Resource =
+    v1("rbac.authorization.k8s.io", "ClusterRoleBinding", "clusterrolebindings");
 pub(crate) const DEFINITION: Resource =
     v1("apiextensions.k8s.io", "CustomResourceDefinition", "customresourcedefinitions");
 pub(crate) const MUTATING_WEBHOOKS: Resource =

@@ -24,6 +24,8 @@ pub(crate) enum When {
     SyncToCatalog,
     /// `nodeProxy.enabled`.
     NodeProxies,
+    /// `connectInject.enabled` and `connectInject.kubeconfigAccess`.
+    Access,
 }
 
 /// The objects for which the controller needs a right.
@@ -58,7 +60,7 @@ const APPLY: &[&str] = &["get", "create", "patch"];
 
 pub(crate) fn rights() -> Vec<Right> {
     use Scope::{Cluster, OwnNamespace, OwnObject, SyncNamespace};
-    use When::{Always, Gateways, Inject, NodeProxies, SyncToCatalog};
+    use When::{Access, Always, Gateways, Inject, NodeProxies, SyncToCatalog};
     let right = |when, scope, of: Resource, verbs| Right {
         when,
         scope,
@@ -87,7 +89,8 @@ pub(crate) fn rights() -> Vec<Right> {
         right(Inject, Cluster, SERVICE_ACCOUNT, READ),
         right(Inject, Cluster, TOKEN_REVIEW, &["create"]),
         right(Inject, Cluster, REFERENCE_GRANT, WATCH),
-        Right { names: &SECRETS, ..right(Inject, Cluster, SECRET, &["create", "patch", "delete"]) },
+        Right { names: &SECRETS, ..right(Access, Cluster, SECRET, &["create", "patch"]) },
+        Right { names: &SECRETS, ..right(Inject, Cluster, SECRET, &["delete"]) },
         right(NodeProxies, Cluster, POD, &["patch"]),
         // Before an uninstall, a Job with this account stops the controller.
         right(Inject, OwnNamespace, DEPLOYMENT, &["get", "patch"]),

@@ -97,6 +97,12 @@ impl Owners {
         self.claims.get(name)?.iter().find(|claim| claim.namespace == namespace)
     }
 
+    /// The services in `default` that a namespace has run, and that no other one owns.
+    pub(crate) fn run_by<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = &'a str> {
+        let names = self.claims.keys().map(String::as_str).filter(|name| is_in_default(name));
+        names.filter(move |name| self.claim(namespace, name).is_some_and(|it| it.runs) && self.of(name) == [namespace])
+    }
+
     /// Checks that a namespace owns something, if the installation enforces that.
     pub(crate) fn check(&self, settings: &Settings, namespace: &str, subject: &Subject) -> Result<(), String> {
         if subject.is_enforced(settings) { self.owns(settings, namespace, subject) } else { Ok(()) }

@@ -65,7 +65,7 @@ pub(crate) enum Scheme {
 ///
 /// # Errors
 /// The value is invalid, or a port cannot be opened.
-pub async fn start(probes: &str) -> io::Result<JoinSet<()>> {
+pub fn start(probes: &str) -> io::Result<JoinSet<()>> {
     let (probes, mut tasks) = (weft_codec::json::from_str::<Vec<Probe>>(probes)?, JoinSet::new());
     for port in probes.iter().map(|probe| probe.listener_port).collect_ordered::<BTreeSet<_>>() {
         let own = probes.iter().filter(|probe| probe.listener_port == port).cloned().collect();

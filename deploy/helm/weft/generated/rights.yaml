@@ -15,7 +15,8 @@
 - {"when":"inject","scope":"cluster","group":"","resource":"serviceaccounts","verbs":["get","list","watch"]}
 - {"when":"inject","scope":"cluster","group":"authentication.k8s.io","resource":"tokenreviews","verbs":["create"]}
 - {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"referencegrants","verbs":["list","watch"]}
-- {"when":"inject","scope":"cluster","group":"","resource":"secrets","verbs":["create","patch","delete"],"names":["weft-editor","weft-viewer"]}
+- {"when":"access","scope":"cluster","group":"","resource":"secrets","verbs":["create","patch"],"names":["weft-editor","weft-viewer"]}
+- {"when":"inject","scope":"cluster","group":"","resource":"secrets","verbs":["delete"],"names":["weft-editor","weft-viewer"]}
 - {"when":"nodeProxies","scope":"cluster","group":"","resource":"pods","verbs":["patch"]}
 - {"when":"inject","scope":"ownNamespace","group":"apps","resource":"deployments","verbs":["get","patch"]}
 - {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"gatewayclasses","verbs":["patch"]}

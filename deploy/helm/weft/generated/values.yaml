@@ -92,6 +92,7 @@ connectInject:
   allowByDefault: any
   protocolsFromPortNames: any
   kubeconfigAccess: any
+  kubeconfigGroup: any
   aggregateRoles: switch
   failurePolicy: any
   installCRDs: switch

@@ -29,6 +29,10 @@ and the controller decides them: see controlplane/k8s/src/bootstrap/defaults.rs.
 {{- if and (or .Values.externalServers.enabled .Values.global.federation.joinToken.secretName) (not (hasKey $switches "allowByDefault")) -}}
 {{- $_ := set $switches "allowByDefault" false -}}
 {{- end -}}
+{{- /* This value needs roles, and "helm template" cannot tell whether the installation is new. */ -}}
+{{- if not (or (hasKey $switches "kubeconfigAccess") (lookup "v1" "Namespace" "" "kube-system")) -}}
+{{- $_ := set $switches "kubeconfigAccess" false -}}
+{{- end -}}
 {{- toJson $switches -}}
 {{- end -}}
 
@@ -120,8 +124,8 @@ repeats the decision in controlplane/k8s/src/bootstrap/defaults.rs. "helm templa
   "namespaces" (dict "allow" $inject.k8sAllowNamespaces "deny" (concat $inject.k8sDenyNamespaces (list "kube-system" "kube-public")))
   "defaults" $defaults
   "initResources" (include "weft.json" (list . $inject.initContainer.resources) | fromJson)) -}}
-{{- if .Values.nodeProxy.enabled }}{{ $_ = set $settings.inject "nodeProxies" true }}{{ end -}}
-{{- if and $inject.enabled (or $inject.cni.enabled .Values.nodeProxy.enabled) }}{{ $_ = set $settings.inject "cniNamespace" ($inject.cni.namespace | default $namespace) }}{{ end -}}
+{{- if (.Values.nodeProxy).enabled }}{{ $_ = set $settings.inject "nodeProxies" true }}{{ end -}}
+{{- if and $inject.enabled (or $inject.cni.enabled $settings.inject.nodeProxies) }}{{ $_ = set $settings.inject "cniNamespace" ($inject.cni.namespace | default $namespace) }}{{ end -}}
 
 {{- $class := $inject.apiGateway.managedGatewayClass -}}
 {{- $_ = set $settings "gateways" (dict

@@ -10,8 +10,14 @@
 {{- range $key, $value := dict "connect-service-port" $gateway.containerPort "gateway-wan-address-source" $wan.source "gateway-wan-address-static" $wan.static "gateway-wan-port" $wanPort }}
 {{- $_ := set $annotations (printf "consul.hashicorp.com/%s" $key) (toString $value) }}
 {{- end }}
-{{- $isOwn := ne (toString $gateway.program) "envoy" }}
-{{- if $isOwn }}{{ $_ := set $annotations "weft.internal/gateway-proxy" ($gateway.program | default "auto") }}{{ end }}
+{{- $program := $gateway.program | default "auto" }}
+{{- if and (eq $program "auto") (lookup "v1" "Namespace" "" "kube-system") }}
+{{- $program = ternary "weft" "envoy" (eq (include "weft.isOn" (list . $gateway.program 3)) "true") }}
+{{- end }}
+{{- $isOwn := ne $program "envoy" }}
+{{- if $isOwn }}{{ $_ := set $annotations "weft.internal/gateway-proxy" $program }}{{ end }}
+{{- /* The webhook may choose Envoy, whose new image has to replace the pods. */}}
+{{- if eq $program "auto" }}{{ $_ := set $annotations "checksum/envoy-image" (sha256sum .Values.global.imageEnvoy) }}{{ end }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -56,7 +62,7 @@ spec:
       automountServiceAccountToken: false
       {{- include "weft.placement" (list . $gateway) | nindent 6 }}
       containers:
-        - name: {{ $gateway.program | default "proxy" }}
+        - name: {{ ternary "weft" "envoy" (eq $program "weft") }}
           # Helm creates the webhook last. With a space in the image, no pod is valid until the webhook has removed it.
           image: {{ printf "%s " (ternary .Values.global.image .Values.global.imageEnvoy $isOwn) | quote }}
           {{- with .Values.global.imagePullPolicy }}

@@ -40,7 +40,7 @@ metadata:
 rules:
   - {apiGroups: [""], resources: [secrets], resourceNames: [weft-viewer], verbs: [get]}
 ---
-# Every user may send reads to the servers, whose ACLs decide about them.
+# The users of this group may send reads to the servers, whose ACLs decide about them.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -57,5 +57,5 @@ metadata:
   {{- include "weft.metadata" (list . "api") | nindent 2 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-api}
 subjects:
-  - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:authenticated"}
+  - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: {{ $inject.kubeconfigGroup | default "system:authenticated" | quote }}}
 {{- end }}

@@ -41,7 +41,7 @@ impl Connect {
             Self::Grpc(grpc) => grpc.run(env).await,
             Self::Proxy(proxy) => {
                 #[cfg(feature = "k8s")]
-                let _prober = super::k8s::prober::Prober::start(env).await?;
+                let _prober = super::k8s::prober::Prober::start(env)?;
                 proxy.run(env).await
             }
             Self::RedirectTraffic(redirect) => redirect.run(env).await,

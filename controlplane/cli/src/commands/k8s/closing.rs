@@ -11,9 +11,9 @@ use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::{Client, HttpFlags};
 use weft_k8s::access::{Access, Forwarder};
-use weft_k8s::{Opening, default_rule};
+use weft_k8s::{Opening, default_entry, default_rule};
 use weft_model::txn::KUBERNETES_OWNER;
-use weft_names::namespace::ALL;
+use weft_names::namespace::{ALL, split};
 
 use super::ContextFlag;
 use crate::commands::apply::trial::{self, TrialFlags};
@@ -78,15 +78,9 @@ struct Session {
 
 impl Flags {
     async fn open(&self, env: &Env) -> Result<Session, Failure> {
-        let access =
-            Arc::new(Access::as_administrator(&self.context.connect().await?, &self.name).await.map_err(Failure::new)?);
-        let (services, unseen) = access.members().await.map_err(Failure::new)?;
-        if !unseen.is_empty() {
-            return Err(Failure::new(format!(
-                "A trial would not see all connections of {}: see \"weft k8s check\"",
-                unseen.join(", ")
-            )));
-        }
+        let kubernetes = self.context.connect().await?;
+        let (access, services) = Access::for_trial(&kubernetes, &self.name).await.map_err(Failure::new)?;
+        let access = Arc::new(access);
         if self.http.names_agent(env) {
             return Ok(Session {
                 access,
@@ -112,6 +106,11 @@ impl Flags {
         let report = if entries.is_empty() { None } else { self.trial.or_for(TRIAL).run(client, transaction).await? };
         let report = report.as_ref().and_then(|report| report.typed.as_ref());
         output::print(&trial::listing(report))?;
+        if !trial::has_passed(report) {
+            output::print(
+                "Run the command again when that is mended, or if a pod was starting at the end of the trial.",
+            )?;
+        }
         Ok(if trial::has_passed(report) { self.dry_run.then_some(DONE) } else { Some(FOUND_FAULT) })
     }
 }
@@ -164,19 +163,20 @@ impl RequireMtls {
 
 impl DefaultDeny {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
-        let (Session { access, client, .. }, name) = (&self.flags.open(env).await?, &self.flags.name);
+        let (Session { access, client, services, .. }, name) = (&self.flags.open(env).await?, &self.flags.name);
         let edges: EdgesAnswer =
             client.get("/v1/weft/edges").param("window", "1h").read().await.context("Error reading the calls")?;
-        let (rule, mut needed) = (default_rule(name), BTreeMap::<_, BTreeSet<_>>::new());
-        for edge in edges
-            .edges
-            .iter()
-            .chain(&edges.incoming)
-            .filter(|it| it.calls.is_used() && it.allowed_by.as_ref() == Some(&rule))
-        {
+        let mut needed = BTreeMap::<_, BTreeSet<_>>::new();
+        // A service of the namespace may have no pod at the moment.
+        let is_own = |service: &str| {
+            services.contains(service) || (!access.mirror.is_empty() && split(service).0 == access.mirror)
+        };
+        for edge in edges.edges.iter().chain(&edges.incoming).filter(|it| {
+            it.calls.is_used() && is_own(it.to.as_str()) && it.allowed_by == Some(default_rule(it.to.as_str()))
+        }) {
             needed.entry(edge.to.to_string()).or_default().insert(edge.from.to_string());
         }
-        let (intentions, mut entries) = (stored(client, "service-intentions").await?, Vec::new());
+        let (intentions, mut entries) = (stored(client, "service-intentions").await?, BTreeMap::new());
         for (to, callers) in &needed {
             let mut entry =
                 intentions.get(to).cloned().unwrap_or_else(|| json!({"Kind": "service-intentions", "Name": to}));
@@ -188,17 +188,17 @@ impl DefaultDeny {
             }
             let added = callers.iter().map(|from| json!({"Name": from, "Action": "allow"}));
             entry["Sources"] = sources(Some(&entry)).into_iter().chain(added).collect();
-            entries.push(entry);
+            entries.insert(to.clone(), entry);
             callers
                 .iter()
                 .try_for_each(|from| output::print(&output::printable(&format!("New intention: {from} => {to}"))))?;
         }
-        if let Some(mut entry) = intentions.get(&format!("{name}/*")).cloned() {
+        for (key, stored) in services.iter().filter_map(|it| intentions.get_key_value(&default_entry(it))) {
+            let entry = entries.entry(key.clone()).or_insert_with(|| stored.clone());
             entry["Sources"] =
-                sources(Some(&entry)).into_iter().filter(|it| it["Name"] != ALL || it["Action"] != "allow").collect();
-            entries.push(entry);
+                sources(Some(entry)).into_iter().filter(|it| it["Name"] != ALL || it["Action"] != "allow").collect();
         }
-        if let Some(code) = self.flags.try_out(client, entries).await? {
+        if let Some(code) = self.flags.try_out(client, entries.into_values().collect()).await? {
             return Ok(code);
         }
         for (to, callers) in &needed {

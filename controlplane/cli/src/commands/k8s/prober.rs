@@ -17,15 +17,14 @@ pub(crate) struct Prober;
 
 impl Prober {
     pub(super) async fn run(env: &Env) -> CommandResult {
-        let _tasks =
-            Self::start(env).await?.ok_or_else(|| Failure::new(format!("the variable {VARIABLE} is not set")))?;
+        let _tasks = Self::start(env)?.ok_or_else(|| Failure::new(format!("the variable {VARIABLE} is not set")))?;
         stop_signal()?.await;
         Ok(DONE)
     }
 
     /// Serves the probes of the environment, if it has any, until the result is dropped.
-    pub(crate) async fn start(env: &Env) -> Result<Option<JoinSet<()>>, Failure> {
+    pub(crate) fn start(env: &Env) -> Result<Option<JoinSet<()>>, Failure> {
         let Some(probes) = env.plain(VARIABLE) else { return Ok(None) };
-        prober::start(probes).await.map(Some).context(VARIABLE)
+        prober::start(probes).map(Some).context(VARIABLE)
     }
 }

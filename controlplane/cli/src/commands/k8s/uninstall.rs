@@ -37,8 +37,10 @@ impl Uninstall {
         let found = uninstall::find(&kubernetes, non_empty(&self.namespace)).await.map_err(Failure::new)?;
         let unused = found.map_err(|pods| {
             Failure::new(format!(
-                "Nothing was removed, because {} pods depend on the mesh, such as {}.\nDelete their Gateways, and take each namespace out:\n  \
-                 kubectl annotate namespace NAME consul.hashicorp.com/connect-inject=false\n  \
+                "Nothing was removed, because {} pods depend on the mesh, such as {}.\nDelete their Gateways. Run the first command for all their namespaces, and then the second:\n  \
+                 kubectl annotate --overwrite namespace NAME weft.internal/mutual-tls=permissive\n  \
+                 kubectl annotate namespace NAME consul.hashicorp.com/connect-inject=false\n\
+                 Then recreate the pods that this command still names:\n  \
                  kubectl -n NAME rollout restart deployment,statefulset,daemonset",
                 pods.len(),
                 output::printable(&pods[..pods.len().min(NAMED_MAX)].join(", "))

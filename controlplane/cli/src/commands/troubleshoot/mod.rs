@@ -19,6 +19,15 @@ use crate::view::{View, ViewFlags};
 
 const PATH: &str = "/v1/weft/troubleshoot";
 
+/// What the steps with these codes mean in Kubernetes.
+const KUBERNETES_HINTS: [(&str, &str); 2] = [
+    ("not-registered", "In Kubernetes, a service has the name of its account. Name it as deploy/NAME or svc/NAME.\n"),
+    (
+        "unknown-port",
+        "In Kubernetes, --port takes the name of a container's port, or the number of one that it does not declare.\n",
+    ),
+];
+
 /// Find out why calls through a sidecar fail
 ///
 /// Follows the calls from one service through both sidecars to the application of another, and prints the first cause of a
@@ -64,19 +73,22 @@ impl Troubleshoot {
             Some(OfSidecar::Upstreams(upstreams)) => upstreams.run(env).await,
             None => {
                 let connection = self.mesh.connect(env, self.from.iter().chain(&self.to)).await?;
-                self.diagnose(&connection.client.clone().expecting_filtered()).await
+                self.diagnose(&connection.client.clone().expecting_filtered(), connection.is_kubernetes()).await
             }
         }
     }
 
-    async fn diagnose(&self, client: &Client) -> CommandResult {
+    async fn diagnose(&self, client: &Client, is_kubernetes: bool) -> CommandResult {
         self.to.iter().try_for_each(|to| super::explain::refuse_host(to.given()))?;
         let read = async || {
             let request = client.get(PATH).service("from", self.from.as_ref()).service("to", self.to.as_ref());
             let request = self.call.add_to(request).wait(self.timeout.0);
             let Json { typed, raw } = request.read_json::<Diagnosis>().await.context("Error following the call")?;
+            let applies = |code: &str| is_kubernetes && typed.steps.iter().any(|step| step.code.as_str() == code);
+            let hints: String =
+                KUBERNETES_HINTS.iter().filter(|(code, _)| applies(code)).map(|(_, hint)| *hint).collect();
             Ok(View {
-                text: listing::diagnosis(&typed, &self.mesh.http),
+                text: listing::diagnosis(&typed, &self.mesh.http) + &hints,
                 json: raw,
                 has_fault: typed.verdict != Verdict::Works,
             })

@@ -179,6 +179,9 @@ data:
         "httpPort": 8501,
         "replicas": 3
       },
+      "switches": {
+        "kubeconfigAccess": false
+      },
       "sync": {
         "addsNamespaceSuffix": true,
         "catalogPrefix": "",
@@ -524,7 +527,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"d6f5d61c195fea4ccc8173ca42afbaad9056df43c49ba119cbb27d984d18f224"}
+      annotations: {"weft.internal/digest":"e1cfd3879ab8196cda683ef9ebcef28ad7b5367c7ea07c2bbeb0e0cb51cb4b5b"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false

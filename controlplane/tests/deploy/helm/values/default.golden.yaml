@@ -130,6 +130,9 @@ data:
         "httpPort": 8501,
         "replicas": 3
       },
+      "switches": {
+        "kubeconfigAccess": false
+      },
       "sync": {
         "addsNamespaceSuffix": true,
         "catalogPrefix": "",
@@ -379,7 +382,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"88f2c7db81ee34b87847ef1a44bf7e1c9eac2cf04b2b8a42a30b9f198914d665"}
+      annotations: {"weft.internal/digest":"53d9d44a969d8073b5bb7175d3c969d3849336c1a377c2e99ff33024fc4c909d"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false

@@ -134,6 +134,9 @@ data:
         "httpPort": 8501,
         "replicas": 3
       },
+      "switches": {
+        "kubeconfigAccess": false
+      },
       "sync": {
         "addsNamespaceSuffix": true,
         "catalogPrefix": "",
@@ -453,7 +456,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"1386309704ebe1fd7accd50fa5a6cd7e28b72a6ac3ce853d096d2996eef1939d"}
+      annotations: {"weft.internal/digest":"1c8866a241130df95e846e4ffd45c0f5f52ce443584fafbe092dfecfb7f79177"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false

@@ -108,7 +108,8 @@ data:
         "replicas": 0
       },
       "switches": {
-        "allowByDefault": false
+        "allowByDefault": false,
+        "kubeconfigAccess": false
       },
       "sync": {
         "addsNamespaceSuffix": true,
@@ -219,7 +220,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"87c7ba9a507a000efb9f1fa66069184ab14d68a2be17d8b94153e24194b6fba6"}
+      annotations: {"weft.internal/digest":"077cec462d1e2804881ceb4e242ba2c6d1a0620d084e82ff8fab45a89a7f31e5"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false

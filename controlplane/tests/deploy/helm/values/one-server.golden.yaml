@@ -89,6 +89,9 @@ data:
         "httpPort": 8500,
         "replicas": 1
       },
+      "switches": {
+        "kubeconfigAccess": false
+      },
       "sync": {
         "addsNamespaceSuffix": true,
         "catalogPrefix": "",
@@ -256,7 +259,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"3b31b266790be286e25110bc4caf99aca25f838a07de00eb60f76d1564f0b7da"}
+      annotations: {"weft.internal/digest":"39e21099cc2c12bd07635d28ad41973a13eb727ff23565729245e3de9be1d2ff"}
     spec:
       serviceAccountName: mesh-controller
       enableServiceLinks: false

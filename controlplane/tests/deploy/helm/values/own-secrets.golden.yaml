@@ -130,6 +130,9 @@ data:
         "httpPort": 8501,
         "replicas": 5
       },
+      "switches": {
+        "kubeconfigAccess": false
+      },
       "sync": {
         "addsNamespaceSuffix": true,
         "catalogPrefix": "",
@@ -388,7 +391,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"cc0ff6ba83381201f75c8eb22b0d9081d2ff54c9a9482454057c8ead433c0b31"}
+      annotations: {"weft.internal/digest":"34c871d4675d5812dd46a3cc3c1e3e595b229a96f30b6c25679273c67d16d3f1"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false

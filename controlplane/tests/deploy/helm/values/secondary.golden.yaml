@@ -143,7 +143,8 @@ data:
         "replicas": 3
       },
       "switches": {
-        "allowByDefault": false
+        "allowByDefault": false,
+        "kubeconfigAccess": false
       },
       "sync": {
         "addsNamespaceSuffix": true,
@@ -416,7 +417,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"7b6fdbaba40bce7c0b8aa03c7d72e09117f3b0203a57d1a37944bb19f11c03b7"}
+      annotations: {"weft.internal/digest":"002656d6d222dc58f65ca98e368774809d1c0fb0fad0fef4301154803fcdd912"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false

@@ -130,6 +130,9 @@ data:
         "httpPort": 8501,
         "replicas": 3
       },
+      "switches": {
+        "kubeconfigAccess": false
+      },
       "sync": {
         "addsNamespaceSuffix": false,
         "catalogPrefix": "",
@@ -379,7 +382,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"c23ce82934cd7189e9f80e1bf83de68988e4e764ce6fad46fa58bc739be06dde"}
+      annotations: {"weft.internal/digest":"dfb031361b7b54a74ea8b53bc5be3b63c91dc203af2b967cab41760f38614b4a"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false
