@@ -103,6 +103,8 @@ case $action in
         kill -KILL "$process"
         while [ -d "/proc/$process" ]; do sleep 0.1; done
         ip netns delete "$name"
+        # The nodes share a kernel. Only the control groups without processes can be removed.
+        rmdir /sys/fs/cgroup/{,*/}weft-proxies/*/ 2>/dev/null || true
         ;;
     enter) exec nsenter --target "$(first_process)" --mount --net --uts --pid "${@:3}" ;;
     *) echo "$action: expected start, stop or enter" >&2; exit 2 ;;

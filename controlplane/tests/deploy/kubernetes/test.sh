@@ -26,12 +26,11 @@ run node k8s_node::calls --nocapture
 if [ "${1:-}" = full ]; then
     run node k8s_node::tenants --nocapture --test-threads 1
     run api k8s_api::scale --nocapture
-    run node k8s_node::services --nocapture
+    NODES=1 run node k8s_node::services --nocapture
     run node k8s_node::federation --nocapture
     NODES=1 run node k8s_node::restricted --nocapture
     WEFT_PROGRAMS=$(controlplane/tests/deploy/kubernetes/programs.sh)
-    WEFT_PROMETHEUS=$(scripts/prometheus.sh)
-    export WEFT_PROGRAMS WEFT_PROMETHEUS
+    export WEFT_PROGRAMS
     for test in moving_in node_proxies lost_node flagger; do run node k8s_node::$test --nocapture; done
     FAMILIES=ipv6 run node k8s_node::ipv6 --nocapture
     released=$(WEFT_RELEASED='' scripts/released.sh f6b08cca)

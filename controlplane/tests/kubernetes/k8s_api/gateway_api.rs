@@ -81,11 +81,11 @@ async fn the_status_follows_grants_secrets_and_deletions() {
         .await;
 
     let proxy = weft.get("deployment edge", "<{.spec.template.spec.containers[*].name}>");
-    assert_eq!(sh(&proxy).await, "<envoy>");
-    for (value, reason) in [("weft", "Accepted"), ("haproxy", "InvalidParameters"), ("weft", "Accepted")] {
+    assert_eq!(sh(&proxy).await, "<weft>");
+    for (value, reason) in [("envoy", "Accepted"), ("haproxy", "InvalidParameters"), ("envoy", "Accepted")] {
         sh(&format!("kubectl annotate --overwrite gatewayclass routes weft.internal/gateway-proxy={value}")).await;
         until_prints(&weft.get("gatewayclass routes", "{.status.conditions[*].reason}"), reason).await;
-        until_prints(&proxy, "<weft>").await;
+        until_prints(&proxy, "<envoy>").await;
     }
 
     let generation = sh(&weft.get("gateway edge", "{.metadata.generation}")).await;

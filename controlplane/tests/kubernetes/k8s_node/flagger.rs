@@ -27,7 +27,7 @@ async fn metrics_decide_about_a_release() {
     ))
     .await;
     let _programs = [
-        ("prometheus", format!("$WEFT_PROMETHEUS/prometheus --config.file {dir}/prometheus.yaml --storage.tsdb.path {dir}/data")),
+        ("prometheus", format!("$WEFT_PROGRAMS/bin/prometheus --config.file {dir}/prometheus.yaml --storage.tsdb.path {dir}/data")),
         ("flagger", "$WEFT_PROGRAMS/flagger -kubeconfig $KUBECONFIG -metrics-server http://127.0.0.1:9090 -control-loop-interval 2s".to_owned()),
     ]
     .map(|(name, command)| Process::start(name, &mut bash(&format!("exec {command}")), scratch.path()));

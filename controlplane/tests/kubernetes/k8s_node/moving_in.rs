@@ -15,6 +15,8 @@ async fn an_application_moves_in_and_out_under_load() {
     create("outside", &[caller("ingress", &format!("load {VOTE}"))]).await;
 
     sh(&format!("weft k8s install {VALUES} {SMALL}; kubectl label namespace shop weft.internal/inject=enabled")).await;
+    let early = sh(&with_code("weft k8s require-mtls shop")).await;
+    assert!(early.contains("trial would not see all connections"), "{early}");
     // The order has a callee before its caller, and a caller before its callee.
     for name in ["voting", "load", "redis", "web"] {
         shop::restart(name).await;
@@ -25,7 +27,8 @@ async fn an_application_moves_in_and_out_under_load() {
     one_scrape_has_all_metrics().await;
 
     let refused = sh(&with_code("weft k8s require-mtls shop --trial 5s")).await;
-    assert!(refused.ends_with("exit 2") && refused.contains("shop/web"), "{refused}");
+    let names_the_calls = |line: &str| line.contains("shop/web") && line.contains("connections without TLS, which");
+    assert!(refused.ends_with("exit 2") && refused.lines().any(names_the_calls), "{refused}");
     assert_no_failure("a trial that has failed", &["ingress"]).await;
     sh("kubectl delete namespace outside").await;
     shop::close().await;
@@ -46,6 +49,8 @@ async fn kubernetes_decides_who_reads() {
     .await;
     create("other", &[caller("secret", "load http://kubernetes.default:1/")]).await;
     until_prints(&with_code("weft stat"), "other/secret").await;
+    let of_one = sh(&with_code("{ weft stat -n shop; weft edges -n shop; }")).await;
+    assert!(of_one.contains("shop/voting") && !of_one.contains("secret"), "{of_one}");
     let tap = "tap svc/web-svc --duration 2s";
     for (context, command, wanted) in [
         ("view", "stat", "voting"),
@@ -108,8 +113,9 @@ async fn uninstalling_waits_for_the_pods() {
     sh("weft k8s uninstall").await;
     assert_no_failure("leaving", &["load"]).await;
     assert_eq!(
-        sh("kubectl get weft,gatewayclasses -A -o 'jsonpath={..finalizers}'; kubectl -n shop get secrets -o name")
-            .await,
+        sh("kubectl get $(kubectl api-resources --api-group weft.internal -o name | paste -sd,),gatewayclasses -A \
+             -o 'jsonpath={..finalizers}'; kubectl -n shop get secrets -o name")
+        .await,
         ""
     );
     sh("kubectl delete namespace shop weft --timeout 2m").await;

@@ -27,12 +27,13 @@ async fn running_pods_join_and_keep_their_connections() {
     until_answers(PODS, &pods).await;
     // The pods still have connections from before.
     let refusal = sh(&with_code("weft k8s require-mtls shop")).await;
-    assert!(refusal.contains("A trial would not see all connections"), "{refusal}");
+    assert!(refusal.contains("trial would not see all connections"), "{refusal}");
     for name in ["load", "web", "voting"] {
         shop::restart(name).await;
     }
     until_none_is("older-connections").await;
 
+    what_would_leave_pods_unprotected_is_refused().await;
     start_long_connections().await;
     shop::close().await;
     upgrades_cut_no_connection().await;
@@ -49,6 +50,15 @@ async fn until_none_is(state: &str) {
         if all.contains(state) || all.contains("<none>") { Err(all) } else { Ok(()) }
     })
     .await;
+}
+
+async fn what_would_leave_pods_unprotected_is_refused() {
+    let refusal = sh(&with_code("weft k8s install --set nodeProxy.enabled=false")).await;
+    assert!(refusal.contains("has a proxy of its node"), "{refusal}");
+    let probe = json!({"httpGet": {"host": "10.244.2.2", "port": 8080}});
+    let pod = json!({"spec": {"containers": [{"name": "a", "image": "a", "readinessProbe": probe}]}});
+    let refusal = sh(&with_code(&format!("kubectl run a --image a --dry-run=server --overrides '{pod}'"))).await;
+    assert!(refusal.contains("names another host"), "{refusal}");
 }
 
 async fn start_long_connections() {
@@ -118,8 +128,11 @@ async fn pods_leave_without_a_restart() {
     let pods = sh(PODS).await;
     sh("kubectl annotate --overwrite namespace shop weft.internal/mutual-tls=permissive consul.hashicorp.com/connect-inject=false").await;
     until_answers("kubectl -n shop get pods -l weft.internal/injected -o name", "").await;
-    sh("weft k8s uninstall").await;
     until_answers(&curl("shop", "load", &format!("-f {VOTE}")), "").await;
     assert_eq!(sh(PODS).await, pods);
+    // The pods that were created in the mesh have an init container that needs an agent.
+    let refusal = sh(&with_code("weft k8s uninstall")).await;
+    assert!(refusal.contains("shop/web-") && !refusal.contains("shop/redis-"), "{refusal}");
+    sh("kubectl -n shop delete deployment probe web voting load --cascade=foreground; weft k8s uninstall").await;
     assert_eq!(sh("ls -d /sys/fs/cgroup/{,*/}weft-proxies/*/ 2>/dev/null || true").await, "");
 }

@@ -147,11 +147,19 @@ pub(super) const PLAIN_CALLS: &str = "for address in $(kubectl -n shop get pods 
 /// Closes the namespace, whose callers all have a proxy.
 pub(super) async fn close() {
     assert!(sh(PLAIN_CALLS).await.contains("shop"));
+    let mut job = deployment("job", &format!("curl -sSf {VOTE}"), None);
+    let mut pod = template(&mut job).take();
+    pod["spec"]["restartPolicy"] = json!("Never");
+    job["items"][1] =
+        json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "job"}, "spec": {"template": pod}});
+    apply("shop", &job.to_string()).await;
+    sh("kubectl -n shop wait --for condition=Complete job/job --timeout 2m; kubectl -n shop delete job job").await;
     let lines = sh("weft k8s check").await;
-    for wanted in ["weft k8s require-mtls", "weft k8s default-deny", "shop/voting → shop/redis"] {
+    for wanted in ["weft k8s require-mtls", "weft k8s default-deny", "shop/voting → shop/redis", "shop/job → shop/web"]
+    {
         assert!(lines.contains(wanted), "{wanted}: {lines}");
     }
-    eprintln!("{}", sh("weft k8s require-mtls shop; weft k8s default-deny shop --trial 10s").await);
+    eprintln!("{}", sh("weft k8s require-mtls shop; weft k8s default-deny shop --trial 12s").await);
     until_answers(PLAIN_CALLS, "").await;
     until_prints(&with_code(&super::curl("shop", "voting", &format!("-f {VOTE}"))), "curl: (").await;
     let lines = sh("weft k8s check").await;
