@@ -58,8 +58,8 @@ boot() {
     # containerd would judge the inherited mount, which is private.
     ! mountpoint -q /run/netns || umount --lazy /run/netns
     for directory in /run/{containerd,netns,weft-proxies} /var/log/{pods,containers}; do
-        mkdir -p $directory
-        mount -t tmpfs --make-shared tmpfs $directory
+        mkdir -p "$directory"
+        mount -t tmpfs --make-shared tmpfs "$directory"
     done
     for directory in cni containerd kubelet; do
         mkdir -p /var/lib/$directory
@@ -69,7 +69,7 @@ boot() {
     containerd --config $work/containerd.toml >>"/var/log/containerd-$number.log" 2>&1 &
     timeout 60 bash -c 'until ctr version; do sleep 0.2; done' >/dev/null 2>&1
     if [ ! -e "$disk/has-images" ]; then
-        for image in $work/images/*.tar ${IMAGES:+"$IMAGES"/*.tar}; do ctr --namespace k8s.io images import "$image"; done
+        for image in "$work"/images/*.tar ${IMAGES:+"$IMAGES"/*.tar}; do ctr --namespace k8s.io images import "$image"; done
         touch "$disk/has-images"
     fi
     addresses=$(by_family "10.0.$number.2" "fd00:0:$number::2")
