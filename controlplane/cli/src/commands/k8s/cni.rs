@@ -15,7 +15,7 @@ use crate::output;
 /// Run the parts of the CNI plugin, which redirects the connections of pods that have no privileges
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Cni {
-    Agent(Agent),
+    Agent(Box<Agent>),
     /// Run one operation of the CNI specification; the container runtime runs this command
     #[command(after_help = "\
 Examples:
