@@ -1,7 +1,9 @@
 # The part of cluster.sh that starts the controllers, the scheduler, DNS and the nodes.
+# shellcheck shell=bash
+: "${here:?}" "${work:?}" "${address:?}"
 
 python3 -B "$here/images.py" "${WEFT_BIN:?expected the weft binary}" "${WEFT_ENVOY:?expected the Envoy binary}" \
-    "$KUBERNETES_TOOLS/busybox" $work/images
+    "$KUBERNETES_TOOLS/busybox" "$work"/images
 
 # The kubelet sets these parameters of the whole kernel unless they already have its values. It gets copies instead.
 for setting in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/panic_on_oops=1 \
@@ -10,8 +12,8 @@ for setting in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/p
     mount --bind "$work/${setting//\//.}" "/proc/sys/${setting%=*}"
 done
 # The kubelet writes below /var/lib whatever its flags say. An overlay keeps these files from the machine.
-mkdir $work/{upper,overlay}
-mount -t overlay -o lowerdir=/var/lib,upperdir=$work/upper,workdir=$work/overlay overlay /var/lib
+mkdir "$work"/{upper,overlay}
+mount -t overlay -o lowerdir=/var/lib,upperdir="$work"/upper,workdir="$work"/overlay overlay /var/lib
 
 # With version 1 of control groups, new mounts put the containers below the groups of the caller, within its limits.
 while read -r target options; do
@@ -34,7 +36,7 @@ remove_control_groups() {
 trap remove_control_groups EXIT
 trap 'exit 1' INT TERM
 
-cat >$work/containerd.toml <<TOML
+cat >"$work"/containerd.toml <<TOML
 version = 2
 [plugins."io.containerd.grpc.v1.cri"]
 sandbox_image = "test/pause:1"
@@ -44,7 +46,7 @@ cni = { bin_dir = "$work/cni-bin", conf_dir = "$work/cni" }
 [plugins."io.containerd.internal.v1.opt"]
 path = "$work/opt"
 TOML
-cat >$work/kubelet.yaml <<YAML
+cat >"$work"/kubelet.yaml <<YAML
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
@@ -66,7 +68,7 @@ imageGCHighThresholdPercent: 100
 crashLoopBackOff: {maxContainerRestartPeriod: 2s}
 featureGates: {KubeletCrashLoopBackOffMax: true}
 YAML
-cat >$work/Corefile <<DNS
+cat >"$work"/Corefile <<DNS
 . {
     bind $address
     kubernetes cluster.local {
@@ -78,13 +80,13 @@ DNS
 
 # Kubernetes notices a lost node after 20 seconds instead of 50.
 start kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0 --node-monitor-grace-period 20s \
-    --service-account-private-key-file $work/key.pem --root-ca-file $work/cert.pem
+    --service-account-private-key-file "$work"/key.pem --root-ca-file "$work"/cert.pem
 start kube-scheduler --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0
-start coredns -conf $work/Corefile
+start coredns -conf "$work"/Corefile
 for number in $(seq "${NODES:-2}"); do "$here/node.sh" start "$number"; done
 # Volumes for servers, in the default class.
 for number in {1..8}; do
-    mkdir $work/volume-$number
+    mkdir "$work/volume-$number"
     cat <<YAML
 {apiVersion: v1, kind: PersistentVolume, metadata: {name: volume-$number}, spec: {
   storageClassName: local, capacity: {storage: 10Gi}, accessModes: [ReadWriteOnce], local: {path: $work/volume-$number},

@@ -55,7 +55,7 @@ async fn kubernetes_decides_who_reads() {
     for (context, command, wanted) in [
         ("view", "stat", "voting"),
         ("view", "edges --to svc/voting-svc", "web"),
-        ("view", "troubleshoot deploy/web deploy/voting", "exit"),
+        ("view", "troubleshoot deploy/web deploy/voting", "The call works."),
         ("view", "stat -n other", "other is no mirrored namespace in it that you may view"),
         ("view", tap, "Permission denied"),
         ("edit", tap, "/vote/cake"),

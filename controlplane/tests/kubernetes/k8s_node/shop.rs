@@ -127,7 +127,7 @@ pub(super) fn with_code(command: &str) -> String {
     format!("{command} 2>&1 && echo exit 0 || echo exit $?")
 }
 
-/// Starts a caller of the route that fails, and waits until `weft stat` and `weft top` show that.
+/// Starts a caller of the route that fails, and waits until `weft stat` and `weft tap` show that.
 pub(super) async fn a_failing_route_shows() {
     create("shop", &[caller("bot", "load http://web-svc/vote/doughnut")]).await;
     let start = std::time::Instant::now();
