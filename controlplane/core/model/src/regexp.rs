@@ -1,6 +1,7 @@
 //! Regular expressions from users. Errors have the texts of Go's `regexp` package, as in Consul.
 
 use regex::{Regex, RegexBuilder};
+use regex_syntax::hir::{Class, Hir, HirKind};
 
 /// The largest size of a compiled regular expression, in bytes. It stops expressions that would use much memory.
 const SIZE_MAX: usize = 1 << 20;
@@ -31,10 +32,44 @@ pub fn compile(text: &str) -> Result<Regex, String> {
     })
 }
 
+/// Whether [`compile`] certainly succeeds. That is much cheaper to tell: the class `\w` alone takes a millisecond to compile.
+pub(crate) fn is_small(text: &str) -> bool {
+    regex_syntax::parse(text).is_ok_and(|hir| size_bound(&hir) < SIZE_MAX)
+}
+
+/// An upper bound of the bytes of the automaton.
+fn size_bound(hir: &Hir) -> usize {
+    const STATE: usize = 64;
+    let states = match hir.kind() {
+        HirKind::Empty | HirKind::Look(_) => 0,
+        HirKind::Literal(literal) => literal.0.len(),
+        HirKind::Class(Class::Bytes(class)) => class.ranges().len(),
+        HirKind::Class(Class::Unicode(class)) => 32 + 4 * class.ranges().len(),
+        HirKind::Repetition(repeated) => {
+            let times = repeated.max.unwrap_or(repeated.min).max(1) as usize;
+            return size_bound(&repeated.sub).saturating_add(2 * STATE).saturating_mul(times);
+        }
+        HirKind::Capture(group) => return size_bound(&group.sub).saturating_add(2 * STATE),
+        HirKind::Concat(parts) | HirKind::Alternation(parts) => {
+            return parts.iter().map(size_bound).fold(2 * STATE, usize::saturating_add);
+        }
+    };
+    (states + 2) * STATE
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::compile;
+    use super::{compile, is_small};
+
+    #[test]
+    fn the_largest_expressions_that_count_as_small_compile() {
+        for part in [r"\w", ".", "[a-z]", r"\pL", "(ab|c)+", r"(?i:k)\b", r"[^\d]?", r"\S"] {
+            let repeated = |times: usize| format!("(?:{part}){{{times}}}");
+            let most = Vec::from_iter(1..20_000).partition_point(|times| is_small(&repeated(*times)));
+            assert!(most > 0 && compile(&repeated(most)).is_ok(), "{}", repeated(most));
+        }
+    }
 
     #[test]
     fn errors_have_gos_texts() {

@@ -1,6 +1,8 @@
 //! `api-gateway`: the listeners of an API gateway. Its routes are separate config entries, `http-route` and
 //! `tcp-route`.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::inline_certificate::validate_authorities;
@@ -114,10 +116,11 @@ impl Entry for ApiGateway {
         if self.listeners.is_empty() {
             faults.say("api gateway must have at least one listener");
         }
+        let mut backends = BTreeSet::new();
         for (position, backend) in self.tls_backends.iter().enumerate() {
             let place = format!("TLSBackends[{position}]");
             backend.validate(&place, faults);
-            if self.tls_backends[..position].iter().any(|earlier| earlier.name == backend.name) {
+            if !backends.insert(&backend.name) {
                 faults.add(format!("{place}.Name"), format!("{:?} is the name of an earlier backend", backend.name));
             }
         }

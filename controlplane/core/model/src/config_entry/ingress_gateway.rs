@@ -1,6 +1,8 @@
 //! `ingress-gateway`: the services that clients outside the mesh can call through an ingress gateway, and on which
 //! ports.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::Entry;
@@ -122,8 +124,9 @@ impl Entry for IngressGateway {
     fn validate(&self, faults: &mut Faults) {
         validate_name(&self.name, faults);
         self.tls.validate("TLS", faults);
+        let mut ports = BTreeSet::new();
         for (position, listener) in self.listeners.iter().enumerate() {
-            if self.listeners[..position].iter().any(|earlier| earlier.port == listener.port) {
+            if !ports.insert(listener.port) {
                 faults.say(format!("port {} declared on two listeners", listener.port));
             }
             if listener.port == 0 {
@@ -170,8 +173,9 @@ impl IngressListener {
                 "Multiple services per listener are only supported for L7 protocols, 'http', 'http2', and 'grpc' (listener on port {port})"
             ));
         }
-        for (position, service) in self.services.iter().enumerate() {
-            if self.services[..position].iter().any(|earlier| earlier.name == service.name) {
+        let mut names = BTreeSet::new();
+        for service in &self.services {
+            if !names.insert(&service.name) {
                 faults.say(format!(
                     "Service {:?} cannot be added multiple times (listener on port {port})",
                     service.name

@@ -1,6 +1,8 @@
 //! `RateLimits` of `service-defaults`: how many requests each instance of the service accepts. Consul Enterprise has
 //! `InstanceLevel`; the other fields are not part of Consul.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::header_fault;
@@ -102,22 +104,24 @@ impl RateLimits {
                 route.validate(&format!("{place}.Routes[{position}]"), faults);
             }
         }
+        let mut names = BTreeSet::new();
         for (position, caller) in self.callers.iter().enumerate() {
             let place = format!("RateLimits.Callers[{position}]");
             if caller.name.is_empty() || (caller.name != WILDCARD && caller.name.contains('*')) {
                 faults.add(format!("{place}.Name"), "must be the name of a service, or \"*\" for each caller");
             }
-            if self.callers[..position].iter().any(|earlier| earlier.name == caller.name) {
+            if !names.insert(&caller.name) {
                 faults.add(&place, format!("limits {:?} more than once", caller.name));
             }
             validate_rate(&place, caller.requests_per_second, caller.requests_max_burst, faults);
         }
+        let mut headers = BTreeSet::new();
         for (position, header) in self.headers.iter().enumerate() {
             let place = format!("RateLimits.Headers[{position}]");
             if header_fault(&header.name, "").is_some() {
                 faults.add(format!("{place}.Name"), format!("{:?} is not a valid header name", header.name));
             }
-            if self.headers[..position].iter().any(|earlier| earlier.name.eq_ignore_ascii_case(&header.name)) {
+            if !headers.insert(header.name.to_ascii_lowercase()) {
                 faults.add(&place, format!("limits {:?} more than once", header.name));
             }
             validate_rate(&place, header.requests_per_second, header.requests_max_burst, faults);

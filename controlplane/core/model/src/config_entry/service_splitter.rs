@@ -1,5 +1,7 @@
 //! `service-splitter`: divides the requests for a service among services and subsets by weight.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::Entry;
@@ -107,6 +109,7 @@ impl Entry for ServiceSplitter {
             faults.say("no splits configured");
             return;
         }
+        let mut plain = BTreeSet::new();
         for (position, split) in self.splits.iter().enumerate() {
             let place = format!("Splits[{position}]");
             if !(0.0..=100.0).contains(&split.weight) {
@@ -120,16 +123,13 @@ impl Entry for ServiceSplitter {
                     headers.validate(&format!("{place}.{field}"), faults);
                 }
             }
-            let of = |split: &Split| if split.service.is_empty() { self.name.clone() } else { split.service.clone() };
-            let same = |other: &Split| of(other) == of(split) && other.service_subset == split.service_subset;
+            let service = if split.service.is_empty() { &self.name } else { &split.service };
             // Splits with the same destination can differ in their headers.
-            let is_plain = |split: &Split| split.request_headers.is_none() && split.response_headers.is_none();
-            if is_plain(split) && self.splits[..position].iter().any(|other| is_plain(other) && same(other)) {
+            let is_plain = split.request_headers.is_none() && split.response_headers.is_none();
+            if is_plain && !plain.insert((service, &split.service_subset)) {
                 faults.say(format!(
                     "split destination occurs more than once: service={:?}, subset={:?}, namespace={:?}",
-                    of(split),
-                    split.service_subset,
-                    split.namespace
+                    service, split.service_subset, split.namespace
                 ));
             }
         }

@@ -1,5 +1,7 @@
 //! `terminating-gateway`: the services outside the mesh that the mesh can call through a terminating gateway.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::Entry;
@@ -38,11 +40,12 @@ pub struct LinkedService {
 impl Entry for TerminatingGateway {
     fn validate(&self, faults: &mut Faults) {
         validate_name(&self.name, faults);
-        for (position, service) in self.services.iter().enumerate() {
+        let mut names = BTreeSet::new();
+        for service in &self.services {
             if service.name.is_empty() {
                 faults.say("Service name cannot be blank.");
             }
-            if self.services[..position].iter().any(|earlier| earlier.name == service.name) {
+            if !names.insert(&service.name) {
                 faults.say(format!("Service {:?} was specified more than once within a namespace", service.name));
             }
             // A CA file without a client certificate and key is valid: it means TLS without client authentication.

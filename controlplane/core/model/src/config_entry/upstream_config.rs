@@ -1,5 +1,6 @@
 //! `UpstreamConfig` of `service-defaults`: settings for the upstreams of a service.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -174,15 +175,13 @@ impl UpstreamConfig {
     /// Checks the settings for upstreams, and adds their errors to `faults`, with paths that begin with
     /// `UpstreamConfig`.
     pub(super) fn validate(&self, faults: &mut Faults) {
+        let mut named = BTreeSet::new();
         for (position, upstream) in self.overrides.iter().enumerate() {
             let path = format!("UpstreamConfig.Overrides[{position}]");
             if upstream.name.is_empty() {
                 faults.add(format!("{path}.Name"), "is required");
             }
-            if self.overrides[..position]
-                .iter()
-                .any(|earlier| earlier.name == upstream.name && earlier.peer == upstream.peer)
-            {
+            if !named.insert((&upstream.name, &upstream.peer)) {
                 faults.add(&path, format!("defines {:?} more than once", upstream.name));
             }
             upstream.validate(&path, faults);

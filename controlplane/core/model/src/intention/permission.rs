@@ -164,7 +164,9 @@ fn validate_regex(place: &str, pattern: &str, faults: &mut Faults) {
     const LONGEST: usize = 1024;
     if pattern.len() > LONGEST {
         faults.add(place, format!("is longer than {LONGEST} bytes"));
-    } else if let Err(error) = Regex::new(pattern) {
+    } else if !crate::regexp::is_small(pattern)
+        && let Err(error) = Regex::new(pattern)
+    {
         let reason = error.to_string();
         faults.add(
             place,
