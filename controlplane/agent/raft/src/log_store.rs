@@ -166,6 +166,10 @@ impl LogStore {
 
     /// Completes the queued writes to the log and ends its writer. The database closes with the last handle.
     pub(crate) async fn close(self) -> io::Result<()> {
+        if let Some(committed) = self.committed().filter(|_| !self.inner.progress.space.is_full()) {
+            // A writer that has ended fails the next job too.
+            drop(self.inner.queue.submit(Job::Committed(committed)).await);
+        }
         match self.inner.queue.complete(Job::Stop).await {
             // The writer has given up writes that found no space. None of them was acknowledged.
             Err(_) if self.inner.progress.space.is_full() => {}
@@ -221,11 +225,15 @@ impl RaftLogStorage<Types> for LogStore {
         Ok(())
     }
 
-    /// Does not wait until the commit index is on the disk: after a restart an older one is still correct,
-    /// and only has to catch up.
+    /// Does not wait until the commit index is on the disk: after a restart an older one is still correct, and only has to
+    /// catch up. While further entries wait for their commit, the index is written with the next entries.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        self.inner.cache.lock().committed = committed;
-        match committed {
+        let is_last = {
+            let mut cache = self.inner.cache.lock();
+            cache.committed = committed;
+            committed >= cache.last
+        };
+        match committed.filter(|_| is_last) {
             Some(committed) => self.inner.queue.submit(Job::Committed(committed)).await,
             None => Ok(()),
         }
@@ -241,8 +249,13 @@ impl RaftLogStorage<Types> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        self.inner.cache.lock().append(&entries);
-        self.inner.queue.submit(Job::Append { entries, done: callback }).await
+        let committed = {
+            let mut cache = self.inner.cache.lock();
+            let committed = cache.committed.filter(|_| cache.committed < cache.last);
+            cache.append(&entries);
+            committed
+        };
+        self.inner.queue.submit(Job::Append { entries, committed, done: callback }).await
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {

@@ -30,8 +30,7 @@ use crate::core::Core;
 const BATCHES: usize = 8;
 const BATCH_MAX: usize = 512;
 
-/// With so many unanswered batches, further proposals gather until one is answered, for at most this time.
-const EAGER_BATCHES: usize = 2;
+/// A further batch waits until it has as many proposals as the unanswered ones together, for at most this time.
 const GATHER_MAX: Duration = Duration::from_millis(5);
 
 /// Sends the proposals of the store to the leader in batches, until every store is dropped or Raft is shut down. Batches
@@ -40,34 +39,46 @@ pub(crate) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<Proposal>) {
     let mut batches = JoinSet::new();
     let mut gathered = Vec::new();
     let allocator = RequestIdAllocator::new();
-    let mut gathered_at = Instant::now();
+    let (mut unanswered, mut due) = (0, Instant::now());
     loop {
-        let is_gathering = batches.len() >= EAGER_BATCHES && queue.len() < BATCH_MAX && Instant::now() < gathered_at;
+        let (has_room, missing) = (batches.len() < BATCHES, BATCH_MAX - gathered.len());
+        let is_waiting = has_room && !gathered.is_empty();
+        if is_waiting && (gathered.len() >= BATCH_MAX.min(unanswered) || Instant::now() >= due) {
+            let mut proposals = gathered.drain(..);
+            while proposals.len() > 0 {
+                let before = proposals.len();
+                let batch = ProposalBatch::new(&mut proposals, &allocator);
+                let size = before - proposals.len();
+                unanswered += size;
+                // The batch of proposals is sent here and not in the task that waits for its results, so that
+                // proposals keep their order.
+                let sent = batch.send(&core).await;
+                let core = Arc::clone(&core);
+                batches.spawn(async move {
+                    sent.finish(&core).await;
+                    size
+                });
+            }
+            continue;
+        }
         tokio::select! {
             biased;
             () = core.stop.cancelled() => break,
-            // Removes the tasks of answered batches.
-            Some(_) = batches.join_next() => {}
-            () = sleep_until(gathered_at), if is_gathering => {}
-            count = queue.recv_many(&mut gathered, BATCH_MAX), if !is_gathering && batches.len() < BATCHES => {
+            Some(size) = batches.join_next() => unanswered -= size.unwrap_or(0),
+            count = queue.recv_many(&mut gathered, missing), if missing > 0 => {
                 if count == 0 {
                     break;
                 }
-                gathered_at = Instant::now() + GATHER_MAX;
-                let mut proposals = gathered.drain(..);
-                while proposals.len() > 0 {
-                    let batch = ProposalBatch::new(&mut proposals, &allocator);
-                    // The batch of proposals is sent here and not in the task that waits for its results, so that
-                    // proposals keep their order.
-                    let sent = batch.send(&core).await;
-                    let core = Arc::clone(&core);
-                    weft_tasks::spawn_in(&mut batches, async move { sent.finish(&core).await });
+                if count == gathered.len() {
+                    due = Instant::now() + GATHER_MAX;
                 }
             }
+            () = sleep_until(due), if is_waiting => {}
         }
     }
     queue.close();
-    while let Some(proposal) = queue.recv().await {
+    while queue.recv_many(&mut gathered, BATCH_MAX).await > 0 {}
+    for proposal in gathered {
         drop(proposal.reply.send(Err(ProposeError::ShuttingDown)));
     }
     while batches.join_next().await.is_some() {}

@@ -79,8 +79,11 @@ impl WriteGroup {
 
     pub(super) fn add(&mut self, job: Job, delayed: &mut DelayedWrites) -> io::Result<()> {
         match job {
-            Job::Append { entries, done } => {
+            Job::Append { entries, committed, done } => {
                 failpoint::hit("log.append");
+                if let Some(committed) = committed {
+                    self.add(Job::Committed(committed), delayed)?;
+                }
                 for entry in &entries {
                     self.batch.add(RecordChange::Entry(entry.log_id.index, codec::encode_entry(entry)?));
                     self.last = Some(entry.log_id);

@@ -33,7 +33,7 @@ const PAUSES_MAX: u32 = 16;
 pub(super) type Done = oneshot::Sender<()>;
 
 pub(super) enum Job {
-    Append { entries: Vec<Entry>, done: IOFlushed<Types> },
+    Append { entries: Vec<Entry>, committed: Option<LogId>, done: IOFlushed<Types> },
     Vote { vote: Vote, done: Done },
     Committed(LogId),
     Truncate { after: Option<LogId>, done: Done },

@@ -17,7 +17,9 @@ async fn queued_appends_share_one_sync() {
     for index in 0..200 {
         let (done, wait) = Types::oneshot();
         waits.push(wait);
-        jobs.send(Job::Append { entries: vec![entry(1, index)], done: IOFlushed::signal(done) }).await.unwrap();
+        jobs.send(Job::Append { committed: None, entries: vec![entry(1, index)], done: IOFlushed::signal(done) })
+            .await
+            .unwrap();
     }
     let cache = Arc::new(Mutex::new(LogCache::new(Recovered::default())));
     let progress = Arc::new(Progress::default());
