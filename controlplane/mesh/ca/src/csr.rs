@@ -52,6 +52,12 @@ pub struct CheckedCsr {
 }
 
 impl CheckedCsr {
+    /// The request of a signer that holds the private key itself, and so needs no proof of possession.
+    #[must_use]
+    pub fn of_own_key(key: &CaKey, grant: Grant) -> Self {
+        Self { public_key: key.public_key(), grant }
+    }
+
     /// The names that the certificate signed for this CSR will carry.
     #[must_use]
     pub fn grant(&self) -> &Grant {

@@ -16,7 +16,7 @@ use weft_state::{StateView, Store};
 
 use super::current_ca;
 use super::holder::LeafKey;
-use super::issue::identity;
+use super::issue::{LastSigner, identity};
 use super::leaf_files::LeafFiles;
 use super::leaf_renewal::{LeafRenewal, LeafState};
 use super::rate_limit::{CsrLimit, RateLimiter};
@@ -61,6 +61,7 @@ pub(super) struct Leaves {
     pub(super) disk: Option<LeafFiles>,
     /// The keys that encrypt the CA's private keys.
     pub(super) keys: Keyring,
+    pub(super) signer: LastSigner,
     pub(super) rate_limiter: RateLimiter,
     /// Counts the leaves that were issued for CSRs: each of them holds a reference to this.
     pub(super) requested: Arc<()>,
@@ -83,7 +84,16 @@ impl Leaves {
     ) -> Arc<Self> {
         let disk = data_dir.map(LeafFiles::new);
         let (rate_limiter, requested, managed) = (RateLimiter::default(), Arc::default(), Mutex::default());
-        Arc::new(Self { store, datacenter, disk, keys, rate_limiter, requested, managed })
+        Arc::new(Self {
+            store,
+            datacenter,
+            disk,
+            keys,
+            signer: LastSigner::default(),
+            rate_limiter,
+            requested,
+            managed,
+        })
     }
 
     /// The current leaf certificate of a service, or why it could not be issued. Never one that is not valid.
