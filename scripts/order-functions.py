@@ -1,0 +1,135 @@
+#!/usr/bin/env python3
+"""Writes controlplane/cli/sidecar.ld, which puts the functions that a sidecar runs next to each other in the binary.
+
+usage: order-functions.py        needs valgrind, and builds the optimized binary
+
+Linux maps 64 KiB around each page of code that a process touches. A sidecar runs a tenth of the code, which is otherwise
+spread over most of the binary. A function that the list lacks costs only memory.
+"""
+
+import bisect
+import itertools
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from collections import defaultdict
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+API, UPSTREAMS = "127.0.0.1:18500", {"http": 19191, "tcp": 19192}
+# One pattern stands for all sections with a prefix, if those that a sidecar does not run have at most so many bytes.
+UNUSED_MAX = 600
+HASH = re.compile(r"17h[0-9a-f]{16}E.*")
+SECTION = re.compile(r"\s*([0-9a-f]+)\s+[0-9a-f]+\s+([0-9a-f]+)\s+\d+\s+(\S+):\((\.text[^)]*)\)$")
+
+
+def link(folder: Path) -> None:
+    """Links the binary with its symbols, without folding equal functions, and with a map of its sections."""
+    options = f"--icf=none,--no-demangle,-Map={folder}/map"
+    driver = folder / "cc"
+    driver.write_text(
+        f'#!/bin/bash\n{shutil.which("cc")} "$@" || exit\n[[ $* = *deps/weft-* ]] || exit 0\n'
+        f'{shutil.which("cc")} "${{@/--strip-all/--gc-sections}}" -Wl,{options} -o {folder}/weft\n'
+    )
+    driver.chmod(0o755)
+    (ROOT / "controlplane/cli/src/main.rs").touch()
+    environment = os.environ | {"PATH": f"{folder}:{os.environ['PATH']}"}
+    subprocess.run([ROOT / "scripts/build-optimized.sh", "weft"], env=environment, check=True)
+
+
+def request(url: str, body: object = None) -> None:
+    """Repeats a request until it succeeds, for at most a minute."""
+    data = None if body is None else json.dumps(body).encode()
+    for _ in range(300):
+        try:
+            with urllib.request.urlopen(urllib.request.Request(url, data, method="PUT" if data else "GET"), timeout=20):
+                return
+        except OSError:
+            time.sleep(0.2)
+    sys.exit(f"{url} does not answer")
+
+
+def run_sidecars(folder: Path) -> set[str]:
+    """The functions of two sidecars that call each other, with the agent as their application."""
+    ports = "--http-port 18500 --grpc-port 18502 --dns-port 18600 --server-port 18300"
+    quiet = subprocess.DEVNULL
+    processes = [subprocess.Popen([folder / "weft", "agent", "--dev", *ports.split()], stdout=quiet, stderr=quiet)]
+    try:
+        for number, (name, other) in enumerate(itertools.permutations(UPSTREAMS)):
+            request(f"http://{API}/v1/config", {"Kind": "service-defaults", "Name": name, "Protocol": name})
+            proxy = {"Upstreams": [{"DestinationName": other, "LocalBindPort": UPSTREAMS[other]}]}
+            sidecar = {"Proxy": proxy, "Checks": [{"TTL": "1h", "Status": "passing"}]}
+            service = {"Name": name, "Port": 18500, "Connect": {"SidecarService": sidecar}}
+            request(f"http://{API}/v1/agent/service/register", service)
+            profiler = f"valgrind -q --tool=callgrind --demangle=no --callgrind-out-file={folder}/{name}.out"
+            command = f"connect proxy --sidecar-for {name} --http-addr {API} --admin-bind 127.0.0.1:1900{number}"
+            words = [*profiler.split(), str(folder / "weft"), *command.split(), "--state-dir", str(folder / name)]
+            processes.append(subprocess.Popen(words, stdout=quiet, stderr=quiet))
+        # The calls last for longer than the interval of reports.
+        for port in [*UPSTREAMS.values()] * 7:
+            request(f"http://127.0.0.1:{port}/v1/status/leader")
+            time.sleep(0.5)
+        for number in range(len(UPSTREAMS)):
+            request(f"http://127.0.0.1:1900{number}/stats/prometheus")
+    finally:
+        for process in reversed(processes):
+            process.terminate()
+            process.wait()
+    profile = "".join(path.read_text() for path in folder.glob("*.out"))
+    return set(re.findall(r"^c?fn=\(\d+\) ([^'\n]+)", profile, re.MULTILINE))
+
+
+def prefixes(used: set[str], unused: list[tuple[str, int]]) -> list[str]:
+    """Patterns for the used sections of one library."""
+    unused.sort()
+    names, sums = [name for name, _ in unused], [0, *itertools.accumulate(size for _, size in unused)]
+
+    def pattern(name: str) -> str:
+        for length in range(len(".text."), len(name)):
+            first, end = (bisect.bisect_left(names, name[:length] + tail) for tail in ("", "\x7f"))
+            if sums[end] - sums[first] <= UNUSED_MAX:
+                return f"{name[:length]}*"
+        return f"{name}*" if name.endswith("17h") else name
+
+    return sorted({pattern(name) for name in used})
+
+
+def patterns(folder: Path, functions: set[str]) -> list[str]:
+    """The input section descriptions that cover these functions."""
+    symbols = subprocess.run(["nm", folder / "weft"], capture_output=True, text=True, check=True).stdout
+    rows = (line.split() for line in symbols.splitlines())
+    run = sorted(int(row[0], 16) for row in rows if len(row) == 3 and row[2] in functions)
+    used: dict[str, set[str]] = defaultdict(set)
+    unused: dict[str, list[tuple[str, int]]] = defaultdict(list)
+    for match in filter(None, map(SECTION.match, (folder / "map").read_text().splitlines())):
+        start, size, file, name = int(match[1], 16), int(match[2], 16), match[3], HASH.sub("17h", match[4])
+        # Objects from C and assembly may have one section for all functions. File names have hashes.
+        is_whole = name in (".text", ".text.unlikely") and not file.endswith(".rcgu.o)")
+        member = re.sub(r".*[(/](?:[0-9a-f]{16}-)?|\)$", "", file)
+        library = re.sub(r"(?<=-)[0-9a-f]{16}.*|\(.*", "", file.split("(")[0].rsplit("/", 1)[-1])
+        files = f"*{member}" if is_whole else f"*/{library}*"
+        if bisect.bisect_left(run, start) == bisect.bisect_left(run, start + size):
+            unused[files].append((name, size))
+        else:
+            used[files].add(name)
+    lists = {files: " ".join(prefixes(used[files], unused[files])) for files in sorted(used)}
+    return [f"{files}({sections})" for files, sections in lists.items()]
+
+
+def main() -> None:
+    with tempfile.TemporaryDirectory() as temporary:
+        folder = Path(temporary)
+        link(folder)
+        lines = patterns(folder, run_sidecars(folder))
+    head = ["/* Generated by scripts/order-functions.py. */", "SECTIONS { .text.sidecar : {"]
+    (ROOT / "controlplane/cli/sidecar.ld").write_text("\n".join([*head, *lines, "} } INSERT BEFORE .text;", ""]))
+
+
+if __name__ == "__main__":
+    main()
