@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use weft_host::pool::Queue;
-use weft_mesh::{Notice, Written, review, review_on_client};
+use weft_mesh::{Notice, Written, effective, review, review_on_client};
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Service, ServiceKind};
 use weft_model::config_entry::{Invariant, Kind};
@@ -12,7 +12,7 @@ use weft_model::txn::{CatalogVerb, ConfigOp, TxnOp};
 use weft_model::{Command, NodeName, Reply, ServiceName};
 use weft_ordered::CollectOrdered as _;
 use weft_policy::prove::unknown_names;
-use weft_state::{Rows, State, StateView};
+use weft_state::{State, StateView};
 
 use crate::access;
 use crate::call::Call;
@@ -97,10 +97,12 @@ fn operation(op: &TxnOp) -> Option<Written> {
 pub(crate) fn queue(call: &Call, written: &[Written]) -> Option<Queue> {
     let [Written::Instance { node, id }] = written else { return Some(Queue::Notices) };
     let state = call.host.store.current();
-    let service = StateView::untracked(&state).own_service(node, id)?.value;
+    let view = StateView::untracked(&state);
+    let service = view.own_service(node, id)?.value;
     let is_large = service.kind.is_gateway()
         || service.proxy.as_ref().is_some_and(|proxy| proxy.upstreams.len() > FEW_UPSTREAMS)
-        || Queue::of_list(&state, Rows::OnNode(node.as_str())).is_some();
+        // Exposed checks get ports that no other instance of the node has.
+        || effective::proxy(&view, &service).expose.checks;
     is_large.then_some(Queue::Notices)
 }
 

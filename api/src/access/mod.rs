@@ -92,6 +92,7 @@ fn is_for_proxies(route: &Route, call: &Call) -> bool {
             "/v1/acl/token/self"
             | "/v1/agent/self"
             | "/v1/agent/xds"
+            | "/v1/weft/report-interval"
             | "/v1/agent/services"
             | "/v1/agent/service/{service_id}"
             | "/v1/catalog/node-services/{node}" => true,

@@ -44,7 +44,7 @@ pub(crate) fn rule(route: &Route, call: &Call) -> Rule {
         Access::ServiceWrite if route.path == "/v1/agent/connect/ca/leaf/{service}" => {
             Rule::Permission(service(&call.rest, Write))
         }
-        Access::ServiceWrite if route.path == "/v1/agent/xds" => {
+        Access::ServiceWrite if matches!(route.path, "/v1/agent/xds" | "/v1/weft/report-interval") => {
             Rule::Permission(Permission::Any(NamedResource::Service, Write))
         }
         Access::Own

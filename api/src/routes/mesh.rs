@@ -35,6 +35,9 @@ pub(super) const ROUTES: &[Route] = &[
         .params(&[super::NEEDS])
         .answers("Anything")
         .about("List all services, and the calls that upstreams and intentions declare, each with its decision"),
+    Route::look("/v1/weft/report-interval", ServiceWrite, FullNames, proxies::report_interval)
+        .answers("Anything")
+        .about("Show the interval of reports that the size of the mesh needs; needs service:write for any service"),
     Route::act(Get, "/v1/weft/proxies", ServiceRead, FullNames, task!(proxies::proxies))
         .scans_all(Rows::Mesh)
         .params(&[

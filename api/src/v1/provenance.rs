@@ -28,7 +28,10 @@ pub(super) fn in_force(
         instances.iter().map(|instance| (id(instance), None)).collect_ordered();
     let (server, service) = (Arc::clone(server), service.clone());
     async move {
-        let (servers, streams) = server.proxies.streams(StreamsQuery { index, records: false }).await;
+        let (servers, streams) = server
+            .proxies
+            .streams(StreamsQuery { index, records: false, services: Some(weft_ordered::btree_set([service.clone()])) })
+            .await;
         for stream in streams {
             if let Some(known) = proxies.get_mut(&(stream.node, stream.id)) {
                 *known = Some(known.unwrap_or(true) && stream.in_force);

@@ -17,7 +17,7 @@ use weft_mesh::plan::{self, ListenerForm, PlannedUpstream};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::catalog::Service;
 use weft_model::{NodeName, ServiceName, rfc3339};
-use weft_ordered::CollectOrdered as _;
+use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_policy::observed::proxies::{AllProxies, ProxyResources, ProxyRow, SyncState, UpstreamRow};
 use weft_state::{State, StateView};
 
@@ -26,6 +26,7 @@ use super::stream;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::wire::agent::ReportInterval;
 use crate::{access, options};
 
 const OPERATOR: Permission = Permission::Global(GlobalResource::Operator, AccessLevel::Read);
@@ -41,19 +42,21 @@ pub(crate) async fn proxies(call: Call) -> Outcome {
         call.require(&state, &OPERATOR)?;
     }
     let index = options::index(&call.query)?;
-    all(&call, state, index, records).await.map(Answer::json)
+    let services =
+        Some(call.query.text("service")).filter(|name| !name.is_empty()).map(|name| btree_set([name.into()]));
+    all(&call, state, StreamsQuery { index, records, services }).await.map(Answer::json)
 }
 
-/// The registered proxies, and whether they enforce the change with an index; 0 is the newest one.
-pub(super) async fn all(call: &Call, state: Arc<State>, index: u64, records: bool) -> Result<AllProxies, ApiError> {
-    let revision = match index {
+/// The registered proxies, and whether they enforce the change with the index of the query; 0 is the newest one.
+pub(super) async fn all(call: &Call, state: Arc<State>, query: StreamsQuery) -> Result<AllProxies, ApiError> {
+    let revision = match query.index {
         0 => stream::configuration().map(|topic| state.touched_at(&topic)).max().unwrap_or_default(),
         index => index,
     };
-    let mut proxies = registered(call, &StateView::new(&state))?;
+    let mut proxies = registered(call, &StateView::untracked(&state), query.services.as_ref())?;
     let other_datacenters = state.other_members();
     drop(state);
-    let (servers, streams) = call.host.server()?.proxies.streams(StreamsQuery { index: revision, records }).await;
+    let (servers, streams) = call.host.server()?.proxies.streams(StreamsQuery { index: revision, ..query }).await;
     let mut by_proxy = BTreeMap::<_, Vec<_>>::new();
     for stream in streams {
         by_proxy.entry((stream.node.clone(), stream.id.clone())).or_default().push(stream);
@@ -65,8 +68,17 @@ pub(super) async fn all(call: &Call, state: Arc<State>, index: u64, records: boo
     Ok(AllProxies { servers, revision, in_force, total: proxies.len(), proxies, other_datacenters })
 }
 
+/// The interval of reports for an Envoy that starts now without one of its own.
+pub(crate) fn report_interval(_: &Call, view: &StateView<'_>) -> Outcome {
+    Ok(Answer::json(ReportInterval { interval_ms: weft_mesh::report_interval::chosen(view) }))
+}
+
 /// The sidecars and gateways in the catalog, as if none had a stream.
-fn registered(call: &Call, view: &StateView<'_>) -> Result<Vec<ProxyRow>, ApiError> {
+fn registered(
+    call: &Call,
+    view: &StateView<'_>,
+    services: Option<&BTreeSet<ServiceName>>,
+) -> Result<Vec<ProxyRow>, ApiError> {
     let (acl_filter, wanted) = (call.acl_filter(view.state())?, call.query.text("service"));
     let reads_all = acl_filter.allows(&OPERATOR);
     let row = |node: &NodeName, proxy: &Service| {
@@ -86,12 +98,7 @@ fn registered(call: &Call, view: &StateView<'_>) -> Result<Vec<ProxyRow>, ApiErr
             ..ProxyRow::default()
         })
     };
-    let mut rows = Vec::new();
-    for node in view.nodes() {
-        let name = &node.value.name;
-        rows.extend(view.node_services(name).iter().filter_map(|service| row(name, &service.value)));
-    }
-    Ok(rows)
+    Ok(view.proxies_of(services).into_iter().filter_map(|(node, proxy)| row(node, proxy)).collect())
 }
 
 /// Adds the streams of a proxy. It has two during a restart or a change of servers: then the worse one counts.

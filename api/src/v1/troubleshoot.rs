@@ -188,7 +188,10 @@ impl Inquiry {
             (btree_set(case.callers().iter().map(diagnosis::id)), btree_set(sidecars), Vec::from_iter(remote))
         })?;
         let answers = join_all(remote.iter().map(|target| self.ask_datacenter(way, target))).await;
-        let streams = proxies::all(call, Arc::clone(&way.state), 0, false).await?;
+        let targets = way.explanation.legs().flat_map(|leg| &leg.targets).map(|(target, _)| &target.service);
+        let services = Some(targets.chain([&asked.from, &asked.to]).cloned().collect_ordered());
+        let on_the_way = weft_host::StreamsQuery { services, ..Default::default() };
+        let streams = proxies::all(call, Arc::clone(&way.state), on_the_way).await?;
         let (mut connected, mut resources) = (Vec::new(), None);
         for row in streams.proxies.iter().filter(|row| !row.state.is(SyncState::Away)) {
             let id = ProxyId { node: row.node.clone(), id: row.id.clone() };

@@ -33,6 +33,14 @@ pub struct SelfRow {
     pub(crate) xds: XdsRow,
 }
 
+/// The response of `/v1/weft/report-interval`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ReportInterval {
+    /// `None`: the proxies keep their default.
+    pub interval_ms: Option<u64>,
+}
+
 /// The response of `/v1/agent/xds`. That of `/v1/agent/self` has the same fields among others.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

@@ -34,6 +34,31 @@ async fn envoy_asks_for_its_destinations() {
 }
 
 #[tokio::test]
+async fn a_running_envoy_keeps_its_connections_until_it_restarts_and_then_asks() {
+    if !in_own_network() {
+        return;
+    }
+    let (mut mesh, _) = first_calls(OwnProxy::Neither).await;
+    let set = async |agent: &Agent, mode: &str| {
+        let entry =
+            json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "transparent_destinations": mode } });
+        agent.put("/v1/config?enforced", &entry).await;
+    };
+    set(&mesh.agent, "all").await;
+    let (mut open, all) = (greeted(DB, b'm').await, mesh.held("").await);
+    let listeners = async |web: &Sidecar| web.stats("listener_manager.listener_(added|modified|removed)").await;
+    let before = listeners(&mesh.web).await;
+    set(&mesh.agent, "on_demand_after_restart").await;
+    echoes(&mut open).await;
+    assert_eq!((listeners(&mesh.web).await, mesh.held("").await), (before, all));
+
+    mesh.web.kill();
+    mesh.web = OwnProxy::Neither.sidecar_for(&mesh.scratch, &mesh.agent, "web").await;
+    mesh.until_held("db", 0).await;
+    greeted(DB, b'm').await;
+}
+
+#[tokio::test]
 async fn wefts_proxy_asks_for_its_destinations_and_forgets_them() {
     if !in_own_network() {
         return;

@@ -261,7 +261,7 @@ pub(crate) async fn local(call: Call) -> Outcome {
 async fn here(call: &Call) -> Result<LocalCertificates, ApiError> {
     let state = call.caught_up().await?;
     let (view, query) =
-        (StateView::untracked(&state), StreamsQuery { index: state.touched_at(&Topic::Ca), records: false });
+        (StateView::untracked(&state), StreamsQuery { index: state.touched_at(&Topic::Ca), ..StreamsQuery::default() });
     let (servers, streams) = call.host.server()?.proxies.streams(query).await;
     let mut by_proxy = BTreeMap::<_, Vec<_>>::new();
     streams.iter().for_each(|stream| by_proxy.entry((&stream.node, &stream.id)).or_default().push(stream));

@@ -61,12 +61,15 @@ pub struct ServiceImpact {
 pub struct PlanRefused;
 
 /// What to report about each xDS stream.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct StreamsQuery {
     /// The Raft index of the change for [`ProxyStream::in_force`].
     pub index: u64,
     /// Whether to fill [`ProxyStream::record`].
     pub records: bool,
+    /// The answer may omit the sidecars of other services. Servers of earlier versions report all streams.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub services: Option<BTreeSet<ServiceName>>,
 }
 
 /// The xDS stream of a proxy.

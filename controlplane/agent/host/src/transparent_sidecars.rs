@@ -21,15 +21,12 @@ impl TransparentSidecars {
         if !self.0.load(Ordering::Relaxed) {
             return sidecars.for_each(transparent::remove_defaults);
         }
-        let (neighbours, has_ipv6) =
-            (view.node_services(&registration.node.name), UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok());
+        let has_ipv6 = UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
         for sidecar in sidecars {
-            let others = neighbours.iter().map(|other| &*other.value).filter(|other| other.id != sidecar.id);
-            let all = others
-                .chain([&*sidecar])
-                .flat_map(|other| other.port_numbers().chain(listeners::possible_ports(other)));
-            let used = Vec::from_iter(all);
-            transparent::add_defaults(sidecar, has_ipv6, &|port| used.contains(&port));
+            let own = Vec::from_iter(sidecar.port_numbers().chain(listeners::possible_ports(sidecar)));
+            let (node, id) = (&registration.node.name, sidecar.id.clone());
+            let is_used = |port| own.contains(&port) || view.users_of_port(node, port).any(|other| other.id != id);
+            transparent::add_defaults(sidecar, has_ipv6, &is_used);
         }
     }
 }

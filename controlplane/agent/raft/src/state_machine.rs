@@ -17,7 +17,7 @@ use weft_model::failpoint;
 use weft_model::feature::LEVEL;
 use weft_model::mutant::{Mutant, active};
 use weft_model::{Command, Envelope};
-use weft_state::{Applied, Changes, State, Store, apply, rows};
+use weft_state::{Applied, Changes, State, Store, apply, apply_in_place, rows};
 
 use crate::blocking::{blocking, in_place};
 use crate::disk::is_no_space;
@@ -75,17 +75,19 @@ impl StateMachine {
             }
             EntryPayload::Normal(request) => {
                 let (index, envelope) = (entry.log_id.index, request.envelope()?);
-                let outcome = match matches!(envelope.command, Command::RestoreCommit { .. }) {
-                    true => in_place(|| apply_command(&self.state, index, &envelope))?,
-                    false => apply_command(&self.state, index, &envelope)?,
+                // Only the first entry since the state was published copies it.
+                let state = Arc::make_mut(&mut self.state);
+                let (reply, changed) = match matches!(envelope.command, Command::RestoreCommit { .. }) {
+                    true => in_place(|| apply_in_place(state, index, &envelope)),
+                    false => apply_in_place(state, index, &envelope),
                 };
-                self.state = Arc::new(outcome.state);
+                check_level(state)?;
                 self.check(index, &envelope.command);
-                if outcome.reply.is_ok() {
+                if reply.is_ok() {
                     log_author(index, &envelope);
                 }
-                changes.extend(outcome.changed);
-                Some(outcome.reply)
+                changes.extend(changed);
+                Some(reply)
             }
         };
         self.applied = Some(entry.log_id);
@@ -208,13 +210,17 @@ impl RaftStateMachine<Types> for StateMachine {
 /// Applies a committed command. Fails if the command raises the feature level above that of this version.
 pub(crate) fn apply_command(state: &State, index: u64, envelope: &Envelope) -> io::Result<Applied> {
     let outcome = apply(state, index, envelope);
-    let level = outcome.state.level();
+    check_level(&outcome.state).map(|()| outcome)
+}
+
+fn check_level(state: &State) -> io::Result<()> {
+    let level = state.level();
     if level > LEVEL {
         return Err(io::Error::other(format!(
             "the cluster has feature level {level}, but this version of weft supports only {LEVEL}: upgrade this server"
         )));
     }
-    Ok(outcome)
+    Ok(())
 }
 
 /// Writes a line to the audit log if the log entry has an author. After a restart, the entries since the last raft

@@ -11,6 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
 use tonic::transport::server::Connected as _;
 use weft_http::{Handler, Server, Stream};
+use weft_xds::ads::Backlog;
 
 use crate::listener_tls::{self, TlsListener};
 
@@ -22,11 +23,11 @@ pub(crate) async fn serve_on(
     runtime: Handle,
     listener: TcpListener,
     tls_listener: Option<Arc<TlsListener>>,
-    routes: Routes,
+    (routes, backlog): (Routes, Backlog),
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
     let listener = listener.into_std()?;
-    let serving = async { serve(TcpListener::from_std(listener)?, tls_listener, routes, stop).await };
+    let serving = async { serve(TcpListener::from_std(listener)?, tls_listener, (routes, backlog), stop).await };
     AbortOnDropHandle::new(runtime.spawn(serving)).await?
 }
 
@@ -34,14 +35,14 @@ pub(crate) async fn serve_on(
 async fn serve(
     listener: TcpListener,
     tls_listener: Option<Arc<TlsListener>>,
-    routes: Routes,
+    (routes, backlog): (Routes, Backlog),
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
     let mut builder = weft_http::grpc_builder();
     builder.http2().keep_alive_interval(KEEPALIVE.0).keep_alive_timeout(KEEPALIVE.1);
     let (mut server, routes) = (Server::new(builder, Duration::MAX), routes.prepare());
     let mut connections = match tls_listener {
-        Some(tls_listener) => listener_tls::incoming(listener, tls_listener)
+        Some(tls_listener) => listener_tls::incoming(listener, tls_listener, backlog)
             .map(|stream| (stream.get_ref().0.connect_info(), Box::new(stream) as Stream))
             .boxed(),
         None => without_tls(listener).map(|stream| (stream.connect_info(), Box::new(stream) as Stream)).boxed(),

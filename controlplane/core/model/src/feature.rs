@@ -124,6 +124,9 @@ pub const SPELLINGS: u32 = VERSION_0_3;
 /// later one, that timeout ends when the response begins.
 pub const LONG_RESPONSES: u32 = VERSION_0_3;
 
+/// In a cluster that was created with this feature level or a later one, the servers choose the interval of reports.
+pub const CHOSEN_REPORT_INTERVAL: u32 = VERSION_0_3;
+
 /// In a cluster that was created with this feature level or a later one, sidecars do not connect to their applications from
 /// 127.0.0.1, and transparent proxies call the own addresses of instances with mutual TLS, and ask only in narrow networks.
 pub const ORIGINAL_ADDRESSES: u32 = VERSION_0_3;

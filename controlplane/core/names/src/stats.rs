@@ -6,6 +6,9 @@ use crate::{ClusterName, Place, namespace, qualified};
 /// The header in the response to a report that tells the built-in proxy the milliseconds until the next one.
 pub const REPORT_INTERVAL_HEADER: &str = "x-weft-report-interval-ms";
 
+/// The resource attribute with the milliseconds between the reports of an Envoy, unless it has the default.
+pub const REPORT_INTERVAL_ATTRIBUTE: &str = "weft.report_interval_ms";
+
 /// A regular expression for one label of a dotted name.
 const LABEL: &str = "[^.]+";
 /// A regular expression for the label of a subset.

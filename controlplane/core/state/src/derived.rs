@@ -9,11 +9,13 @@ use weft_model::acl::{SecretHash, Token};
 use weft_model::catalog::{Node, Service};
 use weft_model::health::Check;
 use weft_model::prepared_query::PreparedQuery;
+use weft_model::registration::listeners;
 use weft_model::{CheckId, Key, NodeName, ServiceId, ServiceName, Session, SessionId, Timestamp};
 
 use crate::acl::AclTables;
 use crate::case_index::CaseIndex;
 use crate::mesh_destinations::{Properties, Sidecar};
+use crate::references::References;
 
 /// Secondary indexes over the primary tables of the replicated state.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -29,6 +31,11 @@ pub(crate) struct Derived {
     /// Proxies and Connect-native instances by the service that they represent in the mesh.
     pub(crate) by_destination: OrdSet<(ServiceName, NodeName, ServiceId)>,
     pub(crate) gateways: OrdSet<(NodeName, ServiceId)>,
+    /// The ports of each node's instances. The value is false if only a listener of a sidecar may have the port.
+    pub(crate) ports: OrdMap<(NodeName, u16, ServiceId), bool>,
+    /// Sidecars by their node and the instance with which they were registered.
+    pub(crate) sidecars: OrdSet<(NodeName, ServiceId, ServiceId)>,
+    pub(crate) references: References,
     pub(crate) spellings: CaseIndex,
     pub(crate) properties: Properties,
     /// Health checks by their service instance; node checks have an empty instance ID.
@@ -69,7 +76,33 @@ impl Derived {
         }
     }
 
-    pub(crate) fn add_service(&mut self, node: &NodeName, service: &Service) {
+    /// Updates the indexes after an instance was added, changed or removed. Most changes leave the indexes as they are, and
+    /// each write of one copies a path of its tree.
+    pub(crate) fn replace_service(&mut self, node: &NodeName, former: Option<&Service>, new: Option<&Service>) {
+        let is_listed_alike = former.zip(new).is_some_and(|(former, new)| {
+            let [was, is] = [former, new].map(|it| (&it.name, it.kind, &it.address, it.mesh_destination()));
+            was == is && Properties::are_equal(former, new)
+        });
+        if !is_listed_alike {
+            former.into_iter().for_each(|former| self.remove_service(node, former));
+            new.into_iter().for_each(|new| self.add_service(node, new));
+        }
+        self.references.replace_sidecar(former, new);
+        let [was, is] = [former, new].map(|it| Vec::from_iter(it.into_iter().flat_map(|it| ports(node, it))));
+        if was != is {
+            for (key, _) in &was {
+                self.ports.remove(key);
+            }
+            self.ports.extend(is);
+        }
+        let [was, is] = [former, new].map(|it| Some((node.clone(), it?.sidecar_of.clone()?, it?.id.clone())));
+        if was != is {
+            was.iter().for_each(|key| drop(self.sidecars.remove(key)));
+            self.sidecars.extend(is);
+        }
+    }
+
+    fn add_service(&mut self, node: &NodeName, service: &Service) {
         self.by_name.insert((service.name.clone(), node.clone(), service.id.clone()));
         self.instances_at.extend(at(node, service));
         self.spellings.add_service(&service.name);
@@ -83,19 +116,7 @@ impl Derived {
         }
     }
 
-    /// Most changes of an instance leave the indexes as they are, and each write of one copies a path of its tree.
-    pub(crate) fn replace_service(&mut self, node: &NodeName, former: Option<&Service>, service: &Service) {
-        if let Some(former) = former {
-            let [was, is] = [former, service].map(|it| (&it.name, it.kind, &it.address, it.mesh_destination()));
-            if was == is && Properties::are_equal(former, service) {
-                return;
-            }
-            self.remove_service(node, former);
-        }
-        self.add_service(node, service);
-    }
-
-    pub(crate) fn remove_service(&mut self, node: &NodeName, service: &Service) {
+    fn remove_service(&mut self, node: &NodeName, service: &Service) {
         self.by_name.remove(&(service.name.clone(), node.clone(), service.id.clone()));
         self.properties.remove(service);
         if service.kind.is_gateway() {
@@ -187,6 +208,13 @@ impl Derived {
             self.expiring.remove(&(expires, token.accessor));
         }
     }
+}
+
+/// The rows of an instance in [`Derived::ports`]. Of two rows with one key, the later one counts.
+fn ports(node: &NodeName, service: &Service) -> impl Iterator<Item = ((NodeName, u16, ServiceId), bool)> {
+    let all = listeners::possible_ports(service).map(|port| (port, false));
+    let all = all.chain(service.port_numbers().map(|port| (port, true)));
+    all.map(|(port, is_own)| ((node.clone(), port, service.id.clone()), is_own))
 }
 
 /// The keys of a service instance in [`Derived::instances_at`], one for each IP address of its own.

@@ -31,6 +31,7 @@ mod ops;
 mod pending_restore;
 mod proof;
 mod recovery;
+mod references;
 mod replication;
 mod requests;
 mod rows;
@@ -44,7 +45,7 @@ mod waiters;
 pub mod wire;
 
 pub use acl::{Grant, secret_hash};
-pub use apply::{Applied, apply};
+pub use apply::{Applied, apply, apply_in_place};
 pub use codec::DecodeError;
 pub use diff::CheckChange;
 pub use lock_delay::LockDelay;
@@ -53,6 +54,7 @@ pub use messages::{Frame, change_size, decode_command, encode_command, row_size}
 pub use narrow_topics::ListenerDefaults;
 pub use proof::{PROOF_TOPICS, ROUTE_TOPICS};
 pub use recovery::Object;
+pub use references::leading_to;
 pub use replication::{primary_topics, reconcile};
 pub use rows::Rows;
 pub use state::State;

@@ -237,7 +237,7 @@ impl State {
             derived.add_node(name, &node.value);
         }
         for ((node, _), service) in &self.services {
-            derived.add_service(node, &service.value);
+            derived.replace_service(node, None, Some(&service.value));
         }
         for check in self.checks.values() {
             derived.add_check(&check.value);
@@ -253,6 +253,9 @@ impl State {
         }
         derived.add_acl(&self.acl);
         self.derived = derived;
+        for (kind, name) in self.config.clone().keys() {
+            self.index_entry(*kind, name);
+        }
         self.destinations_changed_at = ChangedAt(self.index);
         self.transparent_indexes = TransparentIndexes::all_at(self.index, self);
         self.derive_virtual_ips();
@@ -299,6 +302,21 @@ impl State {
     pub(crate) fn services_on(&self, node: &NodeName) -> impl Iterator<Item = &Indexed<Service>> {
         let entries = self.services.range((node.clone(), ServiceId::default())..);
         entries.take_while(move |((on, _), _)| on == node).map(|(_, service)| service)
+    }
+
+    /// The ports of a range that no instance on a node has.
+    pub(crate) fn unused_ports<'a>(
+        &'a self,
+        node: &'a NodeName,
+        (first, last): (u16, u16),
+    ) -> impl Iterator<Item = u16> + 'a {
+        let rows = self.derived.ports.range((node.clone(), first, ServiceId::default())..);
+        let rows = rows.take_while(move |((on, ..), _)| on == node).filter(|(_, is_own)| **is_own);
+        let mut used = rows.map(|((_, port, _), _)| *port).peekable();
+        (first..=last).filter(move |port| {
+            while used.next_if(|used| used < port).is_some() {}
+            used.peek() != Some(port)
+        })
     }
 
     /// All health checks on a node, those of its service instances included, sorted by ID.

@@ -1,6 +1,8 @@
 //! Finds settings that are stored but not supported by proxies, by the table of all fields in
 //! [`restrictions`](crate::restrictions).
 
+use std::sync::LazyLock;
+
 use serde::Serialize;
 use serde_json::Value;
 use weft_model::catalog::{Proxy, Upstream};
@@ -24,11 +26,14 @@ const PROTOCOLS: &[&str] = &["", "tcp", "http", "http2", "grpc"];
 
 /// Reports unsupported settings of a proxy's registration, except those of its upstreams.
 pub(crate) fn proxy(about: &str, proxy: &Proxy, notices: &mut Vec<Notice>) {
+    // Each plan of each sidecar needs these lists.
+    static FIELDS: LazyLock<Vec<&str>> = LazyLock::new(|| fields::with_effect("Proxy"));
+    static KEYS: LazyLock<Vec<&str>> = LazyLock::new(|| fields::keys(&[SIDECAR_CONFIG, ALL_CONFIG], ""));
     // Upstreams have notices of their own, and would be most of the document.
-    unlisted(about, &Proxy { upstreams: Vec::new(), ..proxy.clone() }, &fields::with_effect("Proxy"), notices);
+    unlisted(about, &Proxy { upstreams: Vec::new(), ..proxy.clone() }, &FIELDS, notices);
     extensions(about, &proxy.envoy_extensions, notices);
     let config = Opaque::new(about, [&proxy.config]);
-    config.report_unknown(&fields::keys(&[SIDECAR_CONFIG, ALL_CONFIG], ""), notices);
+    config.report_unknown(&KEYS, notices);
     report_interval::check(&config, notices);
     protocol(about, config.text("protocol", &mut Vec::new()).unwrap_or_default(), notices);
 }

@@ -1,6 +1,8 @@
 //! Notices for the response to a write in the REST API: settings in the written object that proxies ignore or replace.
 //! The configuration of proxies does not depend on this module; the plan of each proxy reports its own notices.
 
+use std::collections::BTreeMap;
+
 use weft_model::catalog::{DestinationType, Node, Service, ServiceKind};
 use weft_model::config_entry::Canary;
 use weft_model::config_entry::{Kind, ServiceDefaults};
@@ -8,7 +10,7 @@ use weft_model::intention::Rule;
 use weft_model::registration::listeners::{self, ByPlace, Listener};
 use weft_model::registration::transparent::DEFAULTS_META;
 use weft_model::{NodeName, ServiceId, ServiceName};
-use weft_ordered::btree_set;
+use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
 
 use crate::call::{Basis, CHAIN_KINDS, Guard};
@@ -19,6 +21,9 @@ use crate::replicas::Replica;
 use crate::{
     Mesh, Notice, authz, effective, gateway, literal_matches, no_effect, outside, peers, restrictions, settings,
 };
+
+/// With how many instances that have the same port a write compares a sidecar. Lint compares it with all.
+const NEIGHBOURS_MAX: usize = 64;
 
 /// The object that a write in the REST API has created or changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,12 +104,10 @@ fn instance(
         }
         None => of_settings(mesh, view, node, &service),
     };
-    let (ports, others) = (btree_set(listeners::possible_ports(&service)), view.node_services(node));
-    let near = others
-        .iter()
-        .map(|other| &*other.value)
-        .filter(|other| listeners::possible_ports(other).any(|port| ports.contains(&port)) && may_see(&other.name));
-    notices.extend(Neighbours::new(near).clashes(&service));
+    let ports = btree_set(listeners::possible_ports(&service)).into_iter();
+    let near = ports.flat_map(|port| view.users_of_port(node, port).take(NEIGHBOURS_MAX));
+    let near: BTreeMap<_, _> = near.map(|other| (&other.id, other)).collect_ordered();
+    notices.extend(Neighbours::new(near.into_values().filter(|other| may_see(&other.name))).clashes(&service));
     notices.extend(view.node(node).and_then(|node| of_address(&node.value, &service)));
     notices
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use weft_mesh::call::{CHAIN_KINDS, Router};
+use weft_mesh::call::Router;
 use weft_mesh::destination_sample::{COMPLETE_MAX, DestinationSample, named_callers};
 use weft_mesh::replicas::{self, COMPARED_MAX, Replica};
 use weft_mesh::{Mesh, Scope, effective};
@@ -12,11 +12,10 @@ use weft_model::catalog::{DestinationType, Locality, Proxy, ProxyMode, ServiceKi
 use weft_model::config_entry::{
     Kind, PROXY_DEFAULTS_NAME, ProxyDefaults, ServiceDefaults, ServiceIntentions, ServiceResolver, TerminatingGateway,
 };
-use weft_model::discovery_chain::leading_to;
 use weft_model::names::{WILDCARD, namespace};
 use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 use weft_state::history::Subject;
-use weft_state::{State, StateView};
+use weft_state::{State, StateView, leading_to};
 
 /// The reach of the differences between the policies of two states.
 pub struct Affected<'a> {
@@ -71,13 +70,8 @@ impl<'a> Affected<'a> {
             let with_peers = entries.filter(|entry| entry.sources.iter().any(|source| !source.peer.is_empty()));
             found.services.extend(with_peers.map(|entry| entry.name.clone()));
         }
-        let chains: Vec<_> =
-            found.views.iter().flat_map(|view| CHAIN_KINDS.map(|kind| view.entries_in_effect(kind))).collect();
         let named = found.services.iter().map(ToString::to_string).collect_ordered();
-        found.services = leading_to(named, chains.iter().flatten().map(|it| &*it.value))
-            .into_iter()
-            .map(Into::into)
-            .collect_ordered();
+        found.services = leading_to(named, &[before, after]).into_iter().map(Into::into).collect_ordered();
         found.is_general |= found.services.iter().any(ServiceName::is_wildcard);
         found
     }
@@ -122,6 +116,16 @@ impl<'a> Affected<'a> {
         }
     }
 
+    /// The services whose sidecars may get other resources; `None`: all.
+    #[must_use]
+    pub fn sidecar_services(&self) -> Option<BTreeSet<ServiceName>> {
+        let mut all = (!self.is_general).then(|| self.services.clone())?;
+        for view in &self.views {
+            all.append(&mut view.possible_callers(&self.services)?);
+        }
+        Some(all)
+    }
+
     /// The registered proxies that may get other resources.
     #[must_use]
     pub fn proxies(&self) -> Candidates<'a> {
@@ -129,24 +133,21 @@ impl<'a> Affected<'a> {
         let general = view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME);
         let all_have_filters = self.has_upstreams && general.is_some_and(|all| !all.envoy_extensions.is_empty());
         let is_transparent = general.is_some_and(|all| all.mode == ProxyMode::Transparent);
-        let with_defaults = |keep: &dyn Fn(&ServiceDefaults) -> bool| -> BTreeSet<&str> {
-            view.documents::<ServiceDefaults>().filter(|own| keep(own)).map(|own| own.name.as_str()).collect_ordered()
-        };
-        let (with_filters, transparent) =
-            (with_defaults(&|own| self.has_filters(own)), with_defaults(&|own| own.mode == ProxyMode::Transparent));
+        let own = |proxy: &Replica<'_>| view.document::<ServiceDefaults>(proxy.service.as_str());
         let is_direct = |proxy: &Replica<'_>| {
             self.is_general
                 || all_have_filters
                 || self.services.contains(proxy.service)
-                || with_filters.contains(proxy.service.as_str())
+                || own(proxy).is_some_and(|own| self.has_filters(own))
                 || proxy.sidecar().is_none_or(|sidecar| self.has_upstreams && self.is_caller(sidecar))
         };
         let may_be_transparent = |proxy: &Replica<'_>| {
             is_transparent
                 || proxy.sidecar().is_some_and(Proxy::is_transparent)
-                || transparent.contains(proxy.service.as_str())
+                || own(proxy).is_some_and(|own| own.mode == ProxyMode::Transparent)
         };
-        let proxies = view.registrations().filter_map(Replica::of).filter(|it| may_be_transparent(it) || is_direct(it));
+        let proxies = view.proxies_of(self.sidecar_services().as_ref()).into_iter().filter_map(Replica::of);
+        let proxies = proxies.filter(|it| may_be_transparent(it) || is_direct(it));
         let groups = replicas::groups(&self.views.each_ref(), proxies);
         let (mut groups, others): (Vec<_>, Vec<_>) = groups.into_iter().partition(|group| is_direct(&group[0]));
         groups.extend(self.joined(others));
@@ -168,7 +169,8 @@ impl<'a> Affected<'a> {
         }
         let mut proxies: Vec<_> = self.services.iter().flat_map(|name| before.mesh_registrations(name)).collect();
         if self.services.iter().any(|name| before.is_linked(name)) {
-            proxies.extend(before.registrations().filter(|(_, it)| it.kind == ServiceKind::TerminatingGateway));
+            let gateways = before.proxies_of(Some(&BTreeSet::new())).into_iter();
+            proxies.extend(gateways.filter(|(_, it)| it.kind == ServiceKind::TerminatingGateway));
         }
         self.candidates(replicas::groups(&self.views.each_ref(), proxies.into_iter().filter_map(Replica::of)))
     }

@@ -9,9 +9,10 @@ use weft_host::Change;
 use weft_mesh::ProxyId;
 use weft_mesh::plan::ListenerForm;
 use weft_model::catalog::{Indexed, Service};
-use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME};
+use weft_model::config_entry::{Chains, Kind, PROXY_DEFAULTS_NAME};
 use weft_model::{NodeName, ServiceName, Topic};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::affected::Affected;
 use weft_state::history::{Revision, Subject};
 use weft_state::{State, StateView};
 use weft_xds::resources::{ProxyCompiler, SharedResources};
@@ -61,13 +62,24 @@ impl Registered {
 }
 
 /// The only services whose sidecars a change can concern; `None`: any. Intentions concern their destination, and the
-/// transparent proxies of the sources that may now call it or not any more.
+/// transparent proxies of the sources that may now call it or not any more. Routes concern the possible callers.
 pub(crate) fn services(state: &State, change: Change) -> Option<BTreeSet<ServiceName>> {
-    let destination = |subject: &Subject| {
-        if let Subject::Entry(kind, name) = subject { kind.destination(name) } else { None }
-    };
-    let mut services: BTreeSet<ServiceName> =
-        change.revision(state)?.subjects().map(destination).collect::<Option<_>>()?;
+    let (mut services, mut has_routes) = (BTreeSet::new(), false);
+    for subject in change.revision(state)?.subjects() {
+        let Subject::Entry(kind, name) = subject else { return None };
+        if *kind == Kind::Canary || kind.chains() == Chains::OfService {
+            has_routes = true;
+            services.insert(name.as_str().into());
+        } else {
+            services.insert(kind.destination(name)?);
+        }
+    }
+    if has_routes {
+        // A later change may have undone this one, so the states just before and after it count too.
+        let (before, after) = (state.as_of(change.index - 1)?, state.as_of(change.index)?);
+        services.append(&mut Affected::by(&before, &after).sidecar_services()?);
+        services.append(&mut Affected::by(&before, state).sidecar_services()?);
+    }
     services.extend(state.sources_changed_since(change.since)?.cloned());
     (!services.iter().any(ServiceName::is_wildcard)).then_some(services)
 }

@@ -8,13 +8,14 @@ use std::time::{Duration, Instant};
 use weft_host::pool::Queue;
 use weft_host::{PlanRefused, ServiceImpact};
 use weft_mesh::effective::is_transparent;
-use weft_mesh::plan::{ListenerForm, is_on_demand};
+use weft_mesh::plan::{ListenerForm, is_on_demand, is_on_demand_after_restart};
 use weft_mesh::replicas::Replica;
 use weft_mesh::{ProxyId, Scope};
 use weft_model::ServiceName;
 use weft_model::health::CheckStatus;
 use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_policy::affected::{Affected, Candidates};
+use weft_state::history::Setting;
 use weft_state::{State, StateView};
 use weft_xds::ledger::Ledger;
 use weft_xds::resources::{INTERNAL_LISTENER, ProxyCompiler, SharedResources, replaced_listeners};
@@ -31,6 +32,9 @@ const DETAILED_MAX: usize = 16;
 /// For how many services a write compiles a proxy, and after what time it begins no further one.
 const SAMPLE_MAX: usize = 12;
 const SAMPLE_TIME: Duration = Duration::from_secs(1);
+
+/// After a write of a larger entry no proxy is compiled, because that would cost several times as much as the write.
+const SAMPLE_BYTES_MAX: usize = 64 << 10;
 
 /// Compiles proxies for candidate states.
 pub struct Planner {
@@ -95,6 +99,12 @@ fn impact(scope: &Scope, before: &State, after: &State, deadline: Instant) -> Op
 }
 
 fn closing(live: &Arc<SharedResources>, ledger: &Ledger, before: &State, after: &State) -> (Vec<ServiceImpact>, bool) {
+    let mut entries = after.differences(before).into_iter().flat_map(|one| [one.before, one.after]).flatten();
+    let is_large =
+        |setting: Setting| weft_codec::json::to_vec(&setting).is_ok_and(|json| json.len() > SAMPLE_BYTES_MAX);
+    if entries.any(is_large) {
+        return (Vec::new(), true);
+    }
     let candidates = Affected::by(before, after).enforcing_proxies();
     let (groups, views) = (&candidates.groups, [before, after].map(StateView::untracked));
     // Both states are committed, so one cache serves them. That of the streams would plan all destinations.
@@ -103,14 +113,6 @@ fn closing(live: &Arc<SharedResources>, ledger: &Ledger, before: &State, after: 
         false => Arc::clone(live),
     };
     let comparison = Comparison([before, after].map(|state| (state, Arc::clone(&cache))));
-    // Most writes of intentions close nothing, and need no look at all streams.
-    if groups.len() <= SAMPLE_MAX
-        && groups
-            .iter()
-            .all(|it| !it[0].registration.kind.is_gateway() && comparison.effect(&it[0].id()).listeners.is_empty())
-    {
-        return (Vec::new(), false);
-    }
     let (deadline, mut found) = (Instant::now() + SAMPLE_TIME, Vec::new());
     for (position, proxy) in envoys(before, groups, ledger).enumerate() {
         if position == SAMPLE_MAX || Instant::now() > deadline {
@@ -131,10 +133,9 @@ fn envoys<'a>(
     groups: &'a [Vec<Replica<'a>>],
     ledger: &Ledger,
 ) -> impl Iterator<Item = &'a Replica<'a>> {
-    let wanted: BTreeSet<_> = groups.iter().flatten().map(|proxy| proxy.registration.id.as_str()).collect_ordered();
-    let is_envoy: BTreeMap<_, _> = ledger.identities(|it| {
-        let id = || ProxyId { node: it.node_name.as_str().into(), id: it.node.as_str().into() };
-        wanted.contains(it.node.as_str()).then(|| (id(), it.agent.starts_with("envoy")))
+    let services = groups.iter().flatten().map(|proxy| proxy.service.clone()).collect_ordered();
+    let is_envoy: BTreeMap<_, _> = ledger.identities_of(&services, |it| {
+        (ProxyId { node: it.node_name.as_str().into(), id: it.node.as_str().into() }, it.agent.starts_with("envoy"))
     });
     let (view, mut seen) = (StateView::untracked(state), BTreeSet::new());
     groups.iter().flatten().filter(move |proxy| {
@@ -171,9 +172,11 @@ impl<'a> Comparison<'a> {
         let [asked, asks] = self.0.each_ref().map(|(state, _)| {
             let view = StateView::untracked(state);
             let own = view.own_service(&proxy.node, &proxy.id).filter(|own| is_transparent(&view, &own.value))?;
-            Some(is_on_demand(&view, &own.value))
+            Some((is_on_demand(&view, &own.value), is_on_demand_after_restart(&view, &own.value)))
         });
-        listeners.extend(asked.zip(asks).filter(|(asked, asks)| asked != asks).map(|_| INTERNAL_LISTENER.to_owned()));
+        let changes_running =
+            |(asked, asks): &(_, _)| asked != asks && (*asked, *asks) != ((false, false), (true, true));
+        listeners.extend(asked.zip(asks).filter(changes_running).map(|_| INTERNAL_LISTENER.to_owned()));
         let notices = new.notices().iter().filter(|notice| !known.contains(notice)).map(ToString::to_string).collect();
         Effect { is_changed: was != is || asked != asks, listeners, notices }
     }

@@ -1,5 +1,6 @@
 //! The ledgers of xDS acknowledgements for the HTTP API: that of this server, and those of all servers.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,9 @@ use serde_json::Value;
 use weft_calls::{AllServers, Answers, ServersAsked};
 use weft_host::{Change, Enforcement, PlanRefused, ProxyLedger, ProxyStream, ServiceImpact, StreamsQuery};
 use weft_metrics::Gauge;
+use weft_model::ServiceName;
 use weft_model::health::CheckStatus;
+use weft_ordered::CollectOrdered as _;
 use weft_policy::observed::proxies::{StreamRow, SyncState};
 use weft_state::{State, StateView, Store};
 use weft_xds::ledger::Ledger;
@@ -34,18 +37,17 @@ pub struct LedgerView {
 impl LedgerView {
     /// Removes the closed connections of the services that are known to have no Envoy. The built-in proxy keeps its own.
     async fn only_for_envoy(&self, mut services: Vec<ServiceImpact>) -> Vec<ServiceImpact> {
-        if services.iter().all(|row| row.listeners.is_empty()) {
+        let closing = services.iter().filter(|row| !row.listeners.is_empty());
+        let names: BTreeSet<_> = closing.map(|row| row.service.clone()).collect_ordered();
+        if names.is_empty() {
             return services;
         }
-        let (servers, streams) = self.streams(StreamsQuery { index: 0, records: false }).await;
-        let state = self.store.current();
-        let (view, mut has_envoy) = (StateView::untracked(&state), std::collections::BTreeMap::new());
-        for stream in &streams {
-            let service = view.own_service(&stream.node, &stream.id).and_then(|it| it.value.proxy_identity().cloned());
-            *has_envoy.entry(service).or_default() |= stream.agent.starts_with("envoy");
-        }
+        let (mut servers, mut has_envoy) = self.envoys(Some(names.clone())).await;
         // A service without a stream is taken to be like the others.
-        let by_default = streams.is_empty() || has_envoy.values().any(|has| *has);
+        if !has_envoy.values().any(|has| *has) && names.into_iter().any(|name| !has_envoy.contains_key(&Some(name))) {
+            (servers, has_envoy) = self.envoys(None).await;
+        }
+        let by_default = has_envoy.is_empty() || has_envoy.values().any(|has| *has);
         for row in &mut services {
             if servers.unreported.is_empty() && !has_envoy.get(&Some(row.service.clone())).unwrap_or(&by_default) {
                 row.reconnecting = 0;
@@ -53,6 +55,21 @@ impl LedgerView {
             }
         }
         services
+    }
+
+    /// For the services with streams, whether one of these is an Envoy's.
+    async fn envoys(
+        &self,
+        services: Option<BTreeSet<ServiceName>>,
+    ) -> (ServersAsked, BTreeMap<Option<ServiceName>, bool>) {
+        let (servers, streams) = self.streams(StreamsQuery { services, ..StreamsQuery::default() }).await;
+        let state = self.store.current();
+        let (view, mut has_envoy) = (StateView::untracked(&state), BTreeMap::new());
+        for stream in &streams {
+            let service = view.own_service(&stream.node, &stream.id).and_then(|it| it.value.proxy_identity().cloned());
+            *has_envoy.entry(service).or_default() |= stream.agent.starts_with("envoy");
+        }
+        (servers, has_envoy)
     }
 }
 
@@ -122,7 +139,7 @@ impl LedgerView {
 }
 
 /// The streams of all servers that answer.
-pub(crate) async fn ask_all(all: &weft_calls::AllServers) -> Vec<ProxyStream> {
-    let answers = all.ask(PROXY_STREAMS, &StreamsQuery { index: 0, records: false }, STREAMS_WAIT).await;
+pub(crate) async fn ask_all(all: &AllServers, services: Option<BTreeSet<ServiceName>>) -> Vec<ProxyStream> {
+    let answers = all.ask(PROXY_STREAMS, &StreamsQuery { services, ..StreamsQuery::default() }, STREAMS_WAIT).await;
     answers.by_server.into_iter().flat_map(|(_, streams)| streams).collect()
 }

@@ -119,7 +119,10 @@ impl ProxyStream {
     }
 
     /// Sets the addresses with which the stream of a proxy begins that can ask for its destinations.
-    pub(super) fn with_asked(mut self, asked: Option<Asked>) -> Self {
+    pub(super) fn with_asked(mut self, asked: Option<Asked>, awaits_restart: bool) -> Self {
+        if awaits_restart {
+            self.compiler.await_restart();
+        }
         if let Some(asked) = asked {
             self.compiler.ask(asked);
         }

@@ -14,7 +14,7 @@ pub(super) const PROXY_STREAMS: Call<StreamsQuery, Vec<ProxyStream>> = Call::new
 
 /// Answers [`PROXY_STREAMS`]. The server that asks fills in the name of this one.
 pub(super) fn answer(ledger: &Ledger, query: StreamsQuery) -> Vec<ProxyStream> {
-    let streams = ledger.list_enforcing(query.index).into_iter().map(|(record, in_force)| {
+    let streams = ledger.list_enforcing(query.index, query.services.as_ref()).into_iter().map(|(record, in_force)| {
         let (state, since_ms, refusal) = sync_state(&record);
         ProxyStream {
             node: record.identity.node_name.as_str().into(),

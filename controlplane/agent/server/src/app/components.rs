@@ -94,7 +94,7 @@ impl Components {
         peerings.serve(&mut member);
         raft.serve_as_member(member);
         let planner = proxies.planner();
-        let reports = edges::service(edges, proxies.authenticator(), Arc::clone(&store), Arc::clone(&mesh));
+        let reports = edges::service(edges.clone(), proxies.authenticator(), Arc::clone(&store), Arc::clone(&mesh));
         let logs =
             access_logs::service(access_logs.clone(), proxies.authenticator(), Arc::clone(&store), Arc::clone(&mesh));
         let certificates = proxies.certificates();
@@ -111,7 +111,7 @@ impl Components {
             authority: Arc::new(authority.clone()),
             cluster: Arc::new(cluster.clone()),
             datacenters: Arc::new(datacenters.clone()),
-            edges: Arc::new(ClusterEdges(all.clone())),
+            edges: Arc::new(ClusterEdges { all: all.clone(), local: edges }),
             taps: Arc::new(TapSessions::new(all.clone(), Arc::clone(&store))),
             peerings: Arc::new(peerings.clone()),
             proxies: Arc::new(LedgerView { ledger, store: Arc::clone(&store), all, rollouts, planner }),

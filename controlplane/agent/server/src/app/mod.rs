@@ -167,9 +167,9 @@ impl Server {
         let registration = if is_registered { registration.keep().boxed() } else { registration.run().boxed() };
         tasks.start(tasks::after_registration(config, &member, &host, registration, runner, reloader));
 
-        let (stop, handle) = (common.stop.clone(), runtime.handle.clone());
+        let (stop, handle, backlog) = (common.stop.clone(), runtime.handle.clone(), ads.backlog());
         let grpc: ServeGrpc = Box::new(move |listener, tls| {
-            grpc::serve_on(handle.clone(), listener, tls, routes.clone(), stop.clone()).boxed()
+            grpc::serve_on(handle.clone(), listener, tls, (routes.clone(), backlog.clone()), stop.clone()).boxed()
         });
         let serving = common.serve(listeners, addresses, host, rest, grpc, tasks);
         Ok((serving, Self { cluster: member.cluster, ads, stop_peers, _peers: member.peers, _proxies: runtime }))

@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinSet, unconstrained};
 use tokio_rustls::server::TlsStream;
 use weft_api::PerAddress;
+use weft_xds::ads::Backlog;
 
 use super::TlsListener;
 use super::handshake_queue::HandshakeQueue;
@@ -25,13 +26,22 @@ const WAITING_OF_ONE: usize = 1024;
 const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
 
 /// Accepts gRPC connections over TLS until the returned stream is dropped.
-pub(crate) fn incoming(listener: TcpListener, tls: Arc<TlsListener>) -> impl Stream<Item = TlsStream<TcpStream>> {
+pub(crate) fn incoming(
+    listener: TcpListener,
+    tls: Arc<TlsListener>,
+    backlog: Backlog,
+) -> impl Stream<Item = TlsStream<TcpStream>> {
     let (sender, mut receiver) = mpsc::channel(128);
-    weft_tasks::spawn(accept(listener, tls, sender));
+    weft_tasks::spawn(accept(listener, tls, backlog, sender));
     futures::stream::poll_fn(move |context| receiver.poll_recv(context))
 }
 
-async fn accept(listener: TcpListener, tls: Arc<TlsListener>, sender: mpsc::Sender<TlsStream<TcpStream>>) {
+async fn accept(
+    listener: TcpListener,
+    tls: Arc<TlsListener>,
+    backlog: Backlog,
+    sender: mpsc::Sender<TlsStream<TcpStream>>,
+) {
     let queue = Arc::new(HandshakeQueue::new());
     let addresses = PerAddress::new(WAITING_OF_ONE.into(), true);
     let mut handshakes = JoinSet::new();
@@ -57,11 +67,16 @@ async fn accept(listener: TcpListener, tls: Arc<TlsListener>, sender: mpsc::Send
                 continue;
             }
         };
-        let (tls, queue, sender) = (Arc::clone(&tls), Arc::clone(&queue), sender.clone());
+        let (tls, queue, backlog, sender) = (Arc::clone(&tls), Arc::clone(&queue), backlog.clone(), sender.clone());
         weft_tasks::spawn_in(&mut handshakes, async move {
+            let admitted = async {
+                let slot = queue.acquire(from).await;
+                backlog.is_short().await;
+                slot
+            };
             let slot = tokio::select! {
                 biased;
-                slot = queue.acquire(from) => slot,
+                slot = admitted => slot,
                 // This readiness includes the end of the connection, and not the client's first message.
                 _ = stream.ready(Interest::PRIORITY) => return,
             };

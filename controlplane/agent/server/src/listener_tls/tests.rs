@@ -129,7 +129,7 @@ async fn silent_clients_time_out_and_block_nobody() {
     Arc::get_mut(&mut tls).unwrap().handshake_timeout = Duration::from_millis(500);
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
     let at = listener.local_addr().unwrap();
-    let mut connections = Box::pin(incoming(listener, tls));
+    let mut connections = Box::pin(incoming(listener, tls, Default::default()));
     let begun = Instant::now();
     let mut silent = Vec::new();
     for _ in 0..20 {
@@ -154,7 +154,7 @@ async fn the_handshakes_of_one_address_are_limited() {
     Arc::get_mut(&mut tls).unwrap().handshake_timeout = Duration::from_secs(600);
     let listener = TcpListener::bind(("0.0.0.0", 0)).await.unwrap();
     let port = listener.local_addr().unwrap().port();
-    let mut connections = Box::pin(incoming(listener, tls));
+    let mut connections = Box::pin(incoming(listener, tls, Default::default()));
     let at = SocketAddr::from(([127, 0, 0, 1], port));
     let mut silent = Vec::new();
     for _ in 0..HANDSHAKES_OF_ONE {

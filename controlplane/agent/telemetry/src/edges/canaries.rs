@@ -101,14 +101,15 @@ impl Steps {
         Ok(StepCounts { windows, is_counting: step.enforced_at.is_some(), reporters })
     }
 
-    /// Adds a report that has arrived now. `is_allowed` tells whether its proxy may call a service.
+    /// Adds a report that has arrived now. `is_allowed` tells whether its proxy may call a service. Returns
+    /// whether a step waits for the reports of the proxy.
     pub(super) fn record(
         &mut self,
         (proxy, interval): (&ProxyId, Duration),
         clusters: &[(Version, &ClusterReport)],
         is_allowed: impl Fn(&ServiceName) -> bool,
         now: Timestamp,
-    ) {
+    ) -> bool {
         self.0.retain(|_, step| step.is_kept(now));
         for step in self.0.values_mut() {
             let [old, new] = step.versions.each_ref().map(|version| {
@@ -125,6 +126,7 @@ impl Steps {
                 step.add((proxy, interval), &samples, now);
             }
         }
+        self.0.values().any(|step| step.reporters.contains_key(proxy))
     }
 }
 

@@ -59,11 +59,9 @@ impl Counts {
         taken
     }
 
-    /// The counts as varints, which take about 30 bytes instead of 176.
-    pub(super) fn packed(&self) -> Box<[u8]> {
-        let mut bytes = Vec::with_capacity(64);
-        self.0.iter().for_each(|count| encode_varint(*count, &mut bytes));
-        bytes.as_slice().into()
+    /// Appends the counts as varints, which take about 30 bytes instead of 176.
+    pub(super) fn pack(&self, bytes: &mut Vec<u8>) {
+        self.0.iter().for_each(|count| encode_varint(*count, bytes));
     }
 
     pub(super) fn unpacked(mut bytes: &[u8]) -> Self {

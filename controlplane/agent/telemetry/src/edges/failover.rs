@@ -3,13 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_mesh::call::CHAIN_KINDS;
 use weft_mesh::effective::is_transparent;
 use weft_mesh::plan::{ListenerForm, plan};
 use weft_mesh::{Mesh, Part, ProxyId};
-use weft_model::discovery_chain::leading_to;
 use weft_ordered::CollectOrdered as _;
-use weft_state::StateView;
+use weft_state::{StateView, leading_to};
 
 use super::counts::Count;
 use super::report::{Callee, ClusterReport};
@@ -30,8 +28,7 @@ pub(super) fn aggregates(
     let own = view.own_service(&proxy.node, &proxy.id);
     let of_transparent = own.filter(|own| is_transparent(view, &own.value)).map(|_| {
         let called = clusters.iter().filter_map(|name| Some(Callee::in_state(name, mesh, view)?.service.to_string()));
-        let chains = CHAIN_KINDS.map(|kind| view.entries_in_effect(kind));
-        let names = leading_to(called.collect_ordered(), chains.iter().flatten().map(|entry| &*entry.value));
+        let names = leading_to(called.collect_ordered(), &[view.state()]);
         mesh.with_destinations(names.into_iter().map(Into::into).collect_ordered())
     });
     let mesh = of_transparent.as_ref().unwrap_or(mesh);

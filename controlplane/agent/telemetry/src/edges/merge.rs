@@ -42,6 +42,9 @@ pub(super) struct Heard {
     first: Option<Timestamp>,
     last: Timestamp,
     reporting: usize,
+    /// The oldest of the last reports of the proxies that report.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    until: Option<Timestamp>,
 }
 
 impl Sum {
@@ -69,18 +72,20 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
     let called = by_callee(question, &edges, incoming().map(|(_, edge)| edge));
     let trends = answers.iter().map(|answer| &answer.trends).chain(others.values().flat_map(|other| &other.trends));
     let trends: Vec<_> = trends.collect();
+    let delay = answers.iter().map(|answer| answer.delay).max().unwrap_or(0);
     let mut total = Sum::default();
     called.values().for_each(|sum| total.add(sum));
     total.subsets.clear();
     let service = |(name, sum): (&ServiceName, Sum)| {
-        let Heard { first, reporting, .. } = heard.get(name).copied().unwrap_or_default();
+        let Heard { first, reporting, until, .. } = heard.get(name).copied().unwrap_or_default();
         ObservedService {
             name: name.clone(),
             figures: sum.figures(question, Some(sum.open)),
-            trend: trend(question, &trends, &sum.coverage, name),
+            trend: trend((question, delay), &trends, &sum.coverage, name),
             detected: sum.detected,
             reporting,
             reporting_since: first.filter(|_| reporting > 0),
+            reported_until: until,
         }
     };
     let edge = |from: &ServiceName, to: &Callee, sum: &Sum, heard: Option<&Heard>| {
@@ -170,6 +175,7 @@ pub(super) fn edges<'a>(
     }
     reports.indirect_sort_by_key(|(service, id, report, _)| (*service, *id, std::cmp::Reverse(report.heard)));
     reports.dedup_by_key(|(service, id, ..)| (*service, *id));
+    let mut times = BTreeMap::<_, Vec<i64>>::new();
     for (service, _, report, answer) in reports {
         let heard = heard.entry(service).or_default();
         heard.last = heard.last.max(report.heard);
@@ -177,8 +183,17 @@ pub(super) fn edges<'a>(
             continue;
         }
         heard.reporting += 1;
+        heard.until = Some(heard.until.map_or(report.heard, |until| until.min(report.heard)));
+        times.entry(service).or_default().push(report.heard.seconds());
         for (edge, open) in report.open.iter().filter_map(|(at, open)| Some((answer.edges.get(*at)?, *open))) {
             edges.entry((&edge.from, &edge.to)).or_default().add(&Sum { open, ..Sum::default() });
+        }
+    }
+    // With long intervals, many proxies of a caller have not reported the last seconds yet. A rate is then that of the time
+    // which the proxies have reported on average.
+    for ((from, _), sum) in edges.iter_mut().filter(|_| answers.iter().any(|answer| answer.delay > 0)) {
+        if let Some(times) = times.get(from) {
+            sum.coverage.end_at(times.iter().sum::<i64>() / times.len() as i64);
         }
     }
     (edges, heard)
@@ -211,14 +226,19 @@ fn services<'a>(
 }
 
 /// The requests per second to a service in each step.
-fn trend(question: &Question, trends: &[&Trends], coverage: &Coverage, service: &ServiceName) -> Vec<Option<f64>> {
+fn trend(
+    (question, delay): (&Question, i64),
+    trends: &[&Trends],
+    coverage: &Coverage,
+    service: &ServiceName,
+) -> Vec<Option<f64>> {
     let trends: Vec<_> = trends.iter().filter_map(|all| all.get(service)).collect();
     let rate = |step: Range<i64>| {
         let requests = trends.iter().flat_map(|trend| trend.range(step.clone())).map(|(_, requests)| *requests);
         let requests = requests.fold(0, u64::saturating_add);
         ratio(requests, coverage.within(step)).map(|rate| (rate * 1000.0).round() / 1000.0)
     };
-    steps(question).map(rate).collect()
+    steps(question, delay).map(rate).collect()
 }
 
 /// The services whose calls a history adds up.
@@ -240,12 +260,15 @@ pub(super) fn history(question: &Question, answers: Vec<History>, servers: Serve
         let seconds = coverage.within(step);
         EdgePoint { time, figures: (seconds > 0).then(|| counts.figures(seconds, None)) }
     };
+    let delay = answers.iter().map(|answer| answer.delay).max().unwrap_or(0);
     let step = Duration::from_secs(question.step.unsigned_abs());
-    EdgeHistory { step, servers, points: steps(question).map(point).collect(), not_known: gaps(&others) }
+    EdgeHistory { step, servers, points: steps(question, delay).map(point).collect(), not_known: gaps(&others) }
 }
 
 /// The steps that an answer shows.
-fn steps(question: &Question) -> impl Iterator<Item = Range<i64>> {
+fn steps(question: &Question, delay: i64) -> impl Iterator<Item = Range<i64>> {
     let starts = (0..).map(|number| question.start + number * question.step);
-    starts.take_while(|start| start + SETTLED <= question.now.seconds()).map(|start| start..start + question.step)
+    starts
+        .take_while(move |start| start + SETTLED + delay <= question.now.seconds())
+        .map(|start| start..start + question.step)
 }

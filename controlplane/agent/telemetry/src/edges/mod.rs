@@ -44,8 +44,9 @@ use table::{History, Question, Summary, Table};
 const EDGES: Call<Question, Summary> = Call::new("edges");
 const EDGE_HISTORY: Call<Question, History> = Call::new("edge-history");
 
-/// How long the other servers may take to answer.
+/// How long the other servers may take to answer, and the further time for each edge.
 const ANSWER_MAX: Duration = Duration::from_millis(500);
+const ANSWER_PER_EDGE: Duration = Duration::from_micros(100);
 
 /// The edges that proxies have reported to this server. Cheap to clone.
 #[derive(Clone)]
@@ -79,13 +80,22 @@ impl LocalEdges {
 }
 
 /// The edges of all servers.
-pub struct ClusterEdges(pub AllServers);
+pub struct ClusterEdges {
+    pub all: AllServers,
+    pub local: LocalEdges,
+}
+
+impl ClusterEdges {
+    fn max_wait(&self) -> Duration {
+        ANSWER_MAX + ANSWER_PER_EDGE * u32::try_from(self.local.table.lock().edges()).unwrap_or(u32::MAX)
+    }
+}
 
 impl Edges for ClusterEdges {
     fn summary(&self, query: EdgeQuery) -> BoxFuture<'_, EdgeSummary> {
         async move {
             let question = Question::with_trend(query, weft_host::now());
-            let (answers, servers) = self.0.ask(EDGES, &question, ANSWER_MAX).await.split();
+            let (answers, servers) = self.all.ask(EDGES, &question, self.max_wait()).await.split();
             merge::summary(&question, answers, servers)
         }
         .boxed()
@@ -96,10 +106,10 @@ impl Edges for ClusterEdges {
             let mut question = Question::new(query, weft_host::now());
             // A step is a gap if none of the callers has reported. One server may not know all of them.
             if question.query.from.is_some() || question.query.to.is_some() {
-                let (answers, _) = self.0.ask(EDGES, &question, ANSWER_MAX).await.split();
+                let (answers, _) = self.all.ask(EDGES, &question, self.max_wait()).await.split();
                 question.callers = merge::callers(&question, &answers);
             }
-            let (answers, servers) = self.0.ask(EDGE_HISTORY, &question, ANSWER_MAX).await.split();
+            let (answers, servers) = self.all.ask(EDGE_HISTORY, &question, self.max_wait()).await.split();
             merge::history(&question, answers, servers)
         }
         .boxed()
@@ -109,8 +119,8 @@ impl Edges for ClusterEdges {
         async move {
             let question = Question { datacenter: Some(to), ..Question::new(query, weft_host::now()) };
             let (sums, points) = futures::join!(
-                self.0.ask(EDGES, &question, ANSWER_MAX),
-                self.0.ask(EDGE_HISTORY, &question, ANSWER_MAX)
+                self.all.ask(EDGES, &question, self.max_wait()),
+                self.all.ask(EDGE_HISTORY, &question, self.max_wait())
             );
             weft_codec::json::value(&outgoing::Outgoing::new(&question, sums.split(), points.split().0))
         }

@@ -79,6 +79,12 @@ impl Report {
         report
     }
 
+    /// Takes the milliseconds that the proxy states, unless its points tell the interval.
+    pub(super) fn set_stated_interval(&mut self, ms: Option<&str>) {
+        let stated = ms.and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
+        self.interval = self.interval.or(stated.filter(|stated| !stated.is_zero() && *stated <= INTERVAL_MAX));
+    }
+
     pub(super) fn interval(&self) -> Duration {
         self.interval.unwrap_or(USUAL_INTERVAL)
     }

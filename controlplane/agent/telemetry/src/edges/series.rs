@@ -1,8 +1,9 @@
 //! Counts over time, and the seconds for which there are reports. Times are seconds since the Unix epoch.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
+use prost::encoding::{decode_varint, encode_varint};
 use serde::{Deserialize, Serialize};
 use weft_ordered::CollectOrdered as _;
 
@@ -37,49 +38,66 @@ fn steps(seconds: Range<i64>, step: i64) -> impl Iterator<Item = (i64, Range<i64
     starts.take_while(move |start| *start < end).map(move |start| (start, start.max(first)..end.min(start + step)))
 }
 
-/// The packed counts of the steps that had traffic, by their beginning, oldest first.
+/// The steps that had traffic, oldest first: the beginning of each as a varint, one byte with the length of its packed
+/// counts, and these counts.
 #[derive(Debug, Default)]
-pub(super) struct Series(VecDeque<(i64, Box<[u8]>)>);
+pub(super) struct Series(Vec<u8>);
 
 impl Series {
     /// Divides the counts of an interval among its steps. Otherwise a step would have the traffic of one, two or three
     /// reports, depending on when they arrive.
     pub(super) fn add(&mut self, resolution: Resolution, seconds: Range<i64>, mut counts: Counts) {
         let end = seconds.end;
-        self.expire(resolution, end - 1);
+        // Steps are in the future after the clock was set back.
+        let expired = self.offset(resolution.oldest(end - 1));
+        self.0.truncate(self.offset(end + resolution.step));
+        self.0.drain(..expired);
+        // Only the last steps are encoded again.
+        let first = floor(seconds.start, resolution.step);
+        let mut changed: BTreeMap<_, _> = self.since(first).collect_ordered();
         for (start, part) in steps(seconds, resolution.step) {
-            let mut share = counts.take(part.end.abs_diff(part.start), end.abs_diff(part.start));
-            if share.is_empty() {
-                continue;
-            }
-            match self.0.binary_search_by_key(&start, |(start, _)| *start) {
-                Ok(position) => {
-                    share += &Counts::unpacked(&self.0[position].1);
-                    self.0[position].1 = share.packed();
-                }
-                Err(position) => self.0.insert(position, (start, share.packed())),
-            }
+            *changed.entry(start).or_default() += &counts.take(part.end.abs_diff(part.start), end.abs_diff(part.start));
         }
+        let mut tail = Vec::with_capacity(64 * changed.len());
+        for (start, counts) in changed.into_iter().filter(|(_, counts)| !counts.is_empty()) {
+            encode_varint(start.cast_unsigned(), &mut tail);
+            let length_at = tail.len();
+            tail.push(0);
+            counts.pack(&mut tail);
+            tail[length_at] = u8::try_from(tail.len() - length_at - 1).expect("22 varints have at most 220 bytes");
+        }
+        self.0.truncate(self.offset(first));
+        self.0.reserve_exact(tail.len());
+        self.0.append(&mut tail);
     }
 
-    /// Removes the steps that are too old, and those in the future after the clock was set back.
-    fn expire(&mut self, resolution: Resolution, now: i64) {
-        let kept = resolution.oldest(now)..=now + resolution.step;
-        if self.0.front().into_iter().chain(self.0.back()).any(|(start, _)| !kept.contains(start)) {
-            self.0.retain(|(start, _)| kept.contains(start));
-        }
+    /// Each step with its offset, its beginning and its packed counts.
+    fn packed(&self) -> impl Iterator<Item = (usize, i64, &[u8])> {
+        let mut rest = self.0.as_slice();
+        std::iter::from_fn(move || {
+            let offset = Some(self.0.len() - rest.len()).filter(|_| !rest.is_empty())?;
+            let start = decode_varint(&mut rest).ok()?.cast_signed();
+            let length = usize::from(*rest.split_off_first()?);
+            Some((offset, start, rest.split_off(..length)?))
+        })
     }
 
-    /// The allocated memory, with each block rounded up to 16 bytes.
+    /// The offset of the first step that begins at `start` or later.
+    fn offset(&self, start: i64) -> usize {
+        self.packed().find(|(_, own, _)| *own >= start).map_or(self.0.len(), |(offset, ..)| offset)
+    }
+
+    /// The allocated memory.
     #[cfg(test)]
     pub(super) fn bytes(&self) -> usize {
-        let packed = self.0.iter().map(|(_, packed)| packed.len().next_multiple_of(16));
-        self.0.capacity() * size_of::<(i64, Box<[u8]>)>() + packed.sum::<usize>()
+        self.0.capacity()
     }
 
     /// The steps that begin at `start` or later.
     pub(super) fn since(&self, start: i64) -> impl Iterator<Item = (i64, Counts)> {
-        self.0.iter().filter(move |(time, _)| *time >= start).map(|(time, packed)| (*time, Counts::unpacked(packed)))
+        self.packed()
+            .filter(move |(_, time, _)| *time >= start)
+            .map(|(_, time, packed)| (time, Counts::unpacked(packed)))
     }
 }
 
@@ -100,6 +118,12 @@ impl Coverage {
         for (minute, bits) in &other.0 {
             *self.0.entry(*minute).or_default() |= bits;
         }
+    }
+
+    /// Removes the seconds from `end` on.
+    pub(super) fn end_at(&mut self, end: i64) {
+        self.0.retain(|minute, _| *minute < end);
+        self.0.entry(floor(end, 60)).and_modify(|bits| *bits &= (1 << end.rem_euclid(60)) - 1);
     }
 
     /// The set without the minutes that end before `start`.

@@ -20,7 +20,7 @@ use weft_model::ServiceName;
 use weft_model::catalog::ServiceKind;
 use weft_model::config_entry::canary::Version;
 use weft_model::intention::Action;
-use weft_names::stats::REPORT_INTERVAL_HEADER;
+use weft_names::stats::{REPORT_INTERVAL_ATTRIBUTE, REPORT_INTERVAL_HEADER};
 use weft_proto::otlp::collector::metrics::v1::metrics_service_server::SERVICE_NAME;
 use weft_proto::otlp::collector::metrics::v1::{ExportMetricsPartialSuccess, ExportMetricsServiceResponse};
 use weft_state::{StateView, Store};
@@ -116,15 +116,17 @@ impl Receiver {
             let mut outcomes = outcomes::Reported::default();
             let metrics =
                 resource.metrics().filter(|it| it.as_ref().is_none_or(|(name, point)| !outcomes.takes(name, point)));
-            let (report, own) = (Report::read(metrics), view.own_service(&proxy.node, &proxy.id));
+            let (mut report, own) = (Report::read(metrics), view.own_service(&proxy.node, &proxy.id));
+            report.set_stated_interval(resource.attribute(REPORT_INTERVAL_ATTRIBUTE));
             self.edges.outcomes.lock().record(&view, &proxy, (outcomes, report.interval), weft_host::now());
             rejected += report.rejected;
-            interval_ms = own.as_ref().and_then(|own| report_interval::of_proxy(&view, &own.value));
-            let calls = self.calls(&view, (&proxy, own.map(|own| own.value.kind)), caller, report);
-            self.edges
-                .table
-                .lock()
-                .record(Calls { next: interval_ms.map(Duration::from_millis), ..calls }, weft_host::now());
+            let (calls, is_in_canary) =
+                self.calls(&view, (&proxy, own.as_ref().map(|own| own.value.kind)), caller, report);
+            let is_judged = || is_in_canary || calls.callees.keys().any(|to| view.trial_of(&to.service).is_some());
+            interval_ms = own.and_then(|own| report_interval::of_proxy(&view, &own.value, is_judged));
+            let mut table = self.edges.table.lock();
+            table.set_interval(report_interval::of_mesh(&view).map(Duration::from_millis));
+            table.record(Calls { next: interval_ms.map(Duration::from_millis), ..calls }, weft_host::now());
         }
         let partial_success = (rejected > 0).then(|| ExportMetricsPartialSuccess {
             rejected_data_points: rejected,
@@ -137,14 +139,15 @@ impl Receiver {
         Ok(response)
     }
 
-    /// Adds up the clusters of a report by the called service, and counts them for the running canaries.
+    /// Adds up the clusters of a report by the called service, and counts them for the running canaries. Also returns
+    /// whether a canary waits for the reports of the proxy.
     fn calls(
         &self,
         view: &StateView<'_>,
         (proxy, kind): (&ProxyId, Option<ServiceKind>),
         caller: ServiceName,
         mut report: Report,
-    ) -> Calls {
+    ) -> (Calls, bool) {
         // The callers of a terminating gateway report the same calls.
         if kind == Some(ServiceKind::TerminatingGateway) {
             report.clusters.clear();
@@ -174,10 +177,11 @@ impl Receiver {
                 && CallView::of(&self.mesh, view, Some(weft_host::now())).ruling(&caller, to).action
                     != Some(Action::Deny)
         };
-        self.edges.canaries.lock().record((proxy, report.interval()), &targets, is_allowed, weft_host::now());
+        let is_in_canary =
+            self.edges.canaries.lock().record((proxy, report.interval()), &targets, is_allowed, weft_host::now());
         let id = proxy.clone();
         let digest = Sha256::digest(proxy.to_string());
         let proxy = digest.iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte));
-        Calls { proxy, id, caller, interval: report.interval(), next: None, callees, subsets, detected }
+        (Calls { proxy, id, caller, interval: report.interval(), next: None, callees, subsets, detected }, is_in_canary)
     }
 }

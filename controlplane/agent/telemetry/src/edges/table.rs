@@ -14,11 +14,11 @@ use weft_policy::observed::{EdgeQuery, PortProtocol};
 
 use super::canaries::BeforeStep;
 use super::counts::{Count, Counts};
-use super::report::Callee;
+use super::report::{Callee, USUAL_INTERVAL};
 use super::series::{COARSE, Coverage, FINE, Series, floor};
 
 /// The number of edges that a server keeps, and of those of one caller, so that one token cannot fill the table.
-pub(super) const EDGES_MAX: usize = 5000;
+pub(super) const EDGES_MAX: usize = 30_000;
 pub(super) const CALLEES_MAX: usize = 1000;
 
 /// The number of subsets that a server keeps for all edges, and for one edge, where the least recently called one makes room.
@@ -42,6 +42,10 @@ const TREND_POINTS: i64 = 30;
 pub(super) struct Table {
     started: Timestamp,
     callers: BTreeMap<ServiceName, Caller>,
+    /// The callers of each service, in any cluster.
+    called_by: BTreeMap<ServiceName, BTreeSet<ServiceName>>,
+    /// By how many seconds the interval of the mesh's reports is longer than the usual one.
+    delay: i64,
     /// The number of edges of all callers, and of their subsets.
     edges: usize,
     subsets: usize,
@@ -126,6 +130,9 @@ pub(super) type Trends = BTreeMap<ServiceName, BTreeMap<i64, u64>>;
 pub(super) struct Summary {
     pub(super) started: Timestamp,
     pub(super) omitted: usize,
+    /// See [`Table::delay`].
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) delay: i64,
     /// The seconds of the window for which each service has reported.
     pub(super) coverage: BTreeMap<ServiceName, Coverage>,
     pub(super) edges: Vec<EdgeSum>,
@@ -151,6 +158,13 @@ pub(super) struct EdgeSum {
 pub(super) struct History {
     pub(super) coverage: Coverage,
     pub(super) points: BTreeMap<i64, Counts>,
+    /// See [`Table::delay`].
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) delay: i64,
+}
+
+const fn is_zero(seconds: &i64) -> bool {
+    *seconds == 0
 }
 
 impl Question {
@@ -235,7 +249,24 @@ fn is_fine(query: &EdgeQuery) -> bool {
 
 impl Table {
     pub(super) fn new(now: Timestamp) -> Self {
-        Self { started: now, callers: BTreeMap::new(), edges: 0, subsets: 0, omitted: HashMap::new(), swept: 0 }
+        Self {
+            started: now,
+            callers: BTreeMap::new(),
+            called_by: BTreeMap::new(),
+            delay: 0,
+            edges: 0,
+            subsets: 0,
+            omitted: HashMap::new(),
+            swept: 0,
+        }
+    }
+
+    pub(super) fn set_interval(&mut self, of_mesh: Option<Duration>) {
+        self.delay = of_mesh.unwrap_or_default().saturating_sub(USUAL_INTERVAL).as_secs().cast_signed();
+    }
+
+    pub(super) const fn edges(&self) -> usize {
+        self.edges
     }
 
     /// Adds a report that has arrived now.
@@ -256,6 +287,7 @@ impl Table {
                     continue;
                 }
                 self.edges += 1;
+                self.called_by.entry(callee.service.clone()).or_default().insert(calls.caller.clone());
                 self.omitted.remove(&hash((&calls.caller, &callee)));
             }
             all_open.extend((open > 0).then(|| (callee.clone(), open)));
@@ -293,6 +325,11 @@ impl Table {
             caller.ids.retain(|proxy, _| caller.proxies.contains_key(proxy));
             !caller.proxies.is_empty()
         });
+        self.called_by.retain(|to, callers| {
+            let has_edge = |caller: &Caller| caller.edges.keys().any(|callee| callee.service == *to);
+            callers.retain(|name| self.callers.get(name).is_some_and(has_edge));
+            !callers.is_empty()
+        });
         self.edges = self.callers.values().map(|caller| caller.edges.len()).sum();
         self.subsets =
             self.callers.values().flat_map(|caller| caller.edges.values()).map(|edge| edge.subsets.len()).sum();
@@ -301,7 +338,8 @@ impl Table {
     /// What is known about the versions of a canary when a step begins.
     pub(super) fn before_step(&self, [old, new]: &[Version; 2], now: Timestamp) -> BeforeStep {
         let mut known = BeforeStep::default();
-        for caller in self.callers.values() {
+        let names = [old, new].into_iter().filter_map(|version| self.called_by.get(&version.service)).flatten();
+        for caller in names.collect_ordered::<BTreeSet<_>>().into_iter().filter_map(|name| self.callers.get(name)) {
             let edges = caller.edges.iter().filter(|(to, _)| to.service == new.service && to.peer.is_empty());
             let last_calls = edges.filter_map(|(_, edge)| edge.part(new.subset.as_deref())?.last_call);
             known.last_call = known.last_call.max(last_calls.max());
@@ -316,7 +354,8 @@ impl Table {
 
     pub(super) fn summary(&mut self, question: &Question) -> Summary {
         self.sweep(question.now.seconds());
-        let mut summary = Summary { started: self.started, omitted: self.omitted.len(), ..Summary::default() };
+        let mut summary =
+            Summary { started: self.started, omitted: self.omitted.len(), delay: self.delay, ..Summary::default() };
         for (from, caller) in &self.callers {
             summary.coverage.insert(from.clone(), caller.coverage.since(question.start));
             let mut positions = BTreeMap::new();
@@ -362,7 +401,7 @@ impl Table {
     }
 
     pub(super) fn history(&self, question: &Question) -> History {
-        let mut history = History::default();
+        let mut history = History { delay: self.delay, ..History::default() };
         for (from, caller) in &self.callers {
             if question.callers.is_empty() || question.callers.contains(from) {
                 history.coverage.include(&caller.coverage);

@@ -205,22 +205,35 @@ fn a_token_sees_the_edges_with_a_readable_end() {
 }
 
 #[test]
+fn a_rate_is_right_although_most_proxies_have_not_reported_the_last_seconds() {
+    let (mut table, interval) = (Table::new(at(0)), Duration::from_secs(50));
+    table.set_interval(Some(interval));
+    // Ten proxies report in turns, each with two requests per second.
+    for second in (50..=400).step_by(5) {
+        table.record(Calls { proxy: second / 5 % 10, interval, ..to_api(100, 1.0) }, at(second));
+    }
+    let api = summary(&mut [table], last(120), 400).services.remove(0);
+    let rates = Vec::from_iter(api.trend.into_iter().chain([api.figures.requests_per_second]).map(Option::unwrap));
+    assert!(rates.len() > 5 && rates.iter().all(|rate| (19.5..20.5).contains(rate)), "{rates:?}");
+}
+
+#[test]
 fn edges_beyond_the_limits_are_counted_as_omitted() {
     let mut table = Table::new(at(0));
     let callees = || (0..=CALLEES_MAX).map(|number| format!("s{number}"));
-    for caller in ["a", "b", "c", "d", "e", "f", "a"] {
-        table.record(calls(caller, callees(), 1, 1.0), at(5));
+    for caller in (0..=30).chain([0]) {
+        table.record(calls(&format!("c{caller}"), callees(), 1, 1.0), at(5));
     }
     let tables = &mut [table];
     let all = summary(tables, last(300), 6);
-    assert_eq!((all.edges.len(), all.omitted), (EDGES_MAX, 6 * (CALLEES_MAX + 1) - EDGES_MAX));
+    assert_eq!((all.edges.len(), all.omitted), (EDGES_MAX, 31 * (CALLEES_MAX + 1) - EDGES_MAX));
     tables[0].record(to_api(1, 1.0), at(3700));
     let later = summary(tables, last(300), 3700);
     assert_eq!((later.edges.len(), later.omitted), (1, 0));
 }
 
 #[test]
-fn a_thousand_busy_edges_take_less_than_15_mib() {
+fn a_thousand_busy_edges_take_less_than_12_mib() {
     let mut table = Table::new(at(0));
     // A thousand requests per second with 10 KB in each direction, in all buckets.
     let mut counts = Counts::default();
@@ -237,8 +250,8 @@ fn a_thousand_busy_edges_take_less_than_15_mib() {
         table.record(Calls { callees: callees.clone(), ..to_api(0, 0.0) }, at(second));
     }
     let bytes = table.series_bytes();
-    // The rest of 15 KiB is for the names, and for a caller that has no other edge.
-    assert!((8000..11_000).contains(&bytes), "the counts of an edge take {bytes} bytes");
+    // The rest of 12 KiB is for the names, and for a caller that has no other edge.
+    assert!((5000..7500).contains(&bytes), "the counts of an edge take {bytes} bytes");
 }
 
 #[test]

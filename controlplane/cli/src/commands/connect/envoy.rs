@@ -94,7 +94,11 @@ impl Envoy {
 
     async fn build(&self, env: &Env) -> Result<(String, Drain, Option<(Relay, Socket)>), Failure> {
         let admin = admin_address(&self.admin_bind)?;
-        let resolved = self.gateway.resolve(&self.sidecar, env, !self.no_central_config).await?;
+        let mut resolved = self.gateway.resolve(&self.sidecar, env, !self.no_central_config).await?;
+        if !self.no_central_config && bootstrap::takes_chosen_interval(&resolved.proxy.config) {
+            let chosen = super::lookup::report_interval(&resolved.client).await;
+            resolved.proxy.config.extend(chosen.map(|ms| (bootstrap::REPORT_INTERVAL.to_owned(), ms.into())));
+        }
         let ResolvedProxy { client, proxy, control_plane, tls_settings, .. } = &resolved;
         let tls = match control_plane.iter().any(Address::is_secure) {
             true => ControlPlaneTls {

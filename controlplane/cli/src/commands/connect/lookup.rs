@@ -146,6 +146,12 @@ pub(super) async fn node_services(request: Request<'_>) -> Result<Vec<AgentServi
     Ok(found.services.into_iter().flatten().map(AgentService::from).collect())
 }
 
+/// The interval of reports that the servers have chosen. Consul and earlier versions of weft choose none.
+pub(super) async fn report_interval(client: &Client) -> Option<u64> {
+    let answer: weft_api::wire::agent::ReportInterval = client.get("/v1/weft/report-interval").read().await.ok()?;
+    answer.interval_ms
+}
+
 async fn proxy_defaults(client: &Client) -> Result<Map<String, Value>, Failure> {
     let entry = client.get("/v1/config/proxy-defaults/global").fetch_optional().await;
     let entry = entry.context("failed to read the proxy-defaults (--no-central-config ignores them)")?;

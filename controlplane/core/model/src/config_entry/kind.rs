@@ -57,10 +57,12 @@ enum Access {
 
 /// The discovery chains that depend on config entries of a kind.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Chains {
+pub enum Chains {
+    /// All discovery chains.
     All,
     /// The discovery chain of the service that has the config entry's name, and the chains that lead to this service.
     OfService,
+    /// No discovery chain.
     None,
 }
 
@@ -242,7 +244,8 @@ impl Kind {
     }
 
     /// The discovery chains that depend on config entries of this kind.
-    pub(crate) fn chains(self) -> Chains {
+    #[must_use]
+    pub fn chains(self) -> Chains {
         self.row().map_or(Chains::None, |row| row.chains)
     }
 

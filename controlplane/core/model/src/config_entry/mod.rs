@@ -70,7 +70,7 @@ pub use jwt_provider::{
     ClaimHeader, FetchedKeys, JwksBackOff, JwksCluster, JwksRetryPolicy, JwksTls, JwksTlsInstance, JwksTrustedCa,
     JwtCache, JwtForwarding, JwtHeader, JwtLocation, JwtNamed, JwtProvider, KeySet, LocalKeySet, RemoteKeySet,
 };
-pub(crate) use kind::Chains;
+pub use kind::Chains;
 pub use kind::{ConfigEntry, Document, ENTERPRISE_KINDS, KINDS, Kind, KindRow};
 pub use load_balancer::{CookieConfig, HashPolicy, LeastRequest, LoadBalancer, RING_MAX, RingHash, SlowStart};
 pub use mesh::{HttpConfig, MESH_NAME, Mesh, MeshTls, RequestNormalization, TlsDirection};
@@ -155,7 +155,8 @@ impl ConfigEntry {
 
     /// The services to which this config entry sends the requests for its own service: the targets of its routes,
     /// splits, redirect and failover.
-    pub(crate) fn destinations(&self) -> Vec<&str> {
+    #[must_use]
+    pub fn destinations(&self) -> Vec<&str> {
         self.inner().destinations()
     }
 

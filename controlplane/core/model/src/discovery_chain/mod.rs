@@ -8,7 +8,6 @@
 //! The rules and the JSON format are those of Consul's `/v1/discovery-chain`. Target ids have the format of Consul
 //! releases with partitions: `<subset>.<service>.<namespace>.<partition>.<datacenter>`.
 
-mod affected;
 mod compiler;
 mod graph;
 mod protocol;
@@ -23,7 +22,6 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-pub use affected::{affected, leading_to};
 pub use compiler::digest;
 pub use protocol::{protocol, set_protocol};
 pub use target::{Client, CompiledTarget, Selection, Target, is_ambiguous};

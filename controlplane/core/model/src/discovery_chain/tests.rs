@@ -200,22 +200,6 @@ fn oversized_chains_are_refused_before_they_are_expanded() {
 }
 
 #[test]
-fn a_change_affects_all_chains_that_lead_to_the_service() {
-    let all = written(
-        &[shop(), vec![json!({"Kind": "service-resolver", "Name": "far", "Redirect": {"Service": "web"}})]].concat(),
-    );
-    let affected_services = |kind, name: &str| {
-        let routing = |kind: &Kind| matches!(kind, Kind::ServiceRouter | Kind::ServiceSplitter | Kind::ServiceResolver);
-        let entries = all.0.iter().filter(|((kind, _), _)| routing(kind)).map(|(_, entry)| &**entry);
-        affected(kind, name, entries).into_iter().collect::<Vec<_>>()
-    };
-    assert_eq!(affected_services(Kind::ServiceDefaults, "other"), ["api", "far", "other", "web"]);
-    assert_eq!(affected_services(Kind::ServiceResolver, "web"), ["far", "web"]);
-    assert_eq!(affected_services(Kind::ProxyDefaults, "global"), ["api", "far", "web"]);
-    assert_eq!(affected_services(Kind::Mesh, "mesh"), Vec::<String>::new());
-}
-
-#[test]
 fn a_subset_and_a_service_with_its_name_are_two_targets() {
     let names = |documents: &[Value], service: &str| {
         let targets = compiled(documents, service).unwrap().targets;

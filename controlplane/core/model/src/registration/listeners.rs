@@ -138,12 +138,6 @@ pub fn of_sidecar(service: &Service) -> Vec<Listener> {
     public.into_iter().chain(named).chain(upstreams).chain(transparent).collect()
 }
 
-/// Whether a listener of a sidecar proxy possibly uses this port. This is a cheaper first test than [`of_sidecar`].
-#[must_use]
-pub fn may_use(service: &Service, port: u16) -> bool {
-    possible_ports(service).any(|own| own == port)
-}
-
 /// The ports that the listeners of a sidecar proxy possibly use.
 pub fn possible_ports(service: &Service) -> impl Iterator<Item = u16> {
     service.proxy.iter().flat_map(move |proxy| {

@@ -117,13 +117,11 @@ impl Txn {
         service.name = self.stored_service_name(service.name);
         let Some((first, last)) = registration.port_range else { return Ok(service) };
         let former = self.state.services.get(&(node.clone(), service.id.clone())).map(|former| &former.value);
-        let used: BTreeSet<u16> =
-            self.state.services_on(node).flat_map(|service| service.value.port_numbers()).collect_ordered();
         let mut own: BTreeSet<u16> = service.port_numbers().collect_ordered();
         let mut assigned = |former: Option<u16>| match former.filter(|port| own.insert(*port)) {
             Some(port) => Ok(port),
             None => {
-                let free = (first..=last).find(|port| !used.contains(port) && !own.contains(port)).ok_or_else(|| {
+                let free = self.state.unused_ports(node, (first, last)).find(|port| !own.contains(port)).ok_or_else(|| {
                     ApplyError::Refused(format!(
                         "Bad request: Invalid SidecarService: no port provided for sidecar_service and none left in the configured range [{first}, {last}]"
                     ))
@@ -160,7 +158,7 @@ impl Txn {
             self.touch_service(node, &former.value);
         }
         self.touch_service(node, &service);
-        self.state.derived.replace_service(node, former.as_ref().map(|former| &*former.value), &service);
+        self.state.derived.replace_service(node, former.as_ref().map(|former| &*former.value), Some(&service));
         let renamed = former
             .as_ref()
             .is_some_and(|former| former.value.name != service.name || former.value.tags != service.tags);
@@ -208,7 +206,7 @@ impl Txn {
 
     pub(super) fn remove_service(&mut self, node: &NodeName, id: &ServiceId) {
         let Some(former) = self.state.services.remove(&(node.clone(), id.clone())) else { return };
-        self.state.derived.remove_service(node, &former.value);
+        self.state.derived.replace_service(node, Some(&former.value), None);
         if former.value.kind == ServiceKind::MeshGateway {
             self.state.departed_gateways.remove(&former.value.name);
         }
@@ -236,11 +234,8 @@ impl Txn {
     }
 
     fn sidecars_of(&self, node: &NodeName, parent: &ServiceId) -> Vec<ServiceId> {
-        self.state
-            .services_on(node)
-            .filter(|service| service.value.sidecar_of.as_ref() == Some(parent))
-            .map(|service| service.value.id.clone())
-            .collect()
+        let rows = self.state.derived.sidecars.range((node.clone(), parent.clone(), ServiceId::default())..);
+        rows.take_while(|(on, of, _)| on == node && of == parent).map(|(.., id)| id.clone()).collect()
     }
 
     pub(super) fn touch_service(&mut self, node: &NodeName, service: &Service) {

@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 
 use weft_model::command::ApplyError;
-use weft_model::config_entry::{Kind, ServiceIntentions};
-use weft_model::discovery_chain::{Overrides, Request, affected, compile};
+use weft_model::config_entry::{Chains as Dependents, Kind, ServiceIntentions};
+use weft_model::discovery_chain::{Overrides, Request, compile};
 use weft_model::intention::Action;
 use weft_model::names::{WILDCARD, namespace};
+use weft_ordered::{CollectOrdered as _, btree_set};
 
 use crate::State;
-
-/// The config entry kinds from which discovery chains are compiled, besides the defaults that set protocols.
-const ROUTING: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
+use crate::references::{ROUTING, leading_to};
 
 /// The discovery chains before and after a change of one or more config entries.
 pub(super) struct Chains<'a> {
@@ -41,12 +40,14 @@ impl<'a> Chains<'a> {
         }
         let (before, after) = (self.before, self.after);
         // A chain that reaches the entry only over a new link depends on the entry with this link, too.
-        if affected(kind, name, std::iter::empty()).is_empty() && kind != Kind::ProxyDefaults {
-            return Ok(());
-        }
-        let former = ROUTING.into_iter().flat_map(|kind| before.entries_in_effect(kind));
-        let entries = Vec::from_iter(former.chain(after.entry_in_effect(kind, name)));
-        let mut affected_services = affected(kind, name, entries.iter().map(|entry| &*entry.value));
+        let mut affected_services: BTreeSet<String> = match kind.chains() {
+            Dependents::None => return Ok(()),
+            Dependents::OfService => leading_to(btree_set([name.to_owned()]), &[before]),
+            Dependents::All => {
+                let former = ROUTING.into_iter().flat_map(|kind| before.entries_in_effect(kind));
+                former.chain(after.entry_in_effect(kind, name)).map(|it| it.value.name().to_owned()).collect_ordered()
+            }
+        };
         // The datacenter appears only in the error texts of discovery chains, so the one of any node will do.
         let datacenter = before.nodes.values().next().map(|node| node.value.datacenter.clone()).unwrap_or_default();
         // The discovery chain of the changed config entry comes first, because its error is the one that the writer

@@ -178,6 +178,7 @@ impl Txn {
             Some(row) => self.state.config.insert(key, row),
             None => self.state.config.remove(&key),
         };
+        self.state.index_entry(kind, name);
         self.touch_config(kind, name);
         for (kind, (was, is)) in DERIVED.into_iter().zip(before.into_iter().zip(derived(&self.state))) {
             if was != is {

@@ -30,7 +30,7 @@ mod virtual_ips;
 
 use std::collections::BTreeSet;
 
-use weft_model::feature::{LARGE_MESH_DEFAULTS, PEER_ROUTES, RECOVERY, REVOCATIONS};
+use weft_model::feature::{LARGE_MESH_DEFAULTS, PEER_ROUTES, RECOVERY, REVISIONS, REVOCATIONS};
 use weft_model::names::WILDCARD;
 use weft_model::{ApplyError, Command, Envelope, Reply, Timestamp, Topic};
 
@@ -51,12 +51,37 @@ pub struct Applied {
 /// Applies the Raft log entry at `index` to the state. The result depends on the arguments alone.
 #[must_use]
 pub fn apply(state: &State, index: u64, envelope: &Envelope) -> Applied {
+    let mut state = state.clone();
+    let (reply, changed) = apply_in_place(&mut state, index, envelope);
+    Applied { state, reply, changed }
+}
+
+/// Like [`apply`]. Consecutive writes of keys copy the shared parts of the state only once.
+pub fn apply_in_place(state: &mut State, index: u64, envelope: &Envelope) -> (Result<Reply, ApplyError>, Changes) {
     if let Some(reply) = state.requests.answer(envelope.id).or_else(|| state.requests.client_answer(&envelope.command))
     {
-        return Applied { state: State { index, ..state.clone() }, reply, changed: Changes::default() };
+        state.index = index;
+        return (reply, Changes::default());
     }
-    let mut txn =
-        Txn { state: state.clone(), index, at: envelope.at, touched: BTreeSet::new(), revives: Revives::None };
+    let command = if let Command::Once { command, .. } = &envelope.command { command } else { &envelope.command };
+    let begins_history = state.history.is_none() && state.level >= REVISIONS;
+    let applied = if matches!(command, Command::Kv(_)) && !begins_history {
+        // A write of a key fails before it changes anything, and nothing else in the state depends on keys.
+        let mut txn = Txn::new(std::mem::take(state), index, envelope);
+        let reply = txn.run(&envelope.command);
+        Applied { state: txn.state, reply, changed: Changes(txn.touched) }
+    } else {
+        in_transaction(state, index, envelope)
+    };
+    *state = applied.state;
+    state.index = index;
+    state.requests.remember(envelope, index, applied.reply.clone());
+    (applied.reply, applied.changed)
+}
+
+/// Runs a command on a copy of the state, and updates all that depends on its changes.
+fn in_transaction(state: &State, index: u64, envelope: &Envelope) -> Applied {
+    let mut txn = Txn::new(state.clone(), index, envelope);
     let mut reply = txn.run(&envelope.command);
     if reply.is_ok() && state.lacks_proof(envelope, &txn.state, &txn.touched) {
         reply = Err(ApplyError::Unproven);
@@ -97,7 +122,6 @@ pub fn apply(state: &State, index: u64, envelope: &Envelope) -> Applied {
     after.record_revocations(state);
     after.record_deletions(state, txn.revives, envelope.at);
     after.record_revision(state, envelope, &changed);
-    after.requests.remember(envelope, index, reply.clone());
     Applied { state: after, reply, changed }
 }
 
@@ -111,6 +135,10 @@ struct Txn {
 }
 
 impl Txn {
+    fn new(state: State, index: u64, envelope: &Envelope) -> Self {
+        Self { state, index, at: envelope.at, touched: BTreeSet::new(), revives: Revives::None }
+    }
+
     fn run(&mut self, command: &Command) -> Result<Reply, ApplyError> {
         self.check_owner(command)?;
         match command {

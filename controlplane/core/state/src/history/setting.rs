@@ -213,6 +213,9 @@ impl State {
             (Subject::DefaultPolicy, None) => self.default_policy = None,
             (Subject::CaConfig | Subject::CaRoot, None) => {}
         }
+        if let Subject::Entry(kind, name) = subject {
+            self.index_entry(*kind, name);
+        }
     }
 }
 

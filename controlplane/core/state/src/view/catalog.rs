@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use weft_model::catalog::{Indexed, Node, Service, ServiceKind};
 use weft_model::health::Check;
 use weft_model::{CheckId, NodeName, ServiceId, ServiceName, Topic};
+use weft_ordered::CollectOrdered as _;
 
 use super::StateView;
 use crate::State;
@@ -36,6 +37,19 @@ impl<'a> StateView<'a> {
         let keys = state.derived.by_destination.range((name.clone(), NodeName::default(), ServiceId::default())..);
         keys.take_while(move |(found, ..)| *found == name)
             .filter_map(move |(_, node, id)| Some((node, &*state.services.get(&(node.clone(), id.clone()))?.value)))
+    }
+
+    /// The registrations of all gateways, and the [`mesh_registrations`](Self::mesh_registrations) of these services, in the
+    /// order of [`registrations`](Self::registrations). With `None`, all registrations.
+    #[must_use]
+    pub fn proxies_of(&self, services: Option<&BTreeSet<ServiceName>>) -> Vec<(&'a NodeName, &'a Service)> {
+        let Some(services) = services else { return self.registrations().collect() };
+        self.note(Topic::Services);
+        let state = self.state;
+        let gateways = state.derived.gateways.iter().filter_map(|key| Some((&key.0, &*state.services.get(key)?.value)));
+        let all = services.iter().flat_map(|name| self.mesh_registrations(name)).chain(gateways);
+        let sorted: BTreeMap<_, _> = all.map(|(node, one)| ((node, &one.id), one)).collect_ordered();
+        sorted.into_iter().map(|((node, _), one)| (node, one)).collect()
     }
 
     /// All nodes.

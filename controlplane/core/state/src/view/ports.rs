@@ -2,16 +2,23 @@
 //! port of a range that no service on the node has. The server that proposes the registration first moves the start of
 //! the range to a port where nothing else on the node listens.
 
-use std::collections::BTreeSet;
-
 use weft_model::catalog::Service;
 use weft_model::registration::Registration;
 use weft_model::registration::listeners;
-use weft_ordered::CollectOrdered as _;
+use weft_model::{NodeName, ServiceId, Topic};
 
 use super::StateView;
 
-impl StateView<'_> {
+impl<'a> StateView<'a> {
+    /// The instances on a node that have a port, or whose listeners may have it; sorted by ID.
+    pub fn users_of_port(&self, node: &NodeName, port: u16) -> impl Iterator<Item = &'a Service> + use<'a> {
+        self.note(Topic::Node(node.clone()));
+        let (state, node) = (self.state, node.clone());
+        let keys = state.derived.ports.range((node.clone(), port, ServiceId::default())..).map(|(key, _)| key);
+        keys.take_while(move |(on, own, _)| *own == port && *on == node)
+            .filter_map(move |(node, _, id)| Some(&*state.services.get(&(node.clone(), id.clone()))?.value))
+    }
+
     /// Avoids conflicts between the ports assigned to sidecars and the upstream listeners on the node. A sidecar keeps
     /// its former port unless one of its own upstreams uses it now.
     pub fn settle_ports(&self, registration: &mut Registration) {
@@ -24,17 +31,15 @@ impl StateView<'_> {
             if former.is_some_and(|port| listeners::clash(&on(port), &[]).is_none()) {
                 continue;
             }
-            let others = self.node_services(&node);
-            let used: BTreeSet<u16> = others.iter().flat_map(|other| other.value.port_numbers()).collect_ordered();
             let is_free = |port: &u16| {
                 let sidecar = on(*port);
                 let public = listeners::of_sidecar(&sidecar).into_iter().next();
-                let neighbours = others.iter().filter(|other| listeners::may_use(&other.value, *port));
-                let mut listening = neighbours.flat_map(|other| listeners::of_sidecar(&other.value));
+                let neighbours = self.users_of_port(&node, *port);
+                let mut listening = neighbours.flat_map(listeners::of_sidecar);
                 listeners::clash(&sidecar, &[]).is_none()
                     && public.is_none_or(|public| !listening.any(|other| other.place.meets(&public.place)))
             };
-            let Some(port) = (first..=last).filter(|port| !used.contains(port)).find(is_free) else { continue };
+            let Some(port) = self.state.unused_ports(&node, (first, last)).find(is_free) else { continue };
             match former {
                 None => instance.port_range = Some((port, last)),
                 Some(_) => {

@@ -18,7 +18,7 @@ const REPORTED: &str = concat!(
 
 /// An OpenTelemetry sink that sends the changes of these statistics under their full names, so that it does not depend
 /// on the tags of statistics, which users can replace.
-pub(super) fn sink(proxy: &Proxy, token: &str) -> Value {
+pub(super) fn sink(proxy: &Proxy, token: &str, interval_ms: Option<u64>) -> Value {
     // `server.live` is sent even without traffic.
     let regex =
         format!(r"server\.live|(?:cluster\.local_app[^.]*\.|{})(?:{REPORTED})", weft_names::stats::service_cluster());
@@ -35,10 +35,14 @@ pub(super) fn sink(proxy: &Proxy, token: &str) -> Value {
         "predicate": { "not_matcher": { "single_predicate": is_reported } },
         "on_match": { "action": { "name": "drop", "typed_config": { "@type": format!("{SINK}.DropAction") } } },
     });
-    let identity = json!({
+    let mut identity = json!({
         "@type": "type.googleapis.com/envoy.extensions.tracers.opentelemetry.resource_detectors.v3.StaticConfigResourceDetectorConfig",
         "attributes": { "service.name": proxy.service, "service.instance.id": proxy.id, "weft.node": proxy.node },
     });
+    // A report without calls has no point that tells the interval.
+    if let Some(ms) = interval_ms {
+        identity["attributes"][weft_names::stats::REPORT_INTERVAL_ATTRIBUTE] = json!(ms.to_string());
+    }
     json!({
         "name": "envoy.stat_sinks.open_telemetry",
         "typed_config": {

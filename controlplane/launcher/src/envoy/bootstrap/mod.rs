@@ -18,11 +18,15 @@ use std::path::PathBuf;
 use serde_json::{Map, Value, json};
 use weft_client::Address;
 use weft_client::env::Env;
+use weft_model::catalog::setting;
 use weft_model::envoy::LISTENER_FORM;
 use weft_model::secret::Secret;
 use weft_names::namespace;
+use weft_names::on_demand::AFTER_RESTART;
 
 use options::Options;
+
+pub use weft_mesh::report_interval::KEY as REPORT_INTERVAL;
 
 /// The registered proxy that Envoy runs as.
 #[derive(Clone, Debug)]
@@ -104,8 +108,11 @@ pub fn build(proxy: &Proxy, settings: &EnvoySettings, env: &Env) -> Result<Value
     if !options.keeps_all_stats && options.stats_config.is_none() {
         bootstrap["deferred_stat_options"] = json!({ "enable_deferred_creation_stats": true });
     }
-    bootstrap["stats_sinks"] =
-        options.stats_sinks.into_iter().chain([edges::sink(proxy, settings.token.reveal())]).collect();
+    bootstrap["stats_sinks"] = options
+        .stats_sinks
+        .into_iter()
+        .chain([edges::sink(proxy, settings.token.reveal(), options.report_interval_ms)])
+        .collect();
     // A transparent proxy passes its first connections to an address through an internal listener.
     bootstrap["bootstrap_extensions"] = json!([{
         "name": "envoy.bootstrap.internal_listener",
@@ -120,6 +127,12 @@ pub fn build(proxy: &Proxy, settings: &EnvoySettings, env: &Env) -> Result<Value
     Ok(bootstrap)
 }
 
+/// Whether an Envoy with this config takes the interval of reports that the servers choose. All its sinks of statistics have
+/// one interval, so an Envoy with a sink of the user does not.
+pub fn takes_chosen_interval(config: &Map<String, Value>) -> bool {
+    weft_mesh::report_interval::in_config(config).is_none() && !options::sets_flushes(config)
+}
+
 impl Proxy {
     /// The namespace of the proxy's registration.
     pub fn namespace(&self) -> &str {
@@ -129,7 +142,7 @@ impl Proxy {
 }
 
 fn node(proxy: &Proxy) -> Value {
-    json!({
+    let mut node = json!({
         "id": proxy.id,
         "cluster": proxy.service,
         "metadata": {
@@ -139,7 +152,11 @@ fn node(proxy: &Proxy) -> Value {
             LISTENER_FORM: 5,
             weft_names::on_demand::METADATA: "",
         },
-    })
+    });
+    if setting(&proxy.config, "transparent_destinations").is_some_and(|value| value == AFTER_RESTART) {
+        node["metadata"][AFTER_RESTART] = json!("");
+    }
+    node
 }
 
 fn static_resources(settings: &EnvoySettings, options: &Options) -> Value {

@@ -20,6 +20,8 @@ pub(super) struct Options {
     /// Replaces the default `stats_config` of Envoy's bootstrap.
     pub(super) stats_config: Option<Value>,
     pub(super) stats_flush_interval: Option<String>,
+    /// The same in milliseconds, if it comes from `report_interval_ms`.
+    pub(super) report_interval_ms: Option<u64>,
     pub(super) tracing: Option<Value>,
     pub(super) clusters: Vec<Value>,
     pub(super) listeners: Vec<Value>,
@@ -71,6 +73,8 @@ impl Options {
         let mut stats_sinks =
             SINKS.iter().filter_map(|sink| keys.sink(sink).transpose()).collect::<Result<Vec<_>, _>>()?;
         stats_sinks.extend(keys.fragments("envoy_extra_stats_sinks_json")?);
+        let own_interval = keys.text("envoy_stats_flush_interval")?;
+        let report_interval_ms = weft_mesh::report_interval::in_config(config).filter(|_| own_interval.is_none());
         Ok(Self {
             exposed_pages: ADMIN_PAGES
                 .iter()
@@ -80,14 +84,21 @@ impl Options {
             keeps_all_stats: keys.keeps_all_stats()?,
             stats_tags: keys.tags()?,
             stats_config: keys.json("envoy_stats_config_json")?,
-            stats_flush_interval: keys.text("envoy_stats_flush_interval")?.or_else(|| {
-                weft_mesh::report_interval::in_config(config).map(|ms| format!("{}.{:03}s", ms / 1000, ms % 1000))
-            }),
+            stats_flush_interval: own_interval
+                .or(report_interval_ms.map(|ms| format!("{}.{:03}s", ms / 1000, ms % 1000))),
+            report_interval_ms,
             tracing: keys.json("envoy_tracing_json")?,
             clusters: keys.fragments("envoy_extra_static_clusters_json")?,
             listeners: keys.fragments("envoy_extra_static_listeners_json")?,
         })
     }
+}
+
+/// Whether the config has a sink of statistics, or an interval for the sinks.
+pub(super) fn sets_flushes(config: &Map<String, Value>) -> bool {
+    let mut keys =
+        SINKS.iter().map(|sink| sink.key).chain(["envoy_extra_stats_sinks_json", "envoy_stats_flush_interval"]);
+    keys.any(|key| config.get(key).is_some_and(|value| !value.is_null() && value != ""))
 }
 
 struct Keys<'a> {

@@ -70,7 +70,7 @@ pub use isolation::ISOLATED;
 pub use jwt::{TokenLocation, TokenProvider, Tokens, VerificationKeys};
 pub use listener_form::ListenerForm;
 pub use listener_limits::ListenerLimits;
-pub use on_demand::{Asked, Coverage, is_on_demand};
+pub use on_demand::{Asked, Coverage, is_on_demand, is_on_demand_after_restart};
 pub(crate) use on_demand::{OnDemandSettings, Owners, owners};
 pub use outbound::{Outbound, RouteTable};
 pub use peers::{PeerService, TrustBundle};

@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use weft_model::catalog::Service;
+use weft_model::catalog::setting;
 use weft_model::feature::{LARGE_MESH_DEFAULTS, ORIGINAL_ADDRESSES};
 use weft_model::replication::Origin;
 use weft_model::{ServiceName, Topic, TransparentTopic};
 use weft_names::Network;
+use weft_names::on_demand::AFTER_RESTART;
 use weft_names::on_demand::IDLE_TIMEOUT;
 use weft_ordered::CollectOrdered as _;
 use weft_state::{MeshDestination, StateView};
@@ -50,9 +52,9 @@ pub(crate) struct OnDemandSettings {
 impl OnDemandSettings {
     pub(crate) fn read(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Self {
         let is_on = config.parsed("transparent_destinations", notices, |text| match text {
-            "on_demand" => Ok(true),
+            "on_demand" | AFTER_RESTART => Ok(true),
             "all" => Ok(false),
-            _ => Err(format!("expected \"on_demand\" or \"all\", found {text:?}")),
+            _ => Err(format!("expected \"on_demand\", {AFTER_RESTART:?} or \"all\", found {text:?}")),
         });
         let is_narrow = config.parsed("transparent_networks", notices, |text| match text {
             "narrow" => Ok(true),
@@ -79,6 +81,14 @@ pub fn is_on_demand(view: &StateView<'_>, sidecar: &Service) -> bool {
         let config = effective::without_upstreams(view, sidecar).config;
         OnDemandSettings::read(&Opaque::new("", [&config]), &mut Vec::new()).is_on(view)
     }
+}
+
+/// Whether an Envoy asks for its destinations only if it was started with this setting.
+#[must_use]
+pub fn is_on_demand_after_restart(view: &StateView<'_>, sidecar: &Service) -> bool {
+    effective::is_transparent(view, sidecar)
+        && setting(&effective::without_upstreams(view, sidecar).config, "transparent_destinations")
+            .is_some_and(|value| value == AFTER_RESTART)
 }
 
 /// The services that have each virtual IP, with their cluster unless it is this one.

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use weft_mesh::{endpoints, report_interval};
 use weft_model::config_entry::canary::{Phase, Step, Version};
-use weft_model::config_entry::{
-    Canary, Kind, PROXY_DEFAULTS_NAME, Protocol, ProxyDefaults, ServiceResolver, ServiceSplitter,
-};
+use weft_model::config_entry::{Canary, Kind, Protocol, ServiceResolver, ServiceSplitter};
 use weft_model::discovery_chain::{Target, protocol};
 use weft_model::feature::DERIVED_CANARIES;
 use weft_model::{Datacenter, GoDuration, ServiceName};
@@ -72,12 +70,11 @@ pub fn healthy_instances(view: &StateView<'_>, local: &Datacenter, Version { ser
 
 /// With the rare reports of a large mesh, a short deadline would roll back each version.
 fn check_deadline(view: &StateView<'_>, canary: &Canary) -> Result<(), String> {
-    let every =
-        view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME).and_then(|all| report_interval::in_config(&all.config));
+    let every = report_interval::of_mesh(view);
     let needed = every.filter(|ms| *ms > 5000).map(|ms| canary.interval() + Duration::from_millis(2 * ms));
     match needed.filter(|needed| canary.deadline() < *needed) {
         Some(needed) => Err(format!(
-            "Deadline must be at least {}, because of report_interval_ms in the proxy-defaults",
+            "Deadline must be at least {}, because of the report_interval_ms of the mesh",
             GoDuration(needed)
         )),
         None => Ok(()),

@@ -259,11 +259,12 @@ impl<'a> Case<'a> {
 
     /// The service in the mesh of which an unknown name is a misspelling.
     fn meant(&self, name: &str) -> Option<String> {
+        let name = Some(ServiceName::from(name)).filter(|name| self.is_unknown(name))?;
         let all = self.view.registered_services().filter_map(|service| service.proxy_identity());
         let names: BTreeSet<_> = all.collect_ordered();
-        let (name, readable) = (ServiceName::from(name), names.into_iter().filter(|known| self.reads(known)));
+        let readable = names.into_iter().filter(|known| self.reads(known));
         let near = readable.filter(|known| known.namespace() == name.namespace()).map(ServiceName::local);
-        let hint = spelling_hint(name.local(), near).filter(|_| self.is_unknown(&name))?;
+        let hint = spelling_hint(name.local(), near)?;
         Some(ServiceName::new(name.namespace(), hint).to_string())
     }
 

@@ -8,6 +8,7 @@
 
 mod access;
 mod instances;
+mod large_mesh;
 mod protocols;
 mod remote;
 mod restrictions;
@@ -74,6 +75,10 @@ pub enum Code {
     MissingRules,
     /// Callers send HTTP to a port that declares no protocol.
     UndeclaredProtocol,
+    /// Transparent proxies get all destinations, because their cluster has the default of an earlier version.
+    AllDestinations,
+    /// A large mesh has the interval of reports of a small one.
+    FrequentReports,
 }
 
 /// How sure it is that a finding needs a change.
@@ -160,6 +165,14 @@ impl Code {
             }
             Self::UnusedIntention => {
                 ("unused-intention", Info, "Delete the intention if the caller no longer needs it")
+            }
+            Self::AllDestinations => (
+                "all-destinations",
+                Info,
+                "Set transparent_destinations to on_demand_after_restart in the Config of proxy-defaults, which closes no connection",
+            ),
+            Self::FrequentReports => {
+                ("frequent-reports", Info, "Set report_interval_ms to auto in the Config of proxy-defaults")
             }
             Self::ChangedByUpgrade => (
                 "changed-by-upgrade",
@@ -285,6 +298,7 @@ pub fn lint(
     }
     findings.extend(groups.iter().flat_map(|group| instances::of_replicas(&context, group)));
     findings.extend(upgrade::of_cluster(&context));
+    findings.extend(large_mesh::findings(&context, &groups));
     findings
 }
 

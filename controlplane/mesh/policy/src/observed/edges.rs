@@ -126,6 +126,8 @@ pub struct ObservedService {
     pub reporting: usize,
     /// Since when the service's own proxies report; `None`: none does.
     pub reporting_since: Option<Timestamp>,
+    /// The time up to which all of these proxies have reported.
+    pub reported_until: Option<Timestamp>,
 }
 
 /// The figures of edges over time.

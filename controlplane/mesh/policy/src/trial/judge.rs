@@ -11,7 +11,9 @@ use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{Budget, Coverage};
-use crate::observed::{EdgeSummary, JudgedRequests, ObservedEdge, OutsideCalls, TrialCounts, TrialPair};
+use crate::observed::{
+    EdgeSummary, JudgedRequests, ObservedEdge, ObservedService, OutsideCalls, TrialCounts, TrialPair,
+};
 use crate::trial;
 
 /// How long a connection may take to appear in the reports: two intervals of a proxy.
@@ -232,8 +234,7 @@ struct TcpPorts<'a, 'b> {
     trial: &'a Trial,
     /// The edges within this datacenter, by their destination.
     edges: BTreeMap<&'a ServiceName, Vec<&'a ObservedEdge>>,
-    /// The number of each service's proxies that report.
-    reporting: BTreeMap<&'a ServiceName, usize>,
+    reporting: BTreeMap<&'a ServiceName, &'a ObservedService>,
     mesh_gateways: BTreeSet<ServiceName>,
 }
 
@@ -244,7 +245,7 @@ impl<'a, 'b> TcpPorts<'a, 'b> {
         for edge in summary.edges.iter().filter(|edge| edge.datacenter.is_empty() && edge.peer.is_empty()) {
             edges.entry(&edge.to).or_default().push(edge);
         }
-        let reporting = summary.services.iter().map(|service| (&service.name, service.reporting)).collect_ordered();
+        let reporting = summary.services.iter().map(|service| (&service.name, service)).collect_ordered();
         let gateways = view.instances_of(weft_model::catalog::ServiceKind::MeshGateway);
         let mesh_gateways = gateways.iter().map(|gateway| gateway.service.value.name.clone()).collect_ordered();
         Self { view, now, calls, trial, edges, reporting, mesh_gateways }
@@ -263,7 +264,10 @@ impl<'a, 'b> TcpPorts<'a, 'b> {
 
     /// Whether the reports of all proxies of a caller cover the beginning of the trial.
     fn has_reported(&self, caller: &ServiceName) -> bool {
-        self.reporting.get(caller).is_some_and(|count| *count >= self.view.connect_instances(caller).len().max(1))
-            && self.now.since(self.trial.since) >= REPORT_DELAY
+        let covers = |own: &&ObservedService| {
+            own.reporting >= self.view.connect_instances(caller).len().max(1)
+                && own.reported_until > Some(self.trial.since)
+        };
+        self.reporting.get(caller).is_some_and(covers) && self.now.since(self.trial.since) >= REPORT_DELAY
     }
 }

@@ -137,6 +137,7 @@ mod tests {
             figures: Figures::default(),
             trend: Vec::new(),
             reporting: 1,
+            reported_until: None,
             reporting_since: Some(Timestamp((name == "new").into())),
         };
         let edge = ObservedEdge {

@@ -3,6 +3,7 @@
 
 mod explain;
 mod grants;
+mod large_mesh;
 mod namespaces;
 mod prove;
 mod routes;

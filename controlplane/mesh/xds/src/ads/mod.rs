@@ -9,6 +9,7 @@
 //! [`Session`]: crate::session::Session
 
 mod asked;
+mod backlog;
 mod deadlines;
 mod framing;
 mod node;
@@ -34,6 +35,7 @@ use crate::session::{Limits, TooManyNames};
 use crate::source::{ResourceSource, StreamRefused};
 
 pub use asked::first_asked;
+pub use backlog::Backlog;
 
 /// The limits of the ADS service.
 #[derive(Debug, Clone)]
@@ -82,6 +84,7 @@ struct Shared<S> {
     source: S,
     ledger: Ledger,
     config: Config,
+    backlog: Backlog,
     closing: CancellationToken,
     tasks: TaskTracker,
 }
@@ -101,6 +104,7 @@ impl<S: ResourceSource> Ads<S> {
                 source,
                 ledger,
                 config,
+                backlog: Backlog::default(),
                 closing: CancellationToken::new(),
                 tasks: TaskTracker::new(),
             }),
@@ -112,6 +116,11 @@ impl<S: ResourceSource> Ads<S> {
         self.shared.closing.cancel();
         self.shared.tasks.close();
         self.shared.tasks.wait().await;
+    }
+
+    /// The streams that wait for their first resources.
+    pub fn backlog(&self) -> Backlog {
+        self.shared.backlog.clone()
     }
 
     /// The number of open ADS streams, including streams that are not authorized yet.

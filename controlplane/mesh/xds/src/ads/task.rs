@@ -65,7 +65,7 @@ async fn open<'a, S: ResourceSource, V: Variant>(
         Ok(subscription) => subscription,
         Err(refusal) => return Break(Some(refused(&id, refusal))),
     };
-    let offer = match subscription.changed().await {
+    let offer = match shared.backlog.count(subscription.changed()).await {
         Ok(offer) => offer,
         Err(refusal) => return Break(Some(refused(&id, refusal))),
     };

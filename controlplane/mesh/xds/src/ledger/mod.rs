@@ -33,6 +33,8 @@ struct Shared {
     proxies: RwLock<BTreeMap<u64, Arc<Proxy>>>,
     /// The streams by the service of their sidecar. `None`: gateways, and sidecars that have had several services.
     by_service: RwLock<BTreeSet<(Option<ServiceName>, u64)>>,
+    /// The streams by the ID of their proxy.
+    by_id: RwLock<BTreeSet<(String, u64)>>,
     next_stream: AtomicU64,
     counts: Counts,
 }
@@ -147,6 +149,7 @@ impl Ledger {
         freshness: Option<Freshness>,
         notices: Option<Notices>,
     ) -> Entry {
+        self.shared.by_id.write().insert((identity.node.clone(), stream));
         let record = Mutex::new(ProxyRecord::new(stream, identity));
         let moved = freshness.as_ref().map(|freshness| Arc::clone(&freshness.moved)).unwrap_or_default();
         let (inspections, inspected) = (Mutex::new(Some(Vec::new())), Notify::new());
@@ -204,9 +207,13 @@ impl Ledger {
         self.list_of(|_| true)
     }
 
-    /// What `read` finds in the identities of the connected proxies.
-    pub fn identities<T, All: FromIterator<T>>(&self, read: impl Fn(&Identity) -> Option<T>) -> All {
-        self.records(|record| read(&record.identity))
+    /// What `read` makes of the identities of the gateways and of the sidecars of these services.
+    pub fn identities_of<T, All: FromIterator<T>>(
+        &self,
+        services: &BTreeSet<ServiceName>,
+        read: impl Fn(&Identity) -> T,
+    ) -> All {
+        self.streams(Some(services)).iter().map(|(_, proxy)| read(&proxy.record.lock().identity)).collect()
     }
 
     /// What `read` finds in the records of the connected proxies, which lack their notices here.
@@ -220,19 +227,23 @@ impl Ledger {
         proxies.values().filter(|proxy| is_wanted(&proxy.record.lock().identity)).map(|proxy| proxy.show()).collect()
     }
 
-    /// Like [`Ledger::list`], and whether each proxy enforces the change at this Raft index.
-    pub fn list_enforcing(&self, index: u64) -> Vec<(ProxyRecord, bool)> {
-        let proxies = self.streams(None).into_iter();
+    /// Like [`Ledger::list`], and whether each proxy enforces the change at this Raft index. `services` selects their
+    /// sidecars and all gateways.
+    pub fn list_enforcing(&self, index: u64, services: Option<&BTreeSet<ServiceName>>) -> Vec<(ProxyRecord, bool)> {
+        let proxies = self.streams(services).into_iter();
         proxies.map(|(_, proxy)| (proxy.show(), proxy.ack_status(index) == AckStatus::Enforcing)).collect()
     }
 
     /// When the newest stream of a proxy was opened, in milliseconds since 1970, and its resources. `None` if the proxy
     /// has no stream.
     pub async fn holdings(&self, node_name: &str, id: &str) -> Option<(u64, Vec<Holding>)> {
-        let (opened_ms, proxy) = self.shared.proxies.read().values().rev().find_map(|proxy| {
+        let keys = (id.to_owned(), 0)..=(id.to_owned(), u64::MAX);
+        let streams = Vec::from_iter(self.shared.by_id.read().range(keys).map(|(_, stream)| *stream));
+        let (opened_ms, proxy) = streams.iter().rev().find_map(|stream| {
+            let proxy = Arc::clone(self.shared.proxies.read().get(stream)?);
             let record = proxy.record.lock();
-            let is_wanted = record.identity.node == id && record.identity.node_name.eq_ignore_ascii_case(node_name);
-            is_wanted.then(|| (record.connected_at_ms, Arc::clone(proxy)))
+            let is_wanted = record.identity.node_name.eq_ignore_ascii_case(node_name);
+            is_wanted.then(|| (record.connected_at_ms, Arc::clone(&proxy)))
         })?;
         Some((opened_ms, proxy.holdings().await?))
     }
@@ -391,6 +402,8 @@ impl Drop for Entry {
     fn drop(&mut self) {
         self.ledger.shared.proxies.write().remove(&self.stream);
         self.ledger.shared.by_service.write().remove(&(self.service.take(), self.stream));
+        let id = self.proxy.record.lock().identity.node.clone();
+        self.ledger.shared.by_id.write().remove(&(id, self.stream));
         *self.proxy.inspections.lock() = None;
         self.proxy.moved.notify_waiters();
     }

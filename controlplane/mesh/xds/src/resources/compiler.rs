@@ -14,9 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use weft_mesh::memo::Derived;
-use weft_mesh::plan::{Asked, LeafRequest, ListenerForm, is_on_demand, plan_without};
+use weft_mesh::plan::{Asked, LeafRequest, ListenerForm, is_on_demand, is_on_demand_after_restart, plan_without};
 use weft_mesh::{Notice, Plan, ProxyId};
 use weft_model::ca::Leaf;
+use weft_model::catalog::Service;
 use weft_model::{ServiceName, Topic};
 use weft_ordered::CollectOrdered as _;
 use weft_state::{State, StateView};
@@ -55,6 +56,8 @@ pub struct ProxyCompiler {
     withheld: BTreeSet<ServiceName>,
     /// `None`: the proxy cannot ask for its destinations.
     asked: Option<Asked>,
+    /// Whether the proxy keeps all destinations under `on_demand_after_restart`.
+    awaits_restart: bool,
     /// Whether the plan depends on `asked`.
     is_on_demand: bool,
     set: ResourceSet,
@@ -103,6 +106,7 @@ impl ProxyCompiler {
             requested_leaves: BTreeMap::new(),
             withheld: BTreeSet::new(),
             asked: None,
+            awaits_restart: false,
             is_on_demand: false,
             set: ResourceSet::default(),
             offered: None,
@@ -145,6 +149,11 @@ impl ProxyCompiler {
     /// Sets the addresses for which a transparent proxy has asked. The next update answers for them.
     pub fn ask(&mut self, asked: Asked) {
         self.needs_plan |= self.asked.replace(asked).is_none() || self.is_on_demand;
+    }
+
+    /// Says that the proxy is an Envoy that was not started with `on_demand_after_restart`.
+    pub fn await_restart(&mut self) {
+        self.awaits_restart = true;
     }
 
     /// Sets or renews the proxy's certificate.
@@ -260,7 +269,10 @@ impl ProxyCompiler {
         if is_new || (self.asked.is_some() && self.of_group.parts.is_plan_stale(fired)) {
             let view = StateView::untracked(state);
             let service = view.own_service(node, id).map(|service| service.value);
-            let asked = self.asked.as_ref().filter(|_| service.as_ref().is_some_and(|it| is_on_demand(&view, it)));
+            let asks = |it: &Service| {
+                is_on_demand(&view, it) && !(self.awaits_restart && is_on_demand_after_restart(&view, it))
+            };
+            let asked = self.asked.as_ref().filter(|_| service.as_deref().is_some_and(asks));
             if std::mem::replace(&mut self.is_on_demand, asked.is_some()) != asked.is_some() || is_new {
                 self.group = service.and_then(|service| self.shared.group(state, &service, self.listeners, asked));
             }
@@ -268,10 +280,15 @@ impl ProxyCompiler {
         let is_member = former.as_ref().map(Arc::as_ptr) == self.group.as_ref().map(Arc::as_ptr);
         if !is_member || self.of_group.parts.is_stale(fired) {
             let of = |group: &Derived<Group>| {
-                group.value.resources(&self.shared, state, (&self.of_group, fired), self.asked.as_ref(), is_member)
+                group.value.resources(&self.shared, state, (&self.of_group, fired), self.answered(), is_member)
             };
             self.of_group = self.group.as_deref().map(of).unwrap_or_default();
         }
+    }
+
+    /// The addresses for which the plan answers.
+    fn answered(&self) -> Option<&Asked> {
+        self.asked.as_ref().filter(|_| self.is_on_demand)
     }
 
     /// Plans the parts that the group does not have.
@@ -281,7 +298,7 @@ impl ProxyCompiler {
         self.is_sharing = half.is_some();
         self.plan = half.or_else(|| {
             self.shared.count_plan();
-            plan_without(mesh, &view, &self.proxy, self.listeners, &self.withheld, self.asked.as_ref())
+            plan_without(mesh, &view, &self.proxy, self.listeners, &self.withheld, self.answered())
         });
         (self.plan.as_mut().map(|plan| std::mem::take(&mut plan.parts)).unwrap_or_default(), view.into_topics())
     }

@@ -1,0 +1,125 @@
+//! Indexes of the services that config entries and registrations name, so that a change of one service needs no scan of
+//! the mesh.
+
+use std::collections::BTreeSet;
+
+use imbl::{OrdMap, OrdSet};
+use weft_model::catalog::{DestinationType, ProxyMode, Service, ServiceKind};
+use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME, ProxyDefaults, ServiceDefaults};
+use weft_model::{ServiceName, Topic};
+use weft_ordered::CollectOrdered as _;
+
+use crate::{State, StateView};
+
+/// The kinds from which discovery chains are compiled, besides the defaults that set protocols.
+pub(crate) const ROUTING: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct References {
+    /// The routing entries in effect, as pairs of a target and the service of the entry, and in the other order.
+    by_target: OrdSet<(String, String)>,
+    by_service: OrdSet<(String, String)>,
+    /// The number of sidecars, by the service of an upstream and their own service. `None` stands for any service.
+    callers: OrdMap<(Option<ServiceName>, ServiceName), usize>,
+    /// The services whose `service-defaults` may lead their sidecars to a service without an upstream.
+    with_further_calls: OrdSet<ServiceName>,
+}
+
+impl References {
+    pub(crate) fn replace_sidecar(&mut self, former: Option<&Service>, new: Option<&Service>) {
+        let [former, new] = [former, new].map(|service| service.and_then(calls).unwrap_or_default());
+        for key in former.difference(&new) {
+            if let Some(count @ 2..) = self.callers.remove(key) {
+                self.callers.insert(key.clone(), count - 1);
+            }
+        }
+        for key in new.difference(&former) {
+            *self.callers.entry(key.clone()).or_default() += 1;
+        }
+    }
+}
+
+/// The keys of a sidecar in [`References::callers`]. Extensions and prepared queries can lead to any service.
+fn calls(service: &Service) -> Option<BTreeSet<(Option<ServiceName>, ServiceName)>> {
+    let proxy = service.proxy.as_deref().filter(|_| service.kind == ServiceKind::ConnectProxy)?;
+    let named = proxy.upstreams.iter();
+    let named = named.map(|it| (it.destination_type == DestinationType::Service).then(|| it.destination_name.clone()));
+    let any = (proxy.is_transparent() || !proxy.envoy_extensions.is_empty()).then_some(None);
+    Some(named.chain(any).map(|to| (to, proxy.destination_service_name.clone())).collect_ordered())
+}
+
+fn paired_with<'a>(pairs: &'a OrdSet<(String, String)>, first: &'a str) -> impl Iterator<Item = &'a String> {
+    pairs.range((first.to_owned(), String::new())..).take_while(move |(own, _)| own == first).map(|(_, second)| second)
+}
+
+impl State {
+    /// Updates the indexes after a config entry was written or removed.
+    pub(crate) fn index_entry(&mut self, kind: Kind, name: &str) {
+        if kind == Kind::ServiceDefaults {
+            let has_further = StateView::untracked(self).document::<ServiceDefaults>(name).is_some_and(|own| {
+                own.mode == ProxyMode::Transparent || own.ext_authz.is_some() || !own.envoy_extensions.is_empty()
+            });
+            let (index, name) = (&mut self.derived.references.with_further_calls, ServiceName::from(name));
+            if has_further {
+                index.insert(name);
+            } else if index.contains(&name) {
+                index.remove(&name);
+            }
+        } else if kind == Kind::Canary || ROUTING.contains(&kind) {
+            let entries = ROUTING.map(|kind| self.entry_in_effect(kind, name));
+            let targets = entries.iter().flatten().flat_map(|entry| entry.value.destinations());
+            let new: BTreeSet<_> =
+                targets.filter(|to| !to.is_empty() && *to != name).map(str::to_owned).collect_ordered();
+            let References { by_target, by_service, .. } = &mut self.derived.references;
+            let former: BTreeSet<_> = paired_with(by_service, name).cloned().collect_ordered();
+            for to in former.difference(&new) {
+                by_target.remove(&(to.clone(), name.to_owned()));
+                by_service.remove(&(name.to_owned(), to.clone()));
+            }
+            for to in new.difference(&former) {
+                by_target.insert((to.clone(), name.to_owned()));
+                by_service.insert((name.to_owned(), to.clone()));
+            }
+        }
+    }
+
+    /// The number of sidecars, Connect-native instances and gateways.
+    #[must_use]
+    pub fn proxy_count(&self) -> usize {
+        self.derived.by_destination.len() + self.derived.gateways.len()
+    }
+}
+
+/// These services, and those whose discovery chains lead to one of them over the entries of any of the states.
+#[must_use]
+pub fn leading_to(services: BTreeSet<String>, states: &[&State]) -> BTreeSet<String> {
+    let (mut ahead, mut found) = (Vec::from_iter(services.iter().cloned()), services);
+    while let Some(to) = ahead.pop() {
+        for from in states.iter().flat_map(|state| paired_with(&state.derived.references.by_target, &to)) {
+            if found.insert(from.clone()) {
+                ahead.push(from.clone());
+            }
+        }
+    }
+    found
+}
+
+impl StateView<'_> {
+    /// The services whose sidecars may call one of these names; `None`: all may. The result can have too many.
+    #[must_use]
+    pub fn possible_callers(&self, names: &BTreeSet<ServiceName>) -> Option<BTreeSet<ServiceName>> {
+        self.note(Topic::Services);
+        self.note(Topic::ConfigKind(Kind::ServiceDefaults));
+        let general = self.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME);
+        if general.is_some_and(|all| all.mode == ProxyMode::Transparent || !all.envoy_extensions.is_empty()) {
+            return None;
+        }
+        let References { callers, with_further_calls, .. } = &self.state().derived.references;
+        let of = |to: Option<ServiceName>| {
+            let from_first = callers.range((to.clone(), ServiceName::default())..).map(|(key, _)| key);
+            from_first.take_while(move |(own, _)| *own == to).map(|(_, caller)| caller)
+        };
+        let named = names.iter().cloned().map(Some).chain([None]).flat_map(of);
+        Some(named.chain(with_further_calls).cloned().collect_ordered())
+    }
+}

@@ -1,0 +1,34 @@
+//! The defaults of upgraded clusters that cost much in a large mesh.
+
+use weft_mesh::plan::is_on_demand;
+use weft_mesh::replicas::Replica;
+use weft_mesh::{effective, report_interval};
+use weft_model::catalog::{Service, setting};
+use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME};
+
+use super::{Code, Context, Finding};
+
+/// With fewer services, all destinations cost a proxy little.
+const SERVICES_MIN: usize = 50;
+
+pub(super) fn findings(context: &Context<'_>, groups: &[Vec<Replica<'_>>]) -> Vec<Finding> {
+    let (view, kind, mut found) = (context.view, Kind::ProxyDefaults, Vec::new());
+    let has_default = |sidecar: &Service| {
+        effective::is_transparent(view, sidecar)
+            && !is_on_demand(view, sidecar)
+            && setting(&effective::proxy(view, sidecar).config, "transparent_destinations").is_none()
+    };
+    if view.mesh_destinations().len() >= SERVICES_MIN && groups.iter().any(|group| has_default(group[0].registration)) {
+        found.push((
+            Code::AllDestinations,
+            "each transparent proxy gets all its destinations again for each new service",
+        ));
+    }
+    if report_interval::for_size(view).is_some() && report_interval::of_mesh(view).is_none() {
+        found.push((Code::FrequentReports, "thousands of proxies report their calls every five seconds"));
+    }
+    let meta = view.proxy_defaults().unwrap_or_default().meta;
+    let finding =
+        |(code, message): (Code, &str)| code.finding(kind.as_str(), PROXY_DEFAULTS_NAME, &meta, message.to_owned());
+    found.into_iter().filter_map(finding).collect()
+}
