@@ -1,5 +1,7 @@
 //! Closed-loop load: each client sends its next request after the response to the previous one.
 
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use crate::client::{Client, Consistency};
@@ -28,6 +30,8 @@ pub(crate) enum Via {
     Leader,
     Follower,
 }
+
+static WRITES: AtomicU64 = AtomicU64::new(0);
 
 impl Case {
     pub(crate) const fn name(self) -> &'static str {
@@ -61,7 +65,10 @@ impl Case {
     async fn send(self, client: &mut Client, number: u64) -> anyhow::Result<()> {
         let key = format!("bench/{}", number % SPREAD);
         match (self, client) {
-            (Self::KvPut, client) => client.put(&key, &[b'x'; 256]).await,
+            // weft would store nothing for an unchanged value.
+            (Self::KvPut, client) => {
+                client.put(&key, format!("{:x<256}", WRITES.fetch_add(1, Relaxed)).as_bytes()).await
+            }
             (Self::KvGet(consistency), client) => client.get(&key, consistency).await,
             (Self::CatalogRegister, Client::Rest(rest)) => rest.put("/v1/catalog/register", &catalog(number)).await,
             (Self::AgentRegister(_), Client::Rest(rest)) => {

@@ -43,9 +43,9 @@ pub(crate) struct Options {
     /// Content of the report that each simulated sidecar sends
     #[arg(long, value_enum, default_value_t = Reports::Busy)]
     reports: Reports,
-    /// Seconds between two reports of a simulated sidecar
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
-    report_interval: u64,
+    /// Seconds between two reports of a simulated sidecar [default: what the servers choose]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    report_interval: Option<u64>,
     /// Use transparent proxies instead of declared upstreams; each begins with the addresses that it calls
     #[arg(long)]
     transparent: bool,

@@ -106,6 +106,12 @@ impl Servers {
         Ok(highest)
     }
 
+    /// The interval of reports that `weft connect envoy` would give an Envoy. Earlier versions do not tell one.
+    pub(super) async fn report_interval(&self) -> anyhow::Result<Duration> {
+        let answer = self.leader().await?.get("/v1/weft/report-interval").await.ok();
+        Ok(Duration::from_millis(answer.and_then(|(_, chosen)| chosen["IntervalMs"].as_u64()).unwrap_or(5000)))
+    }
+
     /// The virtual IP address of each service.
     pub(super) async fn virtual_addresses(&self, services: usize) -> anyhow::Result<Vec<String>> {
         let (mut api, mut addresses) = (self.leader().await?, Vec::new());

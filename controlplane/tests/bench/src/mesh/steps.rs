@@ -17,7 +17,7 @@ use super::probe::Probe;
 use super::real::RealProxies;
 use super::row::{Cost, Row};
 use super::servers::{Servers, TOKEN};
-use super::sidecar::{Event, REPORT_INTERVAL, Sidecars};
+use super::sidecar::{Event, Sidecars};
 use super::{Options, changes, median};
 use crate::{Arguments, process, stats};
 
@@ -34,7 +34,7 @@ const SETTLE_MAX: Duration = Duration::from_secs(5);
 pub(super) enum Step {
     /// Connect the sidecars at once, until each has its resources and its certificate
     Connect,
-    /// Wait for five seconds, in which the sidecars only report
+    /// Wait for one interval of reports, in which the sidecars only report
     Idle,
     /// Let one instance fail or recover
     Health,
@@ -179,7 +179,11 @@ impl Run {
                 self.sidecars.connect();
                 self.sidecars.wait().await;
             }
-            Step::Idle => sleep(REPORT_INTERVAL).await,
+            Step::Idle => {
+                // The writes of the probe would count as reports.
+                self.probe = None;
+                sleep(self.sidecars.report_interval()).await;
+            }
             Step::Defaults => {
                 self.sidecars.expect(Event::Cluster);
                 api.put("/v1/config", &catalog.proxy_defaults(self.serial)).await?;

@@ -23,7 +23,6 @@ use super::catalog::Catalog;
 use super::faults::Faults;
 use super::servers::Servers;
 use super::{Options, ProxyKind, Reports};
-pub(super) use report::INTERVAL as REPORT_INTERVAL;
 
 /// What a step waits for at each sidecar.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -91,9 +90,15 @@ impl Sidecars {
         let mut request = CertificateParams::default();
         request.distinguished_name = DistinguishedName::new();
         let (trust_domain, services) = (servers.trust_domain().await?, 0..count.div_ceil(catalog.instances));
+        let report_interval = match options.report_interval {
+            Some(seconds) => Duration::from_secs(seconds),
+            None => servers.report_interval().await?,
+        };
         let metrics = services.filter_map(|service| match options.reports {
-            Reports::Busy => Some(report::metrics(options.proxy, &catalog.upstreams(service), &trust_domain)),
-            Reports::Idle => Some(report::metrics(options.proxy, &[], &trust_domain)),
+            Reports::Busy => {
+                Some(report::metrics(options.proxy, &catalog.upstreams(service), &trust_domain, report_interval))
+            }
+            Reports::Idle => Some(report::metrics(options.proxy, &[], &trust_domain, report_interval)),
             Reports::Off => None,
         });
         let asks = catalog.is_transparent && count > 0;
@@ -107,8 +112,8 @@ impl Sidecars {
             tls: Arc::new(tls).into(),
             signing_request: request.serialize_request(&KeyPair::generate()?)?.pem()?,
             metrics: metrics.collect(),
-            idle_metrics: report::metrics(options.proxy, &[], &trust_domain),
-            report_interval: Duration::from_secs(options.report_interval),
+            idle_metrics: report::metrics(options.proxy, &[], &trust_domain, report_interval),
+            report_interval,
             is_reporting: AtomicBool::new(false),
             progress: (0..count).map(|_| Mutex::default()).collect(),
             resources: AtomicUsize::new(0),
@@ -160,6 +165,10 @@ impl Sidecars {
 
     pub(super) fn waiting(&self) -> usize {
         self.running().iter().filter(|progress| progress.lock().awaited.is_some()).count()
+    }
+
+    pub(super) fn report_interval(&self) -> Duration {
+        self.shared.report_interval
     }
 
     pub(super) fn set_reporting(&self, is_reporting: bool) {

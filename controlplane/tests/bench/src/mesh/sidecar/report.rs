@@ -14,11 +14,8 @@ use weft_proto::otlp::resource::v1::Resource;
 use crate::mesh::ProxyKind;
 use crate::mesh::catalog::{Instance, name};
 
-pub(in crate::mesh) const INTERVAL: Duration = Duration::from_secs(5);
-
-/// The start and the end of each report in nanoseconds. Servers use only the difference.
+/// The start of each report in nanoseconds. Servers use only the length of its interval.
 const START: u64 = 1;
-const END: u64 = START + INTERVAL.as_nanos() as u64;
 
 /// The counters that successful requests on an open connection raise. Only Envoy reports the last one.
 const COUNTERS: [&str; 4] =
@@ -55,16 +52,17 @@ pub(super) fn identity(instance: Instance) -> Vec<u8> {
 }
 
 /// The part of a report with 100 requests to each of these services.
-pub(super) fn metrics(kind: ProxyKind, called: &[usize], trust_domain: &str) -> Vec<u8> {
+pub(super) fn metrics(kind: ProxyKind, called: &[usize], trust_domain: &str, interval: Duration) -> Vec<u8> {
+    let end = START + interval.as_nanos() as u64;
     let (counters, bounds) = match kind {
         ProxyKind::Envoy => (&COUNTERS[..], 12),
         ProxyKind::Own => (&COUNTERS[..3], 19),
     };
     let metric = |name, data| Metric { name, data: Some(data), ..Metric::default() };
-    let gauge = Data::Gauge(Gauge { data_points: vec![point(1)] });
+    let gauge = Data::Gauge(Gauge { data_points: vec![point(1, end)] });
     let aggregation_temporality = AggregationTemporality::Delta.into();
-    let sum = Data::Sum(Sum { data_points: vec![point(100)], aggregation_temporality, is_monotonic: true });
-    let times = Data::Histogram(Histogram { data_points: vec![latencies(bounds)], aggregation_temporality });
+    let sum = Data::Sum(Sum { data_points: vec![point(100, end)], aggregation_temporality, is_monotonic: true });
+    let times = Data::Histogram(Histogram { data_points: vec![latencies(bounds, end)], aggregation_temporality });
     let mut metrics = vec![metric("server.live".to_owned(), gauge.clone())];
     for &service in called {
         let cluster = format!("cluster.{}.default.dc1.internal.{trust_domain}", name(service));
@@ -76,15 +74,15 @@ pub(super) fn metrics(kind: ProxyKind, called: &[usize], trust_domain: &str) -> 
     ResourceMetrics { scope_metrics, ..ResourceMetrics::default() }.encode_to_vec()
 }
 
-fn point(value: i64) -> NumberDataPoint {
+fn point(value: i64, end: u64) -> NumberDataPoint {
     let value = Some(number_data_point::Value::AsInt(value));
-    NumberDataPoint { start_time_unix_nano: START, time_unix_nano: END, value, ..NumberDataPoint::default() }
+    NumberDataPoint { start_time_unix_nano: START, time_unix_nano: end, value, ..NumberDataPoint::default() }
 }
 
-fn latencies(bounds: i32) -> HistogramDataPoint {
+fn latencies(bounds: i32, end: u64) -> HistogramDataPoint {
     HistogramDataPoint {
         start_time_unix_nano: START,
-        time_unix_nano: END,
+        time_unix_nano: end,
         count: 100,
         bucket_counts: (0..=bounds).map(|bucket| if bucket < 4 { 25 } else { 0 }).collect(),
         explicit_bounds: (0..bounds).map(|bucket| 2_f64.powi(bucket)).collect(),
