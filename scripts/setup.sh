@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 source scripts/env.sh
 
 packages=(bind9-dnsutils build-essential bzip2 ca-certificates curl e2fsprogs git iproute2 libclang-dev libsnappy-dev
-    libzstd-dev mount nftables pkg-config python3-venv unzip zlib1g-dev zstd "$@")
+    libzstd-dev mount nftables pkg-config python3-venv strace unzip zlib1g-dev zstd "$@")
 
 install_rust() {
     if ! command -v cargo >/dev/null; then

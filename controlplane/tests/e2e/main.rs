@@ -12,6 +12,7 @@ mod canaries;
 mod changes;
 mod clock_jumps;
 mod cors;
+mod costs;
 mod cri_o;
 mod cures;
 mod data_path;

@@ -1,5 +1,6 @@
 //! A single server on free ports. Unlike a [`Server`] of a cluster, it must answer each request at the first attempt.
 
+use std::path::Path;
 use std::process::ExitStatus;
 
 use serde_json::{Value, json};
@@ -50,11 +51,21 @@ impl Agent {
         Self::launch(scratch, storage, &[POLICY, default_policy]).await
     }
 
+    /// Starts an agent of this weft binary that allows calls by default.
+    pub async fn of_binary(weft: &Path, scratch: &Scratch, storage: Storage) -> Self {
+        Self::launch_by(Some(weft), scratch, storage, &[POLICY, "allow"]).await
+    }
+
     async fn launch(scratch: &Scratch, storage: Storage, more: &[&str]) -> Self {
+        Self::launch_by(None, scratch, storage, more).await
+    }
+
+    async fn launch_by(weft: Option<&Path>, scratch: &Scratch, storage: Storage, more: &[&str]) -> Self {
         let [http_port, grpc_port, dns_port, server_port] = std::array::from_fn(|_| free_port());
         let ports = format!("--grpc-port {grpc_port} --dns-port {dns_port} --server-port {server_port}");
         let setup = Setup {
             http_port,
+            binary: weft.map(Path::to_owned),
             is_dev: matches!(storage, Storage::Memory),
             more: ports.split(' ').chain(more.iter().copied()).map(str::to_owned).collect(),
             ..Setup::new("n1", "127.0.0.1", scratch.path().join("data"))
