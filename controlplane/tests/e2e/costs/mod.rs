@@ -78,7 +78,7 @@ async fn a_write_of_a_key_and_a_health_query_stay_within_their_budgets() {
     let agent = Agent::of_binary(&meter.binary, &scratch, Storage::Disk).await;
     let HttpConnection::Http1(mut sender) = HttpConnection::open(agent.http_port, Version::HTTP_11).await.unwrap()
     else {
-        unreachable!()
+        panic!("expected a connection of HTTP/1.1");
     };
     let write = async |size, number| {
         let request = http::Request::put("/v1/kv/key").header("host", "127.0.0.1");
@@ -95,5 +95,5 @@ async fn a_write_of_a_key_and_a_health_query_stay_within_their_budgets() {
     let mut connection = HttpConnection::Http1(sender);
     let query =
         async |size, _| assert!(send(&mut connection, &format!("/v1/health/service/s{size}?passing")).await > size);
-    assert_within("a health query", (&meter, OF_SERVER), [2.5, 38.0, 0.7], query).await;
+    assert_within("a health query", (&meter, OF_SERVER), [2.5, 37.0, 0.7], query).await;
 }
