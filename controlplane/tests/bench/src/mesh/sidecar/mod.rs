@@ -16,6 +16,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use tokio::runtime::{self, Runtime};
+use tokio::sync::Semaphore;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::client::Resumption;
 
@@ -23,6 +24,10 @@ use super::catalog::Catalog;
 use super::faults::Faults;
 use super::servers::Servers;
 use super::{Options, ProxyKind, Reports};
+
+/// The sidecars that begin a connection in one round of the runtime. With all of them in its queue, the first ones would
+/// answer the server after the time limit of its handshakes, which separate processes do not.
+const STARTS_MAX: usize = 64;
 
 /// What a step waits for at each sidecar.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,6 +53,7 @@ struct Shared {
     servers: Vec<(SocketAddr, AtomicUsize)>,
     /// Several source addresses, because the search for a free port slows down when half of an address's are in use.
     sources: Vec<IpAddr>,
+    starts: Semaphore,
     tls: TlsConnector,
     extensions: Bytes,
     /// All own proxies share one key. That saves the servers no work.
@@ -109,6 +115,7 @@ impl Sidecars {
             extensions: node::extensions(options.proxy),
             servers: servers.xds_addresses().into_iter().map(|address| (address, AtomicUsize::new(0))).collect(),
             sources: (10..250).map(|host| servers.cluster.subnet.address(host).parse()).collect::<Result<_, _>>()?,
+            starts: Semaphore::new(STARTS_MAX),
             tls: Arc::new(tls).into(),
             signing_request: request.serialize_request(&KeyPair::generate()?)?.pem()?,
             metrics: metrics.collect(),

@@ -1,16 +1,18 @@
 //! One simulated sidecar. Its ADS stream, its certificate requests and its reports share one connection and one task.
 
 use std::convert::Infallible;
-use std::future::pending;
+use std::future::{pending, poll_fn};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU8};
+use std::task::Poll;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use prost::Message;
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 use weft_base::backoff::Backoff;
 use weft_proto::certificate::{IssueRequest, IssueResponse};
@@ -62,7 +64,8 @@ pub(super) async fn run(shared: Arc<Shared>, number: usize, instance: Instance) 
     for server in (0..shared.servers.len()).cycle().skip(number % shared.servers.len()) {
         let (address, kills) = &shared.servers[server];
         shared.progress[number].lock().server = server;
-        match sidecar.dial(*address).await {
+        let turn = shared.starts.acquire().await.ok();
+        match sidecar.dial(*address).await.map(|stream| (stream, turn)) {
             Ok(stream) => {
                 let kills_before = kills.load(Relaxed);
                 let Err(error) = sidecar.serve(stream, &mut session, &mut certificate).await;
@@ -90,13 +93,17 @@ impl Sidecar {
 
     async fn serve(
         &self,
-        stream: TcpStream,
+        (stream, turn): (TcpStream, Option<SemaphorePermit<'_>>),
         session: &mut Session,
         certificate: &mut String,
     ) -> anyhow::Result<Infallible> {
         let has_own_key = self.shared.kind == ProxyKind::Own;
         self.missing.store(if has_own_key { RESOURCES | CERTIFICATE } else { RESOURCES }, Relaxed);
-        let stream = self.shared.tls.connect(stream.peer_addr()?.ip().into(), stream).await.context("TLS handshake")?;
+        let mut handshake = Box::pin(self.shared.tls.connect(stream.peer_addr()?.ip().into(), stream));
+        // The first poll sends the first message, and the turn does not wait for the server.
+        let early = poll_fn(|context| Poll::Ready(handshake.as_mut().poll(context))).await;
+        drop(turn);
+        let stream = if let Poll::Ready(ended) = early { ended } else { handshake.await }.context("TLS handshake")?;
         let mut http2 = h2::client::Builder::new();
         http2.initial_window_size(WINDOW).initial_connection_window_size(WINDOW);
         // The buffer joins the frames of several calls into one TLS record and one system call.
