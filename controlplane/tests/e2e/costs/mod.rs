@@ -14,7 +14,7 @@ use weft_testkit::{
 
 use meter::Meter;
 
-const ROUNDS: usize = 40;
+const ROUNDS: usize = 60;
 
 /// Two sizes of a payload, whose costs differ by the copies of its further bytes. A further poll of a server's task moves
 /// kilobytes, so its sizes differ more.
