@@ -5,14 +5,11 @@ use std::collections::BTreeSet;
 
 use imbl::{OrdMap, OrdSet};
 use weft_model::catalog::{DestinationType, ProxyMode, Service, ServiceKind};
-use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME, ProxyDefaults, ServiceDefaults};
+use weft_model::config_entry::{CHAIN_KINDS, Kind, PROXY_DEFAULTS_NAME, ProxyDefaults, ServiceDefaults};
 use weft_model::{ServiceName, Topic};
 use weft_ordered::CollectOrdered as _;
 
 use crate::{State, StateView};
-
-/// The kinds from which discovery chains are compiled, besides the defaults that set protocols.
-pub(crate) const ROUTING: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct References {
@@ -65,8 +62,8 @@ impl State {
             } else if index.contains(&name) {
                 index.remove(&name);
             }
-        } else if kind == Kind::Canary || ROUTING.contains(&kind) {
-            let entries = ROUTING.map(|kind| self.entry_in_effect(kind, name));
+        } else if kind == Kind::Canary || CHAIN_KINDS.contains(&kind) {
+            let entries = CHAIN_KINDS.map(|kind| self.entry_in_effect(kind, name));
             let targets = entries.iter().flatten().flat_map(|entry| entry.value.destinations());
             let new: BTreeSet<_> =
                 targets.filter(|to| !to.is_empty() && *to != name).map(str::to_owned).collect_ordered();

@@ -11,7 +11,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use weft_model::catalog::Service;
-use weft_model::config_entry::Kind;
+use weft_model::config_entry::{CHAIN_KINDS, Kind};
 use weft_model::feature::MORE_VIRTUAL_IPS;
 use weft_model::peering::Phase;
 use weft_model::replication::{Listing, Origin};
@@ -25,9 +25,6 @@ pub(crate) const NET: u32 = 0xf000_0000;
 
 /// The number of assignable virtual IPs: the range without its first and last address.
 const COUNT: u32 = 0x0fff_fffe;
-
-/// Config entries of these kinds make the service with their name a mesh destination, with or without instances.
-const ROUTING_KINDS: [Kind; 3] = [Kind::ServiceResolver, Kind::ServiceRouter, Kind::ServiceSplitter];
 
 /// The assigned virtual IPs, as offsets into the range 240.0.0.0/4.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -103,7 +100,7 @@ impl State {
 
     /// Whether a router, splitter or resolver has this name.
     pub(crate) fn is_routed(&self, name: &ServiceName) -> bool {
-        ROUTING_KINDS.into_iter().any(|kind| self.config.contains_key(&(kind, name.to_string())))
+        CHAIN_KINDS.into_iter().any(|kind| self.config.contains_key(&(kind, name.to_string())))
     }
 
     /// Assigns or frees the virtual IP of a service of another cluster. It has one while its mesh endpoints are copied.
@@ -137,7 +134,7 @@ impl State {
         self.virtual_ips.taken = self.virtual_ips.by_name.values().chain(self.imported_ips.values()).copied().collect();
         let served = self.derived.by_destination.iter().map(|(name, ..)| name);
         let mut names: BTreeSet<ServiceName> = self.virtual_ips.by_name.keys().chain(served).cloned().collect_ordered();
-        names.extend(ROUTING_KINDS.into_iter().flat_map(|kind| self.entries_of(kind)).map(|(name, _)| name.into()));
+        names.extend(CHAIN_KINDS.into_iter().flat_map(|kind| self.entries_of(kind)).map(|(name, _)| name.into()));
         let gateways = self.entries_of(Kind::TerminatingGateway).filter_map(|(_, entry)| entry.value.document());
         names.extend(gateways.flat_map(|gateway| StateView::new(self).linked_services(gateway).into_keys()));
         for name in names {

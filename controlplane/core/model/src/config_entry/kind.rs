@@ -16,6 +16,9 @@ use crate::catalog::Meta;
 use crate::decode::{self, DecodeError};
 use crate::filter::schema::{self, Schema};
 
+/// The kinds that send the calls of a name elsewhere, in the order in which they apply.
+pub const CHAIN_KINDS: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
+
 /// A config entry of one kind. Each file of this folder defines one.
 pub trait Document: Into<ConfigEntry> {
     /// The kind of the config entry.

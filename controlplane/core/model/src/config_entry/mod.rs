@@ -71,7 +71,7 @@ pub use jwt_provider::{
     JwtCache, JwtForwarding, JwtHeader, JwtLocation, JwtNamed, JwtProvider, KeySet, LocalKeySet, RemoteKeySet,
 };
 pub use kind::Chains;
-pub use kind::{ConfigEntry, Document, ENTERPRISE_KINDS, KINDS, Kind, KindRow};
+pub use kind::{CHAIN_KINDS, ConfigEntry, Document, ENTERPRISE_KINDS, KINDS, Kind, KindRow};
 pub use load_balancer::{CookieConfig, HashPolicy, LeastRequest, LoadBalancer, RING_MAX, RingHash, SlowStart};
 pub use mesh::{HttpConfig, MESH_NAME, Mesh, MeshTls, RequestNormalization, TlsDirection};
 pub use otel_access_log::{LogRetries, OtelAccessLog};

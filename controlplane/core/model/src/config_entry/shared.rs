@@ -92,6 +92,9 @@ pub(super) fn validate_no_controls(place: &str, text: &str, faults: &mut Faults)
 
 /// Checks a regular expression that proxies evaluate. Their library, RE2, supports less than the check of its syntax.
 pub(super) fn validate_proxy_regex(place: &str, expression: &str, faults: &mut Faults) {
+    if expression.is_empty() {
+        return;
+    }
     match if regexp::is_small(expression) { Ok(()) } else { regexp::compile(expression).map(drop) } {
         Err(error) => faults.add(place, format!("is not a valid expression: {error}")),
         Ok(()) if re2::translate(expression).is_none() => {

@@ -2,7 +2,6 @@
 //! compiled only once.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use weft_names::{PARTITION, namespace, qualified};
 
@@ -11,8 +10,7 @@ use super::{
     graph, protocol,
 };
 use crate::config_entry::{
-    ConfigEntry, Document, Protocol, Route, RouteDestination, RouteHttpMatch, RouteMatch, ServiceRouter,
-    ServiceSplitter,
+    Document, Protocol, Route, RouteDestination, RouteHttpMatch, RouteMatch, ServiceRouter, ServiceSplitter,
 };
 
 pub(super) struct Compiler<'a> {
@@ -82,9 +80,9 @@ impl<'a> Compiler<'a> {
         })
     }
 
-    pub(super) fn document<T: Document + Clone>(&self, name: &str) -> Option<T> {
-        let entry: Arc<ConfigEntry> = self.entries.entry(T::KIND, name)?;
-        T::of(&entry).cloned()
+    /// Reads a part of an entry. A copy of a large entry for each target would take long.
+    pub(super) fn read<T: Document, R>(&self, name: &str, part: impl FnOnce(&T) -> R) -> Option<R> {
+        T::of(&*self.entries.entry(T::KIND, name)?).map(part)
     }
 
     fn target_of(&self, service: &str, subset: &str) -> Target {
@@ -122,7 +120,7 @@ impl<'a> Compiler<'a> {
     /// Compiles the router of the service, and returns the key of the router's node in the discovery chain. `None` if
     /// the service has no router.
     fn router(&mut self, service: &str) -> Result<Option<String>, String> {
-        let router = self.document::<ServiceRouter>(service).filter(|_| self.routes_requests());
+        let router = self.read(service, ServiceRouter::clone).filter(|_| self.routes_requests());
         let Some(router) = router else { return Ok(None) };
         self.is_advanced = true;
         let mut node = Node::new(NodeKind::Router, qualified(service));
@@ -158,7 +156,7 @@ impl<'a> Compiler<'a> {
         if self.nodes.contains_key(&key) {
             return Ok(Some(key));
         }
-        let splitter = self.document::<ServiceSplitter>(service).filter(|_| self.routes_requests());
+        let splitter = self.read(service, ServiceSplitter::clone).filter(|_| self.routes_requests());
         let Some(splitter) = splitter else { return Ok(None) };
         self.is_advanced = true;
         self.enter_splitter()?;

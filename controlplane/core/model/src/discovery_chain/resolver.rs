@@ -1,5 +1,7 @@
 //! Compiles resolvers into nodes of a discovery chain: redirects, subsets, failover, and services outside the mesh.
 
+use std::sync::Arc;
+
 use weft_names::PARTITION;
 
 use super::compiler::Compiler;
@@ -7,26 +9,28 @@ use super::target::Change;
 use super::{CONNECT_TIMEOUT, CompiledResolver, CompiledTarget, Failover, Node, NodeKind, STEPS_MAX, Target};
 use crate::catalog::MeshGateway;
 use crate::config_entry::{
-    LOCAL_FIRST, PROXY_DEFAULTS_NAME, ProxyDefaults, ResolverFailover, ResolverTarget, ServiceDefaults, ServiceResolver,
+    ConfigEntry, Kind, LOCAL_FIRST, PROXY_DEFAULTS_NAME, ProxyDefaults, ResolverFailover, ResolverTarget,
+    ServiceDefaults, ServiceResolver,
 };
 use crate::time::{GoDuration, Timeout};
 
 impl Compiler<'_> {
     /// Compiles the resolver node of a target, after following redirects. Returns the node's key.
     pub(super) fn resolver(&mut self, target: Target) -> Result<String, String> {
-        let (target, resolver) = self.resolve(target)?;
+        let (target, entry) = self.resolve(target)?;
+        let resolver: Option<&ServiceResolver> = entry.as_ref().and_then(|entry| entry.document());
         let key = format!("resolver:{}", target.id());
         if self.nodes.contains_key(&key) {
             return Ok(key);
         }
         let mut node = Node::new(NodeKind::Resolver, target.id());
-        let compiled = self.compiled_target(&target, resolver.as_ref())?;
+        let compiled = self.compiled_target(&target, resolver)?;
         let (connect_timeout, id) = (compiled.connect_timeout, compiled.id.clone());
         self.targets.insert(id.clone(), compiled);
-        let by_locality = resolver.as_ref().and_then(|resolver| resolver.prioritize_by_locality.as_ref());
+        let by_locality = resolver.and_then(|resolver| resolver.prioritize_by_locality.as_ref());
         node.is_local_first = match by_locality {
             Some(own) => own.mode == LOCAL_FIRST,
-            None => self.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME).is_some_and(|all| all.is_local_first()),
+            None => self.read(PROXY_DEFAULTS_NAME, ProxyDefaults::is_local_first) == Some(true),
         };
         let Some(resolver) = resolver else {
             let plain = CompiledResolver {
@@ -40,7 +44,7 @@ impl Compiler<'_> {
         };
         let policy = resolver.failover.get(&target.subset).or_else(|| resolver.failover.get("*"));
         let failover = policy.map(|policy| self.failover(&target, policy)).transpose()?;
-        node.load_balancer = resolver.load_balancer;
+        node.load_balancer.clone_from(&resolver.load_balancer);
         node.resolver = Some(CompiledResolver {
             connect_timeout,
             default: false,
@@ -52,13 +56,13 @@ impl Compiler<'_> {
     }
 
     /// Follows redirects and default subsets. Returns the final target with its `service-resolver`.
-    fn resolve(&mut self, from: Target) -> Result<(Target, Option<ServiceResolver>), String> {
+    fn resolve(&mut self, from: Target) -> Result<(Target, Option<Arc<ConfigEntry>>), String> {
         let (target, resolver) = self.follow_redirects(Target { is_escaped: false, ..from })?;
         Ok((target.named_in(self.entries), resolver))
     }
 
     /// Apply refuses entries with these errors, so all versions of weft must find the same ones.
-    fn follow_redirects(&mut self, from: Target) -> Result<(Target, Option<ServiceResolver>), String> {
+    fn follow_redirects(&mut self, from: Target) -> Result<(Target, Option<Arc<ConfigEntry>>), String> {
         let mut target = from;
         let mut history: Vec<String> = Vec::new();
         loop {
@@ -78,7 +82,8 @@ impl Compiler<'_> {
                     self.request.service
                 ));
             }
-            let Some(resolver) = self.document::<ServiceResolver>(target.service.as_str()) else {
+            let entry = self.entries.entry(Kind::ServiceResolver, target.service.as_str());
+            let Some(resolver) = entry.as_ref().and_then(|entry| entry.document::<ServiceResolver>()) else {
                 return if target.subset.is_empty() { Ok((target, None)) } else { Err(no_subset(&target)) };
             };
             let redirect = resolver.redirect.as_ref().map(|to| Change {
@@ -89,14 +94,14 @@ impl Compiler<'_> {
             });
             let redirected = redirect.map(|redirect| target.changed(redirect)).filter(|to| *to != target);
             if let Some(to) = redirected {
-                self.refuse_external(&target, &resolver)?;
+                self.refuse_external(&target, resolver)?;
                 target = to;
             } else if target.subset.is_empty() && !resolver.default_subset.is_empty() {
                 target.subset.clone_from(&resolver.default_subset);
             } else if !target.subset.is_empty() && !resolver.subsets.contains_key(&target.subset) {
                 return Err(no_subset(&target));
             } else {
-                return Ok((target, Some(resolver)));
+                return Ok((target, entry));
             }
         }
     }
@@ -142,8 +147,8 @@ impl Compiler<'_> {
         if target.datacenter == *own && target.peer.is_empty() {
             return MeshGateway::default();
         }
-        let own = self.document::<ServiceDefaults>(target.service.as_str()).map(|defaults| defaults.mesh_gateway);
-        let general = || self.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME).map(|defaults| defaults.mesh_gateway);
+        let own = self.read(target.service.as_str(), |own: &ServiceDefaults| own.mesh_gateway.clone());
+        let general = || self.read(PROXY_DEFAULTS_NAME, |all: &ProxyDefaults| all.mesh_gateway.clone());
         let is_set = |gateway: &MeshGateway| !gateway.mode.is_empty();
         let mut gateway = own.filter(is_set).or_else(|| general().filter(is_set)).unwrap_or_default();
         let wanted = &self.request.overrides.mesh_gateway_mode;
@@ -155,8 +160,7 @@ impl Compiler<'_> {
     }
 
     fn external_sni(&self, service: &str) -> Option<String> {
-        let defaults = self.document::<ServiceDefaults>(service)?;
-        Some(defaults.external_sni).filter(|sni| !sni.is_empty())
+        self.read(service, |own: &ServiceDefaults| own.external_sni.clone()).filter(|sni| !sni.is_empty())
     }
 
     /// Refuses redirects, subsets and failover for services with `ExternalSNI`, as Consul does.
@@ -193,8 +197,8 @@ impl Compiler<'_> {
             if other == *target {
                 continue;
             }
-            let (other, resolver) = self.resolve(other)?;
-            let compiled = self.compiled_target(&other, resolver.as_ref())?;
+            let (other, entry) = self.resolve(other)?;
+            let compiled = self.compiled_target(&other, entry.as_ref().and_then(|entry| entry.document()))?;
             ids.push(compiled.id.clone());
             self.targets.insert(compiled.id.clone(), compiled);
         }

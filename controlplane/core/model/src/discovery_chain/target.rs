@@ -196,7 +196,7 @@ pub fn is_ambiguous(entries: &dyn Entries, service: &str) -> bool {
     let is_subset = |(subset, parent): (&str, &str)| {
         let entry = entries.entry(Kind::ServiceResolver, &namespace::join(namespace, parent));
         let resolver = entry.as_ref().and_then(|entry| entry.document::<ServiceResolver>());
-        resolver.is_some_and(|resolver| resolver.subsets.keys().any(|name| name.eq_ignore_ascii_case(subset)))
+        resolver.is_some_and(|resolver| resolver.subsets.contains_key(&subset.to_ascii_lowercase()))
     };
     has_prefix(service) || service.trim_start_matches(ESCAPE).split_once('.').is_some_and(is_subset)
 }

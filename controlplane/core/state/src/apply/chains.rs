@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use weft_model::command::ApplyError;
-use weft_model::config_entry::{Chains as Dependents, Kind, ServiceIntentions};
+use weft_model::config_entry::{CHAIN_KINDS, Chains as Dependents, Kind, ServiceIntentions};
 use weft_model::discovery_chain::{Overrides, Request, compile};
 use weft_model::intention::Action;
 use weft_model::names::{WILDCARD, namespace};
 use weft_ordered::{CollectOrdered as _, btree_set};
 
 use crate::State;
-use crate::references::{ROUTING, leading_to};
+use crate::references::leading_to;
 
 /// The discovery chains before and after a change of one or more config entries.
 pub(super) struct Chains<'a> {
@@ -44,7 +44,7 @@ impl<'a> Chains<'a> {
             Dependents::None => return Ok(()),
             Dependents::OfService => leading_to(btree_set([name.to_owned()]), &[before]),
             Dependents::All => {
-                let former = ROUTING.into_iter().flat_map(|kind| before.entries_in_effect(kind));
+                let former = CHAIN_KINDS.into_iter().flat_map(|kind| before.entries_in_effect(kind));
                 former.chain(after.entry_in_effect(kind, name)).map(|it| it.value.name().to_owned()).collect_ordered()
             }
         };

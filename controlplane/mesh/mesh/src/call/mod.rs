@@ -31,9 +31,7 @@ pub use ports::{Basis, Ports};
 pub use router::Router;
 pub use table::{GatewayRule, Listener, Table};
 pub use view::CallView;
-
-/// The kinds that send the calls of a name elsewhere, in the order in which they apply.
-pub const CHAIN_KINDS: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
+pub use weft_model::config_entry::CHAIN_KINDS;
 
 /// The kinds of the gateways that call services for their clients.
 pub const GATEWAY_KINDS: [Kind; 2] = [Kind::IngressGateway, Kind::ApiGateway];
