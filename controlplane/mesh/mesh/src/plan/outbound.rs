@@ -1,6 +1,6 @@
 //! The outbound side of a sidecar: a listener for each upstream, and the clusters behind it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use weft_model::catalog::{DestinationType, Service, ServiceKind, Upstream};
@@ -86,10 +86,30 @@ impl RouteTable {
     }
 }
 
+/// The addresses and the names that the listeners of a plan may have. Only another use of one needs a search in the plan.
+pub(super) struct Used {
+    binds: BTreeSet<Bind>,
+    names: BTreeSet<String>,
+}
+
+impl Used {
+    /// `plan` has no upstream yet.
+    pub(super) fn by(plan: &Plan) -> Self {
+        let mut binds = BTreeSet::new();
+        binds.extend(plan.parts.iter().filter_map(Part::listener).map(|(bind, _)| bind.clone()));
+        Self { binds, names: BTreeSet::new() }
+    }
+
+    /// See [`Plan::check_bind`].
+    pub(super) fn check_bind(&mut self, plan: &Plan, bind: &Bind) -> Result<(), String> {
+        if self.binds.insert(bind.clone()) { Ok(()) } else { plan.check_bind(bind) }
+    }
+}
+
 /// Adds the listener and the clusters of an upstream to the plan of a proxy, or a notice if the upstream cannot have a
 /// listener. `upstream` is the effective configuration.
 pub(super) fn add(
-    plan: &mut Plan,
+    (plan, used): (&mut Plan, &mut Used),
     mesh: &Mesh,
     view: &StateView<'_>,
     about: &str,
@@ -98,9 +118,9 @@ pub(super) fn add(
 ) -> Result<Vec<Part>, String> {
     let bind = bind(upstream)?;
     let (outbound, mut parts) = prepare(plan, mesh, view, about, listeners, upstream, bind)?;
-    plan.check_bind(&outbound.bind)?;
+    used.check_bind(plan, &outbound.bind)?;
     let has_name = |part: &Part| matches!(part.inner(), Part::Outbound(known) if known.name == outbound.name);
-    if plan.parts.iter().any(has_name) {
+    if !used.names.insert(outbound.name.clone()) && plan.parts.iter().any(has_name) {
         return Err("another upstream has the same name".into());
     }
     let config = Opaque::new(about, [&upstream.config]);

@@ -22,7 +22,7 @@ pub struct ServerNameListener {
 
 /// Adds an upstream with `server_names` to the listener at its address. `upstream` is the effective configuration.
 pub(super) fn add(
-    plan: &mut Plan,
+    (plan, used): (&mut Plan, &mut outbound::Used),
     mesh: &Mesh,
     view: &StateView<'_>,
     about: &str,
@@ -34,27 +34,24 @@ pub(super) fn add(
     if outbound.protocol.is_http() {
         return Err("server_names needs a service with the protocol tcp".to_owned());
     }
-    let known = plan.parts.iter().find_map(|part| {
-        let Part::ServerNames(known) = part else { return None };
-        (known.bind == bind).then(|| Arc::clone(known))
-    });
-    if known.is_none() {
-        plan.check_bind(&bind)?;
+    // The listener is taken out of the plan while it changes. It follows the one without upstreams in the order of parts.
+    let empty = Arc::new(ServerNameListener { bind, form: listeners.form, upstreams: BTreeMap::new() });
+    let next = plan.parts.range(Part::ServerNames(Arc::clone(&empty))..).next();
+    let is_known = matches!(next, Some(Part::ServerNames(known)) if known.bind == empty.bind);
+    if !is_known {
+        used.check_bind(plan, &empty.bind)?;
     }
-    let mut listener = known.as_deref().cloned().unwrap_or_else(|| ServerNameListener {
-        bind,
-        form: listeners.form,
-        upstreams: BTreeMap::new(),
-    });
+    let known = is_known.then(|| plan.parts.extract_if(Part::ServerNames(Arc::clone(&empty)).., |_| true).next());
+    let mut listener = if let Some(Some(Part::ServerNames(known))) = known { known } else { empty };
     let names = upstream.server_names();
-    let of_others = listener.upstreams.values().flat_map(|(names, _)| names);
-    if let Some(name) = of_others.into_iter().find(|name| names.contains(name.as_str())) {
+    let mut of_others = listener.upstreams.values().flat_map(|(names, _)| names);
+    let clash = of_others.find(|name| names.contains(name.as_str())).cloned();
+    if clash.is_none() {
+        Arc::make_mut(&mut listener).upstreams.insert(outbound.name.clone(), (names, Arc::new(outbound)));
+    }
+    plan.parts.insert(Part::ServerNames(listener));
+    if let Some(name) = clash {
         return Err(format!("another upstream has the server name {name}"));
     }
-    listener.upstreams.insert(outbound.name.clone(), (names, Arc::new(outbound)));
-    if let Some(known) = known {
-        plan.parts.remove(&Part::ServerNames(known));
-    }
-    plan.parts.insert(Part::ServerNames(Arc::new(listener)));
     Ok(parts)
 }

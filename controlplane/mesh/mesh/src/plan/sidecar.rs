@@ -68,6 +68,7 @@ pub(super) fn add_upstreams(
     asked: Option<&Asked>,
 ) {
     let service = Arc::clone(&plan.registration);
+    let mut used = outbound::Used::by(plan);
     for (registered, upstream) in service.proxy.iter().flat_map(|proxy| &proxy.upstreams).zip(&effective.upstreams) {
         if effective.is_transparent() && upstream.local_bind_port == 0 && upstream.local_bind_socket_path.is_empty() {
             continue;
@@ -75,7 +76,7 @@ pub(super) fn add_upstreams(
         let about = about_upstream(&service.id, registered);
         no_effect::upstream(&about, registered, &mut plan.notices);
         let add = if upstream.server_names().is_empty() { outbound::add } else { server_names::add };
-        match add(plan, mesh, view, &about, listeners, upstream) {
+        match add((plan, &mut used), mesh, view, &about, listeners, upstream) {
             Ok(parts) => plan.parts.extend(parts),
             Err(reason) => {
                 let notice = Notice::new(about, format!("{reason}; the upstream has no listener"));
