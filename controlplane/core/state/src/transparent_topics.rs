@@ -7,6 +7,7 @@ use imbl::{OrdMap, OrdSet};
 use weft_model::catalog::REDIRECTED_PORTS_META;
 use weft_model::config_entry::Kind;
 use weft_model::intention::{Action, Rule};
+use weft_model::names::WILDCARD;
 use weft_model::{NodeName, ServiceId, ServiceName, Topic, TransparentTopic};
 
 use crate::diff::differences;
@@ -18,6 +19,9 @@ use crate::virtual_ips::address;
 
 /// With more changed topics, all count as changed and are forgotten, because many of them may not exist any more.
 const TOPICS_MAX: usize = 1 << 18;
+
+/// If more sources of one destination change, the wildcard stands for them, whose topics every transparent proxy reads.
+const SOURCES_MAX: usize = 1000;
 
 /// The log indexes of the last changes. They are not encoded, because older servers must get the same bytes, and do not
 /// count when states are compared.
@@ -90,7 +94,10 @@ impl State {
                 }
             } else if let Topic::Intentions(to) = topic {
                 let [was, is] = states.map(|state| state.callers_of(to));
-                for from in was.keys().chain(is.keys()).filter(|from| was.get(*from) != is.get(*from)) {
+                let gone = was.keys().filter(|from| !is.contains_key(*from));
+                let changed = is.iter().filter(|(from, rules)| was.get(*from) != Some(rules)).map(|(from, _)| from);
+                let sources: Vec<_> = gone.chain(changed).take(SOURCES_MAX + 1).cloned().collect();
+                for from in if sources.len() > SOURCES_MAX { vec![WILDCARD.into()] } else { sources } {
                     found.extend(
                         [None, Some(to.watched_as())].map(|to| TransparentTopic::Callable(from.watched_as(), to)),
                     );

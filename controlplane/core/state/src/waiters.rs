@@ -16,7 +16,7 @@ pub struct Changes(pub BTreeSet<Topic>);
 impl Changes {
     /// Adds the topics that later commits changed.
     pub fn extend(&mut self, later: Self) {
-        self.0.extend(later.0);
+        if self.0.is_empty() { *self = later } else { self.0.extend(later.0) }
     }
 
     /// Whether the commits changed no topic.

@@ -54,16 +54,19 @@ fn revokes(before: &State, after: &State, any: &ServiceName, destination: &Servi
 /// Whether the services of this mesh may open TCP connections to one destination.
 struct Callers {
     named: BTreeMap<ServiceName, bool>,
+    has_wildcards: bool,
     /// `None`: the configuration of each server decides.
     others: Option<bool>,
 }
 
 impl Callers {
     fn of(state: &State, destination: &ServiceName) -> Self {
-        let (view, mut callers) = (StateView::new(state), Self { named: BTreeMap::new(), others: None });
+        let view = StateView::untracked(state);
+        let mut callers = Self { named: BTreeMap::new(), has_wildcards: false, others: None };
         for intention in view.enforced_intentions_to(destination).into_iter().filter(|one| !one.is_partial_grant()) {
             let allows = intention.rule == Rule::Action(Action::Allow) && intention.jwt.is_none();
             if callers.admits(&intention.source).is_none() {
+                callers.has_wildcards |= intention.source.is_wildcard();
                 callers.named.insert(intention.source, allows);
             }
         }
@@ -71,7 +74,10 @@ impl Callers {
     }
 
     fn admits(&self, caller: &ServiceName) -> Option<bool> {
-        let mut rules = caller.with_wildcards().filter(|name| name.covers(caller));
-        rules.find_map(|name| self.named.get(&name).copied()).or(self.others)
+        let of_wildcard = || {
+            let mut rules = caller.with_wildcards().skip(1).filter(|name| name.covers(caller));
+            rules.find_map(|name| self.named.get(&name))
+        };
+        self.named.get(caller).or_else(|| self.has_wildcards.then(of_wildcard)?).copied().or(self.others)
     }
 }

@@ -40,9 +40,9 @@ impl<'a> StateView<'a> {
     /// the stored ones that have an effect.
     #[must_use]
     pub fn enforced_intentions_to(&self, destination: &ServiceName) -> Vec<Intention> {
-        let is_own = |intention: &Intention| intention.source_peer.is_empty();
-        let mut all = self.grants_to(destination);
-        all.extend(self.intentions_to(destination).into_iter().filter(is_own).filter(Intention::is_enforced));
+        let mut all = self.intentions_to(destination);
+        all.retain(|one| one.source_peer.is_empty() && one.is_enforced());
+        all.splice(..0, self.grants_to(destination));
         all
     }
 
@@ -165,10 +165,8 @@ fn sorted(mut intentions: Vec<Intention>) -> Vec<Intention> {
         true => (precedence(&one.source, &one.destination), false),
         false => (one.precedence, true),
     };
-    intentions.sort_by(|a, b| {
-        rank(b)
-            .cmp(&rank(a))
-            .then_with(|| (&a.destination, &a.source_peer, &a.source).cmp(&(&b.destination, &b.source_peer, &b.source)))
+    intentions.sort_by_cached_key(|one| {
+        (std::cmp::Reverse(rank(one)), one.destination.clone(), one.source_peer.clone(), one.source.clone())
     });
     intentions
 }

@@ -26,6 +26,7 @@ mod rules;
 mod size;
 pub mod space;
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -141,7 +142,7 @@ pub struct Layer7 {
 pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trust_domain: &str) -> Authorization {
     let grants = view.grants_to(destination);
     let intentions: Vec<_> = grants.iter().cloned().chain(view.intentions_to(destination)).collect();
-    let enforced: Vec<_> = intentions.iter().filter(|intention| intention.is_enforced()).cloned().collect();
+    let enforced = selected(&intentions, Intention::is_enforced);
     let any = &view.any_caller();
     let importers = trust::importers(view, destination, trust_domain);
     let mut compiled = peers::compile_all(&enforced, terms, (any, trust_domain), &importers);
@@ -160,7 +161,7 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
     }
     if intentions.iter().any(Intention::has_audit) {
         if terms.protocol.is_http() {
-            let all: Vec<_> = intentions.into_iter().map(Intention::without_audit).collect();
+            let all: Vec<_> = intentions.iter().cloned().map(Intention::without_audit).collect();
             compiled.audit = Some(Box::new(peers::compile_all(&all, terms, (any, trust_domain), &importers)));
         } else {
             let reason = "Audit counts no calls: it needs an HTTP protocol";
@@ -171,11 +172,19 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
         && let Some(tried) = trial.value.services.get(destination)
     {
         let terms = Terms { default: trial.value.default_policy.unwrap_or(terms.default), ..terms };
-        let tried = if tried.keeps_intentions { enforced } else { [grants, tried.intentions.clone()].concat() };
+        let tried = if tried.keeps_intentions { enforced } else { [grants, tried.intentions.clone()].concat().into() };
         compiled.audit = Some(Box::new(peers::compile_all(&tried, terms, (any, trust_domain), &importers)));
         compiled.trial = Some(trial.create_index);
     }
     compiled
+}
+
+/// The intentions that `keeps` selects. Mostly these are all, which need no copy.
+fn selected(intentions: &[Intention], keeps: fn(&Intention) -> bool) -> Cow<'_, [Intention]> {
+    match intentions.iter().all(keeps) {
+        true => intentions.into(),
+        false => intentions.iter().filter(|one| keeps(one)).cloned().collect(),
+    }
 }
 
 /// Whether proxies set headers with data of the user that callers must not set. Many applications read `x_user` as

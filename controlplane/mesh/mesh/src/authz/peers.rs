@@ -34,7 +34,7 @@ pub(super) fn compile_all(
     (any, trust_domain): (&ServiceName, &str),
     importers: &BTreeMap<String, Trust>,
 ) -> Authorization {
-    let own: Vec<_> = intentions.iter().filter(|found| found.source_peer.is_empty()).cloned().collect();
+    let own = super::selected(intentions, |found| found.source_peer.is_empty());
     let mut all = compile_for(any, &own, terms, trust_domain);
     for (peer, Trust { domain, .. }) in importers {
         let compiled = compile_for(any, &intentions_of_peer(intentions, peer), terms, domain);
