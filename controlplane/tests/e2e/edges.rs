@@ -126,3 +126,35 @@ async fn the_edges_of_envoy_count_every_call() {
 async fn the_edges_of_the_own_proxy_count_every_call() {
     edges_count_every_call(OwnProxy::Both).await;
 }
+
+#[tokio::test]
+async fn both_proxies_take_the_interval_that_the_servers_choose_for_a_large_mesh() {
+    let (scratch, backend) = (Scratch::new(), obedient().await);
+    let agent = Agent::dev(&scratch).await;
+    agent.write_config(&json!({ "Kind": "proxy-defaults", "Config": { "protocol": "http" } })).await;
+    for numbers in Vec::from_iter(0..2000).chunks(50) {
+        let set = |number: &u16| {
+            let proxy = json!({ "DestinationServiceName": "idle" });
+            let sidecar = json!({ "Kind": "connect-proxy", "ID": format!("idle{number}"), "Service": "idle-proxy", "Port": 1000 + number, "Proxy": proxy });
+            json!({ "Service": { "Verb": "set", "Node": "n1", "Service": sidecar } })
+        };
+        agent.put("/v1/txn", &numbers.iter().map(set).collect()).await;
+    }
+    agent.register(&callee("api", "api", backend.port, free_port())).await;
+    let _api = Sidecar::own_sidecar_for(&scratch, &agent, "api").await;
+    let calls_and_reports = async |name: &str, own: OwnProxy| {
+        let port = free_port();
+        agent.register(&caller(name, free_port(), &json!([{ "DestinationName": "api", "LocalBindPort": port }]))).await;
+        let (_sidecar, mut client) = (own.sidecar_for(&scratch, &agent, name).await, Http1::to(port));
+        let mut heard = Vec::<jiff::Timestamp>::new();
+        until("two reports are ten seconds apart", 60 * SECOND, async || {
+            drop(client.get("/200").await);
+            let edges = agent.get(&format!("/v1/weft/edges?from={name}")).await;
+            heard.extend(edges["Edges"][0]["LastHeard"].as_str().map(|time| time.parse::<jiff::Timestamp>().unwrap()));
+            heard.dedup();
+            matches!(heard[..], [.., one, next] if next.as_second() - one.as_second() >= 9)
+        })
+        .await;
+    };
+    tokio::join!(calls_and_reports("envoy", OwnProxy::Neither), calls_and_reports("own", OwnProxy::Both));
+}

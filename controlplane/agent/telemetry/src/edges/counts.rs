@@ -50,11 +50,9 @@ impl Counts {
 
     /// Removes and returns the share `part` of `whole`, rounded down.
     pub(super) fn take(&mut self, part: u64, whole: u64) -> Self {
-        let share = |count: u64| u128::from(count) * u128::from(part.min(whole)) / u128::from(whole.max(1));
-        let is_whole = |count| count == 0 || (1..=part).contains(&whole);
-        let taken = Self(
-            self.0.map(|count| if is_whole(count) { count } else { u64::try_from(share(count)).unwrap_or(count) }),
-        );
+        let (part, whole) = (part.min(whole), whole.max(1));
+        let share = |count: u64| count / whole * part + (count % whole).saturating_mul(part) / whole;
+        let taken = Self(self.0.map(|count| if count == 0 { 0 } else { share(count) }));
         *self -= &taken;
         taken
     }

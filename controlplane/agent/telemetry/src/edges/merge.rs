@@ -16,7 +16,7 @@ use weft_policy::observed::{
 use super::counts::{Count, Counts, ratio};
 use super::outgoing::{Outgoing, OutgoingEdge};
 use super::report::Callee;
-use super::series::{COARSE, Coverage};
+use super::series::{COARSE, Coverage, FINE};
 use super::table::{History, Question, Summary, Trends};
 
 /// A step is shown so many seconds after its beginning. Before, only some proxies have reported it.
@@ -34,6 +34,9 @@ pub(super) struct Sum {
     subsets: BTreeMap<String, Counts>,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     detected: BTreeSet<PortProtocol>,
+    /// The requests of the callers with long intervals, and their rate in the time that these callers have reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    delayed: Option<(u64, f64)>,
 }
 
 /// The proxies of one service.
@@ -54,13 +57,25 @@ impl Sum {
         self.open = self.open.saturating_add(other.open);
         self.last_call = self.last_call.max(other.last_call);
         self.detected.extend(other.detected.iter().cloned());
+        if let Some((requests, rate)) = other.delayed {
+            let own = self.delayed.get_or_insert_default();
+            *own = (own.0.saturating_add(requests), own.1 + rate);
+        }
         other.subsets.iter().for_each(|(name, more)| *self.subsets.entry(name.clone()).or_default() += more);
     }
 
     fn figures(&self, question: &Question, open: Option<u64>) -> Figures {
         let seconds = self.coverage.within(question.start..question.now.seconds() + 1);
-        let subsets = self.subsets.iter().map(|(name, counts)| (name.clone(), counts.figures(seconds, None)));
-        Figures { subsets: subsets.collect_ordered(), ..self.counts.figures(seconds, open) }
+        let all = self.counts[Count::Requests];
+        let rate =
+            self.delayed.map(|(requests, rate)| rate + ratio(all.saturating_sub(requests), seconds).unwrap_or(0.0));
+        let of = |counts: &Counts, open| {
+            let figures = counts.figures(seconds, open);
+            let share = rate.zip(ratio(figures.requests, all)).map(|(rate, share)| rate * share);
+            Figures { requests_per_second: share.or(figures.requests_per_second), ..figures }
+        };
+        let subsets = self.subsets.iter().map(|(name, counts)| (name.clone(), of(counts, None)));
+        Figures { subsets: subsets.collect_ordered(), ..of(&self.counts, open) }
     }
 }
 
@@ -184,7 +199,9 @@ pub(super) fn edges<'a>(
         }
         heard.reporting += 1;
         heard.until = Some(heard.until.map_or(report.heard, |until| until.min(report.heard)));
-        times.entry(service).or_default().push(report.heard.seconds());
+        if !report.is_overdue(question.now) {
+            times.entry(service).or_default().push(report.heard.seconds());
+        }
         for (edge, open) in report.open.iter().filter_map(|(at, open)| Some((answer.edges.get(*at)?, *open))) {
             edges.entry((&edge.from, &edge.to)).or_default().add(&Sum { open, ..Sum::default() });
         }
@@ -192,9 +209,10 @@ pub(super) fn edges<'a>(
     // With long intervals, many proxies of a caller have not reported the last seconds yet. A rate is then that of the time
     // which the proxies have reported on average.
     for ((from, _), sum) in edges.iter_mut().filter(|_| answers.iter().any(|answer| answer.delay > 0)) {
-        if let Some(times) = times.get(from) {
-            sum.coverage.end_at(times.iter().sum::<i64>() / times.len() as i64);
-        }
+        let Some(times) = times.get(from) else { continue };
+        let reported: u64 = times.iter().map(|end| sum.coverage.within(question.start..question.start.max(*end))).sum();
+        let requests = sum.counts[Count::Requests];
+        sum.delayed = ratio(requests, reported).map(|rate| (requests, rate * times.len() as f64));
     }
     (edges, heard)
 }
@@ -268,7 +286,7 @@ pub(super) fn history(question: &Question, answers: Vec<History>, servers: Serve
 /// The steps that an answer shows.
 fn steps(question: &Question, delay: i64) -> impl Iterator<Item = Range<i64>> {
     let starts = (0..).map(|number| question.start + number * question.step);
-    starts
-        .take_while(move |start| start + SETTLED + delay <= question.now.seconds())
-        .map(|start| start..start + question.step)
+    // With long intervals, a step is shown once all proxies have reported its end.
+    let settled = SETTLED + if delay > 0 { delay + question.step - FINE.step } else { 0 };
+    starts.take_while(move |start| start + settled <= question.now.seconds()).map(|start| start..start + question.step)
 }

@@ -120,12 +120,6 @@ impl Coverage {
         }
     }
 
-    /// Removes the seconds from `end` on.
-    pub(super) fn end_at(&mut self, end: i64) {
-        self.0.retain(|minute, _| *minute < end);
-        self.0.entry(floor(end, 60)).and_modify(|bits| *bits &= (1 << end.rem_euclid(60)) - 1);
-    }
-
     /// The set without the minutes that end before `start`.
     pub(super) fn since(&self, start: i64) -> Self {
         Self(self.0.range(floor(start, 60)..).map(|(minute, bits)| (*minute, *bits)).collect_ordered())

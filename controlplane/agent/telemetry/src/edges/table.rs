@@ -89,6 +89,13 @@ pub(super) struct Reporter<E> {
     pub(super) open: Vec<(E, u64)>,
 }
 
+impl<E> Reporter<E> {
+    /// Whether the next report should have arrived, so that the proxy has probably stopped.
+    pub(super) fn is_overdue(&self, now: Timestamp) -> bool {
+        now.since(self.heard) > self.valid_until.since(self.heard) / MISSED_MAX + USUAL_INTERVAL
+    }
+}
+
 /// A report of an authenticated proxy.
 #[derive(Debug)]
 pub(super) struct Calls {

@@ -206,15 +206,33 @@ fn a_token_sees_the_edges_with_a_readable_end() {
 
 #[test]
 fn a_rate_is_right_although_most_proxies_have_not_reported_the_last_seconds() {
+    for (callers, window) in [(1, 20), (1, 30), (1, 120), (10, 60), (10, 120), (1, 3600), (10, 3600)] {
+        let (mut table, interval) = (Table::new(at(0)), Duration::from_secs(50));
+        table.set_interval(Some(interval));
+        // Ten proxies report in turns, each with two requests per second.
+        for second in (50..=4020).step_by(5) {
+            let (proxy, caller) = (second / 5 % 10, format!("web{}", second / 5 % callers).into());
+            table.record(Calls { proxy, caller, interval, ..to_api(100, 1.0) }, at(second));
+        }
+        let mut all = summary(&mut [table], last(window), 4020);
+        let api = all.services.remove(0);
+        let rates = api.trend.into_iter().chain([api.figures.requests_per_second, all.total.requests_per_second]);
+        let rates = Vec::from_iter(rates.map(Option::unwrap));
+        assert!(rates.iter().all(|rate| (19.5..20.5).contains(rate)), "{callers} callers, {window} s: {rates:?}");
+        assert!(window < 120 || rates.len() > 5, "{rates:?}");
+    }
+}
+
+#[test]
+fn a_stopped_proxy_does_not_raise_the_rate_of_the_others() {
     let (mut table, interval) = (Table::new(at(0)), Duration::from_secs(50));
     table.set_interval(Some(interval));
-    // Ten proxies report in turns, each with two requests per second.
-    for second in (50..=400).step_by(5) {
-        table.record(Calls { proxy: second / 5 % 10, interval, ..to_api(100, 1.0) }, at(second));
+    table.record(Calls { proxy: 1, interval, ..to_api(0, 1.0) }, at(280));
+    for second in (50..=400).step_by(50) {
+        table.record(Calls { proxy: 2, interval, ..to_api(100, 1.0) }, at(second));
     }
     let api = summary(&mut [table], last(120), 400).services.remove(0);
-    let rates = Vec::from_iter(api.trend.into_iter().chain([api.figures.requests_per_second]).map(Option::unwrap));
-    assert!(rates.len() > 5 && rates.iter().all(|rate| (19.5..20.5).contains(rate)), "{rates:?}");
+    assert_eq!(api.figures.requests_per_second, Some(2.0));
 }
 
 #[test]
