@@ -6,12 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 const STREAMS_MAX: usize = 128;
 
 /// A stream that waits longer, as for the rate limit of the CA, keeps no other proxy out.
 const COUNTED_MAX: Duration = Duration::from_secs(1);
+/// No handshake waits longer, so that a client which keeps opening streams keeps no proxy out.
+const WAIT_MAX: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(10);
 
 /// The number of streams that wait for their first resources. Clones share it.
@@ -23,7 +25,8 @@ struct Counted<'a>(&'a AtomicUsize);
 impl Backlog {
     /// Waits until few streams wait.
     pub async fn is_short(&self) {
-        while self.0.load(Ordering::Relaxed) >= STREAMS_MAX {
+        let end = Instant::now() + WAIT_MAX;
+        while self.0.load(Ordering::Relaxed) >= STREAMS_MAX && Instant::now() < end {
             sleep(POLL).await;
         }
     }
@@ -52,9 +55,15 @@ impl Drop for Counted<'_> {
 #[cfg(test)]
 mod tests {
     use futures::future::join_all;
-    use tokio::time::Instant;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_backlog_that_stays_full_only_delays_handshakes() {
+        let start = Instant::now();
+        Backlog(Arc::new(STREAMS_MAX.into())).is_short().await;
+        assert!((WAIT_MAX..=WAIT_MAX + POLL).contains(&start.elapsed()));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn handshakes_wait_for_a_full_backlog_but_not_for_streams_that_are_stuck() {
