@@ -39,7 +39,11 @@ pub(super) const ROUTES: &[Route] = &[
             HEADER,
             CLAIM,
             param("proxy", Form::Text, "Follow only the calls of this proxy of the caller, as `node/id`."),
-            param("wait", Form::Duration, "How long to wait for the proxies' next reports; 12s, at most 2m."),
+            param(
+                "wait",
+                Form::Duration,
+                "How long to wait for the proxies' next reports; 12s or more in a large mesh, at most 2m.",
+            ),
             param("subset", Form::Text, "Check only the instances of this subset, or of all if it is empty."),
         ])
         .answers("Diagnosis")

@@ -35,7 +35,7 @@ use crate::query::Query;
 use crate::wire::config_entry::Entry;
 use crate::{access, members};
 
-/// The default of `wait`, which covers two reports, and its limit.
+/// The default of `wait`, which covers two reports, and its limit. An interval that the servers choose adds to the default.
 const WAIT_USUAL: Duration = Duration::from_secs(12);
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
@@ -99,7 +99,10 @@ pub(crate) async fn troubleshoot(call: Call) -> Outcome {
 }
 
 fn wait(call: &Call) -> Result<Duration, ApiError> {
-    let Some(text) = call.query.get("wait") else { return Ok(WAIT_USUAL) };
+    let Some(text) = call.query.get("wait") else {
+        let chosen = weft_mesh::report_interval::chosen(&StateView::untracked(&call.host.store.current()));
+        return Ok(WAIT_USUAL + Duration::from_millis(chosen.unwrap_or(0)));
+    };
     let wait = GoDuration::parse(text).ok().map(|wait| wait.0).filter(|wait| *wait <= WAIT_MAX);
     wait.ok_or_else(|| ApiError::bad_request(format!("wait {text:?} is invalid: expected a duration of at most 2m")))
 }

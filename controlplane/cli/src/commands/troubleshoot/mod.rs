@@ -19,6 +19,9 @@ use crate::view::{View, ViewFlags};
 
 const PATH: &str = "/v1/weft/troubleshoot";
 
+/// The longest time that the agent waits for reports by default, with the time for its answer.
+const ANSWER_MAX: std::time::Duration = std::time::Duration::from_secs(120);
+
 /// What the steps with these codes mean in Kubernetes.
 const KUBERNETES_HINTS: [(&str, &str); 2] = [
     ("not-registered", "In Kubernetes, a service has the name of its account. Name it as deploy/NAME or svc/NAME.\n"),
@@ -51,9 +54,9 @@ pub(crate) struct Troubleshoot {
     to: Option<ServiceArg>,
     #[command(flatten)]
     call: CallFlags,
-    /// How long to wait at most for the next reports of the proxies
-    #[arg(long, value_name = "DURATION", default_value = "12s", value_parser = GoDuration::parse)]
-    timeout: GoDuration,
+    /// How long to wait at most for the next reports of the proxies [default: 12s, more in a large mesh]
+    #[arg(long, value_name = "DURATION", value_parser = GoDuration::parse)]
+    timeout: Option<GoDuration>,
     #[command(flatten)]
     view: ViewFlags,
     #[command(flatten)]
@@ -82,7 +85,10 @@ impl Troubleshoot {
         self.to.iter().try_for_each(|to| super::explain::refuse_host(to.given()))?;
         let read = async || {
             let request = client.get(PATH).service("from", self.from.as_ref()).service("to", self.to.as_ref());
-            let request = self.call.add_to(request).wait(self.timeout.0);
+            let request = match self.timeout {
+                Some(timeout) => self.call.add_to(request).wait(timeout.0),
+                None => self.call.add_to(request).timeout(ANSWER_MAX),
+            };
             let Json { mut typed, raw } = request.read_json::<Diagnosis>().await.context("Error following the call")?;
             let commands = typed.steps.iter_mut().flat_map(|step| &mut step.commands);
             commands.filter(|command| !command.starts_with("weft ")).for_each(|it| *it = self.mesh.in_context(it));
