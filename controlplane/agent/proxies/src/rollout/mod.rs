@@ -67,25 +67,22 @@ enum Counted {
 impl Rollouts {
     /// Whether a proxy or program of a service that is exported to a peer may accept revoked certificates.
     pub async fn ignores_revocations(&self, peer: &str) -> bool {
-        let is_exported =
-            |view: &StateView<'_>, service: &ServiceName| view.consumers_of(service).iter().any(|name| name == peer);
-        let exported = |state: &State| {
-            let view = StateView::untracked(state);
+        let state = self.store.current();
+        let exported: BTreeSet<_> = {
+            let view = StateView::untracked(&state);
             let names = view.mesh_destinations().into_iter().map(|it| it.name);
-            Some(names.filter(|name| is_exported(&view, name)).collect_ordered())
+            names.filter(|service| view.consumers_of(service).iter().any(|name| name == peer)).collect_ordered()
         };
-        let asked = exported(&self.store.current());
-        let (streams, state) = (crate::streams::ledger::ask_all(&self.all, asked).await, self.store.current());
-        let view = StateView::untracked(&state);
+        let streams = crate::streams::ledger::ask_all(&self.all, Some(exported.clone())).await;
         let mut refuses = BTreeMap::new();
         for stream in &streams {
             *refuses.entry((&stream.node, &stream.id)).or_insert(true) &= stream.ignores_revocations().is_none();
         }
         // A proxy without a stream may be connected to a server that has not answered.
-        view.proxies_of(exported(&state).as_ref()).into_iter().any(|(node, one)| {
+        StateView::untracked(&state).proxies_of(Some(&exported)).into_iter().any(|(node, one)| {
             let service = if one.native { Some(&one.name) } else { one.proxy_identity() };
             (one.native || refuses.get(&(node, &one.id)) != Some(&true))
-                && service.is_some_and(|service| is_exported(&view, service))
+                && service.is_some_and(|service| exported.contains(service))
         })
     }
 
