@@ -44,13 +44,21 @@ async fn a_running_envoy_keeps_its_connections_until_it_restarts_and_then_asks()
             json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "transparent_destinations": mode } });
         agent.put("/v1/config?enforced", &entry).await;
     };
-    set(&mesh.agent, "all").await;
-    let (mut open, all) = (greeted(DB, b'm').await, mesh.held("").await);
     let listeners = async |web: &Sidecar| web.stats("listener_manager.listener_(added|modified|removed)").await;
-    let before = listeners(&mesh.web).await;
-    set(&mesh.agent, "on_demand_after_restart").await;
-    echoes(&mut open).await;
-    assert_eq!((listeners(&mesh.web).await, mesh.held("").await), (before, all));
+    for former in ["on_demand", "all"] {
+        set(&mesh.agent, former).await;
+        let (mut open, held) = (greeted(DB, b'm').await, mesh.held("").await);
+        let before = listeners(&mesh.web).await;
+        set(&mesh.agent, "on_demand_after_restart").await;
+        mesh.agent.restart().await;
+        until_ok("Envoy is back", 20 * SECOND, async || {
+            let proxies = mesh.agent.get("/v1/weft/proxies?all").await;
+            if proxies["InForce"] == proxies["Total"] { Ok(()) } else { Err(proxies.to_string()) }
+        })
+        .await;
+        echoes(&mut open).await;
+        assert_eq!((listeners(&mesh.web).await, mesh.held("").await), (before, held), "{former}");
+    }
 
     mesh.web.kill();
     mesh.web = OwnProxy::Neither.sidecar_for(&mesh.scratch, &mesh.agent, "web").await;

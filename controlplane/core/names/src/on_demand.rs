@@ -6,10 +6,6 @@ use std::time::Duration;
 /// The key in the xDS node metadata of a proxy that can ask. Its value is a [`list`] of the addresses that are in use.
 pub const METADATA: &str = "destinations";
 
-/// The value of `transparent_destinations` with which a running Envoy keeps all destinations, and the key in the xDS node
-/// metadata of an Envoy that was started with this value.
-pub const AFTER_RESTART: &str = "on_demand_after_restart";
-
 /// The listener filter that makes the built-in proxy ask. Versions that cannot ask reject a listener with it.
 pub const FILTER: &str = "weft.on_demand";
 

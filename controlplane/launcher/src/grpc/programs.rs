@@ -276,7 +276,7 @@ impl Subscription for Offers {
         Ok(offer)
     }
 
-    fn ask(&mut self, _: Asked) {
+    fn ask(&mut self, _: Asked, _: bool) {
         self.offers.mark_changed();
     }
 

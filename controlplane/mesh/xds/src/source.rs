@@ -54,8 +54,8 @@ pub trait Subscription: Send + 'static {
     fn changed(&mut self) -> impl Future<Output = Result<Offer, StreamRefused>> + Send;
 
     /// Sets the addresses for which a transparent proxy has asked. The next call of `changed` returns the set with the
-    /// answers, even if it is the same.
-    fn ask(&mut self, asked: Asked);
+    /// answers, even if it is the same. `resumes_asking`: the proxy has asked in an earlier stream, or was ready to.
+    fn ask(&mut self, asked: Asked, resumes_asking: bool);
 
     /// The catalog node on which the proxy is registered.
     fn node_name(&self) -> String;

@@ -116,7 +116,7 @@ impl Subscription for StaticSubscription {
         }
     }
 
-    fn ask(&mut self, _: weft_mesh::plan::Asked) {
+    fn ask(&mut self, _: weft_mesh::plan::Asked, _: bool) {
         self.state.mark_changed();
     }
 

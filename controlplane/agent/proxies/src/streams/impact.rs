@@ -15,10 +15,10 @@ use weft_model::ServiceName;
 use weft_model::health::CheckStatus;
 use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_policy::affected::{Affected, Candidates};
-use weft_state::history::Setting;
 use weft_state::{State, StateView};
 use weft_xds::ledger::Ledger;
-use weft_xds::resources::{INTERNAL_LISTENER, ProxyCompiler, SharedResources, replaced_listeners};
+use weft_xds::resources::{INTERNAL_LISTENER, ProxyCompiler, SharedResources, listeners, replaced_listeners};
+use weft_xds::set::ResourceSet;
 
 /// How long a plan may take, with the wait for other plans.
 const TIME_MAX: Duration = Duration::from_secs(30);
@@ -32,9 +32,6 @@ const DETAILED_MAX: usize = 16;
 /// For how many services a write compiles a proxy, and after what time it begins no further one.
 const SAMPLE_MAX: usize = 12;
 const SAMPLE_TIME: Duration = Duration::from_secs(1);
-
-/// After a write of a larger entry no proxy is compiled, because that would cost several times as much as the write.
-const SAMPLE_BYTES_MAX: usize = 64 << 10;
 
 /// Compiles proxies for candidate states.
 pub struct Planner {
@@ -99,12 +96,6 @@ fn impact(scope: &Scope, before: &State, after: &State, deadline: Instant) -> Op
 }
 
 fn closing(live: &Arc<SharedResources>, ledger: &Ledger, before: &State, after: &State) -> (Vec<ServiceImpact>, bool) {
-    let mut entries = after.differences(before).into_iter().flat_map(|one| [one.before, one.after]).flatten();
-    let is_large =
-        |setting: Setting| weft_codec::json::to_vec(&setting).is_ok_and(|json| json.len() > SAMPLE_BYTES_MAX);
-    if entries.any(is_large) {
-        return (Vec::new(), true);
-    }
     let candidates = Affected::by(before, after).enforcing_proxies();
     let (groups, views) = (&candidates.groups, [before, after].map(StateView::untracked));
     // Both states are committed, so one cache serves them. That of the streams would plan all destinations.
@@ -112,14 +103,15 @@ fn closing(live: &Arc<SharedResources>, ledger: &Ledger, before: &State, after: 
         true => SharedResources::new(Arc::new(candidates.mesh(live.mesh().scope()))),
         false => Arc::clone(live),
     };
-    let comparison = Comparison([before, after].map(|state| (state, Arc::clone(&cache))));
     let (deadline, mut found) = (Instant::now() + SAMPLE_TIME, Vec::new());
     for (position, proxy) in envoys(before, groups, ledger).enumerate() {
         if position == SAMPLE_MAX || Instant::now() > deadline {
             return (found, true);
         }
-        let listeners: BTreeSet<_> =
-            comparison.effect(&proxy.id()).listeners.into_iter().take(LISTENERS_MAX).collect_ordered();
+        let id = proxy.id();
+        let [was, is] = [before, after].map(|state| listeners(&cache, state, &id));
+        let (closed, _) = closed_listeners(&id, [(before, &was), (after, &is)]);
+        let listeners: BTreeSet<_> = closed.into_iter().take(LISTENERS_MAX).collect_ordered();
         if !listeners.is_empty() {
             found.push(ServiceImpact { service: proxy.service.clone(), listeners, ..Default::default() });
         }
@@ -165,21 +157,27 @@ impl<'a> Comparison<'a> {
             compiler
         });
         let (was, is, known) = (old.compiled(), new.compiled(), btree_set(old.notices()));
-        let mut listeners = replaced_listeners(was, is);
-        // That filter chain of a transparent proxy closes all its connections anyway.
-        listeners.retain(|name| !name.ends_with(" (refused)"));
-        // The comparison has all destinations in both states, so it does not show a change of `transparent_destinations`.
-        let [asked, asks] = self.0.each_ref().map(|(state, _)| {
-            let view = StateView::untracked(state);
-            let own = view.own_service(&proxy.node, &proxy.id).filter(|own| is_transparent(&view, &own.value))?;
-            Some((is_on_demand(&view, &own.value), is_on_demand_after_restart(&view, &own.value)))
-        });
-        let changes_running =
-            |(asked, asks): &(_, _)| asked != asks && (*asked, *asks) != ((false, false), (true, true));
-        listeners.extend(asked.zip(asks).filter(changes_running).map(|_| INTERNAL_LISTENER.to_owned()));
+        let (listeners, asks_otherwise) = closed_listeners(proxy, [(self.0[0].0, was), (self.0[1].0, is)]);
         let notices = new.notices().iter().filter(|notice| !known.contains(notice)).map(ToString::to_string).collect();
-        Effect { is_changed: was != is || asked != asks, listeners, notices }
+        Effect { is_changed: was != is || asks_otherwise, listeners, notices }
     }
+}
+
+/// The listeners whose connections a running Envoy closes between two states, and whether its `transparent_destinations` differ.
+fn closed_listeners(proxy: &ProxyId, states: [(&State, &ResourceSet); 2]) -> (Vec<String>, bool) {
+    let mut listeners = replaced_listeners(states[0].1, states[1].1);
+    // That filter chain of a transparent proxy closes all its connections anyway.
+    listeners.retain(|name| !name.ends_with(" (refused)"));
+    // Both sets have all destinations, so they do not show a change of that setting.
+    let [asked, asks] = states.map(|(state, _)| {
+        let view = StateView::untracked(state);
+        let own = view.own_service(&proxy.node, &proxy.id).filter(|own| is_transparent(&view, &own.value))?;
+        Some((is_on_demand(&view, &own.value), is_on_demand_after_restart(&view, &own.value)))
+    });
+    if asked.is_some() && asked != asks && matches!(asks, Some((_, false))) {
+        listeners.push(INTERNAL_LISTENER.to_owned());
+    }
+    (listeners, asked != asks)
 }
 
 impl Effect {

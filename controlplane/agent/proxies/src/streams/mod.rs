@@ -203,9 +203,8 @@ impl ResourceSource for Proxies {
             true => has_feature(weft_names::PLAIN_CALLERS_FEATURE),
             false => listeners.reports_plain_callers(),
         };
-        let awaits_restart = listeners != ListenerForm::OwnProxy
-            && metadata(&opening.node, weft_names::on_demand::AFTER_RESTART).is_none();
-        Ok(stream.with_asked(weft_xds::ads::first_asked(&opening.node, opening.protocol), awaits_restart))
+        let is_running_envoy = opening.resumes && listeners != ListenerForm::OwnProxy;
+        Ok(stream.with_asked(weft_xds::ads::first_asked(&opening.node, opening.protocol), is_running_envoy))
     }
 }
 

@@ -119,10 +119,8 @@ impl ProxyStream {
     }
 
     /// Sets the addresses with which the stream of a proxy begins that can ask for its destinations.
-    pub(super) fn with_asked(mut self, asked: Option<Asked>, awaits_restart: bool) -> Self {
-        if awaits_restart {
-            self.compiler.await_restart();
-        }
+    pub(super) fn with_asked(mut self, asked: Option<Asked>, is_running_envoy: bool) -> Self {
+        self.compiler.set_has_all_destinations(is_running_envoy);
         if let Some(asked) = asked {
             self.compiler.ask(asked);
         }
@@ -285,7 +283,10 @@ impl source::Subscription for ProxyStream {
         }
     }
 
-    fn ask(&mut self, asked: Asked) {
+    fn ask(&mut self, asked: Asked, resumes_asking: bool) {
+        if resumes_asking {
+            self.compiler.set_has_all_destinations(false);
+        }
         self.compiler.ask(asked);
         (self.is_asked, self.due) = (true, Some(self.rested));
     }

@@ -18,11 +18,9 @@ use std::path::PathBuf;
 use serde_json::{Map, Value, json};
 use weft_client::Address;
 use weft_client::env::Env;
-use weft_model::catalog::setting;
 use weft_model::envoy::LISTENER_FORM;
 use weft_model::secret::Secret;
 use weft_names::namespace;
-use weft_names::on_demand::AFTER_RESTART;
 
 use options::Options;
 
@@ -142,7 +140,7 @@ impl Proxy {
 }
 
 fn node(proxy: &Proxy) -> Value {
-    let mut node = json!({
+    json!({
         "id": proxy.id,
         "cluster": proxy.service,
         "metadata": {
@@ -152,11 +150,7 @@ fn node(proxy: &Proxy) -> Value {
             LISTENER_FORM: 5,
             weft_names::on_demand::METADATA: "",
         },
-    });
-    if setting(&proxy.config, "transparent_destinations").is_some_and(|value| value == AFTER_RESTART) {
-        node["metadata"][AFTER_RESTART] = json!("");
-    }
-    node
+    })
 }
 
 fn static_resources(settings: &EnvoySettings, options: &Options) -> Value {

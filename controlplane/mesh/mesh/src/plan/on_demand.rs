@@ -10,7 +10,6 @@ use weft_model::feature::{LARGE_MESH_DEFAULTS, ORIGINAL_ADDRESSES};
 use weft_model::replication::Origin;
 use weft_model::{ServiceName, Topic, TransparentTopic};
 use weft_names::Network;
-use weft_names::on_demand::AFTER_RESTART;
 use weft_names::on_demand::IDLE_TIMEOUT;
 use weft_ordered::CollectOrdered as _;
 use weft_state::{MeshDestination, StateView};
@@ -20,6 +19,9 @@ use super::{ListenerForm, TransparentListener};
 use crate::gateway::hosts;
 use crate::opaque::Opaque;
 use crate::{Mesh, Notice, effective};
+
+/// The value of `transparent_destinations` with which a running Envoy keeps the form of its destinations.
+const AFTER_RESTART: &str = "on_demand_after_restart";
 
 /// The addresses for which a transparent proxy has asked.
 pub type Asked = BTreeSet<IpAddr>;
@@ -83,7 +85,7 @@ pub fn is_on_demand(view: &StateView<'_>, sidecar: &Service) -> bool {
     }
 }
 
-/// Whether an Envoy asks for its destinations only if it was started with this setting.
+/// Whether a running Envoy with all destinations keeps them, although the sidecar [`is_on_demand`].
 #[must_use]
 pub fn is_on_demand_after_restart(view: &StateView<'_>, sidecar: &Service) -> bool {
     effective::is_transparent(view, sidecar)

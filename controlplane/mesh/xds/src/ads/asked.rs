@@ -10,6 +10,7 @@ use weft_ordered::CollectOrdered as _;
 use weft_proto::envoy::core::Node;
 use weft_proto::google::protobuf::value::Kind;
 
+use crate::resources::INTERNAL_LISTENER;
 use crate::session::{Change, Protocol, Request};
 
 /// Further addresses get no answer. Envoy may ask for more than [`ADDRESSES_MAX`] before it has all destinations.
@@ -31,13 +32,15 @@ pub fn first_asked(node: &Node, protocol: Protocol) -> Option<Asked> {
 pub(super) struct AskedAddresses {
     all: Option<Asked>,
     is_changed: bool,
+    /// `Some` once the proxy has named a resource for asking from an earlier stream; `true` until the source knows that.
+    resumes_asking: Option<bool>,
     /// Until when further addresses wait for the answers about the last ones.
     batch_end: Instant,
 }
 
 impl AskedAddresses {
     pub(super) fn new(node: &Node, protocol: Protocol) -> Self {
-        Self { all: first_asked(node, protocol), is_changed: false, batch_end: Instant::now() }
+        Self { all: first_asked(node, protocol), is_changed: false, resumes_asking: None, batch_end: Instant::now() }
     }
 
     pub(super) fn can_ask(&self) -> bool {
@@ -52,7 +55,11 @@ impl AskedAddresses {
     /// Takes the names of addresses out of a request.
     pub(super) fn take_from(&mut self, request: &mut Request) {
         let Some(all) = self.all.as_mut().filter(|_| request.of.kind().wildcard) else { return };
-        let Change::Delta { subscribe, unsubscribe, .. } = &mut request.change else { return };
+        let Change::Delta { subscribe, unsubscribe, initial } = &mut request.change else { return };
+        let is_for_asking = |name: &String| name == INTERNAL_LISTENER || on_demand::address(name).is_some();
+        if self.resumes_asking.is_none() && initial.keys().any(is_for_asking) {
+            (self.resumes_asking, self.is_changed) = (Some(true), true);
+        }
         for address in unsubscribe.iter().filter_map(|name| on_demand::address(name)) {
             self.is_changed |= all.remove(&address);
         }
@@ -63,10 +70,10 @@ impl AskedAddresses {
         });
     }
 
-    /// The addresses, if they have changed since the last call.
-    pub(super) fn take_changed(&mut self, are_answered: impl FnOnce() -> bool) -> Option<Asked> {
+    /// The addresses, if they have changed since the last call, and whether the proxy has now shown that it asked before.
+    pub(super) fn take_changed(&mut self, are_answered: impl FnOnce() -> bool) -> Option<(Asked, bool)> {
         self.due().filter(|due| *due <= Instant::now() || are_answered())?;
         (self.is_changed, self.batch_end) = (false, Instant::now() + BATCH_MAX);
-        self.all.clone()
+        Some((self.all.clone()?, self.resumes_asking.as_mut().is_some_and(std::mem::take)))
     }
 }

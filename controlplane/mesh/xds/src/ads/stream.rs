@@ -100,10 +100,10 @@ impl<'a> Stream<'a> {
                 return end;
             }
             // The former set would take from a reconnecting Envoy the destinations that it has just named.
-            if let Some(asked) =
+            if let Some((asked, resumes_asking)) =
                 self.asked.take_changed(|| self.is_own_proxy || self.session.is_settled(ResourceType::Cluster))
             {
-                subscription.ask(asked);
+                subscription.ask(asked, resumes_asking);
                 match subscription.changed().await {
                     Ok(offer) => self.offer(offer, subscription),
                     Err(refusal) => return Some(refused(&self.node, refusal)),

@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use weft_mesh::effective::is_transparent;
 use weft_mesh::memo::Derived;
 use weft_mesh::plan::{Asked, LeafRequest, ListenerForm, is_on_demand, is_on_demand_after_restart, plan_without};
 use weft_mesh::{Notice, Plan, ProxyId};
@@ -56,8 +57,8 @@ pub struct ProxyCompiler {
     withheld: BTreeSet<ServiceName>,
     /// `None`: the proxy cannot ask for its destinations.
     asked: Option<Asked>,
-    /// Whether the proxy keeps all destinations under `on_demand_after_restart`.
-    awaits_restart: bool,
+    /// Whether the proxy is an Envoy with all destinations, which it keeps under `on_demand_after_restart`.
+    has_all_destinations: bool,
     /// Whether the plan depends on `asked`.
     is_on_demand: bool,
     set: ResourceSet,
@@ -106,7 +107,7 @@ impl ProxyCompiler {
             requested_leaves: BTreeMap::new(),
             withheld: BTreeSet::new(),
             asked: None,
-            awaits_restart: false,
+            has_all_destinations: false,
             is_on_demand: false,
             set: ResourceSet::default(),
             offered: None,
@@ -151,9 +152,9 @@ impl ProxyCompiler {
         self.needs_plan |= self.asked.replace(asked).is_none() || self.is_on_demand;
     }
 
-    /// Says that the proxy is an Envoy that was not started with `on_demand_after_restart`.
-    pub fn await_restart(&mut self) {
-        self.awaits_restart = true;
+    /// Sets whether the proxy is an Envoy that has all destinations from an earlier stream.
+    pub fn set_has_all_destinations(&mut self, has_all: bool) {
+        self.needs_plan |= std::mem::replace(&mut self.has_all_destinations, has_all) != has_all;
     }
 
     /// Sets or renews the proxy's certificate.
@@ -270,9 +271,12 @@ impl ProxyCompiler {
             let view = StateView::untracked(state);
             let service = view.own_service(node, id).map(|service| service.value);
             let asks = |it: &Service| {
-                is_on_demand(&view, it) && !(self.awaits_restart && is_on_demand_after_restart(&view, it))
+                is_on_demand(&view, it) && !(self.has_all_destinations && is_on_demand_after_restart(&view, it))
             };
             let asked = self.asked.as_ref().filter(|_| service.as_deref().is_some_and(asks));
+            if let Some(service) = service.as_ref().filter(|_| self.listeners != ListenerForm::OwnProxy) {
+                self.has_all_destinations = asked.is_none() && is_transparent(&view, service);
+            }
             if std::mem::replace(&mut self.is_on_demand, asked.is_some()) != asked.is_some() || is_new {
                 self.group = service.and_then(|service| self.shared.group(state, &service, self.listeners, asked));
             }

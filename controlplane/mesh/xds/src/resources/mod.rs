@@ -45,7 +45,7 @@ pub use compiler::{ProxyCompiler, Readiness, Update};
 pub use json::to_json;
 pub use on_demand::INTERNAL_LISTENER;
 pub use part::{Built, build, build_by_name};
-pub use replaced::replaced_listeners;
+pub use replaced::{listeners, replaced_listeners};
 pub use secret::{LEAF, ROOTS, leaf, roots};
 pub use shared::{Compiled, SharedResources};
 pub use topics::Topics;

@@ -1,10 +1,30 @@
 //! Which connections Envoy closes when it gets other resources.
 
 use weft_mesh::names::DENIED_CHAIN;
+use weft_mesh::plan::{GatewayPart, ListenerForm, plan};
+use weft_mesh::{Part, ProxyId};
 use weft_proto::Decode as _;
 use weft_proto::envoy::listener::{FilterChain, Listener};
+use weft_state::{State, StateView};
 
+use super::SharedResources;
 use crate::set::{ResourceSet, ResourceType};
+
+/// The listeners of an Envoy that this version of weft has started, without the clusters and routes of its upstreams, which
+/// can be thousands.
+#[must_use]
+pub fn listeners(shared: &SharedResources, state: &State, proxy: &ProxyId) -> ResourceSet {
+    let has_none = |part: &Part| {
+        matches!(part, Part::Cluster(_) | Part::Aggregate(_) | Part::Endpoints(_) | Part::Routes(_) | Part::Hop(_))
+            || matches!(part, Part::Gateway(part) if matches!(**part, GatewayPart::Routes(_)))
+    };
+    let plan = plan(shared.mesh(), &StateView::untracked(state), proxy, ListenerForm::LATEST);
+    let mut set = ResourceSet::default();
+    for part in plan.into_iter().flat_map(|plan| plan.parts).filter(|part| !has_none(part.inner())) {
+        set.extend(shared.part(state, &shared.intern(part)).value.resources.iter().cloned());
+    }
+    set
+}
 
 /// The listeners that Envoy replaces or removes. If only some filter chains of a listener change, the connections of the
 /// others stay open, and the result names the chains.
