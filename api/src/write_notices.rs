@@ -8,6 +8,7 @@ use weft_mesh::{Notice, Written, effective, review, review_on_client};
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Service, ServiceKind};
 use weft_model::config_entry::{Invariant, Kind};
+use weft_model::registration::listeners::possible_ports;
 use weft_model::txn::{CatalogVerb, ConfigOp, TxnOp};
 use weft_model::{Command, NodeName, Reply, ServiceName};
 use weft_ordered::CollectOrdered as _;
@@ -19,6 +20,8 @@ use crate::call::Call;
 
 /// The notices of a sidecar with more upstreams are found in the pool.
 const FEW_UPSTREAMS: usize = 16;
+/// The same holds if more instances of its node have one of its ports.
+const FEW_NEIGHBOURS: usize = 32;
 
 /// The objects written by a command about which the response may contain notices. Ordinary service instances are not
 /// among them.
@@ -101,6 +104,7 @@ pub(crate) fn queue(call: &Call, written: &[Written]) -> Option<Queue> {
     let service = view.own_service(node, id)?.value;
     let is_large = service.kind.is_gateway()
         || service.proxy.as_ref().is_some_and(|proxy| proxy.upstreams.len() > FEW_UPSTREAMS)
+        || possible_ports(&service).any(|port| view.users_of_port(node, port).nth(FEW_NEIGHBOURS).is_some())
         // Exposed checks get ports that no other instance of the node has.
         || effective::proxy(&view, &service).expose.checks;
     is_large.then_some(Queue::Notices)

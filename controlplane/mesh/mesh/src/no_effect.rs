@@ -34,7 +34,7 @@ pub(crate) fn proxy(about: &str, proxy: &Proxy, notices: &mut Vec<Notice>) {
     extensions(about, &proxy.envoy_extensions, notices);
     let config = Opaque::new(about, [&proxy.config]);
     config.report_unknown(&KEYS, notices);
-    report_interval::check(&config, notices);
+    report_interval::check(&config, false, notices);
     protocol(about, config.text("protocol", &mut Vec::new()).unwrap_or_default(), notices);
 }
 
@@ -106,7 +106,7 @@ pub fn entry(entry: &ConfigEntry) -> Vec<Notice> {
 fn values(config: &Opaque<'_>, notices: &mut Vec<Notice>) {
     config.port("bind_port", notices);
     check_tracing(config, notices);
-    report_interval::check(config, notices);
+    report_interval::check(config, true, notices);
     crate::plan::OnDemandSettings::read(config, notices);
     crate::plan::application::check(config, notices);
     let stats = config.parsed("weft_stats", notices, |text| Ok(text.to_owned()));

@@ -64,16 +64,12 @@ pub fn of_proxy(view: &StateView<'_>, proxy: &Service, is_judged: impl FnOnce() 
     own.or_else(|| general(view).and_then(in_config)).or_else(|| chosen(view).filter(|_| !is_judged()))
 }
 
-pub(crate) fn check(config: &Opaque<'_>, notices: &mut Vec<Notice>) {
-    if let Some(ms) = config
-        .find(KEY)
-        .filter(|ms| *ms != AUTO)
-        .filter(|ms| as_whole_number(ms).is_none_or(|ms| !VALID_MS.contains(&ms)))
-    {
-        let (least, most) = VALID_MS.into_inner();
-        notices
-            .push(config.notice(format!(
-                "Config {KEY} is ignored: expected a whole number from {least} to {most}, found {ms}"
-            )));
-    }
+/// `is_general`: the map is that of `proxy-defaults`.
+pub(crate) fn check(config: &Opaque<'_>, is_general: bool, notices: &mut Vec<Notice>) {
+    let is_valid =
+        |ms: &&Value| (is_general && **ms == AUTO) || as_whole_number(ms).is_some_and(|ms| VALID_MS.contains(&ms));
+    let Some(ms) = config.find(KEY).filter(|ms| !is_valid(ms)) else { return };
+    let (least, most) = VALID_MS.into_inner();
+    let expected = format!("a whole number from {least} to {most}, or {AUTO:?} in proxy-defaults");
+    notices.push(config.notice(format!("Config {KEY} is ignored: expected {expected}, found {ms}")));
 }

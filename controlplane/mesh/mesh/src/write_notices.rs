@@ -10,7 +10,6 @@ use weft_model::intention::Rule;
 use weft_model::registration::listeners::{self, ByPlace, Listener};
 use weft_model::registration::transparent::DEFAULTS_META;
 use weft_model::{NodeName, ServiceId, ServiceName};
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
 
 use crate::call::{Basis, CHAIN_KINDS, Guard};
@@ -21,9 +20,6 @@ use crate::replicas::Replica;
 use crate::{
     Mesh, Notice, authz, effective, gateway, literal_matches, no_effect, outside, peers, restrictions, settings,
 };
-
-/// With how many instances that have the same port a write compares a sidecar. Lint compares it with all.
-const NEIGHBOURS_MAX: usize = 64;
 
 /// The object that a write in the REST API has created or changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,10 +100,7 @@ fn instance(
         }
         None => of_settings(mesh, view, node, &service),
     };
-    let ports = btree_set(listeners::possible_ports(&service)).into_iter();
-    let near = ports.flat_map(|port| view.users_of_port(node, port).take(NEIGHBOURS_MAX));
-    let near: BTreeMap<_, _> = near.map(|other| (&other.id, other)).collect_ordered();
-    notices.extend(Neighbours::new(near.into_values().filter(|other| may_see(&other.name))).clashes(&service));
+    notices.extend(Neighbours::of(view, node, &service, may_see).clashes(&service));
     notices.extend(view.node(node).and_then(|node| of_address(&node.value, &service)));
     notices
 }
@@ -149,18 +142,27 @@ impl<'a> Neighbours<'a> {
         Self(all)
     }
 
+    /// Only the sidecars of a node that [`Self::clashes`] names for this one.
+    fn of(view: &StateView<'a>, node: &NodeName, service: &Service, may_see: &dyn Fn(&ServiceName) -> bool) -> Self {
+        let (mut seen, mut named) = (BTreeMap::new(), BTreeMap::new());
+        for own in listeners::of_sidecar(service) {
+            // The index has the listeners on sockets under the port 0.
+            let others = view.users_of_port(node, own.place.port().unwrap_or(0));
+            let clashing = others.filter(|other| may_clash(service, other) && may_see(&other.name)).filter(|other| {
+                let Self(theirs) = seen.entry(&other.id).or_insert_with(|| Self::new(std::iter::once(*other)));
+                theirs.meeting(&own.place).next().is_some()
+            });
+            named.extend(clashing.take(Self::CLASHES_MAX).map(|other| (&other.id, other)));
+        }
+        Self::new(named.into_values())
+    }
+
     /// Notices about other sidecars that listen on the same address as this one. This is not an error, because each sidecar
     /// may have its own network namespace, as in containers.
     pub fn clashes(&self, service: &Service) -> Vec<Notice> {
-        // Transparent sidecars with addresses of their own are those of pods, unless they are on a transparent machine.
-        let is_pod = |one: &Service| {
-            let is_transparent = one.proxy.as_ref().is_some_and(|it| it.is_transparent());
-            is_transparent && !one.address.is_empty() && !one.meta.contains_key(DEFAULTS_META)
-        };
-        let is_apart = |other: &Service| is_pod(service) && is_pod(other) && service.address != other.address;
         let mut notices = Vec::new();
         for own in listeners::of_sidecar(service) {
-            let others = self.0.meeting(&own.place).filter(|(other, _)| other.id != service.id && !is_apart(other));
+            let others = self.0.meeting(&own.place).filter(|(other, _)| may_clash(service, other));
             for (other, theirs) in others.take(Self::CLASHES_MAX) {
                 let reason = format!(
                     "{theirs} of {} has the same address: each connection reaches only one of them, unless each \
@@ -172,6 +174,15 @@ impl<'a> Neighbours<'a> {
         }
         notices
     }
+}
+
+/// Transparent sidecars with addresses of their own are those of pods, unless they are on a transparent machine.
+fn may_clash(one: &Service, other: &Service) -> bool {
+    let is_pod = |it: &Service| {
+        let is_transparent = it.proxy.as_ref().is_some_and(|proxy| proxy.is_transparent());
+        is_transparent && !it.address.is_empty() && !it.meta.contains_key(DEFAULTS_META)
+    };
+    one.id != other.id && !(is_pod(one) && is_pod(other) && one.address != other.address)
 }
 
 /// Notices about the routes that do not apply to the calls of peers.

@@ -138,12 +138,14 @@ pub fn of_sidecar(service: &Service) -> Vec<Listener> {
     public.into_iter().chain(named).chain(upstreams).chain(transparent).collect()
 }
 
-/// The ports that the listeners of a sidecar proxy possibly use.
+/// The ports that the listeners of a sidecar proxy possibly use; 0 for a Unix domain socket.
 pub fn possible_ports(service: &Service) -> impl Iterator<Item = u16> {
     service.proxy.iter().flat_map(move |proxy| {
         let of_upstreams = proxy.upstreams.iter().map(|upstream| upstream.local_bind_port);
+        let mut sockets = proxy.upstreams.iter().map(|it| &it.local_bind_socket_path).chain([&service.socket_path]);
+        let socket = sockets.any(|path| !path.is_empty()).then_some(0);
         let transparent = proxy.is_transparent().then(|| transparent_port(proxy));
-        service.port_numbers().chain(of_upstreams).chain(bind_port(proxy)).chain(transparent)
+        service.port_numbers().chain(of_upstreams).chain(bind_port(proxy)).chain(transparent).chain(socket)
     })
 }
 

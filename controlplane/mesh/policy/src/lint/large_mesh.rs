@@ -5,6 +5,7 @@ use weft_mesh::replicas::Replica;
 use weft_mesh::{effective, report_interval};
 use weft_model::catalog::{Service, setting};
 use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME};
+use weft_model::feature::CHOSEN_REPORT_INTERVAL;
 
 use super::{Code, Context, Finding};
 
@@ -13,6 +14,10 @@ const SERVICES_MIN: usize = 50;
 
 pub(super) fn findings(context: &Context<'_>, groups: &[Vec<Replica<'_>>]) -> Vec<Finding> {
     let (view, kind, mut found) = (context.view, Kind::ProxyDefaults, Vec::new());
+    // Earlier servers do not know the values that the findings recommend.
+    if view.state().level() < CHOSEN_REPORT_INTERVAL {
+        return Vec::new();
+    }
     let has_default = |sidecar: &Service| {
         effective::is_transparent(view, sidecar)
             && !is_on_demand(view, sidecar)

@@ -161,8 +161,7 @@ fn lint_grows_with_the_services_and_plans_no_replica() {
             let (state, shared) = (ring(services, replicas, mode), shared(Allow));
             let (view, others) = (StateView::new(&state), lint::OtherCatalogs::new());
             let (findings, of_lint) = count_queries(|| lint::lint(shared.mesh(), &view, &others, &|_| true));
-            let codes = Vec::from_iter(findings.iter().map(|finding| finding.code));
-            assert_eq!(codes, Vec::from_iter((mode == "transparent" && services >= 50).then_some("all-destinations")));
+            assert_eq!(findings, BTreeSet::new());
             of_lint + count_queries(|| topology::pairs(shared.mesh(), &CallView::of(shared.mesh(), &view, None))).1
         });
         // Each replica has a node, which is read twice.
