@@ -4,6 +4,8 @@ use bytes::Bytes;
 use http::Response;
 use http_body_util::Full;
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
 use weft_testkit::{
     Agent, Backend, Http1, Line, OwnProxy, SECOND, Scratch, Sidecar, callee, caller, closing_tcp, free_port, grpc, run,
     until, until_ok,
@@ -157,4 +159,44 @@ async fn both_proxies_take_the_interval_that_the_servers_choose_for_a_large_mesh
         .await;
     };
     tokio::join!(calls_and_reports("envoy", OwnProxy::Neither), calls_and_reports("own", OwnProxy::Both));
+}
+
+#[tokio::test]
+async fn both_proxies_count_a_response_whose_caller_leaves_after_the_head() {
+    let (scratch, listener) = (Scratch::new(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let agent = Agent::dev(&scratch).await;
+    let config = json!({ "protocol": "http", "report_interval_ms": 1000 });
+    agent.write_config(&json!({ "Kind": "proxy-defaults", "Config": config })).await;
+    agent.register(&callee("api", "api", listener.local_addr().unwrap().port(), free_port())).await;
+    tokio::spawn(async move {
+        let mut open = Vec::new();
+        while let Ok((mut stream, _)) = listener.accept().await {
+            if stream.read(&mut [0; 4096]).await.is_ok_and(|length| length > 0) {
+                stream.write_all(b"HTTP/1.1 500 Internal Server Error\r\ncontent-length: 9\r\n\r\n").await.unwrap();
+                open.push(stream);
+            }
+        }
+    });
+    let _api = Sidecar::own_sidecar_for(&scratch, &agent, "api").await;
+    for (name, own) in [("envoy", OwnProxy::Neither), ("own", OwnProxy::Both)] {
+        let port = free_port();
+        agent.register(&caller(name, free_port(), &json!([{ "DestinationName": "api", "LocalBindPort": port }]))).await;
+        let sidecar = own.sidecar_for(&scratch, &agent, name).await;
+        until("the caller knows the instance", 20 * SECOND, async || {
+            sidecar.sum_of_stats("consul\\.membership_healthy$").await == 1
+        })
+        .await;
+        for _ in 0..2 {
+            let connect = async || TcpStream::connect(("127.0.0.1", port)).await.map_err(|error| error.to_string());
+            let ((mut stream, _), mut start) = (until_ok("the upstream listens", 10 * SECOND, connect).await, [0; 12]);
+            stream.write_all(b"GET / HTTP/1.1\r\nhost: api\r\n\r\n").await.unwrap();
+            stream.read_exact(&mut start).await.unwrap();
+            assert_eq!(&start, b"HTTP/1.1 500");
+        }
+        until_ok("the edge has both errors", 20 * SECOND, async || {
+            let edge = agent.get(&format!("/v1/weft/edges?from={name}")).await["Edges"][0].clone();
+            if edge["Requests"] == 2 && edge["Errors"] == 2 { Ok(()) } else { Err(format!("{name}: {edge}")) }
+        })
+        .await;
+    }
 }

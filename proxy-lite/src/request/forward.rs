@@ -212,6 +212,13 @@ impl Forwarding<'_> {
         let done = match exchanged {
             Ok(done) => done,
             Err(error) => {
+                // As in Envoy, a response counts by its status once the client has its head.
+                if let Some((status, _)) = client.interrupted {
+                    stats.answered(status);
+                    if matches!(error, ExchangeError::ClientGone(_)) {
+                        held.report_status(status);
+                    }
+                }
                 return Err(self.unanswered(error, held, begun, !is_sent && want == Want::Any));
             }
         };

@@ -198,7 +198,7 @@ impl Record {
 
     pub(super) fn end(mut self, client: &mut Conn, caller: &Caller, outcome: &Outcome) {
         let duration = clock::now() - self.begun;
-        if let Some(status) = outcome.status {
+        if let Some(status) = outcome.status.or(client.interrupted.map(|(status, _)| status)) {
             self.live.stats.answered(status, duration);
         }
         self.live.stats.received(std::mem::take(&mut client.received));
