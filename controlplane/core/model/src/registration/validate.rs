@@ -124,13 +124,14 @@ fn validate_unique<'a>(upstream: &'a Upstream, earlier: &mut EarlierUpstreams<'a
     let names = upstream.server_names();
     // Upstreams with server names share a listener.
     let (is_exclusive, others) = earlier.places.entry((bind, port)).or_default();
-    let clashes = *is_exclusive || (names.is_empty() && !others.is_empty()) || !names.is_disjoint(others);
+    let repeated = names.intersection(others).next().map(|name| format!(" with the server name {name:?}"));
+    let clashes = *is_exclusive || (names.is_empty() && !others.is_empty()) || repeated.is_some();
     *is_exclusive |= names.is_empty();
     others.extend(names);
     if port != 0 && clashes {
-        let place = format!("{bind}:{port}");
+        let (place, name) = (format!("{bind}:{port}"), repeated.unwrap_or_default());
         faults.list(format!(
-            "upstreams cannot contain duplicates by local bind address and port; {place:?} is specified twice"
+            "upstreams cannot contain duplicates by local bind address and port; {place:?} is specified twice{name}"
         ));
     }
     let port = upstream.destination_port.to_ascii_lowercase();
