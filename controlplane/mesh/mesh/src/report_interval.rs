@@ -1,6 +1,7 @@
 //! The key `report_interval_ms` of a proxy's `Config`: how often the proxy reports its calls.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use serde_json::{Map, Value};
 use weft_model::catalog::{Service, as_whole_number, setting};
@@ -19,7 +20,9 @@ const AUTO: &str = "auto";
 
 /// The chosen interval grows by the default for each such number of proxies, so that the rate of reports stays the same.
 const PROXIES_PER_STEP: usize = 2000;
-const DEFAULT_MS: u64 = 5000;
+
+/// The interval of a proxy that has no setting: Envoy's default.
+pub const USUAL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The interval in a `Config` map, in milliseconds.
 #[must_use]
@@ -40,7 +43,7 @@ fn general<'a>(view: &StateView<'a>) -> Option<&'a Map<String, Value>> {
 #[must_use]
 pub fn for_size(view: &StateView<'_>) -> Option<u64> {
     let steps = view.state().proxy_count().div_ceil(PROXIES_PER_STEP) as u64;
-    (steps > 1).then(|| (steps * DEFAULT_MS).min(*VALID_MS.end()))
+    (steps > 1).then(|| (steps * USUAL_INTERVAL.as_secs() * 1000).min(*VALID_MS.end()))
 }
 
 /// Like [`for_size`], if the servers choose the interval of the whole mesh.

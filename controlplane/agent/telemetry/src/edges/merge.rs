@@ -37,6 +37,9 @@ pub(super) struct Sum {
     /// The requests of the callers with long intervals, and their rate in the time that these callers have reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     delayed: Option<(u64, f64)>,
+    /// The longest [`Reporter::delay`](super::table::Reporter::delay) of the callers.
+    #[serde(default, skip_serializing_if = "super::table::is_zero")]
+    delay: i64,
 }
 
 /// The proxies of one service.
@@ -57,6 +60,7 @@ impl Sum {
         self.open = self.open.saturating_add(other.open);
         self.last_call = self.last_call.max(other.last_call);
         self.detected.extend(other.detected.iter().cloned());
+        self.delay = self.delay.max(other.delay);
         if let Some((requests, rate)) = other.delayed {
             let own = self.delayed.get_or_insert_default();
             *own = (own.0.saturating_add(requests), own.1 + rate);
@@ -87,7 +91,6 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
     let called = by_callee(question, &edges, incoming().map(|(_, edge)| edge));
     let trends = answers.iter().map(|answer| &answer.trends).chain(others.values().flat_map(|other| &other.trends));
     let trends: Vec<_> = trends.collect();
-    let delay = answers.iter().map(|answer| answer.delay).max().unwrap_or(0);
     let mut total = Sum::default();
     called.values().for_each(|sum| total.add(sum));
     total.subsets.clear();
@@ -96,7 +99,7 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
         ObservedService {
             name: name.clone(),
             figures: sum.figures(question, Some(sum.open)),
-            trend: trend((question, delay), &trends, &sum.coverage, name),
+            trend: trend(question, &trends, &sum, name),
             detected: sum.detected,
             reporting,
             reporting_since: first.filter(|_| reporting > 0),
@@ -190,7 +193,7 @@ pub(super) fn edges<'a>(
     }
     reports.indirect_sort_by_key(|(service, id, report, _)| (*service, *id, std::cmp::Reverse(report.heard)));
     reports.dedup_by_key(|(service, id, ..)| (*service, *id));
-    let mut times = BTreeMap::<_, Vec<i64>>::new();
+    let mut times = BTreeMap::<_, (i64, Vec<i64>)>::new();
     for (service, _, report, answer) in reports {
         let heard = heard.entry(service).or_default();
         heard.last = heard.last.max(report.heard);
@@ -200,7 +203,9 @@ pub(super) fn edges<'a>(
         heard.reporting += 1;
         heard.until = Some(heard.until.map_or(report.heard, |until| until.min(report.heard)));
         if !report.is_overdue(question.now) {
-            times.entry(service).or_default().push(report.heard.seconds());
+            let (delay, times) = times.entry(service).or_default();
+            *delay = report.delay.max(*delay);
+            times.push(report.heard.seconds());
         }
         for (edge, open) in report.open.iter().filter_map(|(at, open)| Some((answer.edges.get(*at)?, *open))) {
             edges.entry((&edge.from, &edge.to)).or_default().add(&Sum { open, ..Sum::default() });
@@ -208,8 +213,9 @@ pub(super) fn edges<'a>(
     }
     // With long intervals, many proxies of a caller have not reported the last seconds yet. A rate is then that of the time
     // which the proxies have reported on average.
-    for ((from, _), sum) in edges.iter_mut().filter(|_| answers.iter().any(|answer| answer.delay > 0)) {
-        let Some(times) = times.get(from) else { continue };
+    for ((from, _), sum) in &mut edges {
+        let Some((delay @ 1.., times)) = times.get(from) else { continue };
+        sum.delay = *delay;
         let reported: u64 = times.iter().map(|end| sum.coverage.within(question.start..question.start.max(*end))).sum();
         let requests = sum.counts[Count::Requests];
         sum.delayed = ratio(requests, reported).map(|rate| (requests, rate * times.len() as f64));
@@ -244,19 +250,14 @@ fn services<'a>(
 }
 
 /// The requests per second to a service in each step.
-fn trend(
-    (question, delay): (&Question, i64),
-    trends: &[&Trends],
-    coverage: &Coverage,
-    service: &ServiceName,
-) -> Vec<Option<f64>> {
+fn trend(question: &Question, trends: &[&Trends], sum: &Sum, service: &ServiceName) -> Vec<Option<f64>> {
     let trends: Vec<_> = trends.iter().filter_map(|all| all.get(service)).collect();
     let rate = |step: Range<i64>| {
         let requests = trends.iter().flat_map(|trend| trend.range(step.clone())).map(|(_, requests)| *requests);
         let requests = requests.fold(0, u64::saturating_add);
-        ratio(requests, coverage.within(step)).map(|rate| (rate * 1000.0).round() / 1000.0)
+        ratio(requests, sum.coverage.within(step)).map(|rate| (rate * 1000.0).round() / 1000.0)
     };
-    steps(question, delay).map(rate).collect()
+    steps(question, sum.delay).map(rate).collect()
 }
 
 /// The services whose calls a history adds up.
@@ -278,7 +279,8 @@ pub(super) fn history(question: &Question, answers: Vec<History>, servers: Serve
         let seconds = coverage.within(step);
         EdgePoint { time, figures: (seconds > 0).then(|| counts.figures(seconds, None)) }
     };
-    let delay = answers.iter().map(|answer| answer.delay).max().unwrap_or(0);
+    let of_others = others.values().flat_map(|other| &other.edges).map(|edge| edge.sum.delay);
+    let delay = answers.iter().map(|answer| answer.delay).chain(of_others).max().unwrap_or(0);
     let step = Duration::from_secs(question.step.unsigned_abs());
     EdgeHistory { step, servers, points: steps(question, delay).map(point).collect(), not_known: gaps(&others) }
 }

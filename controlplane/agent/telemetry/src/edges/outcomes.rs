@@ -200,7 +200,7 @@ impl OutcomeTable {
 
 /// The interval of a proxy whose report tells none, as that of an idle Envoy does.
 fn idle_interval(former: Duration, elapsed: Duration) -> Duration {
-    if elapsed < former * 3 { former } else { super::report::USUAL_INTERVAL }
+    if elapsed < former * 3 { former } else { weft_mesh::report_interval::USUAL_INTERVAL }
 }
 
 fn has_calls(counts: &CallCounts) -> bool {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weft_mesh::Mesh;
+use weft_mesh::report_interval::USUAL_INTERVAL;
 use weft_model::config_entry::{Kind, Protocol, ServiceDefaults};
 use weft_model::discovery_chain::is_ambiguous;
 use weft_model::{Datacenter, ServiceName};
@@ -19,8 +20,6 @@ use weft_state::StateView;
 use super::counts::{Count, Counts};
 use super::otlp::{Histogram, Number, Point};
 
-/// The interval of a report that does not tell a plausible one, such as Envoy's first: Envoy's default.
-pub(super) const USUAL_INTERVAL: Duration = Duration::from_secs(5);
 const INTERVAL_MAX: Duration = Duration::from_secs(600);
 
 /// The gauge that a proxy sends in each report, also without traffic.
@@ -85,6 +84,7 @@ impl Report {
         self.interval = self.interval.or(stated.filter(|stated| !stated.is_zero() && *stated <= INTERVAL_MAX));
     }
 
+    /// Envoy's first report tells no plausible interval.
     pub(super) fn interval(&self) -> Duration {
         self.interval.unwrap_or(USUAL_INTERVAL)
     }

@@ -124,9 +124,8 @@ impl Receiver {
                 self.calls(&view, (&proxy, own.as_ref().map(|own| own.value.kind)), caller, report);
             let is_judged = || is_in_canary || calls.callees.keys().any(|to| view.trial_of(&to.service).is_some());
             interval_ms = own.and_then(|own| report_interval::of_proxy(&view, &own.value, is_judged));
-            let mut table = self.edges.table.lock();
-            table.set_interval(report_interval::of_mesh(&view).map(Duration::from_millis));
-            table.record(Calls { next: interval_ms.map(Duration::from_millis), ..calls }, weft_host::now());
+            let calls = Calls { next: interval_ms.map(Duration::from_millis), ..calls };
+            self.edges.table.lock().record(calls, weft_host::now());
         }
         let partial_success = (rejected > 0).then(|| ExportMetricsPartialSuccess {
             rejected_data_points: rejected,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weft_mesh::ProxyId;
+use weft_mesh::report_interval::USUAL_INTERVAL;
 use weft_model::config_entry::canary::Version;
 use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_ordered::CollectOrdered as _;
@@ -14,7 +15,7 @@ use weft_policy::observed::{EdgeQuery, PortProtocol};
 
 use super::canaries::BeforeStep;
 use super::counts::{Count, Counts};
-use super::report::{Callee, USUAL_INTERVAL};
+use super::report::Callee;
 use super::series::{COARSE, Coverage, FINE, Series, floor};
 
 /// The number of edges that a server keeps, and of those of one caller, so that one token cannot fill the table.
@@ -44,8 +45,6 @@ pub(super) struct Table {
     callers: BTreeMap<ServiceName, Caller>,
     /// The callers of each service, in any cluster.
     called_by: BTreeMap<ServiceName, BTreeSet<ServiceName>>,
-    /// By how many seconds the interval of the mesh's reports is longer than the usual one.
-    delay: i64,
     /// The number of edges of all callers, and of their subsets.
     edges: usize,
     subsets: usize,
@@ -87,12 +86,15 @@ pub(super) struct Reporter<E> {
     pub(super) valid_until: Timestamp,
     /// The number of open connections, unless it is 0.
     pub(super) open: Vec<(E, u64)>,
+    /// By how many seconds the regular interval of its reports is longer than the usual one.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) delay: i64,
 }
 
 impl<E> Reporter<E> {
     /// Whether the next report should have arrived, so that the proxy has probably stopped.
     pub(super) fn is_overdue(&self, now: Timestamp) -> bool {
-        now.since(self.heard) > self.valid_until.since(self.heard) / MISSED_MAX + USUAL_INTERVAL
+        now.since(self.heard) > Duration::from_secs(self.delay.unsigned_abs()) + 2 * USUAL_INTERVAL
     }
 }
 
@@ -137,9 +139,6 @@ pub(super) type Trends = BTreeMap<ServiceName, BTreeMap<i64, u64>>;
 pub(super) struct Summary {
     pub(super) started: Timestamp,
     pub(super) omitted: usize,
-    /// See [`Table::delay`].
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub(super) delay: i64,
     /// The seconds of the window for which each service has reported.
     pub(super) coverage: BTreeMap<ServiceName, Coverage>,
     pub(super) edges: Vec<EdgeSum>,
@@ -165,12 +164,12 @@ pub(super) struct EdgeSum {
 pub(super) struct History {
     pub(super) coverage: Coverage,
     pub(super) points: BTreeMap<i64, Counts>,
-    /// See [`Table::delay`].
+    /// The longest [`Reporter::delay`] of the callers.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(super) delay: i64,
 }
 
-const fn is_zero(seconds: &i64) -> bool {
+pub(super) const fn is_zero(seconds: &i64) -> bool {
     *seconds == 0
 }
 
@@ -260,16 +259,11 @@ impl Table {
             started: now,
             callers: BTreeMap::new(),
             called_by: BTreeMap::new(),
-            delay: 0,
             edges: 0,
             subsets: 0,
             omitted: HashMap::new(),
             swept: 0,
         }
-    }
-
-    pub(super) fn set_interval(&mut self, of_mesh: Option<Duration>) {
-        self.delay = of_mesh.unwrap_or_default().saturating_sub(USUAL_INTERVAL).as_secs().cast_signed();
     }
 
     pub(super) const fn edges(&self) -> usize {
@@ -314,8 +308,12 @@ impl Table {
         }
         let valid_until = now.plus(calls.interval.max(calls.next.unwrap_or(Duration::from_secs(1))) * MISSED_MAX);
         let first_heard = caller.proxies.get(&calls.proxy).map_or(now, |known| known.first_heard);
-        caller.ids.insert(calls.proxy, (calls.id, calls.interval));
-        caller.proxies.insert(calls.proxy, Reporter { first_heard, heard: now, valid_until, open: all_open });
+        let former = caller.ids.insert(calls.proxy, (calls.id, calls.interval));
+        // One long interval only shows that reports have failed.
+        let observed = former.map_or(calls.interval, |(_, former)| former.min(calls.interval));
+        let regular = observed.max(calls.next.unwrap_or_default());
+        let delay = regular.saturating_sub(USUAL_INTERVAL).as_secs().cast_signed();
+        caller.proxies.insert(calls.proxy, Reporter { first_heard, heard: now, valid_until, open: all_open, delay });
     }
 
     /// Removes the edges and proxies that have been silent for an hour, once a minute.
@@ -361,8 +359,7 @@ impl Table {
 
     pub(super) fn summary(&mut self, question: &Question) -> Summary {
         self.sweep(question.now.seconds());
-        let mut summary =
-            Summary { started: self.started, omitted: self.omitted.len(), delay: self.delay, ..Summary::default() };
+        let mut summary = Summary { started: self.started, omitted: self.omitted.len(), ..Summary::default() };
         for (from, caller) in &self.callers {
             summary.coverage.insert(from.clone(), caller.coverage.since(question.start));
             let mut positions = BTreeMap::new();
@@ -392,8 +389,8 @@ impl Table {
             }
             let proxies = caller.proxies.iter().map(|(id, proxy)| {
                 let open = proxy.open.iter().filter_map(|(to, open)| Some((*positions.get(to)?, *open))).collect();
-                let Reporter { first_heard, heard, valid_until, .. } = *proxy;
-                (*id, Reporter { first_heard, heard, valid_until, open })
+                let Reporter { first_heard, heard, valid_until, delay, .. } = *proxy;
+                (*id, Reporter { first_heard, heard, valid_until, open, delay })
             });
             summary.proxies.insert(from.clone(), proxies.collect_ordered());
         }
@@ -408,13 +405,17 @@ impl Table {
     }
 
     pub(super) fn history(&self, question: &Question) -> History {
-        let mut history = History { delay: self.delay, ..History::default() };
+        let mut history = History::default();
         for (from, caller) in &self.callers {
             if question.callers.is_empty() || question.callers.contains(from) {
                 history.coverage.include(&caller.coverage);
             }
             let edges = caller.edges.iter().filter(|(to, _)| question.selects(from, to));
-            let edges = edges.filter_map(|(_, edge)| edge.part(question.query.subset.as_deref()));
+            let mut edges = edges.filter_map(|(_, edge)| edge.part(question.query.subset.as_deref())).peekable();
+            if edges.peek().is_some() {
+                let running = caller.proxies.values().filter(|proxy| !proxy.is_overdue(question.now));
+                history.delay = running.map(|proxy| proxy.delay).fold(history.delay, i64::max);
+            }
             for (time, point) in edges.flat_map(|edge| question.points(edge)) {
                 *history.points.entry(time).or_default() += &point;
             }

@@ -208,7 +208,6 @@ fn a_token_sees_the_edges_with_a_readable_end() {
 fn a_rate_is_right_although_most_proxies_have_not_reported_the_last_seconds() {
     for (callers, window) in [(1, 20), (1, 30), (1, 120), (10, 60), (10, 120), (1, 3600), (10, 3600)] {
         let (mut table, interval) = (Table::new(at(0)), Duration::from_secs(50));
-        table.set_interval(Some(interval));
         // Ten proxies report in turns, each with two requests per second.
         for second in (50..=4020).step_by(5) {
             let (proxy, caller) = (second / 5 % 10, format!("web{}", second / 5 % callers).into());
@@ -226,13 +225,31 @@ fn a_rate_is_right_although_most_proxies_have_not_reported_the_last_seconds() {
 #[test]
 fn a_stopped_proxy_does_not_raise_the_rate_of_the_others() {
     let (mut table, interval) = (Table::new(at(0)), Duration::from_secs(50));
-    table.set_interval(Some(interval));
     table.record(Calls { proxy: 1, interval, ..to_api(0, 1.0) }, at(280));
     for second in (50..=400).step_by(50) {
         table.record(Calls { proxy: 2, interval, ..to_api(100, 1.0) }, at(second));
     }
     let api = summary(&mut [table], last(120), 400).services.remove(0);
     assert_eq!(api.figures.requests_per_second, Some(2.0));
+}
+
+#[test]
+fn a_caller_with_a_long_interval_delays_only_the_steps_of_its_callees() {
+    let (mut table, interval) = (Table::new(at(0)), Duration::from_secs(50));
+    for second in (50..=420).step_by(5) {
+        table.record(Calls { proxy: second / 5 % 10, interval, ..to_api(100, 1.0) }, at(second));
+        // The last report of this proxy follows failed ones.
+        if !(380..420).contains(&second) {
+            let seconds = if second == 420 { 45 } else { 5 };
+            let calls = calls("job", ["db".to_owned()], seconds, 1.0);
+            table.record(Calls { proxy: 10, interval: Duration::from_secs(seconds), ..calls }, at(second));
+        }
+    }
+    let to = |name: &str| rates(&table, &Question::new(EdgeQuery { to: Some(name.into()), ..last(120) }, at(420)));
+    assert_eq!((to("api"), to("db")), (vec![Some(20.0); 7], vec![Some(1.0); 11]));
+    let all = summary(&mut [table], last(120), 420);
+    let figures = all.services.iter().take(2).map(|one| (one.figures.requests_per_second, one.trend.len()));
+    assert_eq!(Vec::from_iter(figures), [(Some(20.0), 7), (Some(1.0), 11)]);
 }
 
 #[test]

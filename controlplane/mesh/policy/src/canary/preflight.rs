@@ -70,8 +70,9 @@ pub fn healthy_instances(view: &StateView<'_>, local: &Datacenter, Version { ser
 
 /// With the rare reports of a large mesh, a short deadline would roll back each version.
 fn check_deadline(view: &StateView<'_>, canary: &Canary) -> Result<(), String> {
-    let every = report_interval::of_mesh(view);
-    let needed = every.filter(|ms| *ms > 5000).map(|ms| canary.interval() + Duration::from_millis(2 * ms));
+    let every = report_interval::of_mesh(view).map(Duration::from_millis);
+    let needed =
+        every.filter(|every| *every > report_interval::USUAL_INTERVAL).map(|every| canary.interval() + 2 * every);
     match needed.filter(|needed| canary.deadline() < *needed) {
         Some(needed) => Err(format!(
             "Deadline must be at least {}, because of the report_interval_ms of the mesh",

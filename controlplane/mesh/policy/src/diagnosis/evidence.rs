@@ -123,7 +123,8 @@ pub(super) fn reports<'a>(case: &Case<'a>, proxy: &Instance) -> Option<&'a Proxy
 /// How long a proxy has been silent, if it has missed two reports since the question. One that has just started has not.
 pub(super) fn silence(case: &Case<'_>, proxy: &Instance) -> Option<Duration> {
     let last = reports(case, proxy).filter(|_| case.seen.unreported.is_empty())?;
-    (last.age.min(case.seen.waited) > last.interval.max(Duration::from_secs(5)) * 2).then_some(last.age)
+    (last.age.min(case.seen.waited) > last.interval.max(weft_mesh::report_interval::USUAL_INTERVAL) * 2)
+        .then_some(last.age)
 }
 
 fn series<'a>(case: &Case<'a>, proxies: &[Instance], is_wanted: impl Fn(&Instance, &str) -> bool) -> Vec<Series<'a>> {
