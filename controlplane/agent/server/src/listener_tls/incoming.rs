@@ -71,7 +71,7 @@ async fn accept(
         weft_tasks::spawn_in(&mut handshakes, async move {
             let admitted = async {
                 let slot = queue.acquire(from).await;
-                backlog.is_short().await;
+                backlog.wait_until_short().await;
                 slot
             };
             let slot = tokio::select! {

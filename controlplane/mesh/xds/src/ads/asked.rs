@@ -32,15 +32,27 @@ pub fn first_asked(node: &Node, protocol: Protocol) -> Option<Asked> {
 pub(super) struct AskedAddresses {
     all: Option<Asked>,
     is_changed: bool,
-    /// `Some` once the proxy has named a resource for asking from an earlier stream; `true` until the source knows that.
-    resumes_asking: Option<bool>,
+    earlier: EarlierAsking,
     /// Until when further addresses wait for the answers about the last ones.
     batch_end: Instant,
 }
 
+/// Whether the proxy has named a resource for asking from an earlier stream, and whether the source knows that.
+#[derive(PartialEq, Eq)]
+enum EarlierAsking {
+    NotSeen,
+    Seen,
+    PassedOn,
+}
+
 impl AskedAddresses {
     pub(super) fn new(node: &Node, protocol: Protocol) -> Self {
-        Self { all: first_asked(node, protocol), is_changed: false, resumes_asking: None, batch_end: Instant::now() }
+        Self {
+            all: first_asked(node, protocol),
+            is_changed: false,
+            earlier: EarlierAsking::NotSeen,
+            batch_end: Instant::now(),
+        }
     }
 
     pub(super) fn can_ask(&self) -> bool {
@@ -57,8 +69,8 @@ impl AskedAddresses {
         let Some(all) = self.all.as_mut().filter(|_| request.of.kind().wildcard) else { return };
         let Change::Delta { subscribe, unsubscribe, initial } = &mut request.change else { return };
         let is_for_asking = |name: &String| name == INTERNAL_LISTENER || on_demand::address(name).is_some();
-        if self.resumes_asking.is_none() && initial.keys().any(is_for_asking) {
-            (self.resumes_asking, self.is_changed) = (Some(true), true);
+        if self.earlier == EarlierAsking::NotSeen && initial.keys().any(is_for_asking) {
+            (self.earlier, self.is_changed) = (EarlierAsking::Seen, true);
         }
         for address in unsubscribe.iter().filter_map(|name| on_demand::address(name)) {
             self.is_changed |= all.remove(&address);
@@ -74,6 +86,10 @@ impl AskedAddresses {
     pub(super) fn take_changed(&mut self, are_answered: impl FnOnce() -> bool) -> Option<(Asked, bool)> {
         self.due().filter(|due| *due <= Instant::now() || are_answered())?;
         (self.is_changed, self.batch_end) = (false, Instant::now() + BATCH_MAX);
-        Some((self.all.clone()?, self.resumes_asking.as_mut().is_some_and(std::mem::take)))
+        let resumes_asking = self.earlier == EarlierAsking::Seen;
+        if resumes_asking {
+            self.earlier = EarlierAsking::PassedOn;
+        }
+        Some((self.all.clone()?, resumes_asking))
     }
 }

@@ -24,7 +24,7 @@ struct Counted<'a>(&'a AtomicUsize);
 
 impl Backlog {
     /// Waits until few streams wait.
-    pub async fn is_short(&self) {
+    pub async fn wait_until_short(&self) {
         let end = Instant::now() + WAIT_MAX;
         while self.0.load(Ordering::Relaxed) >= STREAMS_MAX && Instant::now() < end {
             sleep(POLL).await;
@@ -61,7 +61,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_backlog_that_stays_full_only_delays_handshakes() {
         let start = Instant::now();
-        Backlog(Arc::new(STREAMS_MAX.into())).is_short().await;
+        Backlog(Arc::new(STREAMS_MAX.into())).wait_until_short().await;
         assert!((WAIT_MAX..=WAIT_MAX + POLL).contains(&start.elapsed()));
     }
 
@@ -74,7 +74,7 @@ mod tests {
             let (backlog, start) = (Backlog::default(), Instant::now());
             let handshake = async {
                 tokio::task::yield_now().await;
-                backlog.is_short().await;
+                backlog.wait_until_short().await;
                 start.elapsed()
             };
             let (_, waited) =
