@@ -65,7 +65,7 @@ async fn costs(agent: &Agent, meter: &Meter) -> Vec<(&'static str, Cost)> {
             "/v1/config?enforced=1ms",
             |number| json!({"Kind": "service-defaults", "Name": "s5", "LocalConnectTimeoutMs": 1000 + number}),
         ),
-        ("weights, as in a step of a canary", "/v1/config?enforced=1ms", |number| {
+        ("weights", "/v1/config?enforced=1ms", |number| {
             let splits = [("v1", 99 - number), ("v2", 1 + number)];
             let splits = splits.map(|(subset, weight)| json!({"ServiceSubset": subset, "Weight": weight}));
             json!({"Kind": "service-splitter", "Name": "s7", "Splits": splits})
@@ -87,6 +87,18 @@ async fn costs(agent: &Agent, meter: &Meter) -> Vec<(&'static str, Cost)> {
         };
         costs.push((what, meter.cost(3, write).await));
     }
+    let subsets = json!({"v1": {}, "v2": {}});
+    agent
+        .write_config(&json!({"Kind": "service-resolver", "Name": "s13", "Subsets": subsets, "DefaultSubset": "v1"}))
+        .await;
+    let canary = async |number: usize| {
+        let settings = json!({"From": "v1", "To": "v2", "Release": number.to_string()}).to_string();
+        for (method, query, body) in [("PUT", "", settings), ("POST", "?action=abort", String::new())] {
+            let reply = agent.send(method, &format!("/v1/weft/canaries/s13{query}"), body).await;
+            assert_eq!(reply.status, 200, "{method}: {}", reply.text());
+        }
+    };
+    costs.push(("the first step of a canary, and its rollback", meter.cost(3, canary).await));
     let deregister = async |number| agent.deregister(&format!("new{number}")).await;
     costs.push(("a deregistration", meter.cost(3, deregister).await));
     let diagnose = async |_| drop(agent.get("/v1/weft/troubleshoot?from=s10&to=s11&wait=0s").await);

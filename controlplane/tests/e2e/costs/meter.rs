@@ -49,7 +49,7 @@ impl Meter {
     }
 
     /// The cost of one request. Each request gets another number. The work of timers adds to some rounds, so the result is
-    /// the lowest decile of the rounds.
+    /// the lower quartile of the rounds.
     pub(super) async fn cost(&self, rounds: usize, mut request: impl AsyncFnMut(usize)) -> Cost {
         let mut counts = [(); 3].map(|()| Vec::new());
         for round in 0..rounds {
@@ -62,7 +62,7 @@ impl Meter {
             }
         }
         let [system_calls, allocations, copied_bytes] =
-            counts.map(|mut counts| *counts.select_nth_unstable_by(rounds / 10, f64::total_cmp).1);
+            counts.map(|mut counts| *counts.select_nth_unstable_by(rounds / 4, f64::total_cmp).1);
         Cost { system_calls, allocations, copied_bytes }
     }
 
