@@ -1,5 +1,7 @@
 //! Sidecars report their calls, and the agent shows them as edges.
 
+use std::ops::RangeInclusive;
+
 use bytes::Bytes;
 use http::Response;
 use http_body_util::Full;
@@ -144,21 +146,32 @@ async fn both_proxies_take_the_interval_that_the_servers_choose_for_a_large_mesh
     }
     agent.register(&callee("api", "api", backend.port, free_port())).await;
     let _api = Sidecar::own_sidecar_for(&scratch, &agent, "api").await;
-    let calls_and_reports = async |name: &str, own: OwnProxy| {
-        let port = free_port();
-        agent.register(&caller(name, free_port(), &json!([{ "DestinationName": "api", "LocalBindPort": port }]))).await;
-        let (_sidecar, mut client) = (own.sidecar_for(&scratch, &agent, name).await, Http1::to(port));
-        let mut heard = Vec::<jiff::Timestamp>::new();
-        until("two reports are ten seconds apart", 60 * SECOND, async || {
+    let until_reports_are_apart = async |name: &str, port: u16, seconds: RangeInclusive<i64>| {
+        let (mut client, mut heard) = (Http1::to(port), Vec::<jiff::Timestamp>::new());
+        until(&format!("two reports of {name} are {seconds:?} s apart"), 60 * SECOND, async || {
             drop(client.get("/200").await);
             let edges = agent.get(&format!("/v1/weft/edges?from={name}")).await;
             heard.extend(edges["Edges"][0]["LastHeard"].as_str().map(|time| time.parse::<jiff::Timestamp>().unwrap()));
             heard.dedup();
-            matches!(heard[..], [.., one, next] if next.as_second() - one.as_second() >= 9)
+            matches!(heard[..], [.., one, next] if seconds.contains(&(next.as_second() - one.as_second())))
         })
         .await;
     };
-    tokio::join!(calls_and_reports("envoy", OwnProxy::Neither), calls_and_reports("own", OwnProxy::Both));
+    let calls_and_reports = async |name: &str, own: OwnProxy| {
+        let port = free_port();
+        agent.register(&caller(name, free_port(), &json!([{ "DestinationName": "api", "LocalBindPort": port }]))).await;
+        let sidecar = own.sidecar_for(&scratch, &agent, name).await;
+        until_reports_are_apart(name, port, 9..=60).await;
+        (sidecar, port)
+    };
+    let (_, (_own, port)) =
+        tokio::join!(calls_and_reports("envoy", OwnProxy::Neither), calls_and_reports("own", OwnProxy::Both));
+
+    // A trial of the called service shortens the interval of the built-in proxy.
+    let denial =
+        json!({ "Kind": "service-intentions", "Name": "api", "Sources": [{ "Name": "job", "Action": "deny" }] });
+    agent.put("/v1/txn?trial=1h", &json!([{ "Config": { "Verb": "set", "Entry": denial } }])).await;
+    until_reports_are_apart("own", port, 4..=7).await;
 }
 
 #[tokio::test]
