@@ -49,7 +49,7 @@ pub(super) struct Sidecars {
 struct Shared {
     catalog: Catalog,
     kind: ProxyKind,
-    /// The xDS address of each server, and how often the server was killed.
+    /// The xDS address of each server, and how often a kill of it has begun or ended: odd while the process ends.
     servers: Vec<(SocketAddr, AtomicUsize)>,
     /// Several source addresses, because the search for a free port slows down when half of an address's are in use.
     sources: Vec<IpAddr>,
@@ -153,12 +153,17 @@ impl Sidecars {
         }
     }
 
-    /// Expects the sidecars of a server to become ready again. Their current streams do not count as lost.
-    pub(super) fn expect_kill(&self, server: usize) {
-        self.shared.servers[server].1.fetch_add(1, Relaxed);
+    /// Runs `kill`, and expects the sidecars of that server to become ready again. Their current streams do not count as
+    /// lost. Neither do the connections that the kernel still accepts while it closes the sockets of the process.
+    pub(super) fn expect_kill<T>(&self, server: usize, kill: impl FnOnce() -> T) -> T {
+        let kills = &self.shared.servers[server].1;
+        kills.fetch_add(1, Relaxed);
         for mut progress in self.running().iter().map(Mutex::lock) {
             progress.awaited = (progress.server == server).then_some(Event::Ready);
         }
+        let killed = kill();
+        kills.fetch_add(1, Relaxed);
+        killed
     }
 
     /// Waits until each sidecar has seen what is expected.

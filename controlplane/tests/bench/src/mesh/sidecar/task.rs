@@ -65,18 +65,19 @@ pub(super) async fn run(shared: Arc<Shared>, number: usize, instance: Instance) 
         let (address, kills) = &shared.servers[server];
         shared.progress[number].lock().server = server;
         let turn = shared.starts.acquire().await.ok();
+        let kills_before = kills.load(Relaxed);
+        let is_fault = || kills_before.is_multiple_of(2) && kills.load(Relaxed) == kills_before;
         match sidecar.dial(*address).await.map(|stream| (stream, turn)) {
             Ok(stream) => {
-                let kills_before = kills.load(Relaxed);
                 let Err(error) = sidecar.serve(stream, &mut session, &mut certificate).await;
-                if kills.load(Relaxed) == kills_before {
+                if is_fault() {
                     shared.faults.add(Fault::Stream, &error);
                 }
                 if sidecar.missing.load(Relaxed) == 0 {
                     backoff.reset();
                 }
             }
-            Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {}
+            Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused || !is_fault() => {}
             Err(error) => shared.faults.add(Fault::Stream, &error.into()),
         }
         sleep(backoff.pause()).await;
