@@ -15,6 +15,8 @@ use weft_state::{State, StateView, Store, secret_hash};
 
 /// The interval for deleting expired tokens. Expired tokens are refused at once, but may be listed for this long.
 const EVERY: Duration = Duration::from_secs(5);
+/// How often a server of a cluster without tokens checks whether it has become the leader.
+const BEFORE_TOKENS: Duration = Duration::from_millis(100);
 
 /// Creates the initial ACL tokens and deletes expired ones. Runs for as long as the agent does; acts only while this
 /// server is the leader.
@@ -22,14 +24,16 @@ pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>, initial: Option<Secr
     let mut changes = store.subscribe(btree_set([Topic::Acl(AclTable::Tokens)]));
     let mut clock = ClockJumps::subscribe();
     loop {
-        if raft.status().role == Role::Leader
+        let is_leader = raft.status().role == Role::Leader;
+        if is_leader
             && let Some(op) = plan(&store.current(), initial.as_ref())
             && let Err(error) = store.propose(Command::Acl(Box::new(op))).await
         {
             tracing::warn!(%error, "cannot create the initial ACL tokens or delete expired ones, retrying");
         }
+        let is_waiting = !is_leader && lacks_tokens(&store.current());
         tokio::select! {
-        () = clock.sleep(EVERY) => {}
+        () = clock.sleep(if is_waiting { BEFORE_TOKENS } else { EVERY }) => {}
         _ = changes.changed() => {}
         }
     }
@@ -44,8 +48,12 @@ pub(crate) async fn create_initial_tokens(store: &Store, initial: Option<&Secret
     Ok(())
 }
 
+fn lacks_tokens(state: &State) -> bool {
+    StateView::new(state).token(Token::ANONYMOUS).is_none() && !state.is_secondary()
+}
+
 fn plan(state: &State, initial: Option<&Secret>) -> Option<AclOp> {
-    if StateView::new(state).token(Token::ANONYMOUS).is_none() && !state.is_secondary() {
+    if lacks_tokens(state) {
         let created = now();
         let anonymous = Token {
             accessor: Token::ANONYMOUS,
