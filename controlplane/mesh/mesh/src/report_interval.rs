@@ -13,7 +13,7 @@ use crate::Notice;
 use crate::opaque::Opaque;
 
 pub const KEY: &str = "report_interval_ms";
-const VALID_MS: RangeInclusive<u64> = 1000..=60_000;
+const VALID_MS: RangeInclusive<u64> = 1000..=LONGEST_INTERVAL.as_secs() * 1000;
 
 /// The value in `proxy-defaults` with which the servers choose the interval.
 const AUTO: &str = "auto";
@@ -23,6 +23,9 @@ const PROXIES_PER_STEP: usize = 2000;
 
 /// The interval of a proxy that has no setting: Envoy's default.
 pub const USUAL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The longest interval that a proxy can be given.
+pub const LONGEST_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The interval in a `Config` map, in milliseconds.
 #[must_use]

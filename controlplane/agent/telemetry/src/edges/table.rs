@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weft_mesh::ProxyId;
-use weft_mesh::report_interval::USUAL_INTERVAL;
+use weft_mesh::report_interval::{LONGEST_INTERVAL, USUAL_INTERVAL};
 use weft_model::config_entry::canary::Version;
 use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_ordered::CollectOrdered as _;
@@ -309,9 +309,9 @@ impl Table {
         let valid_until = now.plus(calls.interval.max(calls.next.unwrap_or(Duration::from_secs(1))) * MISSED_MAX);
         let first_heard = caller.proxies.get(&calls.proxy).map_or(now, |known| known.first_heard);
         let former = caller.ids.insert(calls.proxy, (calls.id, calls.interval));
-        // One long interval only shows that reports have failed.
+        // One long interval only shows that reports have failed. So does an interval that no setting can give.
         let observed = former.map_or(calls.interval, |(_, former)| former.min(calls.interval));
-        let regular = observed.max(calls.next.unwrap_or_default());
+        let regular = observed.max(calls.next.unwrap_or_default()).min(LONGEST_INTERVAL);
         let delay = regular.saturating_sub(USUAL_INTERVAL).as_secs().cast_signed();
         caller.proxies.insert(calls.proxy, Reporter { first_heard, heard: now, valid_until, open: all_open, delay });
     }

@@ -253,6 +253,16 @@ fn a_caller_with_a_long_interval_delays_only_the_steps_of_its_callees() {
 }
 
 #[test]
+fn no_proxy_delays_a_history_by_more_than_the_longest_valid_interval() {
+    let steps = [5, 60, 600].map(|seconds| {
+        let mut table = Table::new(at(0));
+        table.record(Calls { interval: Duration::from_secs(seconds), ..to_api(100, 1.0) }, at(1200));
+        rates(&table, &Question::new(last(120), at(1200))).len()
+    });
+    assert_eq!(steps, [11, 6, 6]);
+}
+
+#[test]
 fn edges_beyond_the_limits_are_counted_as_omitted() {
     let mut table = Table::new(at(0));
     let callees = || (0..=CALLEES_MAX).map(|number| format!("s{number}"));
