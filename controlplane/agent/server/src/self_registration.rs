@@ -33,7 +33,8 @@ pub(crate) struct SelfRegistration {
 }
 
 impl SelfRegistration {
-    /// Waits until the cluster is formed, then registers this server with its services and checks.
+    /// Waits until the cluster is formed, then registers this server with its services and checks. The leader of a new
+    /// cluster also creates the CA and the initial ACL tokens, once it is known that no primary provides them.
     ///
     /// # Errors
     /// The first writes fail.
@@ -85,7 +86,11 @@ impl SelfRegistration {
             authority::create_first_root(store, config.cluster_id, &config.ca, &config.ca_seal_keys).await?;
         }
         node::register(store, &self.common.node.get(), self.server_port).await?;
-        definitions::register(&self.common, None).await.context("definitions")
+        definitions::register(&self.common, None).await.context("definitions")?;
+        if config.acl.enabled && raft.leads() {
+            duties::acl_tokens::create_initial_tokens(store, config.acl.initial_management.as_ref()).await?;
+        }
+        Ok(())
     }
 
     /// Registers this server, retrying until that succeeds, and keeps it registered.

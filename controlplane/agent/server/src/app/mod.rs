@@ -34,7 +34,7 @@ use crate::listeners::{self, Addresses, Listeners, ServeGrpc};
 use crate::log::Logging;
 use crate::self_registration::SelfRegistration;
 use crate::tasks::Tasks;
-use crate::{bootstrap_entries, duties, grpc};
+use crate::{bootstrap_entries, grpc};
 use cluster_member::{ClusterMember, is_alone, servers_port};
 use components::Components;
 
@@ -197,9 +197,6 @@ async fn first_writes(config: &Config, registration: &SelfRegistration) -> anyho
     tokio::select! {
         begun = registration.begin() => begun?,
         why = registration.cluster.formation.refused() => bail!("{why}"),
-    }
-    if config.acl.enabled {
-        duties::acl_tokens::create_initial_tokens(store, config.acl.initial_management.as_ref()).await?;
     }
     bootstrap_entries::write(store, &config.entries, config.default_policy, &config.ca_seal_keys).await?;
     Ok(())

@@ -15,8 +15,6 @@ use weft_state::{State, StateView, Store, secret_hash};
 
 /// The interval for deleting expired tokens. Expired tokens are refused at once, but may be listed for this long.
 const EVERY: Duration = Duration::from_secs(5);
-/// How often a server of a cluster without tokens checks whether it has become the leader.
-const BEFORE_TOKENS: Duration = Duration::from_millis(100);
 
 /// Creates the initial ACL tokens and deletes expired ones. Runs for as long as the agent does; acts only while this
 /// server is the leader.
@@ -24,22 +22,20 @@ pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>, initial: Option<Secr
     let mut changes = store.subscribe(btree_set([Topic::Acl(AclTable::Tokens)]));
     let mut clock = ClockJumps::subscribe();
     loop {
-        let is_leader = raft.status().role == Role::Leader;
-        if is_leader
+        if raft.status().role == Role::Leader
             && let Some(op) = plan(&store.current(), initial.as_ref())
             && let Err(error) = store.propose(Command::Acl(Box::new(op))).await
         {
             tracing::warn!(%error, "cannot create the initial ACL tokens or delete expired ones, retrying");
         }
-        let is_waiting = !is_leader && lacks_tokens(&store.current());
         tokio::select! {
-        () = clock.sleep(if is_waiting { BEFORE_TOKENS } else { EVERY }) => {}
+        () = clock.sleep(EVERY) => {}
         _ = changes.changed() => {}
         }
     }
 }
 
-/// Creates the initial ACL tokens at once, for a single-server agent that must have them before it serves requests.
+/// Creates the initial ACL tokens at once, so that the clients of a new cluster do not wait for [`run`].
 pub(crate) async fn create_initial_tokens(store: &Store, initial: Option<&Secret>) -> anyhow::Result<()> {
     let op = plan(&store.current(), initial);
     if let Some(op) = op {
@@ -48,12 +44,8 @@ pub(crate) async fn create_initial_tokens(store: &Store, initial: Option<&Secret
     Ok(())
 }
 
-fn lacks_tokens(state: &State) -> bool {
-    StateView::new(state).token(Token::ANONYMOUS).is_none() && !state.is_secondary()
-}
-
 fn plan(state: &State, initial: Option<&Secret>) -> Option<AclOp> {
-    if lacks_tokens(state) {
+    if StateView::new(state).token(Token::ANONYMOUS).is_none() && !state.is_secondary() {
         let created = now();
         let anonymous = Token {
             accessor: Token::ANONYMOUS,
