@@ -108,6 +108,50 @@ async fn an_isolated_proxy_knows_other_namespaces_only_while_it_may_call_them() 
 }
 
 #[tokio::test]
+async fn explanations_follow_the_failovers_of_an_isolated_proxy() {
+    let (scratch, backend) = (Scratch::new(), Backend::http("open").await);
+    let agent = Agent::dev(&scratch).await;
+    let passing = json!({"SidecarService": {"Port": free_port(), "Check": {"TTL": "1h", "Status": "passing"}}});
+    agent.register(&json!({"Name": "open", "Port": backend.port, "Connect": passing})).await;
+    let passing = json!({"SidecarService": {"Port": free_port(), "Check": {"TTL": "1h", "Status": "passing"}}});
+    agent.register(&json!({"Name": "db", "Namespace": "b", "Port": 1, "Connect": passing})).await;
+    agent.register(&json!({"Name": "down", "Namespace": "b", "Port": 1, "Connect": {"SidecarService": {}}})).await;
+    let (db, open) = (json!({"Service": "db", "Namespace": "b"}), json!({"Service": "open", "Namespace": "default"}));
+    let answered = json!([{"Match": {"HTTP": {"PathExact": "/"}}, "Respond": {"Status": 200}}]);
+    for entry in [
+        json!({"Kind": "proxy-defaults", "Config": {"protocol": "http"}}),
+        json!({"Kind": "service-intentions", "Name": "b/*", "Sources": [{"Name": "default/web", "Action": "deny"}]}),
+        json!({"Kind": "service-resolver", "Name": "skips", "Failover": {"*": {"Targets": [db, open]}}}),
+        json!({"Kind": "service-resolver", "Name": "ends", "Failover": {"*": {"Targets": [db]}}}),
+        json!({"Kind": "service-resolver", "Name": "b/down", "Failover": {"*": {"Targets": [open]}}}),
+        json!({"Kind": "service-router", "Name": "b/db", "Routes": answered}),
+    ] {
+        agent.write_config(&entry).await;
+    }
+    let cases = [("skips", 200, "allow"), ("ends", 503, "deny"), ("b/down", 403, "deny"), ("b/db", 403, "answers 403")]
+        .map(|case| (case, free_port()));
+    let upstreams = cases.map(|((name, ..), port)| json!({"DestinationName": name, "LocalBindPort": port}));
+    agent.register(&caller("web", free_port(), &json!(upstreams))).await;
+    let _proxies = tokio::join!(
+        OwnProxy::Both.sidecar_for(&scratch, &agent, "open"),
+        OwnProxy::Neither.sidecar_for(&scratch, &agent, "web")
+    );
+    for ((to, status, told), port) in cases {
+        until_ok(to, SECOND, async || {
+            let reply = Http1::to(port).get("/").await?;
+            if reply.status == status { Ok(()) } else { Err(format!("{reply:?}")) }
+        })
+        .await;
+        let found = agent.get(&format!("/v1/weft/explain?from=web&to={to}&method=GET&path=/")).await;
+        let result = found["Decision"]["Action"].as_str().or(found["Fails"].as_str());
+        assert!(result.is_some_and(|result| result.contains(told)), "{to}: {found}");
+    }
+    let topology = agent.get("/v1/weft/topology").await;
+    let is_active = |call: &Value| call["From"] == "web" && call["To"] == "skips" && call["Decision"] == "allow";
+    assert!(topology["Calls"].as_array().unwrap().iter().any(is_active), "{topology}");
+}
+
+#[tokio::test]
 async fn consuls_clients_read_back_what_they_wrote() {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;

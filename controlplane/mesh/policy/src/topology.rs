@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_mesh::call::{self, Call, CallView, Caller, End, Lookup, Outcome, Ruling};
+use weft_mesh::call::{self, Call, CallView, Caller, End, Lookup, Outcome, Ruling, TargetStates};
 use weft_mesh::mesh_gateways::GatewayMode;
+use weft_mesh::plan::is_hidden_from;
 use weft_mesh::{Mesh, endpoints, peers};
 use weft_model::config_entry::{Grant, ServiceIntentions, ServiceResolver};
 use weft_model::discovery_chain::Target;
@@ -185,13 +186,16 @@ impl Topology<'_> {
     fn taken<'e>(&self, call: &Call, end: &'e End) -> Vec<&'e Target> {
         let Outcome::Target { leg, .. } = end.outcome() else { return Vec::new() };
         let (view, local) = (self.calls.router.view, &self.mesh.scope().datacenter);
-        let is_up = |target: &&Target| {
+        let is_up = |target: &Target| {
             let mode = GatewayMode::of(view, local, target, self.calls.gateway_mode(call));
             endpoints::count(view, local, target).healthy > 0 && Outage::on_way(self.mesh, view, target, mode).is_none()
         };
-        let has_failover = end.table.targets_of(leg).nth(1).is_some();
         let refuses = |target: &Target| self.calls.guard(&target.service).refuses_handshake(&end.from, &target.port);
-        let taken = call::taken(&mut end.table.targets_of(leg).filter(|_| has_failover).filter(is_up), &refuses);
+        let is_hidden = |target: &Target| is_hidden_from(self.mesh, view, &end.from, target);
+        let mut taken = Vec::from_iter(end.table.targets_of(leg));
+        if taken.len() > 1 {
+            taken = call::taken(&taken, TargetStates { is_up: &is_up, refuses: &refuses, is_hidden: &is_hidden });
+        }
         if taken.is_empty() { vec![&leg.target] } else { taken }
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use weft_model::ServiceName;
+use weft_model::catalog::{Service, ServiceKind};
 use weft_model::config_entry::Backend;
 use weft_model::config_entry::{PROXY_DEFAULTS_NAME, ProxyDefaults};
 use weft_model::discovery_chain::{Selection, Target};
@@ -16,6 +17,7 @@ use weft_state::StateView;
 use super::virtual_ports::is_absent;
 use super::{Plan, denying_rule};
 use crate::Mesh;
+use crate::call::Caller;
 use crate::names::RULE_HEADER;
 use crate::opaque::Opaque;
 use crate::routing::{Action, Respond, Route, Routing};
@@ -26,14 +28,42 @@ pub const ISOLATED: &str = "weft-isolated";
 /// The key in the `Config` of `proxy-defaults` that isolates all sidecars. That of a registration has no effect.
 const KEY: &str = "namespace_isolation";
 
-fn is_isolated(plan: &Plan, view: &StateView<'_>) -> bool {
+fn is_isolated(proxy: &Service, view: &StateView<'_>) -> bool {
     let of_mesh = || {
         let all = view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME);
         let chosen = all.and_then(|all| Opaque::new("", [&all.config]).flag(KEY, &mut Vec::new()));
         chosen.unwrap_or_else(|| view.state().first_level() >= TEAMS)
     };
-    plan.registration.meta.get(ISOLATED).is_some_and(|value| value == "true")
-        || (!plan.registration.kind.is_gateway() && of_mesh())
+    proxy.meta.get(ISOLATED).is_some_and(|value| value == "true") || (!proxy.kind.is_gateway() && of_mesh())
+}
+
+fn is_foreign(caller: &ServiceName, to: &Target) -> bool {
+    ![DEFAULT, caller.namespace()].contains(&to.service.namespace())
+}
+
+/// Whether an isolated proxy of `caller` does not get the endpoints of a target.
+fn is_hidden(mesh: &Mesh, view: &StateView<'_>, caller: &ServiceName, to: &Target) -> bool {
+    to.peer.is_empty()
+        && is_foreign(caller, to)
+        && !to.is_plain()
+        && !is_absent(view, to)
+        && !crate::authz::may_call(view, mesh.default_policy(view), caller, &to.service)
+}
+
+/// Whether some proxy of a caller is isolated, and therefore does not get the endpoints of a target. A caller without
+/// proxies counts as one with a sidecar.
+#[must_use]
+pub fn is_hidden_from(mesh: &Mesh, view: &StateView<'_>, caller: &Caller, to: &Target) -> bool {
+    if !caller.peer.is_empty() || !is_hidden(mesh, view, &caller.service, to) {
+        return false;
+    }
+    let mut proxies = view.connect_instances(&caller.service);
+    proxies.retain(|one| one.service.value.kind == ServiceKind::ConnectProxy);
+    proxies.extend(view.instances(&caller.service).into_iter().filter(|one| one.service.value.kind.is_gateway()));
+    match proxies.is_empty() {
+        true => is_isolated(&Service::default(), view),
+        false => proxies.iter().any(|one| is_isolated(&one.service.value, view)),
+    }
 }
 
 /// The routing as the proxy of a plan may know it, and the rule that denies its calls if it may make none.
@@ -44,19 +74,12 @@ pub(super) fn visible(
     about: &str,
     (routing, is_http): (Arc<Routing>, bool),
 ) -> (Arc<Routing>, Option<Arc<str>>) {
-    let is_foreign = |to: &Target| ![DEFAULT, plan.service.namespace()].contains(&to.service.namespace());
-    if !routing.all_targets().any(is_foreign) || !is_isolated(plan, view) {
+    if !routing.all_targets().any(|to| is_foreign(&plan.service, to)) || !is_isolated(&plan.registration, view) {
         return (routing, None);
     }
     let caller = plan.service.clone();
-    let is_hidden = |to: &&Target| {
-        to.peer.is_empty()
-            && ![DEFAULT, caller.namespace()].contains(&to.service.namespace())
-            && !to.is_plain()
-            && !is_absent(view, to)
-            && !crate::authz::may_call(view, mesh.default_policy(view), &caller, &to.service)
-    };
-    let hidden: BTreeSet<_> = routing.all_targets().filter(is_hidden).cloned().collect_ordered();
+    let hidden: BTreeSet<_> =
+        routing.all_targets().filter(|to| is_hidden(mesh, view, &caller, to)).cloned().collect_ordered();
     if hidden.is_empty() {
         return (routing, None);
     }

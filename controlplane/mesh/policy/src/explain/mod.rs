@@ -19,11 +19,14 @@ pub use arrival::{Arrival, RoutedCall, arrival};
 use obstacles::Filters;
 pub use outage::Outage;
 use weft_mesh::authz::ListedRule;
-use weft_mesh::call::{self, Basis, Call, CallView, Caller, Decision, Guard, Lookup, Ports, Table, UpstreamSettings};
+use weft_mesh::call::{
+    self, Basis, Call, CallView, Caller, Decision, Guard, Lookup, Ports, Table, TargetStates, UpstreamSettings,
+};
 use weft_mesh::effective::{self, protocol_in};
 use weft_mesh::endpoints::{self, InstanceCount};
 use weft_mesh::gateway::hosts;
 use weft_mesh::mesh_gateways::{GatewayMode, origin};
+use weft_mesh::plan::is_hidden_from;
 use weft_mesh::request::Request;
 use weft_mesh::routing::{self, DefaultTimeout, Forward, MILLION, Retries, Timeouts};
 use weft_mesh::{Mesh, peers};
@@ -34,6 +37,9 @@ use weft_model::replication::Origin;
 use weft_model::{Datacenter, ServiceName, Timestamp, intention};
 use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
+
+/// The status with which an isolated proxy refuses a request.
+const FORBIDDEN: u32 = 403;
 
 /// The calls to explain.
 #[derive(Clone, Copy, Debug)]
@@ -351,6 +357,8 @@ struct Explainer<'a> {
     before_routes: Option<Obstacle>,
     /// The number of instances of all targets.
     counts: BTreeMap<Target, InstanceCount>,
+    /// The targets whose endpoints the caller's proxy does not get, because it is isolated.
+    hidden: BTreeSet<Target>,
     remote: BTreeMap<Target, Reach>,
     /// The intentions and the other filters of the targets' services and ports.
     guards: BTreeMap<(ServiceName, String), (Rc<Guard>, Filters)>,
@@ -406,6 +414,8 @@ impl<'a> Explainer<'a> {
                     && EnvoyExtension::must_run(&item)
                     && EnvoyExtension::read(&item).ok().is_none_or(decides)
             });
+        let hidden = targets.iter().copied().filter(|to| is_hidden_from(mesh, view, &asked.call.from, to));
+        let hidden = hidden.cloned().collect_ordered();
         let counts =
             targets.into_iter().map(|target| (target.clone(), endpoints::count(view, local, target))).collect_ordered();
         let mut request = request.cloned();
@@ -418,6 +428,7 @@ impl<'a> Explainer<'a> {
             request,
             before_routes,
             counts,
+            hidden,
             remote,
             guards,
             terminated,
@@ -469,6 +480,9 @@ impl<'a> Explainer<'a> {
     fn obstacle(&self, position: usize, route: &routing::Route) -> Option<Obstacle> {
         let (from, name) = (&self.call.from.service, &route.name);
         let error = match &route.action {
+            routing::Action::Respond(_) | routing::Action::Redirect(_) if self.is_closed() => {
+                Some((FORBIDDEN, MILLION))
+            }
             routing::Action::Forward(forward) => forward.fault.and_then(|fault| fault.abort),
             routing::Action::Respond(respond) => {
                 Some((respond.status, MILLION)).filter(|_| call::is_error(respond.status))
@@ -489,6 +503,13 @@ impl<'a> Explainer<'a> {
             .then(|| Obstacle::possible(from, format!("the route {name} of {from} requires a JWT")))
     }
 
+    /// Whether the caller's sidecar refuses all requests itself, also those that a route of the service would answer.
+    fn is_closed(&self) -> bool {
+        let are_hidden =
+            !self.hidden.is_empty() && self.table.routing.targets.keys().all(|to| self.hidden.contains(to));
+        are_hidden && self.table.listener.is_none()
+    }
+
     /// The first condition of the route that the caller or its request does not meet.
     fn unmet(&self, route: &routing::Route) -> Option<String> {
         if !route.is_for(&self.call.from.service) {
@@ -503,6 +524,9 @@ impl<'a> Explainer<'a> {
     fn action(&self, route: &routing::Route) -> Action {
         let forward = match &route.action {
             routing::Action::Forward(forward) => forward,
+            routing::Action::Respond(_) | routing::Action::Redirect(_) if self.is_closed() => {
+                return Action::Answer { status: FORBIDDEN };
+            }
             routing::Action::Redirect(redirect) => return Action::Answer { status: redirect.status },
             routing::Action::Respond(respond) => return Action::Answer { status: respond.status },
         };
@@ -521,14 +545,16 @@ impl<'a> Explainer<'a> {
             .iter()
             .filter_map(|(target, _)| Some((target.clone(), self.remote.get(target)?.clone())))
             .collect_ordered();
-        let is_reached = |target| remote.get(target).is_none_or(|reach: &Reach| reach.outage.is_none());
+        let is_up = |target: &Target| {
+            counted(target).1.healthy > 0 && remote.get(target).is_none_or(|reach| reach.outage.is_none())
+        };
         let refuses = |target: &Target| {
             let guard = self.guards.get(&(target.service.clone(), target.port.clone()));
             target.is_guarded()
                 && guard.is_some_and(|(guard, _)| guard.refuses_handshake(&self.call.from, &target.port))
         };
-        let up = targets.iter().filter(|(target, count)| count.healthy > 0 && is_reached(target));
-        let all = call::taken(&mut up.map(|(target, _)| target), &refuses);
+        let states = TargetStates { is_up: &is_up, refuses: &refuses, is_hidden: &|to| self.hidden.contains(to) };
+        let all = call::taken(&Vec::from_iter(self.table.targets_of(leg)), states);
         let taken = targets.iter().position(|(target, _)| all.first() == Some(&target)).unwrap_or(0);
         let ejection = all.last().is_some_and(|last| all.len() > 1 && !refuses(last)).then(|| {
             let (service, from) = (&targets[taken].0.service, &self.call.from.service);
