@@ -105,9 +105,18 @@ async fn rounds(count: usize, seed: u64) -> Confirmed {
 /// The names that a call is for.
 fn called(policy: &Policy, probe: &Probe) -> Vec<String> {
     match probe.request {
-        Some((_, path)) if probe.from == GATEWAY => policy.behind_gateway(path),
+        Some(request) if probe.from == GATEWAY => policy.behind_gateway(request),
         Some(_) | None => vec![probe.to.to_owned()],
     }
+}
+
+/// Whether a leg of an explained call ends at the service in another namespace, which denies it.
+fn is_denied_in_other_namespace(explanation: &Value) -> bool {
+    let items = |list: &Value| list.as_array().cloned().unwrap_or_default();
+    items(&explanation["Routes"]).iter().flat_map(|route| items(&route["Legs"])).any(|leg| {
+        let taken = usize::try_from(leg["Taken"].as_u64().unwrap_or(0)).unwrap();
+        leg["Targets"][taken]["Service"] == "team/c" && leg["Decision"]["Action"] == "deny"
+    })
 }
 
 /// Writes a policy, makes all calls, and compares them with all reports about one state.
@@ -123,9 +132,10 @@ async fn observe(world: &World, policy: &Policy, confirmed: &mut Confirmed) -> V
             Some(action) => Some(action == "allow"),
             None => explanation["Fails"].is_string().then_some(false),
         };
+        let may_be_hidden = probe.from != GATEWAY && is_denied_in_other_namespace(&explanation);
         // A proxy that has acknowledged a listener may still be draining the former one.
         let ((seen, services), _) = until_ok(&format!("{probe:?} gets {explanation}"), SECOND, async || {
-            let (seen, services) = probe.call(if expected.is_some() { 2 } else { REPETITIONS }).await?;
+            let (seen, services) = probe.call(if expected.is_some() { 2 } else { REPETITIONS }, may_be_hidden).await?;
             let fits = expected.is_none_or(|allowed| seen == Seen { allowed, refused: !allowed });
             if fits { Ok((seen, services)) } else { Err(format!("{seen:?}")) }
         })
@@ -208,7 +218,7 @@ async fn check_trial(world: &World, candidate: &Policy, regressions: &[&Probe]) 
     .await;
     until_ok(&format!("the trial stops {regressions:?}"), 10 * SECOND, async || {
         for probe in regressions {
-            probe.call(2).await?;
+            probe.call(2, false).await?;
         }
         let report = world.agent.get(&path).await;
         let is_about_tcp = regressions.iter().any(|probe| probe.request.is_none())

@@ -86,16 +86,26 @@ impl Policy {
         self.0.iter().any(|(slot, entry)| applies(entry) && other.0.get(slot) == Some(entry))
     }
 
-    /// The services that the gateway's rule for a path names. With routers, a request can go on to the next rule.
-    pub(super) fn behind_gateway(&self, path: &str) -> Vec<String> {
+    /// The services of the gateway's rule that takes a request, else those of its rule for `/`.
+    pub(super) fn behind_gateway(&self, (method, path): (&str, &str)) -> Vec<String> {
         let route = &self.0[&("http-route", "site")];
-        let count = if route["Meta"] == json!({}) { 1 } else { usize::MAX };
-        let matches = |rule: &&Value| path.starts_with(rule["Matches"][0]["Path"]["Value"].as_str().unwrap());
-        let rules = route["Rules"].as_array().unwrap().iter().rev().filter(matches).take(count);
-        rules
-            .flat_map(|rule| rule["Services"].as_array().unwrap())
-            .map(|service| service["Name"].as_str().unwrap().to_owned())
-            .collect()
+        let services = |rule: &Value| -> Vec<String> {
+            rule["Services"].as_array().unwrap().iter().map(|one| one["Name"].as_str().unwrap().to_owned()).collect()
+        };
+        let takes = |rule: &&Value| {
+            let is_of_rule = |slot: &(&str, &str)| slot.0 == "service-router" && services(rule) == [slot.1];
+            match self.0.iter().find(|(slot, _)| route["Meta"] != json!({}) && is_of_rule(slot)) {
+                // The conditions of the router replace those of the rule.
+                Some((_, router)) => {
+                    let http = &router["Routes"][0]["Match"]["HTTP"];
+                    let has_prefix = http["PathPrefix"].as_str().is_some_and(|prefix| path.starts_with(prefix));
+                    (has_prefix || http["PathExact"] == path || http["Methods"][0] == method)
+                        && http["Callers"].is_null()
+                }
+                None => path.starts_with(rule["Matches"][0]["Path"]["Value"].as_str().unwrap()),
+            }
+        };
+        services(route["Rules"].as_array().unwrap().iter().rev().find(takes).unwrap_or(&route["Rules"][0]))
     }
 }
 

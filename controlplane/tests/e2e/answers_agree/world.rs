@@ -130,8 +130,9 @@ impl Probe {
     }
 
     /// Makes the call several times, and also returns the services that have answered. An error is a result that is neither
-    /// an answer of a service nor a refusal.
-    pub(super) async fn call(&self, times: usize) -> Result<(Seen, BTreeSet<String>), String> {
+    /// an answer of a service nor a refusal. `may_be_hidden`: a split or a failover can lead to a service whose endpoints the
+    /// caller's proxy does not get.
+    pub(super) async fn call(&self, times: usize, may_be_hidden: bool) -> Result<(Seen, BTreeSet<String>), String> {
         let (mut seen, mut services, mut client) = (Seen::default(), BTreeSet::new(), Http1::to(self.local));
         for _ in 0..times {
             let answer = match self.request {
@@ -140,6 +141,7 @@ impl Probe {
                     match reply.status {
                         200 => Some(reply.text()),
                         403 | 404 | 418 => None,
+                        503 if may_be_hidden && reply.text() == "no healthy upstream" => None,
                         other => return Err(format!("status {other} for {self:?}")),
                     }
                 }
