@@ -17,7 +17,7 @@ case $form in
             conformance-envoy without-k8s sim fuzz-api fuzz measuring-tests deadlines upgrades jepsen wan-outage enforced recovery selftest compare)
         ;;
     soak)
-        stages=(build release ui-endurance slow-tests gateways teams sim fuzz-api fuzz upgrades enforced random-faults selftest
+        stages=(build release ui-endurance slow-tests gateways sim fuzz-api fuzz upgrades enforced random-faults selftest
             compare)
         ;;
     *) echo "$form: expected nightly or soak" >&2; exit 2 ;;
@@ -45,7 +45,7 @@ run() {
         measuring-tests) shipped ignored_tests "$measuring" --no-capture ;;
         deadlines) WEFT_DEADLINES=1 shipped scripts/test.sh --test-threads 1 -E "binary(e2e) & test(/^($(timed_modules))::/)" ;;
         gateways) for proxies in weft envoy swapped; do $(size shipped '') gateway_tests $proxies || return; done ;;
-        teams) seq "$(size 12 100)" | shipped xargs -P 3 -I{} env WEFT_SEED={} scripts/test.sh --run-ignored only -E 'test(teams::actions::)' ;;
+        teams) seq 100 | shipped xargs -P 3 -I{} env WEFT_SEED={} scripts/test.sh --run-ignored only -E 'test(teams::actions::)' ;;
         without-k8s) cargo clippy -p weft --no-default-features --locked --target-dir "$CARGO_TARGET_DIR/check" -- -D warnings ;;
         upgrades) make upgrades FROM="$(size "$(scripts/releases.sh | tail -n 1)" '')" ;;
         jepsen) make jepsen ;;

@@ -42,7 +42,7 @@ async fn the_laws_hold_for_the_first_seeds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "`make nightly` and `make soak` run it with many seeds"]
+#[ignore = "`make nightly` runs it with 100 seeds"]
 async fn the_laws_hold_for_any_seed() {
     run(seeded(), 10).await;
 }
