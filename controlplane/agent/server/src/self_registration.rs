@@ -88,7 +88,8 @@ impl SelfRegistration {
         node::register(store, &self.common.node.get(), self.server_port).await?;
         definitions::register(&self.common, None).await.context("definitions")?;
         if config.acl.enabled && raft.leads() {
-            duties::acl_tokens::create_initial_tokens(store, config.acl.initial_management.as_ref()).await?;
+            let initial = config.acl.initial_management.as_ref();
+            duties::acl_tokens::create_initial_tokens(store, initial, config.federation.awaits_restore).await?;
         }
         Ok(())
     }

@@ -57,7 +57,11 @@ pub(super) fn after_registration(
         always("grants", duties::grants::run(store(), raft())),
         always("autopilot", autopilot.run()),
         when(config.has_server_port(), "heartbeats", heartbeats::run(store(), raft(), member.last_seen.clone())),
-        when(config.acl.enabled, "ACL tokens", duties::acl_tokens::run(store(), raft(), management)),
+        when(
+            config.acl.enabled,
+            "ACL tokens",
+            duties::acl_tokens::run(store(), raft(), management, config.federation.awaits_restore),
+        ),
         when(
             !entries.is_empty(),
             "bootstrap entries",

@@ -18,12 +18,12 @@ const EVERY: Duration = Duration::from_secs(5);
 
 /// Creates the initial ACL tokens and deletes expired ones. Runs for as long as the agent does; acts only while this
 /// server is the leader.
-pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>, initial: Option<Secret>) {
+pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>, initial: Option<Secret>, awaits_restore: bool) {
     let mut changes = store.subscribe(btree_set([Topic::Acl(AclTable::Tokens)]));
     let mut clock = ClockJumps::subscribe();
     loop {
         if raft.status().role == Role::Leader
-            && let Some(op) = plan(&store.current(), initial.as_ref())
+            && let Some(op) = plan(&store.current(), initial.as_ref(), awaits_restore)
             && let Err(error) = store.propose(Command::Acl(Box::new(op))).await
         {
             tracing::warn!(%error, "cannot create the initial ACL tokens or delete expired ones, retrying");
@@ -36,16 +36,23 @@ pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>, initial: Option<Secr
 }
 
 /// Creates the initial ACL tokens at once, so that the clients of a new cluster do not wait for [`run`].
-pub(crate) async fn create_initial_tokens(store: &Store, initial: Option<&Secret>) -> anyhow::Result<()> {
-    let op = plan(&store.current(), initial);
+pub(crate) async fn create_initial_tokens(
+    store: &Store,
+    initial: Option<&Secret>,
+    awaits_restore: bool,
+) -> anyhow::Result<()> {
+    let op = plan(&store.current(), initial, awaits_restore);
     if let Some(op) = op {
         store.propose(Command::Acl(Box::new(op))).await?;
     }
     Ok(())
 }
 
-fn plan(state: &State, initial: Option<&Secret>) -> Option<AclOp> {
-    if StateView::new(state).token(Token::ANONYMOUS).is_none() && !state.is_secondary() {
+fn plan(state: &State, initial: Option<&Secret>, awaits_restore: bool) -> Option<AclOp> {
+    let view = StateView::new(state);
+    // A new cluster without a CA may still become a secondary. One that awaits a restore needs a token for it.
+    let has_own_tokens = !state.is_secondary() && (view.ca().is_some() || awaits_restore);
+    if has_own_tokens && view.token(Token::ANONYMOUS).is_none() {
         let created = now();
         let anonymous = Token {
             accessor: Token::ANONYMOUS,
@@ -66,4 +73,15 @@ fn plan(state: &State, initial: Option<&Secret>) -> Option<AclOp> {
         return Some(AclOp::Establish { anonymous: Box::new(anonymous), initial });
     }
     state.first_expiry().is_some_and(|first| first <= now()).then_some(AclOp::TokenReap)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_without_a_ca_gets_tokens_only_for_a_restore() {
+        assert!(plan(&State::default(), None, false).is_none());
+        assert!(matches!(plan(&State::default(), None, true), Some(AclOp::Establish { .. })));
+    }
 }
