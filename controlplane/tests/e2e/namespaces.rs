@@ -107,8 +107,7 @@ async fn an_isolated_proxy_knows_other_namespaces_only_while_it_may_call_them() 
     }
 }
 
-#[tokio::test]
-async fn explanations_follow_the_failovers_of_an_isolated_proxy() {
+async fn explanations_follow_the_failovers_of_an_isolated_proxy(own: OwnProxy) {
     let (scratch, backend) = (Scratch::new(), Backend::http("open").await);
     let agent = Agent::dev(&scratch).await;
     let passing = json!({"SidecarService": {"Port": free_port(), "Check": {"TTL": "1h", "Status": "passing"}}});
@@ -124,31 +123,76 @@ async fn explanations_follow_the_failovers_of_an_isolated_proxy() {
         json!({"Kind": "service-resolver", "Name": "skips", "Failover": {"*": {"Targets": [db, open]}}}),
         json!({"Kind": "service-resolver", "Name": "ends", "Failover": {"*": {"Targets": [db]}}}),
         json!({"Kind": "service-resolver", "Name": "b/down", "Failover": {"*": {"Targets": [open]}}}),
+        json!({"Kind": "service-resolver", "Name": "raw", "Failover": {"*": {"Targets": [db, open]}}}),
+        json!({"Kind": "service-resolver", "Name": "b/raw", "Failover": {"*": {"Targets": [open]}}}),
         json!({"Kind": "service-router", "Name": "b/db", "Routes": answered}),
     ] {
         agent.write_config(&entry).await;
     }
-    let cases = [("skips", 200, "allow"), ("ends", 503, "deny"), ("b/down", 403, "deny"), ("b/db", 403, "answers 403")]
-        .map(|case| (case, free_port()));
-    let upstreams = cases.map(|((name, ..), port)| json!({"DestinationName": name, "LocalBindPort": port}));
-    agent.register(&caller("web", free_port(), &json!(upstreams))).await;
-    let _proxies = tokio::join!(
-        OwnProxy::Both.sidecar_for(&scratch, &agent, "open"),
-        OwnProxy::Neither.sidecar_for(&scratch, &agent, "web")
-    );
+    let cases = [
+        ("skips", Some(200), "allow"),
+        ("ends", Some(503), "deny"),
+        ("b/down", Some(403), "deny"),
+        ("b/db", Some(403), "answers 403"),
+        ("raw", Some(200), "allow"),
+        ("b/raw", None, "deny"),
+    ]
+    .map(|case| (case, free_port()));
+    let upstreams = cases.map(|((name, ..), port)| {
+        let config = if name.ends_with("raw") { json!({"protocol": "tcp"}) } else { json!({}) };
+        json!({"DestinationName": name, "LocalBindPort": port, "Config": config})
+    });
+    let mut web = caller("web", free_port(), &json!(upstreams));
+    web["Connect"]["SidecarService"]["Meta"] = json!({"weft-isolated": "true"});
+    agent.register(&web).await;
+    let _proxies =
+        tokio::join!(OwnProxy::Both.sidecar_for(&scratch, &agent, "open"), own.sidecar_for(&scratch, &agent, "web"));
+    let explained = async |to| agent.get(&format!("/v1/weft/explain?from=web&to={to}&method=GET&path=/")).await;
+    let in_topology = async || {
+        let topology = agent.get("/v1/weft/topology").await;
+        let mut calls = topology["Calls"].as_array().unwrap().iter();
+        calls.find(|call| call["From"] == "web" && call["To"] == "skips").unwrap()["Decision"].clone()
+    };
     for ((to, status, told), port) in cases {
         until_ok(to, SECOND, async || {
-            let reply = Http1::to(port).get("/").await?;
-            if reply.status == status { Ok(()) } else { Err(format!("{reply:?}")) }
+            let reply = Http1::to(port).get("/").await;
+            if reply.as_ref().ok().map(|reply| reply.status) == status { Ok(()) } else { Err(format!("{reply:?}")) }
         })
         .await;
-        let found = agent.get(&format!("/v1/weft/explain?from=web&to={to}&method=GET&path=/")).await;
+        let found = explained(to).await;
         let result = found["Decision"]["Action"].as_str().or(found["Fails"].as_str());
         assert!(result.is_some_and(|result| result.contains(told)), "{to}: {found}");
+        let diagnosis = agent.get(&format!("/v1/weft/troubleshoot?from=web&to={to}&method=GET&path=/&wait=0s")).await;
+        let is_blamed = diagnosis["Steps"].to_string().contains("may not call");
+        assert!(if told == "allow" { !is_blamed } else { diagnosis["Verdict"] != "works" }, "{to}: {diagnosis}");
     }
-    let topology = agent.get("/v1/weft/topology").await;
-    let is_active = |call: &Value| call["From"] == "web" && call["To"] == "skips" && call["Decision"] == "allow";
-    assert!(topology["Calls"].as_array().unwrap().iter().any(is_active), "{topology}");
+    assert_eq!(in_topology().await, "allow");
+    let proofs = agent.get("/v1/weft/prove?from=web&to=b/db&assert=always&path-exact=/").await;
+    assert!(proofs["Proofs"][0]["Result"] == "unknown" && proofs.to_string().contains("isolated proxy"), "{proofs}");
+
+    // A second proxy of the caller is not isolated.
+    let config = json!({"protocol": "http", "namespace_isolation": false});
+    agent.write_config(&json!({"Kind": "proxy-defaults", "Config": config})).await;
+    let mut second = caller("web", free_port(), &json!([]));
+    second["ID"] = json!("web-2");
+    agent.register(&second).await;
+    for to in ["skips", "b/down", "b/db"] {
+        let found = explained(to).await;
+        assert!(found["Decision"].is_null() && found["Fails"].is_null(), "{to}: {found}");
+        assert!(found.to_string().contains("only some proxies of web are isolated"), "{to}: {found}");
+    }
+    assert_eq!(explained("ends").await["Decision"]["Action"], "deny");
+    assert_ne!(in_topology().await, "allow");
+}
+
+#[tokio::test]
+async fn explanations_follow_an_isolated_envoy() {
+    explanations_follow_the_failovers_of_an_isolated_proxy(OwnProxy::Neither).await;
+}
+
+#[tokio::test]
+async fn explanations_follow_an_isolated_built_in_proxy() {
+    explanations_follow_the_failovers_of_an_isolated_proxy(OwnProxy::Both).await;
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weft_mesh::call::{self, Call, CallView, Caller, End, Lookup, Outcome, Ruling, TargetStates};
 use weft_mesh::mesh_gateways::GatewayMode;
-use weft_mesh::plan::is_hidden_from;
+use weft_mesh::plan::hidden_from;
 use weft_mesh::{Mesh, endpoints, peers};
 use weft_model::config_entry::{Grant, ServiceIntentions, ServiceResolver};
 use weft_model::discovery_chain::Target;
@@ -191,10 +191,10 @@ impl Topology<'_> {
             endpoints::count(view, local, target).healthy > 0 && Outage::on_way(self.mesh, view, target, mode).is_none()
         };
         let refuses = |target: &Target| self.calls.guard(&target.service).refuses_handshake(&end.from, &target.port);
-        let is_hidden = |target: &Target| is_hidden_from(self.mesh, view, &end.from, target);
+        let hidden = |target: &Target| hidden_from(self.mesh, view, &end.from, target);
         let mut taken = Vec::from_iter(end.table.targets_of(leg));
         if taken.len() > 1 {
-            taken = call::taken(&taken, TargetStates { is_up: &is_up, refuses: &refuses, is_hidden: &is_hidden });
+            taken = call::taken(&taken, TargetStates { is_up: &is_up, refuses: &refuses, hidden: &hidden }).targets;
         }
         if taken.is_empty() { vec![&leg.target] } else { taken }
     }

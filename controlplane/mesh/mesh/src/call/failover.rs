@@ -2,6 +2,14 @@
 
 use weft_model::discovery_chain::Target;
 
+/// Which proxies of a caller [lack the endpoints](crate::plan::hidden_from) of a target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hidden {
+    FromNone,
+    FromSome,
+    FromAll,
+}
+
 /// What is known about each target of a leg, for one caller.
 #[derive(Clone, Copy)]
 #[allow(missing_debug_implementations, reason = "all fields are functions")]
@@ -9,15 +17,32 @@ pub struct TargetStates<'a> {
     pub is_up: &'a dyn Fn(&Target) -> bool,
     /// Whether the target refuses the [handshake](super::Guard::refuses_handshake).
     pub refuses: &'a dyn Fn(&Target) -> bool,
-    /// Whether the caller's proxy [lacks the endpoints](crate::plan::is_hidden_from) of the target.
-    pub is_hidden: &'a dyn Fn(&Target) -> bool,
+    pub hidden: &'a dyn Fn(&Target) -> Hidden,
+}
+
+/// The targets that decide about the calls of any proxy of the caller, in the order of the leg.
+#[derive(Debug)]
+pub struct Taken<'t> {
+    pub targets: Vec<&'t Target>,
+    /// Whether the isolated proxies take other targets than the remaining ones.
+    pub depends_on_proxy: bool,
 }
 
 /// The targets that decide about the calls: the first one that is up, and the next one after each that refuses. A proxy
 /// does not fail over from a hidden target. It skips a hidden failover target, which decides only if no other one is up.
 #[must_use]
-pub fn taken<'t>(targets: &[&'t Target], states: TargetStates<'_>) -> Vec<&'t Target> {
-    let TargetStates { is_up, refuses, is_hidden } = states;
+pub fn taken<'t>(targets: &[&'t Target], states: TargetStates<'_>) -> Taken<'t> {
+    let isolated = taken_by_proxy(targets, states, &|target| (states.hidden)(target) != Hidden::FromNone);
+    let others = taken_by_proxy(targets, states, &|target| (states.hidden)(target) == Hidden::FromAll);
+    let is_taken = |target: &&Target| isolated.contains(target) || others.contains(target);
+    Taken { targets: targets.iter().copied().filter(is_taken).collect(), depends_on_proxy: isolated != others }
+}
+
+fn taken_by_proxy<'t>(
+    targets: &[&'t Target],
+    TargetStates { is_up, refuses, .. }: TargetStates<'_>,
+    is_hidden: &dyn Fn(&Target) -> bool,
+) -> Vec<&'t Target> {
     if let Some(first) = targets.first().filter(|first| is_hidden(first)) {
         return vec![first];
     }

@@ -25,7 +25,7 @@ use weft_model::{Datacenter, ServiceName};
 use weft_state::{Instance, StateView};
 
 pub use end::{End, Outcome};
-pub use failover::{TargetStates, taken};
+pub use failover::{Hidden, Taken, TargetStates, taken};
 pub use guard::{Decision, Guard, Ruling};
 pub use ports::{Basis, Ports};
 pub use router::Router;

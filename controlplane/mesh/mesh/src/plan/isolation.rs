@@ -17,7 +17,7 @@ use weft_state::StateView;
 use super::virtual_ports::is_absent;
 use super::{Plan, denying_rule};
 use crate::Mesh;
-use crate::call::Caller;
+use crate::call::{Caller, Hidden};
 use crate::names::RULE_HEADER;
 use crate::opaque::Opaque;
 use crate::routing::{Action, Respond, Route, Routing};
@@ -27,6 +27,9 @@ pub const ISOLATED: &str = "weft-isolated";
 
 /// The key in the `Config` of `proxy-defaults` that isolates all sidecars. That of a registration has no effect.
 const KEY: &str = "namespace_isolation";
+
+/// The status with which an isolated proxy refuses a request.
+pub const REFUSED: u32 = 403;
 
 fn is_isolated(proxy: &Service, view: &StateView<'_>) -> bool {
     let of_mesh = || {
@@ -41,29 +44,43 @@ fn is_foreign(caller: &ServiceName, to: &Target) -> bool {
     ![DEFAULT, caller.namespace()].contains(&to.service.namespace())
 }
 
+/// Whether an isolated proxy of `caller` gets the endpoints of a target only while intentions allow its calls.
+#[must_use]
+pub fn can_be_hidden(caller: &ServiceName, to: &Target) -> bool {
+    to.is_guarded() && is_foreign(caller, to)
+}
+
 /// Whether an isolated proxy of `caller` does not get the endpoints of a target.
 fn is_hidden(mesh: &Mesh, view: &StateView<'_>, caller: &ServiceName, to: &Target) -> bool {
-    to.peer.is_empty()
-        && is_foreign(caller, to)
-        && !to.is_plain()
+    can_be_hidden(caller, to)
         && !is_absent(view, to)
         && !crate::authz::may_call(view, mesh.default_policy(view), caller, &to.service)
 }
 
-/// Whether some proxy of a caller is isolated, and therefore does not get the endpoints of a target. A caller without
-/// proxies counts as one with a sidecar.
+/// Which proxies of a caller are isolated, and therefore do not get the endpoints of a target. A caller without proxies
+/// counts as one with a sidecar.
 #[must_use]
-pub fn is_hidden_from(mesh: &Mesh, view: &StateView<'_>, caller: &Caller, to: &Target) -> bool {
+pub fn hidden_from(mesh: &Mesh, view: &StateView<'_>, caller: &Caller, to: &Target) -> Hidden {
     if !caller.peer.is_empty() || !is_hidden(mesh, view, &caller.service, to) {
-        return false;
+        return Hidden::FromNone;
     }
     let mut proxies = view.connect_instances(&caller.service);
     proxies.retain(|one| one.service.value.kind == ServiceKind::ConnectProxy);
     proxies.extend(view.instances(&caller.service).into_iter().filter(|one| one.service.value.kind.is_gateway()));
-    match proxies.is_empty() {
-        true => is_isolated(&Service::default(), view),
-        false => proxies.iter().any(|one| is_isolated(&one.service.value, view)),
+    match proxies.iter().filter(|one| is_isolated(&one.service.value, view)).count() {
+        0 if proxies.is_empty() && is_isolated(&Service::default(), view) => Hidden::FromAll,
+        0 => Hidden::FromNone,
+        isolated if isolated < proxies.len() => Hidden::FromSome,
+        _ => Hidden::FromAll,
     }
+}
+
+/// The service for which an isolated sidecar refuses all requests, also those that a route would answer. There is one
+/// only if all targets are hidden.
+#[must_use]
+pub fn closed_service<'r>(routing: &'r Routing, is_hidden: &dyn Fn(&Target) -> bool) -> Option<&'r ServiceName> {
+    let first = routing.targets.keys().next()?;
+    routing.targets.keys().all(is_hidden).then_some(&first.service)
 }
 
 /// The routing as the proxy of a plan may know it, and the rule that denies its calls if it may make none.
@@ -87,8 +104,7 @@ pub(super) fn visible(
     for destination in routing.targets.values_mut() {
         destination.failover.retain(|(target, _)| !hidden.contains(target));
     }
-    let is_closed = routing.targets.keys().all(|target| hidden.contains(target));
-    let closed = routing.targets.keys().next().filter(|_| is_closed).map(|target| target.service.clone());
+    let closed = closed_service(&routing, &|target| hidden.contains(target)).cloned();
     if let Some(service) = &closed {
         plan.notice(about, format!("no intention allows calls to {service}, so the proxy refuses them itself"));
     }
@@ -132,7 +148,7 @@ fn refuse_requests(
 /// The reply that the sidecar of the called service would give.
 fn refusal(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, to: &ServiceName) -> Action {
     let rule = denying_rule(mesh, view, from, to).map(|rule| (RULE_HEADER.to_owned(), rule.replace('%', "%%")));
-    Action::Respond(Respond { status: 403, body: "RBAC: access denied".to_owned(), headers: Vec::from_iter(rule) })
+    Action::Respond(Respond { status: REFUSED, body: "RBAC: access denied".to_owned(), headers: Vec::from_iter(rule) })
 }
 
 fn without_endpoints(mesh: &Mesh, view: &StateView<'_>, target: &Target) -> Target {

@@ -66,7 +66,7 @@ pub use health_check::{HealthCheck, HealthRequest};
 pub use inbound::{Inbound, Linked, application_cluster};
 pub use inbound::{is_permissive, is_written_permissive};
 pub use instances::{InstanceRequests, is_called_by_address};
-pub use isolation::{ISOLATED, is_hidden_from};
+pub use isolation::{ISOLATED, REFUSED, can_be_hidden, closed_service, hidden_from};
 pub use jwt::{TokenLocation, TokenProvider, Tokens, VerificationKeys};
 pub use listener_form::ListenerForm;
 pub use listener_limits::ListenerLimits;

@@ -20,13 +20,14 @@ use obstacles::Filters;
 pub use outage::Outage;
 use weft_mesh::authz::ListedRule;
 use weft_mesh::call::{
-    self, Basis, Call, CallView, Caller, Decision, Guard, Lookup, Ports, Table, TargetStates, UpstreamSettings,
+    self, Basis, Call, CallView, Caller, Decision, Guard, Hidden, Lookup, Ports, Table, Taken, TargetStates,
+    UpstreamSettings,
 };
 use weft_mesh::effective::{self, protocol_in};
 use weft_mesh::endpoints::{self, InstanceCount};
 use weft_mesh::gateway::hosts;
 use weft_mesh::mesh_gateways::{GatewayMode, origin};
-use weft_mesh::plan::is_hidden_from;
+use weft_mesh::plan::{REFUSED, closed_service, hidden_from};
 use weft_mesh::request::Request;
 use weft_mesh::routing::{self, DefaultTimeout, Forward, MILLION, Retries, Timeouts};
 use weft_mesh::{Mesh, peers};
@@ -37,9 +38,6 @@ use weft_model::replication::Origin;
 use weft_model::{Datacenter, ServiceName, Timestamp, intention};
 use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
-
-/// The status with which an isolated proxy refuses a request.
-const FORBIDDEN: u32 = 403;
 
 /// The calls to explain.
 #[derive(Clone, Copy, Debug)]
@@ -357,8 +355,8 @@ struct Explainer<'a> {
     before_routes: Option<Obstacle>,
     /// The number of instances of all targets.
     counts: BTreeMap<Target, InstanceCount>,
-    /// The targets whose endpoints the caller's proxy does not get, because it is isolated.
-    hidden: BTreeSet<Target>,
+    /// The proxies of the caller that do not get the endpoints of each target, because they are isolated.
+    hidden: BTreeMap<Target, Hidden>,
     remote: BTreeMap<Target, Reach>,
     /// The intentions and the other filters of the targets' services and ports.
     guards: BTreeMap<(ServiceName, String), (Rc<Guard>, Filters)>,
@@ -414,8 +412,8 @@ impl<'a> Explainer<'a> {
                     && EnvoyExtension::must_run(&item)
                     && EnvoyExtension::read(&item).ok().is_none_or(decides)
             });
-        let hidden = targets.iter().copied().filter(|to| is_hidden_from(mesh, view, &asked.call.from, to));
-        let hidden = hidden.cloned().collect_ordered();
+        let hidden = targets.iter().map(|&to| (to.clone(), hidden_from(mesh, view, &asked.call.from, to)));
+        let hidden = hidden.collect_ordered();
         let counts =
             targets.into_iter().map(|target| (target.clone(), endpoints::count(view, local, target))).collect_ordered();
         let mut request = request.cloned();
@@ -480,8 +478,12 @@ impl<'a> Explainer<'a> {
     fn obstacle(&self, position: usize, route: &routing::Route) -> Option<Obstacle> {
         let (from, name) = (&self.call.from.service, &route.name);
         let error = match &route.action {
-            routing::Action::Respond(_) | routing::Action::Redirect(_) if self.is_closed() => {
-                Some((FORBIDDEN, MILLION))
+            routing::Action::Respond(_) | routing::Action::Redirect(_) if self.is_closed(Hidden::FromAll) => {
+                Some((REFUSED, MILLION))
+            }
+            routing::Action::Respond(_) | routing::Action::Redirect(_) if self.is_closed(Hidden::FromSome) => {
+                let text = format!("only some proxies of {from} are isolated, and these answer {REFUSED}");
+                return Some(Obstacle::possible(from, text));
             }
             routing::Action::Forward(forward) => forward.fault.and_then(|fault| fault.abort),
             routing::Action::Respond(respond) => {
@@ -503,11 +505,14 @@ impl<'a> Explainer<'a> {
             .then(|| Obstacle::possible(from, format!("the route {name} of {from} requires a JWT")))
     }
 
-    /// Whether the caller's sidecar refuses all requests itself, also those that a route of the service would answer.
-    fn is_closed(&self) -> bool {
-        let are_hidden =
-            !self.hidden.is_empty() && self.table.routing.targets.keys().all(|to| self.hidden.contains(to));
-        are_hidden && self.table.listener.is_none()
+    fn hidden(&self, target: &Target) -> Hidden {
+        self.hidden.get(target).copied().unwrap_or(Hidden::FromNone)
+    }
+
+    /// Whether these sidecars of the caller refuse all requests themselves.
+    fn is_closed(&self, sidecars: Hidden) -> bool {
+        let is_hidden = |target: &Target| self.hidden(target) == sidecars;
+        self.table.listener.is_none() && closed_service(&self.table.routing, &is_hidden).is_some()
     }
 
     /// The first condition of the route that the caller or its request does not meet.
@@ -524,8 +529,8 @@ impl<'a> Explainer<'a> {
     fn action(&self, route: &routing::Route) -> Action {
         let forward = match &route.action {
             routing::Action::Forward(forward) => forward,
-            routing::Action::Respond(_) | routing::Action::Redirect(_) if self.is_closed() => {
-                return Action::Answer { status: FORBIDDEN };
+            routing::Action::Respond(_) | routing::Action::Redirect(_) if self.is_closed(Hidden::FromAll) => {
+                return Action::Answer { status: REFUSED };
             }
             routing::Action::Redirect(redirect) => return Action::Answer { status: redirect.status },
             routing::Action::Respond(respond) => return Action::Answer { status: respond.status },
@@ -553,8 +558,8 @@ impl<'a> Explainer<'a> {
             target.is_guarded()
                 && guard.is_some_and(|(guard, _)| guard.refuses_handshake(&self.call.from, &target.port))
         };
-        let states = TargetStates { is_up: &is_up, refuses: &refuses, is_hidden: &|to| self.hidden.contains(to) };
-        let all = call::taken(&Vec::from_iter(self.table.targets_of(leg)), states);
+        let states = TargetStates { is_up: &is_up, refuses: &refuses, hidden: &|to| self.hidden(to) };
+        let Taken { targets: all, depends_on_proxy } = call::taken(&Vec::from_iter(self.table.targets_of(leg)), states);
         let taken = targets.iter().position(|(target, _)| all.first() == Some(&target)).unwrap_or(0);
         let ejection = all.last().is_some_and(|last| all.len() > 1 && !refuses(last)).then(|| {
             let (service, from) = (&targets[taken].0.service, &self.call.from.service);
@@ -562,6 +567,13 @@ impl<'a> Explainer<'a> {
                 "{service} refuses the connections of {from}, whose proxy may then eject its instances and fail over"
             );
             Obstacle::possible(service, text)
+        });
+        let by_proxy = depends_on_proxy.then(|| {
+            let from = &self.call.from.service;
+            Obstacle::possible(
+                from,
+                format!("only some proxies of {from} are isolated, and these fail over differently"),
+            )
         });
         let (target, count) = &mut targets[taken];
         let call = RoutedCall { target: target.clone(), request: received };
@@ -574,8 +586,8 @@ impl<'a> Explainer<'a> {
         let outage = self.entry_outage.clone().or(on_way).or(outage);
         let service = target.peer.is_empty().then(|| target.service.clone());
         let failure = outage.as_ref().map(|outage| Obstacle { service, text: outage.reason.clone(), is_certain: true });
-        let decision = decision.filter(|_| ejection.is_none());
-        let obstacle = failure.or(ejection).or(obstacle);
+        let decision = decision.filter(|_| ejection.is_none() && by_proxy.is_none());
+        let obstacle = by_proxy.or(failure).or(ejection).or(obstacle);
         Leg { share: leg.share, targets, remote, call, terminated, outage, decision, obstacle }
     }
 

@@ -6,9 +6,11 @@ use std::rc::Rc;
 use weft_mesh::authz::Expr;
 use weft_mesh::authz::space::{self, Budget, Unknown};
 use weft_mesh::call::{self, Basis, Call, CallView, Caller, End, Guard, Outcome, Router, Table};
+use weft_mesh::plan::{REFUSED, can_be_hidden, closed_service};
 use weft_mesh::request::Request;
 use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, Grant, Protocol};
+use weft_model::discovery_chain::Target;
 use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::names::WILDCARD;
 use weft_ordered::{CollectOrdered as _, btree_set};
@@ -96,6 +98,19 @@ impl<'a> Routed<'a> {
         Inputs { tables, of_peers, services }
     }
 
+    /// Whether an isolated sidecar may refuse all requests of a table. Such a sidecar can register at any time. A service
+    /// that is not among the [`Inputs`] counts as denied.
+    fn is_closed_if_isolated(&self, Call { from, to, .. }: &Call, table: &Table) -> bool {
+        let is_input = |service: &ServiceName| {
+            service == to || table.outcomes(&from.service, to).any(|outcome| outcome.service() == Some(service))
+        };
+        let is_hidden = |target: &Target| {
+            let action = || self.calls.guard(&target.service).ruling(from, &[&target.port]).action;
+            can_be_hidden(&from.service, target) && (!is_input(&target.service) || action() == Some(Action::Deny))
+        };
+        from.peer.is_empty() && table.listener.is_none() && closed_service(&table.routing, &is_hidden).is_some()
+    }
+
     /// Finds a call among `calls` that takes an end, and for which the target decides on `action`. An error of the
     /// caller's own proxy counts as a refusal.
     pub(super) fn find(
@@ -121,6 +136,9 @@ impl<'a> Routed<'a> {
         let target = match end.outcome() {
             Outcome::Answer(status) if action == Action::Deny && call::is_error(status) => {
                 return doubt(format!("get status {status} from the route {}", end.route().name));
+            }
+            Outcome::Answer(_) if action == Action::Deny && self.is_closed_if_isolated(call, &end.table) => {
+                return doubt(format!("get status {REFUSED} from an isolated proxy"));
             }
             Outcome::Answer(_) => return Ok(Found::NoExample),
             Outcome::Target { target, .. } if !target.peer.is_empty() => {
