@@ -38,6 +38,22 @@ pub struct AccessChange {
     pub examples: Examples,
 }
 
+impl AccessChange {
+    /// Whether this change includes the calls of another one.
+    fn is_about(&self, other: &Self) -> bool {
+        (&self.from, &self.to) == (&other.from, &other.to) && (self.port.is_none() || self.port == other.port)
+    }
+
+    /// Whether this change already tells that those calls are newly allowed or newly refused.
+    fn covers(&self, other: &Self) -> bool {
+        let lacks = |at: usize| match (&self.examples, &other.examples) {
+            (Ok(own), Ok(others)) => own[at].is_none() && others[at].is_some(),
+            (Err(_), _) | (_, Err(_)) => false,
+        };
+        self.is_about(other) && !lacks(0) && !lacks(1)
+    }
+}
+
 /// The calls that a change of access is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Way {
@@ -70,9 +86,13 @@ pub fn access_changes(
 ) -> Vec<AccessChange> {
     let (views, mut all) = ([before, after].map(StateView::untracked), Vec::<AccessChange>::new());
     for ignored in grants::variants(&views) {
-        let mut found = compare(Comparison::new(&views, default, &shows, &ignored), count_max);
-        found.retain(|new| all.iter().all(|known| (&known.from, &known.to) != (&new.from, &new.to)));
-        all.extend(found);
+        let found = compare(Comparison::new(&views, default, &shows, &ignored), count_max);
+        // The direct and the routed change of a port are true only together.
+        for of_port in found.chunk_by(|one, next| one.is_about(next) && one.port == next.port) {
+            if !of_port.iter().all(|new| all.iter().any(|known| known.covers(new))) {
+                all.extend(Vec::from_iter(of_port.iter().filter(|new| !all.contains(new)).cloned()));
+            }
+        }
     }
     all.truncate(count_max);
     all

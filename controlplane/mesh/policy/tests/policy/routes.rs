@@ -15,6 +15,28 @@ use weft_policy::{lint, trial};
 use weft_state::{State, StateView, apply};
 
 #[test]
+fn a_change_after_the_end_of_a_grant_hides_none_before_it() {
+    let grant = json!({"Kind": "grant", "Name": "inc", "From": "cron", "To": "api", "Until": "1970-01-02T00:00:00Z"});
+    let of_cron = |before: &State| {
+        let all = lines(before, &with(before, [redirect()]));
+        Vec::from_iter(all.into_iter().filter(|line| line.starts_with("cron")))
+    };
+    let before = with(&shop(), [grant, permit("v2", "cron", json!({"PathPrefix": "/x"}))]);
+    let found = of_cron(&before);
+    assert_eq!(found.len(), 2, "{found:?}");
+    assert!(found[0].contains("routed: nothing => allow") && found[1].contains("routed: everything => allow"));
+
+    let with_port = |state: &State, name, port: u16| {
+        let ports = json!([{"Name": "main", "Port": port, "Default": true}, {"Name": "side", "Port": port + 1}]);
+        let sidecar = json!({"Port": port + 2, "Ports": [{"Name": "side", "Port": port + 3}]});
+        let state = register(state, json!({"Name": name, "Ports": ports, "Connect": {"SidecarService": sidecar}}));
+        with(&state, [json!({"Kind": "service-defaults", "Name": name, "PortProtocols": {"side": "tcp"}})])
+    };
+    let found = of_cron(&with_port(&with_port(&before, "api", 2000), "v2", 3000));
+    assert!(found.contains(&"cron -> api side routed: everything => nothing".to_owned()), "{found:?}");
+}
+
+#[test]
 fn each_kind_of_route_to_a_refusal_is_seen_by_all_guards() {
     let split = json!([{"Weight": 90}, {"Weight": 10, "Service": "v2"}]);
     for (route, example, access, finding) in [
