@@ -30,10 +30,17 @@ const ALL: [Action; 14] =
 /// The state of a run, beside the rules.
 #[derive(Default)]
 struct Past {
-    /// Of each team, the revision of its last apply and the folder before it.
-    applied: [Option<(String, Folder)>; 2],
+    /// The last apply of each team.
+    applied: [Option<Applied>; 2],
     saved: Option<[Rules; 2]>,
     canaries: usize,
+}
+
+struct Applied {
+    revision: String,
+    former: Rules,
+    /// The index of the canary's entry, if a new `DefaultSubset` has changed that entry too.
+    canary_index: Option<u64>,
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -91,7 +98,7 @@ impl Rules {
 
 impl Mesh {
     async fn merge(&mut self, team: usize, folder: Folder, past: &mut Past) {
-        let former = self.rules[team].folder;
+        let (former, former_index) = (self.rules[team], self.canary_index(team).await);
         let Some(rules) = self.rules[team].with(folder) else {
             let refusal = self.apply(team, folder, "").await.unwrap_err();
             return assert!(refusal.contains("weft canary promote"), "{refusal}");
@@ -99,19 +106,30 @@ impl Mesh {
         self.permit(team, rules);
         self.apply(team, folder, "--wait --timeout 60s").await.unwrap();
         self.expect(team, rules);
-        if folder != former {
+        if folder != former.folder {
             let history = self.as_team(team, "history api --limit 1").await.unwrap();
-            let revision = history.lines().nth(1).unwrap().split(' ').next().unwrap();
-            past.applied[team] = Some((revision.to_owned(), former));
+            let revision = history.lines().nth(1).unwrap().split(' ').next().unwrap().to_owned();
+            let is_moved = folder.default_subset != former.folder.default_subset;
+            let canary_index = self.canary_index(team).await.filter(|index| is_moved && Some(*index) != former_index);
+            past.applied[team] = Some(Applied { revision, former, canary_index });
         }
     }
 
     async fn roll_back(&mut self, team: usize, past: &mut Past) {
-        let Some((revision, folder)) = past.applied[team].take() else { return };
+        let Some(Applied { revision, former, canary_index }) = past.applied[team].take() else { return };
         let line = format!("rollback {revision} --wait --timeout 60s");
-        match self.rules[team].with(folder) {
-            Some(rules) => drop(self.change(team, rules, &line).await),
-            None => assert!(self.as_team(team, &line).await.unwrap_err().contains("weft canary promote")),
+        let expected = match canary_index {
+            None => self.rules[team].with(former.folder).ok_or("weft canary promote"),
+            Some(_) if canary_index != self.canary_index(team).await => Err("was changed again"),
+            // A promotion that the revision has ended is in effect again.
+            Some(_) => Ok(Rules { has_grant: self.rules[team].has_grant, ..former }),
+        };
+        match expected {
+            Ok(rules) => drop(self.change(team, rules, &line).await),
+            Err(reason) => {
+                let refusal = self.as_team(team, &line).await.unwrap_err();
+                assert!(refusal.contains(reason), "{refusal}");
+            }
         }
     }
 

@@ -210,8 +210,16 @@ impl Mesh {
         all
     }
 
-    async fn phase(&self, team: usize) -> Option<String> {
+    async fn canary(&self, team: usize) -> Option<Value> {
         let path = format!("/v1/config/canary/api?ns={}&token={}", NAMESPACES[team], self.dc.management);
-        Some(self.dc.cluster.servers[0].ask(&path).await.ok()?["Status"]["Phase"].as_str().unwrap().to_owned())
+        self.dc.cluster.servers[0].ask(&path).await.ok()
+    }
+
+    async fn canary_index(&self, team: usize) -> Option<u64> {
+        Some(self.canary(team).await?["ModifyIndex"].as_u64().unwrap())
+    }
+
+    async fn phase(&self, team: usize) -> Option<String> {
+        Some(self.canary(team).await?["Status"]["Phase"].as_str().unwrap().to_owned())
     }
 }
