@@ -12,9 +12,11 @@ fn main() {
     if env::var("PROFILE").is_ok_and(|profile| profile == "release") {
         // Generic code is often equal for several types.
         println!("cargo::rustc-link-arg=-Wl,--icf=all");
-        // The functions of a sidecar come first, so that it maps few pages of the binary; see scripts/order-functions.py.
-        println!("cargo::rerun-if-changed=sidecar.ld");
-        println!("cargo::rustc-link-arg-bins=-T{}/sidecar.ld", env!("CARGO_MANIFEST_DIR"));
+        // The first script that names a function places it; see scripts/order-functions.py.
+        for script in ["proxy.ld", "sidecar.ld", "server.ld"] {
+            println!("cargo::rerun-if-changed={script}");
+            println!("cargo::rustc-link-arg-bins=-T{}/{script}", env!("CARGO_MANIFEST_DIR"));
+        }
         println!("cargo::rerun-if-env-changed=WEFT_PACK_RELOCATIONS");
         if env::var_os("WEFT_PACK_RELOCATIONS").is_some() {
             println!("cargo::rustc-link-arg=-Wl,-z,pack-relative-relocs");
