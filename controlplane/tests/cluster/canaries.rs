@@ -62,6 +62,9 @@ async fn start_mesh(cluster: &Cluster, agent: &Server, proxy: ProxyKind, new: &A
         });
     }
     agent.until("/v1/health/connect/api?passing", |all| all[1].is_object()).await;
+    // The proxy learns the health after the agent. It answers an earlier call with 503, and reports an error of v1.
+    let healthy = "^cluster.v1.api.*membership_healthy$";
+    until("web has an endpoint of v1", 10 * SECOND, async || sidecars[0].sum_of_stats(healthy).await == 1).await;
     until("web calls v1", 10 * SECOND, async || call_once(upstream).await.is_ok_and(|reply| reply.status == 200)).await;
     (sidecars, upstream)
 }
