@@ -30,8 +30,9 @@ signal=TERM
 [ "$1" != kill ] || signal=KILL
 for pid in $(pidof "${!#}"); do
     [ "$(readlink "/proc/$pid/ns/net")" = "$(readlink /proc/self/ns/net)" ] || continue
-    mapfile -d '' -t words <"/proc/$pid/cmdline"
-    if [ "${words[1]}" = agent ]; then
+    # A command of a steady block can have ended by now.
+    mapfile -d '' -t words 2>/dev/null <"/proc/$pid/cmdline" || continue
+    if [ "${words[1]:-}" = agent ]; then
         kill -$signal "$pid"
         tail --pid="$pid" -s 0.05 -f /dev/null
         [ "$1" != stop ] || exit 0
