@@ -26,11 +26,14 @@ for folder in ["test/ca_path", "api"]:
 shutil.copy(f"{authority}.crt", "test/ca_path")
 
 
-def passes(test):
+def passes(test, repetitions: int = 3):
     """Each test has its own processes and network, so that a panic ends only that test, and leaves no server behind."""
     binary, name = test
     done = subprocess.run(["unshare", "--net", "--pid", "--fork", "--mount-proc", "sh", "-c", 'ip link set lo up && "$@"', "sh",
                            binary, "-test.run", f"^{name}$", "-test.timeout", "3m"], cwd="api", capture_output=True, text=True, errors="replace", check=False)
+    # Go's HTTP/2 client hides the server's TLS alert if that arrives before the first request has started.
+    if done.returncode and repetitions and "http2: client conn could not be established" in done.stdout:
+        return passes(test, repetitions - 1)
     if done.returncode and (only or name not in excepted):
         print(done.stdout[done.stdout.find("--- FAIL"):][:6000], done.stderr[:2000], flush=True)
     return done.returncode == 0
