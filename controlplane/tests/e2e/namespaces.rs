@@ -163,8 +163,8 @@ async fn explanations_follow_the_failovers_of_an_isolated_proxy(own: OwnProxy) {
         let result = found["Decision"]["Action"].as_str().or(found["Fails"].as_str());
         assert!(result.is_some_and(|result| result.contains(told)), "{to}: {found}");
         let diagnosis = agent.get(&format!("/v1/weft/troubleshoot?from=web&to={to}&method=GET&path=/&wait=0s")).await;
-        let is_blamed = diagnosis["Steps"].to_string().contains("may not call");
-        assert!(if told == "allow" { !is_blamed } else { diagnosis["Verdict"] != "works" }, "{to}: {diagnosis}");
+        let is_allowed = diagnosis["Steps"].to_string().contains("web may call open");
+        assert_eq!((is_allowed, diagnosis["Verdict"] != "fails"), (told == "allow", told == "allow"), "{diagnosis}");
     }
     assert_eq!(in_topology().await, "allow");
     let proofs = agent.get("/v1/weft/prove?from=web&to=b/db&assert=always&path-exact=/").await;

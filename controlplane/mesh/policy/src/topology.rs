@@ -191,7 +191,7 @@ impl Topology<'_> {
             endpoints::count(view, local, target).healthy > 0 && Outage::on_way(self.mesh, view, target, mode).is_none()
         };
         let refuses = |target: &Target| self.calls.guard(&target.service).refuses_handshake(&end.from, &target.port);
-        let hidden = |target: &Target| hidden_from(self.mesh, view, &end.from, target);
+        let hidden = hidden_from(self.mesh, view, &end.from);
         let mut taken = Vec::from_iter(end.table.targets_of(leg));
         if taken.len() > 1 {
             taken = call::taken(&taken, TargetStates { is_up: &is_up, refuses: &refuses, hidden: &hidden }).targets;

@@ -33,6 +33,9 @@ pub struct Taken<'t> {
 #[must_use]
 pub fn taken<'t>(targets: &[&'t Target], states: TargetStates<'_>) -> Taken<'t> {
     let isolated = taken_by_proxy(targets, states, &|target| (states.hidden)(target) != Hidden::FromNone);
+    if targets.iter().all(|target| (states.hidden)(target) != Hidden::FromSome) {
+        return Taken { targets: isolated, depends_on_proxy: false };
+    }
     let others = taken_by_proxy(targets, states, &|target| (states.hidden)(target) == Hidden::FromAll);
     let is_taken = |target: &&Target| isolated.contains(target) || others.contains(target);
     Taken { targets: targets.iter().copied().filter(is_taken).collect(), depends_on_proxy: isolated != others }

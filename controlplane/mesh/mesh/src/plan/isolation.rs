@@ -1,6 +1,7 @@
 //! Keeps the instances and routes of other namespaces from the proxy of a tenant, unless intentions allow its calls. The
 //! tenant chooses the proxy's upstreams and their redirects, and can read all its resources.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -57,16 +58,21 @@ fn is_hidden(mesh: &Mesh, view: &StateView<'_>, caller: &ServiceName, to: &Targe
         && !crate::authz::may_call(view, mesh.default_policy(view), caller, &to.service)
 }
 
-/// Which proxies of a caller are isolated, and therefore do not get the endpoints of a target. A caller without proxies
-/// counts as one with a sidecar.
-#[must_use]
-pub fn hidden_from(mesh: &Mesh, view: &StateView<'_>, caller: &Caller, to: &Target) -> Hidden {
-    if !caller.peer.is_empty() || !is_hidden(mesh, view, &caller.service, to) {
-        return Hidden::FromNone;
+/// Tells for a target which proxies of a caller are isolated, and therefore do not get its endpoints. The proxies are read
+/// at most once.
+pub fn hidden_from(mesh: &Mesh, view: &StateView<'_>, caller: &Caller) -> impl Fn(&Target) -> Hidden {
+    let isolated = LazyCell::new(move || isolated_proxies(view, &caller.service));
+    move |to| match caller.peer.is_empty() && is_hidden(mesh, view, &caller.service, to) {
+        true => *isolated,
+        false => Hidden::FromNone,
     }
-    let mut proxies = view.connect_instances(&caller.service);
+}
+
+/// Which proxies of a service are isolated. A service without proxies counts as one with a sidecar.
+fn isolated_proxies(view: &StateView<'_>, service: &ServiceName) -> Hidden {
+    let mut proxies = view.connect_instances(service);
     proxies.retain(|one| one.service.value.kind == ServiceKind::ConnectProxy);
-    proxies.extend(view.instances(&caller.service).into_iter().filter(|one| one.service.value.kind.is_gateway()));
+    proxies.extend(view.instances(service).into_iter().filter(|one| one.service.value.kind.is_gateway()));
     match proxies.iter().filter(|one| is_isolated(&one.service.value, view)).count() {
         0 if proxies.is_empty() && is_isolated(&Service::default(), view) => Hidden::FromAll,
         0 => Hidden::FromNone,

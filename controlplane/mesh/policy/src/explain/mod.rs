@@ -412,8 +412,8 @@ impl<'a> Explainer<'a> {
                     && EnvoyExtension::must_run(&item)
                     && EnvoyExtension::read(&item).ok().is_none_or(decides)
             });
-        let hidden = targets.iter().map(|&to| (to.clone(), hidden_from(mesh, view, &asked.call.from, to)));
-        let hidden = hidden.collect_ordered();
+        let hidden = hidden_from(mesh, view, &asked.call.from);
+        let hidden = targets.iter().map(|&to| (to.clone(), hidden(to))).collect_ordered();
         let counts =
             targets.into_iter().map(|target| (target.clone(), endpoints::count(view, local, target))).collect_ordered();
         let mut request = request.cloned();
