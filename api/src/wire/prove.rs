@@ -98,6 +98,8 @@ pub struct AccessRow {
     pub routed_to: Option<BTreeSet<ServiceName>>,
     #[serde(rename = "WithoutTLS", skip_serializing_if = "std::ops::Not::not")]
     pub without_tls: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub while_granted: bool,
     pub was: String,
     pub is: String,
     pub newly_allowed: Option<String>,
@@ -107,7 +109,7 @@ pub struct AccessRow {
 }
 
 impl From<AccessChange> for AccessRow {
-    fn from(AccessChange { from, to, port, way, was, is, examples }: AccessChange) -> Self {
+    fn from(AccessChange { from, to, port, way, while_granted, was, is, examples }: AccessChange) -> Self {
         let unknown = examples.as_ref().err().map(ToString::to_string);
         let [newly_allowed, newly_refused] = examples.unwrap_or_default();
         let without_tls = way == Way::WithoutTls;
@@ -119,6 +121,7 @@ impl From<AccessChange> for AccessRow {
             port,
             routed_to,
             without_tls,
+            while_granted,
             was,
             is,
             newly_allowed,

@@ -145,7 +145,8 @@ fn access(row: &AccessRow) -> Vec<String> {
         true => ", by its routes".to_owned(),
         false => format!(", routed to {}", joined(all, ", ")),
     });
-    let to = [Some(row.to.to_string()), port, routed].into_iter().flatten().collect::<String>();
+    let time = row.while_granted.then(|| ", while a grant lasts".to_owned());
+    let to = [Some(row.to.to_string()), port, routed, time].into_iter().flatten().collect::<String>();
     let mut lines = vec![format!("Access: {from} -> {to}   was: {}   is: {}", row.was, row.is)];
     for (text, words) in [
         (&row.newly_allowed, "newly allowed, for example"),
@@ -171,4 +172,18 @@ fn change(change: &ChangeRow, modify_index: u64) -> Vec<String> {
     let [before, after] = [&change.before, &change.after].map(|document| document.as_ref().unwrap_or(&Value::Null));
     let fields = fields::lines(before, after).into_iter().map(|line| format!("    {line}"));
     std::iter::once(format!("{sign} {}", object(&change.subject))).chain(fields).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_says_if_it_holds_only_during_a_grant() {
+        let (was, is) = ("everything".to_owned(), "nothing".to_owned());
+        let row = AccessRow { from: "cron".into(), to: "api".into(), was, is, ..AccessRow::default() };
+        assert_eq!(access(&row), ["Access: cron -> api   was: everything   is: nothing"]);
+        let row = AccessRow { while_granted: true, ..row };
+        assert_eq!(access(&row), ["Access: cron -> api, while a grant lasts   was: everything   is: nothing"]);
+    }
 }

@@ -32,6 +32,8 @@ pub struct AccessChange {
     /// The name of the port, which is empty for the default one; `None`: all ports.
     pub port: Option<String>,
     pub way: Way,
+    /// Whether this holds only until the end of a grant that the change keeps.
+    pub while_granted: bool,
     /// The allowed calls before and after the change: `everything`, `nothing`, or the rules in their order.
     pub was: String,
     pub is: String,
@@ -39,6 +41,10 @@ pub struct AccessChange {
 }
 
 impl AccessChange {
+    fn new(from: &Caller, to: &ServiceName, way: Way, (was, is, examples): (String, String, Examples)) -> Self {
+        Self { from: from.clone(), to: to.clone(), port: None, way, while_granted: false, was, is, examples }
+    }
+
     /// Whether this change includes the calls of another one.
     fn is_about(&self, other: &Self) -> bool {
         (&self.from, &self.to) == (&other.from, &other.to) && (self.port.is_none() || self.port == other.port)
@@ -85,12 +91,13 @@ pub fn access_changes(
     count_max: usize,
 ) -> Vec<AccessChange> {
     let (views, mut all) = ([before, after].map(StateView::untracked), Vec::<AccessChange>::new());
-    for ignored in grants::variants(&views) {
+    for (position, ignored) in grants::variants(&views).into_iter().enumerate() {
         let found = compare(Comparison::new(&views, default, &shows, &ignored), count_max);
         // The direct and the routed change of a port are true only together.
         for of_port in found.chunk_by(|one, next| one.is_about(next) && one.port == next.port) {
             if !of_port.iter().all(|new| all.iter().any(|known| known.covers(new))) {
-                all.extend(Vec::from_iter(of_port.iter().filter(|new| !all.contains(new)).cloned()));
+                let new = of_port.iter().filter(|new| !all.contains(new));
+                all.extend(Vec::from_iter(new.map(|new| AccessChange { while_granted: position > 0, ..new.clone() })));
             }
         }
     }
@@ -223,8 +230,8 @@ impl<'a> Comparison<'a> {
         let protocols: BTreeSet<_> =
             was.ports.of_sidecars(port).iter().zip(is.ports.of_sidecars(port)).collect_ordered();
         let changes = protocols.into_iter().filter_map(|(before, after)| {
-            let (was, is, examples) = change(was.policy(caller, *before), is.policy(caller, *after), &mut self.budget)?;
-            Some(AccessChange { from: caller.clone(), to: to.clone(), port: None, way: Way::Direct, was, is, examples })
+            let change = change(was.policy(caller, *before), is.policy(caller, *after), &mut self.budget)?;
+            Some(AccessChange::new(caller, to, Way::Direct, change))
         });
         changes.collect()
     }
@@ -248,7 +255,7 @@ impl<'a> Comparison<'a> {
         let way = Way::Routed(
             access::targets(call, &tables[1]).into_iter().filter(|name| (self.shows)(name)).collect_ordered(),
         );
-        Some(AccessChange { from: call.from.clone(), to: call.to.clone(), port: None, way, was, is, examples })
+        Some(AccessChange::new(&call.from, &call.to, way, (was, is, examples)))
     }
 
     /// Tries the examples of the ends of both states in both states. Unlike the search between two intentions, this
@@ -283,14 +290,9 @@ impl<'a> Comparison<'a> {
             true => "nothing".to_owned(),
             false => openings.iter().map(Opening::to_string).collect::<Vec<_>>().join("; "),
         };
-        (was != is).then(|| AccessChange {
-            from: Caller::own(&WILDCARD.into()),
-            to: to.clone(),
-            port: None,
-            way: Way::WithoutTls,
-            was: text(&was),
-            is: text(&is),
-            examples: Ok([None, None]),
+        (was != is).then(|| {
+            let change = (text(&was), text(&is), Ok([None, None]));
+            AccessChange::new(&Caller::own(&WILDCARD.into()), to, Way::WithoutTls, change)
         })
     }
 }

@@ -24,7 +24,7 @@ fn a_change_after_the_end_of_a_grant_hides_none_before_it() {
     let before = with(&shop(), [grant, permit("v2", "cron", json!({"PathPrefix": "/x"}))]);
     let found = of_cron(&before);
     assert_eq!(found.len(), 2, "{found:?}");
-    assert!(found[0].contains("routed: nothing => allow") && found[1].contains("routed: everything => allow"));
+    assert!(found[0].contains("routed: nothing => allow") && found[1].contains("granted: everything => allow"));
 
     let with_port = |state: &State, name, port: u16| {
         let ports = json!([{"Name": "main", "Port": port, "Default": true}, {"Name": "side", "Port": port + 1}]);
@@ -33,7 +33,7 @@ fn a_change_after_the_end_of_a_grant_hides_none_before_it() {
         with(&state, [json!({"Kind": "service-defaults", "Name": name, "PortProtocols": {"side": "tcp"}})])
     };
     let found = of_cron(&with_port(&with_port(&before, "api", 2000), "v2", 3000));
-    assert!(found.contains(&"cron -> api side routed: everything => nothing".to_owned()), "{found:?}");
+    assert!(found.contains(&"cron -> api side routed granted: everything => nothing".to_owned()), "{found:?}");
 }
 
 #[test]
@@ -343,7 +343,8 @@ fn lines(before: &State, after: &State) -> Vec<String> {
             Way::WithoutTls => " without TLS",
         };
         let port = change.port.map(|port| format!(" {port}")).unwrap_or_default();
-        format!("{} -> {}{port}{way}: {} => {}", change.from.service, change.to, change.was, change.is)
+        let time = if change.while_granted { " granted" } else { "" };
+        format!("{} -> {}{port}{way}{time}: {} => {}", change.from.service, change.to, change.was, change.is)
     });
     changes.collect()
 }
