@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use weft_mesh::authz::space::{self, Budget, Policy};
 use weft_mesh::call::{self, Call, End, Outcome, Table};
+use weft_mesh::plan::REFUSED;
 use weft_model::ServiceName;
 use weft_model::config_entry::Calls;
 use weft_model::intention::{Action, JwtRequirement, Rule};
@@ -26,6 +27,8 @@ pub(super) enum Access {
     Some(String, Vec<(Rule, Option<JwtRequirement>, bool)>),
     /// The caller's proxy answers with this status.
     Answer(u32),
+    /// Like `Answer`, but an isolated proxy refuses the calls.
+    AnswerUnlessIsolated(u32),
     /// The intentions of this peer decide.
     AtPeer(String),
 }
@@ -78,7 +81,7 @@ impl Routed<'_> {
     ) -> RoutedAccess {
         let mut parts: Vec<Part> = Vec::new();
         for end in self.calls.ends(call, tables) {
-            parts.extend(parts_of(&end, shows, budget));
+            parts.extend(parts_of(&end, &|| self.is_closed_if_isolated(call, &end.table), shows, budget));
         }
         let first = parts.first().map(|part| part.access.clone());
         if parts.iter().all(|part| Some(&part.access) == first.as_ref() && part.edits.is_empty()) {
@@ -94,9 +97,17 @@ impl Routed<'_> {
     }
 }
 
-fn parts_of(end: &End, shows: &dyn Fn(&ServiceName) -> bool, budget: &mut Budget) -> Vec<Part> {
+fn parts_of(
+    end: &End,
+    is_closed_if_isolated: &dyn Fn() -> bool,
+    shows: &dyn Fn(&ServiceName) -> bool,
+    budget: &mut Budget,
+) -> Vec<Part> {
     let part = |target, edits, access| Part { conditions: end.conditions(), target, edits, access };
     let (target, forward, leg) = match end.outcome() {
+        Outcome::Answer(status) if status != REFUSED && is_closed_if_isolated() => {
+            return vec![part(String::new(), String::new(), Access::AnswerUnlessIsolated(status))];
+        }
         Outcome::Answer(status) => return vec![part(String::new(), String::new(), Access::Answer(status))],
         Outcome::Target { target, forward, leg } => (target, forward, leg),
     };
@@ -114,9 +125,11 @@ fn parts_of(end: &End, shows: &dyn Fn(&ServiceName) -> bool, budget: &mut Budget
             let text = if is_shown { text } else { "some requests".to_owned() };
             part(way.clone(), if matters { format!("{edits:?}") } else { String::new() }, Access::Some(text, rule))
         }
-        other @ (Access::Everything | Access::Nothing | Access::Answer(_) | Access::AtPeer(_)) => {
-            part(way.clone(), String::new(), other)
-        }
+        other @ (Access::Everything
+        | Access::Nothing
+        | Access::Answer(_)
+        | Access::AnswerUnlessIsolated(_)
+        | Access::AtPeer(_)) => part(way.clone(), String::new(), other),
     };
     guard.policies(&end.from, end.port()).map(of_policy).collect()
 }
@@ -138,7 +151,7 @@ impl RoutedAccess {
         let refuses = |part: &Part| match part.access {
             Access::Everything => false,
             Access::Answer(status) => call::is_error(status),
-            Access::Nothing | Access::Some(..) | Access::AtPeer(_) => true,
+            Access::Nothing | Access::Some(..) | Access::AnswerUnlessIsolated(_) | Access::AtPeer(_) => true,
         };
         self.0.is_empty() || self.0.iter().any(refuses)
     }
@@ -157,6 +170,7 @@ impl fmt::Display for Access {
             Self::Nothing => f.write_str("nothing"),
             Self::Some(text, _) => f.write_str(text),
             Self::Answer(status) => write!(f, "status {status}"),
+            Self::AnswerUnlessIsolated(status) => write!(f, "status {status}, or {REFUSED} from an isolated proxy"),
             Self::AtPeer(peer) => write!(f, "not known, the peer {peer} decides"),
         }
     }

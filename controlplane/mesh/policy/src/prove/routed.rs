@@ -100,7 +100,7 @@ impl<'a> Routed<'a> {
 
     /// Whether an isolated sidecar may refuse all requests of a table. Such a sidecar can register at any time. A service
     /// that is not among the [`Inputs`] counts as denied.
-    fn is_closed_if_isolated(&self, Call { from, to, .. }: &Call, table: &Table) -> bool {
+    pub(super) fn is_closed_if_isolated(&self, Call { from, to, .. }: &Call, table: &Table) -> bool {
         let is_input = |service: &ServiceName| {
             service == to || table.outcomes(&from.service, to).any(|outcome| outcome.service() == Some(service))
         };

@@ -37,6 +37,23 @@ fn a_change_after_the_end_of_a_grant_hides_none_before_it() {
 }
 
 #[test]
+fn a_plan_tells_that_an_isolated_proxy_refuses_what_a_route_answers() {
+    let after_denial = |to: &str| {
+        let routes = json!([{"Match": {"HTTP": {"PathExact": "/"}}, "Respond": {"Status": 200}}]);
+        let router = json!({"Kind": "service-router", "Name": to, "Routes": routes});
+        let before = with(&shop(), [router, allow(to, "default/web")]);
+        let all = lines(&before, &with(&before, [allow(to, "default/v2")]));
+        let routed = all.into_iter().find(|line| line.starts_with(&format!("web -> {to} routed"))).unwrap();
+        assert_eq!(routed.matches("status 200").count(), 2, "{routed}");
+        routed
+    };
+    let (foreign, own) = (after_denial("b/db"), after_denial("db"));
+    let (was, is) = foreign.split_once(" => ").unwrap();
+    assert!(!was.contains("403") && is.contains("status 200, or 403 from an isolated proxy"), "{foreign}");
+    assert!(!own.contains("403"), "{own}");
+}
+
+#[test]
 fn each_kind_of_route_to_a_refusal_is_seen_by_all_guards() {
     let split = json!([{"Weight": 90}, {"Weight": 10, "Service": "v2"}]);
     for (route, example, access, finding) in [
