@@ -81,7 +81,8 @@ impl Routed<'_> {
     ) -> RoutedAccess {
         let mut parts: Vec<Part> = Vec::new();
         for end in self.calls.ends(call, tables) {
-            parts.extend(parts_of(&end, &|| self.is_closed_if_isolated(call, &end.table), shows, budget));
+            let is_closed_if_isolated = || self.is_closed_if_isolated(&call.from, &end.table, &|_| true);
+            parts.extend(parts_of(&end, &is_closed_if_isolated, shows, budget));
         }
         let first = parts.first().map(|part| part.access.clone());
         if parts.iter().all(|part| Some(&part.access) == first.as_ref() && part.edits.is_empty()) {
@@ -150,10 +151,15 @@ impl RoutedAccess {
     pub(super) fn may_refuse(&self) -> bool {
         let refuses = |part: &Part| match part.access {
             Access::Everything => false,
-            Access::Answer(status) => call::is_error(status),
-            Access::Nothing | Access::Some(..) | Access::AnswerUnlessIsolated(_) | Access::AtPeer(_) => true,
+            Access::Answer(status) | Access::AnswerUnlessIsolated(status) => call::is_error(status),
+            Access::Nothing | Access::Some(..) | Access::AtPeer(_) => true,
         };
         self.0.is_empty() || self.0.iter().any(refuses)
+    }
+
+    /// Whether an isolated proxy refuses the calls that a route answers.
+    pub(super) fn is_closed_if_isolated(&self) -> bool {
+        self.0.iter().any(|part| matches!(part.access, Access::AnswerUnlessIsolated(_)))
     }
 
     /// Whether a gateway has lost a route that `former` has.

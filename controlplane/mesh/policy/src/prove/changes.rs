@@ -91,13 +91,16 @@ pub fn access_changes(
     count_max: usize,
 ) -> Vec<AccessChange> {
     let (views, mut all) = ([before, after].map(StateView::untracked), Vec::<AccessChange>::new());
-    for (position, ignored) in grants::variants(&views).into_iter().enumerate() {
-        let found = compare(Comparison::new(&views, default, &shows, &ignored), count_max);
+    let variants = grants::variants(&views);
+    let mut after_grants = Comparison::new(&views, default, &shows, &variants[0]);
+    for (position, ignored) in variants.iter().enumerate() {
+        let found = compare(Comparison::new(&views, default, &shows, ignored), count_max);
         // The direct and the routed change of a port are true only together.
         for of_port in found.chunk_by(|one, next| one.is_about(next) && one.port == next.port) {
             if !of_port.iter().all(|new| all.iter().any(|known| known.covers(new))) {
-                let new = of_port.iter().filter(|new| !all.contains(new));
-                all.extend(Vec::from_iter(new.map(|new| AccessChange { while_granted: position > 0, ..new.clone() })));
+                for new in Vec::from_iter(of_port.iter().filter(|new| !all.contains(new))) {
+                    all.push(AccessChange { while_granted: position > 0 && !after_grants.has(new), ..new.clone() });
+                }
             }
         }
     }
@@ -199,6 +202,12 @@ impl<'a> Comparison<'a> {
             }
         }
         callers
+    }
+
+    /// Whether these states also have this change, even if they list its caller only as `*`.
+    fn has(&mut self, change: &AccessChange) -> bool {
+        let own = self.of_caller(&change.from, &change.to, matches!(change.way, Way::Routed(_)));
+        own.iter().any(|it| it.is_about(change) && it.way == change.way && it.was == change.was && it.is == change.is)
     }
 
     /// The changes for one pair of services. They name ports only if these differ.

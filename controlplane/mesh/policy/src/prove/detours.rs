@@ -137,9 +137,10 @@ impl Comparison<'_> {
         let tried = after.access(call, &former, self.shows, budget);
         // A new route of a gateway takes requests that another service has got so far.
         let is_gateway = former.iter().chain(&tables).any(|table| table.listener.is_some());
+        let closes = is.is_closed_if_isolated() && !tried.is_closed_if_isolated();
         let is_worse = match is_gateway {
             true => is.may_refuse() || is.lacks_route_of(&was),
-            false => is.may_refuse() && was.may_allow(),
+            false => (is.may_refuse() || closes) && was.may_allow(),
         };
         let (from, to) = (call.from.clone(), &call.to);
         (is_worse && is != tried).then(|| match (self.shows)(to) {

@@ -11,7 +11,7 @@ use weft_mesh::request::Request;
 use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, Grant, Protocol};
 use weft_model::discovery_chain::Target;
-use weft_model::intention::{Action, DefaultPolicy};
+use weft_model::intention::{Action, DefaultPolicy, Rule};
 use weft_model::names::WILDCARD;
 use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
@@ -98,15 +98,20 @@ impl<'a> Routed<'a> {
         Inputs { tables, of_peers, services }
     }
 
-    /// Whether an isolated sidecar may refuse all requests of a table. Such a sidecar can register at any time. A service
-    /// that is not among the [`Inputs`] counts as denied.
-    pub(super) fn is_closed_if_isolated(&self, Call { from, to, .. }: &Call, table: &Table) -> bool {
-        let is_input = |service: &ServiceName| {
-            service == to || table.outcomes(&from.service, to).any(|outcome| outcome.service() == Some(service))
+    /// Whether an isolated sidecar refuses all requests of a table. Such a sidecar can register at any time. A service that
+    /// is not `known` counts as denied.
+    pub(super) fn is_closed_if_isolated(
+        &self,
+        from: &Caller,
+        table: &Table,
+        known: &dyn Fn(&ServiceName) -> bool,
+    ) -> bool {
+        let denies = |guard: &Guard| match guard.applying(from).first() {
+            Some(intention) => intention.rule == Rule::Action(Action::Deny),
+            None => guard.default == DefaultPolicy::Deny,
         };
-        let is_hidden = |target: &Target| {
-            let action = || self.calls.guard(&target.service).ruling(from, &[&target.port]).action;
-            can_be_hidden(&from.service, target) && (!is_input(&target.service) || action() == Some(Action::Deny))
+        let is_hidden = |target @ Target { service, .. }: &Target| {
+            can_be_hidden(&from.service, target) && (!known(service) || denies(&self.calls.guard(service)))
         };
         from.peer.is_empty() && table.listener.is_none() && closed_service(&table.routing, &is_hidden).is_some()
     }
@@ -133,11 +138,17 @@ impl<'a> Routed<'a> {
             let example = text::call(example.as_ref());
             Ok(Found::Doubt(format!("calls of {caller} for {}, such as {example}, {what}", call.to)))
         };
+        // A proof is repeated only after a change of its inputs, so it relies on no other service.
+        let is_input = |service: &ServiceName| {
+            *service == call.to || end.table.outcomes(&caller.service, &call.to).any(|it| it.service() == Some(service))
+        };
         let target = match end.outcome() {
             Outcome::Answer(status) if action == Action::Deny && call::is_error(status) => {
                 return doubt(format!("get status {status} from the route {}", end.route().name));
             }
-            Outcome::Answer(_) if action == Action::Deny && self.is_closed_if_isolated(call, &end.table) => {
+            Outcome::Answer(_)
+                if action == Action::Deny && self.is_closed_if_isolated(caller, &end.table, &is_input) =>
+            {
                 return doubt(format!("get status {REFUSED} from an isolated proxy"));
             }
             Outcome::Answer(_) => return Ok(Found::NoExample),

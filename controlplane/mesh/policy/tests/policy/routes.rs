@@ -24,7 +24,11 @@ fn a_change_after_the_end_of_a_grant_hides_none_before_it() {
     let before = with(&shop(), [grant, permit("v2", "cron", json!({"PathPrefix": "/x"}))]);
     let found = of_cron(&before);
     assert_eq!(found.len(), 2, "{found:?}");
-    assert!(found[0].contains("routed: nothing => allow") && found[1].contains("granted: everything => allow"));
+    assert!(found[0].contains("routed: nothing => allow") && found[1].contains("routed granted: everything => allow"));
+
+    let open = with(&before, [redirect(), allow("v2", "*")]);
+    let found = lines(&open, &with(&open, [allow("v2", "web")]));
+    assert!(found.contains(&"cron -> api routed: everything => nothing".to_owned()), "no grant decides: {found:?}");
 
     let with_port = |state: &State, name, port: u16| {
         let ports = json!([{"Name": "main", "Port": port, "Default": true}, {"Name": "side", "Port": port + 1}]);
@@ -38,19 +42,31 @@ fn a_change_after_the_end_of_a_grant_hides_none_before_it() {
 
 #[test]
 fn a_plan_tells_that_an_isolated_proxy_refuses_what_a_route_answers() {
-    let after_denial = |to: &str| {
-        let routes = json!([{"Match": {"HTTP": {"PathExact": "/"}}, "Respond": {"Status": 200}}]);
+    let after_denial = |to: &str, first: Option<Value>| {
+        let answer = json!({"Match": {"HTTP": {"PathExact": "/"}}, "Respond": {"Status": 200}});
+        let routes = Vec::from_iter(first.into_iter().chain([answer]));
         let router = json!({"Kind": "service-router", "Name": to, "Routes": routes});
-        let before = with(&shop(), [router, allow(to, "default/web")]);
+        let before = with(&shop(), [router, allow(to, "default/web"), allow("b/v2", "default/web")]);
         let all = lines(&before, &with(&before, [allow(to, "default/v2")]));
         let routed = all.into_iter().find(|line| line.starts_with(&format!("web -> {to} routed"))).unwrap();
         assert_eq!(routed.matches("status 200").count(), 2, "{routed}");
         routed
     };
-    let (foreign, own) = (after_denial("b/db"), after_denial("db"));
+    let (foreign, own) = (after_denial("b/db", None), after_denial("db", None));
     let (was, is) = foreign.split_once(" => ").unwrap();
     assert!(!was.contains("403") && is.contains("status 200, or 403 from an isolated proxy"), "{foreign}");
-    assert!(!own.contains("403"), "{own}");
+    let of_other = json!({"Match": {"HTTP": {"Callers": ["x"]}}, "Destination": {"Service": "v2"}});
+    let with_open_target = after_denial("b/db", Some(of_other));
+    assert!(!own.contains("403") && !with_open_target.contains("403"), "{own}, {with_open_target}");
+}
+
+#[test]
+fn a_trial_starts_if_an_isolated_proxy_refuses_the_former_and_the_new_answer() {
+    let answering = |status: u16| {
+        let routes = json!([{"Match": {"HTTP": {"PathPrefix": "/"}}, "Respond": {"Status": status}}]);
+        with(&shop(), [json!({"Kind": "service-router", "Name": "b/db", "Routes": routes})])
+    };
+    assert_eq!(trial::unjudged((&answering(200), &answering(204)), Deny, &|_| true), [""; 0]);
 }
 
 #[test]
