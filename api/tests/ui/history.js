@@ -52,7 +52,7 @@ export function history(agent) {
         await press(tab, 'Review the rollback');
         await shows(tab, `was changed again in revision ${later}`);
         await press(tab, 'Overwrite the later changes');
-        await shows(tab, 'The change concerns 0 proxies');
+        await shows(tab, 'till may call ledger: now nothing; afterwards everything', 'The change concerns 0 proxies');
         await assertAccessible(tab);
         assert.equal((await agent.get(exact)).Action, 'deny');
         await press(tab, 'Roll back');

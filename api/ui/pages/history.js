@@ -104,6 +104,14 @@ function rollBack(index, overwrites) {
   });
 }
 
+/** The calls that a change of access is about. */
+function calls({ From, Peer, To, Port, RoutedTo, WithoutTLS, WhileGranted }) {
+  const caller = WithoutTLS ? 'Clients without a certificate' : Peer ? `${From} of the peer ${Peer}` : From;
+  const port = Port === undefined ? '' : Port ? `on the port ${Port}` : 'on the default port';
+  const routed = RoutedTo && (RoutedTo.length ? `routed to ${RoutedTo.join(', ')}` : 'by its routes');
+  return [`${caller} may call ${To}`, port, routed, WhileGranted && 'while a grant lasts'].filter(Boolean).join(', ');
+}
+
 function plan({ Changes, Access, Proxies: { Changed, Reconnecting, Services } }) {
   if (!Changes.length) return html`<p>Nothing changes: the revision is undone already.</p>`;
   const proxies = (amount) => count(amount, 'proxy', 'proxies');
@@ -112,7 +120,7 @@ function plan({ Changes, Access, Proxies: { Changed, Reconnecting, Services } })
   const warnings = [...closing, ...Services.flatMap((service) => service.Notices)];
   return html`
     ${Changes.map((change) => html`<h3>${objectName(change)}</h3>${changeDiff(change)}`)}
-    ${Access.map(({ From, To, Was, Is }) => html`<p>${From} may call ${To}: now ${Was}; afterwards ${Is}.</p>`)}
+    ${Access.map((row) => html`<p>${calls(row)}: now ${row.Was}; afterwards ${row.Is}.</p>`)}
     <p>The change concerns ${proxies(Changed)}${services.length ? html` of ${some(services)}` : nothing}.</p>
     ${warnings.map((warning) => note('degraded', html`<p>${warning}</p>`))}`;
 }

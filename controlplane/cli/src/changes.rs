@@ -131,14 +131,12 @@ pub(crate) fn plan_of_policy(plan: &Plan) -> String {
     text(&lines)
 }
 
-/// The caller whose access changes.
-pub(crate) fn caller(row: &AccessRow) -> String {
-    labels::caller(Some(&row.from), Some(row.peer.as_str()).filter(|peer| !peer.is_empty()))
-}
-
-/// A line for a pair of services whose access changes, and below it a line for each example.
-fn access(row: &AccessRow) -> Vec<String> {
-    let from = if row.without_tls { "clients without a certificate".to_owned() } else { caller(row) };
+/// The calls that a change of access is about.
+pub(crate) fn calls(row: &AccessRow) -> String {
+    let from = match row.without_tls {
+        true => "clients without a certificate".to_owned(),
+        false => labels::caller(Some(&row.from), Some(row.peer.as_str()).filter(|peer| !peer.is_empty())),
+    };
     let port =
         row.port.as_ref().map(|port| if port.is_empty() { ", default port".into() } else { format!(", port {port}") });
     let routed = row.routed_to.as_ref().map(|all| match all.is_empty() {
@@ -147,7 +145,12 @@ fn access(row: &AccessRow) -> Vec<String> {
     });
     let time = row.while_granted.then(|| ", while a grant lasts".to_owned());
     let to = [Some(row.to.to_string()), port, routed, time].into_iter().flatten().collect::<String>();
-    let mut lines = vec![format!("Access: {from} -> {to}   was: {}   is: {}", row.was, row.is)];
+    format!("{from} -> {to}")
+}
+
+/// A line for a pair of services whose access changes, and below it a line for each example.
+fn access(row: &AccessRow) -> Vec<String> {
+    let mut lines = vec![format!("Access: {}   was: {}   is: {}", calls(row), row.was, row.is)];
     for (text, words) in [
         (&row.newly_allowed, "newly allowed, for example"),
         (&row.newly_refused, "newly refused, for example"),

@@ -126,7 +126,7 @@ impl Effect {
 
     fn describe(&self) -> String {
         match self.access() {
-            Some(access) => format!("the access {} -> {} is: {}", changes::caller(&access), access.to, access.is),
+            Some(access) => format!("the access {} is: {}", changes::calls(&access), access.is),
             None if self.field == "HasMoreAccess" => "more pairs of services change than a plan shows".to_owned(),
             None => format!("the warning {}", self.value),
         }
