@@ -240,7 +240,12 @@ pub fn check(view: &StateView<'_>, source: &ServiceName, destination: &ServiceNa
 /// Whether the intentions allow at least some calls.
 #[must_use]
 pub fn may_call(view: &StateView<'_>, default: DefaultPolicy, from: &ServiceName, to: &ServiceName) -> bool {
-    match applying(&view.enforced_intentions_to(to), from).first().map(|intention| &intention.rule) {
+    allows_some(&view.enforced_intentions_to(to), default, from)
+}
+
+/// Like [`may_call`], for the intentions of one destination, sorted by precedence.
+pub(crate) fn allows_some(intentions: &[Intention], default: DefaultPolicy, from: &ServiceName) -> bool {
+    match applying(intentions, from).first().map(|intention| &intention.rule) {
         Some(rule) => *rule != Rule::Action(Action::Deny),
         None => default == DefaultPolicy::Allow,
     }

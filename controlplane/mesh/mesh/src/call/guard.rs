@@ -172,6 +172,12 @@ impl Guard {
         if self.accepts(caller) { authz::applying(self.intentions(&caller.peer), &caller.service) } else { Vec::new() }
     }
 
+    /// Whether the intentions allow at least some calls of a service of this mesh.
+    #[must_use]
+    pub fn allows_some(&self, from: &ServiceName) -> bool {
+        authz::allows_some(self.intentions(""), self.default, from)
+    }
+
     /// Whether all sidecars allow a call on a port; `None` is a connection.
     #[must_use]
     pub fn allows(&self, caller: &Caller, port: &str, request: Option<&Request>) -> bool {

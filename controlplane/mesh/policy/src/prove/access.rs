@@ -80,9 +80,8 @@ impl Routed<'_> {
         budget: &mut Budget,
     ) -> RoutedAccess {
         let mut parts: Vec<Part> = Vec::new();
-        for end in self.calls.ends(call, tables) {
-            let is_closed_if_isolated = || self.is_closed_if_isolated(&call.from, &end.table, &|_| true);
-            parts.extend(parts_of(&end, &is_closed_if_isolated, shows, budget));
+        for (end, is_closed_if_isolated) in self.ends(call, tables) {
+            parts.extend(parts_of(&end, is_closed_if_isolated, shows, budget));
         }
         let first = parts.first().map(|part| part.access.clone());
         if parts.iter().all(|part| Some(&part.access) == first.as_ref() && part.edits.is_empty()) {
@@ -100,13 +99,13 @@ impl Routed<'_> {
 
 fn parts_of(
     end: &End,
-    is_closed_if_isolated: &dyn Fn() -> bool,
+    is_closed_if_isolated: bool,
     shows: &dyn Fn(&ServiceName) -> bool,
     budget: &mut Budget,
 ) -> Vec<Part> {
     let part = |target, edits, access| Part { conditions: end.conditions(), target, edits, access };
     let (target, forward, leg) = match end.outcome() {
-        Outcome::Answer(status) if status != REFUSED && is_closed_if_isolated() => {
+        Outcome::Answer(status) if is_closed_if_isolated => {
             return vec![part(String::new(), String::new(), Access::AnswerUnlessIsolated(status))];
         }
         Outcome::Answer(status) => return vec![part(String::new(), String::new(), Access::Answer(status))],

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use weft_mesh::authz::space::{self, Budget, Policy, Unknown};
-use weft_mesh::call::{Basis, Call, Caller, End, Table};
+use weft_mesh::call::{Basis, Call, Caller, End, Outcome, Table};
 use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, Grant, Kind};
 use weft_model::intention::{Action, DefaultPolicy};
@@ -92,14 +92,16 @@ pub fn access_changes(
 ) -> Vec<AccessChange> {
     let (views, mut all) = ([before, after].map(StateView::untracked), Vec::<AccessChange>::new());
     let variants = grants::variants(&views);
-    let mut after_grants = Comparison::new(&views, default, &shows, &variants[0]);
+    let mut after_grants = None;
     for (position, ignored) in variants.iter().enumerate() {
         let found = compare(Comparison::new(&views, default, &shows, ignored), count_max);
         // The direct and the routed change of a port are true only together.
         for of_port in found.chunk_by(|one, next| one.is_about(next) && one.port == next.port) {
             if !of_port.iter().all(|new| all.iter().any(|known| known.covers(new))) {
                 for new in Vec::from_iter(of_port.iter().filter(|new| !all.contains(new))) {
-                    all.push(AccessChange { while_granted: position > 0 && !after_grants.has(new), ..new.clone() });
+                    let compared = || Comparison::new(&views, default, &shows, &variants[0]);
+                    let while_granted = position > 0 && !after_grants.get_or_insert_with(compared).has(new);
+                    all.push(AccessChange { while_granted, ..new.clone() });
                 }
             }
         }
@@ -198,7 +200,7 @@ impl<'a> Comparison<'a> {
         if is_routed {
             let [was, is] = self.states.each_ref().map(|state| state.inputs(&WILDCARD.into(), to));
             if was != is {
-                callers.extend(&was.all_callers() | &is.all_callers());
+                callers.extend(was.compared_callers(&is));
             }
         }
         callers
@@ -270,11 +272,15 @@ impl<'a> Comparison<'a> {
     /// Tries the examples of the ends of both states in both states. Unlike the search between two intentions, this
     /// can miss an example.
     fn examples(&mut self, call: &Call, tables: &[Vec<Rc<Table>>; 2]) -> Examples {
-        let mut candidates = Vec::new();
+        let (mut candidates, mut answered) = (Vec::new(), Vec::new());
         for (state, tables) in self.states.iter().zip(tables) {
             let readable =
                 state.calls.ends(call, tables).into_iter().filter(|end| end.service().is_none_or(self.shows));
             for end in readable.take(SEARCHED_MAX) {
+                if end.table.is_http && matches!(end.outcome(), Outcome::Answer(_)) {
+                    answered.extend(state.request(call, &end, &mut self.budget)?.map(Some));
+                    continue;
+                }
                 for action in [Action::Allow, Action::Deny] {
                     let found = state.find((call, &end), action, &Calls::default(), &mut self.budget)?;
                     if let Found::Example(example) = found {
@@ -284,9 +290,12 @@ impl<'a> Comparison<'a> {
             }
         }
         Ok([Action::Allow, Action::Deny].map(|action| {
-            let example = candidates.iter().map(Option::as_ref).find(|request| {
-                let [was, is] = [0, 1].map(|at| self.states[at].actions(call, &tables[at], *request));
-                is.contains(&action) && !was.contains(&action)
+            let example = candidates.iter().chain(&answered).map(Option::as_ref).find(|request| {
+                [false, true].into_iter().any(|is_isolated| {
+                    let [was, is] =
+                        [0, 1].map(|at| self.states[at].actions((call, is_isolated), &tables[at], *request));
+                    is.contains(&action) && !was.contains(&action)
+                })
             });
             example.map(text::call)
         }))

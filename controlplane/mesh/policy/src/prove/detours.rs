@@ -113,7 +113,7 @@ fn rerouted(mut comparison: Comparison<'_>) -> Vec<String> {
         if was.has_routes_of(&is) {
             continue;
         }
-        for caller in was.all_callers().union(&is.all_callers()) {
+        for caller in was.compared_callers(&is) {
             for port in comparison.ports(&to) {
                 let call = caller.calling(&to, &port);
                 texts.extend(comparison.rerouted(&call));

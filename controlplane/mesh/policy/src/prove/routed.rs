@@ -1,17 +1,20 @@
 //! The decisions about calls at the services to which routes lead them.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::slice;
 
 use weft_mesh::authz::Expr;
 use weft_mesh::authz::space::{self, Budget, Unknown};
 use weft_mesh::call::{self, Basis, Call, CallView, Caller, End, Guard, Outcome, Router, Table};
 use weft_mesh::plan::{REFUSED, can_be_hidden, closed_service};
 use weft_mesh::request::Request;
+use weft_mesh::routing::{self, Route};
 use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, Grant, Protocol};
 use weft_model::discovery_chain::Target;
-use weft_model::intention::{Action, DefaultPolicy, Rule};
+use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::names::WILDCARD;
 use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
@@ -39,6 +42,8 @@ pub(super) struct Inputs {
     of_peers: BTreeMap<String, Vec<Rc<Table>>>,
     /// The service of the name, and all targets in this mesh.
     pub(super) services: BTreeMap<ServiceName, (Rc<Guard>, BTreeSet<Opening>)>,
+    /// The targets that no call reaches, if their rules decide whether an isolated sidecar refuses what a route answers.
+    unreached: BTreeMap<ServiceName, Rc<Guard>>,
 }
 
 /// The result of a search among the calls that take one end.
@@ -93,27 +98,49 @@ impl<'a> Routed<'a> {
             peers.map(|peer| (peer.clone(), of_peer(peer).unwrap_or_default())).collect_ordered();
         let outcomes = of_peers.values().flatten().flat_map(|table| table.outcomes(from, to));
         services.extend(outcomes.filter_map(Outcome::service));
+        let any = ServiceName::from(WILDCARD);
+        let can_close = |table: &&Rc<Table>| {
+            let answers = |route: &Route| !matches!(&route.action, routing::Action::Forward(to) if to.fault.is_none());
+            table.listener.is_none()
+                && closed_service(&table.routing, &|target| can_be_hidden(&any, target)).is_some()
+                && table.routing.routes.iter().any(answers)
+        };
+        let targets = tables.values().flatten().flatten().filter(can_close).flat_map(|it| it.routing.targets.keys());
+        let unreached = targets.map(|target| &target.service).filter(|name| !services.contains(name));
+        let unreached = unreached.map(|name| (name.clone(), self.calls.guard(name))).collect_ordered();
         let rules = |name| (self.calls.guard(name), self.openings(name));
         let services = services.into_iter().map(|name| (name.clone(), rules(name))).collect_ordered();
-        Inputs { tables, of_peers, services }
+        Inputs { tables, of_peers, services, unreached }
     }
 
     /// Whether an isolated sidecar refuses all requests of a table. Such a sidecar can register at any time. A service that
     /// is not `known` counts as denied.
-    pub(super) fn is_closed_if_isolated(
-        &self,
-        from: &Caller,
-        table: &Table,
-        known: &dyn Fn(&ServiceName) -> bool,
-    ) -> bool {
-        let denies = |guard: &Guard| match guard.applying(from).first() {
-            Some(intention) => intention.rule == Rule::Action(Action::Deny),
-            None => guard.default == DefaultPolicy::Deny,
-        };
+    fn is_closed_if_isolated(&self, from: &Caller, table: &Table, known: &dyn Fn(&ServiceName) -> bool) -> bool {
         let is_hidden = |target @ Target { service, .. }: &Target| {
-            can_be_hidden(&from.service, target) && (!known(service) || denies(&self.calls.guard(service)))
+            can_be_hidden(&from.service, target)
+                && !(known(service) && self.calls.guard(service).allows_some(&from.service))
         };
         from.peer.is_empty() && table.listener.is_none() && closed_service(&table.routing, &is_hidden).is_some()
+    }
+
+    /// The ends of a call, each with whether it is an answer that an isolated sidecar replaces with a refusal.
+    pub(super) fn ends(&self, call: &Call, tables: &[Rc<Table>]) -> Vec<(End, bool)> {
+        let mut all = Vec::new();
+        for table in tables {
+            let is_closed = LazyCell::new(|| self.is_closed_if_isolated(&call.from, table, &|_| true));
+            all.extend(self.calls.ends(call, slice::from_ref(table)).into_iter().map(|end| {
+                let is_replaced = matches!(end.outcome(), Outcome::Answer(status) if status != REFUSED) && *is_closed;
+                (end, is_replaced)
+            }));
+        }
+        all
+    }
+
+    /// A request that takes an end.
+    pub(super) fn request(&self, call: &Call, end: &End, budget: &mut Budget) -> Result<Option<Request>, Unknown> {
+        let guard_paths = self.calls.guard(&call.to).guard_paths;
+        let found = space::request(&conditions::sent(end), Action::Deny, guard_paths, budget)?;
+        Ok(found.map(|request| conditions::completed(end, request)))
     }
 
     /// Finds a call among `calls` that takes an end, and for which the target decides on `action`. An error of the
@@ -207,10 +234,18 @@ impl<'a> Routed<'a> {
     }
 
     /// The actions that a call can get from the targets of its tables; `None` is a TCP connection.
-    pub(super) fn actions(&self, call: &Call, tables: &[Rc<Table>], request: Option<&Request>) -> Vec<Action> {
-        let mut ends = self.calls.ends(call, tables);
-        ends.retain(|end| request.is_none_or(|request| !end.table.is_http || end.takes(request)));
-        ends.iter().flat_map(|end| end.actions(request)).collect()
+    pub(super) fn actions(
+        &self,
+        (call, is_isolated): (&Call, bool),
+        tables: &[Rc<Table>],
+        request: Option<&Request>,
+    ) -> Vec<Action> {
+        let mut ends = self.ends(call, tables);
+        ends.retain(|(end, _)| request.is_none_or(|request| !end.table.is_http || end.takes(request)));
+        let actions = |(end, is_replaced): &(End, bool)| {
+            if is_isolated && *is_replaced { vec![Action::Deny] } else { end.actions(request) }
+        };
+        ends.iter().flat_map(actions).collect()
     }
 }
 
@@ -232,6 +267,14 @@ impl Inputs {
         let of_rules = self.services.values().flat_map(|(guard, _)| guard.callers());
         let at_peers = of_rules.filter(|caller| self.of_peers.contains_key(&caller.peer));
         self.callers().iter().map(Caller::own).chain(at_peers).collect_ordered()
+    }
+
+    /// The callers for which two states are compared: [all](Self::all_callers) of both, and those that the rules of the
+    /// unreached targets distinguish.
+    pub(super) fn compared_callers(&self, other: &Self) -> BTreeSet<Caller> {
+        let guards = self.unreached.values().chain(other.unreached.values());
+        let local = guards.flat_map(|guard| guard.callers()).filter(|caller| caller.peer.is_empty());
+        local.chain(self.all_callers()).chain(other.all_callers()).collect_ordered()
     }
 
     pub(super) fn has_routes_of(&self, other: &Self) -> bool {

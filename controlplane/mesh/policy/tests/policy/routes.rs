@@ -61,6 +61,50 @@ fn a_plan_tells_that_an_isolated_proxy_refuses_what_a_route_answers() {
 }
 
 #[test]
+fn a_plan_has_an_example_of_each_answer_that_becomes_a_refusal() {
+    let answering = |status: u16| {
+        let answer = json!({"Match": {"HTTP": {"PathPrefix": "/"}}, "Respond": {"Status": status}});
+        let unreached = json!({"Match": {"HTTP": {"Callers": ["x"]}}, "Destination": {"Service": "b/v2"}});
+        json!({"Kind": "service-router", "Name": "b/db", "Routes": [answer, unreached]})
+    };
+    let (plain, both) = ("status 200", "status 200, or 403 from an isolated proxy");
+    let open = with(&shop(), [answering(200), allow("b/v2", "default/web")]);
+    let denial =
+        json!({"Kind": "service-intentions", "Name": "b/v2", "Sources": [{"Name": "default/web", "Action": "deny"}]});
+    let closed = with(&open, [denial]);
+    for (before, write, was, is) in [
+        (&open, allow("b/v2", "default/v2"), plain, both),
+        (&open, answering(503), plain, "status 503"),
+        (&closed, answering(503), both, "status 503, or 403 from an isolated proxy"),
+    ] {
+        let all = access_changes((before, &with(before, [write])), Deny, |_| true, 100);
+        let change = all.iter().find(|it| it.from.service == "web" && it.to == "b/db");
+        let change = change.unwrap_or_else(|| panic!("{all:?}"));
+        assert_eq!((&*change.was, &*change.is), (was, is));
+        assert_eq!(change.examples, Ok([None, Some("GET /".to_owned())]), "{is}");
+    }
+}
+
+#[test]
+fn a_trial_is_refused_if_only_the_new_routes_make_an_isolated_proxy_refuse_an_answer() {
+    let answer = json!({"Match": {"HTTP": {"PathPrefix": "/"}}, "Respond": {"Status": 200}});
+    let of_other = |to: &str| json!({"Match": {"HTTP": {"Callers": ["x"]}}, "Destination": {"Service": to}});
+    let routed = |routes: Value| {
+        with(
+            &shop(),
+            [json!({"Kind": "service-router", "Name": "b/db", "Routes": routes}), allow("b/v2", "default/web")],
+        )
+    };
+    for (former, caller) in
+        [(json!([of_other("v2"), answer]), "any other service"), (json!([answer, of_other("b/v2")]), "web")]
+    {
+        let reasons = trial::unjudged((&routed(former), &routed(json!([answer]))), Deny, &|_| true);
+        let expected = format!("{caller} for b/db, which allow status 200, or 403 from an isolated proxy");
+        assert!(reasons.iter().any(|reason| reason.ends_with(&expected)), "{reasons:?}");
+    }
+}
+
+#[test]
 fn a_trial_starts_if_an_isolated_proxy_refuses_the_former_and_the_new_answer() {
     let answering = |status: u16| {
         let routes = json!([{"Match": {"HTTP": {"PathPrefix": "/"}}, "Respond": {"Status": status}}]);
