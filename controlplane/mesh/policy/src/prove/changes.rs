@@ -200,7 +200,7 @@ impl<'a> Comparison<'a> {
         if is_routed {
             let [was, is] = self.states.each_ref().map(|state| state.inputs(&WILDCARD.into(), to));
             if was != is {
-                callers.extend(was.compared_callers(&is));
+                callers.extend(was.compared_callers(&is, self.shows));
             }
         }
         callers

@@ -113,10 +113,11 @@ fn rerouted(mut comparison: Comparison<'_>) -> Vec<String> {
         if was.has_routes_of(&is) {
             continue;
         }
-        for caller in was.compared_callers(&is) {
+        let shown = was.compared_callers(&is, comparison.shows);
+        for caller in was.compared_callers(&is, &|_| true) {
             for port in comparison.ports(&to) {
                 let call = caller.calling(&to, &port);
-                texts.extend(comparison.rerouted(&call));
+                texts.extend(comparison.rerouted(&call, shown.contains(&caller)));
             }
         }
     }
@@ -125,7 +126,7 @@ fn rerouted(mut comparison: Comparison<'_>) -> Vec<String> {
 }
 
 impl Comparison<'_> {
-    fn rerouted(&mut self, call: &Call) -> Option<String> {
+    fn rerouted(&mut self, call: &Call, shows_caller: bool) -> Option<String> {
         let [former, tables] = self.tables(call);
         if former == tables {
             return None;
@@ -143,7 +144,7 @@ impl Comparison<'_> {
             false => (is.may_refuse() || closes) && was.may_allow(),
         };
         let (from, to) = (call.from.clone(), &call.to);
-        (is_worse && is != tried).then(|| match (self.shows)(to) {
+        (is_worse && is != tried).then(|| match shows_caller && (self.shows)(to) {
             true => format!("a trial cannot judge the new routes of {from} for {to}, which allow {is}"),
             false => "a trial cannot judge the new routes for a service that the token may not read".to_owned(),
         })

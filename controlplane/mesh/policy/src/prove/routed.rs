@@ -15,7 +15,7 @@ use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, Grant, Protocol};
 use weft_model::discovery_chain::Target;
 use weft_model::intention::{Action, DefaultPolicy};
-use weft_model::names::WILDCARD;
+use weft_model::names::{ALL, WILDCARD};
 use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
 
@@ -251,30 +251,30 @@ impl<'a> Routed<'a> {
 
 impl Inputs {
     /// The callers that the routes and the intentions of their targets distinguish, with `*` for all others.
-    pub(super) fn callers(&self) -> BTreeSet<ServiceName> {
-        let of_rules = self.services.values().flat_map(|(guard, _)| guard.callers());
+    pub(super) fn all_callers(&self) -> BTreeSet<Caller> {
+        self.callers(false, &|_| true)
+    }
+
+    /// The callers for which two states are compared. The intentions of a target name a caller only if the reader may see
+    /// those of the target or of the caller.
+    pub(super) fn compared_callers(&self, other: &Self, shows: &dyn Fn(&ServiceName) -> bool) -> BTreeSet<Caller> {
+        &self.callers(true, shows) | &other.callers(true, shows)
+    }
+
+    fn callers(&self, with_unreached: bool, shows: &dyn Fn(&ServiceName) -> bool) -> BTreeSet<Caller> {
         let routes = self.tables.values().flatten().flatten().flat_map(|table| &table.routing.routes);
         let of_routes = routes.flat_map(|route| &route.callers).chain(self.tables.keys().map(|(from, _)| from));
-        of_rules
-            .filter(|caller| caller.peer.is_empty())
-            .map(|caller| caller.service)
-            .chain(of_routes.cloned())
-            .collect_ordered()
-    }
-
-    /// Like [`Self::callers`], with those at the peers to which the name is exported.
-    pub(super) fn all_callers(&self) -> BTreeSet<Caller> {
-        let of_rules = self.services.values().flat_map(|(guard, _)| guard.callers());
-        let at_peers = of_rules.filter(|caller| self.of_peers.contains_key(&caller.peer));
-        self.callers().iter().map(Caller::own).chain(at_peers).collect_ordered()
-    }
-
-    /// The callers for which two states are compared: [all](Self::all_callers) of both, and those that the rules of the
-    /// unreached targets distinguish.
-    pub(super) fn compared_callers(&self, other: &Self) -> BTreeSet<Caller> {
-        let guards = self.unreached.values().chain(other.unreached.values());
-        let local = guards.flat_map(|guard| guard.callers()).filter(|caller| caller.peer.is_empty());
-        local.chain(self.all_callers()).chain(other.all_callers()).collect_ordered()
+        let mut all: BTreeSet<_> = of_routes.map(Caller::own).collect_ordered();
+        let unreached = self.unreached.values().filter(|_| with_unreached);
+        for guard in self.services.values().map(|(guard, _)| guard).chain(unreached) {
+            let is_readable = shows(&guard.service);
+            let is_shown = |Caller { peer, service }: &Caller| {
+                is_readable || *service == WILDCARD || *service == ALL || (peer.is_empty() && shows(service))
+            };
+            let can_call = |caller: &Caller| caller.peer.is_empty() || self.of_peers.contains_key(&caller.peer);
+            all.extend(guard.callers().filter(can_call).filter(is_shown));
+        }
+        all
     }
 
     pub(super) fn has_routes_of(&self, other: &Self) -> bool {

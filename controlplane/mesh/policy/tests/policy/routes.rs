@@ -8,7 +8,7 @@ use weft_model::config_entry::{ConfigEntry, Invariant};
 use weft_model::feature::ROUTE_PROOFS;
 use weft_model::intention::DefaultPolicy::Deny;
 use weft_model::registration::ServiceDefinition;
-use weft_model::{ApplyError, Command, Envelope, RequestId, Timestamp};
+use weft_model::{ApplyError, Command, Envelope, RequestId, ServiceName, Timestamp};
 use weft_policy::explain::{Question, answer};
 use weft_policy::prove::{Proof, Way, access_changes, breaches, prove_with_sidecars, unknown_names};
 use weft_policy::{lint, trial};
@@ -101,6 +101,19 @@ fn a_trial_is_refused_if_only_the_new_routes_make_an_isolated_proxy_refuse_an_an
         let reasons = trial::unjudged((&routed(former), &routed(json!([answer]))), Deny, &|_| true);
         let expected = format!("{caller} for b/db, which allow status 200, or 403 from an isolated proxy");
         assert!(reasons.iter().any(|reason| reason.ends_with(&expected)), "{reasons:?}");
+    }
+}
+
+#[test]
+fn plans_and_trials_name_no_caller_from_the_unreadable_intentions_of_a_target() {
+    let before = with(&shop(), [allow("api", "*"), permit("v2", "secret", json!({"PathPrefix": "/x"}))]);
+    let after = with(&before, [redirect()]);
+    for (readable, is_named) in [(&["api"][..], false), (&["api", "v2"], true), (&["api", "secret"], true)] {
+        let shows = |name: &ServiceName| readable.contains(&name.as_str());
+        let plan = format!("{:?}", access_changes((&before, &after), Deny, shows, 100));
+        assert!(plan.contains("nothing") && plan.contains("secret") == is_named, "{readable:?}: {plan}");
+        let reasons = trial::unjudged((&before, &after), Deny, &shows).join("; ");
+        assert!(!reasons.is_empty() && reasons.contains("secret") == is_named, "{readable:?}: {reasons}");
     }
 }
 
