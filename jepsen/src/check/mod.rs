@@ -27,7 +27,7 @@ pub mod watch;
 
 pub use verdict::{Checker, CheckerResult, Finding, Verdict, exit_code, run_checkers};
 
-/// All checkers, in the order of `docs/book/reference/guarantees.md`.
+/// All checkers, in the order of `jepsen/README.md`.
 #[must_use]
 pub fn all() -> Vec<Box<dyn Checker>> {
     vec![

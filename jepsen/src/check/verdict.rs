@@ -34,7 +34,7 @@ pub const INCONCLUSIVE: &str = "inconclusive";
 
 /// A checker reads the record of a test run and decides whether one guarantee of the servers was kept.
 pub trait Checker: Send + Sync {
-    /// The checker's number in `docs/book/reference/guarantees.md` and its subject, e.g. `C1-linearizable`.
+    /// The checker's number in `jepsen/README.md` and its subject, e.g. `C1-linearizable`.
     fn name(&self) -> &'static str;
     /// Whether the test run has anything that this checker can check.
     fn concerns(&self, run: &RunData) -> bool;
