@@ -12,6 +12,7 @@
 mod generated;
 mod links;
 mod markdown;
+mod unchecked;
 
 use std::collections::BTreeSet;
 use std::fmt::Write;

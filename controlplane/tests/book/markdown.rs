@@ -65,6 +65,13 @@ impl Block {
             None => Kind::Shown,
             Some(kind) => kind,
         };
+        if !matches!(kind, Kind::Shown | Kind::File(_)) {
+            for command in text.lines() {
+                if let Some(fault) = crate::unchecked::fault(command) {
+                    return Err(format!("{command}: {fault}"));
+                }
+            }
+        }
         Ok(Self { line, kind, on, text })
     }
 }

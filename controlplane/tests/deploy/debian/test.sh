@@ -130,7 +130,8 @@ install_version() {
     gateway=$(inside pgrep -P "$(pid weft-gateway@ingress)")
     agent=$(pid weft) sidecar=$(inside pgrep -o -f 'connect proxy.*--proxy-id=web')
     inside dpkg --force-confold -i "$1" >/dev/null 2>"$work/dpkg.log"
-    [ "$(pid weft)" != "$agent" ] && is weft ActiveState active
+    [ "$(pid weft)" != "$agent" ]
+    is weft ActiveState active
     until_ok fails inside test -e "/proc/$sidecar"
     until_ok fails inside test -e "/proc/$gateway"
     is weft-proxies ActiveState active

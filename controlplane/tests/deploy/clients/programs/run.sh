@@ -15,7 +15,9 @@ build_suite() {
     [ ! -x "$1/watch.test" ] || return 0
     go=$("$scripts/go.sh" 1.26.10)
     export GOPATH="$WEFT_CACHE/go" GOCACHE="$WEFT_CACHE/go-build" GOFLAGS='-modcacherw -mod=mod' GOTOOLCHAIN=local
-    rm -rf "$1" && mkdir -p "$1" && cd "$1"
+    rm -rf "$1"
+    mkdir -p "$1"
+    cd "$1"
     "$go" mod init suite
     "$go" get -t github.com/hashicorp/consul/api{,/watch}@"$2"
     "$go" test -c -vet=off -o . github.com/hashicorp/consul/api{,/watch}
