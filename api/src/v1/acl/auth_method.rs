@@ -4,6 +4,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use weft_model::GoDuration;
 use weft_model::acl::{AclOp, AuthMethod};
+use weft_model::decode::DefaultPartition;
 use weft_state::StateView;
 
 use super::{check_same, propose, secret};
@@ -28,7 +29,7 @@ struct MethodBody {
     config: Map<String, Value>,
     namespace_rules: Value,
     _namespace: Value,
-    _partition: Value,
+    _partition: DefaultPartition,
     _create_index: Value,
     _modify_index: Value,
 }

@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 use weft_model::acl::{AccessLevel, GlobalResource, NamedResource, Permission};
+use weft_model::decode::DefaultPartition;
 use weft_model::names::namespace;
 
 use crate::answer::{Answer, Outcome};
@@ -20,7 +21,7 @@ struct Question {
     segment: String,
     access: String,
     namespace: String,
-    _partition: Value,
+    _partition: DefaultPartition,
 }
 
 /// Returns whether the token has each of the requested permissions, in the order of the request.

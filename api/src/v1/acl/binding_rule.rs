@@ -6,6 +6,7 @@ use weft_host::access::binding;
 use weft_host::documents::acl::VariablesBody;
 use weft_model::acl::{AclOp, BindingRule};
 use weft_model::catalog::Indexed;
+use weft_model::decode::DefaultPartition;
 use weft_state::StateView;
 
 use super::{check_same, id, propose, written_id};
@@ -28,7 +29,7 @@ struct RuleBody {
     bind_name: String,
     bind_vars: Option<VariablesBody>,
     _namespace: Value,
-    _partition: Value,
+    _partition: DefaultPartition,
     _create_index: Value,
     _modify_index: Value,
 }

@@ -4,6 +4,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use weft_host::documents::catalog::RegisterRequest;
 use weft_model::command::Target;
+use weft_model::decode::DefaultPartition;
 use weft_model::names::namespace;
 use weft_model::registration::Registration;
 use weft_model::{Command, ErrorCode, NodeName};
@@ -26,7 +27,7 @@ struct DeregisterRequest {
     check_id: String,
     _address: String,
     namespace: String,
-    _partition: String,
+    _partition: DefaultPartition,
     _write_request: Option<Value>,
 }
 

@@ -5,6 +5,7 @@ use serde_json::Value;
 use weft_model::catalog::Meta;
 use weft_model::command::{IntentionForm, IntentionKey, IntentionWrite};
 use weft_model::config_entry::{ConfigEntry, ServiceIntentions, Source};
+use weft_model::decode::DefaultPartition;
 use weft_model::intention::{Action, Permission};
 use weft_model::{Command, Faults, ServiceName};
 use weft_state::StateView;
@@ -32,11 +33,11 @@ struct ExactRequest {
     #[serde(rename = "SourceNS")]
     _source_ns: Value,
     _source_name: Value,
-    _source_partition: Value,
+    _source_partition: DefaultPartition,
     #[serde(rename = "DestinationNS")]
     _destination_ns: Value,
     _destination_name: Value,
-    _destination_partition: Value,
+    _destination_partition: DefaultPartition,
     _default_addr: Value,
     _default_port: Value,
     _precedence: Value,

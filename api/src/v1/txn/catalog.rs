@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use weft_host::documents::catalog::{HealthCheck, ServiceBody, check_node_id};
 use weft_model::catalog::{Locality, Meta, Node};
+use weft_model::decode::DefaultPartition;
 use weft_model::txn::CatalogVerb;
 use weft_model::{NodeName, TxnOp};
 
@@ -31,7 +32,7 @@ struct NodeBody {
     meta: Meta,
     modify_index: u64,
     _datacenter: Value,
-    _partition: Value,
+    _partition: DefaultPartition,
     _peer_name: Value,
     locality: Option<Locality>,
     _create_index: Value,

@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use serde::Deserialize;
+use weft_model::decode::DefaultPartition;
 use weft_model::{KvOp, KvVerb, SessionId, TxnOp};
 
 use super::request::{Op, PARSE_FAILED};
@@ -18,7 +19,7 @@ pub(super) struct KvRequest {
     index: u64,
     session: String,
     pub(super) namespace: String,
-    _partition: String,
+    _partition: DefaultPartition,
 }
 
 impl KvRequest {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use weft_model::acl::{Identities, NodeIdentity, ServiceIdentity, TemplatedPolicy};
+use weft_model::decode::DefaultPartition;
 use weft_model::secret::Secret;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -83,7 +84,7 @@ pub struct TokenBody {
     #[serde(skip_serializing)]
     pub _namespace: Value,
     #[serde(skip_serializing)]
-    pub _partition: Value,
+    pub _partition: DefaultPartition,
     #[serde(skip_serializing)]
     pub _auth_method_namespace: Value,
     #[serde(skip_serializing)]
@@ -124,7 +125,7 @@ pub struct RoleBody {
     #[serde(skip_serializing)]
     pub _namespace: Value,
     #[serde(skip_serializing)]
-    pub _partition: Value,
+    pub _partition: DefaultPartition,
     #[serde(skip_serializing)]
     pub _hash: Value,
     #[serde(skip_serializing)]
@@ -149,7 +150,7 @@ pub struct PolicyBody {
     #[serde(skip_serializing)]
     pub _namespace: Value,
     #[serde(skip_serializing)]
-    pub _partition: Value,
+    pub _partition: DefaultPartition,
     #[serde(skip_serializing)]
     pub _hash: Value,
     #[serde(skip_serializing)]
@@ -173,7 +174,7 @@ pub struct LoginRequest {
     #[serde(skip_serializing)]
     pub _namespace: Value,
     #[serde(skip_serializing)]
-    pub _partition: Value,
+    pub _partition: DefaultPartition,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -9,6 +9,7 @@ use weft_model::catalog::{
     Locality, Meta, Node, Proxy, Service, ServiceAddress, ServiceKind, ServicePort, Weights, is_same_setting,
     settle_ports,
 };
+use weft_model::decode::DefaultPartition;
 use weft_model::faults::Faults;
 use weft_model::feature::SPELLINGS;
 use weft_model::health::{Check, CheckDefinition, CheckStatus};
@@ -51,7 +52,7 @@ pub struct RegisterRequest {
     _peer_name: String,
     _write_request: Option<Value>,
     pub namespace: String,
-    _partition: String,
+    _partition: DefaultPartition,
 }
 
 /// A service instance in a registration or transaction. Accepts all fields of a response, so that clients can send an
@@ -113,7 +114,7 @@ pub struct HealthCheck {
     _exposed_port: u32,
     _peer_name: String,
     pub namespace: String,
-    _partition: String,
+    _partition: DefaultPartition,
     _create_index: u64,
     /// The `ModifyIndex` that `cas` operations of transactions compare with the stored one.
     pub modify_index: u64,

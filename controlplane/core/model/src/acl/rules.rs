@@ -226,6 +226,17 @@ impl Rules {
 }
 
 fn unknown(key: &str) -> String {
+    match key {
+        "partition" | "partition_prefix" => {
+            return "the only partition is \"default\": move the rules for it out of this block, and remove the block"
+                .to_owned();
+        }
+        "identity" | "identity_prefix" => {
+            return "belongs to Consul's v2 API, which weft does not have: remove the rule".to_owned();
+        }
+        _ => {}
+    }
+
     let labelled = NamedResource::ALL.map(|resource| resource.as_str());
     let prefixes = labelled.map(|name| format!("{name}_prefix"));
     let plain = GlobalResource::ALL.map(|resource| resource.as_str());

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use weft_ordered::IndirectSort as _;
 
 use super::Entry;
+use super::shared::validate_partition;
 use crate::catalog::Meta;
 use crate::faults::Faults;
 use crate::feature::{DATACENTERS, ENTRY_ADDITIONS};
@@ -144,11 +145,11 @@ impl Source {
             WILDCARD => faults.add(format!("{place}.Peer"), "cannot use wildcard '*' in peer"),
             peer => peering::check_name(peer).unwrap_or_else(|why| faults.add(format!("{place}.Peer"), why)),
         }
-        for (field, value) in [("SamenessGroup", &self.sameness_group), ("Partition", &self.partition)] {
-            if !matches!(value.as_str(), "" | "default") {
-                faults.add(format!("{place}.{field}"), format!("{value:?} is not supported"));
-            }
+        if !matches!(self.sameness_group.as_str(), "" | "default") {
+            let reason = format!("{:?} is not supported: name each peer in a source of its own", self.sameness_group);
+            faults.add(format!("{place}.SamenessGroup"), reason);
         }
+        validate_partition(place, &self.partition, faults);
         match (self.action, self.permissions.is_empty()) {
             (None, true) => faults.add(format!("{place}.Action"), "must be set to 'allow' or 'deny'"),
             (Some(_), false) => faults.add(format!("{place}.Action"), "must be omitted if Permissions are specified"),

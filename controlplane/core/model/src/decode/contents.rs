@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use serde_json::{Map, Value};
 use weft_codec::Token;
 
+use super::partition::check_partition;
 use super::place::{Place, Step};
 use super::{Flavor, fold, spelling_hint};
 
@@ -49,6 +50,12 @@ impl<'a> Contents<'a> {
                     continue;
                 }
                 let folded = fold(written);
+                if let Some(reason) = enterprise_only(&folded, value)
+                    && place.flavor != Flavor::Body
+                {
+                    place.note_refused(written, reason);
+                    continue;
+                }
                 let hint = similar(&folded, known);
                 if place.flavor == Flavor::File || !is_ignored(&folded, value, hint.is_some()) {
                     place.note_unknown(written, hint);
@@ -91,6 +98,16 @@ fn field_name(written: &str, known: &'static [&'static str]) -> Option<&'static 
     }
     let folded = if written.is_ascii() { Cow::Borrowed(written) } else { Cow::Owned(fold(written)) };
     known.iter().copied().find(|name| letters(name).eq(letters(&folded)))
+}
+
+/// Why a key of Consul Enterprise is refused. Calling it unknown would suggest a misspelling.
+fn enterprise_only(folded: &str, value: &Value) -> Option<String> {
+    let name = value.as_str().filter(|name| !name.is_empty())?;
+    match folded {
+        "partition" => check_partition(name).err(),
+        "samenessgroup" => Some("sameness groups are not supported: name each peer instead".to_owned()),
+        _ => None,
+    }
 }
 
 /// Whether an unknown key asks for nothing. Go's clients send the zero values of fields that only later versions of Consul

@@ -77,6 +77,11 @@ impl<'a> Place<'a> {
         self.note_key(key, What::Unknown { spelling_hint });
     }
 
+    /// Notes a key that is refused for a reason other than its spelling.
+    pub(super) fn note_refused(&mut self, key: &'a str, reason: String) {
+        self.note_key(key, What::Refused(reason));
+    }
+
     /// Notes a key that was set before in another spelling. The last one wins, as in Go. In a config entry it is
     /// an error: whoever reviews the entry could read `deny` where `allow` applies.
     pub(super) fn note_twice(&mut self, key: &'a str) {
