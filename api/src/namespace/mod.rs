@@ -118,6 +118,11 @@ impl Scope {
         self.has_full_names
     }
 
+    /// The scope of a list that always has full names: all namespaces, unless the request names one.
+    pub(crate) fn with_full_names(&self) -> Self {
+        Self { has_full_names: true, ..self.clone() }
+    }
+
     /// Like [`Self::name`], for a config entry: `*` is the namespace of the intentions for all destinations.
     pub(crate) fn of_entries(&self) -> &str {
         &self.given

@@ -33,7 +33,8 @@ const SETTLING: Duration = Duration::from_secs(60);
 /// Lists the canaries of the services that the token may read.
 pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
     let filter = call.acl_filter(view.state())?;
-    let listed = view.documents::<Canary>().filter(|canary| call.scope.lists(view.state(), &canary.name));
+    let scope = call.scope.with_full_names();
+    let listed = view.documents::<Canary>().filter(|canary| scope.lists(view.state(), &canary.name));
     let readable = listed.filter(|canary| filter.shows(&access::service(&canary.name, AccessLevel::Read)));
     Ok(Answer::json(readable.map(|canary| row(view, canary)).collect::<Vec<_>>()))
 }

@@ -115,3 +115,36 @@ async fn unneeded_escapes_are_ignored() {
     assert_eq!(agent.get("/v1/kv/x/%2E%2E/a").await.status, 301);
     assert_eq!(agent.get("/v1%2Fkv/a").await.status, 404);
 }
+
+#[tokio::test]
+async fn a_body_for_another_partition_does_not_act_on_the_default_one() {
+    let agent = Agent::start().await;
+    for partition in ["blue", "default", ""] {
+        for (path, body) in [
+            (
+                "/v1/connect/intentions/exact?source=a&destination=b",
+                json!({"Action": "allow", "SourcePartition": partition}),
+            ),
+            ("/v1/catalog/register", json!({"Node": "n2", "Address": "127.0.0.2", "Partition": partition})),
+            ("/v1/catalog/deregister", json!({"Node": "n2", "Partition": partition})),
+            ("/v1/txn", json!([{"KV": {"Verb": "delete", "Key": "a", "Partition": partition}}])),
+        ] {
+            let answer = agent.put(path, body).await;
+            let is_right =
+                if partition == "blue" { answer.text.contains("the only partition") } else { answer.status == 200 };
+            assert!(is_right, "{path} {partition}: {}", answer.text);
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_list_of_canaries_has_all_namespaces_unless_the_request_names_one() {
+    let agent = Agent::start().await;
+    let written =
+        agent.put("/v1/config?ns=team", json!({"Kind": "canary", "Name": "cart", "From": "v1", "To": "v2"})).await;
+    assert_eq!(written.status, 200, "{}", written.text);
+    for (query, count) in [("", 1), ("?ns=*", 1), ("?ns=team", 1), ("?ns=default", 0)] {
+        let listed = agent.get(&format!("/v1/weft/canaries{query}")).await.json();
+        assert_eq!(listed.as_array().unwrap().len(), count, "{query}");
+    }
+}
