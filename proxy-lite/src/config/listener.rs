@@ -195,9 +195,16 @@ impl Listener {
             // No rule for callers may depend on the result.
             proxy.detects_protocol = tls.mesh.is_none() && metadata.filter_metadata.contains_key(detection::METADATA);
             if let Some(own) = metadata.filter_metadata.get(outside::METADATA) {
-                let text = own.fields.get(outside::METADATA).and_then(|value| value.kind.as_ref());
-                let rules = if let Some(Kind::StringValue(text)) = text { outside::Rules::parse(text) } else { None };
-                let rules = rules.ok_or_else(|| format!("{} is invalid", outside::METADATA))?;
+                let read = |key: &str| {
+                    let text = own.fields.get(key).and_then(|value| value.kind.as_ref());
+                    let rules =
+                        if let Some(Kind::StringValue(text)) = text { outside::Rules::parse(text) } else { None };
+                    rules.ok_or_else(|| format!("{key} is invalid"))
+                };
+                let mut rules = read(outside::METADATA)?;
+                if own.fields.contains_key(outside::GATEWAY_HOSTS) {
+                    rules.list.extend(read(outside::GATEWAY_HOSTS)?.list);
+                }
                 let gateways = rules.list.iter().filter_map(|rule| Some((rule.via.clone()?, 0)));
                 proxy.clusters = std::iter::once((outside::CLUSTER.to_owned(), 1)).chain(gateways).collect();
                 proxy.clusters.dedup();

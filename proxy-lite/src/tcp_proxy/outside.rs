@@ -77,7 +77,7 @@ pub(super) async fn serve_caller(
     serve(down, to, tcp, current).await.break_value().unwrap_or(Next::Close)
 }
 
-/// `Continue`: the connection goes to this cluster of a terminating gateway, and its input begins with the called address.
+/// `Continue`: the connection goes to this cluster of a terminating gateway.
 pub(super) async fn serve(
     down: &mut Conn,
     (log, target): (&Log<'_>, &Target),
@@ -114,8 +114,11 @@ pub(super) async fn serve(
     let rules = newest(current).unwrap_or(rules);
     let name = name(down, first, (&rules, called), early.is_some()).await;
     if let Some(cluster) = gateway(&rules, called, name.as_deref()) {
-        tell(called, name.as_deref(), Outcome::Opened);
-        down.input.splice(..0, proxy_header::write(true, Some((called, called))));
+        // The cluster of an exact host tells the gateway where to connect, and counts the connection as any upstream does.
+        if rules.deciding(about(called, name.as_deref())).is_some_and(|rule| rule.pattern.is_range()) {
+            tell(called, name.as_deref(), Outcome::Opened);
+            down.input.splice(..0, proxy_header::write(true, Some((called, called))));
+        }
         return gateway_cluster(current, cluster).map_or(Break(Next::Reset), Continue);
     }
     let candidates = candidates(&rules, called, name.as_deref()).await;
@@ -196,6 +199,11 @@ fn hosts(rules: &Rules, port: u16) -> impl Iterator<Item = (&str, bool)> {
     })
 }
 
+/// Whether a name at this port is denied, or a host has to be called through a gateway.
+fn restricts_name(rules: &Rules, port: u16) -> bool {
+    rules.denies_name(port) || rules.at(port).any(|rule| rule.via.is_some() && !rule.pattern.is_range())
+}
+
 /// Whether the proxy may connect to an address before it knows a name, so that a server that speaks first does not wait.
 fn is_open(rules: &Rules, called: SocketAddr) -> bool {
     // A firewall may drop the packets that go around a gateway.
@@ -247,10 +255,10 @@ async fn name(down: &mut Conn, first: First, (rules, called): (&Rules, SocketAdd
     Some(if is_open { claim } else { unhidden(rules, called, claim).await })
 }
 
-/// The name by which a claim is judged. A name that no rule has must not hide the address of a denied host.
+/// The name by which a claim is judged. A name that no rule has must not hide the address of a restricted host.
 async fn unhidden(rules: &Rules, called: SocketAddr, claim: String) -> String {
     let is_unlisted = rules.deciding(about(called, Some(&claim))).is_none_or(|rule| !rule.pattern.is_name());
-    let may_hide = is_unlisted && rules.allows(about(called, None)) && rules.denies_name(called.port());
+    let may_hide = is_unlisted && rules.allows(about(called, None)) && restricts_name(rules, called.port());
     if may_hide && !addresses::resolve(&claim, called.ip(), URGENT).await.contains(&called.ip()) {
         return host_at(rules, called).await.unwrap_or(claim);
     }
@@ -282,7 +290,7 @@ async fn candidates(rules: &Rules, called: SocketAddr, name: Option<&str>) -> Ve
         return Vec::new();
     }
     let is_direct = rules.allows(about(called, None)) && gateway(rules, called, None).is_none();
-    let needs_name = !is_direct || rules.denies_name(called.port());
+    let needs_name = !is_direct || restricts_name(rules, called.port());
     let rule = rules.deciding(about(called, name)).filter(|rule| needs_name && rule.pattern.is_name());
     let Some((name, rule)) = name.zip(rule) else { return vec![called.ip()] };
     let mut all = addresses::resolve(name, called.ip(), URGENT).await;

@@ -12,6 +12,10 @@ use crate::Network;
 pub const METADATA: &str = "weft.outside";
 pub const CLUSTER: &str = "original-destination";
 
+/// The key of further [`Rules`] beside [`METADATA`]: those for exact host names behind a terminating gateway. They have their
+/// own key because version 0.3.0 would send these hosts a header of the PROXY protocol.
+pub const GATEWAY_HOSTS: &str = "gateway_hosts";
+
 /// The access log of these connections, and the tag of an entry with the name of the host.
 pub const LOG: &str = "outside";
 pub const HOST_TAG: &str = "host";
@@ -41,8 +45,8 @@ pub struct Rule {
     pub is_allowed: bool,
     /// The end of the grant that allows it, in milliseconds since 1970.
     pub until: Option<u64>,
-    /// The connections pass a terminating gateway. The proxy gets the name of its cluster, and sends it a header of the PROXY
-    /// protocol with the called address first.
+    /// The connections pass a terminating gateway. The proxy gets the name of its cluster. For a wildcard or a network, it
+    /// sends a header of the PROXY protocol with the called address first.
     pub via: Option<String>,
 }
 

@@ -1,5 +1,6 @@
 //! The filter chains of a transparent proxy for the addresses in `Destination` of `service-defaults`. An IP address selects
-//! its chain with the port. A host name does so as the server name of TLS, or as the host of an HTTP request.
+//! its chain with the port. A host name does so as the server name of TLS, or as the host of an HTTP request. The built-in
+//! proxy also resolves the name, and recognizes other connections by their address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -18,6 +19,7 @@ use super::{
     ListenerForm, Listeners, Outbound, Part, Passthrough, Plan, RouteTable, TransparentChain, TransparentListener,
     outbound,
 };
+use crate::gateway::hosts;
 use crate::routing::{Route, host_criterion};
 use crate::{Mesh, authz, destinations, effective};
 
@@ -25,6 +27,8 @@ use crate::{Mesh, authz, destinations, effective};
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CalledHosts {
     pub by_server_name: BTreeMap<String, String>,
+    /// For the built-in proxy: the rules for those connections to the same hosts that have no server name.
+    pub by_resolved_address: Vec<Rule>,
     /// The chain of all other connections, which routes requests by their host.
     pub http: Option<String>,
 }
@@ -75,7 +79,22 @@ pub(super) fn add(
                 continue;
             }
             (None, Some(host)) => {
-                listener.hosts.entry(port).or_default().by_server_name.entry(host).or_insert_with(|| name.clone());
+                let hosts = listener.hosts.entry(port).or_default();
+                if listener.form == ListenerForm::OwnProxy && !hosts.by_server_name.contains_key(&host) {
+                    let outbound = prepared.as_ref().map(|(outbound, _)| outbound);
+                    let via = outbound.and_then(|outbound| gateway_cluster(plan, mesh, view, &service, outbound));
+                    // The proxy would reject the whole listener for a name that it cannot parse.
+                    if let Ok(pattern) = host.parse() {
+                        hosts.by_resolved_address.push(Rule {
+                            pattern,
+                            port,
+                            is_allowed: via.is_some(),
+                            until: None,
+                            via,
+                        });
+                    }
+                }
+                hosts.by_server_name.entry(host).or_insert_with(|| name.clone());
             }
             (None, None) => continue,
         }
@@ -99,6 +118,28 @@ pub(super) fn add(
             listener.select((ip, port), &format!("{service}?direct"), listener.unlisted());
         }
     }
+}
+
+/// The cluster for the connections to a host that have no server name; `None` if they are refused. The gateway enforces the
+/// intentions too, but the caller has to prefer an allowed host among those that share an address.
+fn gateway_cluster(
+    plan: &mut Plan,
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    service: &ServiceName,
+    outbound: &Outbound,
+) -> Option<String> {
+    if !hosts::is_name(service.local()) || !authz::check(view, &plan.service, service, mesh.default_policy(view)) {
+        return None;
+    }
+    if !outbound.connection_filters.is_empty() {
+        let about = format!("calls of {} to {service} without a TLS server name", plan.proxy.id);
+        plan.notice(about, "the sidecar cannot apply its outbound extensions to them; the calls are refused");
+        return None;
+    }
+
+    let trust = mesh.trust(view);
+    Some(outbound.cluster.as_ref()?.name(&trust.value.as_ref()?.domain))
 }
 
 /// Addresses, each with its service, port and subset.

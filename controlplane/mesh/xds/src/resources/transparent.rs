@@ -53,7 +53,7 @@ pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings:
     });
     let others = FilterChain {
         filters: vec![filter::outside(&spec.others(), spec.form, settings)],
-        metadata: with_rules(&spec.outside),
+        metadata: with_rules(&spec.outside).map(|metadata| with_gateway_hosts(metadata, spec)),
         ..FilterChain::default()
     };
     let inspector = inspector(spec);
@@ -77,6 +77,19 @@ pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings:
 pub(super) fn metadata(rules: &Rules) -> Metadata {
     let fields = [(outside::METADATA.to_owned(), Value { kind: Some(Kind::StringValue(rules.to_string())) })].into();
     Metadata { filter_metadata: [(outside::METADATA.to_owned(), Struct { fields })].into(), ..Metadata::default() }
+}
+
+/// Adds the rules by which the built-in proxy recognizes hosts in connections without their server names.
+fn with_gateway_hosts(mut metadata: Metadata, spec: &TransparentListener) -> Metadata {
+    let list = Vec::from_iter(spec.hosts.values().flat_map(|hosts| &hosts.by_resolved_address).cloned());
+    if list.is_empty() {
+        return metadata;
+    }
+
+    let text = Rules { list, ..Rules::default() }.to_string();
+    let own = metadata.filter_metadata.entry(outside::METADATA.to_owned()).or_default();
+    own.fields.insert(outside::GATEWAY_HOSTS.to_owned(), Value { kind: Some(Kind::StringValue(text)) });
+    metadata
 }
 
 /// Reads server names, but only on the ports that need them: the filter delays protocols in which the server speaks first.
