@@ -16,6 +16,7 @@ use weft_model::config_entry::{
 };
 use weft_model::decode::DecodeError;
 use weft_model::feature::SPELLINGS;
+use weft_model::names::namespace;
 use weft_ordered::CollectOrdered as _;
 use weft_policy::policy_document::HIDDEN_KEY;
 use weft_state::StateView;
@@ -89,7 +90,7 @@ pub(super) fn decode_for(
     refuse_legacy(&entry).map_err(refuse)?;
     let mut entry = completed(target, entry, &legacy_ids);
     if let Some(stored) = StateView::new(&target.state).config_entry(entry.kind(), entry.name()) {
-        entry = Spelling::keep(entry, &stored.value);
+        entry = Spelling::keep(with_unread_fields(entry, &stored.value), &stored.value);
     }
     if entry.document::<InlineCertificate>().is_some_and(|sent| sent.private_key.reveal() == HIDDEN_KEY) {
         return Err(ApiError::failed(NO_STORED_KEY));
@@ -140,6 +141,27 @@ fn completed(target: &Target<'_>, entry: ConfigEntry, legacy_ids: &BTreeSet<Stri
         return sent.into();
     }
     entry.for_level(state.level())
+}
+
+/// Reads omit the namespace, partition and sameness group of a source, where `default` means the same as nothing. They keep
+/// their stored spelling, so that writing back what was read changes nothing.
+fn with_unread_fields(entry: ConfigEntry, stored: &ConfigEntry) -> ConfigEntry {
+    let Some(stored) = stored.document::<ServiceIntentions>() else { return entry };
+    let Some(mut sent) = entry.document::<ServiceIntentions>().cloned() else { return entry };
+
+    for (source, old) in sent.sources.iter_mut().zip(&stored.sources).filter(|(source, old)| source.name == old.name) {
+        let fields = [
+            (&mut source.namespace, &old.namespace),
+            (&mut source.partition, &old.partition),
+            (&mut source.sameness_group, &old.sameness_group),
+        ];
+        for (field, old) in fields {
+            if namespace::is_default(field) && namespace::is_default(old) {
+                field.clone_from(old);
+            }
+        }
+    }
+    sent.into()
 }
 
 /// Refuses the kinds of Consul that cannot be stored.
