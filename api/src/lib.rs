@@ -44,6 +44,7 @@ mod route;
 mod router;
 mod routes;
 mod serve;
+mod side_effects;
 mod translate;
 mod ui;
 mod v1;

@@ -1,4 +1,4 @@
-//! Notices: warnings about a write that succeeded, for example about settings that have no effect. The body of the
+//! Notices: warnings about a write, for example about settings that have no effect. The body of the
 //! response stays Consul's; notices are sent in headers that Consul's clients ignore.
 
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use crate::answer::Answer;
 const LINES_MAX: usize = 16;
 const LINE_MAX: usize = 400;
 
-/// The warnings about one API request that succeeds, for example about settings without effect.
+/// The warnings about one API request, for example about settings without effect.
 #[derive(Debug, Default)]
 pub(crate) struct Notices(Mutex<Vec<Notice>>);
 

@@ -12,8 +12,8 @@ use weft_model::intention::DefaultPolicy;
 use weft_model::{Command, ConfigOp, Datacenter, ServiceName, TxnError, TxnOp, feature};
 use weft_ordered::CollectOrdered as _;
 use weft_policy::lint::{Finding, OtherCatalogs};
-use weft_policy::policy_document;
 use weft_policy::suggest::{self, Need};
+use weft_policy::{conflicts, policy_document};
 use weft_state::{State, StateView};
 
 use crate::candidate::{self, Target};
@@ -94,7 +94,7 @@ impl Offline {
         if let Some((_, reason)) = broken.into_iter().find(|(name, _)| !overrides.contains(&name.as_str())) {
             return Err(Refusal::Request(reason));
         }
-        let mut plan = plan::of_policy((&self.state, &after), default, &|_| true, &|_| true);
+        let mut plan = plan::of_policy((&self.state, &after), self.mesh.scope(), &|_| true, &|_| true);
         plan.changes.iter_mut().for_each(|change| change.overwrites.clear());
         Ok(plan)
     }
@@ -128,7 +128,13 @@ impl Offline {
     }
 
     fn after(&self, requests: Vec<ConfigRequest>) -> Result<State, Vec<TxnError>> {
-        candidate::after(&self.state, &self.operations(requests)?)
+        let ops = self.operations(requests)?;
+        candidate::after(&self.state, &ops).map_err(|mut errors| {
+            for (position, notice) in conflicts::find(self.mesh.scope(), &self.state, &ops, &errors, &|_| true) {
+                errors[position].what = format!("{} ({notice})", errors[position].what);
+            }
+            errors
+        })
     }
 
     fn operations(&self, requests: Vec<ConfigRequest>) -> Result<Vec<TxnOp>, Vec<TxnError>> {

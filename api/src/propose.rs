@@ -4,12 +4,12 @@ use std::time::Instant;
 
 use weft_host::{metrics, pool, sealing};
 use weft_model::mutant::{self, Mutant};
-use weft_model::{Command, Reply};
+use weft_model::{Command, Reply, TxnError};
 use weft_state::ProposeError;
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::{datacenter, write_notices, written_policy};
+use crate::{datacenter, side_effects, write_notices, written_policy};
 
 impl Call {
     /// Proposes a command as [`Call::propose`] does, but at most once per `request_id`. Only for handlers that build
@@ -42,6 +42,8 @@ impl Call {
         if before.is_some() {
             Box::pin(crate::v1::canary::check_returns(self, &command, &topics)).await?;
         }
+        let before_query = side_effects::changes_query(&command).then(|| self.host.store.current());
+        let config_operations = side_effects::config_operations(&command);
         let span = self.span.and_then(|parent| self.host.metrics.spans.of_command(parent, command.kind()));
         let outcome = self.propose_proven(command, self.overrides()?).await;
         self.host.metrics.write(area, begun.elapsed());
@@ -53,18 +55,27 @@ impl Call {
         {
             policy.committed(*index);
         }
-        let reply = match outcome {
-            Ok((_, reply)) => reply,
+        let (index, reply) = match outcome {
+            Ok(committed) => committed,
             Err(ProposeError::TooEarly { feature, level }) => return Err(self.too_early(feature, level)),
             Err(error @ ProposeError::Refused(weft_model::ApplyError::Refused(_))) => {
+                let errors = [TxnError { op: 0, what: error.to_string() }];
+                Box::pin(side_effects::note_conflicts(self, &config_operations, &errors)).await;
                 return Err(ApiError::new(self.status_of_mistake(), error.to_string()));
             }
             Err(error) => return Err(error.into()),
         };
+        if let Reply::Txn(Err(errors)) = &reply {
+            Box::pin(side_effects::note_conflicts(self, &config_operations, errors)).await;
+        }
+        if let Some(before) = before_query {
+            Box::pin(side_effects::note_of_queries(self, &before)).await;
+        }
         if !subjects.is_empty() && write_notices::took_effect(&reply) {
             pool::run(write_notices::queue(self, &subjects), || write_notices::add(self, &subjects)).await;
         }
         if let Some(before) = before.filter(|_| write_notices::took_effect(&reply)) {
+            Box::pin(side_effects::note_of_entries(self, &before, index)).await;
             Box::pin(crate::grants::review(self, &before, &topics)).await;
             write_notices::add_closed_connections(self, before).await;
         }

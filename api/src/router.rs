@@ -340,7 +340,12 @@ async fn run(
             None => datacenter::forward_to_primary(&host, &primary, head, body).await,
         };
     }
-    let answer = collected.add_headers(access::verify_authorized(enabled, &authorization, outcome)?);
+    let answer = match access::verify_authorized(enabled, &authorization, outcome) {
+        Ok(answer) => collected.add_headers(answer),
+        // The notices of a refused write name the entries that conflict with it.
+        Err(error) if route.policy => return Ok(collected.add_headers(error.into())),
+        Err(error) => return Err(error),
+    };
     match write {
         Some(write) if write.cuts() => complete(Box::pin(async { Ok(write.finish(answer).await) })).await,
         Some(write) => Ok(write.finish(answer).await),

@@ -16,6 +16,7 @@ use weft_policy::explain::{Action, Explanation, Leg, Obstacle, Question, Reach, 
 use weft_state::history::Revision;
 use weft_state::{State, StateView};
 
+use super::bypasses::Coverage;
 use super::question::{intentions, invalid, named, request};
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, Outcome};
@@ -58,13 +59,16 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
             call.notices.note(Notice::new(format!("service {service}"), format!("no instance has the port {port:?}")));
         }
     }
+    let coverage = Coverage::of(call, view, &reader.0, asked.question(call), &explanation);
     // The proxies of the callers enforce the rules of a direct destination, and `Outside` may have decided before.
-    if view.is_direct_destination(&asked.to) {
-        return Ok(Answer::json(ExplanationRow { before: None, ..row }));
+    let is_direct = view.is_direct_destination(&asked.to);
+    if is_direct {
+        row.before = None;
     }
     // Proxies and other datacenters have the current intentions, not former ones.
-    if !call.query.text("as-of").is_empty() {
-        return Ok(Answer::json(row));
+    if is_direct || !call.query.text("as-of").is_empty() {
+        let call = call.clone();
+        return Ok(Answer::later(async move { coverage.answer(&call, row).await }));
     }
     let deciding = explanation.decision.as_ref().map(|decision| &decision.service);
     let deciding =
@@ -87,7 +91,7 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
                 (row.revision, row.before) = (None, None);
             }
         }
-        Answer::json(ExplanationRow { in_force, ..row })
+        coverage.answer(&call, ExplanationRow { in_force, ..row }).await
     }))
 }
 

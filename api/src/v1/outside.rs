@@ -35,6 +35,9 @@ pub(crate) async fn list(call: Call) -> Outcome {
         let calls = rows(&call, &StateView::new(&state), &call.acl_filter(&state)?, &answers, vec![asked]);
         let mut open = outside::callers(&StateView::new(&state), false);
         open.retain(|name| calls.iter().any(|row| row.from == *name));
+        let view = StateView::untracked(&state);
+        let lacks_sidecar = |name: &&ServiceName| !view.is_in_mesh(name) && !view.instances(name).is_empty();
+        open.extend(calls.iter().map(|row| &row.from).filter(lacks_sidecar).cloned());
         return Ok(Answer::json(OutsideAnswer { calls, not_transparent: open, ..OutsideAnswer::default() }));
     }
     let state = call.host.store.current();

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use http::StatusCode;
+use weft_mesh::{Mesh, Scope, Written, review};
 use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::{Calls, Invariant};
-use weft_model::intention::DefaultPolicy;
 use weft_ordered::CollectOrdered as _;
+use weft_policy::lint::side_effects;
 use weft_policy::prove::{access_changes, unknown_names};
 use weft_state::history::{Difference, Setting, Subject};
 use weft_state::{State, StateView};
@@ -39,7 +40,8 @@ pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Out
     let plan = prove_for_read(|| {
         let acl_filter = call.acl_filter(&before)?;
         let (allows, shows) = (|need: &Permission| acl_filter.allows(need), |need: &Permission| acl_filter.shows(need));
-        Ok::<_, ApiError>(of_policy((&before, &after), call.host.mesh.scope().default_policy, &allows, &shows))
+        note_written(call, &after, &differences, &allows);
+        Ok::<_, ApiError>(of_policy((&before, &after), call.host.mesh.scope(), &allows, &shows))
     });
     let plan = plan.await??;
     let impact = call.host.server()?.proxies.impact(Arc::clone(&before), after).await;
@@ -58,11 +60,26 @@ pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Out
     Ok(Answer::json(Plan { index: Some(index), proxies, marked, ..plan }))
 }
 
+/// Adds the notices that the write would get about its own entries.
+fn note_written(call: &Call, after: &State, differences: &[Difference], allows: &dyn Fn(&Permission) -> bool) {
+    // The shared cache must not get values of a candidate state.
+    let mesh = Mesh::new(call.host.mesh.scope().clone());
+    let view = StateView::untracked(after);
+    let may_see = |service: &ServiceName| allows(&access::service(service, AccessLevel::Read));
+
+    for difference in differences {
+        if let Subject::Entry(kind, name) = &difference.subject {
+            let written = Written::Entry { kind: *kind, name: name.clone() };
+            call.notices.extend(review(&mesh, &view, &written, &may_see));
+        }
+    }
+}
+
 /// The part of a plan that needs no proxies: the changes of objects, and of access. `shows` is like `allows`, for values that
 /// are left out without the permission.
 pub(crate) fn of_policy(
     (before, after): (&State, &State),
-    default: DefaultPolicy,
+    scope: &Scope,
     allows: &dyn Fn(&Permission) -> bool,
     shows: &dyn Fn(&Permission) -> bool,
 ) -> Plan {
@@ -79,11 +96,12 @@ pub(crate) fn of_policy(
         PlannedChange { change: ChangeRow::from(&shown), modify_index, overwrites }
     };
     let reads = |name: &ServiceName| allows(&Permission::Intention(name.to_string(), AccessLevel::Read));
-    let access = access_changes((before, after), default, reads, ACCESS_MAX + 1);
+    let access = access_changes((before, after), scope.default_policy, reads, ACCESS_MAX + 1);
     Plan {
         changes: after.differences(before).into_iter().map(planned).collect(),
         has_more_access: access.len() > ACCESS_MAX,
         access: access.into_iter().take(ACCESS_MAX).map(AccessRow::from).collect(),
+        notices: side_effects::of_entries(scope, [before, after], allows).iter().map(ToString::to_string).collect(),
         ..Plan::default()
     }
 }

@@ -12,6 +12,7 @@ use super::revisions::{Reader, find, permission};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::side_effects;
 use crate::v1::plan;
 use crate::wire::revision::RollbackAnswer;
 
@@ -50,7 +51,13 @@ pub(crate) async fn rollback(mut call: Call) -> Outcome {
         }
     }
     let ops = state.rollback(&changes, later).map_err(|error| refused(&error))?;
-    let after = state.with(&ops, weft_host::now()).map_err(|errors| failed(&errors))?;
+    let after = match state.with(&ops, weft_host::now()) {
+        Ok(after) => after,
+        Err(errors) => {
+            side_effects::note_conflicts(&call, &ops, &errors).await;
+            return Err(failed(&errors));
+        }
+    };
     let younger = changes.iter().filter(|change| after.lost_age(change).is_some());
     let younger: Vec<_> = younger.take(NAMED_MAX).map(|change| change.subject.to_string()).collect();
     let with_notice = |answer: Answer| match younger.is_empty() {

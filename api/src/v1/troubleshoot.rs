@@ -26,6 +26,7 @@ use weft_policy::observed::proxies::{ProxyRow, SyncState};
 use weft_policy::observed::{OutcomesQuery, ProxyOutcomes, RefusalQuery, Refusals};
 use weft_state::{State, StateView};
 
+use super::bypasses::Coverage;
 use super::explain::{self, Asked};
 use super::{proxies, question};
 use crate::answer::{Answer, Outcome};
@@ -83,6 +84,8 @@ pub(crate) async fn troubleshoot(call: Call) -> Outcome {
         let due = diagnosis::refusals_due(&seen).filter(|_| !has_refusals && !is_explained);
         if Instant::now() >= deadline || !(is_settling || (needs_calls && (is_open || due.is_some()))) {
             found.steps.splice(..0, detour);
+            let coverage = inquiry.coverage(&way)?;
+            coverage.note(&inquiry.call).await;
             return Ok(Answer::json(found));
         }
         drop((way, seen));
@@ -163,6 +166,12 @@ impl Inquiry {
             None => explain::followed(call, &mesh, &state, asked).await?,
         };
         Ok(Way { state, mesh, explanation, hides_routes })
+    }
+
+    fn coverage(&self, way: &Way) -> Result<Coverage, ApiError> {
+        let filter = self.call.acl_filter(&way.state)?;
+        let view = StateView::untracked(&way.state);
+        Ok(Coverage::of(&self.call, &view, &filter, self.asked.question(&self.call), &way.explanation))
     }
 
     fn with_case<T>(&self, way: &Way, seen: &Observations, read: impl FnOnce(&Case<'_>) -> T) -> Result<T, ApiError> {

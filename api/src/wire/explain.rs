@@ -25,6 +25,9 @@ pub struct ExplanationRow {
     /// Why the result is not known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unknown: Option<String>,
+    /// The connections to which the result does not apply.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub not_covered: Vec<String>,
     pub rules: Vec<RuleRow>,
     /// `None` if the token may not read the caller.
     pub upstream: Option<UpstreamRow>,

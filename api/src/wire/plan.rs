@@ -16,6 +16,9 @@ pub struct Plan {
     pub access: Vec<AccessRow>,
     /// Whether `access` is cut at its limit.
     pub has_more_access: bool,
+    /// The faults that the write would cause in other objects.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<String>,
     pub proxies: PlannedProxies,
     /// With `mark`: the entries that have the mark before the write, and that the token may read.
     #[serde(skip_serializing_if = "Option::is_none")]

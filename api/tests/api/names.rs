@@ -4,6 +4,8 @@
 use crate::support;
 
 use serde_json::{Value, json};
+use weft_model::Command;
+use weft_model::feature::LEVEL;
 
 use support::Agent;
 
@@ -140,6 +142,7 @@ async fn a_body_for_another_partition_does_not_act_on_the_default_one() {
 #[tokio::test]
 async fn the_list_of_canaries_has_all_namespaces_unless_the_request_names_one() {
     let agent = Agent::start().await;
+    agent.store.propose(Command::Level(LEVEL)).await.unwrap();
     let written =
         agent.put("/v1/config?ns=team", json!({"Kind": "canary", "Name": "cart", "From": "v1", "To": "v2"})).await;
     assert_eq!(written.status, 200, "{}", written.text);

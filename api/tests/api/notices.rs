@@ -129,3 +129,16 @@ async fn a_subset_with_an_invalid_filter_is_refused() {
     let text = "Filter for subset \"v1\" is not a valid expression: 1:4 (3): no match found, expected: ";
     assert!(refused.text.starts_with(text), "{}", refused.text);
 }
+
+#[tokio::test]
+async fn the_deletion_of_a_prepared_query_names_the_upstream_that_uses_it() {
+    let agent = Agent::start().await;
+    let query = json!({"Name": "near", "Service": {"Service": "api"}});
+    let id = agent.send("POST", "/v1/query", &[], &query.to_string()).await.json()["ID"].clone();
+    let upstream = json!({"DestinationName": "near", "DestinationType": "prepared_query", "LocalBindPort": 5001});
+    let sidecar = json!({"SidecarService": {"Proxy": {"Upstreams": [upstream]}}});
+    agent.done("/v1/agent/service/register", json!({"Name": "web", "Port": 80, "Connect": sidecar})).await;
+
+    let found = notices(&agent.send("DELETE", &format!("/v1/query/{}", id.as_str().unwrap()), &[], "").await);
+    assert!(found.len() == 1 && found[0].starts_with("upstream prepared_query:near of web-sidecar-proxy"), "{found:?}");
+}

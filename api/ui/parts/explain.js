@@ -57,7 +57,7 @@ export function explainBox() {
     }`;
 }
 
-function answer(from, to, { Decision, Fails, Unknown, Rules, Upstream, Routes, Fault, Revision }) {
+function answer(from, to, { Decision, Fails, Unknown, NotCovered, Rules, Upstream, Routes, Fault, Revision }) {
   const verdict = Decision
     ? html`${mark(Decision.Action, Decision.Action === 'allow' ? 'Allowed' : 'Refused')} by ${ruleLink(Decision)}
         ${Decision.Text && Decision.Text !== Decision.Action ? html`<code>${Decision.Text}</code>` : nothing}`
@@ -79,6 +79,7 @@ function answer(from, to, { Decision, Fails, Unknown, Rules, Upstream, Routes, F
     );
   return html`
     <p class="verdict" role="status">${verdict}</p>
+    ${(NotCovered ?? []).map((text) => note('degraded', html`<p>Exception: ${text}.</p>`))}
     ${[...outages].map(outage)}
     ${Revision ? written(Revision) : nothing}
     ${param('as-of') ? asOfNotice() : enforcement(to, legs)}

@@ -128,6 +128,12 @@ pub(crate) fn plan_of_policy(plan: &Plan) -> String {
     if plan.has_more_access {
         lines.push("Access: more pairs of services change, and are not shown".to_owned());
     }
+    for notice in &plan.notices {
+        let is_listed_with_proxies = plan.proxies.services.iter().any(|service| service.notices.contains(notice));
+        if !is_listed_with_proxies {
+            lines.push(format!("Warning: {notice}"));
+        }
+    }
     text(&lines)
 }
 

@@ -22,11 +22,11 @@ class Handler(s.StreamRequestHandler):
     def handle(self):
         address, port = self.request.getsockname()[:2]
         text = address.removeprefix("::ffff:")
+        if self.client_address[0].endswith("10.79.0.9"):
+            text += " by the gateway"
         if port == 25:
             self.wfile.write(f"{text}\n".encode())
             return self.rfile.readline()
-        if self.client_address[0].endswith("10.79.0.9"):
-            text += " by the gateway"
         while self.rfile.readline().strip():
             pass
         self.wfile.write(f"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {len(text)}\r\n\r\n{text}".encode())
@@ -192,6 +192,21 @@ impl Machine {
         gateway
     }
 
+    /// Gives `far` a host whose server speaks first, and denies it to `job` while all other hosts are allowed.
+    async fn host_behind_the_gateway(&self) {
+        // The second destination has the address of the host with another port.
+        for (name, address, ports) in [("far", "mail.test", &[25, 443][..]), ("ssh", "10.79.0.4", &[22])] {
+            let destination = json!({ "Addresses": [address], "Ports": ports });
+            self.agent
+                .write_config(&json!({ "Kind": "service-defaults", "Name": name, "Destination": destination }))
+                .await;
+        }
+        self.weft("operator policy set-outside allow --wait", 0).await;
+        until_answered(WEB, "https://mail.test", "10.79.0.4 by the gateway").await;
+        until_answered(JOB, "https://other.test", "10.79.0.5").await;
+        assert_eq!(call(JOB, "https://mail.test").await, "");
+    }
+
     /// An open connection ends with the intention that has allowed it.
     async fn a_deny_closes_connections(&self, destination: &str) {
         let mut held = Process::start("held", &mut command(&self.client(WEB, "mail.test hold")), self.scratch.path());
@@ -304,4 +319,49 @@ async fn envoy_reaches_only_allowed_networks() {
     let _gateway = machine.gateway(ProxyKind::Own).await;
     assert_eq!([call(WEB, "https://a.files.test").await, call(WEB, "https://other.test").await], ["", ""]);
     assert!(machine.weft("explain web https://10.79.0.5", 2).await.contains("refused by Envoy"));
+}
+
+#[tokio::test]
+async fn wefts_proxy_recognizes_a_host_behind_a_gateway_by_its_address() {
+    if !in_own_network() {
+        return;
+    }
+    let machine = Machine::start("weft").await;
+    let _gateway = machine.gateway(ProxyKind::Own).await;
+    machine.host_behind_the_gateway().await;
+
+    for url in ["https://10.79.0.4", "https://other.test --resolve other.test:443:10.79.0.4"] {
+        assert_eq!([call(WEB, url).await, call(JOB, url).await], ["10.79.0.4 by the gateway", ""], "{url}");
+    }
+    let greeting = |caller, host| output(machine.client(caller, host));
+    let greetings = tokio::join!(greeting(WEB, "mail.test"), greeting(JOB, "mail.test"), greeting(JOB, "other.test"));
+    assert_eq!(<[String; 3]>::from(greetings), ["10.79.0.4 by the gateway", "", "10.79.0.5"]);
+    assert!(machine.weft("explain job far", 2).await.starts_with("refused"));
+
+    machine.weft("operator policy set-outside deny --wait", 0).await;
+    machine.a_deny_closes_connections("far").await;
+}
+
+#[tokio::test]
+async fn a_connection_that_envoy_does_not_recognize_is_not_called_refused() {
+    if !in_own_network() {
+        return;
+    }
+    let machine = Machine::start("envoy").await;
+    let _gateway = machine.gateway(ProxyKind::Own).await;
+    machine.host_behind_the_gateway().await;
+
+    assert_eq!(output(machine.client(JOB, "mail.test")).await, "10.79.0.4");
+    for to in ["far", "mail.test:25"] {
+        let printed = machine.weft(&format!("explain job {to}"), 2).await;
+        assert!(
+            printed.starts_with("not known") && !printed.contains("refused") && !printed.contains("in force"),
+            "{printed}"
+        );
+    }
+    assert!(machine.weft("explain web far", 0).await.contains("only in TLS connections with this server name"));
+
+    machine.weft("operator policy set-outside deny --wait", 0).await;
+    assert_eq!(output(machine.client(JOB, "mail.test")).await, "");
+    assert!(machine.weft("explain job far", 2).await.starts_with("refused"));
 }

@@ -22,7 +22,7 @@ use crate::error::ApiError;
 use crate::v1::{plan, trial};
 use crate::wire::QueryMeta;
 use crate::wire::txn::{Results, TxnAnswer};
-use crate::{candidate, options};
+use crate::{candidate, options, side_effects};
 
 /// Runs a transaction. A read-only one is evaluated on this server with the requested consistency; others go through
 /// the Raft log.
@@ -125,7 +125,10 @@ async fn dry_run(call: &Call, ops: &[TxnOp]) -> Outcome {
             }
             plan::answer(call, before, after).await
         }
-        Err(errors) => Ok(answer(Err(errors), None)),
+        Err(errors) => {
+            side_effects::note_conflicts(call, ops, &errors).await;
+            Ok(answer(Err(errors), None))
+        }
     }
 }
 

@@ -105,12 +105,17 @@ impl Explain {
                 .ok_or_else(|| Failure::new("Error explaining the call: the answer is empty"))?;
             if !answer.typed.not_transparent.is_empty() {
                 eprintln!(
-                    "Notice: {} has sidecars that are not transparent, and enforce no rule for this host",
+                    "Notice: {} has instances without a transparent sidecar, for which no rule about this host is enforced",
                     row.from
                 );
             }
             let Some(destination) = &row.destination else {
                 eprintln!("Notice: a destination may still have this host by another of its names or addresses");
+                if !row.allowed && !answer.typed.not_transparent.is_empty() {
+                    let text = format!("not known: only transparent sidecars enforce {}", row.rule);
+                    self.format.print(&answer, |_| printable(&text))?;
+                    return Ok(REFUSED);
+                }
                 let (word, code) = if row.allowed { (ALLOWED, DONE) } else { ("refused", REFUSED) };
                 self.format.print(&answer, |_| printable(&format!("{word} by {}", row.rule)))?;
                 return Ok(code);
@@ -175,6 +180,7 @@ impl Asked<'_> {
 
     fn listing(&self, result: Line, explanation: &ExplanationRow) -> String {
         let mut lines = vec![result];
+        lines.extend(explanation.not_covered.iter().map(|text| ("except", printable(text))));
         let outages = legs(explanation).filter_map(|leg| leg.outage.as_ref());
         for (reason, advice) in outages.map(|one| (&one.reason, &one.advice)).collect_ordered::<BTreeSet<_>>() {
             lines.extend((explanation.fails.as_ref() != Some(reason)).then(|| ("outage", printable(reason))));

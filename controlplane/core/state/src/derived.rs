@@ -14,6 +14,7 @@ use weft_model::{CheckId, Key, NodeName, ServiceId, ServiceName, Session, Sessio
 
 use crate::acl::AclTables;
 use crate::case_index::CaseIndex;
+use crate::gateway_references::GatewayReferences;
 use crate::mesh_destinations::{Properties, Sidecar};
 use crate::references::References;
 
@@ -36,6 +37,7 @@ pub(crate) struct Derived {
     /// Sidecars by their node and the instance with which they were registered.
     pub(crate) sidecars: OrdSet<(NodeName, ServiceId, ServiceId)>,
     pub(crate) references: References,
+    pub(crate) gateway_references: GatewayReferences,
     pub(crate) spellings: CaseIndex,
     pub(crate) properties: Properties,
     /// Health checks by their service instance; node checks have an empty instance ID.

@@ -17,6 +17,7 @@ mod codec;
 mod derived;
 mod diff;
 mod federation;
+mod gateway_references;
 mod hash;
 pub mod history;
 pub mod holders;

@@ -45,13 +45,14 @@ fn calls(service: &Service) -> Option<BTreeSet<(Option<ServiceName>, ServiceName
     Some(named.chain(any).map(|to| (to, proxy.destination_service_name.clone())).collect_ordered())
 }
 
-fn paired_with<'a>(pairs: &'a OrdSet<(String, String)>, first: &'a str) -> impl Iterator<Item = &'a String> {
+pub(crate) fn paired_with<'a>(pairs: &'a OrdSet<(String, String)>, first: &'a str) -> impl Iterator<Item = &'a String> {
     pairs.range((first.to_owned(), String::new())..).take_while(move |(own, _)| own == first).map(|(_, second)| second)
 }
 
 impl State {
     /// Updates the indexes after a config entry was written or removed.
     pub(crate) fn index_entry(&mut self, kind: Kind, name: &str) {
+        self.index_gateway_entry(kind, name);
         if kind == Kind::ServiceDefaults {
             let has_further = StateView::untracked(self).document::<ServiceDefaults>(name).is_some_and(|own| {
                 own.mode == ProxyMode::Transparent || own.ext_authz.is_some() || !own.envoy_extensions.is_empty()

@@ -15,6 +15,7 @@ mod backends;
 pub mod call;
 pub mod chain;
 mod defaults;
+pub mod destination_gaps;
 pub mod destination_sample;
 mod destinations;
 pub mod effective;

@@ -93,7 +93,7 @@ impl Destinations {
     }
 }
 
-fn patterns(destination: &Destination) -> impl Iterator<Item = (Pattern, u16)> {
+pub(crate) fn patterns(destination: &Destination) -> impl Iterator<Item = (Pattern, u16)> {
     destination.sockets().filter_map(|(address, port)| Some((address.parse().ok()?, port)))
 }
 
@@ -148,27 +148,44 @@ pub fn is_denied(view: &StateView<'_>, caller: &ServiceName) -> bool {
 /// The services with a sidecar that is transparent, or with one that is not.
 #[must_use]
 pub fn callers(view: &StateView<'_>, is_transparent: bool) -> BTreeSet<ServiceName> {
+    callers_among(view, view.registered_services(), is_transparent)
+}
+
+fn callers_among<'a>(
+    view: &StateView<'_>,
+    registrations: impl Iterator<Item = &'a Service>,
+    is_transparent: bool,
+) -> BTreeSet<ServiceName> {
     let fits = |one: &&Service| {
         one.kind == ServiceKind::ConnectProxy && effective::is_transparent(view, one) == is_transparent
     };
-    view.registered_services().filter(fits).filter_map(Service::mesh_destination).cloned().collect_ordered()
+    registrations.filter(fits).filter_map(Service::mesh_destination).cloned().collect_ordered()
 }
 
 /// What an entry about the outside does not achieve.
-pub(crate) fn notices(view: &StateView<'_>, entry: &ConfigEntry) -> Vec<Notice> {
+pub(crate) fn notices(
+    view: &StateView<'_>,
+    entry: &ConfigEntry,
+    may_see: &dyn Fn(&ServiceName) -> bool,
+) -> Vec<Notice> {
     let (mut reasons, defaults) = (Vec::new(), entry.document::<ServiceDefaults>());
     let outside = defaults.and_then(|it| it.outside).or_else(|| entry.document::<Mesh>()?.outside);
     if outside == Some(DefaultPolicy::Deny) {
         if let Some(own) = defaults.filter(|it| view.connect_instances(&it.name.as_str().into()).is_empty()) {
             reasons.push(format!("Outside has no effect yet: {} has no sidecar", own.name));
         }
-        let mut open = callers(view, false);
-        open.retain(|name| defaults.is_none_or(|it| it.name == name.as_str()));
+        let mut open = match defaults {
+            Some(own) => {
+                let sidecars = view.mesh_registrations(&own.name.as_str().into()).map(|(_, sidecar)| sidecar);
+                callers_among(view, sidecars, false)
+            }
+            None => callers(view, false),
+        };
         if !open.is_empty() {
+            open.retain(may_see);
             let names = Vec::from_iter(open.iter().take(NAMED_MAX).map(ServiceName::as_str)).join(", ");
-            reasons.push(format!(
-                "Outside is not enforced for services whose sidecars are not transparent, such as {names}"
-            ));
+            let examples = if names.is_empty() { names } else { format!(", such as {names}") };
+            reasons.push(format!("Outside is not enforced for services whose sidecars are not transparent{examples}"));
         }
     } else if outside.is_some() && defaults.is_some_and(|it| is_denied(view, &it.name.as_str().into())) {
         reasons.push("Outside = \"allow\" has no effect, because the mesh entry denies the outside".to_owned());
@@ -181,7 +198,11 @@ pub(crate) fn notices(view: &StateView<'_>, entry: &ConfigEntry) -> Vec<Notice> 
         for (name, other) in destinations::all(view).iter().filter(|(name, _)| name.as_str() != entry.name()) {
             if let Some((pattern, port)) = patterns(other).find(overlaps) {
                 let rule = "only the intentions of the closer address apply, and those of both if they are equal";
-                reasons.push(format!("it overlaps {pattern} at the port {port} of {name}: {rule}"));
+                if may_see(name) {
+                    reasons.push(format!("it overlaps {pattern} at the port {port} of {name}: {rule}"));
+                } else {
+                    reasons.push(format!("it overlaps a destination that the token may not read: {rule}"));
+                }
             }
         }
     }

@@ -18,7 +18,8 @@ use crate::endpoints::{self, Place};
 use crate::plan::{self, ListenerForm, ProxyId, plan};
 use crate::replicas::Replica;
 use crate::{
-    Mesh, Notice, authz, effective, gateway, literal_matches, no_effect, outside, peers, restrictions, settings,
+    Mesh, Notice, authz, destination_gaps, effective, gateway, literal_matches, no_effect, outside, peers,
+    restrictions, settings,
 };
 
 /// The object that a write in the REST API has created or changed.
@@ -44,12 +45,13 @@ pub fn review(
     let mut notices = match written {
         Written::Instance { node, id } => instance(mesh, view, node, id, may_see),
         Written::Entry { kind, name } => {
-            [entry(mesh, view, *kind, name), for_peers(mesh, view, (*kind, name), may_see)].concat()
+            [entry(mesh, view, *kind, name, may_see), for_peers(mesh, view, (*kind, name), may_see)].concat()
         }
         Written::Intention { source, destination } => {
             let about = authz::about(source, destination);
             let mut notices = [intentions(mesh, view, destination), permissions(mesh, view, destination)].concat();
             notices.retain(|notice| notice.about == about);
+            notices.extend(destination_gaps::notices(view, destination, may_see));
             notices
         }
     };
@@ -202,7 +204,13 @@ fn for_peers(
     }
 }
 
-fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notice> {
+fn entry(
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    kind: Kind,
+    name: &str,
+    may_see: &dyn Fn(&ServiceName) -> bool,
+) -> Vec<Notice> {
     let Some(entry) = view.config_entry(kind, name) else { return Vec::new() };
     if matches!(kind, Kind::Mesh | Kind::ProxyDefaults) {
         // The module `settings` also reports values that are replaced, such as an old TLS version; `no_effect` does
@@ -210,7 +218,7 @@ fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notic
         let mut notices =
             if kind == Kind::Mesh { settings::settings(view).notices } else { no_effect::entry(&entry.value) };
         notices.extend(entry.value.document().into_iter().flat_map(restrictions::on_all_tcp_ports));
-        notices.extend(outside::notices(view, &entry.value));
+        notices.extend(outside::notices(view, &entry.value, may_see));
         return notices;
     }
     let mut notices = no_effect::entry(&entry.value);
@@ -227,7 +235,7 @@ fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notic
     }
     if let Some(defaults) = entry.value.document::<ServiceDefaults>() {
         notices.extend(restrictions::on_tcp_ports(view, defaults));
-        notices.extend(outside::notices(view, &entry.value));
+        notices.extend(outside::notices(view, &entry.value, may_see));
         if defaults.destination.as_ref().is_some_and(|it| !it.direct) && !view.is_linked(&name.into()) {
             let reason = "no terminating-gateway entry has this service yet, so callers that the intentions allow \
                           connect to its Destination directly";
@@ -245,6 +253,7 @@ fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notic
     // Intentions with permissions need an HTTP protocol, which `service-defaults` can change.
     if matches!(kind, Kind::ServiceIntentions | Kind::ServiceDefaults) {
         notices.extend(intentions(mesh, view, &name.into()));
+        notices.extend(destination_gaps::notices(view, &name.into(), may_see));
     }
     notices
 }

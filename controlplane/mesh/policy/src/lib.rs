@@ -9,7 +9,9 @@
 //! of calls reads the precedence of stored entries itself, because it can cover the whole mesh.
 
 pub mod affected;
+pub mod bypasses;
 pub mod canary;
+pub mod conflicts;
 pub mod diagnosis;
 pub mod explain;
 pub mod invariants;

@@ -1,5 +1,8 @@
 //! Folders of policy with a real agent, and without one: export, lint, proofs, plans and drift.
 
+mod side_effects;
+mod spellings;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -57,6 +57,7 @@ pub(super) fn effects(plan: &Json<Plan>) -> Vec<Effect> {
         );
     }
     let notices = plan.typed.proxies.services.iter().flat_map(|service| &service.notices);
+    let notices = notices.filter(|notice| !plan.typed.notices.contains(notice));
     effects.extend(notices.map(|notice| effect("Notices", &json!(notice))));
     effects
 }

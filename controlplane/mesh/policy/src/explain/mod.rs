@@ -642,6 +642,12 @@ fn in_force(forward: &Forward, protocol: Protocol, default: DefaultTimeout) -> T
 }
 
 impl Explanation {
+    /// Whether the rules refuse all the explained calls.
+    #[must_use]
+    pub fn is_refused(&self) -> bool {
+        self.decision.as_ref().is_some_and(|decision| decision.rule.verdict.action == intention::Action::Deny)
+    }
+
     /// The legs of all routes that the calls can take.
     pub fn legs(&self) -> impl Iterator<Item = &Leg> {
         self.routes.iter().flat_map(|routes| legs(routes))

@@ -29,7 +29,7 @@ pub(super) fn findings(context: &Context<'_>) -> Vec<Finding> {
     }
     findings.extend(on_tcp_ports(context, &shows));
     let with_entry = view.config_entries(Kind::ServiceDefaults).into_iter().map(|entry| entry.value.name().into());
-    let in_mesh = context.registered.iter().filter(|name| view.is_in_mesh(name));
+    let in_mesh = context.registered().iter().filter(|name| view.is_in_mesh(name));
     let services: BTreeSet<ServiceName> = in_mesh.map(|name| (*name).clone()).chain(with_entry).collect_ordered();
     for service in services.iter().filter(|service| shows(service) && is_guarded(context, service)) {
         findings.extend(open(context, service));

@@ -78,6 +78,13 @@ fn of_calls(context: &Context<'_>, node: &NodeName, proxy: &Service) -> Vec<(Cod
         let risk = "the application sees 127.0.0.1 for every caller, and may trust that address without a password";
         found.push((Code::LocalhostCaller, risk.to_owned()));
     }
+    found.extend(of_upstreams(context, proxy));
+    found
+}
+
+/// The findings about the upstreams of a proxy in this datacenter.
+pub(super) fn of_upstreams(context: &Context<'_>, proxy: &Service) -> Vec<(Code, String)> {
+    let mut found = Vec::new();
     let local = &context.mesh.scope().datacenter;
     for upstream in effective::proxy(context.view, proxy).upstreams {
         let is_here =

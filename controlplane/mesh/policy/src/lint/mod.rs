@@ -13,10 +13,11 @@ mod protocols;
 mod remote;
 mod restrictions;
 mod shadows;
+pub mod side_effects;
 mod unknown_services;
 mod upgrade;
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use protocols::undeclared_protocol;
@@ -218,7 +219,7 @@ struct Context<'a> {
     calls: CallView<'a>,
     allows: &'a dyn Fn(&Permission) -> bool,
     /// The names of all registered services, and of those that only have a sidecar.
-    registered: BTreeSet<&'a ServiceName>,
+    registered: OnceCell<BTreeSet<&'a ServiceName>>,
     /// The reasons of the notices about `proxy-defaults`, which every proxy would repeat.
     inherited: BTreeSet<String>,
     /// The protocols of the sidecars of each service that some upstream has named.
@@ -228,7 +229,35 @@ struct Context<'a> {
     others: &'a OtherCatalogs,
 }
 
-impl Context<'_> {
+impl<'a> Context<'a> {
+    fn new(
+        mesh: &'a Mesh,
+        view: &'a StateView<'a>,
+        others: &'a OtherCatalogs,
+        allows: &'a dyn Fn(&Permission) -> bool,
+    ) -> Self {
+        Self {
+            mesh,
+            view,
+            calls: CallView::of(mesh, view, None),
+            allows,
+            registered: OnceCell::new(),
+            inherited: BTreeSet::new(),
+            protocols: RefCell::default(),
+            members: view.state().other_members(),
+            others,
+        }
+    }
+
+    fn registered(&self) -> &BTreeSet<&'a ServiceName> {
+        self.registered.get_or_init(|| registered(self.view))
+    }
+
+    /// Whether a name is among [`Self::registered`], without a scan of the catalog.
+    fn is_registered(&self, service: &ServiceName) -> bool {
+        self.view.mesh_registrations(service).next().is_some() || !self.view.instances(service).is_empty()
+    }
+
     fn may_see(&self, service: &ServiceName) -> bool {
         (self.allows)(&Permission::Named(NamedResource::Service, service.to_string(), AccessLevel::Read))
     }
@@ -248,24 +277,14 @@ pub fn lint(
     others: &OtherCatalogs,
     allows: &dyn Fn(&Permission) -> bool,
 ) -> BTreeSet<Finding> {
-    let (registered, members) = (registered(view), view.state().other_members());
     let reads = |resource, name: &str| allows(&Permission::Named(resource, name.to_owned(), AccessLevel::Read));
     let proxies = view.registrations().filter_map(Replica::of).filter(|proxy| {
         reads(NamedResource::Node, proxy.node.as_str())
             && reads(NamedResource::Service, proxy.registration.name.as_str())
     });
     let groups = replicas::groups(&[view], proxies);
-    let mut context = Context {
-        calls: CallView::of(mesh, view, None),
-        mesh: &Mesh::sampling(mesh.scope(), sample(view, &groups)),
-        view,
-        allows,
-        registered,
-        inherited: BTreeSet::new(),
-        protocols: RefCell::default(),
-        members,
-        others,
-    };
+    let sampling = Mesh::sampling(mesh.scope(), sample(view, &groups));
+    let mut context = Context::new(&sampling, view, others, allows);
     let mut findings = btree_set(remote::not_checked(&context));
     for entry in KINDS.iter().flat_map(|row| view.config_entries(row.kind)).map(|entry| entry.value) {
         if entry.kind().permission(entry.name(), AccessLevel::Read).is_some_and(|need| !allows(&need)) {

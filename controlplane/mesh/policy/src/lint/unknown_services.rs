@@ -63,7 +63,7 @@ pub(super) fn of_upstream(context: &Context<'_>, service: &ServiceName) -> Optio
     of_target(context, "upstream", &Target { service: service.clone(), datacenter, ..Target::default() })
 }
 
-fn of_chain(context: &Context<'_>, service: &ServiceName) -> Vec<(Code, String)> {
+pub(super) fn of_chain(context: &Context<'_>, service: &ServiceName) -> Vec<(Code, String)> {
     let local = &context.mesh.scope().datacenter;
     if context.view.document::<ServiceResolver>(service.as_str()).is_some_and(|resolver| !resolver.ports.is_empty()) {
         return Vec::new();
@@ -82,7 +82,7 @@ pub(super) fn of_target(context: &Context<'_>, role: &str, target: &Target) -> O
     }
     let is_here = *datacenter == context.mesh.scope().datacenter;
     let (is_registered, is_in_mesh) = match is_here {
-        true => (context.registered.contains(service), context.view.is_in_mesh(service)),
+        true => (context.is_registered(service), context.view.is_in_mesh(service)),
         false => {
             context.catalog(datacenter).map(|it| (it.registered.contains(service), it.in_mesh.contains(service)))?
         }
@@ -103,8 +103,7 @@ pub(super) fn of_target(context: &Context<'_>, role: &str, target: &Target) -> O
 }
 
 fn is_unknown(context: &Context<'_>, service: &ServiceName) -> bool {
-    let is_known =
-        context.registered.contains(service) || is_virtual(context, service) || is_external(context, service);
+    let is_known = context.is_registered(service) || is_virtual(context, service) || is_external(context, service);
     !service.is_wildcard() && !is_known && !context.may_run_elsewhere(service) && context.may_see(service)
 }
 

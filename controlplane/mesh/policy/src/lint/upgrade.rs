@@ -140,7 +140,7 @@ fn grpc_timeouts(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
     });
     let of_all =
         entry.document::<ProxyDefaults>().is_some_and(|all| all.config.contains_key("local_request_timeout_ms"))
-            && context.registered.iter().any(|service| context.may_see(service) && is_grpc(service.as_str()));
+            && context.registered().iter().any(|service| context.may_see(service) && is_grpc(service.as_str()));
     let is_concerned = (of_service && is_grpc(entry.name())) || of_gateway || of_all;
     sentence_if(is_concerned, "the request timeout ends gRPC calls and streams on all proxies")
 }
@@ -199,7 +199,7 @@ fn names(context: &Context<'_>) -> Vec<Found> {
         let is_visible = |(_, parent): (&str, &str)| context.may_see(&parent.into());
         context.may_see(&name.into()) && name.split_once('.').is_none_or(is_visible) && is_ambiguous(context.view, name)
     };
-    let names = context.registered.iter().map(|name| name.as_str()).filter(|name| is_renamed(name));
+    let names = context.registered().iter().map(|name| name.as_str()).filter(|name| is_renamed(name));
     let message =
         |name| format!("a subset or cluster of another service has this name, so proxies call it as _.{name}");
     names.map(|name| ("service", name.to_owned(), message(name))).collect()

@@ -22,12 +22,12 @@ mod text;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use weft_mesh::Notice;
 use weft_mesh::authz::space::{self, Budget, Unknown};
 use weft_mesh::authz::{Expr, ListedRule};
 use weft_mesh::call::{Basis, Caller, Guard, Router};
 use weft_mesh::request::Request;
 use weft_mesh::text::{Form, Text};
+use weft_mesh::{Notice, destination_gaps};
 use weft_model::ServiceName;
 use weft_model::config_entry::{Assertion, AssertionMode, Calls};
 use weft_model::intention::{Action, DefaultPolicy};
@@ -104,7 +104,7 @@ pub fn services_of(view: &StateView<'_>, calls: &Calls) -> BTreeSet<ServiceName>
 }
 
 /// Notices about the names in an assertion that may be misspelt: an assertion about a service that does not exist holds
-/// easily. `may_see` tells the services that the reader may see.
+/// easily. For a destination, they also say which connections a proof covers. `may_see` tells the services that the reader may see.
 #[must_use]
 pub fn unknown_names(view: &StateView<'_>, calls: &Calls, may_see: &dyn Fn(&ServiceName) -> bool) -> Vec<Notice> {
     let router = Router::new(view);
@@ -119,7 +119,9 @@ pub fn unknown_names(view: &StateView<'_>, calls: &Calls, may_see: &dyn Fn(&Serv
         };
         Notice::new(format!("service {name}"), reason)
     };
-    unknown.filter(|name| may_see(name)).map(notice).collect()
+    let mut notices: Vec<Notice> = unknown.filter(|name| may_see(name)).map(notice).collect();
+    notices.extend(destination_gaps::notices(view, &calls.to, may_see));
+    notices
 }
 
 /// The proof of one assertion in one state. All its searches share a budget.

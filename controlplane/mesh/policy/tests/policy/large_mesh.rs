@@ -18,7 +18,7 @@ use weft_policy::observed::{EdgeSummary, Figures, ObservedService};
 use weft_policy::trial::{self, Budget, Limit, Reports};
 use weft_state::{State, StateView, apply};
 
-fn after(state: &State, commands: impl IntoIterator<Item = Command>) -> State {
+pub(crate) fn after(state: &State, commands: impl IntoIterator<Item = Command>) -> State {
     commands.into_iter().fold(state.clone(), |state, command| {
         let index = state.index() + 1;
         let applied = apply(
@@ -31,7 +31,7 @@ fn after(state: &State, commands: impl IntoIterator<Item = Command>) -> State {
     })
 }
 
-fn entry(entry: Value) -> Command {
+pub(crate) fn entry(entry: Value) -> Command {
     Command::ConfigUpsert { entry: ConfigEntry::decode(entry).unwrap().into(), cas: None }
 }
 
@@ -40,7 +40,7 @@ fn defaults(config: &Value) -> Command {
 }
 
 /// Registers a sidecar for each service, with one upstream.
-fn sidecars(calls: impl IntoIterator<Item = (String, String)>) -> Command {
+pub(crate) fn sidecars(calls: impl IntoIterator<Item = (String, String)>) -> Command {
     let sidecar = |(number, (from, to)): (u16, (String, String))| {
         let upstreams =
             vec![Upstream { destination_name: to.into(), local_bind_port: 10_000 + number, ..Upstream::default() }];
@@ -64,7 +64,7 @@ fn sidecars(calls: impl IntoIterator<Item = (String, String)>) -> Command {
     }))
 }
 
-fn mesh() -> Mesh {
+pub(crate) fn mesh() -> Mesh {
     let (datacenter, default_policy) = ("dc1".into(), DefaultPolicy::Allow);
     Mesh::new(Scope { datacenter, default_policy, unsealer: None, dns_domains: Vec::new() })
 }

@@ -1,10 +1,12 @@
 //! Tests of explanations, proofs, lint, trials and the topology.
 #![allow(clippy::unwrap_used)]
 
+mod bypasses;
 mod explain;
 mod grants;
 mod large_mesh;
 mod namespaces;
 mod prove;
 mod routes;
+mod side_effects;
 mod topology;
