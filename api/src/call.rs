@@ -50,6 +50,8 @@ pub(crate) struct Call {
     pub(crate) accept: Accept,
     /// The client's IP address, if known.
     pub(crate) caller: Option<IpAddr>,
+    /// The address for `near=_ip` from `X-Forwarded-For`. Anybody can state one, so it must decide no permission.
+    pub(crate) stated_source: Option<IpAddr>,
     /// The node of the client agent that forwards the request; `None` if the client sent it to this agent.
     pub(crate) node: Option<NodeName>,
     /// The client's ID for this request. A retry with the same ID is applied only once.

@@ -573,3 +573,21 @@ async fn an_agent_enforces_the_same_permissions_as_a_server() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prepared_query_begins_with_the_instance_at_the_stated_address() {
+    let cluster = Cluster::formed(1).await;
+    let agent = cluster.agent(1).await;
+    let addresses: Vec<_> = (11..16).map(|host| cluster.address(host)).collect();
+    for address in &addresses {
+        let instance = json!({"Node": address, "Address": address, "Service": {"Service": "db"}});
+        agent.put("/v1/catalog/register", &instance.to_string()).await;
+    }
+    let api = agent.api();
+    api.ok("POST", "/v1/query", r#"{"Name": "db", "Service": {"Service": "db", "Near": "_ip"}}"#).await.unwrap();
+
+    for address in &addresses {
+        let reply = api.send_with("GET", "/v1/query/db/execute", &[("x-forwarded-for", address)], "".into()).await;
+        assert_eq!(reply.unwrap().json()["Nodes"][0]["Node"]["Address"], *address);
+    }
+}

@@ -36,7 +36,7 @@ pub(crate) fn execute(call: &Call, view: &StateView<'_>) -> Outcome {
     // The `near` parameter of the request takes precedence over that of the prepared query.
     let near = Some(call.query.text("near")).filter(|near| !near.is_empty());
     let near = near.unwrap_or(query.value.service.near.as_str());
-    if let Some(node) = view.query_origin(near, call.own_node(), call.caller) {
+    if let Some(node) = view.query_origin(near, call.own_node(), call.stated_source.or(call.caller)) {
         view.put_near_first(&node, &mut instances);
     }
     instances.truncate(limit.unwrap_or(usize::MAX));

@@ -73,8 +73,22 @@ impl Api {
 
     /// Sends an HTTP request. The result is an error only if no complete response arrives.
     pub async fn send(&self, method: &str, path: &str, body: impl Into<Bytes>) -> Result<Reply, String> {
-        let request = Request::builder().method(method).uri(format!("{}{path}", self.base));
-        let request = request.body(Full::new(body.into())).map_err(|error| error.to_string())?;
+        self.send_with(method, path, &[], body.into()).await
+    }
+
+    /// Sends an HTTP request with these headers.
+    pub async fn send_with(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: Bytes,
+    ) -> Result<Reply, String> {
+        let mut request = Request::builder().method(method).uri(format!("{}{path}", self.base));
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        let request = request.body(Full::new(body)).map_err(|error| error.to_string())?;
         let answer = async { whole(self.client.request(request).await.map_err(|error| format!("{error:?}"))?).await };
         tokio::time::timeout(TIMEOUT, answer)
             .await
