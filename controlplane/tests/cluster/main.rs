@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod agents;
+mod anti_entropy;
 mod canaries;
 mod edges;
 mod federation;

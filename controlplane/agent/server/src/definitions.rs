@@ -1,7 +1,7 @@
 //! Services and checks from the configuration files: registered at every start and reload, and deregistered when they
 //! are removed from the files.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
@@ -31,6 +31,9 @@ const RETRY: Duration = Duration::from_secs(1);
 struct Named {
     services: BTreeSet<ServiceId>,
     checks: BTreeSet<CheckId>,
+    /// The tags that the files gave the services with `EnableTagOverride`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    tags: BTreeMap<ServiceId, Vec<String>>,
 }
 
 /// Updates the catalog to match the services and checks in the configuration files. `former` are earlier definitions
@@ -40,6 +43,7 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
     let definitions = common.definitions.read().clone();
     let path = common.config.data_dir.as_ref().map(|dir| dir.join("definitions.json"));
     let kept: Named = path.as_deref().and_then(read).unwrap_or_default();
+    let is_reload = former.is_some();
     let former = former.map(|former| Named::by(former, node)).unwrap_or_default().and(kept.clone());
     let mut named = Named::default();
     for definition in &definitions.services {
@@ -48,6 +52,14 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
         common.transparent_sidecars.apply(&StateView::new(&store.current()), &mut registration);
         StateView::new(&store.current()).settle_ports(&mut registration);
         registration.checks.iter_mut().for_each(|check| check.definition.from_file = true);
+        for ServiceRegistration { service, .. } in &mut registration.services {
+            if service.enable_tag_override {
+                named.tags.insert(service.id.clone(), service.tags.clone());
+                if !is_reload {
+                    keep_overridden_tags(service, &kept, &StateView::new(&store.current()), node);
+                }
+            }
+        }
         common.local_checks.registering(&registration, &definition.token);
         let written = registration.services.iter().map(|service| service.service.id.clone());
         let written: Vec<_> = written.map(|id| Written::Instance { node: node.name.clone(), id }).collect();
@@ -62,6 +74,7 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
             bail!("check {check:?} of the configuration: service_id {service:?} is not a service of this agent");
         }
         let registration = of_check(definition, node);
+        common.local_checks.registering(&registration, &definition.token);
         named.checks.extend(registration.checks.iter().map(|check| check.id.clone()));
         let command = Command::Register(Box::new(registration));
         store.propose(command).await.with_context(|| format!("check {:?}", definition.name))?;
@@ -77,6 +90,19 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
                 .with_context(|| path.display().to_string())
         }
         Some(_) | None => Ok(()),
+    }
+}
+
+/// Gives a service with `EnableTagOverride` its stored tags, unless the tags in its file have changed. As in Consul, a
+/// restart keeps the tags that others have written, and a reload does not.
+fn keep_overridden_tags(service: &mut Service, previous: &Named, view: &StateView<'_>, node: &Node) {
+    if previous.tags.get(&service.id).is_some_and(|tags| *tags != service.tags) {
+        return;
+    }
+    if let Some(stored) = view.own_service(&node.name, &service.id)
+        && stored.value.enable_tag_override
+    {
+        service.tags.clone_from(&stored.value.tags);
     }
 }
 
@@ -146,6 +172,7 @@ impl Named {
         Self {
             services: definitions.services.iter().map(ServiceDefinition::service_id).collect_ordered(),
             checks: checks.map(|check| check.id).collect_ordered(),
+            tags: BTreeMap::new(),
         }
     }
 

@@ -17,9 +17,12 @@ use super::registration_files::Key;
 /// A client agent's local state, which anti-entropy compares with the catalog.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Local {
+    pub(super) index: u64,
     pub(super) node: Node,
     pub(super) services: BTreeMap<ServiceId, Arc<Service>>,
     pub(super) checks: BTreeMap<CheckId, Arc<Check>>,
+    /// The services with `EnableTagOverride` whose registered tags have not reached the catalog yet.
+    pub(super) pending_tags: BTreeSet<ServiceId>,
 }
 
 /// The differences between a client agent's local state and the catalog.
@@ -49,6 +52,11 @@ pub(super) fn plan(local: &Local, remote: &Rows, due: &BTreeSet<CheckId>) -> Pla
     let mut registered = BTreeSet::new();
     for (id, service) in &local.services {
         match known.get(id) {
+            // Written even if `remote` has the same tags, because it may lack a change that preceded the registration.
+            _ if local.pending_tags.contains(id) => {
+                registered.insert(id);
+                plan.service(local, (**service).clone());
+            }
             Some(known) if **known == **service => {}
             Some(known) if service.enable_tag_override && **known == with_catalog_tags(service, known) => {
                 plan.adopted.push((*known).clone());
@@ -107,7 +115,10 @@ impl Plan {
                 continue;
             };
             let (same_output, same_status) = (known.output == check.output, known.status == check.status);
-            let result = Check { status: known.status, output: known.output.clone(), ..(**check).clone() };
+            // The catalog copies the tags of a check from its service.
+            let service_tags = known.service_tags.clone();
+            let result =
+                Check { status: known.status, output: known.output.clone(), service_tags, ..(**check).clone() };
             if result != **known {
                 self.write(Some(Key::of(check)), register(&local.node, vec![], vec![(**check).clone()]));
             } else if !same_status || (!same_output && due.contains(id)) {

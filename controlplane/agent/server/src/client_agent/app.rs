@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::Context;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use weft_access::Acl;
 use weft_agent_link::connection::{ConnectionState, Servers};
@@ -25,6 +26,7 @@ use super::local_state::{LocalStateWriter, Tokens};
 use super::machine::Machine;
 use super::registration_files::RegistrationFiles;
 use super::state_syncer::StateSyncer;
+use super::sync_progress::{SyncProgress, SyncWaiter};
 use super::{data_dir, heartbeat, xds};
 use crate::common::{self, Common, Serving};
 use crate::definitions;
@@ -58,10 +60,11 @@ impl ClientAgent {
             let (dir, own) = (for_disk.data_dir.as_deref(), &for_disk.node);
             let lock = dir.map(|dir| data_dir::acquire(dir, own.datacenter.as_str())).transpose()?;
             let node = node::describe(&for_disk, node::id(own, dir)?, crate::full_version());
-            let (store, writer) = LocalStateWriter::open(&node, RegistrationFiles::open(dir)?, saved_tokens)?;
-            anyhow::Ok((lock, Arc::new(node), store, writer))
+            let (local, writer) = LocalStateWriter::open(&node, RegistrationFiles::open(dir)?, saved_tokens)?;
+            anyhow::Ok((lock, Arc::new(node), local, writer))
         });
-        let (lock, node, store, writer) = loaded.await??;
+        let (lock, node, local, writer) = loaded.await??;
+        let store = Arc::clone(&local.store);
         let mut tasks = Tasks::default();
         tasks.spawn("local state", writer.run());
 
@@ -81,7 +84,11 @@ impl ClientAgent {
         let others = RemoteNodeHealth { servers: servers.clone(), tokens: tokens.clone(), acl: acl.clone() };
         let coordinates = coordinates::run(cluster.clone(), node.name.clone());
         let output_every = Arc::clone(&common.output_every);
-        let sync = StateSyncer { store, node, servers: servers.clone(), tokens, acl: acl.clone(), output_every };
+        let progress = watch::Sender::new(SyncProgress::Reached(0));
+        let sync_now = Arc::clone(&local.sync_now);
+        let waiter = SyncWaiter { store, servers: servers.clone(), progress: progress.subscribe(), sync_now };
+        let sync =
+            StateSyncer { local, progress, node, servers: servers.clone(), tokens, acl: acl.clone(), output_every };
         tasks.start([
             always("health checks", runner.with_remote_health(Arc::new(others)).run()),
             when(!is_registered, "definitions", definitions::register_later(common.clone())),
@@ -94,7 +101,7 @@ impl ClientAgent {
         ]);
 
         let way = Arc::new(Forwarder { servers, acl, to: Destination::OwnServers });
-        let rest = weft_api::client_router(host.clone(), way.clone());
+        let rest = waiter.wrap(weft_api::client_router(host.clone(), way.clone()));
         let (checks, stop) = (common.checks.clone(), common.stop.clone());
         let router = weft_http::Router::from(xds::router(way, move || checks.probe_sidecars_soon()));
         let streams = Limits { shutdown_grace: GRACE, http1: false, ..Limits::default() };

@@ -7,24 +7,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 use weft_access::Acl;
 use weft_base::secret_file::Durability;
 use weft_host::now;
 use weft_model::acl::SecretHash;
-use weft_model::catalog::Node;
+use weft_model::catalog::{Node, Service};
 use weft_model::command::Target;
 use weft_model::feature::LEVEL;
+use weft_model::health::NODE_MAINTENANCE;
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::secret::Secret;
-use weft_model::{Command, Envelope, NodeName, RequestId};
+use weft_model::{Command, Envelope, NodeName, RequestId, ServiceId};
 use weft_ordered::CollectOrdered as _;
 use weft_raft::disk::is_no_space;
 use weft_state::{Committed, Proposal, ProposeError, State, StateView, Store, apply, secret_hash};
 use weft_tasks::spawn_blocking;
 
+use super::anti_entropy::Local;
 use super::registration_files::{Key, RegistrationFiles, SavedRegistration};
+use super::tag_override::PendingTags;
 
 /// Changed check outputs are saved to disk this long after the first change, together with later ones. A changed status
 /// is saved at once: a restarted agent begins with the saved status, and an outdated one could make a healthy service
@@ -57,7 +60,7 @@ impl Tokens {
         let mut tokens = self.registered.lock();
         for key in services.chain(checks) {
             // A check that is added without a token leaves the service's token unchanged.
-            let is_added = registration.services.is_empty() && tokens.contains_key(&key) && token.is_empty();
+            let is_added = registration.services.is_empty() && matches!(key, Key::Service(_)) && token.is_empty();
             if !is_added && tokens.insert(key.clone(), token.clone()).is_some_and(|former| former != *token) {
                 self.replaced.lock().insert(key);
             }
@@ -71,6 +74,11 @@ impl Tokens {
     /// The token for writes about the service or check `key`: the one it was registered with, else the agent's token
     /// for registrations, else the agent token.
     pub(super) fn token_for(&self, key: &Key, acl: &Acl) -> Secret {
+        // Maintenance mode is a state of the node, which a token for services may not write.
+        if matches!(key, Key::Check(id) if *id == NODE_MAINTENANCE) {
+            return acl.agent_token();
+        }
+
         let tokens = [self.of(key), acl.registration_token()];
         tokens.into_iter().find(|token| !token.is_empty()).unwrap_or_else(|| acl.agent_token())
     }
@@ -85,10 +93,61 @@ impl Tokens {
     }
 }
 
+/// Anti-entropy's access to the local state. The writer handles these requests between two writes, so that none of them
+/// races with a registration.
+pub(super) struct LocalState {
+    pub(super) store: Arc<Store>,
+    /// Starts a sync without the usual pause.
+    pub(super) sync_now: Arc<Notify>,
+    requests: mpsc::Sender<SyncRequest>,
+}
+
+enum SyncRequest {
+    Read(oneshot::Sender<Local>),
+    AdoptTags(Vec<Service>),
+    ConfirmTags { services: Vec<ServiceId>, index: u64, saved: oneshot::Sender<()> },
+}
+
+impl LocalState {
+    /// The current local state; `None` if the agent is shutting down.
+    pub(super) async fn read(&self) -> Option<Local> {
+        let (reply, local) = oneshot::channel();
+        self.send(SyncRequest::Read(reply)).await;
+        local.await.ok()
+    }
+
+    /// Copies the tags of these services of the catalog to the local state.
+    pub(super) async fn adopt_tags(&self, services: Vec<Service>) {
+        self.send(SyncRequest::AdoptTags(services)).await;
+    }
+
+    /// Records that the catalog has these services as they were at `index`.
+    pub(super) async fn confirm_tags(&self, services: Vec<ServiceId>, index: u64) {
+        let (saved, done) = oneshot::channel();
+        self.send(SyncRequest::ConfirmTags { services, index, saved }).await;
+        done.await.unwrap_or_default();
+    }
+
+    async fn send(&self, request: SyncRequest) {
+        // The writer ends only when the agent shuts down.
+        drop(self.requests.send(request).await);
+    }
+}
+
+/// Where a write to the local state comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    Agent,
+    Catalog,
+}
+
 /// Applies writes to a client agent's local state, in their order.
 pub(super) struct LocalStateWriter {
     store: Arc<Store>,
     proposals: mpsc::Receiver<Proposal>,
+    sync_requests: mpsc::Receiver<SyncRequest>,
+    sync_now: Arc<Notify>,
+    pending_tags: PendingTags,
     node: NodeName,
     folder: RegistrationFiles,
     tokens: Tokens,
@@ -103,7 +162,7 @@ pub(super) struct LocalStateWriter {
 
 impl LocalStateWriter {
     /// Loads the saved registrations. Returns the local state and the task that applies its writes. Blocks.
-    pub(super) fn open(node: &Node, folder: RegistrationFiles, tokens: Tokens) -> anyhow::Result<(Arc<Store>, Self)> {
+    pub(super) fn open(node: &Node, folder: RegistrationFiles, tokens: Tokens) -> anyhow::Result<(LocalState, Self)> {
         // The servers check the feature level when the registrations are copied into their catalog.
         let mut state = apply(&State::default(), 1, &envelope(1, Command::Level(LEVEL))).state;
         let mut sequence = 1;
@@ -116,7 +175,11 @@ impl LocalStateWriter {
             state = outcome.state;
         };
         put(Registration { node: node.clone(), ..Registration::default() });
-        for SavedRegistration { service, mut checks, token } in folder.load()? {
+        let mut pending_tags = PendingTags::default();
+        for SavedRegistration { service, mut checks, token, has_pending_tags } in folder.load()? {
+            if has_pending_tags && let Some(service) = &service {
+                pending_tags.insert(service.id.clone(), 0);
+            }
             checks.iter_mut().for_each(|check| check.node = node.name.clone());
             let service = service.map(|service| ServiceRegistration { service, ..ServiceRegistration::default() });
             let services = service.into_iter().collect();
@@ -126,10 +189,24 @@ impl LocalStateWriter {
             put(registration);
         }
         let (store, proposals) = Store::new(state);
-        let state = store.current();
-        let (shown, node) = (Arc::clone(&store), node.name.clone());
-        let (results, due) = (BTreeSet::new(), None);
-        Ok((shown, Self { store, proposals, node, folder, tokens, state, sequence, results, due, has_failed: false }))
+        let (requests, sync_requests) = mpsc::channel(1);
+        let local = LocalState { store: Arc::clone(&store), sync_now: Arc::default(), requests };
+        let writer = Self {
+            state: store.current(),
+            store,
+            proposals,
+            sync_requests,
+            sync_now: Arc::clone(&local.sync_now),
+            pending_tags,
+            node: node.name.clone(),
+            folder,
+            tokens,
+            sequence,
+            results: BTreeSet::new(),
+            due: None,
+            has_failed: false,
+        };
+        Ok((local, writer))
     }
 
     /// Applies writes to the local state for as long as the agent runs. Dropping this task loses only check results
@@ -141,17 +218,57 @@ impl LocalStateWriter {
             tokio::select! {
                 taken = self.proposals.recv_many(&mut batch, BATCH_MAX) => match taken {
                     0 => return,
-                    _ => self.apply_batch(std::mem::take(&mut batch)).await,
+                    _ => self.apply_batch(std::mem::take(&mut batch), Origin::Agent).await,
                 },
+                Some(request) = self.sync_requests.recv() => self.serve(request).await,
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => self.write_results().await,
             }
         }
     }
 
-    async fn apply_batch(&mut self, batch: Vec<Proposal>) {
+    async fn serve(&mut self, request: SyncRequest) {
+        match request {
+            SyncRequest::Read(reply) => drop(reply.send(self.read())),
+            SyncRequest::AdoptTags(services) => {
+                let adoptions = services.into_iter().filter_map(|service| self.adoption(service)).collect();
+                self.apply_batch(adoptions, Origin::Catalog).await;
+            }
+            SyncRequest::ConfirmTags { services, index, saved } => {
+                for id in services {
+                    self.pending_tags.confirm(&id, index);
+                    self.results.insert(Key::Service(id));
+                }
+                self.write_results().await;
+                saved.send(()).unwrap_or_default();
+            }
+        }
+    }
+
+    fn read(&mut self) -> Local {
+        let view = StateView::new(&self.state);
+        let services = view.node_services(&self.node).into_iter();
+        let checks = view.node_checks(&self.node).into_iter();
+        Local {
+            index: self.sequence,
+            node: view.node(&self.node).map(|node| (*node.value).clone()).unwrap_or_default(),
+            services: services.map(|service| (service.value.id.clone(), service.value)).collect_ordered(),
+            checks: checks.map(|check| (check.value.id.clone(), check.value)).collect_ordered(),
+            pending_tags: self.pending_tags.begin_sync(),
+        }
+    }
+
+    fn adoption(&self, in_catalog: Service) -> Option<Proposal> {
+        let command = self.pending_tags.adoption(in_catalog, &StateView::new(&self.state), &self.node)?;
+        // Nobody waits for the outcome: the next sync repeats an adoption that has failed.
+        let (reply, _) = oneshot::channel();
+        Some(Proposal { command, author: None, note: String::new(), proven_on: None, reply })
+    }
+
+    async fn apply_batch(&mut self, batch: Vec<Proposal>, origin: Origin) {
         let mut waiting = Vec::new();
         let mut changed = BTreeSet::new();
         let before = Arc::clone(&self.state);
+        let pending_before = self.pending_tags.clone();
         for Proposal { command, reply, .. } in batch {
             self.sequence += 1;
             let keys = keys(&command, &StateView::new(&self.state), &self.node);
@@ -159,7 +276,17 @@ impl LocalStateWriter {
             if changes_status(&command, &StateView::new(&self.state)) {
                 self.due = Some(Instant::now());
             }
-            let outcome = apply(&self.state, self.sequence, &envelope(self.sequence, command));
+            let envelope = envelope(self.sequence, command);
+            let outcome = apply(&self.state, self.sequence, &envelope);
+            if origin == Origin::Agent
+                && outcome.reply.is_ok()
+                && let Command::Register(registration) = &envelope.command
+                && self.pending_tags.record(registration, &StateView::new(&self.state), self.sequence)
+            {
+                // A repeated registration changes no topic, so nothing else would save and sync it.
+                self.results.extend(keys.iter().cloned());
+                self.sync_now.notify_one();
+            }
             self.state = Arc::new(outcome.state);
             changed.extend(keys.iter().filter(|key| self.tokens.replaced.lock().remove(key)).cloned());
             if outcome.reply.is_ok() && !outcome.changed.0.is_empty() {
@@ -169,6 +296,7 @@ impl LocalStateWriter {
         }
         if let Err(error) = self.write(changed, Durability::Synced).await {
             self.state = before;
+            self.pending_tags = pending_before;
             return waiting.into_iter().for_each(|(reply, ..)| answer(reply, Err(error.clone())));
         }
         if !self.results.is_empty() && self.due.is_none() {
@@ -186,7 +314,7 @@ impl LocalStateWriter {
         }
         let view = StateView::new(&self.state);
         let kept = |key: Key| {
-            let kept = SavedRegistration::of(&key, &view, &self.node, self.tokens.of(&key));
+            let kept = SavedRegistration::of(&key, &view, &self.node, self.tokens.of(&key), &self.pending_tags);
             (key, kept)
         };
         let changes: BTreeMap<_, _> = keys.into_iter().map(kept).collect_ordered();
@@ -199,7 +327,12 @@ impl LocalStateWriter {
         self.has_failed = false;
         // Forget the tokens of deregistered services and checks: a later registration with the same ID must not inherit
         // them.
-        changes.into_iter().filter(|(_, kept)| kept.is_none()).for_each(|(key, _)| self.tokens.forget(&key));
+        for (key, _) in changes.iter().filter(|(_, kept)| kept.is_none()) {
+            self.tokens.forget(key);
+            if let Key::Service(id) = key {
+                self.pending_tags.remove(id);
+            }
+        }
         Ok(())
     }
 
@@ -264,3 +397,6 @@ fn keys(command: &Command, view: &StateView<'_>, node: &NodeName) -> BTreeSet<Ke
     };
     view.check(node, id).map(|check| Key::of(&check.value)).into_iter().collect_ordered()
 }
+
+#[cfg(test)]
+mod tests;

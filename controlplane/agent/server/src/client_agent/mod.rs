@@ -21,6 +21,8 @@ mod local_state;
 mod machine;
 mod registration_files;
 mod state_syncer;
+mod sync_progress;
+mod tag_override;
 mod xds;
 
 pub(crate) use app::ClientAgent;

@@ -15,6 +15,8 @@ use weft_model::secret::Secret;
 use weft_model::{CheckId, NodeName, ServiceId};
 use weft_state::StateView;
 
+use super::tag_override::PendingTags;
+
 /// The folder in the data directory with the registration files.
 const FOLDER: &str = "services";
 
@@ -56,20 +58,34 @@ pub(super) struct SavedRegistration {
     /// The ACL token of the request that registered the service or check.
     #[serde(skip_serializing_if = "Secret::is_empty")]
     pub(super) token: Secret,
+    /// Whether the service has `EnableTagOverride`, and its tags have not reached the catalog yet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_pending_tags: bool,
 }
 
 impl SavedRegistration {
     /// The service or check that `key` identifies, as registered in the current state; `None` if it is not registered.
-    pub(super) fn of(key: &Key, view: &StateView<'_>, node: &NodeName, token: Secret) -> Option<Self> {
+    pub(super) fn of(
+        key: &Key,
+        view: &StateView<'_>,
+        node: &NodeName,
+        token: Secret,
+        pending_tags: &PendingTags,
+    ) -> Option<Self> {
         match key {
             Key::Service(id) => {
                 let service = view.service(node, id)?;
                 let checks = view.instance_checks(node, id).into_iter().map(|check| (*check.value).clone()).collect();
-                Some(Self { service: Some((*service.value).clone()), checks, token })
+                Some(Self {
+                    service: Some((*service.value).clone()),
+                    checks,
+                    token,
+                    has_pending_tags: pending_tags.contains(id),
+                })
             }
             Key::Check(id) => {
                 let check = view.check(node, id)?;
-                Some(Self { service: None, checks: vec![(*check.value).clone()], token })
+                Some(Self { service: None, checks: vec![(*check.value).clone()], token, has_pending_tags: false })
             }
         }
     }

@@ -7,21 +7,21 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{BoxFuture, OptionFuture};
 use parking_lot::RwLock;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use weft_access::Acl;
 use weft_agent_link::connection::{RequestError, Servers};
 use weft_agent_link::message::{APPLY, Apply, Ask, NODE_ENTRIES, Rows, Written};
-use weft_model::catalog::{Node, Service};
+use weft_model::catalog::Node;
 use weft_model::health::CheckStatus;
-use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::secret::Secret;
-use weft_model::{CheckId, Command, ErrorCode, Topic};
+use weft_model::{CheckId, Command, ErrorCode, ServiceId, Topic};
 use weft_ordered::{CollectOrdered as _, btree_set};
-use weft_state::{StateView, Store};
 
 use super::anti_entropy::{Local, Plan, Write, plan, withdrawals};
-use super::local_state::Tokens;
+use super::local_state::{LocalState, Tokens};
 use super::registration_files::Key;
+use super::sync_progress::SyncProgress;
 
 /// The interval at which anti-entropy compares the local state with the catalog even without changes: one minute, as in
 /// Consul, and up to half of it more.
@@ -49,7 +49,8 @@ const REASONS_MAX: usize = 5;
 
 /// The task that syncs a client agent's local state to the catalog (anti-entropy).
 pub(super) struct StateSyncer {
-    pub(super) store: Arc<Store>,
+    pub(super) local: LocalState,
+    pub(super) progress: watch::Sender<SyncProgress>,
     pub(super) node: Arc<Node>,
     pub(super) servers: Servers,
     pub(super) tokens: Tokens,
@@ -72,7 +73,7 @@ impl StateSyncer {
     /// Runs forever.
     pub(super) async fn run(self) {
         let mut state = SyncState { remote: None, outputs: BTreeMap::new(), failures: 0, last_logged: None };
-        let mut changes = self.store.subscribe(btree_set([Topic::Node(self.node.name.clone())]));
+        let mut changes = self.local.store.subscribe(btree_set([Topic::Node(self.node.name.clone())]));
         let mut catalog_read: Option<BoxFuture<'_, Result<Rows, RequestError>>> = Some(self.read_catalog(0).boxed());
         let mut read_at = Instant::now();
         let mut sync_at = None;
@@ -84,13 +85,21 @@ impl StateSyncer {
                 Some(answer) = OptionFuture::from(catalog_read.as_mut()) => {
                     catalog_read = None;
                     match answer {
+                        // A lagging server, or a read that began before a write, must not bring back older tags. The
+                        // next read is a consistent one.
+                        Ok(rows) if state.remote.as_ref().is_some_and(|known| rows.index < known.index) => {
+                            read_at = Instant::now();
+                            state.remote = None;
+                        }
                         Ok(rows) => {
                             read_at = Instant::now();
-                            state.remote = Some(rows);
+                            let was_unknown = state.remote.replace(rows).is_none();
                             state.failures = 0;
-                            sync_at = Some(rested);
+                            let next = if was_unknown { read_at } else { rested };
+                            sync_at = Some(sync_at.map_or(next, |planned| next.min(planned)));
                         }
                         Err(error) => {
+                            self.progress.send_replace(SyncProgress::Stalled);
                             read_at = Instant::now() + self.retry_delay(&mut state, &error, "cannot read the catalog");
                         }
                     }
@@ -99,6 +108,7 @@ impl StateSyncer {
                     let index = if state.failures > 0 { 0 } else { state.remote.as_ref().map_or(0, |rows| rows.index) };
                     catalog_read = Some(self.read_catalog(index).boxed());
                 }
+                () = self.local.sync_now.notified() => sync_at = Some(Instant::now()),
                 // The pause after a refused write must not delay the results of other checks.
                 _ = changes.changed(), if sync_at.is_none_or(|at| at > rested) => sync_at = Some(rested),
                 () = sleep_until(due.unwrap_or(full_at)), if due.is_some() && sync_at.is_none() => {
@@ -164,7 +174,7 @@ impl StateSyncer {
     async fn sync(&self, state: &mut SyncState) -> Result<bool, RequestError> {
         let Some(remote) = &state.remote else { return Ok(false) };
         let now = Instant::now();
-        let local = self.local();
+        let Some(local) = self.local.read().await else { return Ok(false) };
         let due = state.outputs.iter().filter(|(_, at)| **at <= now).map(|(check, _)| check.clone()).collect_ordered();
         let Plan { writes, outputs, adopted } = plan(&local, remote, &due);
         state.outputs.retain(|check, _| outputs.contains(check));
@@ -172,31 +182,50 @@ impl StateSyncer {
             let later = self.output_every.read().mul_f64(0.5 + 0.5 * rand::random::<f64>());
             state.outputs.entry(check).or_insert(now + later);
         }
-        for service in adopted {
-            self.adopt(service).await;
+        if !adopted.is_empty() {
+            self.local.adopt_tags(adopted).await;
         }
-        if writes.is_empty() {
-            return Ok(false);
+
+        let has_writes = !writes.is_empty();
+        let outcome = self.write_all(state, &local, writes).await;
+        let progress = if outcome.is_ok() { SyncProgress::Reached(local.index) } else { SyncProgress::Stalled };
+        self.progress.send_replace(progress);
+
+        let reasons: Vec<_> = outcome?.into_iter().take(REASONS_MAX).collect();
+        if reasons.is_empty() {
+            return Ok(has_writes);
         }
-        let serving = remote.checks.iter().filter(|check| check.status != CheckStatus::Critical);
+        Err(RequestError::Refused(http::StatusCode::FORBIDDEN, reasons.join("; ")))
+    }
+
+    /// Sends the writes of a sync. Returns the reasons for those that the servers have refused.
+    async fn write_all(
+        &self,
+        state: &mut SyncState,
+        local: &Local,
+        writes: Vec<Write>,
+    ) -> Result<BTreeSet<String>, RequestError> {
+        let checks = state.remote.iter().flat_map(|rows| &rows.checks);
+        let serving = checks.filter(|check| check.status != CheckStatus::Critical);
         let serving = serving.map(|check| check.id.clone()).collect_ordered();
         let mut refused = BTreeSet::new();
         for (token, owners, commands) in self.batches(writes) {
             tracing::debug!(writes = commands.len(), "updating the catalog");
             let mut written = self.write(&token, &owners, commands.clone()).await?;
             self.withdraw(&serving, &commands, &mut written).await?;
+            let confirmed = confirmed_tags(local, &commands, &written);
             let outcomes = owners.iter().zip(written.outcomes);
             refused.extend(outcomes.filter_map(|(owner, why)| Some(with_hint(&why?, owner.as_ref()))));
             state.remote = Some(match written.rows {
                 Some(rows) => rows,
                 None => self.read_catalog(0).await?,
             });
+            // Only now does `remote` have the new tags. An earlier confirmation would let the agent adopt the old ones.
+            if !confirmed.is_empty() {
+                self.local.confirm_tags(confirmed, local.index).await;
+            }
         }
-        if refused.is_empty() {
-            return Ok(true);
-        }
-        let reasons: Vec<_> = refused.into_iter().take(REASONS_MAX).collect();
-        Err(RequestError::Refused(http::StatusCode::FORBIDDEN, reasons.join("; ")))
+        Ok(refused)
     }
 
     /// Repeats failures of checks and deregistrations with the agent token if their own token was refused, so that a dead
@@ -250,18 +279,6 @@ impl StateSyncer {
         self.servers.ask(APPLY, &question, token, WRITE_MAX).await
     }
 
-    fn local(&self) -> Local {
-        let state = self.store.current();
-        let view = StateView::new(&state);
-        let (services, checks) = (view.node_services(&self.node.name), view.node_checks(&self.node.name));
-        Local {
-            // Take the node from the local state, because a reload may have changed its metadata.
-            node: view.node(&self.node.name).map_or_else(|| (*self.node).clone(), |node| (*node.value).clone()),
-            services: services.into_iter().map(|service| (service.value.id.clone(), service.value)).collect_ordered(),
-            checks: checks.into_iter().map(|check| (check.value.id.clone(), check.value)).collect_ordered(),
-        }
-    }
-
     /// Groups consecutive writes with the same token, along with their owners.
     fn batches(&self, writes: Vec<Write>) -> Vec<(Secret, Vec<Option<Key>>, Vec<Command>)> {
         let mut batches: Vec<(Secret, Vec<Option<Key>>, Vec<Command>)> = Vec::new();
@@ -280,16 +297,18 @@ impl StateSyncer {
         }
         batches
     }
+}
 
-    /// Copies a service, whose tags were changed in the catalog, to the local state.
-    async fn adopt(&self, service: Service) {
-        let services = vec![ServiceRegistration { service, ..ServiceRegistration::default() }];
-        let node = (*self.node).clone();
-        let registration = Registration { node, skip_node_update: true, services, ..Registration::default() };
-        if let Err(error) = self.store.propose(Command::Register(Box::new(registration))).await {
-            tracing::warn!(%error, "cannot apply the service tags from the catalog");
+/// The services with pending tags that these commands have written to the catalog.
+fn confirmed_tags(local: &Local, commands: &[Command], written: &Written) -> Vec<ServiceId> {
+    let mut services = Vec::new();
+    for (command, refusal) in commands.iter().zip(&written.outcomes) {
+        if let (Command::Register(registration), None) = (command, refusal) {
+            services.extend(registration.services.iter().map(|instance| instance.service.id.clone()));
         }
     }
+    services.retain(|id| local.pending_tags.contains(id));
+    services
 }
 
 fn is_about_token(why: &str) -> bool {

@@ -34,6 +34,7 @@ fn local() -> Local {
         checks: [check("c1", "web1"), check("c2", "web2"), check("disk", "")]
             .map(|check| (check.id.clone(), Arc::new(check)))
             .into(),
+        ..Local::default()
     }
 }
 
@@ -157,6 +158,22 @@ fn writes_use_the_token_of_their_registration() {
     let owners: Vec<_> = plan(&local(), &rows, &BTreeSet::new()).writes.into_iter().map(|write| write.owner).collect();
     let service = |id: &str| Some(Key::Service(id.into()));
     assert_eq!(owners, [None, service("web1"), service("web2"), Some(Key::Check("disk".into()))]);
+}
+
+#[test]
+fn pending_tags_replace_those_of_the_catalog() {
+    let mut catalog = Catalog::new();
+    let mut local = local();
+    Arc::make_mut(local.services.get_mut("web1").unwrap()).enable_tag_override = true;
+    catalog.sync(&local);
+
+    Arc::make_mut(local.services.get_mut("web1").unwrap()).tags = vec!["primary".into()];
+    local.pending_tags.insert("web1".into());
+    let plan = plan(&local, &catalog.rows(), &BTreeSet::new());
+    assert_eq!(plan.adopted, []);
+
+    plan.writes.into_iter().for_each(|write| catalog.apply(write.command));
+    assert_eq!(catalog.rows().services[0].tags, ["primary"]);
 }
 
 #[test]

@@ -1,0 +1,75 @@
+//! The orders in which registrations and the steps of a sync can reach the local state.
+#![allow(clippy::unwrap_used)]
+
+use super::*;
+
+fn node() -> Node {
+    Node { name: "n1".into(), address: "10.0.0.1".into(), ..Node::default() }
+}
+
+fn tagged(tag: &str) -> Service {
+    Service {
+        id: "pg".into(),
+        name: "pg".into(),
+        tags: vec![tag.into()],
+        enable_tag_override: true,
+        ..Service::default()
+    }
+}
+
+async fn register(local: &LocalState, service: Service) {
+    let services = vec![ServiceRegistration { service, ..ServiceRegistration::default() }];
+    let registration = Registration { node: node(), services, ..Registration::default() };
+    local.store.propose(Command::Register(Box::new(registration))).await.unwrap();
+}
+
+/// A local state with the service `pg`, whose tag `replica` has reached the catalog.
+async fn synced() -> LocalState {
+    let files = RegistrationFiles::open(None).unwrap();
+    let (local, writer) = LocalStateWriter::open(&node(), files, Tokens::default()).unwrap();
+    weft_tasks::spawn(writer.run());
+
+    register(&local, tagged("replica")).await;
+    let index = local.read().await.unwrap().index;
+    local.confirm_tags(vec!["pg".into()], index).await;
+    local
+}
+
+#[tokio::test]
+async fn an_adoption_changes_only_the_tags_and_is_not_written_back() {
+    let local = synced().await;
+    local.adopt_tags(vec![Service { port: 1, ..tagged("theirs") }]).await;
+
+    let state = local.read().await.unwrap();
+    assert_eq!(*state.services["pg"], tagged("theirs"));
+    assert!(state.pending_tags.is_empty());
+}
+
+#[tokio::test]
+async fn a_late_adoption_does_not_undo_a_registration() {
+    for service in [tagged("primary"), tagged("replica"), Service { enable_tag_override: false, ..tagged("own") }] {
+        let local = synced().await;
+        register(&local, service.clone()).await;
+        local.adopt_tags(vec![tagged("theirs")]).await;
+        assert_eq!(*local.read().await.unwrap().services["pg"], service);
+    }
+}
+
+#[tokio::test]
+async fn a_late_adoption_does_not_undo_a_deregistration() {
+    let local = synced().await;
+    local.store.propose(Command::Deregister { node: node().name, target: Target::Service("pg".into()) }).await.unwrap();
+    local.adopt_tags(vec![tagged("theirs")]).await;
+    assert!(local.read().await.unwrap().services.is_empty());
+}
+
+#[tokio::test]
+async fn a_registration_during_a_sync_stays_pending() {
+    let local = synced().await;
+    register(&local, tagged("primary")).await;
+    let index = local.read().await.unwrap().index;
+
+    register(&local, tagged("replica")).await;
+    local.confirm_tags(vec!["pg".into()], index).await;
+    assert!(local.read().await.unwrap().pending_tags.contains("pg"));
+}
