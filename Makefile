@@ -63,7 +63,7 @@ demo: setup ## run two services with sidecars, deny and allow calls; ONCE=1 exit
 demo-federation: build ## run two datacenters, call across them, kill one and fail over; ONCE=1 exits at the end
 	@$(ENV); WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft deploy/demo/federation.sh $(if $(ONCE),--once)
 
-clients: build ## test unmodified Consul clients with weft agents; QUICK=1 skips Nomad and the other slow ones
+clients: build ## test unmodified Consul clients through client agents; VIA=server; QUICK=1 skips Nomad and other slow ones
 	@scripts/setup.sh $$(command -v npm >/dev/null || echo nodejs npm) $$(command -v go >/dev/null || echo golang-go) \
 	    $(if $(QUICK),,$$(ls -d /usr/lib/postgresql/*/bin >/dev/null 2>&1 || echo postgresql))
 	@QUICK=$(QUICK) $(DEPLOY_TESTS)/clients/test.sh

@@ -17,7 +17,7 @@ case $form in
             conformance-envoy without-k8s sim fuzz-api fuzz measuring-tests deadlines upgrades jepsen wan-outage enforced recovery selftest compare)
         ;;
     soak)
-        stages=(build release ui-endurance slow-tests gateways sim fuzz-api fuzz upgrades enforced random-faults selftest
+        stages=(build release clients ui-endurance slow-tests gateways sim fuzz-api fuzz upgrades enforced random-faults selftest
             compare)
         ;;
     *) echo "$form: expected nightly or soak" >&2; exit 2 ;;
@@ -34,7 +34,8 @@ run() {
     case $1 in
         build) make build-tests ;;
         release) make release FULL="$(size '' 1)" ;;
-        clients | stack | outside | conformance) shipped make "$1" ;;
+        clients) shipped make clients VIA="$(size client server)" ;;
+        stack | outside | conformance) shipped make "$1" ;;
         conformance-*) shipped make conformance PROXY="${1#*-}" ;;
         kubernetes) shipped make kubernetes FULL=1 ;;
         ui-endurance) MINUTES=$(size 2 10) shipped make ui SCRIPT=endurance.js ;;

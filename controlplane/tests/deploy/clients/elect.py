@@ -1,10 +1,10 @@
 """Tests a leader election among three programs while the Raft leader of their three servers is killed with SIGKILL:
-elect.py WEFT ELECT FOLDER, where ELECT is the binary built from go/elect."""
+elect.py WEFT ELECT FOLDER, where ELECT is the binary built from go/elect. Each program has a client agent, unless VIA=server."""
 import os
 import random
 import sys
 
-from tools import Program, request, until
+from tools import VIA_CLIENT, Program, request, until
 
 SUBNET = f"127.{random.randrange(1, 255)}.{random.randrange(256)}"
 ADDRESSES = [f"{SUBNET}.{number}" for number in (1, 2, 3)]
@@ -14,12 +14,25 @@ ELECTION_TIMEOUT = 60
 
 def main(weft, elect, folder):
     servers, electors, down = {}, {}, set()
+    clients = []
 
     def start(address):
         join = [word for other in ADDRESSES for word in ("--retry-join", other)]
         servers[address] = Program(
             os.path.join(folder, f"{address}.log"), weft, "agent", "--server", "--node", f"n{address[-1]}", "--bind",
             address, "--client", address, "--data-dir", os.path.join(folder, address), "--bootstrap-expect", "3", *join)
+
+    def agent_beside(server: str) -> str:
+        """Returns the HTTP address for one program: of this server, or of a new client agent that connects to it first."""
+        if not VIA_CLIENT:
+            return f"{server}:8500"
+        name = f"c{server[-1]}"
+        address = f"{SUBNET}.10{server[-1]}"
+        clients.append(Program(
+            os.path.join(folder, f"{name}.log"), weft, "agent", "--node", name, "--bind", address, "--client", address,
+            "--data-dir", os.path.join(folder, name), "--retry-join", server))
+        until("the client agent is in the catalog", lambda: request(f"{address}:8500", "GET", f"/v1/health/node/{name}"))
+        return f"{address}:8500"
 
     def leader(asked):
         return request(f"{asked}:8500", "GET", "/v1/status/leader").split(":")[0]
@@ -52,11 +65,12 @@ def main(weft, elect, folder):
             # Start the first program on the Raft leader, so that round 1 kills the server of the program that leads.
             for address in sorted(ADDRESSES, key=lambda one: one != first):
                 if address not in electors:
-                    electors[address] = Program(os.path.join(folder, f"elect-{address}.log"), elect, f"{address}:8500")
+                    electors[address] = Program(os.path.join(folder, f"elect-{address}.log"), elect, agent_beside(address))
                     until("one program leads", lambda: len(leading()) == 1)
             before = until("one program leads", elected(first), ELECTION_TIMEOUT)
             servers[first].kill()
-            down.add(first)
+            if not VIA_CLIENT:
+                down.add(first)
             rest = [address for address in ADDRESSES if address != first]
             next_leader = until("the servers have a leader", lambda: leader(rest[0]) in rest and leader(rest[0]), 30)
             after = until("one program leads again", elected(next_leader), ELECTION_TIMEOUT)
@@ -69,11 +83,11 @@ def main(weft, elect, folder):
             sys.exit(f"two programs led in the same term: {sorted(terms())}")
         print("leader election: all checks passed")
     except BaseException:
-        for one in [*servers.values(), *electors.values()]:
+        for one in [*servers.values(), *clients, *electors.values()]:
             print(f"--- {one.log}\n{one.text()[-1500:]}", file=sys.stderr)
         raise
     finally:
-        for one in [*electors.values(), *servers.values()]:
+        for one in [*electors.values(), *clients, *servers.values()]:
             one.kill()
 
 

@@ -1,10 +1,12 @@
-"""Tests the unmodified Patroni with two PostgreSQL nodes and an agent as its store: patroni.py ADDRESS PATRONI FOLDER.
-The primary is killed with all its processes, and the replica must become primary."""
+"""Tests the unmodified Patroni with two PostgreSQL nodes and weft as its store: patroni.py PATRONI FOLDER AGENT AGENT.
+Each node has the agent at one of these IP addresses. After a switchover, and after the primary is killed with all its
+processes, the catalog and DNS must name the new primary."""
 import glob
 import json
 import os
 import shutil
 import signal
+import subprocess
 import sys
 
 from tools import Program, request, until
@@ -14,9 +16,18 @@ SCOPE = "weft pg"
 TTL = 20
 
 
+def postgres_port(number: int) -> int:
+    return 15431 + number
+
+
+def ports_in_dns(agent: str, role: str) -> list[int]:
+    command = ["dig", f"@{agent}", "-p", "8600", "+short", f"{role}.weft-pg.service.consul", "SRV"]
+    return [int(record.split()[2]) for record in subprocess.check_output(command, text=True).splitlines()]
+
+
 def settings(address, folder, number):
     """The REST address and the configuration of one node."""
-    rest, postgres = f"127.0.0.1:{18007 + number}", f"127.0.0.1:{15431 + number}"
+    rest, postgres = f"127.0.0.1:{18007 + number}", f"127.0.0.1:{postgres_port(number)}"
     binaries = sorted(glob.glob("/usr/lib/postgresql/*/bin"))
     if not binaries:
         sys.exit("patroni: found no PostgreSQL in /usr/lib/postgresql: install the Debian package postgresql")
@@ -38,7 +49,8 @@ def settings(address, folder, number):
     }
 
 
-def main(address, patroni, folder):
+def main(patroni, folder, *agents):
+    address = f"{agents[0]}:8500"
     nodes = {}
     # PostgreSQL refuses to run as root.
     user = {"user": "postgres"} if os.geteuid() == 0 else {}
@@ -46,7 +58,7 @@ def main(address, patroni, folder):
         shutil.chown(folder, "postgres")
 
     def start(number):
-        rest, node = settings(address, folder, number)
+        rest, node = settings(f"{agents[number - 1]}:8500", folder, number)
         path = f"{folder}/p{number}.yml"
         with open(path, "w") as file:
             # Patroni reads YAML, which includes JSON.
@@ -74,16 +86,27 @@ def main(address, patroni, folder):
         entries = request(address, "GET", f"/v1/health/service/weft-pg?passing&tag={role}")
         return [entry["Service"]["ID"] for entry in entries]
 
+    def wait_for_role(number: int, role: str) -> None:
+        until(f"node {number} is registered as {role}", lambda: found(role) == [f"{SCOPE}/p{number}"], 60)
+        until(f"DNS names node {number} as {role}", lambda: all(ports_in_dns(agent, role) == [postgres_port(number)] for agent in agents))
+
     try:
         start(1)
         until("node 1 leads", leads(1), 60)
-        until("node 1 is registered as primary", lambda: found("primary") == [f"{SCOPE}/p1"])
+        wait_for_role(1, "primary")
         start(2)
         until("node 2 is a replica", lambda: request(nodes[2][0], "GET", "/replica"), 60)
-        until("node 2 is registered as replica", lambda: found("replica") == [f"{SCOPE}/p2"])
-        kill(1)
+        wait_for_role(2, "replica")
+
+        switchover = [f"{patroni}ctl", "-c", f"{folder}/p1.yml", "switchover", "--leader", "p1", "--candidate", "p2", "--force"]
+        subprocess.run(switchover, check=True, stdout=subprocess.DEVNULL)
         until("node 2 leads", leads(2), 3 * TTL)
-        until("node 2 is registered as primary", lambda: found("primary") == [f"{SCOPE}/p2"])
+        wait_for_role(2, "primary")
+        wait_for_role(1, "replica")
+
+        kill(2)
+        until("node 1 leads again", leads(1), 3 * TTL)
+        wait_for_role(1, "primary")
         print("Patroni: all checks passed")
     except BaseException:
         for log in sorted(glob.glob(f"{folder}/*.log")):

@@ -1,10 +1,14 @@
 """Shared helpers of the client checks: requests to an agent, processes, and waiting with a deadline."""
 import json
+import os
 import subprocess
 import sys
 import time
 import urllib.error
 import urllib.request
+
+# Whether the programs talk to a client agent, or directly to a server.
+VIA_CLIENT = os.environ.get("VIA", "client") == "client"
 
 
 def request(address, method, path, body=None):

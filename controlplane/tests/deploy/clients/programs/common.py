@@ -1,11 +1,12 @@
-"""What the tests with real programs share: commands, certificates, and a server with ACLs."""
+"""What the tests with real programs share: commands, certificates, and agents with ACLs."""
 import contextlib
 import os
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
-from tools import Program, request, until
+from tools import VIA_CLIENT, Program, request, until
 
 HERE = Path(__file__).parent
 PROGRAM = Path(os.environ["PROGRAM"])
@@ -43,3 +44,22 @@ def server(settings="", address="127.0.0.1"):
                  "--client", address, "--data-dir", address, "--hcl", acl, "--hcl", f'encrypt_file = "{secret}" {settings}') as agent:
         until("the server answers", lambda: request(f"{address}:8500", "GET", f"/v1/acl/token/self?token={ROOT_TOKEN}"), 60)
         yield agent
+
+
+@contextlib.contextmanager
+def local_agent(server_settings: str = "") -> Iterator[None]:
+    """The agent at 127.0.0.1 that a program talks to: a server, or a client agent whose token has only its node identity."""
+    if not VIA_CLIENT:
+        with server(server_settings):
+            yield
+        return
+
+    address = "127.0.0.100"
+    with server(server_settings, address):
+        identity = {"NodeIdentities": [{"NodeName": "client", "Datacenter": "dc1"}]}
+        token = request(f"{address}:8500", "PUT", f"/v1/acl/token?token={ROOT_TOKEN}", identity)["SecretID"]
+        acl = f'acl {{ enabled = true default_policy = "deny" tokens {{ agent = "{token}" }} }}'
+        with Program("client.log", "weft", "agent", "--node", "client", "--bind", "127.0.0.1", "--data-dir", "client",
+                     "--retry-join", address, "--hcl", acl, "--hcl", f'encrypt_file = "{address}.secret"'):
+            until("the client agent is in the catalog", lambda: api("health/node/client"), 60)
+            yield

@@ -7,9 +7,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from common import HERE, PROGRAM, certificate, run
+from tools import VIA_CLIENT
 
 version, *only = sys.argv[1:]
 manual = (HERE / "../../../../../docs/book/reference/consul-programs.md").read_text()
+if not VIA_CLIENT:
+    manual = manual.partition("### Through a client agent")[0]
 excepted = {name for name, only_in in re.findall(r"`(Test\w+)`(?: \((v[\d.]+)\))?", manual) if only_in in ("", version)}
 # The result of these depends on timing.
 undecided = set(re.findall(r"`(Test\w+)` \(at times\)", manual))
@@ -43,7 +46,8 @@ binaries = [str(PROGRAM / name) for name in ["api.test", "watch.test"]]
 tests = [(binary, name) for binary in binaries for name in run(binary, "-test.list", "^Test").split() if name in only or not only]
 with ThreadPoolExecutor(3) as pool:
     results = list(zip((name for _, name in tests), pool.map(passes, tests)))
-print(f"Go client {version}: {sum(passed for _, passed in results)} of {len(results)} tests passed")
+agent = "a client agent" if VIA_CLIENT else "a server"
+print(f"Go client {version} with {agent}: {sum(passed for _, passed in results)} of {len(results)} tests passed")
 if unexpected := [f"{name} {'passes' if passed else 'fails'}" for name, passed in results
                   if passed == (name in excepted) and name not in undecided]:
     sys.exit("unlike the manual says:\n" + "\n".join(unexpected))

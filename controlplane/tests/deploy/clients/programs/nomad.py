@@ -5,7 +5,7 @@ import re
 import time
 from pathlib import Path
 
-from common import HERE, ROOT_TOKEN, api, run, server
+from common import HERE, ROOT_TOKEN, api, local_agent, run
 from tools import Program, request, until
 
 # Tasks in bridge networks reach each other by an address of the machine.
@@ -43,7 +43,7 @@ def tokens_of_workloads():
     return api("acl/tokens?authmethod=nomad-workloads")
 
 
-with server():
+with local_agent():
     api("acl/policy", "PUT", {"Name": "nomad", "Rules": RULES})
     identity = {"aud": ["consul.io"], "ttl": "1h"}
     Path("nomad.json").write_text(json.dumps({

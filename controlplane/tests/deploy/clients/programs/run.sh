@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Tests weft with an unmodified program for Consul: run.sh terraform|vault|vault-ca|vault-client|nomad|go-suite [VERSION OF THE SUITE [TEST...]]
 # The program finds weft as `consul`, and runs in namespaces whose only network is loopback. Nomad needs root.
+# It talks to a client agent, or with VIA=server to a server. In vault-ca and vault-client, the servers call Vault.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 scripts=$here/../../../../../scripts
@@ -26,6 +27,7 @@ build_suite() {
 if [ "$1" = go-suite ]; then
     export PROGRAM=$WEFT_CACHE/go-suite-$2
     (build_suite "$PROGRAM" "$2")
+    [ "${VIA:-client}" = server ] || ln -sf "$here/consul_with_client.py" "$work/bin/consul"
 else
     PROGRAM=$("$scripts/hashicorp.sh" "${1%%-*}")
     export PROGRAM

@@ -4,7 +4,7 @@ import os
 import shutil
 from pathlib import Path
 
-from common import HERE, PROGRAM, ROOT_TOKEN, api, certificate, run, server
+from common import HERE, PROGRAM, ROOT_TOKEN, api, certificate, local_agent, run, server
 from tools import until
 
 # The provider cannot import these. The token of a peering cannot be read from any server.
@@ -32,7 +32,7 @@ Path("seal.key").touch(0o600)
 Path("seal.key").write_text(run("weft", "keygen"))
 terraform("init", f"-plugin-dir={PROGRAM}/plugins")
 
-with server('acl { reveal_secrets = true } connect { ca_seal_key_file = "seal.key" }'), server(address="127.0.0.2"):
+with local_agent('acl { reveal_secrets = true } connect { ca_seal_key_file = "seal.key" }'), server(address="127.0.0.2"):
     for version in ["1", "2"]:
         terraform("apply", "-auto-approve", version=version)
         terraform("plan", "-detailed-exitcode", version=version)

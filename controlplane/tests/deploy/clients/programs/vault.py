@@ -3,7 +3,7 @@ import json
 import urllib.error
 from pathlib import Path
 
-from common import ROOT_TOKEN, api, run, server
+from common import ROOT_TOKEN, api, local_agent, run
 from tools import Program, request, until
 
 RULES = """key_prefix "vault/" { policy = "write" } service "vault" { policy = "write" }
@@ -28,7 +28,7 @@ def wait_for(tag, port):
     until(f"{port} is {tag}", lambda: [one["Service"]["Port"] for one in api(f"health/service/vault?passing&tag={tag}")] == [port], 90)
 
 
-with server():
+with local_agent():
     api("acl/policy", "PUT", {"Name": "vault", "Rules": RULES})
     token = api("acl/token", "PUT", {"Policies": [{"Name": "vault"}]})["SecretID"]
     with node(8200, token), node(8210, token):
