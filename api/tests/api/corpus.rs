@@ -8,21 +8,17 @@
 use crate::support;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use serde_json::Value;
 
 use support::{Agent, Answered, schema};
-use weft_testkit::like::{self, differences, text_is_like};
+use weft_testkit::corpus::{self, Captured, unlike};
+use weft_testkit::like::{self, text_is_like};
 
 #[tokio::test]
 async fn responses_match_the_recorded_ones() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/corpus");
-    let mut files: Vec<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
-    files.retain(|path| path.extension().is_some_and(|extension| extension == "json"));
-    files.sort();
     let (mut steps, mut failures) = (0, Vec::new());
-    for file in files {
+    for file in corpus::files() {
         let name = file.file_stem().unwrap().to_string_lossy().into_owned();
         let mut recorded: Vec<Value> = serde_json::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
         steps += recorded.len();
@@ -43,20 +39,17 @@ fn updating() -> bool {
 async fn replay(steps: &mut [Value]) -> Vec<String> {
     let agent = Agent::start().await;
     let document = agent.get("/v1/weft/openapi.json").await.json();
-    let (mut known, mut indexes, mut failures) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    let mut captured = Captured::default();
+    let mut failures = Vec::new();
     for step in steps {
-        let request = filled(&filled(&step["request"], &known), &indexes);
-        let (method, path) = (request["method"].as_str().unwrap(), request["path"].as_str().unwrap());
-        let answered = send(&agent, &request).await;
-        if let Some(name) = step["index"].as_str() {
-            indexes.insert(name.to_owned(), answered.json()[0]["ModifyIndex"].to_string());
-        }
-        if let Some(name) = step["capture"].as_str() {
-            known.insert(name.to_owned(), answered.json()["ID"].as_str().unwrap().to_owned());
-        }
-        let mut faults = unlike(&filled(&expected(step), &known), &answered);
+        let request = captured.request(step);
+        let method = request.method.as_str();
+        let path = request.path.as_str();
+        let answered = agent.send(method, path, &request.headers(), &request.body).await;
+        captured.capture(step, &answered);
+        let mut faults = unlike(&captured.expected(step), &answered);
         if !faults.is_empty() && updating() {
-            step["weft"] = ours(step, &answered, &known);
+            step["weft"] = ours(step, &answered, &captured.ids);
             faults.clear();
         }
         let differs = step.get("weft").is_some() && step.get("consul").is_some();
@@ -78,41 +71,6 @@ async fn replay(steps: &mut [Value]) -> Vec<String> {
         }
     }
     failures
-}
-
-async fn send(agent: &Agent, request: &Value) -> Answered {
-    let headers: Vec<_> = request["headers"].as_object().into_iter().flatten().collect();
-    let headers: Vec<_> = headers.iter().map(|(name, value)| (name.as_str(), value.as_str().unwrap())).collect();
-    let body = match (&request["json"], &request["text"]) {
-        (Value::Null, Value::String(text)) => {
-            text.repeat(usize::try_from(request["times"].as_u64().unwrap_or(1)).unwrap())
-        }
-        (Value::Null, _) => String::new(),
-        (document, _) => document.to_string(),
-    };
-    agent.send(request["method"].as_str().unwrap(), request["path"].as_str().unwrap(), &headers, &body).await
-}
-
-/// The expected response: the one recorded from Consul, in which the fields of `weft` replace those that differ.
-fn expected(step: &Value) -> Value {
-    let mut expected = step.get("consul").cloned().unwrap_or_else(|| serde_json::json!({"headers": {}}));
-    let ours = step["weft"].as_object().into_iter().flatten();
-    for (key, value) in ours {
-        if key == "text" || key == "json" {
-            let fields = expected.as_object_mut().unwrap();
-            fields.remove("text");
-            fields.remove("json");
-        }
-        match (key.as_str(), value) {
-            ("headers", Value::Object(headers)) => {
-                for (name, value) in headers {
-                    expected["headers"][name] = value.clone();
-                }
-            }
-            _ => expected[key] = value.clone(),
-        }
-    }
-    expected
 }
 
 /// The fields in which the response differs from Consul's.
@@ -144,50 +102,4 @@ fn ours(step: &Value, answered: &Answered, known: &BTreeMap<String, String>) -> 
         }
     }
     ours.into()
-}
-
-fn unlike(expected: &Value, answered: &Answered) -> Vec<String> {
-    let mut faults = Vec::new();
-    if expected["status"] != answered.status {
-        faults.push(format!("status {}, expected {}: {}", answered.status, expected["status"], answered.text));
-        return faults;
-    }
-    for (name, value) in expected["headers"].as_object().into_iter().flatten() {
-        // Ignore the content type of redirects and the query headers of errors.
-        let ignored = answered.status == 301 && name == "content-type"
-            || answered.status >= 400
-                && answered.status != 404
-                && name.starts_with("x-consul-")
-                && name != "x-consul-reason";
-        let fits = match value.as_str() {
-            Some(value) => text_is_like(value, answered.header(name)),
-            None => answered.headers.get(name).is_none(),
-        };
-        if !ignored && !fits {
-            faults.push(format!("header {name} is {:?}, expected {value}", answered.header(name)));
-        }
-    }
-    if answered.status == 301 || !answered.header("content-encoding").is_empty() {
-        return faults;
-    }
-    if let Some(json) = expected.get("json") {
-        match serde_json::from_str(&answered.text) {
-            Ok(found) => faults.extend(differences(json, &found)),
-            Err(_) => faults.push(format!("text {:?}, expected JSON", answered.text)),
-        }
-    } else if let Some(text) = expected["text"].as_str()
-        && !text_is_like(text, &answered.text)
-    {
-        faults.push(format!("text {:?}, expected {text:?}", answered.text));
-    }
-    faults
-}
-
-/// Replaces each `{name}` by the value that was captured under this name from an earlier response.
-fn filled(value: &Value, known: &BTreeMap<String, String>) -> Value {
-    let mut text = value.to_string();
-    for (name, value) in known {
-        text = text.replace(&format!("{{{name}}}"), value);
-    }
-    serde_json::from_str(&text).unwrap()
 }

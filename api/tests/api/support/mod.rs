@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::body::Body;
-use axum::http::{HeaderMap, Request};
+use axum::http::Request;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -43,6 +43,7 @@ use weft_model::{CheckId, Command, Envelope, NodeName, RequestId, ServiceName, S
 use weft_state::{Committed, Proposal, State, StateView, Store, apply};
 
 use alone::Alone;
+pub(crate) use weft_testkit::corpus::Answered;
 
 pub(crate) const TRUST_DOMAIN: &str = "11111111-2222-3333-4444-555555555555.consul";
 
@@ -61,28 +62,6 @@ pub(crate) struct Agent {
     pub(crate) seal_keys: Arc<Mutex<Vec<SealKey>>>,
     /// The log entry of the last write.
     pub(crate) last_entry: Arc<Mutex<Option<Envelope>>>,
-}
-
-/// A response.
-#[derive(Debug)]
-pub(crate) struct Answered {
-    pub(crate) status: u16,
-    pub(crate) headers: HeaderMap,
-    pub(crate) text: String,
-}
-
-impl Answered {
-    pub(crate) fn json(&self) -> Value {
-        serde_json::from_str(&self.text).unwrap_or_else(|error| panic!("{error}: {}", self.text))
-    }
-
-    pub(crate) fn index(&self) -> u64 {
-        self.header("x-consul-index").parse().unwrap()
-    }
-
-    pub(crate) fn header(&self, name: &str) -> &str {
-        self.headers.get(name).map_or("", |value| value.to_str().unwrap())
-    }
 }
 
 impl Agent {

@@ -5,13 +5,40 @@
 //! `SUBNET` stands for the first three bytes of the servers' addresses.
 
 use serde_json::Value;
-use weft_testkit::like;
+use weft_testkit::{Cluster, Server, Setup, like};
 
-use super::{ACLS, federation, until, with_root};
+use super::{ACLS, ROOT, federation, until, with_root};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_datacenters_answer_as_consuls_do() {
     let cluster = federation(2, ACLS).await;
+    replay(&cluster, &cluster.servers).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn their_client_agents_give_the_same_answers() {
+    let cluster = federation(2, ACLS).await;
+    let mut agents = Vec::new();
+    for number in 1..=2 {
+        let hcl = format!(
+            r#"datacenter = "dc{number}"  primary_datacenter = "dc1"
+            acl {{ enabled = true  default_policy = "deny"  tokens {{ agent = "{ROOT}" }} }}"#
+        );
+        let setup = Setup {
+            is_server: false,
+            retry_join: vec![cluster.address(number)],
+            more: vec!["--hcl".to_owned(), hcl],
+            ..cluster.setup(30 + number)
+        };
+        let agent = Server::start(setup, cluster.path());
+        until(&agent, &format!("/v1/catalog/node/{}", agent.setup.name), Value::is_object).await;
+        agents.push(agent);
+    }
+    replay(&cluster, &agents).await;
+}
+
+/// Sends the requests to `agents`, which has one agent of each datacenter.
+async fn replay(cluster: &Cluster, agents: &[Server]) {
     until(&cluster.servers[1], "/v1/acl/replication", |status| status["Running"] == true).await;
     let mut faults = Vec::new();
     for case in
@@ -19,7 +46,7 @@ async fn two_datacenters_answer_as_consuls_do() {
     {
         let (method, path) = case["ask"].as_str().unwrap().split_once(' ').unwrap();
         let body = case.get("body").map(Value::to_string).unwrap_or_default();
-        let server = &cluster.servers[usize::from(case["in"] == "dc2")];
+        let server = &agents[usize::from(case["in"] == "dc2")];
         let reply = server.try_send(method, &with_root(path), &body).await.unwrap();
         let found: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
         let part = found.pointer(case["at"].as_str().unwrap_or_default()).unwrap_or(&Value::Null);

@@ -30,6 +30,7 @@ mod call;
 mod client;
 mod clock;
 mod cluster;
+pub mod corpus;
 mod datacenter;
 mod http;
 mod isolation;

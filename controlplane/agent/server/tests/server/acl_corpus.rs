@@ -9,6 +9,7 @@ use weft_settings::Flags;
 use crate::support;
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use regex as _; // what `like` compares with
 use serde_json::{Value, json};
@@ -21,13 +22,39 @@ const ROOT: &str = "11111111-1111-1111-1111-111111111111";
 #[tokio::test]
 async fn answers_with_access_control_are_like_the_recorded_ones() {
     let dir = tempfile::tempdir().unwrap();
-    let file = dir.path().join("acl.hcl");
-    let tokens = format!("tokens {{ initial_management = \"{ROOT}\" }}");
-    std::fs::write(&file, format!("acl {{ enabled = true\n default_policy = \"deny\"\n {tokens} }}")).unwrap();
-    let flags = Flags { node: Some("n1".into()), config: vec![file], ..Flags::ephemeral() };
-    let agent = Agent::start(weft_settings::load(&flags).unwrap()).await.unwrap();
-    let client = Client::of(&agent);
+    let server = server("n1", dir.path()).await;
+    replay(Client::of(&server)).await;
+    server.shutdown().await;
+}
 
+#[tokio::test]
+async fn a_client_agent_gives_the_same_answers() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = server("s1", dir.path()).await;
+    let agent =
+        support::client_agent(&server, "n1", &dir.path().join("data"), vec![acl_file(dir.path(), "agent")]).await;
+    Client::of(&agent).until_node("n1", ROOT).await;
+
+    replay(Client::of(&agent)).await;
+    agent.shutdown().await;
+    server.shutdown().await;
+}
+
+/// Writes a configuration that denies by default, with the management token under this key of `acl.tokens`.
+fn acl_file(dir: &Path, token_key: &str) -> PathBuf {
+    let file = dir.join(format!("{token_key}.json"));
+    let config = json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": {token_key: ROOT}}});
+    std::fs::write(&file, config.to_string()).unwrap();
+    file
+}
+
+async fn server(name: &str, dir: &Path) -> Agent {
+    let flags =
+        Flags { node: Some(name.into()), config: vec![acl_file(dir, "initial_management")], ..support::joinable() };
+    Agent::start(weft_settings::load(&flags).unwrap()).await.unwrap()
+}
+
+async fn replay(client: Client) {
     let steps: Vec<Value> = serde_json::from_str(include_str!("../acl/steps.json")).unwrap();
     assert!(steps.len() > 150, "{} steps", steps.len());
     let mut known = BTreeMap::from([("root".to_owned(), ROOT.to_owned())]);
@@ -45,7 +72,6 @@ async fn answers_with_access_control_are_like_the_recorded_ones() {
             failures.push(format!("{}\n    {}", step["request"], faults.join("\n    ")));
         }
     }
-    agent.shutdown().await;
     assert!(failures.is_empty(), "{} of {} steps:\n{}", failures.len(), steps.len(), failures.join("\n"));
 }
 

@@ -7,6 +7,7 @@ mod access;
 mod acl_corpus;
 mod agent;
 mod dns;
+mod rest_corpus;
 mod signals;
 mod tidy;
 mod xds;

@@ -15,21 +15,10 @@ use support::Client;
 use tokio::net::UdpSocket;
 use weft_server::Agent;
 
-/// A server with the corpus's settings and catalog.
-async fn agent(corpus: &Corpus) -> Agent {
-    let directory = tempfile::tempdir().unwrap();
-    let file = directory.path().join("dns.json");
-    std::fs::write(&file, corpus.config.to_string()).unwrap();
-    let flags = Flags {
-        node: Some("n1".into()),
-        bind: Some(corpus::ADDRESS.into()),
-        server_port: Some(8300),
-        config: vec![file],
-        ..Flags::ephemeral()
-    };
-    let agent = Agent::start(weft_settings::load(&flags).unwrap()).await.unwrap();
-    corpus.write_to(&Client::of(&agent)).await;
-    agent
+/// The server of the recorded responses.
+async fn server(flags: Flags) -> Agent {
+    let flags = Flags { node: Some("n1".into()), bind: Some(corpus::ADDRESS.into()), server_port: Some(8300), ..flags };
+    Agent::start(weft_settings::load(&flags).unwrap()).await.unwrap()
 }
 
 /// The agent's DNS responses must equal Consul's, or differ for a recorded reason. `UPDATE_GOLDEN=1` writes new
@@ -38,14 +27,27 @@ async fn agent(corpus: &Corpus) -> Agent {
 async fn responses_equal_consuls_or_differ_for_a_reason() {
     let mut cases = 0;
     for file in corpus::FILES {
-        cases += answers_of(Corpus::load(file)).await;
+        let directory = tempfile::tempdir().unwrap();
+        let settings = directory.path().join("dns.json");
+        std::fs::write(&settings, Corpus::load(file).config.to_string()).unwrap();
+
+        let alone = server(Flags { config: vec![settings.clone()], ..Flags::ephemeral() }).await;
+        cases += answers_of(&alone, Corpus::load(file)).await;
+        alone.shutdown().await;
+
+        // Only the client agent has the settings, so the responses show that its own settings apply.
+        let server = server(support::joinable()).await;
+        let client = support::client_agent(&server, "client", &directory.path().join("data"), vec![settings]).await;
+        answers_of(&client, Corpus::load(file)).await;
+        client.shutdown().await;
+        server.shutdown().await;
     }
     assert!(cases >= 200);
 }
 
 /// Compares an agent's DNS responses with those recorded from Consul. Returns the number of compared cases.
-async fn answers_of(mut corpus: Corpus) -> usize {
-    let agent = agent(&corpus).await;
+async fn answers_of(agent: &Agent, mut corpus: Corpus) -> usize {
+    corpus.write_to(&Client::of(agent)).await;
     let at = agent.addresses().dns[0];
     let mut wrong = Vec::new();
     for case in &mut corpus.cases {
@@ -64,8 +66,7 @@ async fn answers_of(mut corpus: Corpus) -> usize {
         assert!(case.why.is_none() || case.weft.is_some(), "{}: a reason without a difference", case.ask);
     }
     corpus.save_if_asked();
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    agent.shutdown().await;
+    assert!(wrong.is_empty(), "asking {}:\n{}", agent.node().name, wrong.join("\n"));
     corpus.cases.len()
 }
 

@@ -3,14 +3,17 @@
 pub mod ads;
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use weft_server::Agent;
 use weft_settings::{Config, Flags};
-use weft_testkit::{SECOND, until_ok};
+use weft_testkit::{SECOND, until, until_ok};
+
+/// The join secret. The recorded responses have no measured coordinates.
+const OF_CLUSTER: &str = r#"disable_coordinates = true  encrypt = "dGhlIGpvaW4gc2VjcmV0IG9mIHRoZSBHbyBzdWl0ZS4=""#;
 
 /// The configuration of an agent on free ports without a data directory.
 pub fn dev() -> Config {
@@ -32,6 +35,26 @@ pub fn kept_flags(data_dir: &Path) -> Flags {
         bind: Some("127.0.0.1".into()),
         ..Flags::ephemeral()
     }
+}
+
+/// The flags of a server without a data directory that accepts client agents.
+pub fn joinable() -> Flags {
+    Flags { hcl: vec![OF_CLUSTER.to_owned()], ..Flags::ephemeral() }
+}
+
+/// Starts a client agent of `server` on free ports, with these configuration files.
+pub async fn client_agent(server: &Agent, name: &str, data_dir: &Path, config: Vec<PathBuf>) -> Agent {
+    let leader = Client::of(server).get("/v1/status/leader").await.json();
+    let flags = Flags {
+        server: false,
+        bootstrap_expect: None,
+        node: Some(name.into()),
+        retry_join: vec![leader.as_str().unwrap().to_owned()],
+        hcl: vec![OF_CLUSTER.to_owned()],
+        config,
+        ..kept_flags(data_dir)
+    };
+    Agent::start(weft_settings::load(&flags).unwrap()).await.unwrap()
 }
 
 /// A client of one agent.
@@ -108,6 +131,12 @@ impl Client {
         let (head, body) = text.split_once("\r\n\r\n").unwrap();
         let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).unwrap_or(0);
         Answer { status, headers: head.to_ascii_lowercase(), body: body.to_owned() }
+    }
+
+    /// Waits until the catalog has a node, as the token sees it.
+    pub async fn until_node(&self, name: &str, token: &str) {
+        let path = format!("/v1/health/node/{name}?token={token}");
+        until("the node is in the catalog", 5 * SECOND, async || self.get(&path).await.body.contains("passing")).await;
     }
 
     /// Waits until all checks of a service have this status, and returns them.
