@@ -1,20 +1,17 @@
 //! The REST API of a client agent: the agent answers requests about itself and forwards all others to a server.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::Request;
-use http::{HeaderMap, HeaderName, HeaderValue};
 use weft_host::Host;
-use weft_host::forwarded::{Caller, Forward};
+use weft_host::forwarded::Forward;
 use weft_http::Router;
 use weft_model::GoDuration;
 
 use crate::clean_path::normalized;
 use crate::router::router;
-
-const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+use crate::source_address::with_source;
 
 /// The REST API of a client agent.
 pub fn client_router(host: Host, servers: Arc<dyn Forward>) -> Router {
@@ -24,25 +21,6 @@ pub fn client_router(host: Host, servers: Arc<dyn Forward>) -> Router {
         let request = with_max_stale(normalized(request), most);
         if is_local(request.uri().path()) { local.answer(request) } else { servers.pass_on(with_source(request)) }
     })
-}
-
-/// Tells the server where a request for a prepared query comes from. A caller on this machine has the agent's address,
-/// which the server sees anyway.
-fn with_source(mut request: Request) -> Request {
-    if request.uri().path().starts_with("/v1/query/")
-        && let Some(&Caller(address)) = request.extensions().get()
-        && !address.is_loopback()
-        && let Ok(address) = HeaderValue::try_from(address.to_string())
-    {
-        request.headers_mut().entry(FORWARDED_FOR).or_insert(address);
-    }
-    request
-}
-
-/// The first address in `X-Forwarded-For`.
-pub(crate) fn stated_source(headers: &HeaderMap) -> Option<IpAddr> {
-    let addresses = headers.get(FORWARDED_FOR)?.to_str().ok()?;
-    addresses.split(',').next()?.trim().parse().ok()
 }
 
 /// Adds the agent's `discovery_max_stale` to catalog and health reads that choose no consistency mode, so that the
@@ -90,16 +68,6 @@ mod tests {
             assert_eq!(asked(same, Some(5)), same);
         }
         assert_eq!(asked("/v1/catalog/nodes", None), "/v1/catalog/nodes");
-    }
-
-    #[test]
-    fn prepared_queries_get_the_address_of_a_caller_on_another_machine() {
-        let source = |caller: [u8; 4]| {
-            let request = http::Request::builder().uri("/v1/query/db/execute").extension(Caller(caller.into()));
-            stated_source(with_source(request.body(Body::empty()).unwrap_or_default()).headers())
-        };
-        assert_eq!(source([10, 0, 0, 7]), Some([10, 0, 0, 7].into()));
-        assert_eq!(source([127, 0, 0, 1]), None);
     }
 
     /// A slash in a service ID does not select another endpoint: the client agent answers the request itself.

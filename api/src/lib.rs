@@ -45,6 +45,7 @@ mod router;
 mod routes;
 mod serve;
 mod side_effects;
+mod source_address;
 mod translate;
 mod ui;
 mod v1;

@@ -43,7 +43,7 @@ use crate::query::{Plus, Query, unescape};
 use crate::response_cache::ResponseCache;
 use crate::route::{Options, Payload, Route, Run, Verb, View};
 use crate::routes::routes;
-use crate::{access, as_of, author, blocking, body, datacenter, forward};
+use crate::{access, as_of, author, blocking, body, datacenter, source_address};
 
 const CONSISTENCY: HeaderName = HeaderName::from_static("x-consul-effective-consistency");
 const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
@@ -290,7 +290,7 @@ async fn run(
         body,
         accept,
         caller,
-        stated_source: forward::stated_source(&head.headers),
+        stated_source: source_address::stated_source(&head.headers),
         node,
         request_id,
         note,
