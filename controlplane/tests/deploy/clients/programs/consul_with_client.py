@@ -1,6 +1,7 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3 -IS
 """The program `consul` for Consul's test SDK. For each server that a test asks for, it starts a server and becomes a client
 agent of that server, with the name and the ports that the test knows."""
+# The SDK waits only two seconds for an agent, so the first line avoids slow wrappers of Python.
 import json
 import os
 import subprocess
