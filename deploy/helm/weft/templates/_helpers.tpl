@@ -120,6 +120,8 @@ securityContext:
 {{- $files := dict "cert_file" "/etc/weft-tls/tls.crt" "key_file" "/etc/weft-tls/tls.key" -}}
 {{- $_ = set $config "tls" (dict "https" $files "grpc" $files) -}}
 {{- $_ = set $config "ports" (dict "http" -1 "grpc" -1 "https" 8501 "grpc_tls" 8503) -}}
+{{- else -}}
+{{- $_ = set $config "ports" (dict "http" 8500 "grpc" 8502) -}}
 {{- end -}}
 {{- if $global.acls.manageSystemACLs -}}
 {{- $_ = set $config "acl" (dict "enabled" true "default_policy" "deny") -}}

@@ -134,6 +134,10 @@ data:
       "datacenter": "dc1",
       "domain": "consul",
       "log_level": "info",
+      "ports": {
+        "grpc": 8502,
+        "http": 8500
+      },
       "retry_join": [
         "mesh-server-0.mesh-server.weft.svc"
       ],
@@ -325,7 +329,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: server
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"266ae3912503916350d68a36b405b0a731a85d52dad53c9f1389a10b17e5b218"}
+      annotations: {"weft.internal/digest":"a0b13e5313e9ac025bf9664591394e8114fee8bdcfb205feb24227e7bb1bd809"}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
