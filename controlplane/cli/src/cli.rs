@@ -187,7 +187,7 @@ impl Cli {
             Command::Transparent(transparent) => run_async(transparent.run(env)),
             Command::Troubleshoot(troubleshoot) => run_async(troubleshoot.run(env)),
             Command::Ui(ui) => run_async(ui.run(env)),
-            Command::Validate(validate) => validate.run(),
+            Command::Validate(validate) => validate.run(env),
             Command::Version(version) => version.run(env),
             Command::Watch(watch) => run_async(watch.run(env)),
         }

@@ -2,6 +2,7 @@
 //! agents, upgrades, and errors at the start.
 #![allow(clippy::unwrap_used)]
 
+mod agent_files;
 mod agents;
 mod anti_entropy;
 mod canaries;

@@ -125,10 +125,7 @@ async fn invalid_cluster_settings_are_refused() {
     for (flags, words) in [
         (&["-bootstrap-expect", "-1"][..], &["bootstrap_expect = -1", "1 to 9"][..]),
         (&["-bootstrap-expect", "10"], &["bootstrap_expect = 10", "1 to 9"]),
-        (&["-bootstrap-expect", "3"], &["bootstrap_expect = 3", "--retry-join"]),
         (&["-bootstrap-expect", "x"], &["--bootstrap-expect", "invalid"]),
-        (&[], &["--bootstrap-expect", "--retry-join"]),
-        (&["-retry-join", ""], &["--bootstrap-expect", "--retry-join"]),
         (&["-retry-join", "http://server-1"], &["is a URL", "HOST:PORT"]),
         (&["-retry-join", "server-1:99999"], &["has an invalid port"]),
         (&["-retry-join", "provider=aws tag_key=a"], &["cloud auto-join is not supported", "list the servers"]),

@@ -25,6 +25,9 @@ pub const CONSUL_VERSION_META: &str = "consul-version";
 /// The node metadata keys that the agent sets itself. `node_meta` cannot change them.
 const OWN_META: [&str; 5] = [SEGMENT, CONSUL_VERSION_META, WEFT_VERSION_META, LOCALITY_META[0], LOCALITY_META[1]];
 
+/// The file in the data directory with the node ID.
+const ID_FILE: &str = "node-id";
+
 /// The service name of servers in the catalog.
 pub const SERVER_SERVICE: &str = "consul";
 
@@ -86,22 +89,32 @@ impl OwnNode {
 
 /// The node ID: from the configuration, else from the data directory, else a new one, which is saved there.
 pub fn id(config: &NodeConfig, data_dir: Option<&Path>) -> anyhow::Result<String> {
-    if !config.id.is_empty() {
-        return Ok(config.id.clone());
+    if let Some(id) = known_id(config, data_dir)? {
+        return Ok(id);
     }
-    let made = Uuid::new_v4().to_string();
-    let Some(path) = data_dir.map(|dir| dir.join("node-id")) else { return Ok(made) };
+
+    let id = Uuid::new_v4().to_string();
+    if let Some(dir) = data_dir {
+        let path = dir.join(ID_FILE);
+        weft_base::secret_file::replace(&path, id.as_bytes(), Durability::Synced)
+            .with_context(|| path.display().to_string())?;
+    }
+    Ok(id)
+}
+
+/// The node ID of the configuration or the data directory, if one of them has it.
+pub fn known_id(config: &NodeConfig, data_dir: Option<&Path>) -> anyhow::Result<Option<String>> {
+    if !config.id.is_empty() {
+        return Ok(Some(config.id.clone()));
+    }
+    let Some(path) = data_dir.map(|dir| dir.join(ID_FILE)) else { return Ok(None) };
     match std::fs::read(&path) {
         Ok(bytes) => {
             let text = decode::text(&bytes).with_context(|| path.display().to_string())?;
             let id: Uuid = text.trim().parse().with_context(|| format!("{} has no valid node ID", path.display()))?;
-            Ok(id.to_string())
+            Ok(Some(id.to_string()))
         }
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            weft_base::secret_file::replace(&path, made.as_bytes(), Durability::Synced)
-                .with_context(|| path.display().to_string())?;
-            Ok(made)
-        }
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).with_context(|| path.display().to_string()),
     }
 }

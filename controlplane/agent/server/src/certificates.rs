@@ -9,7 +9,6 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 use weft_base::clock_jumps::ClockJumps;
 use weft_host::now;
-use weft_membership::agent_tls;
 use weft_model::Timestamp;
 use weft_net::pem_files;
 use weft_ordered::CollectOrdered as _;
@@ -48,7 +47,7 @@ pub struct Report {
     pub faults: Vec<String>,
 }
 
-/// Inspects the certificate files of a configuration. Blocks.
+/// Inspects the certificate files of a configuration. Files that cannot be loaded are left to `preflight`. Blocks.
 #[must_use]
 pub fn of_config(config: &Config) -> Report {
     let mut report = Report::default();
@@ -58,10 +57,7 @@ pub fn of_config(config: &Config) -> Report {
         }
     }
     if let Some(files) = &config.security.certificates {
-        match agent_tls::check(config, files) {
-            Ok(()) => report.check_validity(&files.cert, ShortLived::Always),
-            Err(error) => report.add_error("the server port", &error),
-        }
+        report.check_validity(&files.cert, ShortLived::Always);
     }
     // Several listeners may use the same file: report each of its problems once.
     for messages in [&mut report.warnings, &mut report.faults] {
@@ -142,30 +138,12 @@ pub(crate) async fn log_expiry(tls_listeners: TlsListeners, servers: Option<Cert
 
 impl Report {
     fn check_port(&mut self, name: &str, settings: &TlsSettings) {
-        if let Err(error) = pem_files::certified(&settings.cert, &settings.key) {
-            return self.add_error(&format!("the {name} port"), &error);
-        }
         let cert = settings.cert.display();
         let chain = pem_files::certificates(&settings.cert).unwrap_or_default();
         if let Some(why) = chain.first().and_then(|der| parse(der)).and_then(|leaf| unfit(&leaf)) {
             self.faults.push(format!("the {name} port: cert_file {cert}: {why}"));
         }
         self.check_validity(&settings.cert, ShortLived::Always);
-        if let Some(ca) = &settings.clients_of
-            && let Err(error) = pem_files::authorities(ca)
-        {
-            self.add_error(&format!("the {name} port"), &error);
-        }
-    }
-
-    /// Records why certificate files cannot be used. An unreadable file is only a warning, because `weft validate` may
-    /// run as another user or on another machine than the agent.
-    fn add_error(&mut self, what: &str, error: &anyhow::Error) {
-        if error.chain().any(|cause| cause.is::<std::io::Error>()) {
-            self.warnings.push(format!("{what}: {error:#}: the agent does not start if it cannot read this file"));
-        } else {
-            self.faults.push(format!("{what}: {error:#}"));
-        }
     }
 
     /// Records the certificates of a file that have expired or expire soon.
@@ -334,9 +312,6 @@ mod tests {
             assert!(matches!(report.faults.as_slice(), [fault] if fault.contains(why)), "{name}: {report:?}");
             assert!(report.faults[0].contains(&format!("{name}.pem")), "{report:?}");
         }
-        let [cert, _] = make(&dir, "one", |_| {});
-        let [_, key] = make(&dir, "other", |_| {});
-        assert!(of_port(&[cert, key]).faults[0].contains("does not belong to"));
     }
 
     #[test]

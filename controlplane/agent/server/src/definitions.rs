@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use serde::{Deserialize, Serialize};
 use weft_base::secret_file::Durability;
+use weft_host::TransparentSidecars;
 use weft_mesh::{Mesh, Scope, Written, review, review_on_client};
 use weft_model::catalog::{Node, Service};
 use weft_model::command::Target;
@@ -17,8 +18,8 @@ use weft_model::registration::{CheckBody, Registration, ServiceDefinition, Servi
 use weft_model::{CheckId, Command, ErrorCode, ServiceId};
 use weft_ordered::CollectOrdered as _;
 use weft_raft::disk::is_no_space;
-use weft_settings::Definitions;
-use weft_state::{ProposeError, StateView};
+use weft_settings::{Config, Definitions};
+use weft_state::{ProposeError, StateView, Store};
 
 use crate::common::Common;
 
@@ -48,10 +49,7 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
     let mut named = Named::default();
     for definition in &definitions.services {
         named.services.insert(definition.service_id());
-        let mut registration = definition.clone().into_registration(node, common.config.listen.sidecar_ports, true)?;
-        common.transparent_sidecars.apply(&StateView::new(&store.current()), &mut registration);
-        StateView::new(&store.current()).settle_ports(&mut registration);
-        registration.checks.iter_mut().for_each(|check| check.definition.from_file = true);
+        let mut registration = of_service(definition, node, store, &common.config, &common.transparent_sidecars)?;
         for ServiceRegistration { service, .. } in &mut registration.services {
             if service.enable_tag_override {
                 named.tags.insert(service.id.clone(), service.tags.clone());
@@ -68,12 +66,7 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
         log_notices(common, node, &written);
     }
     for definition in &definitions.checks {
-        let service = ServiceId::from(namespace::join(&definition.namespace, &definition.service_id));
-        if !service.is_empty() && StateView::new(&store.current()).own_service(&node.name, &service).is_none() {
-            let (check, service) = (&definition.name, service.as_str());
-            bail!("check {check:?} of the configuration: service_id {service:?} is not a service of this agent");
-        }
-        let registration = of_check(definition, node);
+        let registration = of_valid_check(definition, node, store)?;
         common.local_checks.registering(&registration, &definition.token);
         named.checks.extend(registration.checks.iter().map(|check| check.id.clone()));
         let command = Command::Register(Box::new(registration));
@@ -104,6 +97,31 @@ fn keep_overridden_tags(service: &mut Service, previous: &Named, view: &StateVie
     {
         service.tags.clone_from(&stored.value.tags);
     }
+}
+
+/// The registration of a service of the configuration files, with its sidecar and its checks.
+pub(crate) fn of_service(
+    definition: &ServiceDefinition,
+    node: &Node,
+    store: &Store,
+    config: &Config,
+    transparent_sidecars: &TransparentSidecars,
+) -> anyhow::Result<Registration> {
+    let mut registration = definition.clone().into_registration(node, config.listen.sidecar_ports, true)?;
+    transparent_sidecars.apply(&StateView::new(&store.current()), &mut registration);
+    StateView::new(&store.current()).settle_ports(&mut registration);
+    registration.checks.iter_mut().for_each(|check| check.definition.from_file = true);
+    Ok(registration)
+}
+
+/// The registration of a check of the configuration files, whose service must be registered.
+pub(crate) fn of_valid_check(definition: &CheckBody, node: &Node, store: &Store) -> anyhow::Result<Registration> {
+    let service = ServiceId::from(namespace::join(&definition.namespace, &definition.service_id));
+    if !service.is_empty() && StateView::new(&store.current()).own_service(&node.name, &service).is_none() {
+        let (check, service) = (&definition.name, service.as_str());
+        bail!("check {check:?} of the configuration: service_id {service:?} is not a service of this agent");
+    }
+    Ok(of_check(definition, node))
 }
 
 /// Applies a change of `transparent_sidecars` to the sidecars that were registered over the API.

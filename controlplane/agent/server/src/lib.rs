@@ -26,6 +26,7 @@ mod listener_tls;
 mod listeners;
 mod log;
 mod pid_file;
+pub mod preflight;
 mod proxy_runtime;
 mod reload;
 mod self_registration;

@@ -198,6 +198,15 @@ fn bind_with<T>(
     Ok(listeners)
 }
 
+/// Checks that this process may bind an address, without listening on it. A port in use passes, because the agent that
+/// is about to be restarted may hold it.
+pub(crate) fn probe(name: &str, address: SocketAddr) -> anyhow::Result<()> {
+    match bound(address) {
+        Err(error) if error.kind() != ErrorKind::AddrInUse => Err(refused(name, address, error)),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
 /// Listens with the longest queue that the kernel allows, because all proxies connect at once after a restart.
 fn listen(socket: TcpSocket) -> std::io::Result<TcpListener> {
     const BACKLOG: u32 = 65_535;
@@ -237,7 +246,7 @@ fn remedy(kind: ErrorKind) -> &'static str {
     if kind == ErrorKind::AddrInUse {
         ": another process listens on it; stop that process, or configure another port"
     } else if kind == ErrorKind::AddrNotAvailable {
-        ": it is not an address of this machine; correct --bind or --client"
+        ": it is not an address of this machine; correct --bind or --client (bind_addr, client_addr or addresses in a file)"
     } else if kind == ErrorKind::PermissionDenied {
         ": this user may not open it; configure another port"
     } else {

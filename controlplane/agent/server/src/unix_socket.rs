@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _, chown};
-use std::os::unix::net::UnixStream;
+use std::os::unix::net::{SocketAddr, UnixStream};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
@@ -23,18 +23,14 @@ pub(crate) struct SocketFile {
 /// The socket cannot be created, or its owner or mode cannot be set.
 pub(crate) fn bind(socket: &Socket) -> anyhow::Result<(UnixListener, SocketFile)> {
     let Socket { path, owner } = socket;
-    match fs::symlink_metadata(path) {
-        Ok(found) if found.file_type().is_socket() => {
-            match UnixStream::connect(path).map_err(|error| error.kind()) {
-                Err(ErrorKind::ConnectionRefused) => {}
-                Ok(_) => bail!("the HTTP socket {} is in use: another process listens there", path.display()),
-                Err(kind) => bail!("the HTTP socket {} exists, and connecting to it failed: {kind}", path.display()),
-            }
-            tracing::warn!("replacing the stale socket {}", path.display());
-            fs::remove_file(path).with_context(|| path.display().to_string())?;
+    if is_existing_socket(path)? {
+        match UnixStream::connect(path).map_err(|error| error.kind()) {
+            Err(ErrorKind::ConnectionRefused) => {}
+            Ok(_) => bail!("the HTTP socket {} is in use: another process listens there", path.display()),
+            Err(kind) => bail!("the HTTP socket {} exists, and connecting to it failed: {kind}", path.display()),
         }
-        Ok(_) => bail!("the HTTP socket {} cannot be created: another file with this name exists", path.display()),
-        Err(_) => {}
+        tracing::warn!("replacing the stale socket {}", path.display());
+        fs::remove_file(path).with_context(|| path.display().to_string())?;
     }
     let listener = UnixListener::bind(path).with_context(|| format!("the HTTP socket {}", path.display()))?;
     let file = SocketFile { path: path.clone(), identity: identity(path) };
@@ -42,13 +38,32 @@ pub(crate) fn bind(socket: &Socket) -> anyhow::Result<(UnixListener, SocketFile)
     Ok((listener, file))
 }
 
+/// Checks the path and the owner of a Unix socket, without creating it.
+pub(crate) fn check(socket: &Socket) -> anyhow::Result<()> {
+    let Socket { path, owner } = socket;
+    SocketAddr::from_pathname(path).with_context(|| format!("the HTTP socket {}", path.display()))?;
+    is_existing_socket(path)?;
+    ids(owner).with_context(|| format!("unix_sockets: {}", path.display()))?;
+    Ok(())
+}
+
+/// Whether there is a socket at `path`. Any other file there is an error.
+fn is_existing_socket(path: &Path) -> anyhow::Result<bool> {
+    let Ok(found) = fs::symlink_metadata(path) else {
+        return Ok(false);
+    };
+    if !found.file_type().is_socket() {
+        bail!("the HTTP socket {} cannot be created: another file with this name exists", path.display());
+    }
+    Ok(true)
+}
+
 fn identity(path: &Path) -> Option<(u64, u64)> {
     fs::symlink_metadata(path).ok().map(|found| (found.dev(), found.ino()))
 }
 
 fn set_owner(path: &Path, owner: &Owner) -> anyhow::Result<()> {
-    let user = owner.user.as_deref().map(|user| id_of(user, "/etc/passwd")).transpose()?;
-    let group = owner.group.as_deref().map(|group| id_of(group, "/etc/group")).transpose()?;
+    let (user, group) = ids(owner)?;
     if user.is_some() || group.is_some() {
         chown(path, user, group)?;
     }
@@ -56,6 +71,13 @@ fn set_owner(path: &Path, owner: &Owner) -> anyhow::Result<()> {
         fs::set_permissions(path, fs::Permissions::from_mode(mode))?;
     }
     Ok(())
+}
+
+/// The IDs of the owner's user and group.
+fn ids(owner: &Owner) -> anyhow::Result<(Option<u32>, Option<u32>)> {
+    let user = owner.user.as_deref().map(|user| id_of(user, "/etc/passwd")).transpose()?;
+    let group = owner.group.as_deref().map(|group| id_of(group, "/etc/group")).transpose()?;
+    Ok((user, group))
 }
 
 /// The ID of a user or group, from a file with lines like `NAME:…:ID:…`.

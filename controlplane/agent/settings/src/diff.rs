@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::path::PathBuf;
 
 use serde_json::Value;
 use weft_ordered::CollectOrdered as _;
@@ -23,6 +24,18 @@ impl SetKeys {
 
     pub(super) fn has(&self, key: &str) -> bool {
         self.0.contains_key(key)
+    }
+
+    /// The last value that was set for a configuration key.
+    pub(super) fn last(&self, key: &str) -> Option<&Value> {
+        self.0.get(key)?.last()
+    }
+
+    /// The files and directories that keys such as `cert_file` and `ca_path` name.
+    #[must_use]
+    pub fn paths(&self) -> Vec<PathBuf> {
+        let keys = self.0.keys().filter(|key| key.ends_with("_file") || key.ends_with("_path"));
+        keys.filter_map(|key| self.last(key)?.as_str()).map(PathBuf::from).collect()
     }
 
     /// The configuration keys whose values differ from those in `other`.

@@ -32,6 +32,8 @@ pub(super) struct Draft {
     /// A warning about the configuration value that was just read. The name of its key and its source are added before
     /// it is logged.
     pub(super) remark: Option<&'static str>,
+    /// Whether a file could not be read or parsed, so that a key may only seem to be missing.
+    pub(super) has_unread_file: bool,
     pub(super) is_consul: bool,
     pub(super) is_enterprise: bool,
     pub(super) dev: Option<bool>,
@@ -114,6 +116,13 @@ pub(super) struct Draft {
     pub(super) internal_tls: TlsDraft,
     pub(super) https_tls: TlsDraft,
     pub(super) grpc_tls: TlsDraft,
+}
+
+impl Draft {
+    /// Whether a join secret is set. An invalid one counts, because it already has its own error.
+    pub(super) fn sets_join_secret(&self) -> bool {
+        self.written.has("encrypt") || self.written.has("encrypt_file")
+    }
 }
 
 /// The values of one block of `tls`. The top-level TLS keys are aliases of those in `tls.defaults`.

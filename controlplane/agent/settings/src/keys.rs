@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 use weft_host::access::AgentToken;
 use weft_model::Faults;
 use weft_model::decode::{spelling_hint, unknown_key};
-use weft_model::hcl::Places;
+use weft_model::hcl::{Place, Places};
 
 use super::documents::{self, DOCUMENTS};
 use super::draft::{Draft, TlsDraft};
@@ -112,7 +112,9 @@ const KEYS: &[(&str, Read)] = &[
     ("check_output_max_size", |draft, value| read::into(&mut draft.checks.output_max, read::count(value))),
     ("check_update_interval", |draft, value| read::into(&mut draft.checks.output_every, read::duration(value))),
     ("client_addr", |draft, value| set(&mut draft.client, read::addresses(value))),
-    ("connect.ca_config", |draft, value| set(&mut draft.ca_config, read::map(value))),
+    ("connect.ca_config", |draft, value| {
+        read::map(value).map(|keys| draft.ca_config.get_or_insert_default().extend(keys))
+    }),
     ("connect.ca_provider", |draft, value| set(&mut draft.ca_provider, read::text(value))),
     ("connect.ca_rotation_wait_max", |draft, value| set(&mut draft.ca_rotation_wait_max, read::duration(value))),
     ("connect.ca_seal_key_file", |draft, value| set(&mut draft.ca_seal_key_file, read::text(value).map(Into::into))),
@@ -148,7 +150,7 @@ const KEYS: &[(&str, Read)] = &[
     ("dns_config.prefer_namespace", |draft, value| set(&mut draft.dns.prefer_namespace, read::boolean(value))),
     ("dns_config.recursor_strategy", |draft, value| set(&mut draft.dns.recursor_order, dns::order(value))),
     ("dns_config.recursor_timeout", |draft, value| set(&mut draft.dns.recursor_timeout, read::duration(value))),
-    ("dns_config.service_ttl", |draft, value| read::into(&mut draft.dns.service_ttl, dns::ttls(value))),
+    ("dns_config.service_ttl", |draft, value| dns::ttls(value).map(|ttls| draft.dns.service_ttl.extend(ttls))),
     ("dns_config.soa.expire", |draft, value| read::into(&mut draft.dns.soa.expire, read::number(value))),
     ("dns_config.soa.min_ttl", |draft, value| read::into(&mut draft.dns.soa.min_ttl, read::number(value))),
     ("dns_config.soa.refresh", |draft, value| read::into(&mut draft.dns.soa.refresh, read::number(value))),
@@ -172,11 +174,7 @@ const KEYS: &[(&str, Read)] = &[
     ("key_file", |draft, value| file(&mut draft.tls.key, value)),
     ("leave_on_terminate", |draft, value| set(&mut draft.leave_on_terminate, read::boolean(value))),
     ("limits.http_max_conns_per_client", |draft, value| {
-        // A negative number means no limit.
-        set(
-            &mut draft.http_connections_per_client,
-            read::integer(value).map(|most| usize::try_from(most).unwrap_or(usize::MAX)),
-        )
+        set(&mut draft.http_connections_per_client, read::limit(value))
     }),
     ("limits.kv_max_value_size", |draft, value| set(&mut draft.http.value_max, read::count(value))),
     ("limits.txn_max_req_len", |draft, value| set(&mut draft.http.transaction_max, read::count(value))),
@@ -372,6 +370,14 @@ fn apply_block(source: &ConfigSource, above: &str, block: &Map<String, Value>, d
         if value.is_null() || (is_unset(&path, value) && !draft.written.has(&path)) {
             continue;
         }
+        if let Some(again) = source.origin.repeated_block(&path, value)
+            && is_key(above, key)
+            && !is_list_of_blocks(&path)
+        {
+            let fault = format!("is set twice, here and at {again}: merge the two blocks");
+            faults.say(source.origin.fault(&path, &fault));
+            continue;
+        }
         if let Some(support) = unsupported_keys::support(&path, value) {
             match support {
                 KeySupport::Accepted => {}
@@ -399,6 +405,13 @@ fn apply_block(source: &ConfigSource, above: &str, block: &Map<String, Value>, d
             faults.say(source.origin.fault(&path, &unknown(above, written)));
         }
     }
+}
+
+/// Whether a file may repeat the block at `path`. The content of an unsupported block is not read.
+fn is_list_of_blocks(path: &str) -> bool {
+    path == "watches"
+        || DOCUMENTS.iter().any(|(key, _)| *key == path)
+        || unsupported_keys::keys().any(|key| key == path)
 }
 
 /// Whether a value is an empty string that leaves the default in place. As with Consul, files generated from unset
@@ -473,6 +486,21 @@ fn is_within(key: &str, path: &str) -> bool {
 }
 
 impl Origin {
+    /// The place of the second block at `path`, if a file repeats that block. The parser makes a list of such blocks.
+    fn repeated_block(&self, path: &str, value: &Value) -> Option<Place> {
+        let Self::File { places: Some(places), .. } = self else {
+            return None;
+        };
+        let [Value::Object(_), Value::Object(_), ..] = value.as_array()?.as_slice() else {
+            return None;
+        };
+        // In a list that is written as one, the first block begins after the key.
+        if places.find(&format!("{path}[0]")) != places.find(path) {
+            return None;
+        }
+        Some(places.find(&format!("{path}[1]")))
+    }
+
     fn fault(&self, path: &str, fault: &str) -> String {
         match self {
             Self::File { name, places: Some(places) } => format!("{name}: {}: {path}: {fault}", places.find(path)),

@@ -16,6 +16,7 @@ mod diff;
 mod dns;
 mod documents;
 mod draft;
+mod exposure;
 mod federation;
 mod file;
 mod flags;
@@ -63,7 +64,7 @@ pub use flags::{FileFormat, FlagValue, Flags};
 pub use http::Http;
 pub use join_token::{JoinToken, MachineToken, check_token_path};
 pub use log::{KeptFiles, Log, LogFile};
-pub use resolve::is_fixable_by_flag;
+pub use resolve::NO_DATA_DIR;
 pub use sockaddr::expand as expand_addresses;
 pub use tls::{TlsSettings, TlsVersion};
 pub use toml::parse as parse_toml;
@@ -204,6 +205,8 @@ pub struct CertificateFiles {
 pub struct ListenerTls {
     pub https: Option<TlsSettings>,
     pub grpc: Option<TlsSettings>,
+    /// Whether `verify_incoming` applies to one of the two listeners, even if that listener is off.
+    pub requires_client_certificates: bool,
 }
 
 /// The node that the agent registers.
@@ -270,6 +273,7 @@ pub fn load(flags: &Flags) -> Result<Config, Faults> {
     let mut faults = Faults::default();
     let mut draft = draft::Draft { is_consul: flags.is_consul, ..draft::Draft::default() };
     let files = file::read_all(&flags.config, flags.config_format, &mut faults);
+    draft.has_unread_file = !faults.0.is_empty();
     let variables = file::variables(&flags.variables, &mut faults);
     for source in files.into_iter().chain(variables).chain(file::fragments(&flags.hcl, &mut faults)) {
         keys::apply(&source, &mut draft, &mut faults);

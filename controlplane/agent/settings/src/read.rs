@@ -44,6 +44,14 @@ pub(super) fn count(value: &Value) -> Result<usize, String> {
     usize::try_from(integer(value)?).map_err(|_| format!("expected a non-negative whole number, found {value}"))
 }
 
+/// Reads a limit. As in Consul, 0 and negative numbers mean that there is none.
+pub(super) fn limit(value: &Value) -> Result<usize, String> {
+    match usize::try_from(integer(value)?) {
+        Ok(0) | Err(_) => Ok(usize::MAX),
+        Ok(limit) => Ok(limit),
+    }
+}
+
 /// Reads a duration in Go's syntax: `10s`, `200ms`.
 pub(super) fn duration(value: &Value) -> Result<Duration, String> {
     let written = value.as_str().ok_or_else(|| expected("a duration in quotes, like \"10s\"", value))?;
@@ -93,7 +101,7 @@ pub(super) fn number<T: TryFrom<i64>>(value: &Value) -> Result<T, String> {
     T::try_from(integer(value)?).map_err(|_| format!("{value} is negative or too large"))
 }
 
-/// Reads a port: `-1` disables the listener, 0 takes any free port.
+/// Reads a port: `-1` disables the listener, 0 takes any free port unless `exposure` closes the listener.
 pub(super) fn port(value: &Value) -> Result<Port, String> {
     let number = integer(value)?;
     if number < 0 {

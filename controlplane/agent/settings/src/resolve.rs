@@ -1,7 +1,7 @@
 //! Turns the draft into the final configuration: fills in defaults and validates settings against each other.
 
 use std::io::ErrorKind;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use uuid::Uuid;
@@ -14,6 +14,7 @@ use weft_model::{Datacenter, Faults, NodeName};
 use super::ca_seal;
 use super::dns;
 use super::draft::{Draft, Ports};
+use super::exposure;
 use super::http;
 use super::join::{self, SERVER_PORT};
 use super::log;
@@ -30,6 +31,8 @@ use crate::checks::{self, Certificates, Scripts};
 const NO_PORTS: (u16, u16) = (1, 0);
 
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+const ANY_IPV4: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+const ANY_IPV6: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
 
 /// The highest `bootstrap_expect`. More voters slow down every write without a practical gain in fault tolerance.
 const SERVERS_MAX: u32 = 9;
@@ -45,21 +48,18 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
     draft.retry_join.retain(|address| !address.trim().is_empty());
     let machine = super::machine::settings(&mut draft, source, faults);
     validate_role(&mut draft, dev, faults);
-    let any = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
-    let advertised =
-        |draft: &Draft, bind| draft.advertise_addr.or(draft.advertise.lan(bind, default_advertise_addr(bind)));
-    // A machine without IPv4 listens on IPv6.
-    if draft.bind.is_none() && !dev && advertised(&draft, any).is_none() {
-        draft.bind = Some(std::net::Ipv6Addr::UNSPECIFIED.into());
-    }
-    let bind = draft.bind.unwrap_or(if dev { LOOPBACK } else { any });
-    let address = advertised(&draft, bind);
+    let (bind, address) = own_addresses(&mut draft, dev);
     draft.advertise.validate(faults);
-    if address.is_none() {
+    // An earlier error may be the reason why the address is missing.
+    if address.is_none() && faults.0.is_empty() {
         faults.say("no address to advertise was found: set advertise_addr or bind_addr");
     }
     tls::close_ports_without_certificate(&mut draft);
-    let listen = listen(&draft, faults);
+    let mut listen = listen(&draft, faults);
+    if let Some(listen) = &mut listen {
+        let notes = exposure::restrict(listen, &draft, source);
+        draft.notes.extend(notes);
+    }
     let client_tls = listen.as_ref().map(|listen| client_tls(&draft, listen, faults)).unwrap_or_default();
     let cluster_id = cluster_id(&mut draft, faults);
     let ca = ca_config(&draft, faults);
@@ -134,15 +134,52 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
     })
 }
 
-const SERVER_ALONE: &str = "a server needs --bootstrap-expect to bootstrap a cluster, or --retry-join to join one";
+const SERVER_ALONE: &str =
+    "this server waits for `weft join`: set --bootstrap-expect to bootstrap a cluster, or --retry-join to join one";
 const CLIENT_ALONE: &str =
     "this client agent waits for `weft join`: set --retry-join, or use --server or --dev to run a server";
-const NO_DATA_DIR: &str = "data_dir is missing: set --data-dir, or use --dev to keep all data in memory";
 
-/// Whether a flag can fix this error, so that configuration files alone are not invalid because of it.
-#[must_use]
-pub fn is_fixable_by_flag(fault: &str) -> bool {
-    [SERVER_ALONE, NO_DATA_DIR].contains(&fault)
+/// The error for a configuration without a data directory, which is often given as a flag.
+pub const NO_DATA_DIR: &str = "data_dir is missing: set --data-dir, or use --dev to keep all data in memory";
+
+/// The address to bind for other agents, and the address to advertise if there is one.
+fn own_addresses(draft: &mut Draft, dev: bool) -> (IpAddr, Option<IpAddr>) {
+    let advertised = |bind| draft.advertise_addr.or(draft.advertise.lan(bind, default_advertise_addr(bind)));
+    let bind = draft.bind.unwrap_or(if dev { LOOPBACK } else { ANY_IPV4 });
+    let address = advertised(bind);
+
+    // A machine without IPv4 listens on IPv6.
+    if address.is_none()
+        && draft.bind.is_none()
+        && let Some(address) = advertised(ANY_IPV6)
+    {
+        return (ANY_IPV6, Some(address));
+    }
+    if bind != ANY_IPV4 || draft.advertise_addr.is_some() || draft.advertise.lan_ipv4.is_some() {
+        return (bind, address);
+    }
+
+    // Consul advertises the machine's only private address, whether or not there is a default route.
+    let private = only_private_ipv4();
+    if let (Some(address), Some(private)) = (address, private)
+        && address != private
+    {
+        draft.notes.push(format!(
+            "advertise_addr is not set, so the agent advertises {address}, the address of the default route, whereas \
+             Consul advertises the private address {private}: set advertise_addr to one of them"
+        ));
+    }
+    (bind, address.or(private))
+}
+
+/// The private IPv4 address of this machine, if it has exactly one.
+fn only_private_ipv4() -> Option<IpAddr> {
+    let all = super::sockaddr::expand("{{ GetPrivateIPs }}").ok()?;
+    let addresses: Vec<Ipv4Addr> = all.split_whitespace().filter_map(|word| word.parse().ok()).collect();
+    match addresses[..] {
+        [address] => Some(address.into()),
+        _ => None,
+    }
 }
 
 /// Checks the settings that depend on whether the agent is a server or a client agent.
@@ -151,9 +188,16 @@ fn validate_role(draft: &mut Draft, dev: bool, faults: &mut Faults) {
         return;
     }
     if draft.server == Some(true) {
-        // With an explicit bootstrap_expect = 0 the server waits for `weft join`.
+        // An explicit bootstrap_expect = 0 says that the wait is intended.
         if draft.bootstrap_expect.is_none() && expected(draft).is_none() && draft.retry_join.is_empty() {
-            faults.say(SERVER_ALONE);
+            draft.notes.push(SERVER_ALONE.to_owned());
+        }
+        if let Some(expect @ 2..) = expected(draft)
+            && draft.retry_join.is_empty()
+        {
+            draft.notes.push(format!(
+                "bootstrap_expect = {expect} without retry_join: this server waits until the other servers join it"
+            ));
         }
     } else {
         if expected(draft).is_some() {
@@ -164,6 +208,7 @@ fn validate_role(draft: &mut Draft, dev: bool, faults: &mut Faults) {
         }
     }
     match &draft.data_dir {
+        None if draft.has_unread_file => {}
         None => faults.say(NO_DATA_DIR),
         Some(dir) => match std::fs::metadata(dir) {
             Ok(found) if !found.is_dir() => {
@@ -180,7 +225,7 @@ fn validate_role(draft: &mut Draft, dev: bool, faults: &mut Faults) {
 
 /// With Consul, client agents get a certificate from the servers; here they derive it from the join secret.
 fn auto_encrypt(draft: &mut Draft, has_certificates: bool, faults: &mut Faults) -> AutoEncrypt {
-    let has_secret = draft.encrypt.is_some();
+    let has_secret = draft.sets_join_secret();
     if draft.auto_encrypt_allowed && has_certificates && !has_secret {
         draft.notes.push(
             "auto_encrypt.allow_tls: has no effect without encrypt: client agents derive certificates from it"
@@ -229,8 +274,6 @@ fn cluster(draft: &Draft, dev: bool, faults: &mut Faults) -> ClusterConfig {
     }
     if dev && expect > 1 {
         faults.say("--dev runs a single server: remove --bootstrap-expect");
-    } else if expect > 1 && draft.retry_join.is_empty() {
-        faults.say(format!("bootstrap_expect = {expect}: list the other servers with --retry-join"));
     }
     // `raft_multiplier = 0` stands for the default, as in Consul's documentation.
     let multiplier = draft.raft_multiplier.filter(|multiplier| *multiplier != 0).unwrap_or(1);
@@ -332,6 +375,7 @@ fn client_tls(draft: &Draft, listen: &Listen, faults: &mut Faults) -> ListenerTl
     ListenerTls {
         https: tls::port("https", &draft.https_tls, draft, listen.https.port, faults),
         grpc: tls::port("grpc_tls", &draft.grpc_tls, draft, listen.grpc_tls.port, faults),
+        requires_client_certificates: tls::requires_client_certificates(draft),
     }
 }
 

@@ -7,6 +7,7 @@ use weft_model::intention::DefaultPolicy;
 
 use super::*;
 
+mod consul_meanings;
 mod settings;
 
 fn load_files(files: &[(&str, &str)], flags: Flags) -> Result<Config, Faults> {
@@ -156,8 +157,8 @@ fn all_errors_are_reported_together_with_their_sources() {
 #[test]
 fn invalid_combinations_of_role_and_bootstrap_expect_are_refused() {
     let server = || Flags { server: true, data_dir: Some("/nowhere".into()), ..Flags::default() };
-    let three = faults(&[], Flags { bootstrap_expect: Some(3), ..server() });
-    assert_eq!(three, ["bootstrap_expect = 3: list the other servers with --retry-join"]);
+    let three = load(&Flags { bootstrap_expect: Some(3), ..server() }).unwrap().notes;
+    assert!(three[0].ends_with("this server waits until the other servers join it"), "{three:?}");
     let ten = faults(&[], Flags { bootstrap_expect: Some(10), ..server() });
     assert_eq!(ten, ["bootstrap_expect = 10: expected 1 to 9 servers"]);
     let client = faults(&[], Flags::default());
@@ -167,8 +168,8 @@ fn invalid_combinations_of_role_and_bootstrap_expect_are_refused() {
     let client = Flags { server: false, retry_join: vec!["127.0.0.1:8300".into()], ..server() };
     let client = load(&client).unwrap();
     assert!(!client.server && !client.cluster.leave_on_terminate && client.cluster.leave_on_interrupt);
-    let joining = faults(&[], server());
-    assert!(joining[0].starts_with("a server needs --bootstrap-expect"), "{joining:?}");
+    let joining = load(&server()).unwrap().notes;
+    assert!(joining[0].starts_with("this server waits for `weft join`"), "{joining:?}");
     let alone = Flags { bootstrap_expect: Some(1), retry_join: vec!["127.0.0.1:8300".into()], ..server() };
     let alone = load(&alone).unwrap();
     assert_eq!(alone.cluster.retry_join, ["127.0.0.1:8300"]);

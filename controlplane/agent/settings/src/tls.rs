@@ -94,7 +94,7 @@ pub(super) fn port(name: &str, own: &TlsDraft, draft: &Draft, port: Port, faults
             ));
         }
     }
-    let clients_of = if own.verify_incoming.or(general.verify_incoming) == Some(true) {
+    let clients_of = if verifies_clients(own, general) {
         let ca = authorities(own).or_else(|| authorities(general));
         if ca.is_none() {
             faults.say(format!("tls.{}: verify_incoming needs ca_file or ca_path", block(name)));
@@ -106,6 +106,16 @@ pub(super) fn port(name: &str, own: &TlsDraft, draft: &Draft, port: Port, faults
     let min_version = own.min_version.or(general.min_version).unwrap_or_default();
     let suites = own.suites.clone().or_else(|| general.suites.clone());
     Some(TlsSettings { cert: cert?, key: key?, clients_of, min_version, suites })
+}
+
+/// Whether `verify_incoming` applies to this listener.
+pub(super) fn verifies_clients(own: &TlsDraft, general: &TlsDraft) -> bool {
+    own.verify_incoming.or(general.verify_incoming) == Some(true)
+}
+
+/// Whether `verify_incoming` applies to HTTPS or to gRPC.
+pub(super) fn requires_client_certificates(draft: &Draft) -> bool {
+    verifies_clients(&draft.https_tls, &draft.tls) || verifies_clients(&draft.grpc_tls, &draft.tls)
 }
 
 /// Whether a certificate and key are configured for this listener.
@@ -128,10 +138,10 @@ pub(super) fn agents(draft: &mut Draft, faults: &mut Faults) -> Option<Certifica
         // This CA only verifies the clients of other listeners, so agents authenticate each other with the join secret.
         (Some(_), None, None) if authorities(own).is_none() && others_have_their_own(draft) => None,
         // With `auto_encrypt`, the agent computes its certificate from the join secret, and verifies servers with this CA.
-        (Some(_), None, None) if draft.auto_encrypt && draft.encrypt.is_some() => None,
+        (Some(_), None, None) if draft.auto_encrypt && draft.sets_join_secret() => None,
         // A certificate without its key, or a key alone, is an error. A complete pair or a CA alone may be for the
         // listeners for clients.
-        (ca, cert, key) if draft.encrypt.is_some() && cert.is_some() == key.is_some() => {
+        (ca, cert, key) if draft.sets_join_secret() && cert.is_some() == key.is_some() => {
             let missing = if ca.is_none() { "ca_file is" } else { "cert_file and key_file are" };
             draft
                 .notes

@@ -9,12 +9,38 @@ use weft_model::names::namespace;
 use weft_model::registration::CheckBody;
 use weft_ordered::CollectOrdered as _;
 
-use super::{Config, Definitions};
+use super::{Config, Definitions, SetKeys, read};
 use crate::checks::Scripts;
 use crate::saved_tokens;
 
 /// The longest label of a DNS name.
 const LABEL_MAX: usize = 63;
+
+/// Older configuration keys, each with the key that replaces it.
+const OLDER_KEYS: &[(&str, &str)] = &[
+    ("acl.tokens.agent_master", "acl.tokens.agent_recovery"),
+    ("acl.tokens.master", "acl.tokens.initial_management"),
+    ("acl_agent_master_token", "acl.tokens.agent_master"),
+    ("acl_agent_master_token", "acl.tokens.agent_recovery"),
+    ("acl_agent_token", "acl.tokens.agent"),
+    ("acl_default_policy", "acl.default_policy"),
+    ("acl_down_policy", "acl.down_policy"),
+    ("acl_enable_key_list_policy", "acl.enable_key_list_policy"),
+    ("acl_master_token", "acl.tokens.initial_management"),
+    ("acl_master_token", "acl.tokens.master"),
+    ("acl_replication_token", "acl.tokens.replication"),
+    ("acl_token", "acl.tokens.default"),
+    ("acl_ttl", "acl.token_ttl"),
+    ("ca_file", "tls.defaults.ca_file"),
+    ("ca_path", "tls.defaults.ca_path"),
+    ("cert_file", "tls.defaults.cert_file"),
+    ("key_file", "tls.defaults.key_file"),
+    ("tls_cipher_suites", "tls.defaults.tls_cipher_suites"),
+    ("tls_min_version", "tls.defaults.tls_min_version"),
+    ("ui", "ui_config.enabled"),
+    ("verify_incoming", "tls.defaults.verify_incoming"),
+    ("verify_incoming_https", "tls.https.verify_incoming"),
+];
 
 impl Config {
     /// Warnings about probable mistakes in this configuration, as log messages.
@@ -28,12 +54,37 @@ impl Config {
         ignored
             .into_iter()
             .chain(notes)
+            .chain(conflicting_keys(&self.written))
             .chain(named)
             .chain(access)
             .chain(duplicate_definitions(&self.definitions))
+            .chain(replaced_server_service(self))
             .chain(unrunnable_checks(self))
             .collect()
     }
+}
+
+/// Pairs of keys that contradict each other, and of which Consul may apply the other one. Values may be secrets.
+fn conflicting_keys(written: &SetKeys) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (older, newer) in OLDER_KEYS {
+        if written.has(older) && written.has(newer) && written.last(older) != written.last(newer) {
+            warnings.push(format!(
+                "{older} and {newer} set the same setting to different values. The key that is read last applies, \
+                 whereas Consul prefers {newer}: remove one of them"
+            ));
+        }
+    }
+
+    let switch = |key| read::boolean(written.last(key)?).ok();
+    if switch("verify_incoming") == Some(true) && switch("verify_incoming_https") == Some(false) {
+        warnings.push(
+            "verify_incoming_https = false overrides verify_incoming, so ports.https accepts clients without a \
+             certificate, whereas older versions of Consul require one: remove verify_incoming_https to require one"
+                .to_owned(),
+        );
+    }
+    warnings
 }
 
 /// Services and checks that the configuration files define more than once.
@@ -47,6 +98,19 @@ fn duplicate_definitions(definitions: &Definitions) -> Vec<String> {
         format!("{kind} {id:?} is defined more than once: the last definition is used. Give each a unique id")
     };
     again.into_iter().map(say).collect()
+}
+
+/// A service of a server's files that has the ID under which the server registers itself.
+fn replaced_server_service(config: &Config) -> Option<String> {
+    let has_id = config.definitions.services.iter().any(|service| service.service_id().as_str() == "consul");
+    if !config.server || !has_id {
+        return None;
+    }
+    Some(
+        "service \"consul\" replaces this server's own entry in the catalog, including its port, and /v1/agent/services \
+         does not list it: give the service another id"
+            .to_owned(),
+    )
 }
 
 /// Checks in the configuration files that weft cannot or may not run, and that therefore stay critical.

@@ -14,7 +14,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, DistinguishedName, OtherError, RootCertStore, SignatureScheme};
 use weft_base::signature_methods;
 
-use super::role::Role;
+use super::role::{Domain, Role};
 
 /// This agent's certificate with its key, and the verifiers for the certificates of other agents.
 #[derive(Debug)]
@@ -56,6 +56,7 @@ impl Credentials {
             return verified.map(drop).map_err(|error| error.to_string());
         }
         let (name, now) = (ServerName::try_from(role.name()).map_err(|error| error.to_string())?, UnixTime::now());
+        let name = role.domain.name_to_verify(&name, leaf);
         let verified = self.servers.verify_server_cert(leaf, above, &name, &[], now);
         let verified = verified.and_then(|_| self.clients.verify_client_cert(leaf, above, now));
         verified.map(drop).map_err(|error| error.to_string())
@@ -71,6 +72,10 @@ pub(super) struct CredentialStore {
 impl CredentialStore {
     pub(super) fn new(credentials: Credentials, role: Role) -> Self {
         Self { current: RwLock::new(Arc::new(credentials)), role }
+    }
+
+    pub(super) fn domain(&self) -> &Domain {
+        &self.role.domain
     }
 
     pub(super) fn replace(&self, credentials: Credentials) {
@@ -109,7 +114,8 @@ impl ServerCertVerifier for CredentialStore {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let servers = &self.current().servers;
-        let verified = servers.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
+        let name = self.domain().name_to_verify(server_name, end_entity);
+        let verified = servers.verify_server_cert(end_entity, intermediates, &name, ocsp_response, now);
         match verified {
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },

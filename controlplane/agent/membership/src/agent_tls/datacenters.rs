@@ -1,8 +1,8 @@
 //! TLS with the servers of other clusters.
 //!
-//! A certificate is trusted for a datacenter if it has the name `server.<datacenter>.consul`, and comes from a CA of
-//! this datacenter or from one that the registry has for that datacenter. So the CA of one datacenter never makes a
-//! server of another one.
+//! A certificate is trusted for a datacenter if it has the name `server.<datacenter>.consul`, or that name in the
+//! agent's `domain`, and comes from a CA of this datacenter or from one that the registry has for that datacenter. So
+//! the CA of one datacenter never makes a server of another one.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, Weak};
@@ -79,7 +79,7 @@ impl DatacenterTls {
     /// The other datacenter that a certificate names.
     pub fn datacenter_of(&self, certificate: &CertificateDer<'_>) -> Result<Datacenter, String> {
         match &self.verifier.trusted {
-            Trusted::Others { own, .. } => role::other_datacenter(certificate, own),
+            Trusted::Others { own, .. } => role::other_datacenter(certificate, own, self.verifier.credentials.domain()),
             Trusted::Pinned(..) => Err("the connection has no datacenter".to_owned()),
         }
     }
@@ -118,12 +118,16 @@ impl DatacenterVerifier {
         above: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
+        let domain = self.credentials.domain();
         let (own, store) = match &self.trusted {
-            Trusted::Pinned(verifier, name) => return verifier.verify_server_cert(leaf, above, name, &[], now),
+            Trusted::Pinned(verifier, name) => {
+                return verifier.verify_server_cert(leaf, above, &domain.name_to_verify(name, leaf), &[], now);
+            }
             Trusted::Others { own, store } => (own, store),
         };
-        let datacenter = role::other_datacenter(leaf, own).map_err(refused)?;
+        let datacenter = role::other_datacenter(leaf, own, domain).map_err(refused)?;
         let name = server_name(&datacenter).map_err(|error| refused(error.to_string()))?;
+        let name = domain.name_to_verify(&name, leaf);
         self.credentials.current().servers.verify_server_cert(leaf, above, &name, &[], now).or_else(|error| {
             let state = store.get().and_then(Weak::upgrade).map(|store| store.current());
             let others = state.map(|state| StateView::new(&state).datacenters()).unwrap_or_default();

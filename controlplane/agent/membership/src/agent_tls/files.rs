@@ -45,7 +45,11 @@ impl Files {
         }
         let credentials = Credentials::new(Arc::new(leaf), roots)?.with_agents(agents_of)?;
         if let Err(why) = credentials.check(&self.role) {
-            bail!("cert_file {}: other servers would refuse it: {why}", cert.display());
+            bail!(
+                "cert_file {}: the servers would refuse it: {why}. `{}` creates a certificate for this agent",
+                cert.display(),
+                self.role.command()
+            );
         }
         *self.read.lock() = changed;
         Ok(credentials)

@@ -97,13 +97,12 @@ impl MachineTls {
     /// # Errors
     /// The machine's key or a CA of the servers cannot be decoded.
     pub fn new(config: &Config, credentials: &Credentials) -> anyhow::Result<Self> {
-        let datacenter = config.node.datacenter.as_str();
         let key =
             JoinSecret::read(credentials.key.reveal()).map_err(anyhow::Error::msg).context("the machine's key")?;
-        let issuer = Arc::new(Issuer::new(&[key], Role::client(datacenter).of_machine(config.node.name.clone()))?);
+        let issuer = Arc::new(Issuer::new(&[key], Role::client(config).of_machine(config.node.name.clone()))?);
         issuer.pin(decode(&credentials.membership.roots)?);
         let source = Source::Issued(Arc::clone(&issuer));
-        Ok(Self { link: PeerTls::new(source, Role::server(datacenter), config, peer::ALPN_CLIENT)?, issuer })
+        Ok(Self { link: PeerTls::new(source, Role::server(config), config, peer::ALPN_CLIENT)?, issuer })
     }
 
     /// The machine's CA, in the form that the servers store.

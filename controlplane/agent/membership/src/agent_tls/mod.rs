@@ -20,6 +20,7 @@ mod role;
 #[allow(clippy::unwrap_used)]
 mod tests;
 
+use std::fmt;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -36,8 +37,8 @@ use rustls::{ClientConfig, ServerConfig};
 use weft_base::clock_jumps::ClockJumps;
 use weft_base::secret_file::Durability;
 use weft_raft::peer::{self, Tls};
+use weft_settings::Config;
 use weft_settings::join_secret::JoinSecret;
-use weft_settings::{CertificateFiles, Config};
 use weft_state::Store;
 
 use credentials::{CallerVerifier, CredentialStore, Credentials};
@@ -55,6 +56,32 @@ const ALPN: &[u8] = b"weft-peer";
 
 /// How often an agent checks whether its own certificate needs renewal or reloading.
 const REFRESH: Duration = Duration::from_secs(30);
+
+/// The error of an agent that has neither a join secret nor certificates, but needs one of them.
+#[derive(Debug)]
+pub enum NoCredentials {
+    Server,
+    Client,
+}
+
+impl fmt::Display for NoCredentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Server => {
+                "servers need a join secret to trust each other: run `weft keygen` once and give its output to every \
+                 server with --encrypt (or the key encrypt in a file); or give each a certificate with ca_file, \
+                 cert_file and key_file"
+            }
+            Self::Client => {
+                "a client agent needs the join secret of its servers: set encrypt (or --encrypt) to the output of `weft \
+                 keygen` that they have; or set join_token_file; or give it a certificate with ca_file, cert_file and \
+                 key_file"
+            }
+        })
+    }
+}
+
+impl std::error::Error for NoCredentials {}
 
 /// The source of this agent's certificates.
 enum Source {
@@ -79,11 +106,12 @@ pub struct PeerTls {
 /// # Errors
 /// Certificates and join secret are missing, or the certificates cannot be used. The error says what to do.
 pub fn server_tls(config: &Config, raft_id: u64, alone: bool) -> anyhow::Result<PeerTls> {
-    let role = Role::server(config.node.datacenter.as_str());
+    let role = Role::server(config);
     let (source, others) = match source(config, alone, &role, &role.clone().with_raft_id(raft_id))? {
         Source::Given(files) => (Source::Given(files), role),
         Source::Issued(issuer) => (Source::Issued(issuer), role.with_any_raft_id()),
     };
+    log_source(config, alone);
     Ok(PeerTls {
         is_lasting: !is_random(config, alone) || config.is_consul,
         ..PeerTls::new(source, others, config, ALPN)?
@@ -95,20 +123,52 @@ pub fn server_tls(config: &Config, raft_id: u64, alone: bool) -> anyhow::Result<
 /// # Errors
 /// As [`server_tls`].
 pub fn client_tls(config: &Config) -> anyhow::Result<PeerTls> {
-    let datacenter = config.node.datacenter.as_str();
-    let role = Role::client(datacenter);
+    let role = Role::client(config);
     let source = source(config, false, &role, &role)?;
-    PeerTls::new(source, Role::server(datacenter), config, peer::ALPN_CLIENT)
+    log_source(config, false);
+    PeerTls::new(source, Role::server(config), config, peer::ALPN_CLIENT)
 }
 
-/// Checks that other agents would accept this one with the certificate in `files`. Blocks.
+/// Loads this agent's credentials as [`server_tls`] and [`client_tls`] do, without writing a file. Returns warnings about
+/// them. Blocks.
 ///
 /// # Errors
-/// A file cannot be used. The error names the file and the reason.
-pub fn check(config: &Config, files: &CertificateFiles) -> anyhow::Result<()> {
-    let datacenter = config.node.datacenter.as_str();
-    let role = if config.server { Role::server(datacenter) } else { Role::client(datacenter) };
-    Files::new(files.clone(), role).credentials().map(drop)
+/// As [`server_tls`].
+pub fn check(config: &Config, alone: bool) -> anyhow::Result<Vec<&'static str>> {
+    let role = if config.server { Role::server(config) } else { Role::client(config) };
+    // Without a data directory, a random join secret is not saved.
+    let mut in_memory = config.clone();
+    in_memory.data_dir = None;
+    let source = source(&in_memory, alone, &role, &role)?;
+    let link = PeerTls::new(source, Role::server(config), config, ALPN)?;
+
+    let mut warnings = Vec::new();
+    if !config.server && link.credentials.current().check(&Role::server(config)).is_ok() {
+        warnings.push(
+            "cert_file is a certificate for servers, so anyone who reads its key on this machine can act as a server: \
+             create one for this client agent with `weft tls cert create --client`",
+        );
+    }
+    if is_random(config, alone) && !config.dev && !config.node.address.is_loopback() {
+        warnings.push("no other agent can join this server: set encrypt on all agents to the output of `weft keygen`");
+    }
+    Ok(warnings)
+}
+
+/// Logs what protects the server port, if the configuration suggests something else.
+fn log_source(config: &Config, alone: bool) {
+    let security = &config.security;
+    let admits_by_secret = security.auto_encrypt.allows && config.server;
+    match (&security.certificates, &security.encrypt) {
+        (Some(_), Some(_)) if !admits_by_secret => {
+            tracing::info!("encrypt has no effect on the server port, because certificates are configured");
+        }
+        (None, None) if !is_random(config, alone) => tracing::warn!(
+            "the server port is protected only by a publicly known secret, because all addresses are loopback; \
+             for servers on several machines, run `weft keygen` and give its output to every server with --encrypt"
+        ),
+        _ => {}
+    }
 }
 
 /// The source of this agent's certificates. `given` is the role that certificates in files need, `issued` the role of
@@ -116,13 +176,12 @@ pub fn check(config: &Config, files: &CertificateFiles) -> anyhow::Result<()> {
 fn source(config: &Config, alone: bool, given: &Role, issued: &Role) -> anyhow::Result<Source> {
     if let Some(files) = &config.security.certificates {
         let mut agents_of = Vec::new();
-        match &config.security.encrypt {
-            Some(text) if config.security.auto_encrypt.allows && !given.is_client() => {
-                let secrets = JoinSecret::read_all(text.reveal()).map_err(anyhow::Error::msg).context("encrypt")?;
-                agents_of.extend_from_slice(Issuer::new(&secrets, issued.clone())?.roots());
-            }
-            Some(_) => tracing::info!("encrypt has no effect on the server port, because certificates are configured"),
-            None => {}
+        if let Some(text) = &config.security.encrypt
+            && config.security.auto_encrypt.allows
+            && !given.is_client()
+        {
+            let secrets = JoinSecret::read_all(text.reveal()).map_err(anyhow::Error::msg).context("encrypt")?;
+            agents_of.extend_from_slice(Issuer::new(&secrets, issued.clone())?.roots());
         }
         return Ok(Source::Given(Box::new(Files::new(files.clone(), given.clone()).with_agents_of(agents_of))));
     }
@@ -131,18 +190,9 @@ fn source(config: &Config, alone: bool, given: &Role, issued: &Role) -> anyhow::
         None if is_random(config, alone) => {
             vec![kept_secret_file(config).map_or_else(|| Ok(JoinSecret::random()), |file| kept_secret(&file))?]
         }
-        None if is_loopback(config) => {
-            tracing::warn!(
-                "the server port is protected only by a publicly known secret, because all addresses are loopback; \
-                 for servers on several machines, run `weft keygen` and give its output to every server with --encrypt"
-            );
-            vec![JoinSecret::development()]
-        }
-        None => bail!(
-            "servers need a join secret to trust each other: run `weft keygen` once and give its output to every server \
-             with --encrypt (or the key encrypt in a file); or give each a certificate with ca_file, cert_file and \
-             key_file"
-        ),
+        None if is_loopback(config) => vec![JoinSecret::development()],
+        None if given.is_client() => bail!(NoCredentials::Client),
+        None => bail!(NoCredentials::Server),
     };
     let servers_of = config.security.auto_encrypt.servers_of.clone().filter(|_| given.is_client());
     Ok(Source::Issued(Arc::new(Issuer::new(&secrets, issued.clone())?.with_server_cas(servers_of))))
@@ -235,7 +285,7 @@ impl PeerTls {
         let client = client_config(credentials.clone(), &credentials, protocol)?;
         let own = &config.node.datacenter;
         let with_role = |role| Arc::new(CallerVerifier { credentials: Arc::clone(&credentials), role });
-        let (role, agents) = (with_role(role), with_role(Role::client(own.as_str())));
+        let (role, agents) = (with_role(role), with_role(Role::client(config)));
         let agents = Arc::new(AgentVerifier { others: agents, store: OnceLock::new() });
         let datacenters = Arc::new(DatacenterVerifier::new(Arc::clone(&credentials), own.clone()));
         let tls = Tls {

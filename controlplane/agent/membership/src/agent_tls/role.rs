@@ -1,11 +1,50 @@
 //! The names that the certificates of servers and client agents must contain, and those that are not allowed.
 
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, ServerName};
 use weft_model::{Datacenter, NodeName};
 use weft_names::{machine_uri, parse_machine_uri, parse_server_uri, server_name, server_uri};
+use weft_settings::Config;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;
+
+/// The agent's `domain`. As in Consul, the names in an operator's certificates may end in it instead of `consul`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Domain(String);
+
+impl Domain {
+    const DEFAULT: &str = "consul";
+
+    pub(super) fn of(config: &Config) -> Self {
+        Self(config.dns.domain.to_ascii().trim_end_matches('.').to_ascii_lowercase())
+    }
+
+    /// A name such as `server.dc1.consul`, in this domain.
+    fn apply_to(&self, name: &str) -> String {
+        format!("{}{}", name.strip_suffix(Self::DEFAULT).unwrap_or(name), self.0)
+    }
+
+    /// A name of this domain, in the default domain.
+    fn in_default(&self, name: &str) -> Option<String> {
+        let labels = name.strip_suffix(&self.0)?.strip_suffix('.')?;
+        Some(format!("{labels}.{}", Self::DEFAULT))
+    }
+
+    /// The name for which `certificate` is verified: `name` in this domain if the certificate has that, else `name`.
+    pub(super) fn name_to_verify(
+        &self,
+        name: &ServerName<'_>,
+        certificate: &CertificateDer<'_>,
+    ) -> ServerName<'static> {
+        let in_domain = self.apply_to(&name.to_str());
+        if Names::read(certificate).is_some_and(|names| names.dns.contains(&in_domain))
+            && let Ok(in_domain) = ServerName::try_from(in_domain)
+        {
+            return in_domain;
+        }
+        name.to_owned()
+    }
+}
 
 /// The role that an agent's certificate must have: server or client agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,6 +53,7 @@ pub(super) struct Role {
     is_client: bool,
     /// The DNS name, as Consul's `verify_server_hostname` requires it.
     name: String,
+    pub(super) domain: Domain,
     number: Number,
     /// The node of a client agent that has joined with a token.
     machine: Option<NodeName>,
@@ -30,14 +70,22 @@ enum Number {
 
 impl Role {
     /// The role that the certificates of servers must have.
-    pub(super) fn server(datacenter: &str) -> Self {
+    pub(super) fn server(config: &Config) -> Self {
+        let datacenter = config.node.datacenter.as_str();
         let name = server_name::servers(datacenter);
-        Self { datacenter: datacenter.to_owned(), is_client: false, name, number: Number::Optional, machine: None }
+        Self {
+            datacenter: datacenter.to_owned(),
+            is_client: false,
+            name,
+            domain: Domain::of(config),
+            number: Number::Optional,
+            machine: None,
+        }
     }
 
     /// The role that the certificates of client agents must have.
-    pub(super) fn client(datacenter: &str) -> Self {
-        Self { is_client: true, name: server_name::clients(datacenter), ..Self::server(datacenter) }
+    pub(super) fn client(config: &Config) -> Self {
+        Self { is_client: true, name: server_name::clients(config.node.datacenter.as_str()), ..Self::server(config) }
     }
 
     /// The role that the certificate of the server with this Raft ID must have.
@@ -82,12 +130,16 @@ impl Role {
         if let Some(spiffe) = uris.iter().find(|uri| uri.starts_with(weft_names::spiffe::SCHEME)) {
             return Err(format!("it belongs to the mesh ({spiffe}), not to a {kind}"));
         }
-        if !dns.iter().any(|name| name.eq_ignore_ascii_case(&self.name)) {
+        // As in Consul, a client agent may use an operator's certificate for servers, which allows more than it needs.
+        let is_shared =
+            self.is_client && uris.is_empty() && self.is_named(&dns, &server_name::servers(&self.datacenter));
+        if !self.is_named(&dns, &self.name) && !is_shared {
             let found = if dns.is_empty() { "none".to_owned() } else { dns.join(", ") };
             return Err(format!(
                 "it does not belong to a {kind} of datacenter {:?}: it must name {}, but names {found} (correct \
-                 --datacenter, --retry-join or cert_file)",
-                self.datacenter, self.name
+                 --datacenter, --domain, --retry-join or cert_file)",
+                self.datacenter,
+                self.domain.apply_to(&self.name)
             ));
         }
         let foreign =
@@ -101,6 +153,18 @@ impl Role {
             }
             (None, true, Number::Optional) | (None, false, _) => Ok(()),
         }
+    }
+
+    /// Whether the DNS names of a certificate contain `name`, in the default domain or in the agent's.
+    fn is_named(&self, dns: &[String], name: &str) -> bool {
+        let in_domain = self.domain.apply_to(name);
+        dns.iter().any(|found| found.eq_ignore_ascii_case(name) || found.eq_ignore_ascii_case(&in_domain))
+    }
+
+    /// The command that creates a certificate with this role.
+    pub(super) fn command(&self) -> String {
+        let kind = if self.is_client { "client" } else { "server" };
+        format!("weft tls cert create --{kind} --dc {} --domain {}", self.datacenter, self.domain.0)
     }
 }
 
@@ -121,12 +185,17 @@ pub(super) fn machine(certificate: &CertificateDer<'_>) -> Option<(String, NodeN
 ///
 /// # Errors
 /// The certificate belongs to the mesh, to a client agent, or to a server of `own`.
-pub(super) fn other_datacenter(certificate: &CertificateDer<'_>, own: &Datacenter) -> Result<Datacenter, String> {
+pub(super) fn other_datacenter(
+    certificate: &CertificateDer<'_>,
+    own: &Datacenter,
+    domain: &Domain,
+) -> Result<Datacenter, String> {
     let Names { dns, uris } = Names::read(certificate).ok_or("it cannot be parsed")?;
-    let names = dns.iter().filter_map(|name| server_name::parse_servers(name));
+    let in_domain: Vec<_> = dns.iter().filter_map(|name| domain.in_default(name)).collect();
+    let names = dns.iter().chain(&in_domain).filter_map(|name| server_name::parse_servers(name));
     let mut names = names.filter_map(|name| Datacenter::parse(name).ok()).peekable();
     if names.peek().is_none() || uris.iter().any(|uri| uri.starts_with(weft_names::spiffe::SCHEME)) {
-        return Err("it does not belong to a server".to_owned());
+        return Err(format!("it does not belong to a server: it must name server.<datacenter>.{}", domain.0));
     }
     let same = || format!("it belongs to a server of {own}, like this one: each datacenter needs a name of its own");
     names.find(|name| name != own).ok_or_else(same)

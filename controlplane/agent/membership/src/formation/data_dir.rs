@@ -28,17 +28,34 @@ pub enum Rejoin {
     AsNew,
 }
 
-/// Opens the data directory. Without one, each start creates a new server. Blocks.
+/// Checks that a server can use this data directory, without changing or locking it. A new directory may contain the
+/// entries for which `is_configured` holds. Blocks.
 ///
 /// # Errors
-/// The directory is in use, not accessible, belongs to another program or datacenter, or the cluster has refused it.
+/// The directory is not accessible, belongs to another program or datacenter, or the cluster has refused it.
+pub fn inspect(
+    dir: &Path,
+    datacenter: &str,
+    rejoin: Rejoin,
+    is_configured: &dyn Fn(&Path) -> bool,
+) -> anyhow::Result<()> {
+    data_dir_check::check(dir, is_configured)?;
+    match IdentityFile::new(Some(dir)).load()? {
+        Some(identity) => check(&identity, dir, datacenter, rejoin),
+        None => Ok(()),
+    }
+}
+
+/// Opens a data directory that [`inspect`] has accepted. Without one, each start creates a new server. Blocks.
+///
+/// # Errors
+/// The directory is in use, not accessible, belongs to another datacenter, or the cluster has refused it.
 pub fn open(data_dir: Option<&Path>, datacenter: &str, rejoin: Rejoin) -> anyhow::Result<Opened> {
     let identity_file = IdentityFile::new(data_dir);
-    data_dir.map(data_dir_check::check).transpose()?;
     let lock = data_dir.map(|dir| data_dir_check::lock(dir, "server.lock")).transpose()?;
     let loaded = identity_file.load()?;
     let mut identity = match (loaded.clone(), data_dir) {
-        (Some(identity), Some(dir)) => check(identity, dir, datacenter, rejoin)?,
+        (Some(identity), Some(dir)) => resume(identity, dir, datacenter, rejoin)?,
         (Some(identity), None) => identity,
         (None, dir) => Identity::new(dir.and_then(former_id).unwrap_or_else(draw), datacenter),
     };
@@ -51,7 +68,7 @@ pub fn open(data_dir: Option<&Path>, datacenter: &str, rejoin: Rejoin) -> anyhow
     Ok(Opened { identity, saved, identity_file, _lock: lock })
 }
 
-fn check(identity: Identity, dir: &Path, datacenter: &str, rejoin: Rejoin) -> anyhow::Result<Identity> {
+fn check(identity: &Identity, dir: &Path, datacenter: &str, rejoin: Rejoin) -> anyhow::Result<()> {
     if identity.datacenter != datacenter {
         bail!(
             "data directory {} belongs to datacenter {:?}, not {datacenter:?}, and a server cannot change its \
@@ -60,6 +77,18 @@ fn check(identity: Identity, dir: &Path, datacenter: &str, rejoin: Rejoin) -> an
             identity.datacenter
         );
     }
+    if let Some(why) = &identity.refused
+        && !identity.left
+        && rejoin == Rejoin::No
+    {
+        bail!("{why}");
+    }
+    Ok(())
+}
+
+/// The identity with which the server continues: the saved one, or a new one in an emptied directory.
+fn resume(identity: Identity, dir: &Path, datacenter: &str, rejoin: Rejoin) -> anyhow::Result<Identity> {
+    check(&identity, dir, datacenter, rejoin)?;
     if identity.left {
         tracing::info!("this server has left its cluster: starting as a new server");
         empty(dir, &["raft", "snapshots"])?;
@@ -71,12 +100,11 @@ fn check(identity: Identity, dir: &Path, datacenter: &str, rejoin: Rejoin) -> an
             empty(dir, &["raft", "snapshots", "leaves", "node-id", "definitions.json"])?;
             Ok(Identity::new(draw(), datacenter))
         }
-        (Some(why), Rejoin::No) => bail!("{why}"),
         (None, Rejoin::AsNew) => {
             tracing::warn!("--rejoin-as-new has no effect: no cluster has refused this data directory");
             Ok(identity)
         }
-        (None, Rejoin::No) => Ok(identity),
+        (_, Rejoin::No) => Ok(identity),
     }
 }
 

@@ -26,11 +26,12 @@ pub const CLIENT_FILE: &str = "client.json";
 /// The folder that `mkfs` creates in a new file system.
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// Checks a directory without changing it. A directory that does not exist is accepted.
+/// Checks a directory without changing it. A directory that does not exist is accepted, and so are the entries for
+/// which `is_configured` holds, such as the agent's certificates.
 ///
 /// # Errors
 /// The path is not a directory, cannot be read, or contains files of another program.
-pub(super) fn check(dir: &Path) -> anyhow::Result<()> {
+pub(super) fn check(dir: &Path, is_configured: &dyn Fn(&Path) -> bool) -> anyhow::Result<()> {
     match fs::metadata(dir) {
         Ok(known) if !known.is_dir() => {
             bail!("data directory {} is a file: give --data-dir a directory", dir.display())
@@ -47,7 +48,11 @@ pub(super) fn check(dir: &Path) -> anyhow::Result<()> {
         );
     }
     let entries = fs::read_dir(dir).with_context(|| unusable(dir))?;
-    let names: Vec<_> = entries.filter_map(Result::ok).map(|entry| entry.file_name()).collect();
+    let names: Vec<_> = entries
+        .filter_map(Result::ok)
+        .filter(|entry| !is_configured(&entry.path()))
+        .map(|entry| entry.file_name())
+        .collect();
     if let Some(name) = foreign(&names) {
         bail!(
             "data directory {} contains {:?}, which is not a file of weft: give --data-dir an empty directory",
@@ -56,6 +61,12 @@ pub(super) fn check(dir: &Path) -> anyhow::Result<()> {
         );
     }
     weft_raft::check_data_dir(dir).map_err(Into::into)
+}
+
+/// Whether an agent has run with this data directory, or may have because the directory cannot be read.
+#[must_use]
+pub fn is_used(dir: &Path) -> bool {
+    ["server.json", CLIENT_FILE].iter().any(|name| dir.join(name).try_exists().unwrap_or(true))
 }
 
 /// Creates a data directory, and locks its file `name` until the returned file is dropped. Blocks.
@@ -74,7 +85,8 @@ pub fn lock(dir: &Path, name: &str) -> anyhow::Result<File> {
 }
 
 /// The error context of a data directory that cannot be read or written.
-fn unusable(dir: &Path) -> String {
+#[must_use]
+pub fn unusable(dir: &Path) -> String {
     format!(
         "data directory {} cannot be used: give this process read and write permission, or set another --data-dir",
         dir.display()

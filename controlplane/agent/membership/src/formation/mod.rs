@@ -38,7 +38,7 @@ use weft_raft::peer::PeerIdentity;
 use weft_raft::{Raft, Server, Transport};
 use weft_settings::ClusterConfig;
 
-pub use data_dir::{Opened, Rejoin, open};
+pub use data_dir::{Opened, Rejoin, inspect, open};
 pub use driver::FormationStatus;
 use driver::{Driver, Input};
 pub use fence::InboundFence;

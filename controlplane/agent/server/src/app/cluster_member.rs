@@ -33,8 +33,13 @@ use crate::tasks::Tasks;
 const ANSWER_MAX: Duration = Duration::from_secs(7);
 
 /// Whether this server forms a cluster alone, without waiting for others.
-pub(super) fn is_alone(config: &Config) -> bool {
+pub(crate) fn is_alone(config: &Config) -> bool {
     config.cluster.expect == 1 && config.cluster.retry_join.is_empty()
+}
+
+/// How this server treats a data directory that the cluster has refused.
+pub(crate) fn rejoin(config: &Config) -> Rejoin {
+    if config.cluster.rejoin_as_new { Rejoin::AsNew } else { Rejoin::No }
 }
 
 /// Raft on this server, with the tasks that form the cluster.
@@ -59,7 +64,7 @@ impl ClusterMember {
     ) -> anyhow::Result<Self> {
         let is_alone = is_alone(config);
         let (dir, datacenter) = (config.data_dir.clone(), config.node.datacenter.clone());
-        let rejoin = if config.cluster.rejoin_as_new { Rejoin::AsNew } else { Rejoin::No };
+        let rejoin = rejoin(config);
         let opened = spawn_blocking(move || formation::open(dir.as_deref(), datacenter.as_str(), rejoin)).await??;
         let raft_id = opened.identity.raft_id;
         let data_dir = config.data_dir.as_deref();

@@ -2,7 +2,7 @@
 //! in reverse order.
 //!
 //! ```text
-//! listeners ─> cluster_member: Raft ─> components ─> tasks ─> listeners are served
+//! preflight ─> listeners ─> cluster_member: Raft ─> components ─> tasks ─> listeners are served
 //! ```
 
 mod cluster_member;
@@ -34,9 +34,11 @@ use crate::listeners::{self, Addresses, Listeners, ServeGrpc};
 use crate::log::Logging;
 use crate::self_registration::SelfRegistration;
 use crate::tasks::Tasks;
-use crate::{bootstrap_entries, grpc};
-use cluster_member::{ClusterMember, is_alone, servers_port};
+use crate::{bootstrap_entries, grpc, preflight};
+use cluster_member::{ClusterMember, servers_port};
 use components::Components;
+
+pub(crate) use cluster_member::{is_alone, rejoin};
 
 /// The maximum time for ending all requests and xDS streams when a server shuts down.
 const DRAIN_MAX: Duration = Duration::from_secs(9);
@@ -75,6 +77,9 @@ impl Agent {
 
     /// Starts an agent with a handle on the process's log, so that a reload can change the log level.
     pub(crate) async fn start_with_log(config: &Config, log: Logging) -> anyhow::Result<Self> {
+        let to_check = config.clone();
+        weft_tasks::spawn_blocking(move || preflight::before_start(&to_check)).await??;
+
         let listeners = Listeners::bind(config).await?;
         if config.server {
             let (serving, server) = Server::start(config, listeners, log).await?;

@@ -16,15 +16,26 @@ const SERVER_FILES: [&str; 3] = ["server.json", "raft", "snapshots"];
 /// # Errors
 /// The directory is in use, not accessible, or belongs to a server or to another datacenter.
 pub(super) fn acquire(dir: &Path, datacenter: &str) -> anyhow::Result<File> {
+    inspect(dir, datacenter)?;
+    let locked = lock(dir, "client.lock")?;
+
+    let path = dir.join(CLIENT_FILE);
+    if !path.exists() {
+        let bytes = json!({ "datacenter": datacenter }).to_string();
+        replace(&path, bytes.as_bytes(), Durability::Synced).with_context(|| path.display().to_string())?;
+    }
+    Ok(locked)
+}
+
+/// Checks that the data directory belongs to no server and to no other datacenter, without changing it. Blocks.
+pub(crate) fn inspect(dir: &Path, datacenter: &str) -> anyhow::Result<()> {
     if SERVER_FILES.iter().any(|name| dir.join(name).exists()) {
         bail!(
             "data directory {} belongs to a server: start the agent with --server, or with an empty --data-dir",
             dir.display()
         );
     }
-    let locked = lock(dir, "client.lock")?;
-    check_datacenter(dir, datacenter)?;
-    Ok(locked)
+    check_datacenter(dir, datacenter)
 }
 
 fn check_datacenter(dir: &Path, datacenter: &str) -> anyhow::Result<()> {
@@ -33,10 +44,7 @@ fn check_datacenter(dir: &Path, datacenter: &str) -> anyhow::Result<()> {
         Ok(bytes) => {
             serde_json::from_slice::<Value>(&bytes).with_context(|| format!("{} is damaged", path.display()))?
         }
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            let bytes = json!({ "datacenter": datacenter }).to_string();
-            return replace(&path, bytes.as_bytes(), Durability::Synced).with_context(|| path.display().to_string());
-        }
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(error).with_context(|| path.display().to_string()),
     };
     let known = known["datacenter"].as_str().unwrap_or_default();
@@ -54,7 +62,7 @@ fn check_datacenter(dir: &Path, datacenter: &str) -> anyhow::Result<()> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use weft_membership::formation::{Rejoin, open};
+    use weft_membership::formation::{self, Rejoin, open};
 
     #[test]
     fn data_directories_of_the_other_kind_are_refused() {
@@ -65,7 +73,7 @@ mod tests {
         assert!(acquire(ours.path(), "dc1").unwrap_err().to_string().contains("in use"));
         drop(held);
         assert!(acquire(ours.path(), "dc2").unwrap_err().to_string().contains("belongs to datacenter \"dc1\""));
-        let refused = open(Some(ours.path()), "dc1", Rejoin::No).err().unwrap().to_string();
+        let refused = formation::inspect(ours.path(), "dc1", Rejoin::No, &|_| false).unwrap_err().to_string();
         assert!(refused.contains("belongs to a client agent"), "{refused}");
     }
 }

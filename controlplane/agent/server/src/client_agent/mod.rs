@@ -26,3 +26,4 @@ mod tag_override;
 mod xds;
 
 pub(crate) use app::ClientAgent;
+pub(crate) use data_dir::inspect as inspect_data_dir;

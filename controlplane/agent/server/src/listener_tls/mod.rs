@@ -151,12 +151,14 @@ impl TlsListeners {
     /// # Errors
     /// A certificate, key or CA file cannot be used. The error names the file and the reason.
     pub(crate) async fn open(tls: ListenerTls) -> anyhow::Result<Self> {
-        let open = move || {
-            let https = tls.https.map(|settings| TlsListener::open("HTTPS", HTTPS, settings)).transpose()?;
-            let grpc = tls.grpc.map(|settings| TlsListener::open("gRPC TLS", GRPC, settings)).transpose()?;
-            Ok(Self { https, grpc })
-        };
-        tokio::task::spawn_blocking(open).await?
+        tokio::task::spawn_blocking(move || Self::load(tls)).await?
+    }
+
+    /// Like [`Self::open`], but blocks.
+    pub(crate) fn load(tls: ListenerTls) -> anyhow::Result<Self> {
+        let https = tls.https.map(|settings| TlsListener::open("HTTPS", HTTPS, settings)).transpose()?;
+        let grpc = tls.grpc.map(|settings| TlsListener::open("gRPC TLS", GRPC, settings)).transpose()?;
+        Ok(Self { https, grpc })
     }
 
     /// Applies new TLS settings to the HTTPS and gRPC ports or, after an error, to none of them. Disabled ports stay

@@ -15,6 +15,7 @@ use weft_settings::Log;
 
 pub(crate) use monitor::Monitors;
 use rotation::Files;
+pub(crate) use rotation::{directory, existing_files};
 
 /// A log filter that can be changed at run time.
 type Filter = reload::Handle<Targets, Registry>;

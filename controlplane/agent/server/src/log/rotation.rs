@@ -58,6 +58,17 @@ impl Files {
     }
 }
 
+/// The directory in which the log files are created.
+pub(crate) fn directory(settings: &LogFile) -> PathBuf {
+    parts(&settings.path).0
+}
+
+/// The log files that an agent has created with these settings.
+pub(crate) fn existing_files(settings: &LogFile) -> Vec<PathBuf> {
+    let (directory, name) = parts(&settings.path);
+    list(&directory, &name).unwrap_or_default().into_iter().map(|(_, path)| path).collect()
+}
+
 /// The log files with the times in their names, oldest first.
 fn list(directory: &Path, (before, behind): &(String, String)) -> io::Result<Vec<(u128, PathBuf)>> {
     let time = |path: &Path| {

@@ -48,9 +48,33 @@ pub(super) fn need_restart(started: &Config, config: &Config) -> Vec<String> {
     let opens = |former: bool, now: bool, port: &str| (former != now).then(|| port.to_owned());
     keys.extend(opens(started.client_tls.https.is_some(), config.client_tls.https.is_some(), "ports.https"));
     keys.extend(opens(started.client_tls.grpc.is_some(), config.client_tls.grpc.is_some(), "ports.grpc_tls"));
+    // `verify_incoming` changes these listeners without a change of their own keys.
+    if started.client_tls.requires_client_certificates != config.client_tls.requires_client_certificates {
+        let plain = [
+            ("ports.http", &started.listen.http, &config.listen.http),
+            ("ports.grpc", &started.listen.grpc, &config.listen.grpc),
+            ("ports.dns", &started.listen.dns, &config.listen.dns),
+        ];
+        keys.extend(plain.into_iter().filter(|(_, bound, wanted)| bound != wanted).map(|(key, ..)| key.to_owned()));
+    }
     keys.sort();
     keys.dedup();
     keys
+}
+
+/// The ports that other machines can still reach, although the agent requires client certificates and would not
+/// expose them after a restart.
+pub(super) fn still_exposed(started: &Config, config: &Config) -> Vec<&'static str> {
+    if !config.client_tls.requires_client_certificates {
+        return Vec::new();
+    }
+    let ports = [
+        ("ports.http", &started.listen.http, &config.listen.http),
+        ("ports.grpc", &started.listen.grpc, &config.listen.grpc),
+        ("ports.grpc_tls", &started.listen.grpc_tls, &config.listen.grpc_tls),
+    ];
+    let exposed = ports.into_iter().filter(|(_, bound, wanted)| bound.is_exposed() && !wanted.is_exposed());
+    exposed.map(|(key, ..)| key).collect()
 }
 
 fn is_in(table: &[&str], key: &str) -> bool {

@@ -63,18 +63,15 @@ impl Reloader {
     pub(crate) async fn run(mut self) {
         while let Some(reply) = self.requests.recv().await {
             systemd::reloading();
-            let outcome = self.reload().await.map_err(|error| format!("{error:#}").trim_end().to_owned());
+            let outcome = report(self.reload().await);
             systemd::reloaded();
-            match &outcome {
-                Ok(()) => tracing::info!("configuration reloaded"),
-                Err(error) => tracing::error!("cannot reload the configuration, keeping the old one: {error}"),
-            }
             // Sending the outcome fails if the client has disconnected.
             drop(reply.send(outcome));
         }
     }
 
-    async fn reload(&mut self) -> anyhow::Result<()> {
+    /// Applies the configuration files. Returns the ports that only a restart closes to clients without a certificate.
+    async fn reload(&mut self) -> anyhow::Result<Vec<&'static str>> {
         let (common, started) = (&self.common, &self.common.config);
         let source = started.source.clone();
         let config =
@@ -97,7 +94,32 @@ impl Reloader {
         common.transparent_sidecars.set(config.definitions.transparent_sidecars);
         *common.definitions.write() = config.definitions.clone();
         definitions::register(common, Some(&self.definitions)).await?;
+        let still_exposed = keys::still_exposed(started, &config);
         self.definitions = config.definitions;
-        Ok(())
+        Ok(still_exposed)
+    }
+}
+
+/// Logs the result of a reload, and returns the answer to its request.
+fn report(reloaded: anyhow::Result<Vec<&str>>) -> Result<(), String> {
+    match reloaded {
+        Ok(still_exposed) if still_exposed.is_empty() => {
+            tracing::info!("configuration reloaded");
+            Ok(())
+        }
+        Ok(still_exposed) => {
+            let message = format!(
+                "the configuration is reloaded, but other machines can still connect without a certificate to {}: \
+                 restart the agent to enforce verify_incoming",
+                still_exposed.join(" and ")
+            );
+            tracing::error!("{message}");
+            Err(message)
+        }
+        Err(error) => {
+            let message = format!("{error:#}").trim_end().to_owned();
+            tracing::error!("cannot reload the configuration, keeping the old one: {message}");
+            Err(message)
+        }
     }
 }

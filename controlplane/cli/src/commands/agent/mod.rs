@@ -30,6 +30,9 @@ pub(crate) struct Agent {
     /// Run a development server on 127.0.0.1 that keeps its state in memory only
     #[arg(long)]
     dev: bool,
+    /// Check whether the agent would start with these flags and files, without starting it
+    #[arg(long)]
+    dry_run: bool,
     /// Run as a server. Without --server or --dev, run as a client agent of the servers in --retry-join
     #[arg(long)]
     server: bool,
@@ -120,6 +123,10 @@ impl Agent {
     pub(crate) fn run(&self, env: &Env) -> CommandResult {
         let config = weft_settings::load(&self.flags(env))
             .map_err(|faults| Failure::new(format!("configuration: {faults}").trim_end()))?;
+        if self.dry_run {
+            return super::validate::dry_run(&config);
+        }
+
         weft_proxy_lite::raise_file_limit();
         weft_server::agent::run(config).map_err(|error| Failure::new(format!("agent: {error:#}")))?;
         Ok(DONE)

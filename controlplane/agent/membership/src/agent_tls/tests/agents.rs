@@ -14,7 +14,7 @@ use weft_raft::peer::{OtherAgents, PeerIdentity, connect_stream, serve};
 use weft_settings::Config;
 use weft_settings::join_secret::generate;
 
-use super::super::{PeerTls, client_tls};
+use super::super::{PeerTls, check, client_tls};
 use super::certificate_files::Operator;
 use super::support::{Yes, config, meet, peer_tls};
 
@@ -130,4 +130,37 @@ async fn certificates_of_servers_and_agents_are_not_interchangeable() {
         assert!(matches!(&reached, Err(TransportError::Refused(_))), "{reached:?}");
         assert_eq!(counter.0.load(Ordering::SeqCst), 0);
     }
+}
+
+#[tokio::test]
+async fn certificates_may_name_the_configured_domain() {
+    let operator = Operator::new();
+    let in_lab = |name: &str| {
+        let mut config = operator.issue(name, &[name], |_| {});
+        config.dns.domain = "Lab.".parse().unwrap();
+        config
+    };
+    let server = peer_tls(&in_lab("server.dc1.lab"), 2);
+
+    for name in ["client.dc1.lab", "client.dc1.consul"] {
+        assert_eq!(connect(&agent(&in_lab(name)), &server).await, (Ok(()), 1), "{name}");
+    }
+    assert!(meet(peer_tls(&in_lab("server.dc1.consul"), 1).tls(), server.tls()).await.0.is_ok());
+
+    for name in ["client.dc1.lab", "server.dc2.lab", "server.dc1.other", "*.dc1.lab"] {
+        let refusal = check(&in_lab(name), false).unwrap_err().to_string();
+        assert!(refusal.contains("must name server.dc1.lab") && refusal.contains("--domain lab"), "{refusal}");
+    }
+    let without_domain = peer_tls(&operator.server("other"), 1);
+    assert!(meet(without_domain.tls(), server.tls()).await.0.is_err());
+}
+
+#[tokio::test]
+async fn a_client_agent_connects_with_the_certificate_of_the_servers_and_is_warned() {
+    let operator = Operator::new();
+    let server = operator.server("shared");
+    let mut client = server.clone();
+    client.server = false;
+    assert_eq!(connect(&agent(&client), &peer_tls(&server, 2)).await, (Ok(()), 1));
+    assert!(check(&client, false).unwrap()[0].contains("weft tls cert create --client"));
 }

@@ -28,7 +28,7 @@ impl Operator {
         Self { dir, issuer: Issuer::new(params, key) }
     }
 
-    fn issue(&self, file: &str, names: &[&str], change: impl FnOnce(&mut CertificateParams)) -> Config {
+    pub(super) fn issue(&self, file: &str, names: &[&str], change: impl FnOnce(&mut CertificateParams)) -> Config {
         let key = KeyPair::generate().unwrap();
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let mut params = CertificateParams::new(names).unwrap();

@@ -66,7 +66,7 @@ async fn a_certificate_is_valid_only_for_its_own_server() {
 async fn a_clock_that_is_days_off_is_reported() {
     let secret = generate();
     let config = config("dc1", &secret);
-    let role = Role::server("dc1");
+    let role = Role::server(&config);
     let issuer = Issuer::new(&JoinSecret::read_all(&secret).unwrap(), role.clone().with_raft_id(2)).unwrap();
     for (offset, reason) in [(-9, "is expired"), (9, "is not valid yet")] {
         let days = Duration::from_secs(24 * 3600 * 9);
