@@ -171,7 +171,7 @@ fn misused(name: &str) -> String {
     }
     match spelling_hint(name, NAMES.into_iter()) {
         Some(meant) => format!("{name} is not supported; did you mean {meant:?}?"),
-        None => format!("{name} is not supported: use an IP address instead"),
+        None => format!("the template function {name} is not supported: replace the template with an IP address"),
     }
 }
 
