@@ -109,7 +109,12 @@ pub fn services_of(view: &StateView<'_>, calls: &Calls) -> BTreeSet<ServiceName>
 pub fn unknown_names(view: &StateView<'_>, calls: &Calls, may_see: &dyn Fn(&ServiceName) -> bool) -> Vec<Notice> {
     let router = Router::new(view);
     let is_known = |name: &ServiceName| {
-        !view.instances(name).is_empty() || !view.connect_instances(name).is_empty() || router.has_chain(name)
+        let is_behind_gateway =
+            destination_gaps::destination(view, name).is_some_and(|destination| !destination.direct);
+        !view.instances(name).is_empty()
+            || !view.connect_instances(name).is_empty()
+            || router.has_chain(name)
+            || is_behind_gateway
     };
     let unknown = [&calls.from, &calls.to].into_iter().filter(|name| !name.is_wildcard() && !is_known(name));
     let notice = |name| {
