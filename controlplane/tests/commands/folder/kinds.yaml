@@ -1,7 +1,7 @@
 # Entries of each kind, with odd names and with empty values that have a meaning.
 - { Kind: default-policy, DefaultPolicy: deny }
 - { Kind: proxy-defaults, Name: global, Config: { protocol: http, empty: "", zero: 0, text: "${a\"\n" } }
-- { Kind: mesh, TransparentProxy: { MeshDestinationsOnly: true } }
+- { Kind: mesh, Name: mesh, TransparentProxy: { MeshDestinationsOnly: true } }
 - { Kind: service-defaults, Name: api, Meta: { weft-apply: shop, empty: "" } }
 - { Kind: service-defaults, Name: API, UpstreamConfig: { Defaults: { PassiveHealthCheck: { Interval: 1500ms } } } }
 - { Kind: service-defaults, Name: api, Namespace: shop, Meta: { weft-apply: billing } }

@@ -119,6 +119,13 @@ const ESCAPED_SLASHES: [&str; 6] = [
 const UNDERSCORES: [&str; 4] = ["", "ALLOW", "REJECT_REQUEST", "DROP_HEADER"];
 
 impl Entry for Mesh {
+    /// Neither reads nor the log have the name, so an entry that kept it would differ from its own copies.
+    fn normalize(&mut self) {
+        if self.name == MESH_NAME {
+            self.name.clear();
+        }
+    }
+
     fn level(&self) -> u32 {
         self.allows_long_responses().map_or(0, |_| LONG_RESPONSES).max(self.outside.map_or(0, |_| OUTSIDE))
     }
