@@ -22,6 +22,7 @@ mod departure;
 mod dns;
 mod duties;
 mod grpc;
+mod joining;
 mod listener_tls;
 mod listeners;
 mod log;

@@ -9,7 +9,7 @@ use tokio_util::task::AbortOnDropHandle;
 use weft_calls::Handlers;
 use weft_membership::agent_tls;
 use weft_membership::autopilot::Health;
-use weft_membership::formation::{self, Bootstrap, Rejoin};
+use weft_membership::formation::{self, Bootstrap};
 use weft_membership::heartbeats::LastSeen;
 use weft_membership::node;
 use weft_proxies::rate_limits;
@@ -24,6 +24,7 @@ use crate::agent_sessions::AgentListener;
 use crate::cluster::{self, LocalCluster};
 use crate::departure::Departure;
 use crate::duties::timers::{LeaderTerm, Timers};
+use crate::joining::{is_alone, rejoin};
 use crate::listeners::{self, Addresses};
 use crate::snapshot_lint::snapshot_keys;
 use crate::tasks::Tasks;
@@ -31,16 +32,6 @@ use crate::tasks::Tasks;
 /// How long a write to the Raft log waits for its result before it fails with an unknown outcome: Consul's
 /// `rpc_hold_timeout`.
 const ANSWER_MAX: Duration = Duration::from_secs(7);
-
-/// Whether this server forms a cluster alone, without waiting for others.
-pub(crate) fn is_alone(config: &Config) -> bool {
-    config.cluster.expect == 1 && config.cluster.retry_join.is_empty()
-}
-
-/// How this server treats a data directory that the cluster has refused.
-pub(crate) fn rejoin(config: &Config) -> Rejoin {
-    if config.cluster.rejoin_as_new { Rejoin::AsNew } else { Rejoin::No }
-}
 
 /// Raft on this server, with the tasks that form the cluster.
 pub(super) struct ClusterMember {

@@ -30,6 +30,7 @@ use weft_xds::ads::Ads;
 use crate::client_agent::ClientAgent;
 use crate::cluster::LocalCluster;
 use crate::common::Serving;
+use crate::joining::is_alone;
 use crate::listeners::{self, Addresses, Listeners, ServeGrpc};
 use crate::log::Logging;
 use crate::self_registration::SelfRegistration;
@@ -37,8 +38,6 @@ use crate::tasks::Tasks;
 use crate::{bootstrap_entries, grpc, preflight};
 use cluster_member::{ClusterMember, servers_port};
 use components::Components;
-
-pub(crate) use cluster_member::{is_alone, rejoin};
 
 /// The maximum time for ending all requests and xDS streams when a server shuts down.
 const DRAIN_MAX: Duration = Duration::from_secs(9);

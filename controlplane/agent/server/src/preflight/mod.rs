@@ -15,7 +15,7 @@ use weft_access::Acl;
 use weft_membership::agent_tls::{self, NoCredentials};
 use weft_settings::Config;
 
-use crate::app::is_alone;
+use crate::joining::is_alone;
 use crate::listener_tls::TlsListeners;
 
 /// What the checks have found.

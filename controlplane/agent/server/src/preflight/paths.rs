@@ -11,7 +11,7 @@ use weft_membership::node;
 use weft_settings::Config;
 
 use super::{Cause, Findings};
-use crate::{app, client_agent, log, unix_socket};
+use crate::{client_agent, joining, log, unix_socket};
 
 pub(super) fn check(config: &Config, findings: &mut Findings) {
     if let Some(file) = &config.log.file {
@@ -43,7 +43,7 @@ fn check_data_dir(config: &Config, dir: &Path) -> anyhow::Result<()> {
 
     let datacenter = config.node.datacenter.as_str();
     if config.server {
-        formation::inspect(dir, datacenter, app::rejoin(config), &|entry| is_configured(config, entry))?;
+        formation::inspect(dir, datacenter, joining::rejoin(config), &|entry| is_configured(config, entry))?;
     } else {
         client_agent::inspect_data_dir(dir, datacenter)?;
     }

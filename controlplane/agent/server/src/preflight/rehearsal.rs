@@ -13,7 +13,7 @@ use weft_settings::Config;
 use weft_state::{State, Store};
 
 use super::{Cause, Findings};
-use crate::app::is_alone;
+use crate::joining::is_alone;
 use crate::{bootstrap_entries, definitions};
 
 pub(super) async fn run(config: &Config, findings: &mut Findings) {
