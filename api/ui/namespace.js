@@ -5,7 +5,7 @@ import { around } from './mesh.js';
 import { param } from './router.js';
 
 /** The kinds of config entries that apply to all namespaces, unless their name has one. */
-const MESH_KINDS = ['proxy-defaults', 'mesh', 'exported-services', 'jwt-provider', 'invariant'];
+const MESH_KINDS = ['proxy-defaults', 'cluster-defaults', 'mesh', 'exported-services', 'jwt-provider', 'invariant'];
 
 /** Empty: all namespaces. */
 export const chosenNamespace = () => param('ns');
@@ -27,6 +27,8 @@ export function concernsIntention({ SourceName, SourcePeer, DestinationName, Act
 
 /** @param {{Kind: string, Name?: string, From?: string, To?: string}} entry also a finding or an object of a revision */
 export function concernsEntry({ Kind, Name = '', From, To }) {
+  if (Kind === 'setting') return true;
+  if (Kind === 'namespace') return inNamespace(`${Name}/*`);
   if (MESH_KINDS.includes(Kind) && !Name.includes('/')) return true;
   return !Name || inNamespace(Name, ...(Kind === 'grant' ? [From, To] : []));
 }

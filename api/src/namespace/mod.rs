@@ -6,10 +6,10 @@ pub(crate) mod answers;
 use http::HeaderMap;
 use weft_host::Host;
 use weft_model::config_entry::Kind;
-use weft_model::feature::NAMESPACES;
 use weft_model::health::Check;
 use weft_model::names::WILDCARD;
 use weft_model::names::namespace::{self, FULL_NAMES};
+use weft_state::Legacy;
 use weft_state::{State, StateView};
 
 use crate::error::ApiError;
@@ -169,7 +169,7 @@ impl Scope {
             || self.lists(state, name)
             || (self.name().is_empty()
                 && !state.uses_namespaces()
-                && (!kind.is_of_service() || state.first_level() < NAMESPACES))
+                && (!kind.is_of_service() || state.may_have(Legacy::NamesWithoutNamespaces)))
     }
 
     /// The rest of a request's path with the full name or ID.

@@ -11,7 +11,7 @@ use crate::route::Access::{AclRead, AclWrite, IntentionRead, Open, OperatorRead,
 use crate::route::Verb::{Get, Post, Put};
 use crate::route::{Form, Param, Route};
 use crate::v1::connect::{revocation, rotation};
-use crate::v1::{arrival, explain, troubleshoot, weft};
+use crate::v1::{arrival, defaults, explain, troubleshoot, weft};
 
 const FROM: Param =
     param("from", Form::Required, "The calling service or gateway; `peer/service` for a service of a peer.")
@@ -84,6 +84,9 @@ pub(super) const ROUTES: &[Route] = &[
         .body("DefaultPolicy")
         .answers("Bool")
         .about("Change the default intention policy of the cluster"),
+    Route::read("/v1/weft/operator/defaults", OperatorRead, FullNames, defaults::list)
+        .answers("Defaults")
+        .about("List the settings in force, each with its source and its default in a new installation"),
     Route::act(Get, "/v1/weft/rotation", OperatorRead, FullNames, task!(rotation::get))
         .answers("Rotation")
         .about("Show the CA roots, and the proxies that do not trust a new one yet"),

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 use weft_model::acl::AccessLevel;
 use weft_model::config_entry::KINDS;
-use weft_model::feature::NAMESPACES;
 use weft_model::names::namespace::{self, DEFAULT};
+use weft_model::settings::LIST_NAMESPACES;
 use weft_ordered::btree_set;
 use weft_state::StateView;
 
@@ -12,13 +12,16 @@ use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::v1::defaults;
 
 /// Lists `default`, and the namespaces in which the token may read something.
 pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
     let (state, acl_filter) = (view.state(), call.acl_filter(view.state())?);
     // Clients tell Consul's editions apart by this status, so an upgrade must not change it.
-    if state.first_level() <= NAMESPACES && !call.host.agent.is_enterprise {
-        return Err(ApiError::not_found("this cluster lists its namespaces only with consul_enterprise_compatibility"));
+    if !LIST_NAMESPACES.resolve(&defaults::inputs(call, view, &LIST_NAMESPACES)).value {
+        return Err(ApiError::not_found(
+            "this cluster lists its namespaces only with the setting list_namespaces, or with consul_enterprise_compatibility",
+        ));
     }
     let mut names = btree_set([DEFAULT.to_owned()]);
     let mut add = |name: &str, need| {

@@ -14,6 +14,7 @@ pub mod changes;
 pub mod config_entry;
 pub mod coordinate;
 pub mod datacenters;
+pub mod defaults;
 pub mod edges;
 pub mod event;
 pub mod explain;

@@ -142,7 +142,7 @@ function remove(stored) {
 }
 
 function touched({ Kind, Name }) {
-  if (Kind === 'proxy-defaults' || Kind === 'mesh' || isWildcard(Name))
+  if (['proxy-defaults', 'cluster-defaults', 'mesh'].includes(Kind) || isWildcard(Name))
     return html`<p>The change concerns all services.</p>`;
   if (!Kind.startsWith('service-') || typeof Name !== 'string') return nothing;
   const callers =

@@ -35,6 +35,7 @@ export const KINDS = new Map([
   ['exported-services', 'mesh'],
   ['jwt-provider', 'mesh'],
   ['invariant', 'mesh'],
+  ['cluster-defaults', 'mesh'],
 ]);
 
 /** The `mesh` entry has no field `Name`. */

@@ -93,6 +93,7 @@ async fn lead(context: Context, replica: String) {
     tasks.spawn(report::publish(context.clone(), replica));
     tasks.spawn(bootstrap::maintain(context.clone()));
     context.retries("setup of the servers").until_done(|| bootstrap::set_up_servers(&context)).await;
+    tasks.spawn(bootstrap::publish_settings(context.clone()));
     let cluster = cluster::watch(&context.kubernetes, &context.settings, &context.reporter, &mut tasks).await;
     let cluster = owners::store::watch(&context, cluster, &mut tasks).await;
     let (groups_sender, groups) = watch::channel(None);

@@ -41,9 +41,9 @@ impl<'a> Installation<'a> {
 
     async fn only(kubernetes: &'a Kubernetes, all: Vec<Settings>, place: &str, remedy: &str) -> Result<Self, Error> {
         match <[_; 1]>::try_from(all) {
-            Ok([mut settings]) => {
-                settings.began = defaults::read(kubernetes, &settings).await?.unwrap_or_default();
-                Ok(Self { kubernetes, settings })
+            Ok([settings]) => {
+                let release = defaults::read(kubernetes, &settings).await?.unwrap_or_default();
+                Ok(Self { kubernetes, settings: settings.with_release(release) })
             }
             Err(none) if none.is_empty() => Err(Error::Invalid(format!("weft is not installed in {place}"))),
             Err(several) => {

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
 use weft_model::names::namespace::{ALL, DEFAULT, join, split};
+use weft_model::settings::{ALLOW_BY_DEFAULT, ALLOW_PLAIN_TEXT, Setting};
 
 use crate::cluster::Cluster;
 use crate::config::entries::{Entries, WantedEntry};
@@ -26,18 +27,18 @@ impl Opening {
     pub const DEFAULT_ALLOW: Self = Self { annotation: "weft.internal/default-policy", values: ["allow", "deny"] };
 
     /// A value that is misspelled closes.
-    fn is_open(self, settings: &Settings, namespace: &Object, switch: Option<bool>) -> bool {
-        let by_default = || Mirroring::of(settings, namespace) != Mirroring::Off && settings.is_on_in_latest(switch);
+    fn is_open(self, settings: &Settings, namespace: &Object, switch: &Setting<bool>) -> bool {
+        let by_default = || Mirroring::of(settings, namespace) != Mirroring::Off && settings.get(switch);
         namespace.annotation(self.annotation).map_or_else(by_default, |value| value == self.values[0])
     }
 }
 
 pub(crate) fn is_permissive(settings: &Settings, namespace: &Object) -> bool {
-    Opening::PLAIN_TEXT.is_open(settings, namespace, settings.switches.allow_plain_text)
+    Opening::PLAIN_TEXT.is_open(settings, namespace, &ALLOW_PLAIN_TEXT)
 }
 
 pub(crate) fn allows_by_default(settings: &Settings, namespace: &Object) -> bool {
-    Opening::DEFAULT_ALLOW.is_open(settings, namespace, settings.switches.allow_by_default)
+    Opening::DEFAULT_ALLOW.is_open(settings, namespace, &ALLOW_BY_DEFAULT)
 }
 
 /// The entry of intentions that allows the calls to a service by default. Other namespaces and machines also have services in

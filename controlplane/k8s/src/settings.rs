@@ -1,8 +1,11 @@
 //! The settings of the controller, which the chart writes from its values into a ConfigMap.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
-use serde::Deserialize;
-use serde_json::Value;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
+use serde_json::{Map, Value};
+use weft_model::settings::installation::Installation;
+use weft_model::settings::{ENFORCE_NAME_OWNERS, MIRROR_NAMESPACES, Release, Setting, SettingValue, find};
 
 use crate::http::Error;
 use crate::kubernetes::{Key, Object, selects};
@@ -32,37 +35,20 @@ pub struct Settings {
     pub(crate) inject: InjectSettings,
     pub(crate) gateways: GatewaySettings,
     pub(crate) sync: SyncSettings,
-    #[serde(default)]
-    pub(crate) switches: Switches,
-    /// The version with which the installation began, which decides the `switches`: see `bootstrap::defaults`.
-    #[serde(skip)]
-    pub(crate) began: Began,
+    /// The values whose defaults depend on the release that created the installation. The chart does not know that release:
+    /// see `bootstrap::defaults`.
+    #[serde(default, deserialize_with = "chart_values")]
+    pub(crate) switches: Installation,
 }
 
-/// The versions of weft whose installations have different defaults.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Began {
-    #[default]
-    Version01,
-    Version02,
-    Version03,
-}
+fn chart_values<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Installation, D::Error> {
+    let values = Map::deserialize(deserializer)?;
 
-/// The settings that are on in new installations and off in upgraded ones, unless a value of the chart sets them.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(crate) struct Switches {
-    pub(crate) standard_app_protocol: Option<bool>,
-    pub(crate) enforce_name_owners: Option<bool>,
-    #[serde(rename = "consulNamespaces.mirroringK8S")]
-    pub(crate) mirroring: Option<bool>,
-    /// This one and the following ones are on from version 0.3 on.
-    pub(crate) allow_plain_text: Option<bool>,
-    pub(crate) allow_by_default: Option<bool>,
-    pub(crate) protocols_from_port_names: Option<bool>,
-    pub(crate) kubeconfig_access: Option<bool>,
-    #[serde(rename = "metrics.defaultEnableMerging")]
-    pub(crate) merge_metrics: Option<bool>,
+    let is_known = |key: &str| find(key).or_else(|| find(&format!("connectInject.{key}"))).is_some();
+    if let Some(unknown) = values.keys().find(|key| !is_known(key)) {
+        return Err(D::Error::custom(format!("unknown field `{unknown}`")));
+    }
+    Ok(Installation::new(Release::default(), values))
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -172,14 +158,19 @@ impl Namespaces {
 }
 
 impl Settings {
-    /// The value of one of the `switches` of version 0.2.
-    pub(crate) fn is_on(&self, switch: Option<bool>) -> bool {
-        switch.unwrap_or(self.began >= Began::Version02)
+    /// The value of a row of the table of settings.
+    pub(crate) fn get<T: SettingValue>(&self, setting: &Setting<T>) -> T {
+        setting.resolve(&self.switches.inputs(&setting.about)).value
     }
 
-    /// The same for version 0.3.
-    pub(crate) fn is_on_in_latest(&self, switch: Option<bool>) -> bool {
-        switch.unwrap_or(self.began >= Began::Version03)
+    /// The value that a row has unless the chart sets it.
+    pub(crate) fn default_of<T: SettingValue>(&self, setting: &Setting<T>) -> T {
+        setting.resolve(&self.switches.inputs(&setting.about).only_defaults()).value
+    }
+
+    /// The same settings in an installation that this release has created.
+    pub(crate) fn with_release(self, release: Release) -> Self {
+        Self { switches: self.switches.with_release(release), ..self }
     }
 
     /// Whether the nodes run the proxies for the pods of a namespace.
@@ -189,12 +180,12 @@ impl Settings {
 
     /// Whether the namespaces without a label are mirrored in the mesh.
     pub(crate) fn mirrors_namespaces(&self) -> bool {
-        self.is_on(self.switches.mirroring)
+        self.get(&MIRROR_NAMESPACES)
     }
 
     /// Whether a namespace is refused the names of others.
     pub(crate) fn enforces_owners(&self) -> bool {
-        self.is_on(self.switches.enforce_name_owners)
+        self.get(&ENFORCE_NAME_OWNERS)
     }
 
     /// Whether the pods of a namespace may be mesh gateways, or have the identity of one.

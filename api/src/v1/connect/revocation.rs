@@ -13,11 +13,11 @@ use uuid::Uuid;
 use weft_host::{Change, StreamsQuery};
 use weft_mesh::Notice;
 use weft_model::ca::Revocation;
-use weft_model::feature::REVOCABLE_LEAVES;
+use weft_model::settings::{REVOCABLE_LEAVES, REVOKE_ON_DELETE};
 use weft_model::{Command, ServiceName, Topic, rfc3339};
 use weft_ordered::CollectOrdered as _;
 use weft_policy::observed::proxies::SyncState;
-use weft_state::holders::{Holding, REVOCABLE_KEY, holder_text, revocations_id};
+use weft_state::holders::{Holding, holder_text, revocations_id};
 use weft_state::{State, StateView};
 
 use crate::answer::{Answer, Outcome};
@@ -43,12 +43,13 @@ const TOKENS_MAX: usize = 1000;
 const ATTEMPTS_MAX: usize = 8;
 const SUBJECT_MAX: usize = 256;
 
+const REVOCABLE_KEY: &str = REVOCABLE_LEAVES.about.key;
 const DISTRUST: &str = "`weft connect ca rotate --distrust-old` ends all certificates that were issued so far";
 
 /// Whether the deletion of a token or a machine revokes its certificates.
 pub(crate) fn is_wanted(call: &Call, state: &State) -> Result<bool, ApiError> {
     if !call.query.has("revoke") {
-        return Ok(state.has_revocable_leaves() && state.first_level() >= REVOCABLE_LEAVES);
+        return Ok(state.has_revocable_leaves() && StateView::untracked(state).resolve(&REVOKE_ON_DELETE).value);
     }
     let is_wanted = call.flag("revoke")?;
     if is_wanted && !state.has_revocable_leaves() {
@@ -59,7 +60,7 @@ pub(crate) fn is_wanted(call: &Call, state: &State) -> Result<bool, ApiError> {
 
 fn not_revocable() -> ApiError {
     let text = format!(
-        "certificates can only be revoked with {REVOCABLE_KEY} = true in the Config of proxy-defaults. {DISTRUST}"
+        "certificates can only be revoked with {REVOCABLE_KEY} = true; `weft operator defaults` says why it is off. {DISTRUST}"
     );
     ApiError::new(StatusCode::CONFLICT, text)
 }

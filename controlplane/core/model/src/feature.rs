@@ -43,7 +43,7 @@ pub const DATACENTERS: u32 = 5;
 pub const REVISIONS: u32 = 6;
 
 /// The feature level of version 0.2.0. No release has the levels 7 to 10.
-const VERSION_0_2: u32 = 11;
+pub(crate) const VERSION_0_2: u32 = 11;
 
 /// The feature level from which a transaction may depend on unchanged policy, the age of a gateway route is part of its
 /// history, and the deletion of the last invariant needs a proof.
@@ -98,10 +98,6 @@ pub const ROOT_REVISIONS: u32 = VERSION_0_2;
 /// The feature level from which routed, linked and imported services have virtual IPs.
 pub const MORE_VIRTUAL_IPS: u32 = VERSION_0_2;
 
-/// In a cluster that was created with this feature level or a later one, transparent proxies ask for their destinations,
-/// and servers sign more certificates per second.
-pub const LARGE_MESH_DEFAULTS: u32 = VERSION_0_2;
-
 /// The feature level from which peerings contain the routes of exported services.
 pub const PEER_ROUTES: u32 = VERSION_0_2;
 
@@ -115,27 +111,19 @@ pub const GRANTS: u32 = VERSION_0_2;
 pub const CANARIES: u32 = VERSION_0_2;
 
 /// The feature level of version 0.3.0.
-const VERSION_0_3: u32 = 12;
+pub(crate) const VERSION_0_3: u32 = 12;
 
 /// The feature level from which config entries and upstreams record which defaults their writer has left out.
 pub const SPELLINGS: u32 = VERSION_0_3;
 
-/// The feature level from which the `mesh` entry may choose the default timeout. In a cluster that was created with it or a
-/// later one, that timeout ends when the response begins.
+/// The feature level from which the `mesh` entry may choose the default timeout.
 pub const LONG_RESPONSES: u32 = VERSION_0_3;
 
-/// In a cluster that was created with this feature level or a later one, the servers choose the interval of reports.
+/// The feature level from which the servers can choose the interval of reports.
 pub const CHOSEN_REPORT_INTERVAL: u32 = VERSION_0_3;
 
-/// In a cluster that was created with this feature level or a later one, sidecars do not connect to their applications from
-/// 127.0.0.1, and transparent proxies call the own addresses of instances with mutual TLS, and ask only in narrow networks.
+/// The feature level from which sidecars can connect to their applications from another address than 127.0.0.1.
 pub const ORIGINAL_ADDRESSES: u32 = VERSION_0_3;
-
-/// In a cluster that was created with this level, Envoy tries another instance if it cannot connect.
-pub const CONNECT_RETRIES: u32 = VERSION_0_3;
-
-/// In a cluster that is created with this level, the built-in proxy detects the protocols that nobody has declared.
-pub const PROTOCOL_DETECTION: u32 = VERSION_0_3;
 
 /// The feature level from which destinations may be direct or have several ports, and hosts outside the mesh may be denied.
 pub const OUTSIDE: u32 = VERSION_0_3;
@@ -146,16 +134,17 @@ pub const DERIVED_CANARIES: u32 = VERSION_0_3;
 /// The feature level from which a restore pauses canaries, and lists what it has changed back.
 pub const CAREFUL_RESTORES: u32 = VERSION_0_3;
 
-/// A cluster that was created below this level may have ACL rules with full names, which had no effect then.
-pub const FULL_NAME_RULES: u32 = VERSION_0_3;
-
-/// The feature level from which namespaces have invariants and trials of their own. In a cluster that was created with it or
-/// a later one, sidecars are isolated from other namespaces.
+/// The feature level from which namespaces have invariants and trials of their own.
 pub const TEAMS: u32 = VERSION_0_3;
 
-/// The feature level from which certificates can be revoked. In a cluster that was created with it or a later one, leaves name
-/// their holder, and the deletion of a token or a machine revokes them.
+/// The feature level from which certificates can be revoked.
 pub const REVOCABLE_LEAVES: u32 = VERSION_0_3;
+
+/// The feature level of version 0.4.0.
+pub(crate) const VERSION_0_4: u32 = 13;
+
+/// The feature level from which the state may contain `cluster-defaults`, and apply accepts all spellings of a setting.
+pub const SETTINGS: u32 = VERSION_0_4;
 
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
@@ -251,7 +240,7 @@ pub const FEATURES: &[Feature] = &[
         name: "join tokens of machines",
         is_written_by: |command| matches!(command, Command::Acl(op) if matches!(**op, AclOp::Machine(_))),
     },
-    Feature { level: LARGE_MESH_DEFAULTS, name: "destinations on demand in new clusters", is_written_by: |_| false },
+    Feature { level: VERSION_0_2, name: "the release that created the cluster", is_written_by: |_| false },
     // Apply assigns these addresses by itself, once the cluster has the level.
     Feature {
         level: MORE_VIRTUAL_IPS,
@@ -300,6 +289,11 @@ pub const FEATURES: &[Feature] = &[
         level: VERSION_0_3,
         name: "the templated policy weft/tap",
         is_written_by: |command| matches!(command, Command::Acl(op) if op.has_tap()),
+    },
+    Feature {
+        level: SETTINGS,
+        name: "the cluster-defaults entry",
+        is_written_by: |command| names_kind(command, Kind::ClusterDefaults),
     },
 ];
 

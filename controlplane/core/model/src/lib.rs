@@ -40,6 +40,7 @@ pub mod registration;
 pub mod replication;
 pub mod secret;
 pub mod session;
+pub mod settings;
 pub mod time;
 pub mod topic;
 pub mod trial;

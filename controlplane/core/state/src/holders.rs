@@ -6,15 +6,11 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 use weft_model::ca::Revocation;
-use weft_model::config_entry::{PROXY_DEFAULTS_NAME, ProxyDefaults};
 use weft_model::feature::REVOCABLE_LEAVES;
 use weft_model::names::WILDCARD;
-use weft_model::{NodeName, ServiceName, Timestamp, Topic};
+use weft_model::{NodeName, ServiceName, Timestamp, Topic, settings};
 
-use crate::{State, StateView};
-
-/// The key in the `Config` of `proxy-defaults` that makes leaves name their holder.
-pub const REVOCABLE_KEY: &str = "revocable_leaves";
+use crate::{Legacy, State, StateView};
 
 /// The leaves that this datacenter has issued to one token. The record outlasts the token, so that they can still be revoked.
 /// The nil ID has the record of the leaves that name no holder.
@@ -56,16 +52,15 @@ impl State {
     /// Whether new leaves name their holder.
     #[must_use]
     pub fn has_revocable_leaves(&self) -> bool {
-        let all = StateView::untracked(self).document::<ProxyDefaults>(PROXY_DEFAULTS_NAME);
-        let chosen = all.and_then(|all| all.config.get(REVOCABLE_KEY)).map(|value| *value == true || *value == "true");
-        self.level >= REVOCABLE_LEAVES && chosen.unwrap_or(self.first_level >= REVOCABLE_LEAVES)
+        self.level >= REVOCABLE_LEAVES && StateView::untracked(self).resolve(&settings::REVOCABLE_LEAVES).value
     }
 
     /// Whether a leaf that names no holder may be valid.
     #[must_use]
     pub fn has_unrevocable_leaves(&self, now: Timestamp) -> bool {
         let is_valid = |it: &Holding| it.until > now && !StateView::untracked(self).revoked().contains_key(&it.root);
-        !self.has_revocable_leaves() || self.holding(Uuid::nil()).map_or(self.first_level < REVOCABLE_LEAVES, is_valid)
+        !self.has_revocable_leaves()
+            || self.holding(Uuid::nil()).map_or(self.may_have(Legacy::UnrecordedLeaves), is_valid)
     }
 
     /// The leaves of each token, by its accessor ID.

@@ -9,9 +9,8 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
-use weft_model::catalog::{
-    DIRECT_CALLS, EXCLUDED_PORTS_META, LISTEN_IPV6, Node, Proxy, REDIRECTED_PORTS_META, Service, setting,
-};
+use weft_model::catalog::{ConfigKey, EXCLUDED_PORTS_META, Node, Proxy, REDIRECTED_PORTS_META, Service};
+use weft_model::settings::DIRECT_CALLS;
 use weft_model::{NodeName, ServiceId, ServiceName, Topic, TransparentTopic};
 use weft_names::Network;
 use weft_ordered::{CollectOrdered as _, IndirectSort as _, btree_map};
@@ -81,8 +80,7 @@ impl Sidecar {
 
     /// The second address of the pod, or of the node for a sidecar without an address, if the sidecar listens there.
     pub(crate) fn at_second(node: &Node, service: &Service) -> Option<IpAddr> {
-        let listens =
-            setting(&service.proxy.as_ref()?.config, LISTEN_IPV6).is_some_and(|set| set == true || set == "true");
+        let listens = ConfigKey::ListenIpv6.is_on(&service.proxy.as_ref()?.config);
         if service.address.is_empty() { Self::second_address(node) } else { Self::second_of_pod(service) }
             .filter(|_| listens)
     }
@@ -122,7 +120,7 @@ fn is_dialed_directly(service: &Service) -> bool {
 
 /// Whether a sidecar may be called by its own address because of its registration, if no config entry says otherwise.
 fn may_be_direct(service: &Service) -> bool {
-    let has_settings = |proxy: &Proxy| proxy.is_transparent() || setting(&proxy.config, DIRECT_CALLS).is_some();
+    let has_settings = |proxy: &Proxy| proxy.is_transparent() || DIRECT_CALLS.written_in(&proxy.config).is_some();
     service.proxy.as_deref().is_some_and(has_settings) && !service.meta.contains_key(REDIRECTED_PORTS_META)
 }
 

@@ -7,6 +7,7 @@ use weft_model::feature::NAMESPACES;
 use weft_model::names::{ALL, WILDCARD, namespace};
 use weft_model::{NodeName, ServiceId, ServiceName, Topic};
 
+use crate::Legacy;
 use crate::{State, StateView};
 
 impl State {
@@ -97,6 +98,6 @@ impl StateView<'_> {
     pub fn any_caller(&self) -> ServiceName {
         self.note(Topic::Intentions(WILDCARD.into()));
         let state = self.state();
-        if state.uses_namespaces || state.first_level >= NAMESPACES { ALL } else { WILDCARD }.into()
+        if state.uses_namespaces || !state.may_have(Legacy::NamesWithoutNamespaces) { ALL } else { WILDCARD }.into()
     }
 }

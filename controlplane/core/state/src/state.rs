@@ -30,6 +30,7 @@ use crate::narrow_topics::{self, NarrowTopics};
 use crate::pending_restore::PendingRestore;
 use crate::recovery::Recovery;
 use crate::requests::Requests;
+use crate::settings::FirstLevel;
 use crate::transparent_topics::TransparentIndexes;
 use crate::virtual_ips::VirtualIps;
 
@@ -76,9 +77,9 @@ pub struct State {
     /// the same bytes and hashes.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) level: u32,
-    /// See [`State::first_level`]. 0 is not encoded, for the same reason.
+    /// 0 is not encoded, for the same reason.
     #[serde(skip_serializing_if = "is_default")]
-    pub(crate) first_level: u32,
+    pub(crate) first_level: FirstLevel,
     /// See [`State::uses_namespaces`]. `false` is not encoded, for the same reason.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) uses_namespaces: bool,
@@ -136,13 +137,6 @@ impl State {
     #[must_use]
     pub const fn level(&self) -> u32 {
         self.level
-    }
-
-    /// The feature level with which the cluster was created, for defaults that only new clusters have. It is 0 for
-    /// levels below 11. A restored snapshot brings that of its cluster.
-    #[must_use]
-    pub const fn first_level(&self) -> u32 {
-        self.first_level
     }
 
     /// The index of the last log entry that was applied to this state.

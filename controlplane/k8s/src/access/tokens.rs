@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use weft_model::acl::Template;
 use weft_model::names::namespace::DEFAULT;
+use weft_model::settings::KUBECONFIG_ACCESS;
 use weft_ordered::CollectOrdered as _;
 
 use super::{KEYS, SECRETS, api_path};
@@ -52,7 +53,7 @@ pub(crate) async fn run(context: Context, mut cluster: watch::Receiver<Cluster>)
 async fn round(context: &Context, cluster: &Cluster, written: &mut BTreeMap<String, Instant>) -> Result<(), Error> {
     let Context { settings, servers, kubernetes, reporter, .. } = context;
     let is_wanted = |it: &&std::sync::Arc<Object>| {
-        settings.is_on_in_latest(settings.switches.kubeconfig_access)
+        settings.get(&KUBECONFIG_ACCESS)
             && settings.is_in_mesh(it)
             && !it.is_being_deleted()
             && (it.name() == settings.namespace || mirror(settings, it) != DEFAULT)

@@ -44,7 +44,7 @@ impl Secrets<'_> {
         if let Some(secret) = self.kubernetes.get(&SECRET, &key).await? {
             return Ok(secret);
         }
-        let labels = json!({"app.kubernetes.io/name": "weft", defaults::LABEL: defaults::version(self.settings.began)});
+        let labels = json!({"app.kubernetes.io/name": "weft", defaults::LABEL: defaults::label(self.settings)});
         let secret = json!({"metadata": {"name": name, "labels": labels}, "stringData": content()?});
         match unless(StatusCode::CONFLICT, self.kubernetes.create(&SECRET, &key.namespace, secret).await)? {
             Some(created) => Ok(created),
@@ -105,7 +105,8 @@ fn new_token() -> String {
 
 /// Creates the missing Secrets, and reads those that the controller needs.
 pub(crate) async fn context(kubernetes: &Kubernetes, settings: &Settings) -> Result<Context, Error> {
-    let settings = &Arc::new(Settings { began: defaults::record(kubernetes, settings).await?, ..settings.clone() });
+    let release = defaults::record(kubernetes, settings).await?;
+    let settings = &Arc::new(settings.clone().with_release(release));
     let secrets = Secrets { kubernetes, settings };
     if let Some(place) = &settings.join_secret {
         secrets.value(place, || STANDARD.encode(rand::random::<[u8; 32]>())).await?;
@@ -177,6 +178,15 @@ async fn claim_name(context: &Context) -> Result<(), Error> {
 pub(crate) async fn maintain(context: Context) {
     loop {
         context.retries("maintenance of certificates and tokens").until_done(|| maintain_once(&context)).await;
+        tokio::time::sleep(MAINTENANCE_PAUSE).await;
+    }
+}
+
+/// Keeps the chart's values in the KV store, where a restore may replace them. Never returns.
+pub(crate) async fn publish_settings(context: Context) {
+    loop {
+        let publish = || defaults::publish(&context.servers, &context.settings);
+        context.retries("publication of the settings").until_done(publish).await;
         tokio::time::sleep(MAINTENANCE_PAUSE).await;
     }
 }

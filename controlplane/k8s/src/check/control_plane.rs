@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _};
 use jiff::Timestamp;
 use serde_json::json;
+use weft_model::settings::KUBECONFIG_ACCESS;
 
 use super::{Installation, Lines};
 use crate::bootstrap::{CERTIFICATE, CONTROLLER_CA, expiry};
@@ -133,7 +134,7 @@ impl Installation<'_> {
             When::Inject => settings.inject.enabled,
             When::Gateways => settings.inject.enabled && settings.gateways.enabled,
             When::SyncToCatalog => settings.sync.to_catalog,
-            When::Access => settings.inject.enabled && settings.is_on_in_latest(settings.switches.kubeconfig_access),
+            When::Access => settings.inject.enabled && settings.get(&KUBECONFIG_ACCESS),
             When::NodeProxies => settings.inject.node_proxies,
         };
         let needed: Vec<_> = rights().into_iter().filter(is_needed).collect();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use weft_model::catalog::ConfigKey;
 use weft_model::config_entry::canary::Status;
 use weft_model::config_entry::{Canary, ConfigEntry, Kind, MESH_NAME, PROXY_DEFAULTS_NAME};
 use weft_model::names::namespace::ALL;
@@ -250,7 +251,7 @@ fn allows_permissive(document: &Value) -> bool {
 }
 
 fn protocol(document: &Value) -> &str {
-    let of_proxies = || weft_model::catalog::setting(document["Config"].as_object()?, "protocol")?.as_str();
+    let of_proxies = || ConfigKey::Protocol.get(document["Config"].as_object()?)?.as_str();
     document["Protocol"].as_str().or_else(of_proxies).unwrap_or_default()
 }
 

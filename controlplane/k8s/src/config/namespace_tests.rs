@@ -35,7 +35,7 @@ const RESOURCES: &str = "
 {kind: ServiceIntentions, metadata: {namespace: weft, name: all}, spec: {destination: {name: '*'}, sources: [{name: audit, action: allow}]}}";
 
 fn new() -> Settings {
-    Settings { began: crate::settings::Began::Version02, ..settings() }
+    settings().with_release(weft_model::settings::Release::V0_2)
 }
 
 /// `shop` has this label, and pods that are mirrored or not. `bank` stays in `default`.

@@ -209,7 +209,7 @@ impl Writer {
 }
 
 fn kinds() -> impl Iterator<Item = Kind> {
-    KINDS.iter().map(|row| row.kind).filter(|kind| *kind != Kind::FileSystemCertificate)
+    KINDS.iter().map(|row| row.kind).filter(|kind| !matches!(kind, Kind::FileSystemCertificate | Kind::ClusterDefaults))
 }
 
 /// Divides changes into the smallest sets that have no source in common, and between which no entry has a reference.

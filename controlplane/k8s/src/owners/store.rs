@@ -12,6 +12,7 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
+use weft_model::settings::ENFORCE_NAME_OWNERS;
 use weft_ordered::CollectOrdered as _;
 
 use super::mirroring::is_in_default;
@@ -55,8 +56,7 @@ pub(crate) async fn watch(
     mut watched: watch::Receiver<Cluster>,
     tasks: &mut JoinSet<()>,
 ) -> watch::Receiver<Cluster> {
-    let owners =
-        Arc::new(Owners { adopts: context.settings.began == crate::settings::Began::Version01, ..Owners::default() });
+    let owners = Arc::new(Owners { adopts: !context.settings.default_of(&ENFORCE_NAME_OWNERS), ..Owners::default() });
     let ((sender, mut receiver), context) = (watch::channel(Cluster { owners, ..Cluster::default() }), context.clone());
     weft_tasks::spawn_in(tasks, async move {
         let (mut retries, mut next_audit) = (context.retries("claiming of names"), Instant::now());

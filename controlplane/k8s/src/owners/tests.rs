@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use weft_model::settings::Release;
+use weft_model::settings::installation::Installation;
 
 use super::*;
 use crate::config::tests::namespace;
@@ -20,7 +22,8 @@ pub(crate) fn claimed(settings: &Settings, former: &Cluster, objects: Vec<Value>
 
 fn enforcing() -> Settings {
     let mut settings = settings();
-    settings.switches.enforce_name_owners = Some(true);
+    settings.switches =
+        Installation::new(Release::V0_1, [("enforceNameOwners".to_owned(), true.into())].into_iter().collect());
     settings
 }
 

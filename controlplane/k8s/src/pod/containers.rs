@@ -12,6 +12,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use weft_model::GoDuration;
 use weft_model::names::namespace;
+use weft_model::settings::{GATEWAY_PROGRAM, ProxyProgram};
 
 use super::annotations::{self, Annotations, expected};
 use super::{ADMIN_PORT, LOGIN_CONTAINER, PROXY_CONTAINER, READY_PORT, REDIRECT_CONTAINER, Workload};
@@ -48,7 +49,11 @@ impl Program {
 
     /// The proxy of the gateways whose image weft chooses.
     pub(crate) fn for_gateways(settings: &Settings) -> Self {
-        if settings.is_on_in_latest(None) { Self::Weft } else { Self::Envoy }
+        // The chart writes a chosen value into the annotation of its own class, so other classes keep the default.
+        match settings.default_of(&GATEWAY_PROGRAM) {
+            ProxyProgram::Weft => Self::Weft,
+            ProxyProgram::Envoy => Self::Envoy,
+        }
     }
 
     fn read(annotations: Annotations<'_>, key: &str, default: Self) -> Result<Self, String> {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use weft_model::names::namespace::split;
+use weft_model::settings::{MESH_GATEWAY_PROGRAM, ProxyProgram};
 use weft_ordered::CollectOrdered as _;
 
 use super::annotations::{self, Annotations, with_defaults};
@@ -198,7 +199,7 @@ fn labelled(mut pod: Object, value: &str) -> Object {
 /// A gateway with the image of weft runs the built-in proxy. The chart writes `auto`, because it cannot know the default.
 fn choose_gateway_proxy(settings: &Settings, container: &mut Value, all: &mut Labels) {
     let chosen = Annotations(all).text(annotations::GATEWAY_PROXY);
-    if chosen == Some("auto") && Program::for_gateways(settings) == Program::Envoy {
+    if chosen == Some("auto") && settings.default_of(&MESH_GATEWAY_PROGRAM) == ProxyProgram::Envoy {
         container["image"] = json!(settings.envoy_image);
         all.insert(annotations::GATEWAY_PROXY.to_owned(), "envoy".to_owned());
     } else if chosen == Some("auto") || (chosen.is_none() && text(&container["image"]).trim() == settings.image) {

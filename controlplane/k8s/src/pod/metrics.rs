@@ -5,6 +5,7 @@ use super::workload::{ContainerPorts, Workload};
 use crate::kubernetes::Labels;
 use crate::prober::{Probe, Scheme};
 use crate::settings::Settings;
+use weft_model::settings::MERGE_METRICS;
 
 /// The port of the prober with the metrics of both.
 pub(super) const MERGED_PORT: u16 = 20298;
@@ -19,7 +20,7 @@ pub(super) fn record_own(settings: &Settings, all: &mut Labels) -> Result<(), St
     let is_scraped = given.text(SCRAPE) == Some("true")
         && given.text(PORT).is_some_and(|port| port.parse::<u16>().is_ok())
         && given.text("prometheus.io/scheme").is_none_or(|scheme| scheme == "http");
-    let by_default = is_scraped && settings.is_on_in_latest(settings.switches.merge_metrics);
+    let by_default = is_scraped && settings.get(&MERGE_METRICS);
     if given.switch(annotations::MERGE_METRICS)?.unwrap_or(by_default) {
         all.insert(annotations::MERGE_METRICS.to_owned(), "true".to_owned());
         for (own, of_prometheus) in [(annotations::OWN_METRICS_PORT, PORT), (annotations::OWN_METRICS_PATH, PATH)] {

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use weft_model::catalog::{PERMISSIVE_META, REDIRECTED_PORTS_META};
+use weft_model::settings::Release;
 
 use super::injection::{Surroundings, enrol, inject};
 use super::registration::register;
@@ -12,11 +13,11 @@ use crate::config::destinations::app_protocol;
 use crate::config::tests::{namespace, service};
 use crate::kubernetes::{Key, Object, items, text};
 use crate::openings::Opening;
-use crate::settings::{Began, Settings};
+use crate::settings::Settings;
 use crate::testing::cluster_of;
 
-fn since(began: Began) -> Settings {
-    let mut settings = Settings { began, ..crate::testing::settings() };
+fn since(began: Release) -> Settings {
+    let mut settings = crate::testing::settings().with_release(began);
     (settings.inject.node_proxies, settings.inject.cni_namespace) = (true, Some("weft".to_owned()));
     settings
 }
@@ -40,11 +41,11 @@ fn sidecar(settings: &Settings, namespace: &Value, mut pod: Object) -> Option<Va
 #[test]
 fn only_the_installation_and_the_namespace_allow_plain_text() {
     for (began, annotation, is_permissive) in [
-        (Began::Version03, None, true),
-        (Began::Version03, Some("strict"), false),
-        (Began::Version03, Some("Permissive"), false),
-        (Began::Version02, None, false),
-        (Began::Version02, Some("permissive"), true),
+        (Release::V0_3, None, true),
+        (Release::V0_3, Some("strict"), false),
+        (Release::V0_3, Some("Permissive"), false),
+        (Release::V0_2, None, false),
+        (Release::V0_2, Some("permissive"), true),
     ] {
         let (settings, mut shop) = (since(began), namespace("shop"));
         shop["metadata"]["annotations"] =
@@ -60,13 +61,13 @@ fn only_the_installation_and_the_namespace_allow_plain_text() {
 #[test]
 fn the_name_of_a_port_declares_its_protocol_in_new_installations() {
     for (began, port, expected) in [
-        (Began::Version03, json!({"name": "http"}), Some("http")),
-        (Began::Version03, json!({"name": "http2-api"}), Some("http2")),
-        (Began::Version03, json!({"name": "grpc-web"}), Some("grpc")),
-        (Began::Version03, json!({"name": "https"}), None),
-        (Began::Version03, json!({"name": "httpd"}), None),
-        (Began::Version03, json!({"name": "http", "appProtocol": "tcp"}), None),
-        (Began::Version02, json!({"name": "http"}), None),
+        (Release::V0_3, json!({"name": "http"}), Some("http")),
+        (Release::V0_3, json!({"name": "http2-api"}), Some("http2")),
+        (Release::V0_3, json!({"name": "grpc-web"}), Some("grpc")),
+        (Release::V0_3, json!({"name": "https"}), None),
+        (Release::V0_3, json!({"name": "httpd"}), None),
+        (Release::V0_3, json!({"name": "http", "appProtocol": "tcp"}), None),
+        (Release::V0_2, json!({"name": "http"}), None),
     ] {
         let mut service = service("shop", "web", &json!({}));
         service["spec"]["ports"][0] = port.clone();
@@ -78,7 +79,7 @@ fn the_name_of_a_port_declares_its_protocol_in_new_installations() {
 #[test]
 fn prometheus_is_sent_to_the_merged_metrics_in_new_installations() {
     let scraped = json!({"prometheus.io/scrape": "true", "prometheus.io/port": "8080"});
-    for (began, port) in [(Began::Version03, "20298"), (Began::Version02, "8080")] {
+    for (began, port) in [(Release::V0_3, "20298"), (Release::V0_2, "8080")] {
         let pod = admitted(&since(began), &namespace("shop"), annotated(&scraped), false).unwrap();
         assert_eq!(pod.annotation("prometheus.io/port"), Some(port));
     }
@@ -86,7 +87,7 @@ fn prometheus_is_sent_to_the_merged_metrics_in_new_installations() {
 
 #[test]
 fn a_running_pod_joins_with_an_unchanged_spec_and_a_new_one_waits_for_its_proxy() {
-    let (settings, mut shop, given) = (since(Began::Version03), namespace("shop"), annotated(&json!({})));
+    let (settings, mut shop, given) = (since(Release::V0_3), namespace("shop"), annotated(&json!({})));
     shop["metadata"]["labels"]["weft.internal/inject"] = json!("node");
     let new = admitted(&settings, &shop, given.clone(), false).unwrap();
     let added: Vec<_> = items(&new.spec["initContainers"]).iter().map(|it| text(&it["name"])).collect();
@@ -119,7 +120,7 @@ fn a_lost_label_does_not_open_a_closed_namespace() {
     let leaves = |mode: &str, own: Value| {
         let shop = json!({"metadata": {"name": "shop", "annotations": {Opening::PLAIN_TEXT.annotation: mode}}});
         let shop = serde_json::from_value(shop).unwrap();
-        crate::enrolment::leaves(&since(Began::Version03), &shop, &Pod::read(&annotated(&own))).ok()
+        crate::enrolment::leaves(&since(Release::V0_3), &shop, &Pod::read(&annotated(&own))).ok()
     };
     let found = [
         leaves("strict", json!({})),

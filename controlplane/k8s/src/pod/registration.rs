@@ -4,11 +4,11 @@ use serde_json::{Value, json};
 use weft_mesh::endpoints::{OUTBOUND_ONLY, TERMINATING};
 use weft_mesh::plan::ISOLATED;
 use weft_model::catalog::{
-    DIRECT_CALLS, EXCLUDED_PORTS_META, LISTEN_IPV6, PERMISSIVE_META, REDIRECTED_PORTS_META, STABLE_PORTS_META,
-    ServiceKind,
+    ConfigKey, EXCLUDED_PORTS_META, PERMISSIVE_META, REDIRECTED_PORTS_META, STABLE_PORTS_META, ServiceKind,
 };
 use weft_model::names::namespace::{DEFAULT, split};
 use weft_model::registration::transparent::BIND_ADDRESS;
+use weft_model::settings::DIRECT_CALLS;
 use weft_ordered::IndirectSort as _;
 
 use super::containers::listed;
@@ -127,7 +127,7 @@ pub(crate) fn register(
     sidecar["Service"] = json!(format!("{name}-sidecar-proxy"));
     sidecar["Proxy"] = proxy(workload, (&name, &id), &ports, if is_joining { &[] } else { &services });
     if is_joining {
-        sidecar["Proxy"]["Config"][DIRECT_CALLS] = json!(false);
+        sidecar["Proxy"]["Config"][DIRECT_CALLS.about.key] = json!(false);
     }
     if workload.has_ipv6 && place.addresses().any(|address| address.is_ipv6()) {
         listen_on_both_families(&mut sidecar, place);
@@ -149,7 +149,7 @@ pub(crate) fn register(
 
 fn listen_on_both_families(sidecar: &mut Value, place: &Place) {
     sidecar["Proxy"]["Config"][BIND_ADDRESS] = json!("0.0.0.0");
-    sidecar["Proxy"]["Config"][LISTEN_IPV6] = json!(true);
+    sidecar["Proxy"]["Config"][ConfigKey::ListenIpv6.as_str()] = json!(true);
     if let Some(address) = place.second_address {
         let port = sidecar["Port"].clone();
         let port = crate::kubernetes::items(&sidecar["Ports"])

@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 use weft_client::failure::{Context, Failure};
 use weft_client::{Client, encode_segment};
 use weft_model::ServiceName;
+use weft_model::catalog::ConfigKey;
 use weft_model::catalog::TransparentProxy;
 use weft_model::registration::transparent::RULES_META;
 use weft_ordered::{CollectOrdered as _, IndirectSort as _};
@@ -80,7 +81,8 @@ impl Sidecar {
         let own = Some(&services[id]).filter(|own| own["Kind"] == "connect-proxy")?;
         let (proxy, config) = (&own["Proxy"], &own["Proxy"]["Config"]);
         let application = &services[proxy["DestinationServiceID"].as_str().unwrap_or_default()];
-        let public_port = port(&config["bind_port"]).or_else(|| port(&own["Port"])).unwrap_or_default();
+        let bind_port = config.as_object().and_then(|config| ConfigKey::BindPort.port(config));
+        let public_port = bind_port.filter(|port| *port != 0).or_else(|| port(&own["Port"])).unwrap_or_default();
         let named = list(&application["Ports"]).filter(|named| named["Default"] != true).filter_map(|named| {
             let listener = list(&own["Ports"]).find(|listener| listener["Name"] == named["Name"])?;
             port(&named["Port"]).zip(port(&listener["Port"]))

@@ -4,17 +4,17 @@
 use std::sync::LazyLock;
 
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use weft_model::catalog::{Proxy, Upstream};
 use weft_model::config_entry::{ConfigEntry, EnvoyExtension, Kind, PROXY_DEFAULTS_NAME, ServiceResolver};
 use weft_model::faults::Faults;
 use weft_model::filter::{Filter, HEALTH_ROW};
+use weft_model::settings::{self, Place, Problem, REPORT_INTERVAL, ReportInterval};
 use weft_state::StateView;
 
 use crate::effective::is_ignored_protocol;
 use crate::opaque::Opaque;
 use crate::plan::check_tracing;
-use crate::report_interval;
 use crate::restrictions::fields::{self, ALL_CONFIG, GATEWAY_CONFIG, SIDECAR_CONFIG, UPSTREAM_CONFIG};
 use crate::{Notice, restrictions};
 
@@ -34,7 +34,7 @@ pub(crate) fn proxy(about: &str, proxy: &Proxy, notices: &mut Vec<Notice>) {
     extensions(about, &proxy.envoy_extensions, notices);
     let config = Opaque::new(about, [&proxy.config]);
     config.report_unknown(&KEYS, notices);
-    report_interval::check(&config, false, notices);
+    table_settings(about, &proxy.config, Place::Sidecar, notices);
     protocol(about, config.text("protocol", &mut Vec::new()).unwrap_or_default(), notices);
 }
 
@@ -48,6 +48,7 @@ pub(crate) fn gateway(about: &str, proxy: &Proxy, notices: &mut Vec<Notice>) {
     unlisted(about, proxy, &["Config", "EnvoyExtensions", "Expose.Paths"], notices);
     extensions(about, &proxy.envoy_extensions, notices);
     Opaque::new(about, [&proxy.config]).report_unknown(&fields::keys(&[GATEWAY_CONFIG, ALL_CONFIG], ""), notices);
+    table_settings(about, &proxy.config, Place::Gateway, notices);
 }
 
 /// Reports unsupported settings in the registration of an upstream.
@@ -90,10 +91,11 @@ pub fn entry(entry: &ConfigEntry) -> Vec<Notice> {
         notices.extend(ignored.map(|key| Notice::new(&about, reason(key))));
         protocol(&about, config.text("protocol", &mut notices).unwrap_or_default(), &mut notices);
         values(&config, &mut notices);
+        table_settings(&about, &defaults.config, Place::ProxyDefaults, &mut notices);
     } else if let ConfigEntry::ServiceResolver(resolver) = entry {
         subsets(&about, resolver, &mut notices);
     }
-    for fault in restrictions::check_entry(entry).err().unwrap_or_default().0 {
+    for fault in restrictions::unenforceable(entry).0 {
         let notice = Notice::new(&about, fault.to_string());
         if !notices.contains(&notice) {
             notices.push(notice);
@@ -102,12 +104,27 @@ pub fn entry(entry: &ConfigEntry) -> Vec<Notice> {
     notices
 }
 
+/// Reports the rows of the table of settings that do not take effect as a `Config` map has them.
+fn table_settings(about: &str, config: &Map<String, Value>, place: Place, notices: &mut Vec<Notice>) {
+    for Problem { key, reason, replacement } in settings::check(config, place) {
+        let text = match replacement {
+            Some(value) => format!("Config {key} is invalid: {reason}; {value} applies instead"),
+            None => format!("Config {key} has no effect: {reason}"),
+        };
+        notices.push(Notice::new(about, text));
+    }
+
+    if place != Place::ProxyDefaults && REPORT_INTERVAL.written_in(config) == Some(ReportInterval::Auto) {
+        let key = REPORT_INTERVAL.about.key;
+        notices.push(Notice::new(about, format!("Config {key} has no effect: \"auto\" belongs in proxy-defaults")));
+    }
+}
+
 /// Reports invalid values in the `Config` map of `proxy-defaults`. The plan of each affected proxy reports them too.
 fn values(config: &Opaque<'_>, notices: &mut Vec<Notice>) {
     config.port("bind_port", notices);
     check_tracing(config, notices);
-    report_interval::check(config, true, notices);
-    crate::plan::OnDemandSettings::read(config, notices);
+    crate::plan::forget_after_ms(config, notices);
     crate::plan::application::check(config, notices);
     let stats = config.parsed("weft_stats", notices, |text| Ok(text.to_owned()));
     if let Some(other) = stats.filter(|text| !["", "essential", "all"].contains(&text.as_str())) {

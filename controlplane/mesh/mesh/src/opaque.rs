@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use serde_json::{Map, Value};
 use weft_model::GoDuration;
-use weft_model::catalog::{as_whole_number, is_same_setting, setting};
+use weft_model::catalog::{as_flag, as_whole_number, is_same_setting, nearest_setting, setting};
 use weft_model::decode::spelling_hint;
 
 use crate::Notice;
@@ -23,6 +23,7 @@ impl<'a> Opaque<'a> {
         Self { layers: layers.into_iter().collect(), about, path: String::new() }
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the reader of the keys that are not in the table of settings")]
     pub(crate) fn find(&self, key: &str) -> Option<&'a Value> {
         self.layers.iter().find_map(|layer| setting(layer, key))
     }
@@ -53,7 +54,7 @@ impl<'a> Opaque<'a> {
     }
 
     pub(crate) fn flag(&self, key: &str, notices: &mut Vec<Notice>) -> Option<bool> {
-        self.read(key, notices, "true or false", |value| value.as_bool().or_else(|| value.as_str()?.parse().ok()))
+        self.read(key, notices, "true or false", as_flag)
     }
 
     pub(crate) fn number(&self, key: &str, notices: &mut Vec<Notice>) -> Option<u64> {
@@ -117,7 +118,7 @@ impl<'a> Opaque<'a> {
         let is_set = |value: &Value| !value.is_null() && value.as_str() != Some("");
         let set = self.layers.iter().flat_map(|layer| layer.iter()).filter(|(_, value)| is_set(value));
         for (key, _) in set.filter(|(key, _)| !known.iter().any(|known| is_same_setting(known, key))) {
-            notices.push(match spelling_hint(key, known.iter().copied()) {
+            notices.push(match spelling_hint(key, known.iter().copied()).or_else(|| nearest_setting(key, known)) {
                 Some(hint) => {
                     let reason =
                         format!("Config {}{key} is unknown and has no effect; did you mean {hint:?}?", self.path);

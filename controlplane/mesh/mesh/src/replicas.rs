@@ -4,9 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use weft_model::catalog::{
-    Locality, Proxy, Service, ServiceKind, ServicePort, TransparentProxy, Upstream, as_whole_number, setting,
-};
+use weft_model::catalog::{ConfigKey, Locality, Proxy, Service, ServiceKind, ServicePort, TransparentProxy, Upstream};
 use weft_model::config_entry::{PROXY_DEFAULTS_NAME, ProxyDefaults, ServiceDefaults};
 use weft_model::{NodeName, ServiceName};
 use weft_state::StateView;
@@ -101,14 +99,14 @@ impl CentralListeners {
             found.ports.extend(all.and_then(|all| bind_port(&all.config)));
             found
                 .addresses
-                .extend(all.and_then(|all| setting(&all.config, "bind_address")?.as_str()?.parse::<IpAddr>().ok()));
+                .extend(all.and_then(|all| ConfigKey::BindAddress.get(&all.config)?.as_str()?.parse::<IpAddr>().ok()));
         }
         found
     }
 }
 
 fn bind_port(config: &serde_json::Map<String, serde_json::Value>) -> Option<u16> {
-    as_whole_number(setting(config, "bind_port")?)?.try_into().ok()
+    ConfigKey::BindPort.port(config)
 }
 
 /// Groups proxies, sorted by service. The views have the same catalog, and may have different config entries. Each gateway

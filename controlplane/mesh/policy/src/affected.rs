@@ -79,7 +79,9 @@ impl<'a> Affected<'a> {
     fn add(&mut self, kind: Kind, name: &str) {
         for view in &self.views {
             match kind {
-                Kind::ProxyDefaults | Kind::Mesh | Kind::ExportedServices => self.is_general = true,
+                Kind::ProxyDefaults | Kind::ClusterDefaults | Kind::Mesh | Kind::ExportedServices => {
+                    self.is_general = true
+                }
                 Kind::ServiceIntentions | Kind::Grant => self.services.extend(kind.destination(name)),
                 Kind::JwtProvider => {
                     let users =

@@ -36,3 +36,4 @@
 - { Kind: jwt-provider, Name: users, Issuer: users, JSONWebKeySet: { Local: { Filename: /etc/keys.json } } }
 - { Kind: invariant, Name: vault, Never: [{ From: web, To: vault }] }
 - { Kind: canary, Name: cart, From: cart-v1, To: cart-v2, Steps: [20, 100], MaxErrorRate: 0 }
+- { Kind: cluster-defaults, Name: global, Settings: { connect_retries: false, caller_address: proxy } }

@@ -5,8 +5,8 @@
 {{- end -}}
 
 {{/*
-The values of connectInject whose default depends on the age of the installation, as JSON. Those that are null are left out,
-and the controller decides them: see controlplane/k8s/src/bootstrap/defaults.rs.
+The values whose default depends on the age of the installation, as JSON. Those that are null are left out,
+and the controller decides them by the table in controlplane/core/model/src/settings/table.rs.
 */}}
 {{- define "weft.switches" -}}
 {{- $inject := .Values.connectInject -}}
@@ -25,6 +25,8 @@ and the controller decides them: see controlplane/k8s/src/bootstrap/defaults.rs.
 {{- else if not (kindIs "invalid" $value) }}{{ fail (printf "connectInject.%s: expected true, false or null, found %q" $key (toString $value)) }}
 {{- end -}}
 {{- end -}}
+{{- with $inject.apiGateway.managedGatewayClass.program }}{{ $_ := set $switches "apiGateway.managedGatewayClass.program" . }}{{ end -}}
+{{- with .Values.meshGateway.program }}{{ $_ := set $switches "meshGateway.program" . }}{{ end -}}
 {{- /* A namespace of the mesh may then have services outside this cluster. */ -}}
 {{- if and (or .Values.externalServers.enabled .Values.global.federation.joinToken.secretName) (not (hasKey $switches "allowByDefault")) -}}
 {{- $_ := set $switches "allowByDefault" false -}}

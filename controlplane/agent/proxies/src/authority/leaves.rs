@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use weft_ca::seal::Keyring;
 use weft_host::{AuthorityError, IssuedLeaf};
+use weft_model::settings::CSR_MAX_PER_SECOND;
 use weft_model::{Datacenter, ServiceName};
 use weft_state::{StateView, Store};
 
@@ -146,8 +147,9 @@ impl Leaves {
     /// The rate limit for signing leaves from the CA configuration; no limit if that is invalid.
     pub(super) fn csr_limit(&self) -> CsrLimit {
         let state = self.store.current();
-        let ca = StateView::new(&state).ca();
-        ca.and_then(|ca| CsrLimit::in_cluster(&ca.value.config, state.first_level())).unwrap_or(CsrLimit::Any)
+        let view = StateView::untracked(&state);
+        let rate = view.resolve(&CSR_MAX_PER_SECOND).value;
+        view.ca().and_then(|ca| CsrLimit::in_cluster(&ca.value.config, rate)).unwrap_or(CsrLimit::Any)
     }
 
     /// Called when a leaf is due for renewal. Removes the leaf if it has no watcher and was not requested since its

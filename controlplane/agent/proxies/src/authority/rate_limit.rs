@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use weft_ca::config;
 use weft_model::ca::{CaConfig, CaSettings};
-use weft_model::feature::LARGE_MESH_DEFAULTS;
+use weft_model::settings::PerSecond;
 
 /// How long a request waits for a queued leaf before it is refused.
 pub(super) const WAIT_MAX: Duration = Duration::from_millis(500);
@@ -19,8 +19,6 @@ pub(super) const WAIT_MAX: Duration = Duration::from_millis(500);
 pub(super) const RATE_LIMITED: &str = "Rate limit reached, try again later";
 /// How often a leaf that waits to be signed checks whether the rate limit has changed.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The default of `CSRMaxPerSecond` in new clusters with ECDSA keys.
-const NEW_CLUSTER_RATE: f64 = 2500.0;
 
 /// The configured limit for signing leaves.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -31,14 +29,15 @@ pub(super) enum CsrLimit {
 }
 
 impl CsrLimit {
-    /// The limit in a cluster that was created with this feature level; `None` if the configuration is invalid.
-    pub(super) fn in_cluster(stored: &CaConfig, first_level: u32) -> Option<Self> {
-        let settings = config::settings(stored).ok()?;
-        let is_default = !stored.config.contains_key("CSRMaxPerSecond") && settings.private_key_type == "ec";
-        Some(match is_default && first_level >= LARGE_MESH_DEFAULTS {
-            true => Self::PerSecond(NEW_CLUSTER_RATE),
-            false => Self::of(&settings),
-        })
+    /// The limit in a cluster with this value of the setting `csr_max_per_second`; `None` if the configuration is invalid.
+    pub(super) fn in_cluster(stored: &CaConfig, rate: PerSecond) -> Option<Self> {
+        let mut settings = config::settings(stored).ok()?;
+
+        // RSA is too slow for a higher default than Consul's.
+        if settings.private_key_type == "ec" {
+            settings.csr_max_per_second = rate.0;
+        }
+        Some(Self::of(&settings))
     }
 
     fn of(settings: &CaSettings) -> Self {
@@ -176,13 +175,13 @@ mod tests {
     }
 
     #[test]
-    fn only_new_clusters_have_the_higher_default_rate() {
+    fn only_ecdsa_keys_have_the_higher_default_rate() {
         let mut stored = config::default_config();
-        let rates =
-            |stored: &CaConfig| [0, LARGE_MESH_DEFAULTS].map(|level| CsrLimit::in_cluster(stored, level).unwrap());
-        assert_eq!(rates(&stored), [50.0, 2500.0].map(CsrLimit::PerSecond));
-        stored.config.insert("CSRMaxPerSecond".into(), 50.into());
-        assert_eq!(rates(&stored), [CsrLimit::PerSecond(50.0); 2]);
+        assert_eq!(CsrLimit::in_cluster(&stored, PerSecond(2500.0)), Some(CsrLimit::PerSecond(2500.0)));
+
+        stored.config.insert("PrivateKeyType".into(), "rsa".into());
+        stored.config.insert("PrivateKeyBits".into(), 2048.into());
+        assert_eq!(CsrLimit::in_cluster(&stored, PerSecond(2500.0)), Some(CsrLimit::PerSecond(50.0)));
     }
 
     #[test]

@@ -12,6 +12,7 @@ use weft_launcher::envoy::relay::{Relay, Socket};
 use weft_launcher::envoy::{start, version};
 use weft_model::GoDuration;
 use weft_model::catalog::ServiceKind;
+use weft_model::settings;
 
 use super::control_plane;
 use super::gateway::GatewayFlags;
@@ -97,7 +98,10 @@ impl Envoy {
         let mut resolved = self.gateway.resolve(&self.sidecar, env, !self.no_central_config).await?;
         if !self.no_central_config && bootstrap::takes_chosen_interval(&resolved.proxy.config) {
             let chosen = super::lookup::report_interval(&resolved.client).await;
-            resolved.proxy.config.extend(chosen.map(|ms| (bootstrap::REPORT_INTERVAL.to_owned(), ms.into())));
+            resolved
+                .proxy
+                .config
+                .extend(chosen.map(|ms| settings::REPORT_INTERVAL.entry(settings::ReportInterval::Millis(ms))));
         }
         let ResolvedProxy { client, proxy, control_plane, tls_settings, .. } = &resolved;
         let tls = match control_plane.iter().any(Address::is_secure) {

@@ -7,7 +7,8 @@ use weft_api::wire::config_entry::EntryRow;
 use weft_api::wire::plan::Plan;
 use weft_api::wire::txn::{ConfigRequest, ResultRow};
 use weft_client::failure::{Context, Failure};
-use weft_client::{Client, Json, encode_segment};
+use weft_client::{Client, ClientError, Json, encode_segment};
+use weft_model::ErrorCode;
 use weft_model::config_entry::{KINDS, Kind};
 use weft_model::names::namespace;
 use weft_ordered::CollectOrdered as _;
@@ -15,7 +16,7 @@ use weft_ordered::CollectOrdered as _;
 use crate::commands::apply::transaction::{self, Step, refused};
 
 /// The kinds of which a federation has one entry for all its services.
-const GLOBAL_KINDS: [Kind; 3] = [Kind::ProxyDefaults, Kind::Mesh, Kind::ExportedServices];
+const GLOBAL_KINDS: [Kind; 4] = [Kind::ProxyDefaults, Kind::ClusterDefaults, Kind::Mesh, Kind::ExportedServices];
 
 /// A config entry, with the fields that all kinds have.
 type Entry = Json<EntryRow<'static>>;
@@ -35,6 +36,10 @@ pub(super) async fn config_entries(client: &Client) -> Result<Vec<Entry>, Failur
     let mut all = Vec::new();
     for kind in KINDS.iter().filter(|row| !matches!(row.kind, Kind::Grant | Kind::Canary)) {
         let listed = client.get(format!("/v1/config/{}", kind.name)).read::<Vec<Value>>().await;
+        // The server is older than the kind.
+        if matches!(listed, Err(ClientError::Status { code: Some(ErrorCode::UnknownKind), .. })) {
+            continue;
+        }
         let listed = listed.and_then(|listed| listed.into_iter().map(Entry::of).collect::<Result<Vec<_>, _>>());
         all.extend(listed.context(format!("Error listing config entries for kind {:?}", kind.name))?);
     }

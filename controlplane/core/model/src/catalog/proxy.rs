@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use weft_ordered::CollectOrdered as _;
 
-use super::setting;
+use super::ConfigKey;
 use crate::is_default;
 use crate::names::{Datacenter, ServiceId, ServiceName};
 
@@ -72,15 +72,6 @@ impl TransparentProxy {
         if self.outbound_listener_port == 0 { Self::PORT } else { self.outbound_listener_port }
     }
 }
-
-/// The key in the `Config` of a sidecar that chooses the address from which it connects to its application.
-pub const CALLER_ADDRESS: &str = "caller_address";
-
-/// The key in the `Config` of a sidecar that lets its listeners on 0.0.0.0, and that for redirected connections, accept IPv6 too.
-pub const LISTEN_IPV6: &str = "listen_ipv6";
-
-/// The key in the `Config` of a sidecar that lets transparent proxies call the instance's own address with mutual TLS.
-pub const DIRECT_CALLS: &str = "direct_calls";
 
 /// `MeshGateway`: the gateways through which traffic to other datacenters goes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -168,7 +159,7 @@ impl Upstream {
     /// upstreams can have the same address.
     #[must_use]
     pub fn server_names(&self) -> BTreeSet<String> {
-        let names = setting(&self.config, "server_names").and_then(Value::as_array).into_iter().flatten();
+        let names = ConfigKey::ServerNames.get(&self.config).and_then(Value::as_array).into_iter().flatten();
         names.filter_map(Value::as_str).map(str::to_ascii_lowercase).collect_ordered()
     }
 }

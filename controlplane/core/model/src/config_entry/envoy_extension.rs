@@ -261,6 +261,7 @@ impl EnvoyExtension {
     /// Whether no call may pass without an item, which may be invalid: it is `Required`, or its purpose is to refuse
     /// calls.
     #[must_use]
+    #[expect(clippy::disallowed_methods, reason = "reads the fields of an extension")]
     pub fn must_run(item: &Value) -> bool {
         let field = |key| setting(item.as_object()?, key).filter(|value| !value.is_null());
         let is_false = |value: &Value| decode::from_value::<bool>(value.clone(), Flavor::ConfigEntry) == Ok(false);
@@ -270,6 +271,7 @@ impl EnvoyExtension {
 
     /// Whether an item, which may be invalid, is for the listeners of upstreams.
     #[must_use]
+    #[expect(clippy::disallowed_methods, reason = "reads the fields of an extension")]
     pub fn names_outbound(item: &Value) -> bool {
         let argument = |key| setting(setting(item.as_object()?, "Arguments")?.as_object()?, key);
         ["Listener", "ListenerType"].into_iter().filter_map(argument).any(|listener| listener == "outbound")

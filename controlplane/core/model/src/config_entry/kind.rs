@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
-    ApiGateway, Canary, Entry, ExportedServices, FileSystemCertificate, Grant, HttpRoute, IngressGateway,
-    InlineCertificate, Invariant, JwtProvider, MESH_NAME, Mesh, ProxyDefaults, ServiceDefaults, ServiceIntentions,
-    ServiceResolver, ServiceRouter, ServiceSplitter, TcpRoute, TerminatingGateway,
+    ApiGateway, Canary, ClusterDefaults, Entry, ExportedServices, FileSystemCertificate, Grant, HttpRoute,
+    IngressGateway, InlineCertificate, Invariant, JwtProvider, MESH_NAME, Mesh, ProxyDefaults, ServiceDefaults,
+    ServiceIntentions, ServiceResolver, ServiceRouter, ServiceSplitter, TcpRoute, TerminatingGateway,
 };
 use crate::acl::{AccessLevel, GlobalResource, NamedResource, Permission};
 use crate::catalog::Meta;
@@ -208,6 +208,7 @@ kinds! {
     Invariant: "invariant", Mesh, None, &schema::ENTRY;
     Grant: "grant", Grant, None, &schema::ENTRY;
     Canary: "canary", Service, None, &schema::ENTRY;
+    ClusterDefaults: "cluster-defaults", AllProxies, None, &schema::ENTRY;
 }
 
 /// The config entry kinds that only Consul Enterprise has, with the error that Consul's Community Edition returns for

@@ -73,7 +73,7 @@ pub struct TlsDirection {
 #[serde(rename_all = "PascalCase", default)]
 pub struct HttpConfig {
     pub sanitize_x_forwarded_client_cert: bool,
-    /// Whether the default timeout of a route ends when the response begins. `None`: it does in new installations. Not
+    /// Whether the default timeout of a route ends when the response begins. `None`: the cluster's default applies. Not
     /// part of Consul.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allow_long_responses: Option<bool>,

@@ -3,6 +3,7 @@
 mod api_gateway;
 mod backends;
 pub mod canary;
+mod cluster_defaults;
 mod envoy_extension;
 mod exported_services;
 mod ext_authz;
@@ -49,6 +50,7 @@ use crate::feature::{CONSUL_FORMS, ENTRY_ADDITIONS};
 pub use api_gateway::{ApiGateway, ApiGatewayListener, ApiGatewayPolicy, ApiGatewayTls, BUILTIN_CA, ResourceReference};
 pub use backends::{BACKENDS_MAX, Backend, BackendEndpoint, VirtualPort};
 pub use canary::Canary;
+pub use cluster_defaults::{CLUSTER_DEFAULTS_NAME, ClusterDefaults};
 pub use envoy_extension::{EnvoyExtension, ExtensionSettings, ExternalProcessor, WasmPlugin};
 pub use exported_services::{Consumer, ExportedService, ExportedServices};
 pub use ext_authz::{ExtAuthzArguments, ExtAuthzConfig, NameMatch, RequestBody};

@@ -78,6 +78,7 @@ const fn references(kind: Kind) -> &'static [Reference] {
         // The versions of a canary may be subsets, so they get their namespace when the canary starts.
         Kind::Canary
         | Kind::ProxyDefaults
+        | Kind::ClusterDefaults
         | Kind::Mesh
         | Kind::InlineCertificate
         | Kind::FileSystemCertificate
@@ -96,7 +97,15 @@ impl Kind {
     /// Whether an entry of this kind belongs to a namespace, and not to the whole mesh.
     #[must_use]
     pub const fn has_namespaces(self) -> bool {
-        !matches!(self, Self::ProxyDefaults | Self::Mesh | Self::ExportedServices | Self::JwtProvider | Self::Invariant)
+        !matches!(
+            self,
+            Self::ProxyDefaults
+                | Self::ClusterDefaults
+                | Self::Mesh
+                | Self::ExportedServices
+                | Self::JwtProvider
+                | Self::Invariant
+        )
     }
 
     /// Whether an entry of this kind has the name of a service or gateway.

@@ -59,6 +59,7 @@ pub struct AccessLogs {
 impl ProxyDefaults {
     /// Whether proxies prefer the nearest instances of all services.
     #[must_use]
+    #[expect(clippy::disallowed_methods, reason = "reads a field of `PrioritizeByLocality`")]
     pub fn is_local_first(&self) -> bool {
         let settings = self.prioritize_by_locality.as_ref().and_then(Value::as_object);
         settings.and_then(|settings| setting(settings, "Mode")).and_then(Value::as_str) == Some(LOCAL_FIRST)

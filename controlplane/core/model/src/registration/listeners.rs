@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 
-use crate::catalog::{Proxy, Service, ServiceKind, ServicePort, TransparentProxy, Upstream, as_whole_number, setting};
+use crate::catalog::{
+    ConfigKey, Proxy, Service, ServiceKind, ServicePort, TransparentProxy, Upstream, as_whole_number,
+};
 
 /// A listener of a sidecar proxy or its application, with its address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -198,14 +200,14 @@ fn public(service: &Service, proxy: &Proxy) -> Option<Place> {
 }
 
 fn bind_port(proxy: &Proxy) -> Option<u16> {
-    let port = setting(&proxy.config, "bind_port").and_then(as_whole_number)?;
+    let port = ConfigKey::BindPort.get(&proxy.config).and_then(as_whole_number)?;
     u16::try_from(port).ok().filter(|port| *port != 0)
 }
 
 /// The address of a sidecar proxy's public listener. A host name counts as the wildcard address, because it is not
 /// resolved here.
 fn bind_address<'a>(service: &'a Service, proxy: &'a Proxy) -> &'a str {
-    let configured = setting(&proxy.config, "bind_address").and_then(serde_json::Value::as_str);
+    let configured = ConfigKey::BindAddress.get(&proxy.config).and_then(serde_json::Value::as_str);
     let address = configured.filter(|address| !address.is_empty()).unwrap_or(&service.address);
     if address.parse::<IpAddr>().is_ok() { address } else { "0.0.0.0" }
 }

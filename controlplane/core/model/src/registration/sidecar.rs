@@ -3,7 +3,7 @@
 use std::net::Ipv6Addr;
 
 use super::{CheckBody, ServiceDefinition};
-use crate::catalog::{LISTEN_IPV6, Node, Proxy, ServiceKind, ServicePort, find_port, settle_ports};
+use crate::catalog::{ConfigKey, Node, Proxy, ServiceKind, ServicePort, find_port, settle_ports};
 use crate::faults::Faults;
 use crate::names::ServiceId;
 use crate::time::GoDuration;
@@ -43,7 +43,7 @@ pub(super) fn take(
     fill_proxy(proxy, parent, &parent_id);
     // Callers use the address of the node.
     if sidecar.address.is_empty() && node.address.parse::<Ipv6Addr>().is_ok() {
-        proxy.config.entry(LISTEN_IPV6).or_insert(true.into());
+        proxy.config.entry(ConfigKey::ListenIpv6.as_str()).or_insert(true.into());
     }
     if sidecar.check.is_none() && sidecar.checks.is_empty() {
         sidecar.checks = default_checks(&sidecar, &parent_id);

@@ -1,11 +1,10 @@
 //! The agent's setting `transparent_sidecars`: what each sidecar needs on a machine that `weft transparent` manages.
 
-use serde_json::Value;
-
-use crate::catalog::{
-    CALLER_ADDRESS, DIRECT_CALLS, LISTEN_IPV6, ProxyMode, Service, ServiceKind, TransparentProxy, setting,
-};
+use crate::catalog::{ConfigKey, ProxyMode, Service, ServiceKind, TransparentProxy, is_same_setting};
 use crate::discovery_chain::digest;
+use crate::settings::{
+    CALLER_ADDRESS, CallerAddress, DIRECT_CALLS, DirectCalls, Networks, SettingValue as _, TRANSPARENT_NETWORKS,
+};
 
 /// The key in the metadata of a sidecar that lists the settings which it has from the agent, separated by commas.
 pub const DEFAULTS_META: &str = "weft-transparent-defaults";
@@ -15,7 +14,7 @@ pub const RULES_META: &str = "weft-transparent-rules";
 pub const RESTORED: &str = "restored";
 pub const MISSING: &str = "missing";
 
-pub const BIND_ADDRESS: &str = "bind_address";
+pub const BIND_ADDRESS: &str = ConfigKey::BindAddress.as_str();
 const MODE: &str = "mode";
 const PORT: &str = "outbound_listener_port";
 
@@ -39,15 +38,15 @@ pub fn add_defaults(sidecar: &mut Service, has_ipv6: bool, is_used: &dyn Fn(u16)
         settings.outbound_listener_port = ports.find(|port| !is_used(*port)).unwrap_or_default();
         added.push(PORT);
     }
-    let keys: [(_, Value); 5] = [
-        (CALLER_ADDRESS, "original".into()),
-        (DIRECT_CALLS, true.into()),
-        (LISTEN_IPV6, has_ipv6.into()),
-        ("transparent_networks", "narrow".into()),
+    let keys = [
+        (CALLER_ADDRESS.about.key, CallerAddress::Original.to_json()),
+        (DIRECT_CALLS.about.key, DirectCalls::On.to_json()),
+        (ConfigKey::ListenIpv6.as_str(), has_ipv6.into()),
+        (TRANSPARENT_NETWORKS.about.key, Networks::Narrow.to_json()),
         (BIND_ADDRESS, "0.0.0.0".into()),
     ];
     for (key, value) in keys {
-        if setting(&proxy.config, key).is_none() {
+        if !proxy.config.keys().any(|written| is_same_setting(written, key)) {
             proxy.config.insert(key.to_owned(), value);
             added.push(key);
         }
@@ -98,7 +97,7 @@ mod tests {
 
     #[test]
     fn the_defaults_keep_own_settings_and_can_be_taken_back() {
-        let config = [(CALLER_ADDRESS.to_owned(), "proxy".into())].into_iter().collect();
+        let config = [CALLER_ADDRESS.entry(CallerAddress::Proxy)].into_iter().collect();
         let own = sidecar(Proxy { config, ..Proxy::default() });
         let port = |sidecar: &Service| sidecar.proxy.as_ref().unwrap().transparent_proxy.as_ref().unwrap().port();
         let (mut first, mut second) = (own.clone(), own.clone());
@@ -107,7 +106,9 @@ mod tests {
         assert!((15001..16000).contains(&port(&first)) && port(&first) != port(&second));
         let proxy = first.proxy.clone().unwrap();
         assert!(
-            proxy.is_transparent() && proxy.config[CALLER_ADDRESS] == "proxy" && proxy.config[DIRECT_CALLS] == true
+            proxy.is_transparent()
+                && proxy.config[CALLER_ADDRESS.about.key] == "proxy"
+                && proxy.config[DIRECT_CALLS.about.key] == true
         );
         remove_defaults(&mut first);
         assert_eq!(first, own);

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use serde_json::Value;
 
 use super::ServiceDefinition;
-use crate::catalog::{EXPOSES_SERVERS_META, Meta, Proxy, ServiceKind, Upstream, Weights, setting};
+use crate::catalog::{ConfigKey, EXPOSES_SERVERS_META, Meta, Proxy, ServiceKind, Upstream, Weights};
 use crate::faults::Faults;
 use crate::names::{Datacenter, ServiceName};
 
@@ -93,7 +93,7 @@ fn validate_upstream(upstream: &Upstream, proxy: &Proxy, faults: &mut Faults) {
         };
         name.strip_prefix("*.").unwrap_or(name).split('.').all(label)
     };
-    if let Some(names) = setting(&upstream.config, "server_names") {
+    if let Some(names) = ConfigKey::ServerNames.get(&upstream.config) {
         if !names.as_array().is_some_and(|names| names.iter().all(Value::is_string)) {
             faults.list_at("config.server_names", "expected a list of host names");
         }

@@ -8,7 +8,6 @@ use weft_model::ca::CaState;
 use weft_model::ca::Revocation;
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::ServiceDefaults;
-use weft_model::feature::REVOCABLE_LEAVES;
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::WILDCARD;
 use weft_model::{ApplyError, Reply, Topic};
@@ -16,6 +15,7 @@ use weft_model::{ServiceName, Timestamp};
 use weft_ordered::CollectOrdered as _;
 
 use super::Txn;
+use crate::Legacy;
 use crate::holders::{Holding, holder_text};
 use crate::{State, StateView};
 
@@ -61,7 +61,7 @@ impl Txn {
             ));
         };
         // The first leaf of a token in an upgraded cluster follows those that no record covers.
-        let is_first = self.state.holdings.is_empty() && self.state.first_level < REVOCABLE_LEAVES;
+        let is_first = self.state.holdings.is_empty() && self.state.may_have(Legacy::UnrecordedLeaves);
         if let Some(until) = until.filter(|_| is_first || !self.state.has_revocable_leaves()) {
             let unnamed = self.state.holdings.entry(Uuid::nil()).or_default();
             (unnamed.until, unnamed.root) = (unnamed.until.max(until), root);

@@ -3,7 +3,7 @@
 use weft_model::command::ApplyError;
 use weft_model::config_entry::canary::{Phase, Progress};
 use weft_model::config_entry::{Canary, ConfigEntry, Kind, ServiceRouter, ServiceSplitter};
-use weft_model::feature::DERIVED_CANARIES;
+use weft_model::settings::KEEP_PROMOTED_CANARIES;
 use weft_model::txn::{KUBERNETES_OWNER, MARK};
 
 use super::Txn;
@@ -62,7 +62,7 @@ impl Txn {
         let Some((why, splitter)) = rest.unwritten(written).zip(rest.splitter(written)).filter(|_| !is_declared) else {
             return Ok(());
         };
-        if self.state.first_level >= DERIVED_CANARIES {
+        if StateView::untracked(&self.state).resolve(&KEEP_PROMOTED_CANARIES).value {
             return Err(ApplyError::Refused(format!("{why}, and then delete the canary")));
         }
         // Scripts for earlier versions rely on the splitter that stays.

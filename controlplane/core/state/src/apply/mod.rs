@@ -30,7 +30,8 @@ mod virtual_ips;
 
 use std::collections::BTreeSet;
 
-use weft_model::feature::{LARGE_MESH_DEFAULTS, PEER_ROUTES, RECOVERY, REVISIONS, REVOCATIONS};
+use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME};
+use weft_model::feature::{PEER_ROUTES, RECOVERY, REVISIONS, REVOCATIONS, SETTINGS};
 use weft_model::names::WILDCARD;
 use weft_model::{ApplyError, Command, Envelope, Reply, Timestamp, Topic};
 
@@ -192,10 +193,18 @@ impl Txn {
                 if self.state.level < RECOVERY && *level >= RECOVERY {
                     self.state.recovery.has_older_peerings = self.state.touched_at(&Topic::Peerings) > 0;
                 }
-                if self.state.level == 0 && self.state.ca.is_none() && *level >= LARGE_MESH_DEFAULTS {
-                    self.state.first_level = *level;
-                }
+                self.state.record_creation(*level);
+
+                let had_revocable_leaves = self.state.has_revocable_leaves();
                 self.state.level = self.state.level.max(*level);
+                if *level >= SETTINGS
+                    && self.state.ca.is_some()
+                    && self.state.has_revocable_leaves() != had_revocable_leaves
+                {
+                    // A stored value has only now become valid, and the proxies need other certificates.
+                    self.touch(Topic::ConfigEntry(Kind::ProxyDefaults, PROXY_DEFAULTS_NAME.to_owned()));
+                }
+
                 self.drop_keys_set_aside();
                 Ok(Reply::Done)
             }

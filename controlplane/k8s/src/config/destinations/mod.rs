@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use weft_model::config_entry::{BACKENDS_MAX, Backend, Kind};
 use weft_model::names::namespace::DEFAULT;
+use weft_model::settings::PROTOCOLS_FROM_PORT_NAMES;
 use weft_ordered::CollectOrdered as _;
 
 use super::entries::Entries;
@@ -376,7 +377,7 @@ fn port_of(service: &Object, port: u16) -> &Value {
 pub(crate) fn app_protocol(settings: &Settings, service: &Object, port: u16) -> Option<&'static str> {
     let port = port_of(service, port);
     let prefix = text(&port["name"]).split('-').next();
-    let named = prefix.filter(|_| settings.is_on_in_latest(settings.switches.protocols_from_port_names));
+    let named = if settings.get(&PROTOCOLS_FROM_PORT_NAMES) { prefix } else { None };
     match port["appProtocol"].as_str().or(named)?.to_lowercase().as_str() {
         "http" | "kubernetes.io/ws" => Some("http"),
         "http2" | "kubernetes.io/h2c" => Some("http2"),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use weft_model::config_entry::Kind;
+use weft_model::settings::STANDARD_APP_PROTOCOL;
 use weft_ordered::CollectOrdered as _;
 
 use super::{Destinations, Member, app_protocol, local_name};
@@ -53,7 +54,7 @@ impl Destinations<'_> {
 
     /// Whether the `appProtocol` of each port counts, and brings no timeout.
     pub(super) fn has_standard_app_protocol(&self) -> bool {
-        self.settings.is_on(self.settings.switches.standard_app_protocol)
+        self.settings.get(&STANDARD_APP_PROTOCOL)
     }
 
     /// Gives the ports of pods the protocols that their Services declare, unless they have one.

@@ -24,8 +24,6 @@ use weft_names::namespace;
 
 use options::Options;
 
-pub use weft_mesh::report_interval::KEY as REPORT_INTERVAL;
-
 /// The registered proxy that Envoy runs as.
 #[derive(Clone, Debug)]
 pub struct Proxy {

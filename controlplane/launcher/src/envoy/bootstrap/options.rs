@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use serde_json::{Map, Value, json};
 use weft_client::Address;
 use weft_client::env::Env;
+use weft_model::catalog::ConfigKey;
 
 use super::endpoint;
 use super::static_listener::{ADMIN_PAGES, AdminPage, ExposedPage};
@@ -153,8 +154,7 @@ impl Keys<'_> {
         let Some(text) = self.text(key)? else { return Ok(None) };
         let text = self.expand_variables(key, &text)?;
         let bind: SocketAddr = text.parse().map_err(|_| format!("{key}: expected IP:PORT, found {text:?}"))?;
-        let is_on = |value: &Value| value == true || value == "true";
-        let takes_proxy_header = page.is_health_check() && self.config.get("proxy_protocol").is_some_and(is_on);
+        let takes_proxy_header = page.is_health_check() && ConfigKey::ProxyProtocol.is_on(self.config);
         Ok(Some(ExposedPage { page, bind, takes_proxy_header }))
     }
 

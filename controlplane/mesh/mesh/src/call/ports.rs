@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::ServiceName;
-use weft_model::catalog::{ServiceKind, setting};
+use weft_model::catalog::{ConfigKey, ServiceKind};
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::protocol;
 use weft_state::StateView;
@@ -37,7 +37,7 @@ impl Ports {
         let mut ports = Self { protocols: BTreeMap::new(), distinct: BTreeMap::new() };
         let instances = (basis == Basis::Registrations).then(|| view.mesh_registrations(service)).into_iter().flatten();
         for (_, sidecar) in instances.filter(|(_, sidecar)| sidecar.kind == ServiceKind::ConnectProxy) {
-            let with_protocol = sidecar.proxy.as_ref().filter(|proxy| setting(&proxy.config, "protocol").is_some());
+            let with_protocol = sidecar.proxy.as_ref().filter(|proxy| ConfigKey::Protocol.get(&proxy.config).is_some());
             let general = with_protocol.map_or(configured, |proxy| effective::protocol(view, proxy));
             let of_port = |name: &str| defaults.port_protocol(name).map_or(general, Protocol::parse);
             let default = sidecar.ports.iter().find(|port| port.default).map_or("", |port| &port.name);

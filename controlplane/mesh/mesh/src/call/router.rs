@@ -6,7 +6,7 @@ use std::iter::once;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use weft_model::catalog::{DestinationType, Proxy, Service, Upstream, setting};
+use weft_model::catalog::{ConfigKey, DestinationType, Proxy, Service, Upstream};
 use weft_model::config_entry::{Kind, Protocol, ServiceDefaults, ServiceResolver, VirtualPort};
 use weft_model::discovery_chain::protocol;
 use weft_model::intention::DefaultPolicy;
@@ -266,7 +266,7 @@ impl<'a> Router<'a> {
                 (DestinationType::Service, "") => (name, Lookup::Chain(upstream.datacenter.clone())),
                 (DestinationType::Service, peer) => (name, Lookup::Peer(peer.to_owned())),
             };
-            let protocol = setting(&upstream.config, "protocol").map(|_| effective::protocol_in(&upstream.config));
+            let protocol = ConfigKey::Protocol.get(&upstream.config).map(|_| effective::protocol_in(&upstream.config));
             (!to.is_wildcard()).then(|| Call {
                 from: Caller::own(&proxy.destination_service_name),
                 to,

@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 use weft_model::ServiceName;
+use weft_model::Topic;
 use weft_model::catalog::{Proxy, ProxyMode, Service, ServiceKind, Upstream, is_same_setting};
+use weft_model::config_entry::{CLUSTER_DEFAULTS_NAME, Kind};
 use weft_model::config_entry::{EnvoyExtension, PROXY_DEFAULTS_NAME, Protocol, ProxyDefaults, ServiceDefaults};
 use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
@@ -92,6 +94,8 @@ fn merged_with(view: &StateView<'_>, service: &Service, upstreams: Vec<Upstream>
     let represented = if is_sidecar { proxy.destination_service_name.as_str() } else { service.name.as_str() };
     let own = view.service_defaults(represented).unwrap_or_default();
     let proxy_defaults = view.proxy_defaults().unwrap_or_default();
+    // That entry also decides which certificate a proxy gets, so it concerns those that read none of its settings.
+    view.note(Topic::ConfigEntry(Kind::ClusterDefaults, CLUSTER_DEFAULTS_NAME.to_owned()));
     fill(&mut proxy.config, &config(&own, proxy_defaults.config.iter()));
     // The mesh gateway mode of upstreams depends on the mode in the proxy's registration, not on the effective one.
     let registered_gateway = proxy.mesh_gateway.mode.clone();

@@ -2,17 +2,18 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use weft_model::catalog::{CALLER_ADDRESS, DIRECT_CALLS, LISTEN_IPV6, Proxy, Service, setting};
+use weft_model::catalog::{ConfigKey, Proxy, Service};
 use weft_model::config_entry::Protocol;
 use weft_model::feature::ORIGINAL_ADDRESSES;
 use weft_model::registration::transparent::{self, BIND_ADDRESS};
+use weft_model::settings::{self, CALLER_ADDRESS, CallerAddress};
 use weft_state::StateView;
 
 use super::ListenerForm;
 use super::inbound::CONNECT_TIMEOUT_MS;
+use crate::Notice;
 use crate::address::Local;
 use crate::opaque::Opaque;
-use crate::{Notice, effective};
 
 /// The application behind a sidecar.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -75,12 +76,16 @@ impl LocalApp {
         (sidecar, proxy): (&Service, &Proxy),
         (form, is_listener_ours): (ListenerForm, bool),
     ) -> Self {
-        let (config, is_for_own_proxy) = (Opaque::new("", [&proxy.config]), form == ListenerForm::OwnProxy);
-        // Envoy cannot try another way if the rules are missing, or if the application listens on 127.0.0.1 only.
-        let wanted = Source::read(&config, &mut Vec::new()).unwrap_or_else(|| match Source::of_cluster(view) {
-            Source::Proxy if proxy.is_transparent() && is_for_own_proxy => Source::Caller,
-            source @ (Source::Localhost | Source::Proxy | Source::Caller) => source,
-        });
+        let config = Opaque::new("", [&proxy.config]);
+        let is_for_own_proxy = form == ListenerForm::OwnProxy;
+
+        let wanted = match view.resolve_for(&CALLER_ADDRESS, &proxy.config).value {
+            // Envoy cannot try another way if the rules are missing, or if the application listens on 127.0.0.1 only.
+            CallerAddress::Auto if proxy.is_transparent() && is_for_own_proxy => Source::Caller,
+            CallerAddress::Original => Source::Caller,
+            CallerAddress::Auto | CallerAddress::Proxy => Source::Proxy,
+            CallerAddress::Localhost => Source::Localhost,
+        };
         let host = match &self.local {
             Local::Tcp { host, .. } if host == "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
             Local::Tcp { host, .. } => host.parse::<IpAddr>().ok(),
@@ -101,7 +106,7 @@ impl LocalApp {
         };
         // A sidecar listens on its address, so that is one of its machine, unless its owner has chosen another one.
         let has_own_bind =
-            setting(&proxy.config, BIND_ADDRESS).is_some() && !transparent::has_default(sidecar, BIND_ADDRESS);
+            ConfigKey::BindAddress.get(&proxy.config).is_some() && !transparent::has_default(sidecar, BIND_ADDRESS);
         let own_address = sidecar.address.parse().ok().filter(|own: &IpAddr| {
             source == Source::Caller && !is_for_own_proxy && !own.is_loopback() && (!has_own_bind || host == Some(*own))
         });
@@ -111,23 +116,12 @@ impl LocalApp {
 }
 
 impl Source {
-    fn read(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Option<Self> {
-        config.parsed(CALLER_ADDRESS, notices, |text| match text {
-            "original" => Ok(Self::Caller),
-            "proxy" => Ok(Self::Proxy),
-            "localhost" => Ok(Self::Localhost),
-            _ => Err(format!("expected \"original\", \"proxy\" or \"localhost\", found {text:?}")),
-        })
-    }
-
-    fn of_cluster(view: &StateView<'_>) -> Self {
-        if view.state().first_level() >= ORIGINAL_ADDRESSES { Self::Proxy } else { Self::Localhost }
-    }
-
     /// The source for the exposed paths of a sidecar.
     pub(super) fn of_exposed(view: &StateView<'_>, proxy: &Proxy) -> Self {
-        let chosen = Self::read(&Opaque::new("", [&proxy.config]), &mut Vec::new());
-        chosen.unwrap_or_else(|| Self::of_cluster(view)).min(Self::Proxy)
+        match view.resolve_for(&CALLER_ADDRESS, &proxy.config).value {
+            CallerAddress::Localhost => Self::Localhost,
+            CallerAddress::Auto | CallerAddress::Original | CallerAddress::Proxy => Self::Proxy,
+        }
     }
 }
 
@@ -145,20 +139,21 @@ impl ProxyProtocol {
 
 /// Reports invalid values of the keys about addresses and protocols.
 pub(crate) fn check(config: &Opaque<'_>, notices: &mut Vec<Notice>) {
-    Source::read(config, notices);
     ProxyProtocol::read(config, notices);
-    config.flag(DIRECT_CALLS, notices);
-    config.flag(LISTEN_IPV6, notices);
-    super::detection::check(config, notices);
+    config.flag(ConfigKey::ListenIpv6.as_str(), notices);
 }
 
 /// Whether the application of a sidecar sees 127.0.0.1 for all callers only because the cluster is an upgraded one.
 #[must_use]
 pub fn hides_callers(view: &StateView<'_>, sidecar: &Service) -> bool {
-    Source::of_cluster(view) == Source::Localhost && view.state().level() >= ORIGINAL_ADDRESSES && {
-        let proxy = effective::without_upstreams(view, sidecar);
-        proxy.local_service_socket_path.is_empty()
-            && ["", "127.0.0.1", "localhost"].contains(&proxy.local_service_address.as_str())
-            && Source::read(&Opaque::new("", [&proxy.config]), &mut Vec::new()).is_none()
-    }
+    let Some(proxy) = &sidecar.proxy else {
+        return false;
+    };
+
+    let setting = view.resolve_for(&CALLER_ADDRESS, &proxy.config);
+    let has_old_default = setting.value == CallerAddress::Localhost && setting.source == settings::Source::Release;
+    let uses_loopback = proxy.local_service_socket_path.is_empty()
+        && ["", "127.0.0.1", "localhost"].contains(&proxy.local_service_address.as_str());
+
+    has_old_default && uses_loopback && view.state().level() >= ORIGINAL_ADDRESSES
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use weft_model::ServiceName;
 use weft_model::catalog::{
-    Indexed, LISTEN_IPV6, PERMISSIVE_META, Proxy, REDIRECTED_PORTS_META, STABLE_PORTS_META, Service,
+    ConfigKey, Indexed, PERMISSIVE_META, Proxy, REDIRECTED_PORTS_META, STABLE_PORTS_META, Service,
 };
 use weft_model::config_entry::Protocol;
 use weft_model::registration::transparent;
@@ -348,8 +348,10 @@ fn parts(
     };
     super::application::check(config, notices);
     let is_wildcard = matches!(inbound.bind, Bind::Tcp { ip, .. } if ip == Ipv4Addr::UNSPECIFIED);
-    let inbound =
-        Inbound { has_ipv6: config.flag(LISTEN_IPV6, &mut Vec::new()) == Some(true) && is_wildcard, ..inbound };
+    let inbound = Inbound {
+        has_ipv6: config.flag(ConfigKey::ListenIpv6.as_str(), &mut Vec::new()) == Some(true) && is_wildcard,
+        ..inbound
+    };
     (inbound, app)
 }
 

@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use weft_model::ServiceName;
-use weft_model::catalog::{DIRECT_CALLS, Proxy, REDIRECTED_PORTS_META, Service, ServiceKind, Upstream};
-use weft_model::config_entry::{PROXY_DEFAULTS_NAME, Protocol, ProxyDefaults};
+use weft_model::catalog::{Proxy, REDIRECTED_PORTS_META, Service, ServiceKind, Upstream};
+use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::{Target, protocol, set_protocol};
-use weft_model::feature::ORIGINAL_ADDRESSES;
 use weft_model::health::CheckStatus;
+use weft_model::settings::{DIRECT_CALLS, DirectCalls};
 use weft_names::outside::Called;
 use weft_state::{MeshDestination, Sidecar, StateView};
 
@@ -19,7 +19,6 @@ use super::{
     Listeners, Outbound, Part, Passthrough, Plan, TransparentChain, TransparentListener, destinations, outbound,
 };
 use crate::effective;
-use crate::opaque::Opaque;
 
 /// The HTTP requests to one port of an instance.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -52,7 +51,7 @@ pub fn is_called_by_address(view: &StateView<'_>, sidecar: &Service) -> bool {
     };
     sidecar.meta.contains_key(REDIRECTED_PORTS_META)
         || sidecar.proxy.as_deref().is_some_and(is_dialed)
-        || direct_calls(view, sidecar) == Some(true)
+        || direct_calls(view, sidecar)
 }
 
 /// Whether `direct_calls` may hold for an instance of a service, which a proxy with all destinations then has to read.
@@ -62,16 +61,21 @@ pub(super) fn may_have_direct_calls(view: &StateView<'_>, service: &MeshDestinat
         kind: ServiceKind::ConnectProxy,
         ..Service::default()
     };
-    service.may_be_direct || direct_calls(view, &central).unwrap_or(false)
+    service.may_be_direct || direct_calls(view, &central)
 }
 
-/// The setting `direct_calls` of a sidecar. `None`: it is off by default.
-fn direct_calls(view: &StateView<'_>, sidecar: &Service) -> Option<bool> {
-    let is_new = view.state().first_level() >= ORIGINAL_ADDRESSES;
-    let own = sidecar.proxy.iter().map(|proxy| &proxy.config);
-    let central = view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME).map(|all| &all.config);
-    let chosen = Opaque::new("", own.chain(central)).flag(DIRECT_CALLS, &mut Vec::new());
-    chosen.or_else(|| (is_new && effective::is_transparent(view, sidecar)).then_some(true))
+/// Whether the setting `direct_calls` is on for a sidecar.
+fn direct_calls(view: &StateView<'_>, sidecar: &Service) -> bool {
+    let setting = match &sidecar.proxy {
+        Some(proxy) => view.resolve_for(&DIRECT_CALLS, &proxy.config),
+        None => view.resolve(&DIRECT_CALLS),
+    };
+
+    match setting.value {
+        DirectCalls::On => true,
+        DirectCalls::Off => false,
+        DirectCalls::Auto => effective::is_transparent(view, sidecar),
+    }
 }
 
 /// Whether calls to the own address and ports of an instance outside a pod go to its sidecar.
@@ -84,7 +88,7 @@ fn has_direct_calls(view: &StateView<'_>, instance: &Sidecar) -> bool {
     };
     redirection.is_none()
         && !address.is_loopback()
-        && direct_calls(view, registration) == Some(true)
+        && direct_calls(view, registration)
         && registration.proxy.as_deref().is_some_and(has_port)
 }
 

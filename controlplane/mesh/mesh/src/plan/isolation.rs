@@ -6,11 +6,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use weft_model::ServiceName;
-use weft_model::catalog::{Service, ServiceKind};
+use weft_model::catalog::{Service, ServiceKind, as_flag};
 use weft_model::config_entry::Backend;
-use weft_model::config_entry::{PROXY_DEFAULTS_NAME, ProxyDefaults};
 use weft_model::discovery_chain::{Selection, Target};
-use weft_model::feature::TEAMS;
+use weft_model::settings::NAMESPACE_ISOLATION;
 use weft_names::namespace::DEFAULT;
 use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
@@ -20,25 +19,28 @@ use super::{Plan, denying_rule};
 use crate::Mesh;
 use crate::call::{Caller, Hidden};
 use crate::names::RULE_HEADER;
-use crate::opaque::Opaque;
 use crate::routing::{Action, Respond, Route, Routing};
 
 /// The key in the `Meta` of a proxy that isolates the proxy, with the value `true`.
 pub const ISOLATED: &str = "weft-isolated";
 
-/// The key in the `Config` of `proxy-defaults` that isolates all sidecars. That of a registration has no effect.
-const KEY: &str = "namespace_isolation";
-
 /// The status with which an isolated proxy refuses a request.
 pub const REFUSED: u32 = 403;
 
+/// Whether the `Meta` of a proxy isolates it; `None` if the value there is invalid.
+pub(crate) fn asks_for_isolation(proxy: &Service) -> Option<bool> {
+    match proxy.meta.get(ISOLATED).map(String::as_str) {
+        None | Some("") => Some(false),
+        Some(written) => as_flag(&written.into()),
+    }
+}
+
 fn is_isolated(proxy: &Service, view: &StateView<'_>) -> bool {
-    let of_mesh = || {
-        let all = view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME);
-        let chosen = all.and_then(|all| Opaque::new("", [&all.config]).flag(KEY, &mut Vec::new()));
-        chosen.unwrap_or_else(|| view.state().first_level() >= TEAMS)
-    };
-    proxy.meta.get(ISOLATED).is_some_and(|value| value == "true") || (!proxy.kind.is_gateway() && of_mesh())
+    // An invalid value that is already stored must not turn the isolation off.
+    if asks_for_isolation(proxy).unwrap_or(true) {
+        return true;
+    }
+    !proxy.kind.is_gateway() && view.resolve(&NAMESPACE_ISOLATION).value
 }
 
 fn is_foreign(caller: &ServiceName, to: &Target) -> bool {

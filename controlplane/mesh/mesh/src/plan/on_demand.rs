@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use weft_model::catalog::Service;
-use weft_model::catalog::setting;
-use weft_model::feature::{LARGE_MESH_DEFAULTS, ORIGINAL_ADDRESSES};
 use weft_model::replication::Origin;
+use weft_model::settings::{Destinations, Resolved, Source, TRANSPARENT_DESTINATIONS};
 use weft_model::{ServiceName, Topic, TransparentTopic};
 use weft_names::Network;
 use weft_names::on_demand::IDLE_TIMEOUT;
@@ -19,9 +18,6 @@ use super::{ListenerForm, TransparentListener};
 use crate::gateway::hosts;
 use crate::opaque::Opaque;
 use crate::{Mesh, Notice, effective};
-
-/// The value of `transparent_destinations` with which a running Envoy keeps the form of its destinations.
-const AFTER_RESTART: &str = "on_demand_after_restart";
 
 /// The addresses for which a transparent proxy has asked.
 pub type Asked = BTreeSet<IpAddr>;
@@ -44,53 +40,35 @@ pub enum Coverage {
     Address(IpAddr),
 }
 
-/// The keys of a proxy's `Config` about destinations on demand.
-pub(crate) struct OnDemandSettings {
-    is_on: Option<bool>,
-    is_narrow: Option<bool>,
-    pub(super) idle_timeout_ms: u64,
+/// The time without a connection after which the built-in proxy forgets an address.
+pub(crate) fn forget_after_ms(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> u64 {
+    config.number("transparent_forget_after_ms", notices).unwrap_or(IDLE_TIMEOUT.as_secs() * 1000)
 }
 
-impl OnDemandSettings {
-    pub(crate) fn read(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Self {
-        let is_on = config.parsed("transparent_destinations", notices, |text| match text {
-            "on_demand" | AFTER_RESTART => Ok(true),
-            "all" => Ok(false),
-            _ => Err(format!("expected \"on_demand\", {AFTER_RESTART:?} or \"all\", found {text:?}")),
-        });
-        let is_narrow = config.parsed("transparent_networks", notices, |text| match text {
-            "narrow" => Ok(true),
-            "wide" => Ok(false),
-            _ => Err(format!("expected \"narrow\" or \"wide\", found {text:?}")),
-        });
-        let idle = config.number("transparent_forget_after_ms", notices);
-        Self { is_on, is_narrow, idle_timeout_ms: idle.unwrap_or(IDLE_TIMEOUT.as_secs() * 1000) }
+/// Which destinations a sidecar gets; `None` if it is not transparent.
+#[must_use]
+pub fn destinations_of(view: &StateView<'_>, sidecar: &Service) -> Option<Resolved<Destinations>> {
+    if !effective::is_transparent(view, sidecar) {
+        return None;
     }
-
-    pub(super) fn is_narrow(&self, view: &StateView<'_>) -> bool {
-        self.is_narrow.unwrap_or(view.state().first_level() >= ORIGINAL_ADDRESSES)
-    }
-
-    pub(super) fn is_on(&self, view: &StateView<'_>) -> bool {
-        self.is_on.unwrap_or(view.state().first_level() >= LARGE_MESH_DEFAULTS)
-    }
+    Some(view.resolve_for(&TRANSPARENT_DESTINATIONS, &sidecar.proxy.as_ref()?.config))
 }
 
 /// Whether the plan of a sidecar depends on the addresses for which it has asked.
 #[must_use]
 pub fn is_on_demand(view: &StateView<'_>, sidecar: &Service) -> bool {
-    effective::is_transparent(view, sidecar) && {
-        let config = effective::without_upstreams(view, sidecar).config;
-        OnDemandSettings::read(&Opaque::new("", [&config]), &mut Vec::new()).is_on(view)
-    }
+    destinations_of(view, sidecar).is_some_and(|setting| setting.value != Destinations::All)
 }
 
 /// Whether a running Envoy with all destinations keeps them, although the sidecar [`is_on_demand`].
 #[must_use]
 pub fn is_on_demand_after_restart(view: &StateView<'_>, sidecar: &Service) -> bool {
-    effective::is_transparent(view, sidecar)
-        && setting(&effective::without_upstreams(view, sidecar).config, "transparent_destinations")
-            .is_some_and(|value| value == AFTER_RESTART)
+    destinations_of(view, sidecar).is_some_and(|setting| match setting.value {
+        Destinations::OnDemandAfterRestart => true,
+        // Adopting the default must not close the connections of every Envoy at once.
+        Destinations::OnDemand => setting.source == Source::ClusterDefaults,
+        Destinations::All => false,
+    })
 }
 
 /// The services that have each virtual IP, with their cluster unless it is this one.

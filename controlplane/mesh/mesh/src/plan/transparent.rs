@@ -9,18 +9,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
-use weft_model::catalog::{DestinationType, LISTEN_IPV6, Proxy, Service, Upstream};
+use weft_model::catalog::{ConfigKey, DestinationType, Proxy, Service, Upstream};
 use weft_model::config_entry::{Kind, ServiceResolver};
 use weft_model::discovery_chain::Target;
 use weft_model::names::WILDCARD;
 use weft_model::replication::Origin;
+use weft_model::settings::{Destinations, Networks, TRANSPARENT_DESTINATIONS, TRANSPARENT_NETWORKS};
 use weft_model::{ServiceName, Topic, TransparentTopic};
 use weft_names::on_demand::ADDRESSES_MAX;
 use weft_names::outside::Rules;
 use weft_state::{MeshDestination, Sidecar, StateView};
 
 use super::instances::{InstanceRequests, is_dialed_directly, may_have_direct_calls};
-use super::on_demand::{self, Asked, Coverage, OnDemandSettings};
+use super::on_demand::{self, Asked, Coverage};
 use super::{CalledHosts, ListenerForm, Listeners, Outbound, Part, Plan, destinations, outbound};
 use crate::address::Bind;
 use crate::call::CHAIN_KINDS;
@@ -144,7 +145,7 @@ pub(super) fn add(
     let config = Opaque::new(&about, [&proxy.config]);
     let mut listener = TransparentListener {
         bind,
-        has_ipv6: config.flag(LISTEN_IPV6, &mut Vec::new()) == Some(true) && !settings.tproxy,
+        has_ipv6: ConfigKey::ListenIpv6.is_on(&proxy.config) && !settings.tproxy,
         uses_tproxy: settings.tproxy,
         form: listeners.form,
         coverage: Coverage::All,
@@ -158,8 +159,9 @@ pub(super) fn add(
     if listener.has_ipv6 {
         listener.forward((Ipv6Addr::LOCALHOST.into(), port), "itself", Passthrough::Nowhere);
     }
-    let demand = OnDemandSettings::read(&config, &mut plan.notices);
-    let asked = asked.filter(|_| demand.is_on(view));
+    let forget_after_ms = on_demand::forget_after_ms(&config, &mut plan.notices);
+    let gets_all = view.resolve_for(&TRANSPARENT_DESTINATIONS, &proxy.config).value == Destinations::All;
+    let asked = if gets_all { None } else { asked };
     // A service of the mesh keeps its address if a `Destination` has the same one.
     let fixed = destinations::ips(mesh, view);
     let services = match asked {
@@ -184,9 +186,9 @@ pub(super) fn add(
     plan.parts.extend(others);
     let all = match asked {
         Some(asked) => {
-            let networks =
-                Some(mesh.networks(view, demand.is_narrow(view))).filter(|_| !services.are_all).unwrap_or_default();
-            listener.on_demand((asked, &fixed), networks, demand.idle_timeout_ms)
+            let is_narrow = view.resolve_for(&TRANSPARENT_NETWORKS, &proxy.config).value == Networks::Narrow;
+            let networks = if services.are_all { Default::default() } else { mesh.networks(view, is_narrow) };
+            listener.on_demand((asked, &fixed), networks, forget_after_ms)
         }
         None => vec![listener],
     };

@@ -22,6 +22,10 @@ pub(super) static TABLE: LazyLock<BTreeMap<&str, Vec<(String, &str)>>> = LazyLoc
         let paths = paths.split_whitespace().flat_map(expand);
         table.entry(section).or_default().extend(paths.map(|path| (path, treatment)));
     }
+
+    // `settings::check` says in which maps these keys have an effect.
+    let of_settings = weft_model::settings::of_cluster().map(|row| (row.about().key.to_owned(), "supported"));
+    table.entry(ALL_CONFIG).or_default().extend(of_settings);
     table
 });
 

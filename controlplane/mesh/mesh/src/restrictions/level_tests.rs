@@ -76,6 +76,9 @@ const LEVELS: &[(&str, &str, u32, &str)] = &[
     ("service-defaults", "Outside", 12, r#"{"Outside": "deny"}"#),
     ("service-defaults", "Destination.Ports", 12, r#"{"Destination": {"Ports": [1]}}"#),
     ("service-defaults", "Destination.Direct", 12, r#"{"Destination": {"Direct": true}}"#),
+    ("cluster-defaults", "Name", 13, "{}"),
+    ("cluster-defaults", "Meta", 13, "{}"),
+    ("cluster-defaults", "Settings", 13, "{}"),
     ("http-route", "a rule without matches", 11, r#"{"Rules": [{}]}"#),
 ];
 

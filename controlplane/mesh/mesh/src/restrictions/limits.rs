@@ -2,9 +2,8 @@
 //! mistyped.
 
 use serde_json::{Map, Value};
-use weft_model::catalog::{as_whole_number, is_same_setting, setting};
+use weft_model::catalog::{as_whole_number, is_same_setting, nearest_setting, setting};
 use weft_model::config_entry::Protocol;
-use weft_model::decode::spelling_hint;
 use weft_model::faults::Faults;
 
 use super::fields::{self, ALL_CONFIG, GATEWAY_CONFIG, SIDECAR_CONFIG, UPSTREAM_CONFIG};
@@ -54,9 +53,6 @@ pub(crate) const UPSTREAM: Limits = Limits {
     keys: &[("limits", Shape::Block), ("envoy_listener_json", Shape::Json), ("envoy_cluster_json", Shape::Json)],
 };
 
-/// A key that differs more in length from a known one is another setting, and no misspelling.
-const LENGTH_DIFFERENCE_MAX: usize = 3;
-
 impl Limits {
     /// Checks the limits for a listener with this protocol. The error names the first that proxies cannot enforce.
     pub(crate) fn check(&self, config: &Map<String, Value>, protocol: Protocol) -> Result<(), String> {
@@ -64,6 +60,7 @@ impl Limits {
     }
 
     /// The limits that are invalid, misspelt or in the wrong block.
+    #[expect(clippy::disallowed_methods, reason = "no limit is in the table of settings")]
     pub(super) fn faults(&self, config: &Map<String, Value>, protocol: Protocol) -> Faults {
         let mut faults = Faults::default();
         // Most maps are empty, or have only the protocol from a config entry.
@@ -72,7 +69,7 @@ impl Limits {
         }
         let known = fields::keys(self.sections, "");
         let unknown = set(config).filter(|(key, _)| !known.iter().any(|known| is_same_setting(known, key)));
-        let unknown: Vec<_> = unknown.map(|(key, _)| (key.as_str(), nearest(key, &known))).collect();
+        let unknown: Vec<_> = unknown.map(|(key, _)| (key.as_str(), nearest_setting(key, &known))).collect();
         for &(limit, shape) in self.keys.iter().filter(|(_, shape)| protocol.is_http() || *shape != Shape::HttpNumber) {
             match setting(config, limit).filter(|value| is_set(value)) {
                 Some(value) => self.check_value(limit, shape, value, &mut faults),
@@ -141,13 +138,4 @@ fn set(config: &Map<String, Value>) -> impl Iterator<Item = (&String, &Value)> {
 
 fn is_set(value: &Value) -> bool {
     !value.is_null() && value != ""
-}
-
-/// The known key that an unknown one is a misspelling of.
-fn nearest(key: &str, known: &[&'static str]) -> Option<&'static str> {
-    let letters = |text: &str| text.replace(['_', '-'], "").to_ascii_lowercase();
-    let (written, spelt): (_, Vec<_>) = (letters(key), known.iter().map(|known| letters(known)).collect());
-    let hint = spelling_hint(&written, spelt.iter().map(String::as_str))?;
-    let position = spelt.iter().position(|known| known == hint)?;
-    (hint.len().abs_diff(written.len()) <= LENGTH_DIFFERENCE_MAX).then(|| known[position])
 }

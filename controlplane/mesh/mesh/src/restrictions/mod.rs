@@ -16,7 +16,7 @@ mod sizes;
 #[cfg(test)]
 mod tests;
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 use weft_model::catalog::{Service, setting};
 use weft_model::config_entry::Destination;
 use weft_model::config_entry::{
@@ -25,9 +25,11 @@ use weft_model::config_entry::{
 };
 use weft_model::discovery_chain::protocol;
 use weft_model::faults::Faults;
+use weft_model::settings::{self, Place};
 use weft_state::StateView;
 
 use crate::Notice;
+use crate::plan::{ISOLATED, asks_for_isolation};
 use crate::routing::http_route;
 use crate::settings::TlsRules;
 pub use sizes::{check_filter_size, check_proxy_size, check_registration_size, check_size};
@@ -35,8 +37,18 @@ pub use sizes::{check_filter_size, check_proxy_size, check_registration_size, ch
 /// Checks that proxies can enforce each setting of a config entry that restricts calls.
 ///
 /// # Errors
-/// The settings that they cannot enforce. If such an entry is stored, proxies refuse the calls that these cover.
+/// The settings that they cannot enforce, and the invalid values of protections.
 pub fn check_entry(entry: &ConfigEntry) -> Result<(), Faults> {
+    let mut faults = unenforceable(entry);
+    if let Some(defaults) = entry.document::<ProxyDefaults>() {
+        faults.extend_from("Config", protections(&defaults.config, Place::ProxyDefaults));
+    }
+    faults.into_result()
+}
+
+/// The settings that proxies cannot enforce. If such an entry is stored, proxies refuse the calls that these cover.
+#[must_use]
+pub fn unenforceable(entry: &ConfigEntry) -> Faults {
     let mut faults = Faults::default();
     match entry {
         ConfigEntry::ServiceDefaults(defaults) => service_defaults(defaults, &mut faults),
@@ -78,6 +90,7 @@ pub fn check_entry(entry: &ConfigEntry) -> Result<(), Faults> {
         ConfigEntry::ServiceIntentions(_)
         | ConfigEntry::Grant(_)
         | ConfigEntry::Canary(_)
+        | ConfigEntry::ClusterDefaults(_)
         | ConfigEntry::ServiceRouter(_)
         | ConfigEntry::ServiceSplitter(_)
         | ConfigEntry::ServiceResolver(_)
@@ -88,7 +101,7 @@ pub fn check_entry(entry: &ConfigEntry) -> Result<(), Faults> {
         | ConfigEntry::ExportedServices(_)
         | ConfigEntry::Invariant(_) => {}
     }
-    faults.into_result()
+    faults
 }
 
 /// Checks that a sidecar or gateway can enforce each setting of its registration that restricts calls.
@@ -100,6 +113,16 @@ pub fn check_proxy(service: &Service) -> Result<(), Faults> {
     if let Some(proxy) = service.proxy.as_deref().filter(|_| service.proxy_identity().is_some()) {
         let known = if service.kind.is_gateway() { &limits::GATEWAY } else { &limits::SIDECAR };
         faults.extend_from("Proxy.Config", known.faults(&proxy.config, Protocol::Http));
+
+        let place = if service.kind.is_gateway() { Place::Gateway } else { Place::Sidecar };
+        faults.extend_from("Proxy.Config", protections(&proxy.config, place));
+        if asks_for_isolation(service).is_none() {
+            faults.add(
+                format!("Meta.{ISOLATED}"),
+                format!("is invalid: expected true or false, found {:?}", service.meta[ISOLATED]),
+            );
+        }
+
         for (position, upstream) in proxy.upstreams.iter().enumerate() {
             let found = limits::UPSTREAM.faults(&upstream.config, Protocol::Http);
             faults.extend_from(&format!("Proxy.Upstreams[{position}].Config"), found);
@@ -109,6 +132,17 @@ pub fn check_proxy(service: &Service) -> Result<(), Faults> {
         faults.extend_from("Proxy", found);
     }
     faults.into_result()
+}
+
+/// The invalid values of the restricting rows of the table of settings.
+fn protections(config: &Map<String, Value>, place: Place) -> Faults {
+    let mut faults = Faults::default();
+    for problem in settings::check(config, place) {
+        if problem.replacement.is_some() {
+            faults.add(problem.key, format!("is invalid: {}", problem.reason));
+        }
+    }
+    faults
 }
 
 fn service_defaults(defaults: &ServiceDefaults, faults: &mut Faults) {
@@ -227,6 +261,7 @@ pub(crate) fn connection_rate(limits: &RateLimits) -> Result<Option<(u32, u32)>,
 }
 
 /// Whether an item of `EnvoyExtensions`, which may be invalid, is for API gateways.
+#[expect(clippy::disallowed_methods, reason = "reads the fields of an extension")]
 pub(crate) fn names_api_gateways(item: &Value) -> bool {
     let proxy_type = || setting(setting(item.as_object()?, "Arguments")?.as_object()?, "ProxyType");
     proxy_type().is_some_and(|kind| kind == "api-gateway")

@@ -1,7 +1,7 @@
 //! The time limit of the routes that set none.
 
 use weft_model::config_entry::Protocol;
-use weft_model::feature::LONG_RESPONSES;
+use weft_model::settings::ALLOW_LONG_RESPONSES;
 use weft_state::StateView;
 
 use super::{Forward, Timeouts};
@@ -22,9 +22,7 @@ impl DefaultTimeout {
     /// The default that the `mesh` entry chooses, or else that of the installation.
     #[must_use]
     pub fn of(view: &StateView<'_>) -> Self {
-        let mesh = view.mesh().unwrap_or_default();
-        let is_new = view.state().first_level() >= LONG_RESPONSES && !mesh.consul_defaults;
-        if mesh.allows_long_responses().unwrap_or(is_new) { Self::Headers } else { Self::Response }
+        if view.resolve(&ALLOW_LONG_RESPONSES).value { Self::Headers } else { Self::Response }
     }
 
     /// The timeouts of a route, with the default wherever that differs from the one of proxies.

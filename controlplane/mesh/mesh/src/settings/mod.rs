@@ -5,6 +5,7 @@ mod http;
 mod tls;
 
 use weft_model::config_entry::{Kind, MESH_NAME, TlsDirection};
+use weft_model::settings::CONNECT_RETRIES;
 use weft_state::StateView;
 
 use crate::plan::ListenerForm;
@@ -48,8 +49,7 @@ impl Settings {
 /// Whether Envoy tries other instances if it cannot connect, as the built-in proxy always does.
 #[must_use]
 pub fn retries_connects(view: &StateView<'_>) -> bool {
-    view.state().first_level() >= weft_model::feature::CONNECT_RETRIES
-        && !view.mesh().is_some_and(|it| it.consul_defaults)
+    view.resolve(&CONNECT_RETRIES).value
 }
 
 /// Reads the settings that all proxies share: those of the `mesh` entry, and the access logs of `proxy-defaults`.

@@ -182,7 +182,7 @@ impl<'a> Case<'a> {
     /// The index of the last change of the settings of some proxies of a service.
     pub(super) fn settings_changed(&self, service: &ServiceName, proxies: &[Instance]) -> u64 {
         let modified = proxies.iter().map(|one| &one.service).filter(|own| own.modify_index > own.create_index);
-        let general = self.entries_changed(&PROXY_DEFAULTS_NAME.into(), &[Kind::ProxyDefaults]);
+        let general = self.entries_changed(&PROXY_DEFAULTS_NAME.into(), &[Kind::ProxyDefaults, Kind::ClusterDefaults]);
         modified
             .map(|own| own.modify_index)
             .fold(general.max(self.entries_changed(service, &[Kind::ServiceDefaults])), u64::max)

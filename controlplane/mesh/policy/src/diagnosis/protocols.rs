@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 use weft_mesh::effective;
-use weft_model::catalog::setting;
+use weft_model::catalog::ConfigKey;
 use weft_model::config_entry::{Kind, Protocol};
 use weft_model::discovery_chain::{Target, protocol};
 use weft_model::intention::Rule;
@@ -18,7 +18,7 @@ use crate::observed::Sample;
 use crate::patch::Patch;
 
 fn in_config(config: &Map<String, Value>) -> Protocol {
-    setting(config, "protocol").map_or(Protocol::Tcp, parse)
+    ConfigKey::Protocol.get(config).map_or(Protocol::Tcp, parse)
 }
 
 fn parse(value: &Value) -> Protocol {

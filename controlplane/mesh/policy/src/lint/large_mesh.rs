@@ -1,11 +1,12 @@
 //! The defaults of upgraded clusters that cost much in a large mesh.
 
-use weft_mesh::plan::is_on_demand;
+use weft_mesh::plan::destinations_of;
 use weft_mesh::replicas::Replica;
-use weft_mesh::{effective, report_interval};
-use weft_model::catalog::{Service, setting};
+use weft_mesh::report_interval;
+use weft_model::catalog::Service;
 use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME};
 use weft_model::feature::CHOSEN_REPORT_INTERVAL;
+use weft_model::settings::{Destinations, Resolved, Source};
 
 use super::{Code, Context, Finding};
 
@@ -19,9 +20,7 @@ pub(super) fn findings(context: &Context<'_>, groups: &[Vec<Replica<'_>>]) -> Ve
         return Vec::new();
     }
     let has_default = |sidecar: &Service| {
-        effective::is_transparent(view, sidecar)
-            && !is_on_demand(view, sidecar)
-            && setting(&effective::proxy(view, sidecar).config, "transparent_destinations").is_none()
+        destinations_of(view, sidecar) == Some(Resolved { value: Destinations::All, source: Source::Release })
     };
     if view.mesh_destinations().len() >= SERVICES_MIN && groups.iter().any(|group| has_default(group[0].registration)) {
         found.push((

@@ -1,7 +1,7 @@
 //! The restrictions in stored config entries that version 0.1.0 skipped, and that proxies now enforce.
 
 use weft_mesh::restrictions;
-use weft_model::catalog::{ServiceKind, setting};
+use weft_model::catalog::{ConfigKey, ServiceKind};
 use weft_model::config_entry::{
     ConfigEntry, EnvoyExtension, HttpRoute, IngressGateway, Kind, ProxyDefaults, ServiceDefaults, ServiceRouter,
     TerminatingGateway,
@@ -12,7 +12,7 @@ use super::Context;
 
 /// The sentences about what has changed for a config entry.
 pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
-    let faults = restrictions::check_entry(entry).err().unwrap_or_default().0;
+    let faults = restrictions::unenforceable(entry).0;
     let mut found: Vec<_> =
         faults.iter().map(|fault| format!("proxies refuse the calls that this covers: {fault}")).collect();
     let mut add = |is_concerned: bool, sentence: &str| found.extend(is_concerned.then(|| sentence.to_owned()));
@@ -38,7 +38,7 @@ pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String
         "listeners that cannot run a Required extension are closed, also TCP ports and those of the built-in proxy",
     );
     add(
-        entry.document::<ProxyDefaults>().is_some_and(|all| setting(&all.config, "max_request_headers_kb").is_some()),
+        entry.document::<ProxyDefaults>().is_some_and(|all| ConfigKey::MaxRequestHeadersKb.get(&all.config).is_some()),
         "max_request_headers_kb also applies to gateways, whose HTTP listeners are replaced once",
     );
     let routes = entry.document::<ServiceRouter>().into_iter().flat_map(|router| &router.routes);

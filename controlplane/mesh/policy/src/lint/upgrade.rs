@@ -1,4 +1,4 @@
-//! The stored objects whose effect the security fixes of versions 0.2.0 and 0.3.0 change. Each check has a row on the
+//! The stored objects whose effect the security fixes of versions 0.2.0 to 0.4.0 change. Each check has a row on the
 //! manual's page "Upgrade notes".
 
 use std::collections::BTreeSet;
@@ -16,10 +16,11 @@ use weft_model::config_entry::{
     ServiceIntentions, ServiceResolver, ServiceRouter,
 };
 use weft_model::discovery_chain::{is_ambiguous, protocol};
-use weft_model::feature::FULL_NAME_RULES;
 use weft_model::filter::{CLAIMS, Filter, SERVICE_ACCOUNT};
 use weft_model::replication::Origin;
+use weft_model::settings::{self, Place, REVOCABLE_LEAVES};
 use weft_ordered::{CollectOrdered as _, IndirectSort as _};
+use weft_state::Legacy;
 
 use super::{Code, Context, Finding};
 use crate::prove::{Proof, prove_with_sidecars};
@@ -38,6 +39,7 @@ const CHECKS: &[Check] = &[
     assertions,
     new_listeners,
     full_names,
+    spellings,
     super::restrictions::of_entry,
 ];
 
@@ -299,13 +301,40 @@ fn gateway_tokens(context: &Context<'_>) -> Vec<Found> {
     found.collect()
 }
 
+/// The settings in `proxy-defaults` that earlier versions may have ignored for their spelling.
+fn spellings(_: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
+    let Some(defaults) = entry.document::<ProxyDefaults>() else {
+        return Vec::new();
+    };
+
+    let mut found = Vec::new();
+    for (key, written) in &defaults.config {
+        let Some(row) = settings::find(key).filter(|row| Place::ProxyDefaults.takes(row.about().scope)) else {
+            continue;
+        };
+        let Some(value) = row.normalize(written) else {
+            continue;
+        };
+
+        let usual_key = row.about().key;
+        let was_read = *written == value || written.as_str() == Some(&value.to_string());
+        let was_found = key == usual_key || usual_key != REVOCABLE_LEAVES.about.key;
+        if !was_read || !was_found {
+            found.push(format!("{key} = {written} means {usual_key} = {value}, but did not before version 0.4.0"));
+        }
+    }
+    found
+}
+
 /// The rules that version 0.2.0 has applied only to services of `default`.
 fn policies(context: &Context<'_>) -> Vec<Found> {
     let state = context.view.state();
+    if !state.may_have(Legacy::InertFullNameRules) {
+        return Vec::new();
+    }
+
     let mut found = Vec::new();
-    for policy in
-        context.view.policies().into_iter().map(|policy| policy.value).filter(|_| state.first_level() < FULL_NAME_RULES)
-    {
+    for policy in context.view.policies().into_iter().map(|policy| policy.value) {
         let Ok(rules) = Rules::parse(&policy.rules) else { continue };
         let placed = Vec::from_iter(rules.of_full_names().to_string().split_whitespace().map(str::to_owned)).join(" ");
         let of_names = (!placed.is_empty()).then(|| format!("its rules with full names also mean: {placed}"));

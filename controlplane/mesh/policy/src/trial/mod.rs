@@ -281,7 +281,12 @@ pub fn is_outdated(state: &State, trial: &Trial) -> bool {
     let of_service = |name: &ServiceName| {
         [Topic::Intentions(name.clone()), Topic::ConfigEntry(Kind::ServiceDefaults, name.to_string())]
     };
-    let general = [Topic::Intentions(WILDCARD.into()), Topic::DefaultPolicy, Topic::ConfigKind(Kind::ProxyDefaults)];
+    let general = [
+        Topic::Intentions(WILDCARD.into()),
+        Topic::DefaultPolicy,
+        Topic::ConfigKind(Kind::ProxyDefaults),
+        Topic::ConfigKind(Kind::ClusterDefaults),
+    ];
     let topics = trial.services.keys().flat_map(of_service).chain(general);
     let of_outside = [Kind::Mesh, Kind::ServiceDefaults, Kind::ServiceIntentions].map(Topic::ConfigKind);
     topics

@@ -157,11 +157,11 @@ fn a_registration_hears_of_a_clash_behind_any_number_of_other_users_of_the_port(
 #[test]
 fn a_proxy_with_the_interval_auto_of_its_own_gets_a_notice() {
     let own =
-        sidecar("own", |it| drop(it.proxy.as_mut().unwrap().config.insert(report_interval::KEY.into(), "auto".into())));
+        sidecar("own", |it| drop(it.proxy.as_mut().unwrap().config.insert("report_interval_ms".into(), "auto".into())));
     let state = after(&State::default(), [defaults(&json!({"report_interval_ms": "auto"})), sidecar("plain", |_| {})]);
     assert_eq!(notices(&state, "plain"), [""; 0]);
     let found = notices(&after(&State::default(), [own]), "own");
-    assert!(found[0].ends_with(r#"to 60000, or "auto" in proxy-defaults, found "auto""#), "{found:?}");
+    assert!(found[0].ends_with(r#"has no effect: "auto" belongs in proxy-defaults"#), "{found:?}");
 }
 
 #[test]

@@ -12,7 +12,7 @@ use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::{Client, HttpFlags, encode_segment};
 use weft_launcher::nftables::{self, MARK, ROUTES, Rules, TABLE, is_network, removal};
-use weft_model::catalog::{LISTEN_IPV6, ProxyMode, ServiceKind, TransparentProxy};
+use weft_model::catalog::{ConfigKey, ProxyMode, ServiceKind, TransparentProxy};
 use weft_ordered::CollectOrdered as _;
 use weft_state::wire::service::AgentService;
 
@@ -201,14 +201,14 @@ async fn registered(client: &Client, id: &str) -> Result<Rules, Failure> {
     let exposed = own.expose.paths.iter().map(|path| path.listener_port).filter(|port| *port != 0);
     let of_admin = ["envoy_prometheus_bind_addr", "envoy_stats_bind_addr", "envoy_ready_bind_addr"];
     let of_admin = of_admin.iter().filter_map(|key| config.get(*key)?.as_str()?.rsplit(':').next()?.parse().ok());
-    let bind_port = config.get("bind_port").and_then(|port| u16::try_from(port.as_u64()?).ok());
+    let bind_port = ConfigKey::BindPort.port(&config);
     Ok(Rules {
         outbound_port: settings.port(),
         inbound_port: bind_port.into_iter().chain([sidecar.port]).find(|port| *port != 0),
         inbound_ports: inbound_ports.collect_ordered(),
         excluded_inbound_ports: exposed.chain(of_admin).collect(),
         uses_tproxy: settings.tproxy,
-        has_ipv6: config.get(LISTEN_IPV6).is_some_and(|set| set == true || set == "true") && !settings.tproxy,
+        has_ipv6: ConfigKey::ListenIpv6.is_on(&config) && !settings.tproxy,
         ..Rules::default()
     })
 }

@@ -102,6 +102,7 @@ fn flag(config: &Opaque<'_>, name: &str, notices: &mut Vec<Notice>) -> bool {
     config.flag(&key(config, name), notices).unwrap_or_default()
 }
 
+#[expect(clippy::disallowed_methods, reason = "reads the fields of an address")]
 fn listed_address(name: &str, value: &Value) -> Result<GatewayAddress, String> {
     let fields = value.as_object().ok_or_else(|| format!("expected a block with Address and Port, found {value}"))?;
     let port = setting(fields, "port").map_or(Some(0), |port| u16::try_from(as_whole_number(port)?).ok());

@@ -55,7 +55,7 @@ impl Ring {
     fn new(services: usize, is_transparent: bool) -> Self {
         let cache = shared(DefaultPolicy::Deny);
         let mut ring = Self { services, is_transparent, state: State::default(), cache, streams: Vec::new() };
-        ring.cost(Command::Level(weft_model::feature::LARGE_MESH_DEFAULTS));
+        ring.cost(Command::Level(weft_model::settings::Release::V0_2.level()));
         ring.cost(Command::CaUpdate { expected_modify_index: 0, ca: Box::new(authority::fixed()) });
         ring.cost(defaults(1000));
         let all = || (0..services).flat_map(|service| (0..INSTANCES).map(move |instance| (service, instance)));

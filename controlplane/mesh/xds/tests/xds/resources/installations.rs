@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use weft_model::Command;
 use weft_model::catalog::PERMISSIVE_META;
 use weft_model::config_entry::ConfigEntry;
-use weft_model::feature::CONNECT_RETRIES;
+use weft_model::settings::Release;
 use weft_state::StateView;
 
 use super::authority;
@@ -34,12 +34,14 @@ fn a_sidecar_accepts_plain_text_if_its_registration_says_true_and_no_entry_says_
 
 #[test]
 fn envoy_tries_other_instances_in_new_installations_without_the_defaults_of_consul() {
-    for (first_level, consul_defaults, expected) in
-        [(CONNECT_RETRIES, false, true), (CONNECT_RETRIES, true, false), (CONNECT_RETRIES - 1, false, false)]
-    {
+    for (first_level, consul_defaults, expected) in [
+        (Release::V0_3.level(), false, true),
+        (Release::V0_3.level(), true, false),
+        (Release::V0_2.level(), false, false),
+    ] {
         let mesh: Value = json!({"Kind": "mesh", "ConsulDefaults": consul_defaults});
         let write = Command::ConfigUpsert { entry: Box::new(ConfigEntry::decode(mesh).unwrap()), cas: None };
-        let state = replay(&[Command::Level(first_level), Command::Level(CONNECT_RETRIES), write]);
+        let state = replay(&[Command::Level(first_level), Command::Level(Release::V0_3.level()), write]);
         assert_eq!(weft_mesh::settings::retries_connects(&StateView::new(&state)), expected);
     }
 }

@@ -11,9 +11,9 @@ use weft_mesh::{Part, ProxyId};
 use weft_model::Command;
 use weft_model::catalog::Node;
 use weft_model::config_entry::ConfigEntry;
-use weft_model::feature::LARGE_MESH_DEFAULTS;
 use weft_model::intention::DefaultPolicy::Allow;
 use weft_model::registration::ServiceDefinition;
+use weft_model::settings::Release;
 use weft_state::{State, StateView};
 use weft_xds::resources::{ProxyCompiler, SharedResources};
 use weft_xds::set::ResourceType;
@@ -138,7 +138,7 @@ fn a_registration_neither_opens_nor_closes_the_address_of_another_service() {
 
 fn mesh(services: usize, is_new: bool) -> State {
     let ca = Command::CaUpdate { expected_modify_index: 0, ca: Box::new(authority::fixed()) };
-    let level = Command::Level(LARGE_MESH_DEFAULTS);
+    let level = Command::Level(Release::V0_2.level());
     let mut all = if is_new { vec![level, ca] } else { vec![ca, level] };
     all.push(entry("proxy-defaults", "global", json!({ "Mode": "transparent", "Config": { "protocol": "http" } })));
     all.extend((0..services).map(|number| register(&format!("s{number}"), "10.0.0.1", &json!({}))));

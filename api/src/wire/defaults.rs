@@ -1,0 +1,72 @@
+//! The JSON of `/v1/weft/operator/defaults`.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use weft_model::Datacenter;
+use weft_model::settings::{Adoption, Source};
+use weft_policy::defaults::InForce;
+
+use super::OpenEnum;
+
+/// The settings of one datacenter.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Defaults {
+    pub datacenter: Datacenter,
+    /// The release that created the cluster, such as `0.2`.
+    pub created_with: String,
+    /// Whether all servers can store the `cluster-defaults` entry.
+    pub can_adopt: bool,
+    pub settings: Vec<SettingRow>,
+    /// The Kubernetes clusters whose controllers have not published their chart values.
+    pub unreported_clusters: Vec<String>,
+    /// The other datacenters of the federation, which other releases may have created.
+    pub other_datacenters: Vec<Datacenter>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SettingRow {
+    pub key: String,
+    /// For a value of the Helm chart: the cluster that has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kubernetes_cluster: Option<String>,
+    pub value: Value,
+    pub source: OpenEnum<Source>,
+    /// The source in words.
+    pub reason: String,
+    /// The value in a new installation.
+    pub default: Value,
+    pub summary: String,
+    /// If the value turns a protection off: what can happen.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub risk: Option<String>,
+    /// Whether adopting replaces the cluster's default of this setting.
+    pub adoptable: bool,
+    /// What to prepare before adopting the default, or why it is never adopted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub caution: Option<String>,
+}
+
+impl From<InForce> for SettingRow {
+    fn from(setting: InForce) -> Self {
+        let about = setting.row.about();
+        let caution = match about.adoption {
+            Adoption::Safe => None,
+            Adoption::Caution(text) | Adoption::Never(text) => Some(text.to_owned()),
+        };
+
+        Self {
+            key: about.key.to_owned(),
+            source: setting.source.into(),
+            reason: setting.reason(),
+            default: setting.current_default(),
+            summary: about.summary.to_owned(),
+            risk: setting.risk().map(str::to_owned),
+            adoptable: setting.is_adoptable(),
+            caution,
+            value: setting.value,
+            kubernetes_cluster: setting.cluster,
+        }
+    }
+}
