@@ -86,7 +86,12 @@ async fn read(connection: &Connection) -> Result<Parts, Failure> {
     });
     all.add("Proxies", proxies, parts::proxies);
     all.add("Refused", refusals, parts::refusals);
-    all.read("Config", client.get("/v1/weft/lint"), |findings: &Vec<_>| Some(parts::lint(findings))).await;
+
+    let findings = client.get("/v1/weft/lint").read::<Vec<_>>().await;
+    let protections = findings.as_deref().ok().and_then(parts::protections);
+    all.add("Config", findings, |findings| Some(parts::lint(findings)));
+    all.found.extend(protections);
+
     all.read("Invariants", client.get("/v1/weft/prove"), parts::invariants).await;
     all.read("Canaries", client.get("/v1/weft/canaries"), |rows: &Vec<_>| parts::canaries(rows)).await;
     all.read("Datacenter", client.get("/v1/weft/datacenters"), parts::datacenters).await;

@@ -13,7 +13,7 @@ use weft_api::wire::peering::PeeringRow;
 use weft_api::wire::prove::{ProofResult, ProofsRow};
 use weft_api::wire::topology::Topology;
 use weft_policy::diagnosis::quoted;
-use weft_policy::lint::Severity;
+use weft_policy::lint::{Code, Severity};
 use weft_policy::observed::Figures;
 use weft_policy::observed::proxies::{AllProxies, ProxyRow, SyncState};
 use weft_policy::verdicts::Health;
@@ -229,6 +229,41 @@ pub(super) fn lint(findings: &[Finding]) -> Part {
         0 => Part::new(State::Well, "no errors, no warnings".to_owned()),
         _ => Part::new(state, format!("errors: {errors}, warnings: {warnings}")).then("weft lint"),
     }
+}
+
+/// A line if lint has found protections that are off.
+pub(super) fn protections(findings: &[Finding]) -> Option<Part> {
+    let names = |code: Code, kind: &str| -> Vec<String> {
+        let found = findings.iter().filter(|finding| finding.code == code.name() && finding.kind == kind);
+        let mut names: Vec<String> = found.map(|finding| finding.name.clone()).collect();
+        names.dedup();
+        names
+    };
+    let settings = names(Code::ProtectionOff, "setting");
+    let sidecars = names(Code::ProtectionOff, "service");
+    let allowing = names(Code::AllowsByDefault, "service-intentions");
+    let plain_text = names(Code::AcceptsPlainText, "namespace");
+
+    let mut clauses = Vec::new();
+    if !settings.is_empty() {
+        clauses.push(format!("turned off by {}", settings.join(", ")));
+    }
+    if !sidecars.is_empty() {
+        clauses.push(format!("turned off in the registration of {}", some(&sidecars)));
+    }
+    if !allowing.is_empty() {
+        clauses.push(format!("no default deny for {}", some(&allowing)));
+    }
+    if !plain_text.is_empty() {
+        clauses.push(format!("plain text accepted in {}", some(&plain_text)));
+    }
+    if clauses.is_empty() {
+        return None;
+    }
+
+    let has_only_settings = clauses.len() == 1 && !settings.is_empty();
+    let next = if has_only_settings { "weft operator defaults" } else { "weft lint" };
+    Some(Part { name: "Protection", ..Part::new(State::Note, clauses.join("; ")).then(next) })
 }
 
 pub(super) fn invariants(answer: &ProofsRow) -> Option<Part> {

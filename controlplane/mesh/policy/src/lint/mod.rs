@@ -9,6 +9,7 @@
 mod access;
 mod instances;
 mod large_mesh;
+mod protections;
 mod protocols;
 mod remote;
 mod restrictions;
@@ -80,6 +81,12 @@ pub enum Code {
     AllDestinations,
     /// A large mesh has the interval of reports of a small one.
     FrequentReports,
+    /// A restricting row of the table of settings is off.
+    ProtectionOff,
+    /// An intention allows every caller although the default policy is deny.
+    AllowsByDefault,
+    /// The registrations of sidecars admit callers without TLS.
+    AcceptsPlainText,
 }
 
 /// How sure it is that a finding needs a change.
@@ -97,7 +104,7 @@ pub enum Severity {
 #[serde(rename_all = "PascalCase", default)]
 pub struct Finding<Text = &'static str, Level = Severity> {
     pub severity: Level,
-    /// The kind of the config entry, `service` for a registration, or `datacenter`.
+    /// The kind of the config entry, `service` for a registration, `datacenter`, `namespace` or `setting`.
     pub kind: Text,
     pub name: String,
     pub code: Text,
@@ -175,12 +182,31 @@ impl Code {
             Self::FrequentReports => {
                 ("frequent-reports", Info, "Set report_interval_ms to auto in the Config of proxy-defaults")
             }
+            Self::ProtectionOff => (
+                "protection-off",
+                Info,
+                "Change the setting; \"weft operator defaults adopt\" replaces the defaults of an earlier release",
+            ),
+            Self::AllowsByDefault => (
+                "allows-by-default",
+                Info,
+                "Allow single callers and delete this intention; in Kubernetes, run \"weft k8s default-deny\"",
+            ),
+            Self::AcceptsPlainText => {
+                ("accepts-plain-text", Info, "Run \"weft k8s require-mtls\" once all callers have a proxy")
+            }
             Self::ChangedByUpgrade => (
                 "changed-by-upgrade",
                 Info,
                 "If an earlier version has used this, read the security fixes on the page Upgrade notes",
             ),
         }
+    }
+
+    /// The code as findings have it.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        self.row().0
     }
 
     /// A finding about a config entry; `None` if the entry's `Meta` omits this code.
@@ -316,6 +342,7 @@ pub fn lint(
         }
     }
     findings.extend(groups.iter().flat_map(|group| instances::of_replicas(&context, group)));
+    findings.extend(protections::findings(&context));
     findings.extend(upgrade::of_cluster(&context));
     findings.extend(large_mesh::findings(&context, &groups));
     findings

@@ -9,4 +9,5 @@ mod namespaces;
 mod prove;
 mod routes;
 mod side_effects;
+mod settings;
 mod topology;

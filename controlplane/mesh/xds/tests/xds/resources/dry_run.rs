@@ -161,7 +161,8 @@ fn lint_grows_with_the_services_and_plans_no_replica() {
             let (state, shared) = (ring(services, replicas, mode), shared(Allow));
             let (view, others) = (StateView::new(&state), lint::OtherCatalogs::new());
             let (findings, of_lint) = count_queries(|| lint::lint(shared.mesh(), &view, &others, &|_| true));
-            assert_eq!(findings, BTreeSet::new());
+            // The ring has the defaults of the first release.
+            assert_eq!(Vec::from_iter(findings.iter().map(|finding| finding.code)), ["protection-off"; 4]);
             of_lint + count_queries(|| topology::pairs(shared.mesh(), &CallView::of(shared.mesh(), &view, None))).1
         });
         // Each replica has a node, which is read twice.
