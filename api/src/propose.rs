@@ -3,8 +3,10 @@
 use std::time::Instant;
 
 use weft_host::{metrics, pool, sealing};
+use weft_model::config_entry::Kind;
 use weft_model::mutant::{self, Mutant};
-use weft_model::{Command, Reply, TxnError};
+use weft_model::{Command, Reply, Topic, TxnError};
+use weft_policy::defaults::lost_protections;
 use weft_state::ProposeError;
 
 use crate::call::Call;
@@ -76,6 +78,12 @@ impl Call {
         }
         if let Some(before) = before.filter(|_| write_notices::took_effect(&reply)) {
             Box::pin(side_effects::note_of_entries(self, &before, index)).await;
+            if topics
+                .iter()
+                .any(|topic| matches!(topic, Topic::ConfigEntry(Kind::ProxyDefaults | Kind::ClusterDefaults, _)))
+            {
+                self.notices.extend(lost_protections(&before, &self.host.store.current()));
+            }
             Box::pin(crate::grants::review(self, &before, &topics)).await;
             write_notices::add_closed_connections(self, before).await;
         }

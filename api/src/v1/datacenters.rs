@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use weft_host::ClusterError;
+use weft_mesh::Notice;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::datacenter::FederationOp;
 use weft_model::{Datacenter, GoDuration};
@@ -57,7 +58,14 @@ pub(crate) async fn token(call: Call) -> Outcome {
 /// Makes this datacenter a secondary. The primary's ACLs replace its own, so this needs `acl:write` too.
 pub(crate) async fn join(call: Call) -> Outcome {
     require_acl_write(&call)?;
+    let before = call.host.store.current();
     call.host.server()?.datacenters.become_secondary().await.map_err(refused)?;
+
+    if !before.is_secondary()
+        && let Some(warning) = weft_policy::defaults::without_entries(&StateView::new(&before))
+    {
+        call.notices.note(Notice::new("the join", warning));
+    }
     Ok(Answer::json(true))
 }
 

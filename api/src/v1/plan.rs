@@ -9,6 +9,7 @@ use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::{Calls, Invariant};
 use weft_ordered::CollectOrdered as _;
+use weft_policy::defaults::lost_protections;
 use weft_policy::lint::side_effects;
 use weft_policy::prove::{access_changes, unknown_names};
 use weft_state::history::{Difference, Setting, Subject};
@@ -37,6 +38,7 @@ pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Out
         Some(Setting::DefaultPolicy(_) | Setting::CaConfig(_) | Setting::CaRoot { .. }) | None => None,
     });
     note_unknown_names(call, &after, written.flat_map(Invariant::assertions).map(|one| one.calls))?;
+    call.notices.extend(lost_protections(&before, &after));
     let plan = prove_for_read(|| {
         let acl_filter = call.acl_filter(&before)?;
         let (allows, shows) = (|need: &Permission| acl_filter.allows(need), |need: &Permission| acl_filter.shows(need));

@@ -96,7 +96,9 @@ pub(crate) async fn join(call: Call) -> Outcome {
         *is_allowed = asked.map_err(|why| failure = Some(why)).unwrap_or(true);
     }
     known.not_known.extend(failure.map(|why| format!("{primary} has not told which calls its intentions deny: {why}")));
-    Ok(Answer::json(known.judge(Vec::new(), |one| match is_allowed.get(&pair(one)).filter(|_| !one.has_peer()) {
+
+    let notes = Vec::from_iter(weft_policy::defaults::without_entries(&StateView::new(&state)));
+    Ok(Answer::json(known.judge(notes, |one| match is_allowed.get(&pair(one)).filter(|_| !one.has_peer()) {
         Some(false) => Some(format!("the intentions of {primary} deny the call, or some of its requests")),
         Some(true) | None => Some(other_trust_domain(one).to_owned()),
     })))

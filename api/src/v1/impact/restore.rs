@@ -11,7 +11,7 @@ use weft_model::config_entry::canary::Phase;
 use weft_model::intention::Action;
 use weft_model::names::WILDCARD;
 use weft_ordered::CollectOrdered as _;
-use weft_policy::topology;
+use weft_policy::{defaults, topology};
 use weft_state::{State, StateView};
 
 use super::known::Declared;
@@ -79,7 +79,7 @@ fn addresses(view: &StateView<'_>, of: &CallEnd) -> BTreeSet<(String, String, u1
 
 /// The effects of a restore that an operator has to know.
 pub(crate) fn notes(before: &State, after: &State) -> Vec<String> {
-    let mut notes = Vec::new();
+    let mut notes = defaults::after_restore(before, after);
     if after.rebuilt_at() != before.rebuilt_at() {
         let view = StateView::new(after);
         let mut others: Vec<_> = view.datacenters().keys().map(|name| format!("the datacenter {name}")).collect();
