@@ -147,6 +147,8 @@ impl ProxyStream {
         if state.has_revocable_leaves() && !self.has_revocable_leaves {
             return Err(StreamRefused::Unavailable("the proxy needs a certificate that names its holder".to_owned()));
         }
+        // While the setting is off, the proxy may renew its certificate without a holder.
+        self.has_revocable_leaves = state.has_revocable_leaves();
         let has_new_leaf = self.update_leaf()?;
         let of_gateway = self.gateway_leaves.update(&self.shared, &state, &self.token, &mut self.compiler);
         let has_new_tap = self.tap.update(&self.current_leaf.0, self.compiler.compiled());
