@@ -4,8 +4,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use serde_json::json;
-use weft_testkit::{Backend, BackgroundCalls, Cluster, Server, Setup, Sidecar, first_call, free_port, pair, until_ok};
+use serde_json::{Value, json};
+use weft_testkit::{
+    Backend, BackgroundCalls, Cluster, Server, Setup, Sidecar, first_call, free_port, pair, run, until_ok,
+};
 
 use super::upgrading::{old, released, replace, wait_level};
 
@@ -18,10 +20,39 @@ struct Mesh {
     /// The client agents of the called service and of its caller.
     agents: [Server; 2],
     sidecars: [Sidecar; 2],
+    _backend: Backend,
+    /// The port at which the caller reaches the called service.
+    upstream: u16,
     changes: usize,
 }
 
 impl Mesh {
+    /// Starts everything with the released binary.
+    async fn of_release() -> Self {
+        // Without this setting, client agents of version 0.1.0 leave the cluster on SIGTERM.
+        let mut cluster = Cluster::configured(0, "leave_on_terminate = false");
+        for number in 1..=3 {
+            let setup = Setup { expect: 3, ..cluster.setup(number) };
+            cluster.add(old(setup));
+        }
+        cluster.wait_formed().await;
+        let agents = [cluster.agent_of(1, Some(released())).await, cluster.agent_of(2, Some(released())).await];
+        let (backend, upstream) = (Backend::http("api-1").await, free_port());
+        let http = json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"});
+        cluster.servers[0].put("/v1/config", &http.to_string()).await;
+        for (agent, service) in agents.iter().zip(pair(backend.port, upstream)) {
+            agent.put("/v1/agent/service/register", &service).await;
+        }
+        let sidecar = async |id, agent: &Server| {
+            let address = [agent.setup.address.clone()];
+            Sidecar::start_by(&released(), cluster.path(), id, &address).await
+        };
+        let sidecars = [sidecar("api", &agents[0]).await, sidecar("web", &agents[1]).await];
+        first_call(upstream).await;
+
+        Self { cluster, agents, sidecars, _backend: backend, upstream, changes: 0 }
+    }
+
     /// Restarts a server with another `weft` binary; `None` is the current build.
     async fn server(&mut self, server: usize, binary: Option<PathBuf>) {
         replace(&mut self.cluster, server, binary).await;
@@ -57,29 +88,9 @@ impl Mesh {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the released binary: make nightly"]
 async fn no_call_fails_during_upgrades_and_downgrades() {
-    // Without this setting, client agents of version 0.1.0 leave the cluster on SIGTERM.
-    let mut cluster = Cluster::configured(0, "leave_on_terminate = false");
-    for number in 1..=3 {
-        let setup = Setup { expect: 3, ..cluster.setup(number) };
-        cluster.add(old(setup));
-    }
-    cluster.wait_formed().await;
-    let agents = [cluster.agent_of(1, Some(released())).await, cluster.agent_of(2, Some(released())).await];
-    let (backend, upstream) = (Backend::http("api-1").await, free_port());
-    let http = json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"});
-    cluster.servers[0].put("/v1/config", &http.to_string()).await;
-    for (agent, service) in agents.iter().zip(pair(backend.port, upstream)) {
-        agent.put("/v1/agent/service/register", &service).await;
-    }
-    let sidecar = async |id, agent: &Server| {
-        let address = [agent.setup.address.clone()];
-        Sidecar::start_by(&released(), cluster.path(), id, &address).await
-    };
-    let sidecars = [sidecar("api", &agents[0]).await, sidecar("web", &agents[1]).await];
-    first_call(upstream).await;
+    let mut mesh = Mesh::of_release().await;
+    let background = BackgroundCalls::http(mesh.upstream);
 
-    let background = BackgroundCalls::http(upstream);
-    let mut mesh = Mesh { cluster, agents, sidecars, changes: 0 };
     // Upgrade all servers except the last, then the client agents.
     for server in [0, 1] {
         mesh.server(server, None).await;
@@ -106,4 +117,44 @@ async fn no_call_fails_during_upgrades_and_downgrades() {
     wait_level(&mesh.cluster).await;
     mesh.agent(0, Some(released())).await;
     background.end_after(500).await.assert_none_failed();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released binary: make upgrades"]
+async fn a_cluster_that_is_upgraded_and_adopted_under_load_has_the_settings_of_a_new_one() {
+    let mut mesh = Mesh::of_release().await;
+    let background = BackgroundCalls::http(mesh.upstream);
+    let adopt = async |agent: &Server| {
+        run(&["operator", "defaults", "adopt", "--wait", "--timeout=60s", "--http-addr", &agent.setup.http_address()])
+            .await
+    };
+
+    for server in [0, 1] {
+        mesh.server(server, None).await;
+    }
+    let too_early = adopt(&mesh.cluster.servers[0]).await;
+    assert!(too_early.code == 1 && too_early.stderr.contains("upgrade all servers"), "{}", too_early.stderr);
+
+    mesh.server(2, None).await;
+    for agent in [0, 1] {
+        mesh.agent(agent, None).await;
+    }
+    wait_level(&mesh.cluster).await;
+
+    let adopted = adopt(&mesh.agents[0]).await;
+    assert_eq!(adopted.code, 0, "{}{}", adopted.stdout, adopted.stderr);
+    mesh.check_push().await;
+
+    let new = Cluster::formed(1).await;
+    for server in &mesh.cluster.servers {
+        assert_eq!(settings(server).await, settings(&new.servers[0]).await);
+    }
+
+    BackgroundCalls::http(mesh.upstream).end_after(500).await.assert_none_failed();
+    background.end_after(500).await.assert_none_failed();
+}
+
+async fn settings(server: &Server) -> Vec<(Value, Value)> {
+    let answer = server.get("/v1/weft/operator/defaults").await;
+    answer["Settings"].as_array().unwrap().iter().map(|row| (row["Key"].clone(), row["Value"].clone())).collect()
 }

@@ -15,6 +15,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod commands;
+mod defaults;
 mod record;
 mod recorded;
 mod stored;

@@ -45,11 +45,14 @@ async fn a_name_belongs_to_one_namespace() {
     for warning in ["ServiceResolver owners-other/db: connectInject.enforceNameOwners", "warn  the owners of names"] {
         until_prints("weft k8s check -n owners", warning).await;
     }
+    until_prints(&weft.command("operator defaults adopt"), "--set connectInject.enforceNameOwners=true").await;
 
     sh("weft k8s install -n owners --name owners --set connectInject.enforceNameOwners=true --wait 0s").await;
     weft.restart().await;
     let reasons = "kubectl -n owners-other get serviceintentions,serviceresolvers -o 'jsonpath={..reason}'";
     until_prints(reasons, "NotOwner NotOwner").await;
+    let owners = weft.command("operator defaults --all") + " | grep enforceNameOwners";
+    until_prints(&owners, "set by the values of the Helm chart").await;
     for kind in ["service-resolver", "service-intentions"] {
         let entries = weft.weft("GET", &format!("/v1/config/{kind}"), &Value::Null).await.unwrap();
         assert!(entries.as_array().unwrap().iter().all(|it| it["Name"] == "k8s_dc1_owners-apps_db"), "{entries}");

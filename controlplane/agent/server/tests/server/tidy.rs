@@ -40,7 +40,9 @@ const UNTYPED_JSON: &[(&str, &[&str])] = &[
     ("commands/intention/create.rs", &["Permissions"]),
     ("commands/intention/suggest/outside.rs", &["Name", "Sources"]),
     ("commands/k8s/closing.rs", &["Kind", "Name", "Meta", "Sources", "Action", "MutualTLSMode"]),
-    ("commands/operator/policy.rs", &["Outside", "ModifyIndex"]),
+    ("commands/operator/policy.rs", &["Outside"]),
+    ("commands/operator/defaults/adopt.rs", &["Settings"]),
+    ("commands/apply/transaction.rs", &["ModifyIndex"]),
     // `--format json` prints a part of the answer as it was sent, or adds one.
     ("commands/edges.rs", &["Unused", "UnusedNotKnown"]),
     ("commands/proxies/mod.rs", &["Federation"]),
@@ -185,6 +187,48 @@ fn no_unfinished_code_is_left() {
         }
     }
     assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+/// Clippy bans the lookup of raw keys, but cannot see a key in the index of a map.
+#[test]
+fn only_the_table_of_settings_spells_its_keys() {
+    let mut found = Vec::new();
+    for file in all_sources() {
+        let path = file.strip_prefix(root()).unwrap().to_str().unwrap();
+        if path.contains("test") || path.ends_with("settings/table.rs") {
+            continue;
+        }
+
+        let text = fs::read_to_string(&file).unwrap();
+        let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        for key in weft_model::settings::TABLE.iter().map(|row| row.about().key) {
+            if product.contains(&format!("{key:?}")) {
+                found.push(format!("{path}: {key}"));
+            }
+        }
+    }
+    assert!(found.is_empty(), "resolve the row instead of reading its key: {found:#?}");
+}
+
+/// Helm cannot read the table, so a template that needs a default names the release that has changed it.
+#[test]
+fn the_chart_agrees_with_the_table_of_settings() {
+    use weft_model::settings::{self, Release, Row};
+
+    let uses: [(&str, &dyn Row); 4] = [
+        ("roles.yaml", &settings::KUBECONFIG_ACCESS),
+        ("user-roles.yaml", &settings::KUBECONFIG_ACCESS),
+        ("user-roles.yaml", &settings::ENFORCE_NAME_OWNERS),
+        ("mesh-gateway.yaml", &settings::MESH_GATEWAY_PROGRAM),
+    ];
+    for (file, row) in uses {
+        let today = row.default_json(Release::CURRENT);
+        let label = 1 + Release::ALL.iter().position(|release| row.default_json(*release) == today).unwrap();
+        let name = row.about().key.rsplit('.').next().unwrap();
+
+        let template = fs::read_to_string(root().join("deploy/helm/weft/templates").join(file)).unwrap();
+        assert!(template.contains(&format!(".{name} {label})")), "{file}: {name} has today's default from {label} on");
+    }
 }
 
 /// A file that two crates need belongs in a crate, such as `weft-testkit`.

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use weft_api::wire::plan::Plan;
 use weft_api::wire::txn::{CONFIG_OPS_MAX, ConfigRequest, ErrorRow, ResultRow, TxnAnswer};
-use weft_client::failure::Failure;
-use weft_client::{Client, ClientError, Json, Request, parse};
+use weft_client::failure::{Context, Failure};
+use weft_client::{Client, ClientError, Json, Request, encode_segment, parse};
 use weft_host::http_settings::RequestLimits;
 use weft_model::ErrorCode;
 use weft_ordered::CollectOrdered as _;
@@ -28,6 +28,18 @@ impl Step {
     /// The step that writes a document.
     pub(crate) fn set((object, entry): (String, Value)) -> Self {
         Self { object, config: ConfigRequest { verb: "set".to_owned(), index: 0, entry } }
+    }
+
+    /// The step that writes an entry back as it is stored, or an empty one, for the caller to edit. It fails if somebody writes
+    /// the entry in between.
+    pub(crate) async fn editing(client: &Client, kind: &str, name: &str) -> Result<Self, Failure> {
+        let object = format!("{kind}/{name}");
+        let stored = client.get(format!("/v1/config/{kind}/{}", encode_segment(name))).fetch_optional().await;
+        let stored = stored.context(format!("Error reading {object}"))?;
+
+        let entry = stored.unwrap_or_else(|| json!({ "Kind": kind, "Name": name }));
+        let index = entry["ModifyIndex"].as_u64().unwrap_or(0);
+        Ok(Self { object, config: ConfigRequest { verb: "cas".to_owned(), index, entry } })
     }
 }
 

@@ -1,6 +1,7 @@
 //! `weft operator`: administration of the cluster.
 
 mod autopilot;
+mod defaults;
 mod join_secret;
 mod policy;
 mod raft;
@@ -10,7 +11,7 @@ use clap::Subcommand;
 use weft_client::env::Env;
 use weft_client::failure::CommandResult;
 
-/// Manage the cluster: Raft peers, Autopilot, the default intention policy and recovery
+/// Manage the cluster: Raft peers, Autopilot, defaults, the default intention policy and recovery
 #[derive(Debug, Subcommand)]
 pub(crate) enum Operator {
     #[command(subcommand)]
@@ -19,6 +20,7 @@ pub(crate) enum Operator {
     Policy(policy::Policy),
     #[command(subcommand)]
     Raft(raft::Raft),
+    Defaults(defaults::Defaults),
     JoinSecret(join_secret::JoinSecret),
     Revived(revived::Revived),
 }
@@ -29,6 +31,7 @@ impl Operator {
             Self::Autopilot(autopilot) => autopilot.run(env).await,
             Self::Policy(policy) => policy.run(env).await,
             Self::Raft(raft) => raft.run(env).await,
+            Self::Defaults(defaults) => defaults.run(env).await,
             Self::JoinSecret(secret) => secret.run(env).await,
             Self::Revived(revived) => revived.run(env).await,
         }

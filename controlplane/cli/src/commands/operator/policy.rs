@@ -1,12 +1,11 @@
 //! `weft operator policy`: the default intention policy of the cluster, and that for hosts outside the mesh.
 
 use clap::Subcommand;
-use serde_json::{Value, json};
+use serde_json::json;
 use weft_api::wire::intention::DefaultPolicyDocument;
-use weft_api::wire::txn::ConfigRequest;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
-use weft_client::{Client, HttpFlags, Request, ServiceArg, encode_segment};
+use weft_client::{Client, HttpFlags, Request, ServiceArg};
 
 use crate::commands::apply::transaction::{self, Step};
 use crate::commands::apply::trial::{self, TrialFlags};
@@ -119,13 +118,7 @@ async fn try_first(
 
 /// The step that changes only `Outside` in an entry, unless somebody writes the entry in between.
 async fn with_outside(client: &Client, (kind, name): (&str, &str), policy: &str) -> Result<Step, Failure> {
-    let object = format!("{kind}/{name}");
-    let stored = client.get(format!("/v1/config/{kind}/{}", encode_segment(name))).send_optional().await;
-    let stored = stored
-        .and_then(|answer| answer.map(|it| it.read::<Value>()).transpose())
-        .context(format!("Error reading {object}"))?;
-    let mut entry = stored.unwrap_or_else(|| json!({ "Kind": kind, "Name": name }));
-    entry["Outside"] = policy.into();
-    let config = ConfigRequest { verb: "cas".to_owned(), index: entry["ModifyIndex"].as_u64().unwrap_or(0), entry };
-    Ok(Step { object, config })
+    let mut step = Step::editing(client, kind, name).await?;
+    step.config.entry["Outside"] = policy.into();
+    Ok(step)
 }

@@ -1,0 +1,172 @@
+//! `weft operator defaults adopt`: writes today's defaults into the `cluster-defaults` entry. That is an ordinary write of
+//! policy, so it has a plan and a revision, and can be rolled back.
+
+use std::collections::BTreeSet;
+
+use weft_api::wire::defaults::{Defaults as Answer, SettingRow};
+use weft_client::Client;
+use weft_client::env::Env;
+use weft_client::failure::{CommandResult, DONE, Failure};
+use weft_model::catalog::{is_same_setting, nearest_setting};
+use weft_model::config_entry::{CLUSTER_DEFAULTS_NAME, Kind};
+use weft_model::settings::Source;
+
+use super::{name, plain, read, section};
+use crate::commands::apply::transaction::{self, Step};
+use crate::wait::WriteFlags;
+use crate::{changes, output};
+
+/// Give an upgraded cluster the defaults of a new installation
+///
+/// The command covers all datacenters of a federation, and "weft rollback" undoes it. Values that you have set stay in force, and
+/// nothing is adopted that would admit a new caller. For the values of the Helm chart, it prints the flags to set them.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft operator defaults adopt --dry-run
+  weft operator defaults adopt revocable_leaves revoke_on_delete
+  weft operator defaults adopt --wait")]
+pub(super) struct Adopt {
+    /// Settings to adopt [default: all]
+    #[arg(value_name = "SETTING")]
+    keys: Vec<String>,
+    /// Print the plan, and write nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    write: WriteFlags,
+}
+
+impl Adopt {
+    pub(super) async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.write.client(env)?.without_namespace();
+        let datacenters = read_federation(&client).await?;
+        let chosen = self.choose(&datacenters)?;
+
+        let of_entry: Vec<&SettingRow> = chosen.iter().copied().filter(|setting| is_for_entry(setting)).collect();
+        let report = report(&chosen);
+        if !report.is_empty() {
+            output::print(&format!("{report}\n\n"))?;
+        }
+        if of_entry.is_empty() {
+            return output::finish("The servers have no old default to replace. Nothing was written.");
+        }
+
+        let steps = [step(&client, &of_entry).await?];
+        let plan = transaction::dry_run(transaction::request(&client, &steps), &steps).await?;
+        output::print(&changes::plan(&plan.typed))?;
+        if self.dry_run {
+            return output::finish("Dry run: nothing was written.");
+        }
+        if plan.typed.changes.is_empty() {
+            return Ok(DONE);
+        }
+
+        transaction::request(&client, &steps).send().await.map_err(|error| transaction::refused(&error, &steps))?;
+        output::print(&confirmation(&client, &datacenters[0]))?;
+        self.write.wait.finish(&client).await
+    }
+
+    /// The settings that the arguments name, in all datacenters.
+    fn choose<'a>(&self, datacenters: &'a [Answer]) -> Result<Vec<&'a SettingRow>, Failure> {
+        let mut settings: Vec<&SettingRow> = datacenters.iter().flat_map(|answer| &answer.settings).collect();
+        if self.keys.is_empty() {
+            return Ok(settings);
+        }
+
+        let known: Vec<&str> = settings.iter().map(|setting| setting.key.as_str()).collect();
+        if let Some(unknown) = self.keys.iter().find(|key| !known.iter().any(|known| is_same_setting(known, key))) {
+            let hint = match nearest_setting(unknown, &known) {
+                Some(meant) => format!("did you mean {meant:?}?"),
+                None => "\"weft operator defaults --all\" lists the settings".to_owned(),
+            };
+            return Err(Failure::new(format!("There is no setting {unknown:?}; {hint}")));
+        }
+
+        settings.retain(|setting| self.keys.iter().any(|key| is_same_setting(key, &setting.key)));
+        Ok(settings)
+    }
+}
+
+/// The settings of all datacenters that share the entry, beginning with that of the agent.
+async fn read_federation(client: &Client) -> Result<Vec<Answer>, Failure> {
+    let own = read(client).await?.typed;
+    let others = own.other_datacenters.clone();
+
+    let mut all = vec![own];
+    for datacenter in others {
+        all.push(read(&client.clone().in_datacenter(datacenter.as_str())).await?.typed);
+    }
+
+    // A secondary that cannot store the entry would stop copying from its primary.
+    if let Some(Answer { datacenter, .. }) = all.iter().find(|answer| !answer.can_adopt) {
+        return Err(Failure::new(format!(
+            "Nothing was written: upgrade all servers of {datacenter} first; \"weft info\" there names the older ones"
+        )));
+    }
+    Ok(all)
+}
+
+fn is_for_entry(setting: &SettingRow) -> bool {
+    setting.adoptable && setting.kubernetes_cluster.is_none()
+}
+
+/// Says which values change, which of them Helm has to change, and which stay different.
+fn report(chosen: &[&SettingRow]) -> String {
+    let mut changing = Vec::new();
+    let mut for_helm = Vec::new();
+    let mut staying = Vec::new();
+    let mut seen = BTreeSet::new();
+
+    for setting in chosen.iter().filter(|setting| setting.value != setting.default) {
+        let name = name(setting);
+        let value = plain(&setting.value);
+        let default = plain(&setting.default);
+        let caution = setting.caution.as_ref().map(|caution| format!("    {caution}"));
+
+        // Several datacenters usually have the same difference.
+        if !seen.insert((name.clone(), value.clone(), setting.source.to_string())) {
+            continue;
+        }
+
+        if !setting.source.is(Source::Release) {
+            staying.push(format!("{name} stays {value} where it is {}", setting.reason));
+        } else if !setting.adoptable {
+            staying.push(format!("{name} stays {value}"));
+            staying.extend(caution);
+        } else if let Some(cluster) = &setting.kubernetes_cluster {
+            for_helm.push(format!("cluster {cluster}: --set {}={default}", setting.key));
+            for_helm.extend(caution);
+        } else {
+            changing.push(format!("{name}: {value} -> {default}"));
+            changing.extend(caution);
+        }
+    }
+
+    let sections = [
+        section("Settings that change:", changing),
+        section("Helm owns these values, so pass them to \"weft k8s install\" or \"helm upgrade\":", for_helm),
+        section("Not adopted:", staying),
+    ];
+    output::joined(sections.into_iter().flatten(), "\n\n")
+}
+
+/// The step that adds today's defaults to the entry, unless somebody writes it in between.
+async fn step(client: &Client, settings: &[&SettingRow]) -> Result<Step, Failure> {
+    let mut step = Step::editing(client, Kind::ClusterDefaults.as_str(), CLUSTER_DEFAULTS_NAME).await?;
+    for setting in settings {
+        step.config.entry["Settings"][&setting.key] = setting.default.clone();
+    }
+    Ok(step)
+}
+
+fn confirmation(client: &Client, own: &Answer) -> String {
+    match client.changes().span() {
+        Some((revision, _)) if own.other_datacenters.is_empty() => {
+            format!("Adopted. \"weft rollback {revision}\" undoes this.")
+        }
+        Some(_) | None => {
+            "Adopted. \"weft history\" in the primary datacenter has the revision to roll back.".to_owned()
+        }
+    }
+}

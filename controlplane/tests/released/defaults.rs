@@ -1,0 +1,81 @@
+//! A snapshot of a released version brings the defaults of that version. Commands say so, and `adopt` replaces them.
+
+use std::path::Path;
+
+use serde_json::Value;
+use weft_testkit::{Cluster, Server, run};
+
+use crate::recorded::{releases, server};
+
+/// The releases whose clusters have no revocation, with the number of their settings that differ from today's.
+const OLDER: [(&str, usize); 3] = [("8182390", 14), ("f6b08cca", 14), ("62000bec", 12)];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_names_the_protections_that_it_turns_off_and_adopt_turns_them_on() {
+    for release in releases() {
+        let mut cluster = Cluster::start(0);
+        let setup = server(&cluster, 3);
+        cluster.add(setup);
+        cluster.wait_formed().await;
+
+        let differences = OLDER.iter().find(|(commit, _)| release.ends_with(commit)).map_or(0, |(_, count)| *count);
+        restore_and_adopt(&cluster.servers[0], &release, differences).await;
+    }
+}
+
+async fn restore_and_adopt(server: &Server, release: &Path, differences: usize) {
+    let is_older = differences > 0;
+    let of_new_cluster = values(server).await;
+
+    for flags in ["--dry-run", ""] {
+        let said = weft(server, &format!("snapshot restore {flags} {}", release.join("backup.snap").display())).await;
+        for key in ["revocable_leaves", "namespace_isolation"] {
+            assert_eq!(said.contains(&format!("a protection is turned off: {key} is false")), is_older, "{said}");
+        }
+    }
+
+    let restored = values(server).await;
+    assert_eq!(restored.iter().zip(&of_new_cluster).filter(|(old, new)| old != new).count(), differences);
+    assert_protected(server, !is_older).await;
+
+    weft(server, "operator defaults adopt --dry-run").await;
+    assert_eq!(values(server).await, restored);
+
+    let adopted = weft(server, "operator defaults adopt").await;
+    assert_eq!(values(server).await, of_new_cluster, "{adopted}");
+    assert_protected(server, true).await;
+    assert!(weft(server, "operator defaults adopt").await.contains("Nothing was written"));
+
+    if is_older {
+        let rollback = adopted.rsplit("\"weft ").next().and_then(|rest| rest.split('"').next()).unwrap();
+        let said = weft(server, rollback).await;
+        assert!(said.contains("turns a protection off: revocable_leaves"), "{said}");
+        assert_eq!(values(server).await, restored);
+    }
+}
+
+/// Compares what the commands say with what the server does.
+async fn assert_protected(server: &Server, expected: bool) {
+    for command in ["status", "lint", "operator defaults"] {
+        let said = weft(server, command).await;
+        assert_eq!(said.contains("revocable_leaves"), !expected, "weft {command}: {said}");
+    }
+
+    let body = r#"[{"AccessorID": "00000000-0000-0000-0000-000000000007"}]"#;
+    let revoked = server.try_send("PUT", "/v1/weft/ca/revocations", body).await.unwrap();
+    let listed = server.try_send("GET", "/v1/namespaces", "").await.unwrap();
+    assert_eq!([revoked.status, listed.status], if expected { [200, 200] } else { [409, 404] });
+}
+
+async fn values(server: &Server) -> Vec<Value> {
+    let answer = server.get("/v1/weft/operator/defaults").await;
+    answer["Settings"].as_array().unwrap().iter().map(|setting| setting["Value"].clone()).collect()
+}
+
+/// All output of a command that must not end with an error.
+async fn weft(server: &Server, command: &str) -> String {
+    let line = format!("{command} --http-addr={}", server.setup.http_address());
+    let ended = run(&line.split_whitespace().collect::<Vec<_>>()).await;
+    assert_ne!(ended.code, 1, "weft {command}: {}", ended.stderr);
+    ended.stderr + &ended.stdout
+}
