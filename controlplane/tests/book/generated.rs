@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use weft_model::config_entry::KINDS;
 use weft_model::decode::shape::{Asked, Tracer};
 use weft_model::feature::FEATURES;
+use weft_model::settings::{About, Adoption, Release, Row, Scope, TABLE};
 use weft_testkit::repository;
 
 #[test]
@@ -88,6 +89,65 @@ fn the_table_of_feature_levels_is_current() {
         writeln!(page, "| {} | {} |", features[0].level, names.join("; ")).unwrap();
     }
     compare("feature-levels.md", "Feature levels", &page);
+}
+
+#[test]
+fn the_page_of_settings_is_current() {
+    let mut protections = "| protection | is off with | and then |\n|---|---|---|\n".to_owned();
+    let mut cluster = "| setting | meaning | values | default | set in |\n|---|---|---|---|---|\n".to_owned();
+    let mut chart = "| value | meaning | default |\n|---|---|---|\n".to_owned();
+    let mut cautions = "| setting | what to expect |\n|---|---|\n".to_owned();
+    let mut left_out = "| value | reason |\n|---|---|\n".to_owned();
+
+    for row in TABLE {
+        let About { key, scope, summary, page, adoption } = row.about();
+        let defaults = defaults(*row);
+        if *scope == Scope::Chart {
+            writeln!(chart, "| [`{key}`]({page}) | {summary} | {defaults} |").unwrap();
+        } else {
+            writeln!(
+                cluster,
+                "| [`{key}`]({page}) | {summary} | {} | {defaults} | {} |",
+                row.expected(),
+                scope.places()
+            )
+            .unwrap();
+        }
+
+        let values = Release::ALL.map(|release| row.default_json(release));
+        if let Some((off, risk)) = values.iter().find_map(|value| Some((value, row.risk_of(value)?))) {
+            writeln!(protections, "| `{key}` | `{off}` | {risk} |").unwrap();
+        }
+
+        match adoption {
+            Adoption::Safe => {}
+            Adoption::Caution(text) => writeln!(cautions, "| `{key}` | {text} |").unwrap(),
+            Adoption::Never(text) => writeln!(left_out, "| `{key}` | {text} |").unwrap(),
+        }
+    }
+
+    let page = include_str!("settings_page.template")
+        .replace("{protections}", &protections)
+        .replace("{cluster}", &cluster)
+        .replace("{chart}", &chart)
+        .replace("{cautions}", &cautions)
+        .replace("{left_out}", left_out.trim_end());
+    compare("settings.md", "Settings and their defaults", &page);
+}
+
+/// Today's default of a setting, followed by the others.
+fn defaults(row: &dyn Row) -> String {
+    let mut text = format!("`{}`", row.default_json(Release::CURRENT));
+    for releases in Release::ALL.windows(2).rev() {
+        let earlier = row.default_json(releases[0]);
+        if earlier != row.default_json(releases[1]) {
+            write!(text, "; `{earlier}` before {}", releases[1]).unwrap();
+        }
+    }
+    if let Some(value) = row.consul_default_json() {
+        write!(text, "; `{value}` with `ConsulDefaults`").unwrap();
+    }
+    text
 }
 
 fn compare(file: &str, title: &str, body: &str) {
