@@ -35,7 +35,8 @@ global:
     serverAdditionalDNSSANs: []
     serverAdditionalIPSANs: []
   acls:
-    # Turns ACLs on, with the default policy "deny": calls then need an intention.
+    # Turns ACLs on, with the default policy "deny". A new installation still allows calls without an intention and in
+    # plain text: see connectInject.allowByDefault and allowPlainText.
     manageSystemACLs: true
     # A management token instead of a generated one. Required with external servers, and in a secondary datacenter.
     bootstrapToken:
