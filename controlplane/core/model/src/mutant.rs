@@ -1,4 +1,4 @@
-//! Mutants: deliberate bugs that show whether the tests catch them. `docs/book/reference/guarantees.md` lists which test catches which.
+//! Mutants: deliberate bugs that show whether the tests catch them. `jepsen/README.md` lists which test catches which.
 //!
 //! With the feature `mutants`, `WEFT_MUTANT=M3` activates mutant M3 in this process, and its test must fail. Release
 //! builds refuse the feature; without it, [`active`] is a constant and the binary contains no mutants.
