@@ -46,6 +46,11 @@ async fn restore_and_adopt(server: &Server, release: &Path, differences: usize) 
     assert_protected(server, true).await;
     assert!(weft(server, "operator defaults adopt").await.contains("Nothing was written"));
 
+    server.get("/v1/agent/connect/ca/leaf/api").await;
+    assert_eq!(weft(server, "status").await.contains("older certificates cannot be revoked"), is_older);
+    let deleted = weft(server, "acl token delete --id 6a1253d2-1785-24fd-91c2-f8e78c745511").await;
+    assert_eq!(deleted.contains("--distrust-old"), is_older, "{deleted}");
+
     if is_older {
         let rollback = adopted.rsplit("\"weft ").next().and_then(|rest| rest.split('"').next()).unwrap();
         let said = weft(server, rollback).await;

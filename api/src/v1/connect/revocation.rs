@@ -74,6 +74,14 @@ pub(crate) fn note_valid(call: &Call, state: &State, subject: &str, accessors: B
         .note(Notice::new(subject, format!("its certificates stay valid until {until} at the latest. {DISTRUST}")));
 }
 
+/// When the last certificate expires that was issued before revocation was turned on; `None` if none is known to be valid.
+pub(crate) fn unrevocable_until(state: &State) -> Option<String> {
+    if !state.has_revocable_leaves() || !state.has_unrevocable_leaves(weft_host::now()) {
+        return None;
+    }
+    Some(rfc3339(state.holding(Uuid::nil())?.until))
+}
+
 /// Revokes the certificates of deleted tokens. `is_local`: no other datacenter knows the tokens.
 pub(crate) async fn revoke(
     call: &Call,
@@ -81,7 +89,14 @@ pub(crate) async fn revoke(
     accessors: BTreeSet<Uuid>,
     is_local: bool,
 ) -> Result<(), ApiError> {
-    let (state, mut requests) = (call.host.store.current(), Vec::new());
+    let state = call.host.store.current();
+    if let Some(until) = unrevocable_until(&state) {
+        let reason =
+            format!("certificates from before revocation was turned on may stay valid until {until}. {DISTRUST}");
+        call.notices.note(Notice::new(subject, reason));
+    }
+
+    let mut requests = Vec::new();
     for accessor_id in accessors {
         let mut request = RevocationRequest { accessor_id, subject: subject.to_owned(), ..Default::default() };
         complete(call, &state, &mut request, is_local).await;

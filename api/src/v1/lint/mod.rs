@@ -17,6 +17,7 @@ use weft_state::{State, StateView};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::v1::connect::revocation::unrevocable_until;
 use crate::v1::edges::WINDOW_MAX;
 use crate::v1::txn;
 use crate::{candidate, invariants, members};
@@ -54,6 +55,19 @@ pub(crate) async fn lint(call: Call) -> Outcome {
         let shown =
             edges.services.iter().filter(|one| acl_filter.shows(&crate::access::service(&one.name, AccessLevel::Read)));
         found.extend(shown.flat_map(|service| weft_policy::lint::undeclared_protocol(&view, service)));
+
+        if call.host.access.enabled()
+            && let Some(until) = unrevocable_until(&state)
+        {
+            let message = format!(
+                "certificates from before revocation was turned on are valid until {until}, and cannot be revoked"
+            );
+            found.insert(Code::UnrevocableCertificates.about(
+                "datacenter",
+                call.host.mesh.scope().datacenter.as_str(),
+                message,
+            ));
+        }
         Ok(found)
     })
     .await

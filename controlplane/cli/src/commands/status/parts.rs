@@ -251,6 +251,9 @@ pub(super) fn protections(findings: &[Finding]) -> Option<Part> {
     if !sidecars.is_empty() {
         clauses.push(format!("turned off in the registration of {}", some(&sidecars)));
     }
+    if !names(Code::UnrevocableCertificates, "datacenter").is_empty() {
+        clauses.push("older certificates cannot be revoked".to_owned());
+    }
     if !allowing.is_empty() {
         clauses.push(format!("no default deny for {}", some(&allowing)));
     }

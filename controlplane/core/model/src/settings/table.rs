@@ -23,7 +23,8 @@ table! {
             summary: "With ACLs, each certificate names the token that holds it, so that it can be revoked.",
             page: "revocation.md",
             adoption: Adoption::Caution(
-                "Proxies get new certificates. The previous ones cannot be revoked until they expire.",
+                "Proxies get new certificates. The previous ones cannot be revoked; \"weft connect ca rotate \
+                --distrust-old\" ends them.",
             ),
         },
         first_default: false,
@@ -204,7 +205,7 @@ table! {
             scope: Scope::Cluster,
             summary: "Envoy tries another instance if it cannot connect, as the built-in proxy always does.",
             page: "resilience.md",
-            adoption: Adoption::Safe,
+            adoption: Adoption::Caution("Envoy closes its open connections to TCP upstreams."),
         },
         first_default: false,
         later_defaults: &[(Release::V0_3, true)],

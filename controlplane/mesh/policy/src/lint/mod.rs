@@ -87,6 +87,8 @@ pub enum Code {
     AllowsByDefault,
     /// The registrations of sidecars admit callers without TLS.
     AcceptsPlainText,
+    /// Revocation is on, but certificates from before that are still valid.
+    UnrevocableCertificates,
 }
 
 /// How sure it is that a finding needs a change.
@@ -194,6 +196,9 @@ impl Code {
             ),
             Self::AcceptsPlainText => {
                 ("accepts-plain-text", Info, "Run \"weft k8s require-mtls\" once all callers have a proxy")
+            }
+            Self::UnrevocableCertificates => {
+                ("unrevocable-certificates", Info, "Run \"weft connect ca rotate --distrust-old\" to end them now")
             }
             Self::ChangedByUpgrade => (
                 "changed-by-upgrade",
