@@ -95,11 +95,21 @@ pub(super) fn decode_for(
     if entry.document::<InlineCertificate>().is_some_and(|sent| sent.private_key.reveal() == HIDDEN_KEY) {
         return Err(ApiError::failed(NO_STORED_KEY));
     }
+    // An earlier version may have stored what is refused today. An export must still apply, and the notices name the faults.
+    if is_stored(&target.state, &entry) {
+        return Ok(entry);
+    }
+
     restrictions::check_size(&entry).map_err(ApiError::oversized)?;
     let checked = entry.validate().and_then(|()| restrictions::check_entry(&entry));
     checked.map_err(|faults| ApiError::failed(faults.to_string()))?;
     entry.document().map_or(Ok(()), certificates::check_authorities).map_err(ApiError::bad_request)?;
     Ok(entry)
+}
+
+/// Whether a write of this entry would change nothing.
+pub(super) fn is_stored(state: &weft_state::State, entry: &ConfigEntry) -> bool {
+    StateView::untracked(state).config_entry(entry.kind(), entry.name()).is_some_and(|stored| *stored.value == *entry)
 }
 
 /// A new `Destination` takes over the calls of all transparent proxies to its addresses, so it needs the permission for

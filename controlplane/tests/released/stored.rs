@@ -58,6 +58,11 @@ async fn snapshots_of_released_versions_restore_all_data() {
         let is_restored =
             |path: &str| !["/v1/agent/", "/v1/event/", "/v1/weft/revisions"].iter().any(|own| path.starts_with(own));
         compare(&cluster.servers[0], &release, INDEXES, is_restored).await;
+
+        let folder = cluster.path().join("export").display().to_string();
+        assert_eq!(run(&["config", "export", &address, &folder]).await.code, 0);
+        let planned = run(&["apply", &address, "-f", &folder, "--dry-run", "--detailed-exitcode"]).await;
+        assert_eq!(planned.code, 0, "{}: {}{}", release.display(), planned.stdout, planned.stderr);
     }
 }
 

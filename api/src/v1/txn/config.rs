@@ -41,7 +41,11 @@ fn set(target: &Target<'_>, document: Value, cas: Option<u64>) -> Result<ConfigO
         return Ok(ConfigOp::DefaultPolicy { policy: policy.map_err(|faults| faults.to_string())?, cas });
     }
     let entry = config_entry::decode_for(target, document, |_| String::new()).map_err(|error| error.text)?;
-    entry.document::<InlineCertificate>().map(certificates::check_certificate).transpose()?;
+    if let Some(certificate) = entry.document::<InlineCertificate>()
+        && !config_entry::is_stored(&target.state, &entry)
+    {
+        certificates::check_certificate(certificate)?;
+    }
     Ok(ConfigOp::Set { entry: Box::new(entry), cas })
 }
 
