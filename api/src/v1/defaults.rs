@@ -13,13 +13,15 @@ use crate::wire::defaults::{Defaults, SettingRow};
 #[expect(clippy::disallowed_methods, reason = "shows the release")]
 pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
     let state = view.state();
+    let own = &call.host.mesh.scope().datacenter;
 
     let mut settings = defaults::of_server(view, &|row| inputs(call, view, row));
     settings.extend(defaults::of_installations(view));
     let unreported = view.installations().into_iter().filter(|(_, installation)| installation.is_none());
 
     Ok(Answer::json(Defaults {
-        datacenter: call.host.mesh.scope().datacenter.clone(),
+        datacenter: own.clone(),
+        primary: state.place().map_or(own, |place| &place.primary).clone(),
         created_with: state.created_with().to_string(),
         can_adopt: state.level() >= feature::SETTINGS,
         settings: settings.into_iter().map(SettingRow::from).collect(),

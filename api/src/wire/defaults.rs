@@ -13,6 +13,8 @@ use super::OpenEnum;
 #[serde(rename_all = "PascalCase", default)]
 pub struct Defaults {
     pub datacenter: Datacenter,
+    /// The datacenter that owns the config entries and their history.
+    pub primary: Datacenter,
     /// The release that created the cluster, such as `0.2`.
     pub created_with: String,
     /// Whether all servers can store the `cluster-defaults` entry.

@@ -1,8 +1,6 @@
 //! `weft operator defaults adopt`: writes today's defaults into the `cluster-defaults` entry. That is an ordinary write of
 //! policy, so it has a plan and a revision, and can be rolled back.
 
-use std::collections::BTreeSet;
-
 use weft_api::wire::defaults::{Defaults as Answer, SettingRow};
 use weft_client::Client;
 use weft_client::env::Env;
@@ -11,7 +9,7 @@ use weft_model::catalog::{is_same_setting, nearest_setting};
 use weft_model::config_entry::{CLUSTER_DEFAULTS_NAME, Kind};
 use weft_model::settings::Source;
 
-use super::{name, plain, read, section};
+use super::{name, plain, read, read_others, section};
 use crate::commands::apply::transaction::{self, Step};
 use crate::wait::WriteFlags;
 use crate::{changes, output};
@@ -41,11 +39,20 @@ impl Adopt {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.write.client(env)?.without_namespace();
         let datacenters = read_federation(&client).await?;
-        let chosen = self.choose(&datacenters)?;
+        self.check_keys(&datacenters)?;
 
-        let of_entry: Vec<&SettingRow> = chosen.iter().copied().filter(|setting| is_for_entry(setting)).collect();
-        let report = report(&chosen);
-        if !report.is_empty() {
+        let mut of_entry = Vec::new();
+        for answer in &datacenters {
+            let chosen: Vec<&SettingRow> = answer.settings.iter().filter(|setting| self.is_chosen(setting)).collect();
+            let report = report(&chosen);
+            of_entry.extend(chosen.into_iter().filter(|setting| is_for_entry(setting)));
+
+            if report.is_empty() {
+                continue;
+            }
+            if datacenters.len() > 1 {
+                output::print(&format!("Datacenter {}", answer.datacenter))?;
+            }
             output::print(&format!("{report}\n\n"))?;
         }
         if of_entry.is_empty() {
@@ -63,18 +70,22 @@ impl Adopt {
         }
 
         transaction::request(&client, &steps).send().await.map_err(|error| transaction::refused(&error, &steps))?;
-        output::print(&confirmation(&client, &datacenters[0]))?;
+        output::print(&match rollback_command(&client, &datacenters[0]).await {
+            Ok(command) => format!("Adopted. \"{command}\" undoes this."),
+            Err(_) => "Adopted. \"weft history\" has the revision to roll back.".to_owned(),
+        })?;
         self.write.wait.finish(&client).await
     }
 
-    /// The settings that the arguments name, in all datacenters.
-    fn choose<'a>(&self, datacenters: &'a [Answer]) -> Result<Vec<&'a SettingRow>, Failure> {
-        let mut settings: Vec<&SettingRow> = datacenters.iter().flat_map(|answer| &answer.settings).collect();
-        if self.keys.is_empty() {
-            return Ok(settings);
-        }
+    fn is_chosen(&self, setting: &SettingRow) -> bool {
+        self.keys.is_empty() || self.keys.iter().any(|key| is_same_setting(key, &setting.key))
+    }
 
-        let known: Vec<&str> = settings.iter().map(|setting| setting.key.as_str()).collect();
+    /// Refuses an argument that is a setting in no datacenter.
+    fn check_keys(&self, datacenters: &[Answer]) -> Result<(), Failure> {
+        let settings = datacenters.iter().flat_map(|answer| &answer.settings);
+        let known: Vec<&str> = settings.map(|setting| setting.key.as_str()).collect();
+
         if let Some(unknown) = self.keys.iter().find(|key| !known.iter().any(|known| is_same_setting(known, key))) {
             let hint = match nearest_setting(unknown, &known) {
                 Some(meant) => format!("did you mean {meant:?}?"),
@@ -82,21 +93,15 @@ impl Adopt {
             };
             return Err(Failure::new(format!("There is no setting {unknown:?}; {hint}")));
         }
-
-        settings.retain(|setting| self.keys.iter().any(|key| is_same_setting(key, &setting.key)));
-        Ok(settings)
+        Ok(())
     }
 }
 
 /// The settings of all datacenters that share the entry, beginning with that of the agent.
 async fn read_federation(client: &Client) -> Result<Vec<Answer>, Failure> {
     let own = read(client).await?.typed;
-    let others = own.other_datacenters.clone();
-
-    let mut all = vec![own];
-    for datacenter in others {
-        all.push(read(&client.clone().in_datacenter(datacenter.as_str())).await?.typed);
-    }
+    let mut all = read_others(client, &own).await?;
+    all.insert(0, own);
 
     // A secondary that cannot store the entry would stop copying from its primary.
     if let Some(Answer { datacenter, .. }) = all.iter().find(|answer| !answer.can_adopt) {
@@ -116,7 +121,6 @@ fn report(chosen: &[&SettingRow]) -> String {
     let mut changing = Vec::new();
     let mut for_helm = Vec::new();
     let mut staying = Vec::new();
-    let mut seen = BTreeSet::new();
 
     for setting in chosen.iter().filter(|setting| setting.value != setting.default) {
         let name = name(setting);
@@ -124,13 +128,8 @@ fn report(chosen: &[&SettingRow]) -> String {
         let default = plain(&setting.default);
         let caution = setting.caution.as_ref().map(|caution| format!("    {caution}"));
 
-        // Several datacenters usually have the same difference.
-        if !seen.insert((name.clone(), value.clone(), setting.source.to_string())) {
-            continue;
-        }
-
         if !setting.source.is(Source::Release) {
-            staying.push(format!("{name} stays {value} where it is {}", setting.reason));
+            staying.push(format!("{name} stays {value}: it is {}", setting.reason));
         } else if !setting.adoptable {
             staying.push(format!("{name} stays {value}"));
             staying.extend(caution);
@@ -160,13 +159,13 @@ async fn step(client: &Client, settings: &[&SettingRow]) -> Result<Step, Failure
     Ok(step)
 }
 
-fn confirmation(client: &Client, own: &Answer) -> String {
-    match client.changes().span() {
-        Some((revision, _)) if own.other_datacenters.is_empty() => {
-            format!("Adopted. \"weft rollback {revision}\" undoes this.")
-        }
-        Some(_) | None => {
-            "Adopted. \"weft history\" in the primary datacenter has the revision to roll back.".to_owned()
-        }
+/// The command that undoes the adoption. Its revision is the index of the entry in the primary datacenter.
+async fn rollback_command(client: &Client, own: &Answer) -> Result<String, Failure> {
+    let primary = client.clone().in_datacenter(own.primary.as_str());
+    let revision = Step::editing(&primary, Kind::ClusterDefaults.as_str(), CLUSTER_DEFAULTS_NAME).await?.config.index;
+
+    if own.other_datacenters.is_empty() {
+        return Ok(format!("weft rollback {revision}"));
     }
+    Ok(format!("weft rollback {revision} --datacenter {}", own.primary))
 }

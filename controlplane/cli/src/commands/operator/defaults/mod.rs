@@ -30,7 +30,7 @@ pub(crate) struct Defaults {
     /// Also list the settings that have today's default
     #[arg(long)]
     all: bool,
-    /// Exit with 2 if a setting turns a protection off, or if that is not known
+    /// Exit with 2 if a setting turns a protection off in any datacenter, or if that is not known
     #[arg(long)]
     check: bool,
     #[command(flatten)]
@@ -50,12 +50,19 @@ impl Defaults {
             return adopt.run(env).await;
         }
 
-        let answer = read(&self.http.client(env)?).await?;
+        let client = self.http.client(env)?;
+        let answer = read(&client).await?;
         self.format.print(&answer, |answer| self.listing(answer))?;
+        if !self.check {
+            return Ok(DONE);
+        }
 
-        let lacks_protection = answer.typed.settings.iter().any(|setting| setting.risk.is_some());
-        let is_incomplete = !answer.typed.unreported_clusters.is_empty();
-        Ok(if self.check && (lacks_protection || is_incomplete) { FOUND_FAULT } else { DONE })
+        let mut unprotected = read_others(&client, &answer.typed).await?;
+        unprotected.retain(|other| !is_protected(other));
+        for other in &unprotected {
+            eprintln!("A protection is off, or not known to be on, in the datacenter {}.", other.datacenter);
+        }
+        Ok(if is_protected(&answer.typed) && unprotected.is_empty() { DONE } else { FOUND_FAULT })
     }
 
     fn listing(&self, answer: &Answer) -> String {
@@ -109,6 +116,19 @@ async fn read(client: &Client) -> Result<Json<Answer>, Failure> {
         }
         answer => answer.context(doing),
     }
+}
+
+/// The settings of the other datacenters of the federation.
+async fn read_others(client: &Client, own: &Answer) -> Result<Vec<Answer>, Failure> {
+    let mut others = Vec::new();
+    for datacenter in &own.other_datacenters {
+        others.push(read(&client.clone().in_datacenter(datacenter.as_str())).await?.typed);
+    }
+    Ok(others)
+}
+
+fn is_protected(answer: &Answer) -> bool {
+    answer.unreported_clusters.is_empty() && answer.settings.iter().all(|setting| setting.risk.is_none())
 }
 
 /// The key of a setting, with the Kubernetes cluster for a value of the chart.
