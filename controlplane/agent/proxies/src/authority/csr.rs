@@ -90,7 +90,10 @@ fn reusable_leaf(chain: &str, (uri, holder): (&str, Option<uuid::Uuid>), ca: &Ca
     let info = CertificateInfo::from_pem(chain.get(..end)?).ok()?;
     let root = ca.active_root()?;
     let names = |holder: String| info.subject.windows(holder.len()).any(|part| part == holder.as_bytes());
+    // With revocation turned off again, no holder is expected, but earlier revocations still apply.
+    let is_revoked = holder.is_none() && ca.revoked.keys().cloned().any(names);
     let is_reusable = info.uris == [uri]
+        && !is_revoked
         && holder.map(weft_state::holders::holder_text).is_none_or(names)
         && info.is_valid_at(now)
         && info.is_issued_by(&CertificateInfo::from_pem(&root.root_cert).ok()?);

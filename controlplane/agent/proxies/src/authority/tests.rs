@@ -372,3 +372,31 @@ async fn a_leaf_from_a_csr_is_due_after_a_root_rotation() {
             .is_some()
     );
 }
+
+#[tokio::test]
+async fn a_revoked_leaf_is_replaced_after_revocation_is_turned_off() {
+    let rig = Rig::start(State::default(), None).await;
+    rig.store.propose(Command::Level(weft_model::feature::LEVEL)).await.unwrap();
+    assert!(!rig.store.current().has_revocable_leaves());
+
+    let accessor = uuid::Uuid::from_u128(7);
+    let key = LeafKey { service: "web".into(), holder: Some(accessor) };
+    let held = rig.authority.leaves.current(key.clone()).await.unwrap();
+    let is_replaced = async || {
+        let token = Secret::default();
+        let signed = rig.authority.sign_csr((&key.service, &token), &signing_request(), &held.leaf.cert_pem).await;
+        signed.unwrap().chain.is_some()
+    };
+    assert!(!is_replaced().await);
+
+    let stored = StateView::new(&rig.store.current()).ca().unwrap();
+    let mut ca = Box::new(CaState::clone(&stored.value));
+    let revocation = weft_model::ca::Revocation {
+        services: [key.service.clone()].into(),
+        subject: "a stolen token".to_owned(),
+        until: held.leaf.valid_before,
+    };
+    ca.revoked.insert(weft_state::holders::holder_text(accessor), revocation);
+    rig.store.propose(Command::CaUpdate { expected_modify_index: stored.modify_index, ca }).await.unwrap();
+    assert!(is_replaced().await);
+}
