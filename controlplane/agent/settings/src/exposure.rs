@@ -41,7 +41,7 @@ struct Listener<'a> {
 pub(super) fn restrict(listen: &mut Listen, draft: &Draft, flags: &Flags) -> Vec<String> {
     let ports = &draft.ports;
     let mut http = Listener::new("http", &mut listen.http, Written::of(ports.http, flags.http_port));
-    let https = Listener::new("https", &mut listen.https, Written::of(ports.https, flags.https_port));
+    let mut https = Listener::new("https", &mut listen.https, Written::of(ports.https, flags.https_port));
     let mut grpc = Listener::new("grpc", &mut listen.grpc, Written::of(ports.grpc, flags.grpc_port));
     let mut grpc_tls =
         Listener::new("grpc_tls", &mut listen.grpc_tls, Written::of(ports.grpc_tls, flags.grpc_tls_port));
@@ -61,8 +61,13 @@ pub(super) fn restrict(listen: &mut Listen, draft: &Draft, flags: &Flags) -> Vec
         if dns.written == Written::ZeroInFile {
             notes.extend(dns.restrict());
         }
-        if !grpc_verifies && !names_grpc_tls(draft) {
+
+        // TLS without a client certificate admits everybody too.
+        if !grpc_verifies && (grpc_tls.written == Written::ZeroInFile || !names_grpc_tls(draft)) {
             notes.extend(grpc_tls.restrict());
+        }
+        if !tls::verifies_clients(&draft.https_tls, &draft.tls) && https.written == Written::ZeroInFile {
+            notes.extend(https.restrict());
         }
     } else if grpc.written == Written::Named && grpc.endpoint.is_exposed() && https.endpoint.port != Port::Off {
         notes.push(
@@ -82,10 +87,7 @@ pub(super) fn restrict(listen: &mut Listen, draft: &Draft, flags: &Flags) -> Vec
 
 /// Whether the configuration asks for gRPC over TLS, which a certificate for another port opens too.
 fn names_grpc_tls(draft: &Draft) -> bool {
-    draft.ports.grpc_tls.is_some()
-        || draft.grpc_tls_address.is_some()
-        || draft.grpc_tls.cert.is_some()
-        || draft.grpc_tls.verify_incoming.is_some()
+    draft.ports.grpc_tls.is_some() || draft.grpc_tls_address.is_some() || draft.grpc_tls.verify_incoming.is_some()
 }
 
 impl<'a> Listener<'a> {

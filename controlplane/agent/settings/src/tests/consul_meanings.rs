@@ -69,6 +69,10 @@ fn the_default_port_of_grpc_over_tls_is_no_way_around_client_certificates() {
     ] {
         assert_eq!(sockets(&with_tls(text, Flags::default()).listen.grpc_tls), expected, "{text}");
     }
+
+    let listen = |text| with_tls(text, Flags::default()).listen;
+    assert_eq!(listen("verify_incoming_https = true ports { grpc_tls = 0 }").grpc_tls.port, crate::Port::Off);
+    assert_eq!(listen("tls { grpc { verify_incoming = true } } ports { https = 0 }").https.port, crate::Port::Off);
 }
 
 #[test]
