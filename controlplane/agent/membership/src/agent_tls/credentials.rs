@@ -78,6 +78,12 @@ impl CredentialStore {
         &self.role.domain
     }
 
+    /// The domain in which a certificate may claim any datacenter. A domain that is only used for DNS does not count, because
+    /// a company's CA may issue `server.NAME` there for other purposes.
+    pub(super) fn domain_of_datacenters(&self) -> Domain {
+        self.role.domain.if_used_by(&self.current.read().leaf.cert[0])
+    }
+
     pub(super) fn replace(&self, credentials: Credentials) {
         *self.current.write() = Arc::new(credentials);
     }

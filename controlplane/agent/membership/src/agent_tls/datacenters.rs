@@ -79,7 +79,9 @@ impl DatacenterTls {
     /// The other datacenter that a certificate names.
     pub fn datacenter_of(&self, certificate: &CertificateDer<'_>) -> Result<Datacenter, String> {
         match &self.verifier.trusted {
-            Trusted::Others { own, .. } => role::other_datacenter(certificate, own, self.verifier.credentials.domain()),
+            Trusted::Others { own, .. } => {
+                role::other_datacenter(certificate, own, &self.verifier.credentials.domain_of_datacenters())
+            }
             Trusted::Pinned(..) => Err("the connection has no datacenter".to_owned()),
         }
     }
@@ -125,7 +127,8 @@ impl DatacenterVerifier {
             }
             Trusted::Others { own, store } => (own, store),
         };
-        let datacenter = role::other_datacenter(leaf, own, domain).map_err(refused)?;
+        let datacenter =
+            role::other_datacenter(leaf, own, &self.credentials.domain_of_datacenters()).map_err(refused)?;
         let name = server_name(&datacenter).map_err(|error| refused(error.to_string()))?;
         let name = domain.name_to_verify(&name, leaf);
         self.credentials.current().servers.verify_server_cert(leaf, above, &name, &[], now).or_else(|error| {

@@ -19,6 +19,18 @@ impl Domain {
         Self(config.dns.domain.to_ascii().trim_end_matches('.').to_ascii_lowercase())
     }
 
+    /// This domain if a certificate has a server's name in it, and otherwise the default one.
+    pub(super) fn if_used_by(&self, certificate: &CertificateDer<'_>) -> Self {
+        let names = Names::read(certificate).map(|names| names.dns).unwrap_or_default();
+        let mut in_domain = names.iter().filter_map(|name| self.in_default(name));
+
+        if in_domain.any(|name| server_name::parse_servers(&name).is_some()) {
+            self.clone()
+        } else {
+            Self(Self::DEFAULT.to_owned())
+        }
+    }
+
     /// A name such as `server.dc1.consul`, in this domain.
     fn apply_to(&self, name: &str) -> String {
         format!("{}{}", name.strip_suffix(Self::DEFAULT).unwrap_or(name), self.0)
