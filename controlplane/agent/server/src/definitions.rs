@@ -53,7 +53,9 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
         for ServiceRegistration { service, .. } in &mut registration.services {
             if service.enable_tag_override {
                 named.tags.insert(service.id.clone(), service.tags.clone());
-                if !is_reload {
+                // Earlier versions kept no record of the tags, and their servers applied the file at each start.
+                let may_have_changed = common.config.server && !kept.tags.contains_key(&service.id);
+                if !is_reload && !may_have_changed {
                     keep_overridden_tags(service, &kept, &StateView::new(&store.current()), node);
                 }
             }
@@ -67,7 +69,15 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
     }
     for definition in &definitions.checks {
         let registration = of_valid_check(definition, node, store)?;
-        common.local_checks.registering(&registration, &definition.token);
+
+        // A service is written together with its checks, so a check's token must not replace that of its service.
+        let is_owner = |service: &&ServiceDefinition| {
+            registration.checks.iter().any(|check| check.service_id == service.service_id())
+        };
+        let service_token = definitions.services.iter().find(is_owner).map(|service| &service.token);
+        let token = service_token.filter(|token| !token.is_empty()).unwrap_or(&definition.token);
+        common.local_checks.registering(&registration, token);
+
         named.checks.extend(registration.checks.iter().map(|check| check.id.clone()));
         let command = Command::Register(Box::new(registration));
         store.propose(command).await.with_context(|| format!("check {:?}", definition.name))?;
