@@ -89,3 +89,27 @@ async fn a_server_starts_without_a_default_route_and_with_its_log_in_the_data_di
     let agent = start(&binary(), home.path()).await;
     assert!(agent.log().contains("Cluster Addr: 10.9.9.9:8300"));
 }
+
+#[tokio::test]
+async fn validate_reads_the_data_of_a_client_agent_that_has_run() {
+    if !in_own_network() {
+        return;
+    }
+    let scratch = prepare_machine();
+    let base = json!({"data_dir": "data", "bind_addr": "127.0.0.1"});
+    let home = home_with(&base.to_string(), scratch.path());
+    let _agent = start(&binary(), home.path()).await;
+    succeed("services register --name web", home.path());
+
+    let check_of = |service| json!({"name": "alive", "ttl": "10s", "service_id": service});
+    for (key, value, is_valid) in
+        [("check", check_of("web"), true), ("check", check_of("wbe"), false), ("datacenter", json!("dc2"), false)]
+    {
+        let mut settings = base.clone();
+        settings[key] = value;
+        fs::write(home.path().join("agent.json"), settings.to_string()).unwrap();
+
+        let validated = weft("validate agent.json", home.path());
+        assert_eq!(validated.status.success(), is_valid, "{settings}: {validated:?}");
+    }
+}

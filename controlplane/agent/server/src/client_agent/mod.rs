@@ -27,3 +27,4 @@ mod xds;
 
 pub(crate) use app::ClientAgent;
 pub(crate) use data_dir::inspect as inspect_data_dir;
+pub(crate) use registration_files::saved_services;

@@ -98,6 +98,16 @@ impl SavedRegistration {
     }
 }
 
+/// The services in the data directory of a client agent, read without changing it. Blocks.
+pub(crate) fn saved_services(data_dir: &Path) -> std::io::Result<Vec<Service>> {
+    let mut services = Vec::new();
+    for entry in fs::read_dir(data_dir.join(FOLDER))? {
+        let saved = weft_codec::json::from_slice::<SavedRegistration>(&fs::read(entry?.path())?);
+        services.extend(saved.ok().and_then(|saved| saved.service));
+    }
+    Ok(services)
+}
+
 /// The folder with the registration files. Without a data directory, nothing is saved.
 #[derive(Clone, Debug)]
 pub(super) struct RegistrationFiles(Option<PathBuf>);

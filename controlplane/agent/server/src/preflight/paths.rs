@@ -33,8 +33,12 @@ pub(super) fn check(config: &Config, findings: &mut Findings) {
         let checked = creatable_directory(dir);
         findings.record(Cause::Machine, checked.with_context(|| format!("service_token_dir {}", dir.display())));
     }
-    if let Some(dir) = &config.data_dir {
-        findings.record(Cause::Machine, check_data_dir(config, dir));
+    if let Some(dir) = &config.data_dir
+        && let Err(error) = check_data_dir(config, dir)
+    {
+        // Another user may have access, but nobody can start with the data of another program, datacenter or role.
+        let is_inaccessible = error.chain().any(<dyn std::error::Error>::is::<io::Error>);
+        findings.record(if is_inaccessible { Cause::Machine } else { Cause::Incomplete }, Err(error));
     }
 }
 
