@@ -113,3 +113,21 @@ async fn validate_reads_the_data_of_a_client_agent_that_has_run() {
         assert_eq!(validated.status.success(), is_valid, "{settings}: {validated:?}");
     }
 }
+
+#[test]
+fn an_invalid_protection_in_an_agents_file_is_refused() {
+    let entry = |config| json!({"config_entries": {"bootstrap": [{"kind": "proxy-defaults", "name": "global", "config": config}]}});
+    let sidecar = json!({"sidecar_service": {"proxy": {"config": {"caller_address": "locahost"}}}});
+
+    let scratch = Scratch::new();
+    for (settings, is_valid, words) in [
+        (entry(json!({"revocable_leaves": "flase"})), false, "revocable_leaves is invalid"),
+        (entry(json!({"revokable_leaves": true})), true, "did you mean"),
+        (json!({"service": {"name": "web", "port": 80, "connect": sidecar}}), false, "caller_address is invalid"),
+    ] {
+        let home = home_with(&settings.to_string(), scratch.path());
+        let validated = weft("validate agent.json", home.path());
+        let said = String::from_utf8_lossy(&validated.stderr);
+        assert!(validated.status.success() == is_valid && said.contains(words), "{settings}: {said}");
+    }
+}

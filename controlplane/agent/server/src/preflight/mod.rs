@@ -6,6 +6,7 @@
 //!                           └─ `weft validate` adds the rehearsal of the first writes, and prints them
 //! ```
 
+mod documents;
 mod paths;
 mod ports;
 mod rehearsal;
@@ -72,6 +73,7 @@ fn check(config: &Config) -> Findings {
     let mut findings = Findings::default();
     ports::check(config, &mut findings);
     paths::check(config, &mut findings);
+    documents::check(config, &mut findings);
     findings.record(Cause::Machine, Acl::new(config).map(drop));
 
     if let Err(error) = TlsListeners::load(config.client_tls.clone()) {

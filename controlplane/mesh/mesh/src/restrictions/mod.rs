@@ -113,16 +113,7 @@ pub fn check_proxy(service: &Service) -> Result<(), Faults> {
     if let Some(proxy) = service.proxy.as_deref().filter(|_| service.proxy_identity().is_some()) {
         let known = if service.kind.is_gateway() { &limits::GATEWAY } else { &limits::SIDECAR };
         faults.extend_from("Proxy.Config", known.faults(&proxy.config, Protocol::Http));
-
-        let place = if service.kind.is_gateway() { Place::Gateway } else { Place::Sidecar };
-        faults.extend_from("Proxy.Config", protections(&proxy.config, place));
-        if asks_for_isolation(service).is_none() {
-            faults.add(
-                format!("Meta.{ISOLATED}"),
-                format!("is invalid: expected true or false, found {:?}", service.meta[ISOLATED]),
-            );
-        }
-
+        faults.0.extend(invalid_protections(service).0);
         for (position, upstream) in proxy.upstreams.iter().enumerate() {
             let found = limits::UPSTREAM.faults(&upstream.config, Protocol::Http);
             faults.extend_from(&format!("Proxy.Upstreams[{position}].Config"), found);
@@ -134,8 +125,29 @@ pub fn check_proxy(service: &Service) -> Result<(), Faults> {
     faults.into_result()
 }
 
+/// The invalid values of protections in a registration. If one is stored, the protection is on.
+#[must_use]
+pub fn invalid_protections(service: &Service) -> Faults {
+    let mut faults = Faults::default();
+    let Some(proxy) = &service.proxy else {
+        return faults;
+    };
+
+    let place = if service.kind.is_gateway() { Place::Gateway } else { Place::Sidecar };
+    faults.extend_from("Proxy.Config", protections(&proxy.config, place));
+    if asks_for_isolation(service).is_none() {
+        faults.add(
+            format!("Meta.{ISOLATED}"),
+            format!("is invalid: expected true or false, found {:?}", service.meta[ISOLATED]),
+        );
+    }
+
+    faults
+}
+
 /// The invalid values of the restricting rows of the table of settings.
-fn protections(config: &Map<String, Value>, place: Place) -> Faults {
+#[must_use]
+pub fn protections(config: &Map<String, Value>, place: Place) -> Faults {
     let mut faults = Faults::default();
     for problem in settings::check(config, place) {
         if problem.replacement.is_some() {
