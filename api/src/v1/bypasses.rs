@@ -20,6 +20,8 @@ const BUILT_IN_PROXY: &str = "weft ";
 const RESOLVING_SINCE: [u32; 2] = [0, 4];
 
 const BYPASSED: &str = "the rules deny the call, but connections can bypass them";
+const UNRESOLVED: &str = "the proxy does not recognize a connection that names an alias of the host, or that names no host \
+    and goes to an address which the proxy's own lookup has not returned";
 
 /// The number of bypasses that an answer names.
 const NAMED_MAX: usize = 5;
@@ -55,11 +57,16 @@ impl Coverage {
         Self { from: question.from.clone(), bypasses, notices }
     }
 
-    /// Drops the bypasses that the running proxies of the caller close.
+    /// Narrows the bypasses that the running proxies of the caller close for its usual calls.
     async fn ask_proxies(&mut self, call: &Call) {
         let depends_on_proxy = |bypass: &Bypass| bypass.extent == Extent::WithoutResolvingProxy;
         if self.bypasses.iter().any(depends_on_proxy) && resolves_hosts(call, &self.from).await {
             self.bypasses.retain(|bypass| !depends_on_proxy(bypass));
+            self.bypasses.push(Bypass {
+                text: UNRESOLVED.to_owned(),
+                services: Vec::new(),
+                extent: Extent::OtherCalls,
+            });
         }
     }
 

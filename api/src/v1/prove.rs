@@ -9,7 +9,7 @@ use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::{Assertion, AssertionMode, Calls, Invariant, Kind};
 use weft_model::intention::{DefaultPolicy, HeaderPermission};
 use weft_policy::invariants::may_prove;
-use weft_policy::prove::{Proof, prove_with_sidecars, statement};
+use weft_policy::prove::{Proof, prove_with_gaps, statement};
 use weft_state::{State, StateView};
 
 use crate::answer::{Answer, Outcome};
@@ -54,7 +54,7 @@ pub(crate) async fn with_entries(call: Call) -> Outcome {
 pub(crate) fn offline(state: &State, default: DefaultPolicy, query: &Query) -> Result<ProofsRow, ApiError> {
     let view = StateView::untracked(state);
     let row = |invariant: &str, assertion: Assertion<'_>| {
-        ProofRow::new(invariant.to_owned(), statement(assertion), prove_with_sidecars(&view, default, assertion))
+        ProofRow::new(invariant.to_owned(), statement(assertion), prove_with_gaps(&view, default, assertion))
     };
     if PARAMETERS.iter().any(|name| query.has(name)) {
         let (mode, calls) = assertion(query)?;
@@ -76,11 +76,7 @@ async fn answer(call: Call, state: Arc<State>, base: Option<u64>) -> Outcome {
         let state = state.clone();
         let row = prove_for_read(move || {
             let assertion = Assertion { mode, calls: &calls, except_grants };
-            ProofRow::new(
-                invariant,
-                statement(assertion),
-                prove_with_sidecars(&StateView::new(&state), default, assertion),
-            )
+            ProofRow::new(invariant, statement(assertion), prove_with_gaps(&StateView::new(&state), default, assertion))
         });
         rows.push(row.await?);
         tokio::task::yield_now().await;

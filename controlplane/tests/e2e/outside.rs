@@ -360,8 +360,10 @@ async fn a_connection_that_envoy_does_not_recognize_is_not_called_refused() {
         );
     }
     assert!(machine.weft("explain web far", 0).await.contains("only in TLS connections with this server name"));
+    assert_eq!(machine.agent.get("/v1/weft/prove?from=job&to=far").await["Proofs"][0]["Result"], "unknown");
 
     machine.weft("operator policy set-outside deny --wait", 0).await;
     assert_eq!(output(machine.client(JOB, "mail.test")).await, "");
     assert!(machine.weft("explain job far", 2).await.starts_with("refused"));
+    assert_eq!(machine.agent.get("/v1/weft/prove?from=job&to=far").await["Proofs"][0]["Result"], "holds");
 }

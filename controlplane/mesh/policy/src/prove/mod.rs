@@ -29,7 +29,7 @@ use weft_mesh::request::Request;
 use weft_mesh::text::{Form, Text};
 use weft_mesh::{Notice, destination_gaps};
 use weft_model::ServiceName;
-use weft_model::config_entry::{Assertion, AssertionMode, Calls};
+use weft_model::config_entry::{Assertion, AssertionMode, Calls, ServiceDefaults};
 use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::names::{ALL, WILDCARD};
 use weft_ordered::CollectOrdered as _;
@@ -93,6 +93,31 @@ pub fn prove_with_sidecars(view: &StateView<'_>, default: DefaultPolicy, asserti
         }
         other @ (Proof::Broken(_) | Proof::Unknown(_)) => other,
     }
+}
+
+/// Like [`prove_with_sidecars`], but the result is unknown if connections to a destination can bypass the rules that it rests on.
+/// Writes do not use this, so that it refuses none under a stored invariant.
+#[must_use]
+pub fn prove_with_gaps(view: &StateView<'_>, default: DefaultPolicy, assertion: Assertion<'_>) -> Proof {
+    let proof = prove_with_sidecars(view, default, assertion);
+    if assertion.mode == AssertionMode::Always || !matches!(proof, Proof::Holds { .. }) {
+        return proof;
+    }
+
+    let Calls { from, to, .. } = assertion.calls;
+    let policy = view.default_policy().unwrap_or(default);
+    let destinations = view.documents::<ServiceDefaults>().filter(|defaults| defaults.destination.is_some());
+
+    for service in destinations.map(|defaults| ServiceName::from(defaults.name.as_str())).filter(|name| to.covers(name))
+    {
+        let gaps = destination_gaps::open_to(view, policy, from, &service);
+        if gaps.iter().any(|gap| !matches!(gap.cause, destination_gaps::Cause::CloserAddress(_))) {
+            let reason =
+                "the rules deny these calls, but connections to a destination can bypass them: see `weft explain`";
+            return Proof::Unknown(Unknown::new(reason));
+        }
+    }
+    proof
 }
 
 /// The services at which the calls of an assertion can end. Its proof tells about their intentions.
