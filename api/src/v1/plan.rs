@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use http::StatusCode;
+use weft_mesh::call::GATEWAY_KINDS;
 use weft_mesh::{Mesh, Scope, Written, review};
 use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
@@ -102,9 +103,34 @@ pub(crate) fn of_policy(
     Plan {
         changes: after.differences(before).into_iter().map(planned).collect(),
         has_more_access: access.len() > ACCESS_MAX,
-        access: access.into_iter().take(ACCESS_MAX).map(AccessRow::from).collect(),
+        access: access
+            .into_iter()
+            .take(ACCESS_MAX)
+            .map(|change| without_hidden_gateway(change.into(), [before, after], allows))
+            .collect(),
         notices: side_effects::of_entries(scope, [before, after], allows).iter().map(ToString::to_string).collect(),
         ..Plan::default()
+    }
+}
+
+/// Leaves out the name and the requests of a calling gateway that the reader may not see. Unlike other callers, a gateway is
+/// known from its own entry, and not from the intentions of the called service.
+fn without_hidden_gateway(row: AccessRow, states: [&State; 2], allows: &dyn Fn(&Permission) -> bool) -> AccessRow {
+    let name = row.from.as_str();
+    let has_entry = |kind| states.iter().any(|state| StateView::untracked(state).config_entry(kind, name).is_some());
+    let is_gateway = row.routed_to.is_some() && row.peer.is_empty() && GATEWAY_KINDS.into_iter().any(has_entry);
+
+    let writes_gateways = Permission::Global(GlobalResource::Mesh, AccessLevel::Write);
+    if !is_gateway || allows(&access::service(name, AccessLevel::Read)) || allows(&writes_gateways) {
+        return row;
+    }
+
+    AccessRow {
+        from: "a gateway that the token may not read".into(),
+        newly_allowed: None,
+        newly_refused: None,
+        unknown: Some("the requests depend on the routes of that gateway".to_owned()),
+        ..row
     }
 }
 

@@ -33,8 +33,7 @@ async fn each_way_of_writing_names_the_gateway_that_it_breaks() {
     site.expect("apply -f base", 0, &[]);
     let token = site.token(r#"service "api" { policy = "write" }"#).await;
     let printed = site.expect(&format!("apply -f tcp.json {token}"), 0, &["objects that the token may not read"]);
-    // Whoever may read the intentions of a service sees its callers under `Access`.
-    assert!(printed.lines().all(|line| line.starts_with("Access") || !line.contains("door")), "{printed}");
+    assert!(!printed.contains("door"), "{printed}");
 }
 
 #[tokio::test]
