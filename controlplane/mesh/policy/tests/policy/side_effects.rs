@@ -100,7 +100,7 @@ fn writes() -> Vec<(Command, Vec<&'static str>)> {
             vec!["calls to store: no instance of db is in the subset main"],
         ),
         (delete(Kind::ServiceResolver, "store"), vec!["proxy api-1: the upstream store is not registered"]),
-        (delete(Kind::HttpRoute, "orders"), vec![]),
+        (delete(Kind::HttpRoute, "orders"), vec!["api-gateway edge: the listener https has no http-route left"]),
         (delete(Kind::ServiceIntentions, "api"), vec![]),
         (protocol("web", "http"), vec![]),
     ]
@@ -121,6 +121,28 @@ fn a_write_names_exactly_the_objects_that_it_breaks() {
         }
     }
     assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[test]
+fn a_redirect_names_the_calls_that_it_ends() {
+    let rule = |to: &str, action: &str| {
+        entry(json!({"Kind": "service-intentions", "Name": to, "Sources": [{"Name": "edge", "Action": action}]}))
+    };
+    let http = ["web", "nope"].map(|name| protocol(name, "http"));
+    let route = entry(json!({
+        "Kind": "http-route", "Name": "orders", "Parents": [{"Name": "edge"}], "Rules": [{"Services": [{"Name": "api"}]}],
+    }));
+    let before = after(&shop(), http.into_iter().chain([route, rule("api", "allow"), rule("web", "deny")]));
+
+    for (redirect, expected) in [
+        (json!({"Service": "web"}), "calls of edge that were allowed are refused"),
+        (json!({"Service": "nope"}), "the target nope is not registered"),
+        (json!({"Datacenter": "dc9"}), "the unknown datacenter dc9"),
+    ] {
+        let write = entry(json!({"Kind": "service-resolver", "Name": "api", "Redirect": redirect}));
+        let found = notices(&before, &after(&before, [write]));
+        assert!(found.iter().any(|notice| notice.ends_with(expected)), "{redirect}: {found:#?}");
+    }
 }
 
 /// Lint reads the whole mesh, so it finds a dependent object that the indexes miss.

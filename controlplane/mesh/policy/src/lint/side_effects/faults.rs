@@ -3,10 +3,10 @@
 use weft_mesh::plan::{ListenerForm, plan};
 use weft_mesh::replicas::Replica;
 use weft_mesh::{Notice, Written};
-use weft_model::ServiceName;
-use weft_model::config_entry::{CHAIN_KINDS, IngressGateway, Kind};
+use weft_model::config_entry::{CHAIN_KINDS, IngressGateway, Kind, ServiceResolver};
 use weft_model::discovery_chain::protocol;
 use weft_model::names::namespace;
+use weft_model::{Datacenter, ServiceName};
 
 use crate::affected::Affected;
 use crate::lint::{Code, Context, instances, unknown_services};
@@ -27,13 +27,33 @@ pub(super) fn of_entry(context: &Context<'_>, kind: Kind, name: &str, affected: 
 }
 
 /// The faults of a written entry that fail the calls of others, and that are not among its own notices. A route may be written
-/// before its service runs, so only an empty subset of a running service counts.
+/// before its service runs, so a missing target counts only if it takes the calls of a running service.
 pub(super) fn of_written_entry(context: &Context<'_>, kind: Kind, name: &str) -> Vec<Notice> {
     if !CHAIN_KINDS.contains(&kind) {
         return Vec::new();
     }
-    let missing = missing_targets(context, kind, name).into_iter();
-    missing.filter(|(code, _)| *code == Code::EmptySubset).map(|(_, notice)| notice).collect()
+
+    let is_running = context.view.is_in_mesh(&name.into());
+    let mut missing = missing_targets(context, kind, name);
+    missing.retain(|(code, _)| is_running || *code == Code::EmptySubset);
+
+    let mut faults: Vec<Notice> = missing.into_iter().map(|(_, notice)| notice).collect();
+    if is_running {
+        faults.extend(unknown_datacenter(context, name));
+    }
+    faults
+}
+
+/// The fault of a redirect to a datacenter that this one does not know.
+fn unknown_datacenter(context: &Context<'_>, name: &str) -> Option<Notice> {
+    let redirect = context.view.document::<ServiceResolver>(name)?.redirect.as_ref()?;
+    let datacenter = Datacenter::from(redirect.datacenter.as_str());
+
+    let is_local = datacenter.is_empty() || datacenter == context.mesh.scope().datacenter;
+    if is_local || context.view.datacenters().contains_key(&datacenter) {
+        return None;
+    }
+    Some(Notice::new(format!("calls to {name}"), format!("the redirect leads to the unknown datacenter {datacenter}")))
 }
 
 fn missing_targets(context: &Context<'_>, kind: Kind, name: &str) -> Vec<(Code, Notice)> {

@@ -8,6 +8,7 @@
 
 mod dependents;
 mod faults;
+mod lost_calls;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,6 +55,8 @@ pub fn of_entries(scope: &Scope, states: [&State; 2], allows: &dyn Fn(&Permissio
     comparison.skip_own_notices(&written);
     comparison.add_entries(&dependents, &written, &affected);
     comparison.add_proxies(candidates.groups);
+    comparison.found.extend(lost_calls::refused_callers(scope, states, &written, allows));
+    comparison.found.extend(lost_calls::emptied_listeners(states, &written, allows));
     comparison.finish()
 }
 
