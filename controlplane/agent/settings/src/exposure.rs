@@ -69,7 +69,9 @@ pub(super) fn restrict(listen: &mut Listen, draft: &Draft, flags: &Flags) -> Vec
         if !tls::verifies_clients(&draft.https_tls, &draft.tls) && https.written == Written::ZeroInFile {
             notes.extend(https.restrict());
         }
-    } else if grpc.written == Written::Named && grpc.endpoint.is_exposed() && https.endpoint.port != Port::Off {
+    }
+
+    if grpc.written == Written::Named && grpc.endpoint.is_exposed() && https.endpoint.port != Port::Off {
         notes.push(
             "ports.grpc serves plain text beyond loopback, whereas Consul before 1.14 uses TLS there if HTTPS is on: \
              use ports.grpc_tls for TLS"
