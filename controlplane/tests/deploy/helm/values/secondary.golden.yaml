@@ -144,7 +144,9 @@ data:
       },
       "switches": {
         "allowByDefault": false,
-        "kubeconfigAccess": false
+        "apiGateway.managedGatewayClass.program": "weft",
+        "kubeconfigAccess": false,
+        "meshGateway.program": "weft"
       },
       "sync": {
         "addsNamespaceSuffix": true,
@@ -417,7 +419,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"002656d6d222dc58f65ca98e368774809d1c0fb0fad0fef4301154803fcdd912"}
+      annotations: {"weft.internal/digest":"e7f05700095336e5d7fafec43c01a1893e6a866737301c5bd9d0e545a7a948d1"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false
