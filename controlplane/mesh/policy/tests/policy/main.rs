@@ -8,6 +8,6 @@ mod large_mesh;
 mod namespaces;
 mod prove;
 mod routes;
-mod side_effects;
 mod settings;
+mod side_effects;
 mod topology;
