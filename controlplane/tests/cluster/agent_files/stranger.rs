@@ -22,6 +22,9 @@ const SETTINGS_FRAME: u8 = 4;
 const LISTENING: &str = "0A";
 const UNCONNECTED: &str = "07";
 
+/// 127.0.0.1 and ::1 in `/proc/net`. A socket there may have the same port as another listener at [`ADDRESS`].
+const LOOPBACK: [&str; 2] = ["0100007F", "00000000000000000000000001000000"];
+
 pub(super) async fn open_ports() -> BTreeSet<u16> {
     let dns_ports = ports("udp", UNCONNECTED);
     let mut open = BTreeSet::new();
@@ -43,8 +46,10 @@ fn ports(protocol: &str, state: &str) -> BTreeSet<u16> {
         for line in table.lines() {
             let columns: Vec<_> = line.split_whitespace().collect();
             if columns[3] == state {
-                let (_, port) = columns[1].split_once(':').unwrap();
-                ports.insert(u16::from_str_radix(port, 16).unwrap());
+                let (address, port) = columns[1].split_once(':').unwrap();
+                if !LOOPBACK.contains(&address) {
+                    ports.insert(u16::from_str_radix(port, 16).unwrap());
+                }
             }
         }
     }
