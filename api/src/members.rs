@@ -9,7 +9,6 @@ use http::{HeaderValue, Request, StatusCode};
 use serde::de::DeserializeOwned;
 use weft_host::access::BearerName;
 use weft_model::Datacenter;
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::call::Call;
@@ -23,7 +22,7 @@ const ERROR_MAX: usize = 300;
 pub(crate) async fn ask_all<T: DeserializeOwned>(call: &Call, path: &str) -> BTreeMap<Datacenter, Result<T, String>> {
     let members = call.host.store.current().other_members();
     let answers = join_all(members.iter().map(|name| ask(call, name, path))).await;
-    members.into_iter().zip(answers).collect_ordered()
+    members.into_iter().zip(answers).collect()
 }
 
 /// Reads a path with its query in one datacenter. The error is a text for users.

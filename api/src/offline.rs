@@ -10,7 +10,6 @@ use weft_mesh::{Mesh, Scope, restrictions};
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, KINDS};
 use weft_model::intention::DefaultPolicy;
 use weft_model::{Command, ConfigOp, Datacenter, ServiceName, TxnError, TxnOp, feature};
-use weft_ordered::CollectOrdered as _;
 use weft_policy::lint::{Finding, OtherCatalogs};
 use weft_policy::suggest::{self, Need};
 use weft_policy::{conflicts, policy_document};
@@ -80,7 +79,7 @@ impl Offline {
         all.map(|one| {
             (format!("{}/{}", one.value.kind().as_str(), one.value.name()), entry_value(&one).unwrap_or_default())
         })
-        .collect_ordered()
+        .collect()
     }
 
     /// The answer to a dry run, without proxies and authors.

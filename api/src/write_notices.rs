@@ -11,7 +11,6 @@ use weft_model::config_entry::{Invariant, Kind};
 use weft_model::registration::listeners::possible_ports;
 use weft_model::txn::{CatalogVerb, ConfigOp, TxnOp};
 use weft_model::{Command, NodeName, Reply, ServiceName};
-use weft_ordered::CollectOrdered as _;
 use weft_policy::prove::unknown_names;
 use weft_state::{State, StateView};
 
@@ -130,8 +129,7 @@ pub(crate) fn add(call: &Call, written: &[Written]) {
         let Written::Entry { kind: kind @ Kind::Invariant, name } = written else { continue };
         let entry = view.config_entry(*kind, name);
         let assertions = entry.iter().filter_map(|entry| entry.value.document()).flat_map(Invariant::assertions);
-        let unknown: BTreeSet<_> =
-            assertions.flat_map(|one| unknown_names(&view, one.calls, &may_see)).collect_ordered();
+        let unknown: BTreeSet<_> = assertions.flat_map(|one| unknown_names(&view, one.calls, &may_see)).collect();
         call.notices.extend(unknown);
     }
 }

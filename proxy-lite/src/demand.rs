@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use weft_names::on_demand::ADDRESSES_MAX;
-use weft_ordered::CollectOrdered as _;
 
 #[derive(Default)]
 pub(crate) struct Demand {
@@ -49,7 +48,7 @@ impl Demand {
     }
 
     pub(crate) fn addresses(&self) -> BTreeSet<IpAddr> {
-        self.table.lock().used.keys().copied().collect_ordered()
+        self.table.lock().used.keys().copied().collect()
     }
 
     /// Forgets the addresses that have had no connection for this time. A full table stays full, because connections

@@ -13,7 +13,6 @@ use tokio::time::{Instant, sleep_until};
 use tonic::transport::Channel;
 use weft_base::backoff::Backoff;
 use weft_names::{PLAIN_CALLERS_FEATURE, nonce};
-use weft_ordered::CollectOrdered as _;
 use weft_proto::certificate::OWN_KEY;
 use weft_proto::envoy::core::Node;
 use weft_proto::google::protobuf::{Value, value};
@@ -247,7 +246,7 @@ impl Proxy {
                     }
                     self.apply_config((kind == Some(Kind::Endpoints)).then_some(&received.names)).await;
                     let faults = self.faults.iter().map(|(name, fault)| (name.clone(), fault.clone()));
-                    let faults: BTreeMap<_, _> = faults.chain(self.bind_errors(&received.names)).collect_ordered();
+                    let faults: BTreeMap<_, _> = faults.chain(self.bind_errors(&received.names)).collect();
                     if kind == Some(Kind::Listener) {
                         refused.extend(received.names.iter().filter(|name| faults.contains_key(*name)).cloned());
                     }

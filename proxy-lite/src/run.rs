@@ -12,7 +12,6 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
-use weft_ordered::CollectOrdered as _;
 use weft_proto::envoy::core::Node;
 
 use crate::access_log::agent;
@@ -67,7 +66,7 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
     let is_sidecar = gateway.is_none();
     let mut inherited = predecessor.as_mut().map(Predecessor::take_sockets).unwrap_or_default();
     let admin = admin_socket(admin, &mut inherited)?;
-    let addresses = inherited.keys().cloned().collect_ordered();
+    let addresses = inherited.keys().cloned().collect();
     let state_dir = state.as_ref().map(|state| state.path().to_owned());
     let (view, seen) = watch::channel(ProxyView::default());
     let stats = Arc::<Stats>::default();

@@ -15,7 +15,6 @@ use weft_mesh::plan::is_permissive;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Service, ServiceKind};
 use weft_model::{NodeName, ServiceName, Timestamp, rfc3339};
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_policy::observed::{
     PlainCaller, Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, TapEvent, TapQuery, TappedRequest,
 };
@@ -65,7 +64,7 @@ pub(crate) async fn plain_callers(call: Call) -> Outcome {
         let proxy = (node.to_string(), sidecar.id.to_string());
         sidecar.kind == ServiceKind::ConnectProxy && answers.iter().all(|answer| !answer.reporting.contains(&proxy))
     };
-    let mut not_known = btree_set(view.registered_services().filter_map(Service::mesh_destination).cloned());
+    let mut not_known = BTreeSet::from_iter(view.registered_services().filter_map(Service::mesh_destination).cloned());
     not_known.retain(|name| {
         query.to.iter().chain(&query.service).all(|wanted| wanted == name)
             && is_permissive(&view, name)
@@ -91,7 +90,7 @@ async fn elsewhere(call: &Call, query: &RefusalQuery) -> Result<RefusalsAnswer, 
         return Ok(all);
     }
     let known = call.host.server()?.edges.summary(query.clone()).await.edges;
-    let known: BTreeSet<_> = known.iter().map(|edge| (&edge.datacenter, Some(&edge.from), &edge.to)).collect_ordered();
+    let known: BTreeSet<_> = known.iter().map(|edge| (&edge.datacenter, Some(&edge.from), &edge.to)).collect();
     called.retain(|name| known.iter().any(|(datacenter, ..)| *datacenter == name));
     let path = format!("/v1/weft/refusals?local&{}", edges::parameters(query).encode());
     let answers = join_all(called.iter().map(|name| members::ask::<RefusalsAnswer>(call, name, &path))).await;

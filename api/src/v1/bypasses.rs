@@ -1,10 +1,11 @@
 //! Qualifies the refusal in an explanation with the connections that its intention does not cover.
 
+use std::collections::BTreeSet;
+
 use weft_host::StreamsQuery;
 use weft_mesh::{Notice, destination_gaps};
 use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
-use weft_ordered::btree_set;
 use weft_policy::bypasses::{self, Bypass, Extent};
 use weft_policy::explain::{Explanation, Question};
 use weft_state::StateView;
@@ -103,7 +104,7 @@ impl Coverage {
 /// Whether every sidecar of a service is connected, and is a built-in proxy that matches hosts by their resolved addresses.
 async fn resolves_hosts(call: &Call, service: &ServiceName) -> bool {
     let Some(server) = &call.host.server else { return false };
-    let query = StreamsQuery { services: Some(btree_set([service.clone()])), ..StreamsQuery::default() };
+    let query = StreamsQuery { services: Some(BTreeSet::from([service.clone()])), ..StreamsQuery::default() };
     let (_, streams) = server.proxies.streams(query).await;
 
     let state = call.host.store.current();

@@ -12,7 +12,6 @@ use weft_model::acl::AccessLevel;
 use weft_model::config_entry::canary::{Phase, Progress};
 use weft_model::config_entry::{Canary, Kind};
 use weft_model::{Command, Reply, rfc3339};
-use weft_ordered::CollectOrdered as _;
 use weft_policy::canary::{Action, Decision, Situation, Transition, versions, weight};
 use weft_state::{State, StateView};
 
@@ -119,7 +118,7 @@ pub(crate) async fn check_returns(call: &Call, command: &Command, topics: &[Topi
         |state: &'_ State, name: &str| StateView::untracked(state).config_entry(Kind::Canary, name).map(|it| it.value);
     let names =
         topics.iter().filter_map(|topic| if let Topic::ConfigEntry(_, name) = topic { Some(name) } else { None });
-    let names: BTreeSet<_> = names.filter(|name| stored(&before, name).is_some()).collect_ordered();
+    let names: BTreeSet<_> = names.filter(|name| stored(&before, name).is_some()).collect();
     let Some(server) = call.host.server.as_ref().filter(|_| !names.is_empty()) else { return Ok(()) };
     let after = before.after(command.clone(), weft_host::now()).state;
     let is_derived =

@@ -17,7 +17,6 @@ use weft_model::config_entry::{
 use weft_model::decode::DecodeError;
 use weft_model::feature::SPELLINGS;
 use weft_model::names::namespace;
-use weft_ordered::CollectOrdered as _;
 use weft_policy::policy_document::HIDDEN_KEY;
 use weft_state::StateView;
 
@@ -84,7 +83,7 @@ pub(super) fn decode_for(
     };
     refuse_unwritable(fields)?;
     let sources = document["Sources"].as_array().into_iter().flatten();
-    let legacy_ids = sources.filter_map(|source| source["LegacyID"].as_str().map(str::to_owned)).collect_ordered();
+    let legacy_ids = sources.filter_map(|source| source["LegacyID"].as_str().map(str::to_owned)).collect();
     namespaces::set_default(&mut document, target.namespace);
     let entry = ConfigEntry::decode(document).map_err(|error| refuse(format!("{error}{}", place(&error))))?;
     refuse_legacy(&entry).map_err(refuse)?;

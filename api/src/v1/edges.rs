@@ -13,7 +13,6 @@ use weft_model::feature::CANARIES;
 use weft_model::intention::Action;
 use weft_model::replication::{Listing, Origin};
 use weft_model::{Datacenter, GoDuration, ServiceName, rfc3339};
-use weft_ordered::CollectOrdered as _;
 use weft_policy::observed::{
     EdgePoint, EdgeQuery, EdgeSummary, Figures, Incoming, ObservedEdge, ObservedService, RemoteService,
 };
@@ -75,7 +74,7 @@ pub(crate) async fn summary(call: Call) -> Outcome {
 }
 
 fn called(view: &StateView<'_>, service: ObservedService) -> CalledRow {
-    let detected = protocol::detected(view, &service).into_values().flatten().collect_ordered();
+    let detected = protocol::detected(view, &service).into_values().flatten().collect();
     let unobserved = protocol::is_unobserved(view, &service);
     let ObservedService { name, figures, trend, reporting, reporting_since, .. } = service;
     let exported = peers::consumers(view, &name).iter().any(|peer| view.peer(peer).is_some());
@@ -120,7 +119,7 @@ fn of_subset(call: &Call, query: EdgeQuery) -> Result<EdgeQuery, ApiError> {
 /// Adds the calls that the other datacenters have made to this one.
 async fn with_incoming(call: &Call, mut query: EdgeQuery) -> EdgeQuery {
     let gateways = StateView::new(&call.host.store.current()).instances_of(ServiceKind::MeshGateway);
-    query.incoming.mesh_gateways = gateways.iter().map(|gateway| gateway.service.value.name.clone()).collect_ordered();
+    query.incoming.mesh_gateways = gateways.iter().map(|gateway| gateway.service.value.name.clone()).collect();
     if !call.query.has("local") {
         let parameters = parameters(&query).with("to-dc", call.host.agent.node.datacenter.as_str()).encode();
         query.incoming.reports = members::ask_all(call, &format!("/v1/weft/edges/outgoing?{parameters}")).await;
@@ -153,12 +152,8 @@ pub(super) fn query(call: &Call, usual: Duration) -> Result<EdgeQuery, ApiError>
         let copied: Vec<_> =
             copied.filter_map(|list| if let Listing::Connect(name) = list { Some(name) } else { None }).collect();
         let names: BTreeSet<_> =
-            registered.chain(&copied).chain([&service, &from, &to].into_iter().flatten()).collect_ordered();
-        names
-            .into_iter()
-            .filter(|name| filter.shows(&access::service(name, AccessLevel::Read)))
-            .cloned()
-            .collect_ordered()
+            registered.chain(&copied).chain([&service, &from, &to].into_iter().flatten()).collect();
+        names.into_iter().filter(|name| filter.shows(&access::service(name, AccessLevel::Read))).cloned().collect()
     });
     Ok(EdgeQuery {
         window: window(call.query.text("window"), usual)?,

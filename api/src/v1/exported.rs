@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::json;
 use weft_model::config_entry::{ExportedServices, Kind};
 use weft_model::names::namespace;
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::answer::{Answer, Outcome};
@@ -15,7 +14,7 @@ use crate::call::Call;
 pub(crate) fn imported(_: &Call, view: &StateView<'_>) -> Outcome {
     let peers = view.peers();
     let all = peers.iter().flat_map(|(name, peer)| peer.services.keys().map(move |service| (service, name)));
-    let rows = all.collect_ordered::<BTreeSet<_>>().into_iter();
+    let rows = all.collect::<BTreeSet<_>>().into_iter();
     Ok(Answer::json(rows.map(|(service, peer)| json!({"Service": service, "SourcePeer": peer})).collect::<Vec<_>>()))
 }
 

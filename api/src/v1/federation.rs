@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use weft_model::Datacenter;
 use weft_model::catalog::ServiceKind;
 use weft_model::replication::{Listing, Origin};
-use weft_ordered::CollectOrdered as _;
 use weft_state::{Instance, StateView};
 
 use crate::answer::{Answer, Outcome};
@@ -40,7 +39,7 @@ pub(crate) fn gateways(call: &Call, view: &StateView<'_>) -> Outcome {
         acl_filter.instances(&mut gateways);
         (!gateways.is_empty()).then_some((datacenter, Gateways(gateways)))
     });
-    Ok(Answer::json(readable.collect_ordered::<BTreeMap<_, _>>()))
+    Ok(Answer::json(readable.collect::<BTreeMap<_, _>>()))
 }
 
 /// The mesh gateways of this datacenter and of the others in its federation.
@@ -50,5 +49,5 @@ fn all_gateways(call: &Call, view: &StateView<'_>) -> BTreeMap<Datacenter, Vec<I
     let members = others.values().filter(|other| other.is_member()).map(|other| {
         (other.name.clone(), view.imported(&Origin::Datacenter(other.name.clone()), &Listing::MeshGateways))
     });
-    members.chain([own]).collect_ordered()
+    members.chain([own]).collect()
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use weft_model::catalog::{Indexed, Node, ServiceKind};
 use weft_model::health::{Check, CheckStatus};
 use weft_model::{NodeName, ServiceName};
-use weft_ordered::CollectOrdered as _;
 use weft_state::{Instance, StateView};
 
 use super::catalog::imported::Catalog;
@@ -50,11 +49,8 @@ pub(crate) fn state(call: &Call, view: &StateView<'_>) -> Outcome {
     checks.retain(|check| call.scope.lists_check(view.state(), &check.value));
     checks.retain(|check| any || status == Some(check.value.status));
     if call.query.has("node-meta") {
-        let nodes: BTreeMap<NodeName, Arc<Node>> = Catalog::of(call, view)
-            .nodes()
-            .into_iter()
-            .map(|node| (node.value.name.clone(), node.value))
-            .collect_ordered();
+        let nodes: BTreeMap<NodeName, Arc<Node>> =
+            Catalog::of(call, view).nodes().into_iter().map(|node| (node.value.name.clone(), node.value)).collect();
         checks.retain(|check| nodes.get(&check.value.node).is_some_and(|node| node_fits(call, node)));
     }
     checks_answer(call, view, checks)

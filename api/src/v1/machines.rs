@@ -1,5 +1,6 @@
 //! `/v1/weft/machines`: the join tokens of client agents, and the machines that have used one.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use http::StatusCode;
@@ -106,7 +107,7 @@ pub(crate) fn tokens(state: &weft_state::State, node: &NodeName) -> std::collect
     let present = machine.into_iter().flat_map(|machine| machine.service_tokens.values().chain([&machine.agent_token]));
     let former =
         state.holdings().filter(|(_, holding)| holding.machine.as_ref() == Some(node)).map(|(accessor, _)| accessor);
-    weft_ordered::btree_set(present.chain(former).copied())
+    BTreeSet::from_iter(present.chain(former).copied())
 }
 
 pub(crate) fn token_directory(call: &Call, _: &StateView<'_>) -> Outcome {

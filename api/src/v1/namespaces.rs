@@ -1,11 +1,12 @@
 //! `/v1/namespaces`: the namespaces that have instances or config entries.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use weft_model::acl::AccessLevel;
 use weft_model::config_entry::KINDS;
 use weft_model::names::namespace::{self, DEFAULT};
 use weft_model::settings::LIST_NAMESPACES;
-use weft_ordered::btree_set;
 use weft_state::StateView;
 
 use crate::access;
@@ -23,7 +24,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
             "this cluster lists its namespaces only with the setting list_namespaces, or with consul_enterprise_compatibility",
         ));
     }
-    let mut names = btree_set([DEFAULT.to_owned()]);
+    let mut names = BTreeSet::from([DEFAULT.to_owned()]);
     let mut add = |name: &str, need| {
         let own = namespace::split(name).0;
         if namespace::is_valid(own) && !names.contains(own) && !state.is_literal(name) && acl_filter.shows(&need) {

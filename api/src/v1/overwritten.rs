@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use weft_ordered::CollectOrdered as _;
 use weft_state::State;
 use weft_state::history::{Difference, Revision, Setting};
 
@@ -18,7 +17,7 @@ type Fields = BTreeMap<String, Value>;
 pub(super) fn revisions<'a>(state: &'a State, difference: &Difference) -> Vec<&'a Revision> {
     let (current, planned) = (fields(difference.before.as_ref()), fields(difference.after.as_ref()));
     let mut open: BTreeSet<_> =
-        current.keys().chain(planned.keys()).filter(|path| current.get(*path) != planned.get(*path)).collect_ordered();
+        current.keys().chain(planned.keys()).filter(|path| current.get(*path) != planned.get(*path)).collect();
     let changes = state.revisions().filter_map(|revision| Some((revision, revision.before(&difference.subject)?)));
     let mut found = Vec::new();
     for (revision, former) in changes.take(SEARCHED_MAX) {

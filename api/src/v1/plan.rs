@@ -9,7 +9,6 @@ use weft_mesh::{Mesh, Scope, Written, review};
 use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::{Calls, Invariant};
-use weft_ordered::CollectOrdered as _;
 use weft_policy::defaults::lost_protections;
 use weft_policy::lint::side_effects;
 use weft_policy::prove::{access_changes, unknown_names};
@@ -142,7 +141,7 @@ pub(super) fn note_unknown_names<'a>(
 ) -> Result<(), ApiError> {
     let (view, acl_filter) = (StateView::new(state), call.acl_filter(state)?);
     let may_see = |name: &ServiceName| acl_filter.allows(&access::service(name.as_str(), AccessLevel::Read));
-    let notices: BTreeSet<_> = all.flat_map(|calls| unknown_names(&view, calls, &may_see)).collect_ordered();
+    let notices: BTreeSet<_> = all.flat_map(|calls| unknown_names(&view, calls, &may_see)).collect();
     notices.into_iter().for_each(|notice| call.notices.note(notice));
     Ok(())
 }

@@ -1,12 +1,11 @@
 //! The part of `/v1/weft/explain` that tells which proxies enforce the deciding rule.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use weft_host::{ServerParts, StreamsQuery};
 use weft_model::names::WILDCARD;
 use weft_model::{ServiceName, Topic};
-use weft_ordered::CollectOrdered as _;
 use weft_state::{Instance, StateView};
 
 use crate::wire::explain::InForce;
@@ -24,13 +23,12 @@ pub(super) fn in_force(
     instances.retain(|instance| instance.service.value.proxy_identity().is_some());
     let id = |instance: &Instance| (instance.node.value.name.clone(), instance.service.value.id.clone());
     // `None` until a server reports a stream. Of two streams, the worse one counts.
-    let mut proxies: BTreeMap<_, Option<bool>> =
-        instances.iter().map(|instance| (id(instance), None)).collect_ordered();
+    let mut proxies: BTreeMap<_, Option<bool>> = instances.iter().map(|instance| (id(instance), None)).collect();
     let (server, service) = (Arc::clone(server), service.clone());
     async move {
         let (servers, streams) = server
             .proxies
-            .streams(StreamsQuery { index, records: false, services: Some(weft_ordered::btree_set([service.clone()])) })
+            .streams(StreamsQuery { index, records: false, services: Some(BTreeSet::from([service.clone()])) })
             .await;
         for stream in streams {
             if let Some(known) = proxies.get_mut(&(stream.node, stream.id)) {

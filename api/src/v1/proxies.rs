@@ -17,7 +17,6 @@ use weft_mesh::plan::{self, ListenerForm, PlannedUpstream};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::catalog::Service;
 use weft_model::{NodeName, ServiceName, rfc3339};
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_policy::observed::proxies::{AllProxies, ProxyResources, ProxyRow, SyncState, UpstreamRow};
 use weft_state::{State, StateView};
 
@@ -43,7 +42,7 @@ pub(crate) async fn proxies(call: Call) -> Outcome {
     }
     let index = options::index(&call.query)?;
     let services =
-        Some(call.query.text("service")).filter(|name| !name.is_empty()).map(|name| btree_set([name.into()]));
+        Some(call.query.text("service")).filter(|name| !name.is_empty()).map(|name| BTreeSet::from([name.into()]));
     all(&call, state, StreamsQuery { index, records, services }).await.map(Answer::json)
 }
 
@@ -141,7 +140,7 @@ pub(super) async fn resources_of(call: &Call, proxy: &ProxyId, full: bool) -> Re
 /// Corrects the upstreams of a gRPC program without a sidecar, whose listeners have the names of the upstreams.
 fn name_grpc_listeners(upstreams: &mut [UpstreamRow], resources: &[Value]) {
     let listeners = resources.iter().filter(|row| row["Type"] == "lds");
-    let names: BTreeSet<&str> = listeners.filter_map(|row| row["Name"].as_str()).collect_ordered();
+    let names: BTreeSet<&str> = listeners.filter_map(|row| row["Name"].as_str()).collect();
     for row in upstreams.iter_mut().filter(|row| names.contains(row.id.as_str())) {
         row.listener.clone_from(&row.id);
     }
@@ -150,8 +149,8 @@ fn name_grpc_listeners(upstreams: &mut [UpstreamRow], resources: &[Value]) {
 /// Corrects the upstreams whose resources are not among those of a proxy that asks for its destinations.
 fn mark_requested(call: &Call, proxy: &ProxyId, upstreams: &mut [UpstreamRow], resources: &[Value]) {
     let offered = resources.iter().filter(|row| !row["Sent"].is_null());
-    let names: BTreeSet<&str> = offered.filter_map(|row| row["Name"].as_str()).collect_ordered();
-    let asked = names.iter().copied().filter_map(weft_names::on_demand::address).collect_ordered();
+    let names: BTreeSet<&str> = offered.filter_map(|row| row["Name"].as_str()).collect();
+    let asked = names.iter().copied().filter_map(weft_names::on_demand::address).collect();
     let (state, mesh) = (call.host.store.current(), &call.host.mesh);
     let view = StateView::new(&state);
     let plan = plan::plan_without(mesh, &view, proxy, ListenerForm::default(), &BTreeSet::new(), Some(&asked));
@@ -201,6 +200,6 @@ fn upstreams(call: &Call, proxy: &ProxyId, full: bool) -> Result<ProxyResources<
         ips,
         not_requested: false,
     };
-    let omitted_upstreams = plan.omitted.into_iter().map(|(id, notice)| (id, notice.reason)).collect_ordered();
+    let omitted_upstreams = plan.omitted.into_iter().map(|(id, notice)| (id, notice.reason)).collect();
     Ok(ProxyResources { upstreams: upstreams.map(row).collect(), omitted_upstreams, ..ProxyResources::default() })
 }

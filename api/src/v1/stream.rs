@@ -17,7 +17,6 @@ use weft_model::Topic;
 use weft_model::acl::AccessLevel::Read;
 use weft_model::acl::{AclTable, GlobalResource, NamedResource, Permission};
 use weft_model::config_entry::KINDS;
-use weft_ordered::CollectOrdered as _;
 use weft_state::Subscription;
 
 use crate::answer::{Answer, Outcome};
@@ -83,10 +82,10 @@ pub(crate) async fn stream(call: Call) -> Outcome {
     let permit = Arc::clone(&call.host.event_streams.0).try_acquire_owned().map_err(|_| {
         ApiError::new(StatusCode::TOO_MANY_REQUESTS, format!("This agent already has {STREAMS_MAX} event streams"))
     })?;
-    let watched: BTreeSet<Topic> = topics.iter().flat_map(|topic| topic.of_state.clone()).collect_ordered();
+    let watched: BTreeSet<Topic> = topics.iter().flat_map(|topic| topic.of_state.clone()).collect();
     let changes = store.subscribe(watched.clone());
     let state = store.current();
-    let missed = watched.into_iter().filter(|topic| state.touched_at(topic) > since).collect_ordered();
+    let missed = watched.into_iter().filter(|topic| state.touched_at(topic) > since).collect();
     let interval = if topics.iter().any(|topic| topic.ticks) { TICK } else { HEARTBEAT };
     let events = Events { call, topics, changes, interval, due: Instant::now() + interval, _permit: permit };
     let first = events.message(&missed, false);

@@ -18,7 +18,6 @@ use weft_model::acl::AccessLevel;
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::ConfigEntry;
 use weft_model::discovery_chain::Target;
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_policy::diagnosis::report::{Diagnosis, Step, Verdict};
 use weft_policy::diagnosis::{self, ACKNOWLEDGE_MAX, Case, Observations, PLAIN_MAX};
 use weft_policy::explain::Explanation;
@@ -197,11 +196,15 @@ impl Inquiry {
             let sidecars =
                 case.targets().into_iter().flat_map(|target| case.sidecars(target)).map(|one| diagnosis::id(&one));
             let remote = case.targets().into_iter().filter(|to| to.peer.is_empty() && !case.is_local(to)).cloned();
-            (btree_set(case.callers().iter().map(diagnosis::id)), btree_set(sidecars), Vec::from_iter(remote))
+            (
+                BTreeSet::from_iter(case.callers().iter().map(diagnosis::id)),
+                BTreeSet::from_iter(sidecars),
+                Vec::from_iter(remote),
+            )
         })?;
         let answers = join_all(remote.iter().map(|target| self.ask_datacenter(way, target))).await;
         let targets = way.explanation.legs().flat_map(|leg| &leg.targets).map(|(target, _)| &target.service);
-        let services = Some(targets.chain([&asked.from, &asked.to]).cloned().collect_ordered());
+        let services = Some(targets.chain([&asked.from, &asked.to]).cloned().collect());
         let on_the_way = weft_host::StreamsQuery { services, ..Default::default() };
         let streams = proxies::all(call, Arc::clone(&way.state), on_the_way).await?;
         let (mut connected, mut resources) = (Vec::new(), None);
@@ -213,7 +216,7 @@ impl Inquiry {
             connected.extend((callers.contains(&id) || sidecars.contains(&id)).then_some((id.node, id.id)));
         }
         let names = way.explanation.legs().flat_map(|leg| &leg.targets).map(|(target, _)| target.service.local());
-        let clusters = btree_set(names.chain(["local_app"])).into_iter().map(str::to_owned).collect();
+        let clusters = BTreeSet::from_iter(names.chain(["local_app"])).into_iter().map(str::to_owned).collect();
         let query = OutcomesQuery { proxies: connected, clusters };
         let refused =
             RefusalQuery { window: REFUSALS_WINDOW, from: Some(asked.from.clone()), ..RefusalQuery::default() };
@@ -238,7 +241,7 @@ impl Inquiry {
             refused_strangers: strangers.filter(|one| one.pair.from.is_none()).collect(),
             plain_callers: plain_callers.split().0.into_iter().flat_map(|answer| answer.callers).collect(),
             remote: remote.into_iter().zip(answers).collect(),
-            unreported: servers.unreported.into_iter().chain(streams.servers.unreported).collect_ordered(),
+            unreported: servers.unreported.into_iter().chain(streams.servers.unreported).collect(),
         };
         Ok((seen, query))
     }
@@ -261,7 +264,7 @@ impl Inquiry {
             let waited = begun.elapsed();
             let (answers, _) = self.call.host.server()?.all.ask(OUTCOMES, &query, ANSWER_MAX).await.split();
             let fresh: BTreeSet<_> =
-                answers.into_iter().flatten().filter(|it| it.age < waited).map(|it| (it.node, it.id)).collect_ordered();
+                answers.into_iter().flatten().filter(|it| it.age < waited).map(|it| (it.node, it.id)).collect();
             query.proxies.retain(|proxy| !fresh.contains(proxy));
         }
         Ok(())

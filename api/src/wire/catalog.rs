@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 use weft_model::catalog::{Indexed, Locality, Meta, Node, Service, ServiceAddress, ServicePort, Weights};
 use weft_model::{Datacenter, NodeName};
-use weft_ordered::CollectOrdered as _;
 use weft_state::Instance;
 
 use super::node::{NodeRow, or_null};
@@ -120,7 +119,7 @@ impl Serialize for NodeServices {
         let rows = self.services.iter().map(ServiceRow::from);
         match self.form {
             Form::ById => {
-                let services = self.services.iter().map(|service| &service.value.id).zip(rows).collect_ordered();
+                let services = self.services.iter().map(|service| &service.value.id).zip(rows).collect();
                 NodeServicesRow::<BTreeMap<_, _>> { node, services }.serialize(serializer)
             }
             Form::List => NodeServicesRow::<Vec<_>> { node, services: rows.collect() }.serialize(serializer),

@@ -8,7 +8,6 @@ use weft_host::{AutopilotHealth, RaftConfiguration, RaftServer, ServerHealth};
 use weft_model::autopilot::AutopilotConfig;
 use weft_model::catalog::Indexed;
 use weft_model::{GoDuration, rfc3339};
-use weft_ordered::CollectOrdered as _;
 
 use super::{QueryMeta, or_default};
 
@@ -184,7 +183,7 @@ impl From<AutopilotHealth> for StateAnswer {
             leader: ids(|server| server.leader).pop().unwrap_or_default(),
             voters: ids(|server| server.voter),
             read_replicas: ids(|server| server.read_replica),
-            servers: health.servers.iter().map(|server| (server.id.clone(), state_row(server))).collect_ordered(),
+            servers: health.servers.iter().map(|server| (server.id.clone(), state_row(server))).collect(),
         }
     }
 }

@@ -5,7 +5,6 @@ use std::io::IsTerminal as _;
 use std::path::Path;
 
 use weft_model::go_text::boolean;
-use weft_ordered::CollectOrdered as _;
 
 use crate::failure::Failure;
 
@@ -28,7 +27,7 @@ impl Env {
         let variables =
             std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
         let is_consul = std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("consul"));
-        Self { variables: variables.collect_ordered(), is_consul, is_terminal: std::io::stderr().is_terminal() }
+        Self { variables: variables.collect(), is_consul, is_terminal: std::io::stderr().is_terminal() }
     }
 
     /// The value of `WEFT_<name>` or `CONSUL_<name>`. An empty variable counts as not set.

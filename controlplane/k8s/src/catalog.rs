@@ -6,7 +6,6 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use weft_model::names::namespace::{DEFAULT, join, split};
-use weft_ordered::CollectOrdered as _;
 
 use crate::http::{Error, encode};
 use crate::kubernetes::{Key, Labels, text};
@@ -210,7 +209,7 @@ impl Catalog {
         };
         // The transaction is repeated without the refused instances. The first error of each has the cause.
         let refused = refusals.into_iter().rev().filter_map(|it| Some((operations.get(it.op_index)?.1, it.what)));
-        let refused: BTreeMap<_, _> = refused.collect_ordered();
+        let refused: BTreeMap<_, _> = refused.collect();
         if refused.is_empty() {
             return Err(Error::Invalid("the servers have refused a transaction without a reason".to_owned()));
         }
@@ -296,10 +295,9 @@ impl Catalog {
             "/v1/catalog/nodes?node-meta={CLUSTER_META}:{}&node-meta={SOURCE_META}:{}",
             self.cluster, self.source
         );
-        let listed: BTreeSet<_> =
-            self.servers.get::<Vec<Node>>(&path).await?.into_iter().map(|it| it.node).collect_ordered();
-        let known: BTreeSet<_> = nodes(&self.stored).chain(nodes(&self.wanted)).collect_ordered();
-        let mut due: BTreeSet<_> = listed.symmetric_difference(&known).cloned().collect_ordered();
+        let listed: BTreeSet<_> = self.servers.get::<Vec<Node>>(&path).await?.into_iter().map(|it| it.node).collect();
+        let known: BTreeSet<_> = nodes(&self.stored).chain(nodes(&self.wanted)).collect();
+        let mut due: BTreeSet<_> = listed.symmetric_difference(&known).cloned().collect();
         if self.audit_queue.is_empty() || minimum > 0 {
             self.audit_queue = listed.iter().cloned().collect();
         }
@@ -335,14 +333,14 @@ impl Catalog {
         let listed: Option<Row> = self.servers.get(&format!("/v1/catalog/node-services/{}", encode(node))).await?;
         let checks: Vec<Row> = self.servers.get(&format!("/v1/health/node/{}", encode(node))).await?;
         let checks: BTreeMap<_, _> =
-            checks.into_iter().map(|check| (check.check_id, check.status == "passing")).collect_ordered();
+            checks.into_iter().map(|check| (check.check_id, check.status == "passing")).collect();
         let services = listed.and_then(|listed| listed.services).filter(|services| !services.is_empty());
         let state = |row: Row| {
             let digest = row.meta.and_then(|mut meta| meta.remove(DIGEST_META)).unwrap_or_default();
             let state = State { name: row.service, digest, is_ready: checks.get(&check_id(&row.id)).copied() };
             ((node.to_owned(), row.id), state)
         };
-        Ok(services.unwrap_or_else(|| vec![Row::default()]).into_iter().map(state).collect_ordered())
+        Ok(services.unwrap_or_else(|| vec![Row::default()]).into_iter().map(state).collect())
     }
 }
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
-use weft_ordered::CollectOrdered as _;
 
 use crate::catalog::{AUDIT_PAUSE, Catalog};
 use crate::cluster::Cluster;
@@ -261,7 +260,7 @@ async fn delete_tokens(context: &Context, pods: &mut Pods, next_sweep: &mut Inst
     if *next_sweep <= Instant::now() {
         // A pod gets its token only after this loop has registered it, so the loop knows the pods of all tokens.
         let known: BTreeSet<_> =
-            pods.cluster.pods.values().filter(|pod| !pod.has_ended).map(|pod| pod.uid.as_str()).collect_ordered();
+            pods.cluster.pods.values().filter(|pod| !pod.has_ended).map(|pod| pod.uid.as_str()).collect();
         let own = token_description(&context.settings, "");
         let tokens = context.servers.get::<Vec<Token>>("/v1/acl/tokens").await?.into_iter();
         let left =

@@ -10,7 +10,6 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use weft_base::backoff::Backoff;
-use weft_ordered::CollectOrdered as _;
 
 use crate::controller::Context;
 use crate::http::Error;
@@ -152,7 +151,7 @@ pub(crate) async fn publish(context: Context, replica: String) {
     let (mut written, mut announced) = (None, BTreeSet::new());
     loop {
         let findings = receiver.borrow_and_update().clone();
-        let problems: BTreeSet<_> = findings.problems.values().flatten().cloned().collect_ordered();
+        let problems: BTreeSet<_> = findings.problems.values().flatten().cloned().collect();
         let report = report(&context, &replica, findings, &problems).await;
         if written.as_ref() != Some(&report) {
             let content = json!({"data": {CONFIG_MAP_KEY: json!(report).to_string()}});
@@ -190,7 +189,7 @@ async fn report(context: &Context, replica: &str, findings: Findings, problems: 
         version: env!("CARGO_PKG_VERSION").to_owned(),
         raft_leader,
         raft_peers,
-        counts: counts.into_iter().map(|(things, count)| (things.to_owned(), count)).collect_ordered(),
+        counts: counts.into_iter().map(|(things, count)| (things.to_owned(), count)).collect(),
         failures,
         moves,
         problems: problems.iter().take(PROBLEMS_MAX).map(line).collect(),

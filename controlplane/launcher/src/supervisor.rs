@@ -22,7 +22,6 @@ use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::process::stop_signal;
 use weft_client::{Client, ClientError, encode_segment};
 use weft_model::catalog::ServiceKind;
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_proxy_lite::StateDir;
 use weft_state::wire::service::AgentService;
 
@@ -118,9 +117,9 @@ impl Supervisor {
         self.reap_former();
         let mut outcome = Ok(());
         let wanted = match &mut self.wanted {
-            Sidecars::One(id) => btree_set([id.clone()]),
+            Sidecars::One(id) => BTreeSet::from([id.clone()]),
             Sidecars::All(client, dir) => {
-                let known = self.running.keys().chain(self.former.keys()).cloned().collect_ordered();
+                let known = self.running.keys().chain(self.former.keys()).cloned().collect();
                 let listing = async {
                     registered_sidecars(&(**client).clone().with_service_tokens().await?, known)
                         .await
@@ -150,14 +149,14 @@ impl Supervisor {
                             .chain(self.former.keys())
                             .cloned()
                             .chain(saved.into_iter().flatten())
-                            .collect_ordered()
+                            .collect()
                     }
                 }
             }
             Sidecars::Machine(machine) => {
                 let former = self.former.iter().filter_map(|(id, pids)| Some((id.clone(), *pids.last()?)));
                 let running = self.running.iter().filter_map(|(id, child)| Some((id.clone(), pid(child)?)));
-                machine.reconcile(&former.chain(running).collect_ordered())
+                machine.reconcile(&former.chain(running).collect())
             }
         };
         for (id, child) in self.running.extract_if(.., |id, _| !wanted.contains(id)) {
@@ -315,7 +314,7 @@ fn ids(services: &BTreeMap<String, AgentService<'_>>) -> BTreeSet<String> {
         .iter()
         .filter(|(_, service)| service.kind.is(ServiceKind::ConnectProxy))
         .map(|(id, _)| id.clone())
-        .collect_ordered()
+        .collect()
 }
 
 /// The name of a proxy's state directory. An ID such as `..` must not lead to another directory.

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 
 use serde_json::{Map, Value as Json};
-use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 
 use super::Entry;
 use super::operator::{Message, Operator, Value};
@@ -72,7 +71,7 @@ impl Format {
 
     /// The names of the request headers, response headers or trailers (`of`) that the access log format refers to.
     pub(super) fn headers(&self, of: Message) -> BTreeSet<String> {
-        self.operators().flat_map(|operator| operator.headers(of)).map(str::to_owned).collect_ordered()
+        self.operators().flat_map(|operator| operator.headers(of)).map(str::to_owned).collect()
     }
 
     /// Whether the access log format writes this proxy's address on the connection to the endpoint.
@@ -195,7 +194,7 @@ impl Template {
     fn object(fields: &Map<String, Json>, unknown: &mut BTreeSet<String>) -> Self {
         let fields = fields.iter().map(|(name, value)| (name.clone(), Self::read(value, unknown)));
         let mut fields: Vec<_> = fields.collect();
-        fields.indirect_sort_by(|(one, _), (other, _)| one.cmp(other));
+        fields.sort_by(|(one, _), (other, _)| one.cmp(other));
         Self::Object(fields)
     }
 

@@ -5,8 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use weft_ordered::CollectOrdered as _;
-
 use super::operator::Message;
 use super::settings::{AccessLog, AccessLogs, Sink};
 use super::writer::Writer;
@@ -43,7 +41,7 @@ thread_local! {
 impl Logs {
     fn new(logs: Vec<Log>) -> Self {
         let names = |of| -> Arc<[String]> {
-            let names: BTreeSet<String> = logs.iter().flat_map(|log| log.config.format.headers(of)).collect_ordered();
+            let names: BTreeSet<String> = logs.iter().flat_map(|log| log.config.format.headers(of)).collect();
             names.into_iter().collect()
         };
         let (request, response, trailers) =

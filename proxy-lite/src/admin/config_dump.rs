@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use weft_ordered::CollectOrdered as _;
 use weft_proto::envoy::core::Node;
 
 use super::view::ProxyView;
@@ -53,7 +52,7 @@ pub(super) fn dump(node: &Node, view: &ProxyView, include_eds: bool) -> Value {
 
 /// Sorts by name.
 fn sorted<T>(all: &ByName<T>) -> BTreeMap<&String, &Arc<T>> {
-    all.iter().collect_ordered()
+    all.iter().collect()
 }
 
 fn part(kind: &str, field: &str, value: Value) -> Value {

@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use serde_json::Value;
-use weft_ordered::CollectOrdered as _;
 
 use crate::config::{Listener, Resources};
 use crate::listener::Config;
@@ -38,7 +37,7 @@ impl ProxyView {
     /// content of files that cannot be used any more.
     pub(crate) fn can_replace(&self, addresses: &BTreeSet<String>) -> bool {
         let Resources { listeners, formerly_unread, .. } = &self.resources;
-        let ours: BTreeSet<_> = self.config.listeners.values().map(|live| live.address.to_string()).collect_ordered();
+        let ours: BTreeSet<_> = self.config.listeners.values().map(|live| live.address.to_string()).collect();
         // The filter chains of a gateway may still wait for their certificates.
         let mut with_tls = listeners.values().filter(|it| it.transport.is_some() || it.external_tls.is_some());
         let has_chains = with_tls
@@ -55,7 +54,7 @@ impl ProxyView {
     /// The text of the admin page `/listeners`: a line for each listener that accepts connections.
     pub(super) fn listeners(&self) -> String {
         let open = self.config.listeners.values().filter(|live| !live.is_among(self.config.closed));
-        let sorted: BTreeMap<_, _> = open.map(|live| (live.name.as_str(), live.address.to_string())).collect_ordered();
+        let sorted: BTreeMap<_, _> = open.map(|live| (live.name.as_str(), live.address.to_string())).collect();
         lines(sorted.into_iter())
     }
 
@@ -64,7 +63,7 @@ impl ProxyView {
         let of_clusters =
             self.resources.clusters.iter().filter_map(|(name, cluster)| Some((name, cluster.inline_endpoints()?)));
         let own = self.resources.endpoints.iter();
-        let all: BTreeMap<_, _> = of_clusters.chain(own).collect_ordered();
+        let all: BTreeMap<_, _> = of_clusters.chain(own).collect();
         lines(all.into_iter().flat_map(|(name, endpoints)| {
             let ejected_endpoints = self.config.ejected_endpoints(name);
             endpoints.list.iter().map(move |endpoint| {

@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use weft_ordered::IndirectSort as _;
 use weft_proto::POLICY_UNTIL;
 use weft_proto::envoy::matcher::metadata_matcher::path_segment::Segment;
 use weft_proto::envoy::matcher::value_matcher::MatchPattern;
@@ -92,7 +91,7 @@ impl Rules {
             Ok(Action::Log) | Err(_) => return Err("the RBAC action LOG is not supported".to_owned()),
         };
         let mut policies = wire.policies.iter().map(Policy::read).collect::<Result<Vec<_>, _>>()?;
-        policies.indirect_sort_by(|one, other| one.name.cmp(&other.name));
+        policies.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(Self { allows, policies })
     }
 

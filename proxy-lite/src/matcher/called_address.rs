@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use weft_names::Network;
 use weft_names::on_demand::{FIRST_BYTES, IDLE_TIMEOUT_MS, NETWORKS};
-use weft_ordered::CollectOrdered as _;
 use weft_proto::envoy::extension::network_inputs::{DestinationIpInput, DestinationPortInput, ServerNameInput};
 use weft_proto::envoy::listener::{ListenerFilter, listener_filter};
 use weft_proto::google::protobuf::{StringValue, Struct, value};
@@ -149,7 +148,7 @@ fn parsed<K: FromStr + Ord, V>(
 ) -> Result<BTreeMap<K, V>, Fault> {
     let key =
         |text: &String| text.parse().map_err(|_| format!("the matcher of the filter chains has the value {text:?}"));
-    map.iter().map(|(text, matched)| Ok((key(text)?, read(matched)?))).collect_ordered()
+    map.iter().map(|(text, matched)| Ok((key(text)?, read(matched)?))).collect()
 }
 
 /// The map of a matcher that compares this part of the called address.

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use weft_ordered::CollectOrdered as _;
 
 use crate::config::{ByName, Cluster, Resources};
 
@@ -54,7 +53,7 @@ impl HostNames {
         self.clusters = Arc::downgrade(&resources.clusters);
         let clusters = resources.clusters.values().filter(|cluster| cluster.uses_all_addresses);
         let endpoints = clusters.filter_map(|cluster| cluster.inline_endpoints()).flat_map(|all| &all.list);
-        let wanted: BTreeSet<&str> = endpoints.filter_map(|endpoint| endpoint.host.as_deref()).collect_ordered();
+        let wanted: BTreeSet<&str> = endpoints.filter_map(|endpoint| endpoint.host.as_deref()).collect();
         resources.addresses.retain(|name, _| wanted.contains(name.as_str()));
         self.due.retain(|name, _| wanted.contains(name.as_str()));
         for name in wanted {

@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use weft_ordered::CollectOrdered as _;
-
 use super::watched_secret::{INLINE, WatchedSecret};
 use crate::config::Resources;
 use crate::decode::Fault;
@@ -41,10 +39,7 @@ impl WatchedFiles {
 
     /// Why secrets cannot be used, by name.
     pub(crate) fn faults(&self) -> BTreeMap<String, Fault> {
-        self.0
-            .iter()
-            .filter_map(|(name, (secret, _))| Some((name.clone(), secret.fault()?.to_owned())))
-            .collect_ordered()
+        self.0.iter().filter_map(|(name, (secret, _))| Some((name.clone(), secret.fault()?.to_owned()))).collect()
     }
 }
 

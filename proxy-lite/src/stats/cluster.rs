@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use weft_names::detection::{CLOSED, Detected, UNANSWERED};
-use weft_ordered::CollectOrdered as _;
 
 use super::count::{Active, Responses, add, read};
 use super::metrics::{Scope, Value};
@@ -256,7 +255,7 @@ impl ClusterStats {
                 .chain(refusals)
                 .chain(events)
                 .chain(connections)
-                .collect_ordered(),
+                .collect(),
             buckets: times.buckets,
             sum_us: times.sum_us,
             open: read(&self.active_connections),

@@ -15,7 +15,7 @@ static ENDPOINTS: Mutex<BTreeMap<String, Weak<AtomicBool>>> = Mutex::new(BTreeMa
 pub(super) fn read(bundle: &[u8]) -> BTreeSet<String> {
     let (text, endpoints) = (String::from_utf8_lossy(bundle), ENDPOINTS.lock());
     let revoked =
-        weft_ordered::btree_set(text.lines().filter_map(|line| line.strip_prefix(REVOKED_LINE)).map(str::to_owned));
+        BTreeSet::from_iter(text.lines().filter_map(|line| line.strip_prefix(REVOKED_LINE)).map(str::to_owned));
     revoked
         .iter()
         .filter_map(|holder| endpoints.get(holder)?.upgrade())

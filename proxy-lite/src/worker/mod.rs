@@ -25,7 +25,6 @@ use tokio::task::spawn_local;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::TaskTracker;
 use weft_base::clock_jumps::ClockJumps;
-use weft_ordered::CollectOrdered as _;
 use weft_proto::envoy::core::Node;
 
 use crate::clients::Clients;
@@ -193,10 +192,10 @@ impl Threads {
             let spread = Spread::among(sockets.len());
             (name, sockets.into_iter().zip(spread).collect())
         };
-        let mut opened: BTreeMap<String, Vec<_>> = opened.into_iter().map(with_spread).collect_ordered();
+        let mut opened: BTreeMap<String, Vec<_>> = opened.into_iter().map(with_spread).collect();
         self.send_all(|done| {
             let own = opened.iter_mut().filter_map(|(name, sockets)| Some((name.clone(), sockets.pop()?)));
-            Message::Update(Update { config: Arc::clone(config), opened: own.collect_ordered(), done })
+            Message::Update(Update { config: Arc::clone(config), opened: own.collect(), done })
         })
         .await;
     }

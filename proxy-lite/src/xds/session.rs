@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
-use weft_ordered::CollectOrdered as _;
 use weft_proto::Any;
 use weft_proto::envoy::core::Node;
 use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse, Resource as WireResource};
@@ -64,7 +63,7 @@ impl Session {
         let mut node = Some(node.clone());
         let mut first = Vec::new();
         for kind in Kind::ALL {
-            let names: BTreeSet<String> = self.resources.wanted(kind).into_iter().collect_ordered();
+            let names: BTreeSet<String> = self.resources.wanted(kind).into_iter().collect();
             if names.is_empty() && !kind.is_wildcard() {
                 continue;
             }
@@ -190,7 +189,7 @@ impl Session {
     pub(crate) fn update_subscriptions(&mut self) -> Vec<DeltaDiscoveryRequest> {
         let mut requests = Vec::new();
         for kind in Kind::ALL.into_iter().filter(|kind| !kind.is_wildcard()) {
-            let wanted: BTreeSet<String> = self.resources.wanted(kind).into_iter().collect_ordered();
+            let wanted: BTreeSet<String> = self.resources.wanted(kind).into_iter().collect();
             let subscribed = self.subscribed.entry(kind).or_default();
             if wanted == *subscribed {
                 continue;

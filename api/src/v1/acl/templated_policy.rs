@@ -6,7 +6,6 @@ use uuid::Uuid;
 use weft_host::documents::acl::VariablesBody;
 use weft_model::acl::{Identities, Policy, Template, TemplatedPolicy};
 use weft_model::catalog::Indexed;
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::answer::{Answer, Outcome};
@@ -18,8 +17,7 @@ const NAME_SCHEMA: &str = r#"{"type":"object","properties":{"name":{"type":"stri
 
 /// Lists the templated ACL policies by name.
 pub(crate) fn list(_: &Call, _: &StateView<'_>) -> Outcome {
-    let rows: BTreeMap<_, _> =
-        Template::ALL.into_iter().map(|template| (template.as_str(), row(template))).collect_ordered();
+    let rows: BTreeMap<_, _> = Template::ALL.into_iter().map(|template| (template.as_str(), row(template))).collect();
     Ok(Answer::json(rows))
 }
 

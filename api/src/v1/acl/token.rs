@@ -1,5 +1,7 @@
 //! ACL tokens.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 use uuid::Uuid;
 use weft_host::documents::acl::{CloneBody, TokenBody, identities};
@@ -250,7 +252,7 @@ pub(crate) async fn delete(call: Call) -> Outcome {
     let machine =
         view.machines().iter().find(|(_, machine)| machine.agent_token == accessor).map(|(node, _)| node.clone());
     let accessors =
-        machine.map_or_else(|| weft_ordered::btree_set([accessor]), |node| crate::v1::machines::tokens(&state, &node));
+        machine.map_or_else(|| BTreeSet::from([accessor]), |node| crate::v1::machines::tokens(&state, &node));
     drop(view);
     propose(&call, AclOp::TokenDelete(accessor)).await?;
     if revokes {

@@ -7,7 +7,6 @@ use weft_model::acl::AccessLevel;
 use weft_model::catalog::Node;
 use weft_model::datacenter::FederationOp;
 use weft_model::{Datacenter, NodeName};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::local::SERVERS;
@@ -63,7 +62,7 @@ fn servers_elsewhere(call: &Call, links: &BTreeMap<Datacenter, DatacenterLink>, 
                 name: server.name.clone(),
                 address: host.trim_matches(['[', ']']).to_owned(),
                 port: port.parse().unwrap_or(0),
-                tags: tags.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect_ordered(),
+                tags: tags.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
                 status: if is_reachable { MemberStatus::Alive } else { MemberStatus::Failed },
             }));
         }
@@ -85,7 +84,7 @@ fn describe(call: &Call) -> Member {
             name: name.clone(),
             address: call.caller.map(|address| address.to_string()).unwrap_or_default(),
             port: 0,
-            tags: tags.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect_ordered(),
+            tags: tags.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
             status: MemberStatus::Alive,
         });
     }
@@ -107,7 +106,7 @@ fn describe(call: &Call) -> Member {
         name: node.name.clone(),
         address: node.address.clone(),
         port,
-        tags: tags.into_iter().map(|(key, value)| (key.to_owned(), value)).collect_ordered::<BTreeMap<_, _>>(),
+        tags: tags.into_iter().map(|(key, value)| (key.to_owned(), value)).collect::<BTreeMap<_, _>>(),
         status: MemberStatus::Alive,
     })
 }

@@ -9,7 +9,6 @@ use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 use weft_model::config_entry::{ApiGateway, IngressGateway, Kind, LinkedService, TerminatingGateway};
 use weft_model::names::namespace;
-use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 use weft_state::{IngressRoute, StateView};
 
 use crate::access;
@@ -78,7 +77,7 @@ pub(crate) fn ports_behind(view: &StateView<'_>, gateway: &str) -> BTreeMap<Serv
 pub(crate) fn behind_any(view: &StateView<'_>) -> BTreeSet<ServiceName> {
     let kinds = [Kind::IngressGateway, Kind::TerminatingGateway];
     let entries = kinds.into_iter().flat_map(|kind| view.config_entries(kind));
-    entries.flat_map(|entry| ports_behind(view, entry.value.name()).into_keys()).collect_ordered()
+    entries.flat_map(|entry| ports_behind(view, entry.value.name()).into_keys()).collect()
 }
 
 fn links(view: &StateView<'_>, gateway: &str) -> Vec<Link> {
@@ -93,7 +92,7 @@ fn links(view: &StateView<'_>, gateway: &str) -> Vec<Link> {
     {
         links.extend(terminating_links(view, document, (entry.create_index, entry.modify_index)));
     }
-    links.indirect_sort_by(|a, b| (&a.service.name, a.port).cmp(&(&b.service.name, b.port)));
+    links.sort_by(|a, b| (&a.service.name, a.port).cmp(&(&b.service.name, b.port)));
     links
 }
 

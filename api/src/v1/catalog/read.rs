@@ -4,7 +4,6 @@ use serde_json::json;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Indexed, Node};
 use weft_model::{NodeName, ServiceName};
-use weft_ordered::CollectOrdered as _;
 use weft_state::{Instance, StateView};
 
 use super::imported::Catalog;
@@ -43,7 +42,7 @@ pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
             let mut instances = catalog.instances(name);
             instances.retain(|instance| node_fits(call, &instance.node.value));
             retain(Some(&filter), &mut instances, catalog_value);
-            *tags = instances.iter().flat_map(|instance| instance.service.value.tags.iter().cloned()).collect_ordered();
+            *tags = instances.iter().flat_map(|instance| instance.service.value.tags.iter().cloned()).collect();
             !instances.is_empty()
         });
     }

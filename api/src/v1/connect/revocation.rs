@@ -15,7 +15,6 @@ use weft_mesh::Notice;
 use weft_model::ca::Revocation;
 use weft_model::settings::{REVOCABLE_LEAVES, REVOKE_ON_DELETE};
 use weft_model::{Command, ServiceName, Topic, rfc3339};
-use weft_ordered::CollectOrdered as _;
 use weft_policy::observed::proxies::SyncState;
 use weft_state::holders::{Holding, holder_text, revocations_id};
 use weft_state::{State, StateView};
@@ -283,7 +282,7 @@ async fn here(call: &Call) -> Result<LocalCertificates, ApiError> {
     streams.iter().for_each(|stream| by_proxy.entry((&stream.node, &stream.id)).or_default().push(stream));
     // A secondary signs with a former root until it has the intermediate of the new one.
     let ca = view.primary_roots().filter(|_| state.is_secondary()).or_else(|| Some(view.ca()?.value));
-    let active: BTreeSet<_> = ca.iter().filter_map(|ca| Some(ca.active_root()?.id.clone())).collect_ordered();
+    let active: BTreeSet<_> = ca.iter().filter_map(|ca| Some(ca.active_root()?.id.clone())).collect();
     let mut found = LocalCertificates::default();
     if state.has_unrevocable_leaves(weft_host::now()) {
         found.not_enforcing.push(format!(

@@ -8,7 +8,6 @@ use weft_mesh::call::CallView;
 use weft_model::catalog::ServiceKind;
 use weft_model::intention::Action;
 use weft_model::{Datacenter, ServiceName, rfc3339};
-use weft_ordered::CollectOrdered as _;
 use weft_policy::observed::ObservedEdge;
 use weft_policy::topology::{self, Pair, Reason};
 use weft_state::StateView;
@@ -28,8 +27,7 @@ impl KnownCalls {
         let (view, own) = (StateView::new(&state), &mesh.scope().datacenter);
         let gateways = view.instances_of(ServiceKind::MeshGateway);
         let followed = call.calls(&view);
-        let mut all: BTreeMap<_, _> =
-            Declared::of(mesh, &followed).working().map(|ends| (ends, None)).collect_ordered();
+        let mut all: BTreeMap<_, _> = Declared::of(mesh, &followed).working().map(|ends| (ends, None)).collect();
         let is_denied = |edge: &ObservedEdge| {
             edge.peer.is_empty()
                 && !topology::is_unguarded(&view, &edge.to)
@@ -99,7 +97,7 @@ impl Declared {
             let (to, from) = ends(own, to, (from.service, Datacenter::default(), from.peer));
             ((from, to), (Reason::Upstream, None))
         });
-        Self(upstreams.chain(of_peers).collect_ordered())
+        Self(upstreams.chain(of_peers).collect())
     }
 
     /// Whether `former` provides for these calls and this does not. A failover target does not replace an upstream.

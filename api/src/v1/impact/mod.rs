@@ -11,7 +11,6 @@ use serde_json::Value;
 use weft_ca::{rotation, succession};
 use weft_model::datacenter::FederationOp;
 use weft_model::{Datacenter, rfc3339};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::datacenters::{known_name, refused};
@@ -85,7 +84,7 @@ pub(crate) async fn join(call: Call) -> Outcome {
             let has_own_entry = calls.ruling(&from, &to).intention.is_some_and(|(_, destination)| destination == to);
             ((from, to), imports && has_own_entry)
         });
-        pairs.collect_ordered()
+        pairs.collect()
     };
     let mut failure = None;
     for ((from, to), is_allowed) in &mut is_allowed {

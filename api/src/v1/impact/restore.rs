@@ -10,7 +10,6 @@ use weft_model::config_entry::Protocol;
 use weft_model::config_entry::canary::Phase;
 use weft_model::intention::Action;
 use weft_model::names::WILDCARD;
-use weft_ordered::CollectOrdered as _;
 use weft_policy::{defaults, topology};
 use weft_state::{State, StateView};
 
@@ -74,7 +73,7 @@ fn addresses(view: &StateView<'_>, of: &CallEnd) -> BTreeSet<(String, String, u1
     let instances = view.connect_instances(&of.service).into_iter();
     instances
         .map(|one| (one.node.value.address.clone(), one.service.value.address.clone(), one.service.value.port))
-        .collect_ordered()
+        .collect()
 }
 
 /// The effects of a restore that an operator has to know.

@@ -14,7 +14,6 @@ use weft_model::catalog::{DestinationType, Proxy, ServiceKind};
 use weft_model::config_entry::{IngressGateway, Kind, ServiceIntentions};
 use weft_model::discovery_chain::{CompiledChain, protocol};
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
-use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 use weft_state::{Instance, StateView};
 
 use super::summary::{EXTERNAL_SOURCE, summary_with};
@@ -47,7 +46,7 @@ pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> Outcome {
     let downstreams = if is_gateway { BTreeMap::new() } else { context.downstreams(&name) };
     let upstreams = upstreams.into_iter().filter_map(|(to, source)| context.shown(&to, source, &name, &to));
     let mut upstreams: Vec<_> = upstreams.collect();
-    upstreams.indirect_sort_by_key(|shown| shown.source == Source::Routing);
+    upstreams.sort_by_key(|shown| shown.source == Source::Routing);
     let downstreams = downstreams.into_iter().filter_map(|(from, source)| context.shown(&from, source, &from, &name));
     Ok(Answer::json(Topology {
         protocol: if is_gateway { context.outer_protocol(&name) } else { protocol(view, name.as_str()) },
@@ -85,7 +84,7 @@ impl TopologyContext<'_> {
     /// the services that intentions allow it to call.
     fn upstreams(&self, name: &ServiceName) -> Names {
         let mut found: Names =
-            self.proxies(name).flat_map(upstream_names).map(|to| (to.clone(), Source::Registration)).collect_ordered();
+            self.proxies(name).flat_map(upstream_names).map(|to| (to.clone(), Source::Registration)).collect();
         if self.calls_by_intentions(name) {
             let served = |other: &ServiceName| !self.view.connect_instances(other).is_empty();
             for other in self.others(name).into_iter().filter(served) {
@@ -122,7 +121,7 @@ impl TopologyContext<'_> {
     /// The services of an ingress gateway.
     fn gateway_services(&self, gateway: &ServiceName) -> Names {
         let behind = gateway::ports_behind(self.view, gateway.as_str());
-        behind.into_keys().map(|service| (service, Source::Registration)).collect_ordered()
+        behind.into_keys().map(|service| (service, Source::Registration)).collect()
     }
 
     fn others(&self, name: &ServiceName) -> Vec<ServiceName> {

@@ -7,7 +7,6 @@ use weft_mesh::Mesh;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::config_entry::Kind;
 use weft_model::{TxnError, TxnOp};
-use weft_ordered::CollectOrdered as _;
 use weft_policy::lint::{self, Catalog, Code, Finding, OtherCatalogs};
 use weft_policy::observed::EdgeQuery;
 use weft_policy::verdicts::unused;
@@ -143,19 +142,18 @@ impl Linter<'_> {
                         "a write would break an invariant that the token may not read".into(),
                     )
                 };
-                (Some(after), broken.map(finding).collect_ordered::<BTreeSet<_>>())
+                (Some(after), broken.map(finding).collect::<BTreeSet<_>>())
             }
             Err(errors) => {
                 let rest = ops.iter().enumerate().filter(|(op, _)| errors.iter().all(|error| error.op != *op));
                 let rest: Vec<_> = rest.map(|(_, op)| op.clone()).collect();
                 let finding =
                     |TxnError { op, what }| about(Code::Refused, op, format!("a write would be refused: {what}"));
-                (candidate::after(before, &rest).ok(), errors.into_iter().map(finding).collect_ordered())
+                (candidate::after(before, &rest).ok(), errors.into_iter().map(finding).collect())
             }
         };
         let findings = |state: &State| lint::lint(self.mesh, &StateView::untracked(state), self.others, self.shows);
-        let (known, given) =
-            (findings(before), subjects.iter().map(Subject::kind_and_name).collect_ordered::<BTreeSet<_>>());
+        let (known, given) = (findings(before), subjects.iter().map(Subject::kind_and_name).collect::<BTreeSet<_>>());
         let is_shown = |one: &Finding| given.contains(&(one.kind, one.name.as_str())) || !known.contains(one);
         found.extend(after.iter().flat_map(findings).filter(is_shown));
         found

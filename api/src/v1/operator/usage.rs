@@ -1,10 +1,9 @@
 //! Counts of registered nodes, services and instances.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::catalog::{Service, ServiceKind};
 use weft_model::names::SERVERS;
-use weft_ordered::btree_map;
 use weft_state::StateView;
 
 use crate::answer::{Answer, Outcome};
@@ -15,7 +14,7 @@ use crate::wire::operator::{Usage, UsageAnswer};
 /// Returns how many nodes, services and instances this datacenter has.
 pub(crate) fn usage(call: &Call, view: &StateView<'_>) -> Outcome {
     let datacenter = call.host.agent.node.datacenter.as_str().to_owned();
-    let usage = btree_map([(datacenter, count(view))]);
+    let usage = BTreeMap::from([(datacenter, count(view))]);
     let meta = QueryMeta::new(view.state_index(), call.host.cluster.contact(), call.options.consistency.as_str());
     Ok(Answer::json(UsageAnswer { usage, meta }))
 }
@@ -24,7 +23,7 @@ pub(crate) fn usage(call: &Call, view: &StateView<'_>) -> Outcome {
 pub(crate) fn count(view: &StateView<'_>) -> Usage {
     let nodes = view.nodes();
     let mut names = BTreeSet::new();
-    let mut connect = btree_map(
+    let mut connect = BTreeMap::from_iter(
         ["connect-native", "connect-proxy", "ingress-gateway", "mesh-gateway", "terminating-gateway", "api-gateway"]
             .map(|kind| (kind, 0)),
     );

@@ -1,5 +1,6 @@
 //! The result of a trial so far.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::OptionFuture;
@@ -65,7 +66,7 @@ pub(super) async fn report(
     Ok(TrialReport {
         id: Some(id),
         until: rfc3339(trial.until),
-        services: Vec::from_iter(weft_ordered::btree_set(trial.services.keys().chain(trial.outside.keys()).cloned())),
+        services: Vec::from_iter(BTreeSet::from_iter(trial.services.keys().chain(trial.outside.keys()).cloned())),
         proxies,
         reporting,
         requests: total.requests,

@@ -8,7 +8,6 @@ use parking_lot::Mutex;
 use weft_host::access::AgentToken;
 use weft_model::acl::SecretHash;
 use weft_model::secret::Secret;
-use weft_ordered::CollectOrdered as _;
 use weft_settings::saved_tokens;
 use weft_state::secret_hash;
 
@@ -31,7 +30,7 @@ impl Tokens {
     fn new(mut all: BTreeMap<AgentToken, Secret>, set_by_api: BTreeMap<AgentToken, Secret>) -> Self {
         all.extend(set_by_api.clone());
         let set = all.iter().filter(|(_, token)| !token.is_empty());
-        let hashes = set.map(|(kind, token)| (*kind, secret_hash(token))).collect_ordered();
+        let hashes = set.map(|(kind, token)| (*kind, secret_hash(token))).collect();
         Self { all, set_by_api, hashes }
     }
 }

@@ -23,7 +23,6 @@ use weft_access::{Known, TokenSource};
 use weft_calls::{Call, Message};
 use weft_model::catalog::Node;
 use weft_model::secret::Secret;
-use weft_ordered::IndirectSort as _;
 use weft_raft::TransportError;
 use weft_raft::peer::{self, Tls};
 
@@ -292,7 +291,7 @@ impl Servers {
         seeds.shuffle(&mut rand::rng());
         known.extend(seeds);
         let last_server = self.0.last_server.lock().clone();
-        known.indirect_sort_by_key(|address| Some(address) == last_server.as_ref());
+        known.sort_by_key(|address| Some(address) == last_server.as_ref());
         known
     }
 

@@ -11,7 +11,6 @@ use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 use weft_model::health::{Check, CheckStatus};
 use weft_model::{CheckId, Topic};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::alias::{self, AliasTarget};
@@ -57,7 +56,7 @@ impl Runner {
         affected.extend(moved.iter().flat_map(|moved| self.aliases.affected_by(moved)).cloned());
         self.evaluate(&StateView::new(&state), affected);
         let nodes = self.aliases.nodes().chain([&self.node]);
-        nodes.cloned().map(Topic::Node).collect_ordered()
+        nodes.cloned().map(Topic::Node).collect()
     }
 
     fn update_check(&mut self, check: Arc<Check>) {

@@ -10,7 +10,6 @@ use tokio_util::task::AbortOnDropHandle;
 use weft_model::catalog::ServiceKind;
 use weft_model::health::{Check, CheckStatus};
 use weft_model::{CheckId, NodeName, ServiceId, Topic};
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_settings::checks::CheckSettings;
 use weft_state::{State, StateView, Store};
 
@@ -121,7 +120,7 @@ impl Runner {
 
     /// Runs the health checks until every [`Checks`](super::Checks) handle is dropped.
     pub async fn run(mut self) {
-        let mut watched = btree_set([Topic::Node(self.node.clone())]);
+        let mut watched = BTreeSet::from([Topic::Node(self.node.clone())]);
         let mut subscription = self.store.subscribe(watched.clone());
         let mut pass_at = Some(Instant::now());
         let mut rested = Instant::now();
@@ -140,7 +139,7 @@ impl Runner {
                     TimerKey::TtlExpired(check) => self.expire(&check),
                     TimerKey::DeregisterCritical(check) => self.deregister_critical(&check),
                     TimerKey::Retry => {
-                        self.unsettled = self.running.keys().cloned().collect_ordered();
+                        self.unsettled = self.running.keys().cloned().collect();
                         pass_at = Some(rested);
                     }
                 },

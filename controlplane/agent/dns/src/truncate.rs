@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use weft_ordered::CollectOrdered as _;
-
 use hickory_proto::op::Message;
 use hickory_proto::rr::{Name, RData, Record};
 use hickory_proto::serialize::binary::{BinEncodable, BinEncoder, NameEncoding};
@@ -83,7 +81,7 @@ pub(crate) fn truncate(
 /// Keeps the first answer records of a DNS message and the additional records that belong to them.
 fn keep_first(message: &mut Message, answers: usize) {
     message.answers.truncate(answers);
-    let targets: BTreeSet<&Name> = message.answers.iter().map(target).collect_ordered();
+    let targets: BTreeSet<&Name> = message.answers.iter().map(target).collect();
     let mut kept = std::mem::take(&mut message.additionals);
     kept.retain(|record| targets.contains(&record.name));
     message.additionals = kept;

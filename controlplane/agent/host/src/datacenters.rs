@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use weft_model::prepared_query::ServiceQuery;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, ServiceName, Timestamp};
-use weft_ordered::IndirectSort as _;
 use weft_policy::canary::Observation;
 use weft_state::FailoverResult;
 
@@ -106,7 +105,7 @@ impl std::fmt::Display for OpenCluster {
 #[must_use]
 pub fn nearest_first(links: &BTreeMap<Datacenter, DatacenterLink>) -> Vec<Datacenter> {
     let mut all: Vec<_> = links.iter().collect();
-    all.indirect_sort_by_key(|(_, link)| (!link.is_reachable, link.round_trip.map_or(0, |time| time.as_millis() / 10)));
+    all.sort_by_key(|(_, link)| (!link.is_reachable, link.round_trip.map_or(0, |time| time.as_millis() / 10)));
     all.into_iter().map(|(name, _)| name.clone()).collect()
 }
 

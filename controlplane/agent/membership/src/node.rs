@@ -12,7 +12,6 @@ use weft_model::catalog::{LOCALITY_META, Meta, Node, Service};
 use weft_model::health::{Check, CheckStatus, Definition, SERF_HEALTH};
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::{ApplyError, CONSUL_VERSION, Command, NodeName, ServiceName, WEFT_VERSION_META, decode};
-use weft_ordered::CollectOrdered as _;
 use weft_settings::NodeConfig;
 use weft_state::{ProposeError, StateView, Store};
 
@@ -185,7 +184,7 @@ fn server(port: u16) -> Service {
         id: SERVER_SERVICE.into(),
         name: SERVER_SERVICE.into(),
         port,
-        meta: meta.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect_ordered(),
+        meta: meta.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
         ..Service::default()
     }
 }

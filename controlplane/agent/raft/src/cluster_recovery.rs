@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use openraft::{EntryPayload, Membership};
 use weft_model::{Command, Envelope, RequestId, Timestamp};
-use weft_ordered::CollectOrdered as _;
 
 use crate::data_dir::DataDir;
 use crate::disk::{Disk, RecordBatch, RecordChange, Records};
@@ -54,8 +53,7 @@ pub fn inspect(dir: &Path) -> Result<StoppedServer, StartError> {
 /// remain.
 pub fn recover(dir: &Path, members: BTreeMap<u64, Server>) -> Result<StoppedServer, StartError> {
     let kept = OfflineDataDir::open(dir)?;
-    let voters: BTreeSet<u64> =
-        members.iter().filter(|(_, server)| !server.read_replica).map(|(id, _)| *id).collect_ordered();
+    let voters: BTreeSet<u64> = members.iter().filter(|(_, server)| !server.read_replica).map(|(id, _)| *id).collect();
     if !voters.contains(&kept.offline.id) {
         let why = format!("server {} must be among the voters, because it has the data", kept.offline.id);
         return Err(StartError::Config(why));
@@ -69,7 +67,7 @@ pub fn recover(dir: &Path, members: BTreeMap<u64, Server>) -> Result<StoppedServ
     let index = kept.last.map_or(0, |last| last.index + 1);
     // A new term, so that no other server can have an entry with the same log id.
     let term = kept.term + 1;
-    let retired = kept.offline.members.keys().filter(|id| !members.contains_key(id)).copied().collect_ordered();
+    let retired = kept.offline.members.keys().filter(|id| !members.contains_key(id)).copied().collect();
     let payloads = [EntryPayload::Normal(retire(retired, term)?), EntryPayload::Membership(membership)];
     let to_entry = |(payload, index)| Entry { log_id: LogId::new(LeaderId::new(term), index), payload };
     let entries: Vec<_> = payloads.into_iter().zip(index..).map(to_entry).collect();
@@ -111,7 +109,7 @@ impl OfflineDataDir {
         let from = purged.map_or(0, |purged| purged.index + 1);
         let membership = log_membership(&*records, from).map_err(StartError::io(records.path()))?;
         let members = membership.unwrap_or(base_members);
-        let members: BTreeMap<_, _> = members.nodes().map(|(id, server)| (*id, server.clone())).collect_ordered();
+        let members: BTreeMap<_, _> = members.nodes().map(|(id, server)| (*id, server.clone())).collect();
         let purge = if base > last { base } else { gap.and_then(|gap| gap.closed_by_purge(base)) };
         // The term of a missing entry is known only if the entry was the last one.
         let missing = gap.filter(|_| purge.is_none()).and_then(|gap| match gap.next {

@@ -10,7 +10,6 @@ use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
-use weft_ordered::CollectOrdered as _;
 use weft_state::Store;
 
 use crate::config::Config;
@@ -122,7 +121,7 @@ impl Core {
 
     /// The ids of all members, and of this server.
     pub(crate) fn member_ids(&self) -> Vec<u64> {
-        let ids: BTreeSet<u64> = self.membership().nodes().map(|(id, _)| *id).chain([self.id]).collect_ordered();
+        let ids: BTreeSet<u64> = self.membership().nodes().map(|(id, _)| *id).chain([self.id]).collect();
         ids.into_iter().collect()
     }
 

@@ -10,7 +10,6 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
-use weft_ordered::CollectOrdered as _;
 
 use crate::core::Core;
 use crate::fatal::abort_process;
@@ -87,7 +86,7 @@ fn note_removed(core: &Core, metrics: &ServerMetrics, members: &mut BTreeMap<u64
     if committed.nodes().map(|(id, _)| id).eq(members.keys()) {
         return;
     }
-    let now = committed.nodes().map(|(id, server)| (*id, server.name.clone())).collect_ordered();
+    let now = committed.nodes().map(|(id, server)| (*id, server.name.clone())).collect();
     for (gone, name) in std::mem::replace(members, now) {
         if !members.contains_key(&gone) {
             tracing::info!("{name} has left the cluster");

@@ -17,7 +17,6 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use weft_model::Command;
-use weft_ordered::CollectOrdered as _;
 use weft_state::{Proposal, Store};
 
 use crate::cluster_state::{self, ClusterState, LeaderContact};
@@ -190,7 +189,7 @@ impl Raft {
     /// The ids of removed servers, which must not be used again.
     #[must_use]
     pub fn retired(&self) -> BTreeSet<u64> {
-        self.core.store.current().retired().collect_ordered()
+        self.core.store.current().retired().collect()
     }
 
     /// The cluster's feature level, which decides the data formats that servers may write, as far as this server knows.

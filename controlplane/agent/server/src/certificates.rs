@@ -11,7 +11,6 @@ use weft_base::clock_jumps::ClockJumps;
 use weft_host::now;
 use weft_model::Timestamp;
 use weft_net::pem_files;
-use weft_ordered::CollectOrdered as _;
 use weft_settings::{CertificateFiles, Config, TlsSettings};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
@@ -121,7 +120,7 @@ pub(crate) async fn log_expiry(tls_listeners: TlsListeners, servers: Option<Cert
             .iter()
             .map(|listener| listener.certificate())
             .chain(servers.iter().map(|files| files.cert.clone()));
-        let own: BTreeSet<_> = own.collect_ordered();
+        let own: BTreeSet<_> = own.collect();
         let look = move || {
             let mut report = Report::default();
             own.iter().for_each(|file| report.check_validity(file, short_lived));
@@ -129,7 +128,7 @@ pub(crate) async fn log_expiry(tls_listeners: TlsListeners, servers: Option<Cert
         };
         // A panic while the certificates are inspected must not prevent the next inspection.
         let report = weft_tasks::spawn_blocking(look).await.unwrap_or_default();
-        let words: BTreeSet<_> = report.warnings.into_iter().chain(report.faults).collect_ordered();
+        let words: BTreeSet<_> = report.warnings.into_iter().chain(report.faults).collect();
         words.difference(&logged).for_each(|words| tracing::warn!("{words}"));
         (logged, short_lived) = (words, ShortLived::Late);
         clock.sleep(CHECK_INTERVAL).await;

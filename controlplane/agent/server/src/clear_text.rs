@@ -1,6 +1,7 @@
 //! Removes the secrets that the leader has sealed from this server's old Raft log and raft snapshots, which still contain
 //! them in clear text.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,6 @@ use weft_model::Topic;
 use weft_model::acl::AclTable;
 use weft_model::config_entry::{InlineCertificate, Kind};
 use weft_model::feature::SEALED_ENTRIES;
-use weft_ordered::btree_set;
 use weft_raft::Raft;
 use weft_state::{State, StateView, Store};
 
@@ -26,7 +26,7 @@ pub(crate) async fn erase(store: Arc<Store>, raft: Arc<Raft>, data_dir: PathBuf)
     let marker = data_dir.join(MARKER);
     let certificates = Topic::ConfigKind(Kind::InlineCertificate);
     let topics = [Topic::Ca, Topic::Acl(AclTable::Methods), Topic::Peerings, Topic::Queries, certificates];
-    let mut changes = store.subscribe(btree_set(topics));
+    let mut changes = store.subscribe(BTreeSet::from_iter(topics));
     loop {
         if let Err(error) = step(&store, &raft, &marker).await {
             tracing::warn!(%error, "cannot remove secrets in clear text from the Raft log");

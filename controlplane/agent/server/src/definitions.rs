@@ -16,7 +16,6 @@ use weft_model::intention::DefaultPolicy;
 use weft_model::names::namespace;
 use weft_model::registration::{CheckBody, Registration, ServiceDefinition, ServiceRegistration};
 use weft_model::{CheckId, Command, ErrorCode, ServiceId};
-use weft_ordered::CollectOrdered as _;
 use weft_raft::disk::is_no_space;
 use weft_settings::{Config, Definitions};
 use weft_state::{ProposeError, StateView, Store};
@@ -198,8 +197,8 @@ impl Named {
     fn by(definitions: &Definitions, node: &Node) -> Self {
         let checks = definitions.checks.iter().flat_map(|check| of_check(check, node).checks);
         Self {
-            services: definitions.services.iter().map(ServiceDefinition::service_id).collect_ordered(),
-            checks: checks.map(|check| check.id).collect_ordered(),
+            services: definitions.services.iter().map(ServiceDefinition::service_id).collect(),
+            checks: checks.map(|check| check.id).collect(),
             tags: BTreeMap::new(),
         }
     }

@@ -1,6 +1,7 @@
 //! Registers this server in the catalog when it has joined the cluster, and again whenever the registration is missing,
 //! for example after a snapshot was restored.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -9,7 +10,6 @@ use weft_federation::datacenters::follow_configuration;
 use weft_membership::node::{self, SERVER_SERVICE};
 use weft_model::health::SERF_HEALTH;
 use weft_model::{Author, Command, Topic};
-use weft_ordered::btree_set;
 use weft_proxies::authority;
 use weft_raft::DiskState;
 use weft_state::StateView;
@@ -108,7 +108,7 @@ impl SelfRegistration {
     /// Keeps this server registered. Runs forever.
     pub(crate) async fn keep(self) {
         let mut subscription =
-            self.common.store.subscribe(btree_set([Topic::Node(self.common.node.get().name.clone())]));
+            self.common.store.subscribe(BTreeSet::from([Topic::Node(self.common.node.get().name.clone())]));
         loop {
             // Check the catalog registration after a change as well as after the timeout.
             drop(timeout(CHECK_INTERVAL, subscription.changed()).await);

@@ -5,7 +5,6 @@ use std::fmt;
 use std::path::PathBuf;
 
 use serde_json::Value;
-use weft_ordered::CollectOrdered as _;
 
 /// Every configuration key that is set, with its value. `Debug` shows no values, because some are secrets.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -41,7 +40,7 @@ impl SetKeys {
     /// The configuration keys whose values differ from those in `other`.
     pub fn differing<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a str> {
         let keys = self.0.keys().chain(other.0.keys()).map(String::as_str);
-        keys.filter(|key| self.0.get(*key) != other.0.get(*key)).collect_ordered()
+        keys.filter(|key| self.0.get(*key) != other.0.get(*key)).collect()
     }
 }
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 use serde_json::Value;
 use weft_dns::{Name, Order, Settings, Soa, Staleness, Ttls};
 use weft_model::{Datacenter, Faults, NodeName};
-use weft_ordered::CollectOrdered as _;
 
 use super::{read, sockaddr};
 
@@ -88,7 +87,7 @@ pub(super) fn ttls(value: &Value) -> Result<BTreeMap<String, u32>, String> {
     let fault = |name: &str, fault: String| format!("{name}: {fault}");
     let rows = read::map(value)?.into_iter();
     rows.map(|(name, value)| Ok((name.to_ascii_lowercase(), ttl(&value).map_err(|found| fault(&name, found))?)))
-        .collect_ordered()
+        .collect()
 }
 
 fn seconds(seconds: u64) -> Result<u32, String> {

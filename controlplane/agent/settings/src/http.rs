@@ -9,7 +9,6 @@ use serde_json::Value;
 use weft_host::http_settings::{HttpConfig, RequestLimits, Ui};
 use weft_model::{Faults, Session};
 use weft_names::Network;
-use weft_ordered::CollectOrdered as _;
 
 use super::read;
 use super::ui::{self, UiDraft};
@@ -96,7 +95,7 @@ fn above_zero(time: Option<Duration>) -> Option<Duration> {
 
 /// Path prefixes.
 pub(super) fn paths(value: &Value) -> Result<Vec<String>, String> {
-    let paths: BTreeSet<String> = read::texts(value)?.into_iter().collect_ordered();
+    let paths: BTreeSet<String> = read::texts(value)?.into_iter().collect();
     match paths.iter().find(|path| !path.starts_with('/')) {
         Some(path) => Err(format!("{path:?} is not a path: it must begin with /")),
         None => Ok(paths.into_iter().collect()),

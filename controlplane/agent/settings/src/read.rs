@@ -11,7 +11,6 @@ use weft_model::config_entry::CollectorAddress;
 use weft_model::decode;
 use weft_model::intention::DefaultPolicy;
 use weft_model::secret::Secret;
-use weft_ordered::CollectOrdered as _;
 
 use super::{DownPolicy, Port, secret_file, sockaddr};
 use crate::join_secret::JoinSecret;
@@ -201,7 +200,7 @@ pub(super) fn texts(value: &Value) -> Result<Vec<String>, String> {
 }
 
 pub(super) fn pairs(value: &Value) -> Result<Meta, String> {
-    map(value)?.iter().map(|(key, value)| Ok((key.clone(), text(value)?))).collect_ordered()
+    map(value)?.iter().map(|(key, value)| Ok((key.clone(), text(value)?))).collect()
 }
 
 /// Consul's `prefix_filter`: prefixes of metric names, each with `+` (allow) or `-` (block).

@@ -9,13 +9,12 @@ use serde_json::{Map, Value};
 use weft_base::secret_file::Durability;
 use weft_host::access::AgentToken;
 use weft_model::secret::Secret;
-use weft_ordered::CollectOrdered as _;
 
 pub const FILE: &str = "acl-tokens.json";
 
 /// The kinds of agent tokens that are saved in this data directory.
 pub(super) fn kinds(data_dir: &Path) -> BTreeSet<AgentToken> {
-    read(&data_dir.join(FILE)).unwrap_or_default().into_keys().collect_ordered()
+    read(&data_dir.join(FILE)).unwrap_or_default().into_keys().collect()
 }
 
 const NAMES: [(AgentToken, &str); 6] = [
@@ -40,7 +39,7 @@ pub fn read(path: &Path) -> anyhow::Result<BTreeMap<AgentToken, Secret>> {
     let kept: Map<String, Value> = serde_json::from_str(&text)
         .map_err(|_| anyhow::anyhow!("{} is damaged: delete it and set the agent tokens again", path.display()))?;
     let known = NAMES.into_iter().filter_map(|(kind, name)| Some((kind, kept.get(name)?.as_str()?.into())));
-    Ok(known.collect_ordered())
+    Ok(known.collect())
 }
 
 /// Writes the agent tokens to their file atomically, with access for the file's owner only.

@@ -3,7 +3,6 @@
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 use weft_model::hcl::{Document, HclError, Place, Places};
-use weft_ordered::CollectOrdered as _;
 
 /// Parses a TOML document.
 ///
@@ -43,7 +42,7 @@ impl<'a> Lines<'a> {
             let places = Places { at: self.place(key.span().start), ..self.value(value) };
             (key.get_ref().to_string(), places)
         });
-        Places { fields: fields.collect_ordered(), ..Places::new(at) }
+        Places { fields: fields.collect(), ..Places::new(at) }
     }
 
     fn value(&self, value: &Spanned<DeValue<'_>>) -> Places {

@@ -7,7 +7,6 @@ use weft_host::access::AgentToken;
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::namespace;
 use weft_model::registration::CheckBody;
-use weft_ordered::CollectOrdered as _;
 
 use super::{Config, Definitions, SetKeys, read};
 use crate::checks::Scripts;
@@ -93,7 +92,7 @@ fn duplicate_definitions(definitions: &Definitions) -> Vec<String> {
     let checks = definitions.checks.iter().map(|check| ("check", namespace::join(&check.namespace, check.own_id())));
     let mut known = BTreeSet::new();
     let again = services.chain(checks).filter(|named| !known.insert(named.clone()));
-    let again: BTreeSet<_> = again.collect_ordered();
+    let again: BTreeSet<_> = again.collect();
     let say = |(kind, id): (&str, String)| {
         format!("{kind} {id:?} is defined more than once: the last definition is used. Give each a unique id")
     };

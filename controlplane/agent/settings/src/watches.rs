@@ -6,7 +6,6 @@ use std::time::Duration;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value};
 use weft_model::secret::Secret;
-use weft_ordered::CollectOrdered as _;
 
 use crate::read;
 
@@ -154,7 +153,7 @@ fn http(fields: &Map<String, Value>) -> Result<Handler, String> {
     Ok(Handler::Http {
         url,
         method: text("method")?.filter(|method| !method.is_empty()).unwrap_or_else(|| "POST".to_owned()),
-        header: header.collect_ordered::<Result<BTreeMap<_, _>, String>>()?,
+        header: header.collect::<Result<BTreeMap<_, _>, String>>()?,
         timeout: settings.get("timeout").map(read::duration).transpose()?.unwrap_or(Duration::from_secs(10)),
         skip_verify: settings.get("tls_skip_verify").map(read::boolean).transpose()?.unwrap_or(false),
     })

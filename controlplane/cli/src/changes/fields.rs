@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use weft_model::config_entry::{ConfigEntry, Kind};
-use weft_ordered::CollectOrdered as _;
 
 /// Fields that the agent computes, or that the heading of an object shows.
 const OMITTED: [&str; 4] = ["Kind", "Name", "CreateIndex", "ModifyIndex"];
@@ -40,7 +39,7 @@ pub(super) fn lines(before: &Value, after: &Value) -> Vec<String> {
 }
 
 fn differences(before: &Fields, after: &Fields) -> Vec<String> {
-    let [old_values, new_values] = [before, after].map(|list| list.iter().cloned().collect_ordered::<BTreeMap<_, _>>());
+    let [old_values, new_values] = [before, after].map(|list| list.iter().cloned().collect::<BTreeMap<_, _>>());
     let mut lines = Vec::new();
     for (path, old) in before {
         match new_values.get(path) {

@@ -9,7 +9,6 @@ use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::{HttpFlags, Request, ServiceArg};
 use weft_model::GoDuration;
 use weft_model::intention::Action;
-use weft_ordered::CollectOrdered as _;
 
 use crate::changes::{self, AsOfFlag};
 use crate::labels;
@@ -182,7 +181,7 @@ impl Asked<'_> {
         let mut lines = vec![result];
         lines.extend(explanation.not_covered.iter().map(|text| ("except", printable(text))));
         let outages = legs(explanation).filter_map(|leg| leg.outage.as_ref());
-        for (reason, advice) in outages.map(|one| (&one.reason, &one.advice)).collect_ordered::<BTreeSet<_>>() {
+        for (reason, advice) in outages.map(|one| (&one.reason, &one.advice)).collect::<BTreeSet<_>>() {
             lines.extend((explanation.fails.as_ref() != Some(reason)).then(|| ("outage", printable(reason))));
             lines.push(("advice", printable(advice)));
         }
@@ -294,7 +293,7 @@ fn in_force(explanation: &ExplanationRow) -> BTreeSet<String> {
         (None, Some(_)) => format!("not known for {}", placed(target)),
         (None, None) => counted(here, None),
     });
-    let mut texts: BTreeSet<_> = texts.collect_ordered();
+    let mut texts: BTreeSet<_> = texts.collect();
     if texts.is_empty() && explanation.unknown.is_none() {
         texts.insert(counted(here, None));
     }

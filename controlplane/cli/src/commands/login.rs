@@ -9,7 +9,6 @@ use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure, plain_io};
 use weft_client::{HttpFlags, input};
 use weft_host::documents::acl::LoginRequest;
-use weft_ordered::CollectOrdered as _;
 
 /// Log in with an auth method, and save the token
 #[derive(Debug, clap::Args)]
@@ -50,7 +49,7 @@ impl Login {
             return Err(Failure::new(format!("No bearer token found in {}", self.bearer_token_file.display())));
         }
         let meta = self.meta.iter().map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-        let meta = meta.map(|(key, value)| (key.to_owned(), value.to_owned())).collect_ordered();
+        let meta = meta.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         let client = self.http.client(env)?;
         let body = json!(LoginRequest {
             auth_method: self.method.clone(),

@@ -6,7 +6,6 @@ use weft_api::wire::machine::{MachineRow, MachineTokenRequest};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context};
 use weft_client::{HttpFlags, ServiceArg, encode_segment};
-use weft_ordered::CollectOrdered as _;
 
 use crate::output::{self, QueryFlags};
 
@@ -96,7 +95,7 @@ impl Token {
                     // Mesh gateways serve all namespaces.
                     (if kind == "mesh-gateway" { name.clone() } else { client.qualify(name) }, kind.clone())
                 })
-                .collect_ordered(),
+                .collect(),
             ttl: self.ttl.clone(),
             replace: self.replace,
         };

@@ -5,7 +5,6 @@ use weft_api::wire::agent::Member;
 use weft_client::HttpFlags;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, NO_ANSWER};
-use weft_ordered::IndirectSort as _;
 
 use crate::output;
 
@@ -41,7 +40,7 @@ impl Members {
         let request = request.param_if("wan", self.wan.then_some("1"));
         let mut members: Vec<Member> = request.read().await.context("Error retrieving members")?;
         members.retain(|member| wanted.is_match(status(member)));
-        members.indirect_sort_by(|one, other| one.name.cmp(&other.name));
+        members.sort_by(|one, other| one.name.cmp(&other.name));
         if members.is_empty() {
             return Ok(NO_ANSWER);
         }

@@ -8,7 +8,6 @@ use weft_client::failure::{Context, Failure, plain_io};
 use weft_client::input;
 use weft_model::Faults;
 use weft_model::config_entry::namespaces;
-use weft_ordered::IndirectSort as _;
 use weft_policy::policy_document::{self, DEFAULT_POLICY};
 
 use crate::document::{Document, entries};
@@ -138,7 +137,7 @@ fn find(folder: &Path, found: &mut Found) -> Result<(), Failure> {
     let listed = std::fs::read_dir(folder).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let mut listed = listed.context(format!("cannot read {}", folder.display()))?;
     listed.retain(|one| !one.file_name().as_encoded_bytes().starts_with(b"."));
-    listed.indirect_sort_by_key(std::fs::DirEntry::file_name);
+    listed.sort_by_cached_key(std::fs::DirEntry::file_name);
     for one in listed {
         let path = one.path();
         if path.is_dir() {

@@ -8,7 +8,6 @@ use weft_client::failure::{Context, Failure};
 use weft_client::{Client, ClientError, parse_value};
 use weft_model::ErrorCode;
 use weft_model::config_entry::{ConfigEntry, KINDS};
-use weft_ordered::CollectOrdered as _;
 
 /// The stored entries as the API returns them, by `kind/name`.
 #[derive(Default, PartialEq)]
@@ -61,5 +60,5 @@ pub(crate) fn intention_ids(entry: &Value) -> BTreeMap<(String, String), String>
     let sources = parse_value::<Intentions<'_>>(entry).unwrap_or_default().sources.into_iter();
     sources
         .filter_map(|one| Some(((one.peer.to_string(), one.name.to_string()), one.legacy_id?.into_owned())))
-        .collect_ordered()
+        .collect()
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use serde::Serialize;
-use weft_ordered::CollectOrdered as _;
 
 use crate::rolling_sum::{INTERVAL, Recorder, Sum, Sums};
 use crate::{Gauge, Labels, Telemetry};
@@ -80,7 +79,7 @@ impl Report {
         let gauge = |gauge: Gauge| {
             let host = telemetry.host.as_ref().filter(|_| telemetry.has_host_in_json);
             let name = host.map_or(full(gauge.name)?, |host| telemetry.full(&format!("{host}.{}", gauge.name)));
-            Some(GaugeRow { name, value: gauge.value, labels: gauge.labels.into_iter().collect_ordered() })
+            Some(GaugeRow { name, value: gauge.value, labels: gauge.labels.into_iter().collect() })
         };
         let sample = |sample: Sample| {
             let name = full(sample.name).filter(|_| sample.sums.last.count > 0)?;
@@ -111,7 +110,7 @@ impl SampleRow {
             max,
             mean: sum / n,
             stddev: variance.max(0.0).sqrt(),
-            labels: sample.labels.into_iter().collect_ordered(),
+            labels: sample.labels.into_iter().collect(),
         }
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use weft_ordered::CollectOrdered as _;
 
 use crate::acl::SecretHash;
 use crate::peering::PeeringOp;
@@ -71,7 +70,7 @@ impl OtherDatacenter {
     #[must_use]
     pub fn addresses(&self) -> BTreeSet<String> {
         match self.gateways.is_empty() {
-            true => self.servers.iter().map(|server| server.address.clone()).collect_ordered(),
+            true => self.servers.iter().map(|server| server.address.clone()).collect(),
             false => self.gateways.clone(),
         }
     }

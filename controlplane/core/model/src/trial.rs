@@ -1,6 +1,6 @@
 //! A trial: intentions that are not committed yet, by which sidecars judge live requests without enforcing the result.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -47,7 +47,7 @@ impl Trial {
     pub fn overlaps(&self, other: &Self) -> bool {
         let [own, others] = [self, other].map(|trial| {
             let all = trial.services.keys().chain(trial.outside.keys()).map(ServiceName::namespace);
-            weft_ordered::btree_set(all)
+            BTreeSet::from_iter(all)
         });
         self.default_policy.or(other.default_policy).is_some() || !own.is_disjoint(&others)
     }

@@ -14,7 +14,6 @@ use weft_model::acl::{
 use weft_model::catalog::Indexed;
 use weft_model::secret::Secret;
 use weft_model::{NodeName, Timestamp};
-use weft_ordered::CollectOrdered as _;
 
 use crate::state::State;
 
@@ -90,7 +89,7 @@ impl State {
             .map(|link| link.id)
             .chain([*accessor])
             .map(Topic::AclObject)
-            .collect_ordered()
+            .collect()
     }
 
     /// Whether the first management token is still to be created in this datacenter.

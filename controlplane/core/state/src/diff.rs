@@ -6,7 +6,6 @@ use imbl::ordmap::DiffItem;
 use weft_model::catalog::Indexed;
 use weft_model::health::Check;
 use weft_model::{NodeName, ServiceId, Session, SessionId, Topic};
-use weft_ordered::CollectOrdered as _;
 
 use crate::state::State;
 use crate::waiters::Changes;
@@ -37,7 +36,7 @@ impl State {
         let without_rows =
             [policy, jwt_keys, destinations].into_iter().flatten().chain(self.changed_acl_objects(older));
         let topics = topics.chain(self.transparent_indexes.since(&older.transparent_indexes));
-        Changes(topics.chain(keys).chain(instances).chain(sessions).chain(without_rows).collect_ordered())
+        Changes(topics.chain(keys).chain(instances).chain(sessions).chain(without_rows).collect())
     }
 
     /// The topics of the ACL tokens, policies and roles that differ from the state `older`.

@@ -7,7 +7,6 @@ use imbl::OrdSet;
 use weft_model::config_entry::{
     ApiGateway, ConfigEntry, HttpRoute, IngressGateway, Kind, TcpRoute, TerminatingGateway,
 };
-use weft_ordered::CollectOrdered as _;
 
 use crate::State;
 use crate::references::paired_with;
@@ -33,7 +32,7 @@ impl State {
         let Some(position) = KINDS.iter().position(|indexed| *indexed == kind) else { return };
         let index = &mut self.derived.gateway_references.0[position];
 
-        let former: BTreeSet<String> = paired_with(&index.by_entry, name).cloned().collect_ordered();
+        let former: BTreeSet<String> = paired_with(&index.by_entry, name).cloned().collect();
         for reference in former {
             index.by_entry.remove(&(name.to_owned(), reference.clone()));
             index.by_reference.remove(&(reference, name.to_owned()));

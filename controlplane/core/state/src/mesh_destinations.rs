@@ -13,7 +13,6 @@ use weft_model::catalog::{ConfigKey, EXCLUDED_PORTS_META, Node, Proxy, REDIRECTE
 use weft_model::settings::DIRECT_CALLS;
 use weft_model::{NodeName, ServiceId, ServiceName, Topic, TransparentTopic};
 use weft_names::Network;
-use weft_ordered::{CollectOrdered as _, IndirectSort as _, btree_map};
 
 use crate::diff::differences;
 use crate::mesh_networks::MeshNetworks;
@@ -99,8 +98,8 @@ impl Sidecar {
         let exposed = service.proxy.as_ref()?.expose.paths.iter().map(|path| path.listener_port);
         let listed = |key: &str| Some(service.meta.get(key)?.split(',').filter_map(|port| port.parse().ok()));
         let redirection = listed(REDIRECTED_PORTS_META).map(|redirected| Redirection {
-            redirected: redirected.collect_ordered(),
-            excluded: listed(EXCLUDED_PORTS_META).into_iter().flatten().chain(exposed).collect_ordered(),
+            redirected: redirected.collect(),
+            excluded: listed(EXCLUDED_PORTS_META).into_iter().flatten().chain(exposed).collect(),
         });
         let (address, ports) = (Self::address(node, service)?, view.sidecar_ports(&node.name, service));
         Some(Self {
@@ -213,7 +212,7 @@ impl StateView<'_> {
     #[must_use]
     pub fn mesh_destinations(&self) -> Vec<MeshDestination> {
         self.mesh_destinations_among(
-            self.state.virtual_ips.by_name.keys().chain(self.state.chosen_ips.keys()).collect_ordered(),
+            self.state.virtual_ips.by_name.keys().chain(self.state.chosen_ips.keys()).collect(),
         )
     }
 
@@ -254,7 +253,7 @@ impl StateView<'_> {
     pub fn mesh_networks(&self, is_narrow: bool) -> BTreeSet<Network> {
         self.note(Topic::Transparent(MeshNetworks::topic(is_narrow)));
         let virtual_ips = Network::around(std::net::Ipv4Addr::from(NET).into(), 4);
-        self.state.transparent_indexes.networks.listed(is_narrow).keys().copied().chain([virtual_ips]).collect_ordered()
+        self.state.transparent_indexes.networks.listed(is_narrow).keys().copied().chain([virtual_ips]).collect()
     }
 
     /// The sidecars whose applications have this address, sorted by their services.
@@ -274,7 +273,7 @@ impl StateView<'_> {
             let mut all = Sidecar::at_each_address(self, &nodes.get(node)?.value, &service.value);
             Some((service.value.mesh_destination()?.clone(), all.find(|sidecar| sidecar.address == address)?))
         }));
-        found.indirect_sort_by(|one, other| one.0.cmp(&other.0));
+        found.sort_by(|one, other| one.0.cmp(&other.0));
         found
     }
 
@@ -282,7 +281,7 @@ impl StateView<'_> {
     #[must_use]
     pub fn sidecar_ports(&self, node: &NodeName, sidecar: &Service) -> BTreeMap<u16, u16> {
         let Some(proxy) = &sidecar.proxy else { return BTreeMap::new() };
-        let mut ports = btree_map([(proxy.local_service_port, sidecar.port)]);
+        let mut ports = BTreeMap::from([(proxy.local_service_port, sidecar.port)]);
         if sidecar.ports.len() > 1 {
             self.note(Topic::Service(proxy.destination_service_name.clone()));
             let application = self.state.services.get(&(node.clone(), proxy.destination_service_id.clone()));

@@ -19,7 +19,6 @@ use weft_model::intention::Action;
 use weft_model::mutant::{self, Mutant};
 use weft_model::replication::Feed;
 use weft_model::{NodeName, ServiceId, Timestamp};
-use weft_ordered::CollectOrdered as _;
 
 use crate::StateView;
 use crate::diff::differences;
@@ -172,8 +171,7 @@ impl State {
         if revives == Revives::None {
             return;
         }
-        let tombstones: BTreeMap<_, _> =
-            before.recovery.tombstones.iter().map(|(object, at)| (object, *at)).collect_ordered();
+        let tombstones: BTreeMap<_, _> = before.recovery.tombstones.iter().map(|(object, at)| (object, *at)).collect();
         for (object, created) in present.into_iter().filter(|(object, _)| !former.contains_key(object)) {
             let deleted = tombstones.get(&object).filter(|at| revives == Revives::DeletedNames || **at == created);
             let has_expired = token(self, &object).is_some_and(|(_, has_expired)| has_expired);
@@ -293,7 +291,7 @@ fn differing(state: &State, other: &State) -> BTreeMap<Object, u64> {
         .chain(rows(&own.tokens, &theirs.tokens, Object::Token))
         .chain(rows(&own.roles, &theirs.roles, Object::Role))
         .chain(rows(&own.policies, &theirs.policies, Object::Policy))
-        .collect_ordered()
+        .collect()
 }
 
 fn objects_of(entry: &ConfigEntry) -> Vec<Object> {

@@ -7,7 +7,6 @@ use imbl::{OrdMap, OrdSet};
 use weft_model::catalog::{DestinationType, ProxyMode, Service, ServiceKind};
 use weft_model::config_entry::{CHAIN_KINDS, Kind, PROXY_DEFAULTS_NAME, ProxyDefaults, ServiceDefaults};
 use weft_model::{ServiceName, Topic};
-use weft_ordered::CollectOrdered as _;
 
 use crate::{State, StateView};
 
@@ -42,7 +41,7 @@ fn calls(service: &Service) -> Option<BTreeSet<(Option<ServiceName>, ServiceName
     let named = proxy.upstreams.iter();
     let named = named.map(|it| (it.destination_type == DestinationType::Service).then(|| it.destination_name.clone()));
     let any = (proxy.is_transparent() || !proxy.envoy_extensions.is_empty()).then_some(None);
-    Some(named.chain(any).map(|to| (to, proxy.destination_service_name.clone())).collect_ordered())
+    Some(named.chain(any).map(|to| (to, proxy.destination_service_name.clone())).collect())
 }
 
 pub(crate) fn paired_with<'a>(pairs: &'a OrdSet<(String, String)>, first: &'a str) -> impl Iterator<Item = &'a String> {
@@ -66,10 +65,9 @@ impl State {
         } else if kind == Kind::Canary || CHAIN_KINDS.contains(&kind) {
             let entries = CHAIN_KINDS.map(|kind| self.entry_in_effect(kind, name));
             let targets = entries.iter().flatten().flat_map(|entry| entry.value.destinations());
-            let new: BTreeSet<_> =
-                targets.filter(|to| !to.is_empty() && *to != name).map(str::to_owned).collect_ordered();
+            let new: BTreeSet<_> = targets.filter(|to| !to.is_empty() && *to != name).map(str::to_owned).collect();
             let References { by_target, by_service, .. } = &mut self.derived.references;
-            let former: BTreeSet<_> = paired_with(by_service, name).cloned().collect_ordered();
+            let former: BTreeSet<_> = paired_with(by_service, name).cloned().collect();
             for to in former.difference(&new) {
                 by_target.remove(&(to.clone(), name.to_owned()));
                 by_service.remove(&(name.to_owned(), to.clone()));
@@ -118,6 +116,6 @@ impl StateView<'_> {
             from_first.take_while(move |(own, _)| *own == to).map(|(_, caller)| caller)
         };
         let named = names.iter().cloned().map(Some).chain([None]).flat_map(of);
-        Some(named.chain(with_further_calls).cloned().collect_ordered())
+        Some(named.chain(with_further_calls).cloned().collect())
     }
 }

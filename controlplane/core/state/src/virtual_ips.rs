@@ -16,7 +16,6 @@ use weft_model::feature::MORE_VIRTUAL_IPS;
 use weft_model::peering::Phase;
 use weft_model::replication::{Listing, Origin};
 use weft_model::{ServiceName, Topic};
-use weft_ordered::CollectOrdered as _;
 
 use crate::state::State;
 use crate::view::StateView;
@@ -133,7 +132,7 @@ impl State {
     pub(crate) fn derive_virtual_ips(&mut self) {
         self.virtual_ips.taken = self.virtual_ips.by_name.values().chain(self.imported_ips.values()).copied().collect();
         let served = self.derived.by_destination.iter().map(|(name, ..)| name);
-        let mut names: BTreeSet<ServiceName> = self.virtual_ips.by_name.keys().chain(served).cloned().collect_ordered();
+        let mut names: BTreeSet<ServiceName> = self.virtual_ips.by_name.keys().chain(served).cloned().collect();
         names.extend(CHAIN_KINDS.into_iter().flat_map(|kind| self.entries_of(kind)).map(|(name, _)| name.into()));
         let gateways = self.entries_of(Kind::TerminatingGateway).filter_map(|(_, entry)| entry.value.document());
         names.extend(gateways.flat_map(|gateway| StateView::new(self).linked_services(gateway).into_keys()));
@@ -143,7 +142,7 @@ impl State {
         let copied = self.federation.imported.keys().filter_map(|(origin, listing, ..)| {
             if let Listing::Connect(name) = listing { Some((origin.clone(), name.clone())) } else { None }
         });
-        for key in copied.chain(self.imported_ips.keys().cloned()).collect_ordered::<BTreeSet<_>>() {
+        for key in copied.chain(self.imported_ips.keys().cloned()).collect::<BTreeSet<_>>() {
             self.update_imported_ip(&key);
         }
     }

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
 use weft_model::names::namespace::{join, split};
-use weft_ordered::CollectOrdered as _;
 
 use super::Access;
 use crate::config::kinds::CUSTOM_KINDS;
@@ -51,7 +50,7 @@ impl Access {
             let name = pod.annotation(annotations::SERVICE)?;
             Some(format!("{}/{name}", pod.annotation(NAMESPACE_KEY).unwrap_or("default")))
         };
-        let names: BTreeSet<_> = pods.iter().filter(is_own).filter_map(service).collect_ordered();
+        let names: BTreeSet<_> = pods.iter().filter(is_own).filter_map(service).collect();
         match Vec::from_iter(names).as_slice() {
             [one] => Ok(Some(one.clone())),
             [] if resource == SERVICE => Ok(Some(format!("default/{name}.{}.svc", self.namespace))),
@@ -67,8 +66,7 @@ impl Access {
         let service = |pod: &Object| {
             Some(join(pod.annotation(NAMESPACE_KEY).unwrap_or_default(), pod.annotation(annotations::SERVICE)?))
         };
-        let services =
-            pods.iter().filter(|pod| pod.label(INJECTED_LABEL).is_some()).filter_map(service).collect_ordered();
+        let services = pods.iter().filter(|pod| pod.label(INJECTED_LABEL).is_some()).filter_map(service).collect();
         let is_unseen = |pod: &&Object| {
             lacks_proxy(pod, namespace, settings) || NodeState::of(pod).is_some_and(|state| state < NodeState::Joined)
         };

@@ -12,7 +12,6 @@ use tokio::time::{Instant, timeout};
 use weft_model::acl::Template;
 use weft_model::names::namespace::DEFAULT;
 use weft_model::settings::KUBECONFIG_ACCESS;
-use weft_ordered::CollectOrdered as _;
 
 use super::{KEYS, SECRETS, api_path};
 use crate::cluster::Cluster;
@@ -59,11 +58,11 @@ async fn round(context: &Context, cluster: &Cluster, written: &mut BTreeMap<Stri
             && (it.name() == settings.namespace || mirror(settings, it) != DEFAULT)
     };
     let wanted: Vec<_> = cluster.all(&NAMESPACE).filter(is_wanted).collect();
-    let names: BTreeSet<_> = wanted.iter().map(|it| it.name()).collect_ordered();
+    let names: BTreeSet<_> = wanted.iter().map(|it| it.name()).collect();
     let (prefix, listed) =
         (format!("{}_view-", settings.owner()), servers.get::<Vec<Value>>("/v1/acl/policies").await?);
     let policies = listed.iter().filter_map(|it| Some((text(&it["Name"]).strip_prefix(&prefix)?, text(&it["ID"]))));
-    let policies: BTreeMap<_, _> = policies.collect_ordered();
+    let policies: BTreeMap<_, _> = policies.collect();
     for (namespace, id) in policies.iter().filter(|(namespace, _)| !names.contains(*namespace)) {
         delete_secrets(kubernetes, namespace).await?;
         servers.delete(&format!("/v1/acl/policy/{id}")).await?;

@@ -11,7 +11,6 @@ use rcgen::{
 };
 use serde_json::{Value, json};
 use weft_model::secret::Secret;
-use weft_ordered::CollectOrdered as _;
 use x509_parser::extensions::GeneralName;
 use x509_parser::pem::parse_x509_pem;
 
@@ -64,15 +63,11 @@ impl Authority {
             let (leaf, root) = (leaf.parse_x509().ok()?, root.parse_x509().ok()?);
             leaf.verify_signature(Some(root.public_key())).ok()?;
             let found: BTreeSet<_> =
-                leaf.subject_alternative_name().ok()??.value.general_names.iter().filter_map(name).collect_ordered();
+                leaf.subject_alternative_name().ok()??.value.general_names.iter().filter_map(name).collect();
             let wanted =
                 names.iter().map(|name| name.parse::<IpAddr>().map_or_else(|_| name.clone(), |ip| ip.to_string()));
             let has_begun = leaf.validity().not_before.timestamp() <= Timestamp::now().as_second();
-            Some(
-                found == wanted.collect_ordered()
-                    && has_begun
-                    && expiry(certificate)? > Timestamp::now() + DAY * RENEWAL_DAYS,
-            )
+            Some(found == wanted.collect() && has_begun && expiry(certificate)? > Timestamp::now() + DAY * RENEWAL_DAYS)
         };
         is_current() != Some(true)
     }

@@ -1,9 +1,8 @@
 //! The rules that NetworkPolicies need for proxies, which call each other at their own ports, and the servers. No IO.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use weft_ordered::{CollectOrdered as _, btree_map};
 
 use crate::cni::proxies::rules::PROBE_SOURCES;
 use crate::kubernetes::{Labels, Object, items, selects, text};
@@ -95,7 +94,7 @@ pub(super) fn patches(settings: &Settings, own: &Object, members: &[Member], pol
                     _ => it.is_peer(policy, &rule[peers]),
                 });
                 let wanted = called.flat_map(|it| &it.ports).filter(|port| allows(rule, port.number, &port.name));
-                let wanted: BTreeSet<_> = wanted.map(|port| port.public).collect_ordered();
+                let wanted: BTreeSet<_> = wanted.map(|port| port.public).collect();
                 let is_missing = |public: &u16| {
                     subjects.iter().any(|it| {
                         !it.rules(policies, kind)
@@ -119,9 +118,8 @@ pub(super) fn patches(settings: &Settings, own: &Object, members: &[Member], pol
             it.rules(policies, "Ingress")
                 .any(|(_, rule)| (items(&rule["from"]).is_empty() || rule["from"] == probes) && allows(rule, port, ""))
         };
-        let probed: BTreeSet<_> = subjects("Ingress")
-            .flat_map(|it| it.probed.iter().filter(move |port| !admits(it, **port)))
-            .collect_ordered();
+        let probed: BTreeSet<_> =
+            subjects("Ingress").flat_map(|it| it.probed.iter().filter(move |port| !admits(it, **port))).collect();
         let ports: Vec<_> = probed.into_iter().map(|port| json!({"port": port})).collect();
         operations.extend((!ports.is_empty()).then(|| add_rule("ingress", json!({"from": probes, "ports": ports}))));
         if subjects("Egress").any(|it| !reaches_control_plane(settings, own, it, policies)) {
@@ -150,7 +148,7 @@ fn reaches_control_plane(settings: &Settings, own: &Object, member: &Member, pol
     ];
     needed.into_iter().all(|(component, port)| {
         let labels = [("app.kubernetes.io/name", "weft"), ("app.kubernetes.io/component", component)];
-        let labels = btree_map(labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        let labels = BTreeMap::from_iter(labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
         let called = Member { namespace: own.clone(), labels, ports: Vec::new(), probed: BTreeSet::new() };
         let is_external = component == "server" && settings.servers.replicas == 0;
         member

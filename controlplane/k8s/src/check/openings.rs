@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use weft_model::names::namespace::split;
-use weft_ordered::CollectOrdered as _;
 
 use super::{Installation, Lines};
 use crate::access::Access;
@@ -69,7 +68,7 @@ pub(super) async fn check(installation: &Installation<'_>, namespaces: &[Object]
 /// A namespace with its first calls of the last five minutes.
 fn listed(namespace: &Object, calls: impl Iterator<Item = String>) -> String {
     const CALLS_MAX: usize = 8;
-    let calls: BTreeSet<_> = calls.collect_ordered();
+    let calls: BTreeSet<_> = calls.collect();
     let more = calls.len().checked_sub(CALLS_MAX + 1).map(|more| format!("and {} more", more + 1));
     let calls = calls.into_iter().take(CALLS_MAX).chain(more).collect::<Vec<_>>().join(", ");
     if calls.is_empty() { namespace.name().to_owned() } else { format!("{}, with the calls {calls}", namespace.name()) }

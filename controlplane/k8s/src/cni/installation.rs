@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::json;
-use weft_ordered::CollectOrdered as _;
 
 use super::network_config::NetworkConfig;
 use super::{Agent, VERSIONS};
@@ -28,7 +27,7 @@ impl Agent {
     /// Writes the script, and then copies this binary with its loader and its libraries, which the node may lack.
     pub(super) fn copy_files(&self) -> io::Result<()> {
         let (dir, maps) = (self.own_dir(), fs::read_to_string("/proc/self/maps")?);
-        let mapped: BTreeSet<_> = maps.lines().filter_map(|line| line.split_whitespace().nth(5)).collect_ordered();
+        let mapped: BTreeSet<_> = maps.lines().filter_map(|line| line.split_whitespace().nth(5)).collect();
         let named = mapped.into_iter().filter_map(|path| Some((path, path.rsplit_once('/')?.1)));
         let libraries: Vec<_> = named.filter(|(_, name)| name.contains(".so")).collect();
         let loader = libraries.iter().find(|(_, name)| name.starts_with("ld-"));
@@ -116,7 +115,7 @@ impl Agent {
         let is_config =
             |path: &PathBuf| path.extension().is_some_and(|it| it == "conflist" || it == "conf" || it == "json");
         let paths = fs::read_dir(&self.net_dir)?.flatten().map(|entry| entry.path());
-        Ok(paths.filter(|path| is_config(path) && *path != self.own_config()).collect_ordered())
+        Ok(paths.filter(|path| is_config(path) && *path != self.own_config()).collect())
     }
 }
 

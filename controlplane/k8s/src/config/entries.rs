@@ -7,7 +7,6 @@ use weft_model::catalog::ConfigKey;
 use weft_model::config_entry::canary::Status;
 use weft_model::config_entry::{Canary, ConfigEntry, Kind, MESH_NAME, PROXY_DEFAULTS_NAME};
 use weft_model::names::namespace::ALL;
-use weft_ordered::{CollectOrdered as _, btree_set};
 
 use crate::kubernetes::text;
 use crate::names::{CLUSTER_META, SOURCE_META};
@@ -144,7 +143,7 @@ impl<'a> Entries<'a> {
             let stored = self.stored.get(&key).filter(|it| it.source.is_some()).map(|it| it.mentions.clone());
             self.wanted.get(&key).map(|it| mentions(&it.fields)).into_iter().chain(stored).flatten()
         };
-        [Kind::ServiceSplitter, Kind::ServiceResolver].into_iter().flat_map(of_kind).collect_ordered()
+        [Kind::ServiceSplitter, Kind::ServiceResolver].into_iter().flat_map(of_kind).collect()
     }
 
     /// Adds an entry, unless another source or somebody else has it.
@@ -258,14 +257,14 @@ fn protocol(document: &Value) -> &str {
 /// The names in an entry that may be those of other entries.
 pub(crate) fn mentions(document: &Value) -> BTreeSet<String> {
     let of_field = |(key, value): (&String, &Value)| match value.as_str() {
-        Some(name) if matches!(key.as_str(), "Name" | "Service" | "From" | "To") => btree_set([name.to_owned()]),
+        Some(name) if matches!(key.as_str(), "Name" | "Service" | "From" | "To") => BTreeSet::from([name.to_owned()]),
         None if matches!(key.as_str(), "Callers" | "Except") && value[0].is_string() => {
-            crate::kubernetes::items(value).iter().map(|name| text(name).to_owned()).collect_ordered()
+            crate::kubernetes::items(value).iter().map(|name| text(name).to_owned()).collect()
         }
         // Users choose the keys of these maps.
         None if matches!(key.as_str(), "Meta" | "RequestHeaders" | "ResponseHeaders") => BTreeSet::new(),
         Some(_) | None => mentions(value),
     };
     let of_fields = document.as_object().into_iter().flatten().flat_map(of_field);
-    of_fields.chain(document.as_array().into_iter().flatten().flat_map(mentions)).collect_ordered()
+    of_fields.chain(document.as_array().into_iter().flatten().flat_map(mentions)).collect()
 }

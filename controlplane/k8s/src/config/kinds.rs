@@ -6,7 +6,6 @@ use weft_model::Faults;
 use weft_model::config_entry::{ConfigEntry, Kind};
 use weft_model::names::WILDCARD;
 use weft_model::names::namespace::{DEFAULT, split};
-use weft_ordered::IndirectSort as _;
 
 use crate::kubernetes::{Object, Resource, text};
 use crate::owners::Owners;
@@ -85,8 +84,7 @@ impl CustomKind {
         // Intentions may have both `web` and `default/web`, to be right after the move. Until then, a denial wins.
         if let Some(Value::Array(sources)) = fields.get_mut("Sources") {
             let key = |source: &Value| [&source["Name"], &source["Peer"]].map(|part| text(part).to_owned());
-            sources
-                .indirect_sort_by_key(|source| (key(source), source["Action"] != "deny", source["Action"] == "allow"));
+            sources.sort_by_cached_key(|source| (key(source), source["Action"] != "deny", source["Action"] == "allow"));
             sources.dedup_by_key(|source| key(source));
         }
         checked(self.entry, fields.as_object().cloned().unwrap_or_default())

@@ -30,7 +30,6 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
-use weft_ordered::CollectOrdered as _;
 
 use conditions::Fault;
 use destinations::{Addresses, Destinations};
@@ -210,7 +209,7 @@ async fn round(
         plan = Plan::new(settings, cluster, groups, &certificates, Entries::new(stored, &first));
         refused = writer.write(&plan.entries, stored).await?;
         // The second plan lacks the protocols that were refused, so the second write does not report them.
-        let wanted: BTreeSet<_> = plan.entries.wanted.values().map(|wanted| &wanted.source).collect_ordered();
+        let wanted: BTreeSet<_> = plan.entries.wanted.values().map(|wanted| &wanted.source).collect();
         let dropped = first.iter().filter(|(source, _)| entries::is_protocol(source) && !wanted.contains(source));
         refused.extend(dropped.map(|(source, why)| (source.clone(), why.clone())));
     }

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 use weft_model::config_entry::{KINDS, Kind};
 use weft_model::names::WILDCARD;
 use weft_model::names::namespace::{join, split};
-use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 
 use super::entries::Entries;
 use crate::kubernetes::{items, text};
@@ -82,8 +81,7 @@ pub(super) fn complete(owners: &Owners, entries: &mut Entries<'_>) {
         }
         for route in entry.fields.get_mut("Routes").and_then(Value::as_array_mut).into_iter().flatten() {
             let Some(Value::Array(callers)) = route.pointer_mut("/Match/HTTP/Callers") else { continue };
-            let others: BTreeSet<_> =
-                callers.iter().flat_map(|caller| other_callers(owners, text(caller))).collect_ordered();
+            let others: BTreeSet<_> = callers.iter().flat_map(|caller| other_callers(owners, text(caller))).collect();
             let others: Vec<_> = others.into_iter().map(Value::from).filter(|it| !callers.contains(it)).collect();
             callers.extend(others);
         }
@@ -114,7 +112,7 @@ fn add_other_names(owners: &Owners, list: &mut Vec<Value>, with_wildcards: bool)
     let mut given = list.clone();
     given.retain(|item| text(&item["Peer"]).is_empty() && (with_wildcards || !is_wildcard(item)));
     // The rule for a name takes precedence over that for its namespace.
-    given.indirect_sort_by_key(is_wildcard);
+    given.sort_by_key(is_wildcard);
     for mut item in given {
         for name in other_callers(owners, text(&item["Name"])) {
             item["Name"] = json!(name);

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use weft_model::config_entry::Kind;
 use weft_model::names::WILDCARD;
 use weft_model::names::namespace::{DEFAULT, join, qualify, split};
-use weft_ordered::CollectOrdered as _;
 
 use super::entries::{EntryKey, Stored, mentions};
 use super::kinds::CUSTOM_KINDS;
@@ -31,10 +30,10 @@ struct References {
 pub(super) fn lines(settings: &Settings, cluster: &Cluster, stored: &Stored) -> Vec<String> {
     let (owners, mut lines) = (&cluster.owners, Vec::new());
     let all = if owners.moving.is_empty() { Vec::new() } else { references(settings, cluster) };
-    let written: BTreeSet<_> = all.iter().filter_map(|it| it.entry.clone()).collect_ordered();
+    let written: BTreeSet<_> = all.iter().filter_map(|it| it.entry.clone()).collect();
     for namespace in &owners.moving {
         let is_forward = cluster.mirror(settings, namespace) != DEFAULT;
-        let former: BTreeSet<_> = owners.former_names(namespace).chain([WILDCARD]).collect_ordered();
+        let former: BTreeSet<_> = owners.former_names(namespace).chain([WILDCARD]).collect();
         let mut found = vec![pods(cluster, namespace, is_forward)];
         // What an object lacks for the new names.
         let missing = |names: &BTreeSet<String>, entry: Option<&EntryKey>| -> Vec<_> {

@@ -9,7 +9,6 @@ use weft_model::config_entry::{
 };
 use weft_model::names::WILDCARD;
 use weft_model::names::namespace::split;
-use weft_ordered::IndirectSort as _;
 
 use super::conditions::{Conditions, Fault};
 use super::entries::{Entries, WantedEntry, mentions};
@@ -44,7 +43,7 @@ pub(super) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
     let mut planned = Vec::new();
     for kind in CUSTOM_KINDS {
         let mut objects: Vec<_> = cluster.all(&kind.resource).collect();
-        objects.indirect_sort_by_key(|object| object.age());
+        objects.sort_by_cached_key(|object| object.age());
         let read =
             |object: &Arc<Object>| (!object.is_being_deleted()).then(|| owned_entry(settings, cluster, kind, object));
         let objects: Vec<_> = objects.into_iter().map(|object| (object, read(object))).collect();

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use http::StatusCode;
 use serde_json::{Value, json};
-use weft_ordered::CollectOrdered as _;
 
 use super::destinations::Addresses;
 use crate::http::{Error, encode};
@@ -54,16 +53,14 @@ impl VirtualIps {
         };
         self.confirmed.retain(|service, addresses| wanted.get(service) == Some(addresses));
         let (none, all): (_, BTreeSet<_>) =
-            (Addresses::default(), wanted.values().flat_map(|addresses| &addresses.ips).collect_ordered());
+            (Addresses::default(), wanted.values().flat_map(|addresses| &addresses.ips).collect());
         // The servers take an address from its former service when the new one gets it. Until then, it stays there.
         let unwanted = |service: &String| -> Vec<_> {
             own.get(service).into_iter().flatten().filter(|ip| !all.contains(ip)).cloned().collect()
         };
         let mut outcome = Ok(());
         let due = wanted.keys().filter(|service| !self.confirmed.contains_key(*service));
-        for service in
-            due.chain(own.keys().filter(|service| !unwanted(service).is_empty())).collect_ordered::<BTreeSet<_>>()
-        {
+        for service in due.chain(own.keys().filter(|service| !unwanted(service).is_empty())).collect::<BTreeSet<_>>() {
             let addresses = wanted.get(service).unwrap_or(&none);
             match self.assign(service, &addresses.ips, &unwanted(service)).await {
                 Ok(true) => {
@@ -85,7 +82,7 @@ impl VirtualIps {
             .iter()
             .filter(|(service, _)| !self.confirmed.contains_key(*service))
             .flat_map(|(_, it)| &it.ips)
-            .collect_ordered();
+            .collect();
         let staying = own
             .iter()
             .flat_map(|(service, ips)| ips.iter().filter(|ip| unassigned.contains(ip)).map(move |ip| (service, ip)));
@@ -108,7 +105,7 @@ impl VirtualIps {
         let stored: Vec<_> = items(&chain["Chain"]["ManualVirtualIPs"]).iter().map(|ip| text(ip).to_owned()).collect();
         let of_others = stored.iter().filter(|ip| !unwanted.contains(ip) && !wanted.contains(ip));
         let all: Vec<_> = wanted.iter().chain(of_others).take(super::destinations::ADDRESSES_MAX).collect();
-        if all.iter().copied().collect_ordered::<BTreeSet<_>>() == stored.iter().collect_ordered() {
+        if all.iter().copied().collect::<BTreeSet<_>>() == stored.iter().collect() {
             return Ok(true);
         }
         let answer: Value = self

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use weft_model::ErrorCode;
 use weft_model::config_entry::{KINDS, Kind};
-use weft_ordered::CollectOrdered as _;
 
 use super::entries::{Entries, EntryKey, Stored, StoredEntry, mentions};
 use crate::http::Error;
@@ -148,10 +147,8 @@ impl Writer {
             let (digest, former) = (names::digest(&entry.to_string(), 32), stored.get(key));
             let index = former.map_or(0, |former| former.modify_index);
             if self.written.get(key).is_none_or(|written| written.0 != digest || written.1 != index) {
-                let mentions = mentions(&entry)
-                    .into_iter()
-                    .chain(former.into_iter().flat_map(|it| it.mentions.clone()))
-                    .collect_ordered();
+                let mentions =
+                    mentions(&entry).into_iter().chain(former.into_iter().flat_map(|it| it.mentions.clone())).collect();
                 let (key, source) = (key.clone(), wanted.source.clone());
                 changes.push(Change {
                     key,
@@ -180,7 +177,7 @@ impl Writer {
 
     /// Writes changes in one transaction. Returns the reason if the servers refuse it.
     async fn transact(&mut self, changes: &[&Change]) -> Result<Option<String>, Error> {
-        let sources: BTreeSet<_> = changes.iter().map(|change| change.source.as_str()).collect_ordered();
+        let sources: BTreeSet<_> = changes.iter().map(|change| change.source.as_str()).collect();
         let note = sources.into_iter().take(4).collect::<Vec<_>>().join(", ");
         // Deletions come last: a name without any entry loses its virtual IPs at once.
         let (writes, deletions): (Vec<&Change>, Vec<_>) = changes.iter().partition(|change| change.digest.is_some());
@@ -216,8 +213,8 @@ fn kinds() -> impl Iterator<Item = Kind> {
 fn related<'a>(changes: &'a [Change], stored: &'a Stored) -> Vec<Vec<&'a Change>> {
     let is_in_chain = |kind: Kind| matches!(kind, Kind::ServiceRouter | Kind::ServiceSplitter | Kind::ServiceResolver);
     let chains = stored.iter().filter(|(key, _)| is_in_chain(key.0) && !changes.is_empty());
-    let chains = chains.map(|(_, entry)| (entry.mentions.iter().map(String::as_str).collect_ordered(), Vec::new()));
-    let changed: BTreeSet<_> = changes.iter().map(|change| change.key.1.as_str()).collect_ordered();
+    let chains = chains.map(|(_, entry)| (entry.mentions.iter().map(String::as_str).collect(), Vec::new()));
+    let changed: BTreeSet<_> = changes.iter().map(|change| change.key.1.as_str()).collect();
     let of_change = |change: &'a Change| {
         let mentioned = change
             .mentions
@@ -227,7 +224,7 @@ fn related<'a>(changes: &'a [Change], stored: &'a Stored) -> Vec<Vec<&'a Change>
         // The default protocol is a part of every discovery chain.
         let all = changed.iter().copied().filter(|_| change.key.0 == Kind::ProxyDefaults);
         (
-            [change.key.1.as_str(), change.source.as_str()].into_iter().chain(mentioned).chain(all).collect_ordered(),
+            [change.key.1.as_str(), change.source.as_str()].into_iter().chain(mentioned).chain(all).collect(),
             vec![change],
         )
     };

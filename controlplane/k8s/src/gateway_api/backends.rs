@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value, json};
 use weft_model::config_entry::Kind;
 use weft_model::names::namespace::split;
-use weft_ordered::CollectOrdered as _;
 
 use super::route::{Attachment, Route};
 use super::rule::{self, Filters, Match, Precedence};
@@ -326,7 +325,7 @@ pub(super) fn service<'a>(
 /// The names of the splitters that were added for the rules of a route.
 pub(super) fn splitters(entries: &Entries<'_>, compiled: &[Compiled]) -> BTreeSet<String> {
     let targets = compiled.iter().map(|one| text(&one.route["Destination"]["Service"]).to_owned());
-    targets.filter(|name| entries.wanted.contains_key(&(Kind::ServiceSplitter, name.clone()))).collect_ordered()
+    targets.filter(|name| entries.wanted.contains_key(&(Kind::ServiceSplitter, name.clone()))).collect()
 }
 
 /// Removes the splitters of a route that is refused.

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use weft_ordered::CollectOrdered as _;
 
 use super::Planned;
 use super::gateway::PlannedGateway;
@@ -83,8 +82,7 @@ fn objects(settings: &Settings, gateway: &PlannedGateway, program: Program) -> [
         infrastructure("labels").into_iter().chain(selector.as_object().cloned().unwrap_or_default()).collect();
     let owner = GATEWAY.typed(json!({"name": name, "uid": object.uid(), "controller": true}));
     let metadata = json!({"labels": labels, "annotations": infrastructure("annotations"), "ownerReferences": [owner]});
-    let ports: BTreeSet<_> =
-        gateway.listeners.iter().filter(|it| it.refusal.is_none()).map(|it| it.port).collect_ordered();
+    let ports: BTreeSet<_> = gateway.listeners.iter().filter(|it| it.refusal.is_none()).map(|it| it.port).collect();
     let ports: Vec<_> = ports
         .into_iter()
         .map(|port| json!({"name": format!("port-{port}"), "port": port, "protocol": "TCP"}))

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
-use weft_ordered::CollectOrdered as _;
 
 use super::backends::{Parent, Rules, compile};
 use super::hostnames::{Specificity, intersection, specificity};
@@ -141,8 +140,7 @@ impl PlannedGateway {
         if selected.is_empty() {
             return;
         }
-        let hosts: BTreeMap<_, _> =
-            selected.iter().flat_map(|(_, hosts)| hosts.iter().flatten()).cloned().collect_ordered();
+        let hosts: BTreeMap<_, _> = selected.iter().flat_map(|(_, hosts)| hosts.iter().flatten()).cloned().collect();
         let source = source(&GATEWAY, &self.object);
         let rules = Rules::read(route).and_then(|rules| match &self.refusal {
             Some(fault) => {

@@ -7,7 +7,6 @@ use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
-use weft_ordered::IndirectSort as _;
 
 use super::authorities::{self, Validation};
 use super::class::is_own;
@@ -68,7 +67,7 @@ pub(crate) fn own_gateways<'a>(settings: &Settings, cluster: &'a Cluster) -> Vec
         .all(&GATEWAY)
         .filter(|it| settings.watches(it.namespace()) && !it.is_being_deleted() && has_own_class(it))
         .collect();
-    gateways.indirect_sort_by_key(|gateway| gateway.age());
+    gateways.sort_by_cached_key(|gateway| gateway.age());
     gateways
 }
 

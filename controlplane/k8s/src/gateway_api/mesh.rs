@@ -5,7 +5,6 @@ use std::rc::Rc;
 
 use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
-use weft_ordered::IndirectSort as _;
 
 use super::Planner;
 use super::backends::{Compiled, Parent, Rules, compile, remove_splitters, splitters};
@@ -62,7 +61,7 @@ pub(super) fn plan(planner: &mut Planner<'_, '_, '_>, routes: &mut [Route]) {
         .collect();
     // Of several Services for one service of the mesh, one with routes of its own namespace gets its router, and then the
     // one with its name.
-    services.indirect_sort_by_key(|((service, _), attached)| {
+    services.sort_by_cached_key(|((service, _), attached)| {
         let has_producer =
             attached.iter().any(|((index, _), _)| routes[*index].object.namespace() == service.namespace());
         let own = planner.cluster.mirror(planner.settings, service.namespace());
@@ -78,7 +77,7 @@ pub(super) fn plan(planner: &mut Planner<'_, '_, '_>, routes: &mut [Route]) {
         }
     }
     // A route is accepted if one port of its parent takes it.
-    attachments.indirect_sort_by_key(|(_, attachment)| (attachment.refusal.is_none(), attachment.unresolved.is_some()));
+    attachments.sort_by_key(|(_, attachment)| (attachment.refusal.is_none(), attachment.unresolved.is_some()));
     for ((index, position), attachment) in attachments {
         routes[index].parents.insert(position, attachment);
     }
@@ -180,7 +179,7 @@ fn add_router(
     let mut all = Vec::new();
     for ((is_producer, namespace), mut compiled) in by_callers {
         let callers = if is_producer { Vec::new() } else { planner.destinations.services_in(namespace) };
-        compiled.indirect_sort_by_key(|one| one.precedence);
+        compiled.sort_by_key(|one| one.precedence);
         // A request that matches no route is refused.
         let own = compiled.into_iter().map(|one| one.route).chain([respond(json!({"PathPrefix": "/"}), 404)]);
         all.extend(own.filter(|_| is_producer || !callers.is_empty()).map(|mut route| {

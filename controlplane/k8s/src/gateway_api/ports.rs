@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use weft_model::config_entry::{Kind, SERVICE_ROUTERS_META};
-use weft_ordered::IndirectSort as _;
 
 use super::backends::Compiled;
 use super::hostnames::{Specificity, covers, specificity};
@@ -38,7 +37,7 @@ impl Port<'_, '_> {
     /// Adds the entries of the port, and returns its listeners of the `api-gateway`.
     pub(super) fn add(&mut self, mut all: Vec<Attached<'_>>) -> Result<Vec<Value>, String> {
         // A client uses only the listener with the most specific host name.
-        all.indirect_sort_by_key(|(listener, _)| specificity(&listener.hostname));
+        all.sort_by_key(|(listener, _)| specificity(&listener.hostname));
         let Some((first, routes)) = all.iter().copied().find(|(listener, _)| listener.fault().is_none()) else {
             return Ok(Vec::new());
         };
@@ -89,7 +88,7 @@ impl Port<'_, '_> {
                 continue;
             }
             let mut routes: Vec<_> = routes.iter().filter(|(_, host, _)| is_valid && is_own(host)).collect();
-            routes.indirect_sort_by_key(|(rank, ..)| *rank);
+            routes.sort_by_key(|(rank, ..)| *rank);
             for (_, host, compiled) in routes {
                 by_host.entry(host.as_str()).or_insert((Some(listener), &compiled.route));
             }
@@ -175,7 +174,7 @@ fn suffix(server_name: &str) -> String {
 /// The routes of a listener in the order of precedence. The last one answers all other requests for the listener's hosts.
 fn ordered((listener, routes): Attached<'_>) -> impl Iterator<Item = Compiled> {
     let mut routes = if listener.fault().is_none() { routes.clone() } else { Vec::new() };
-    routes.indirect_sort_by_key(|(rank, _, compiled)| (*rank, compiled.precedence));
+    routes.sort_by_key(|(rank, _, compiled)| (*rank, compiled.precedence));
     let routes = routes.into_iter().map(move |(_, host, compiled)| with_port(for_host(compiled, &host), listener));
     routes.chain([not_found(&listener.hostname)])
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use weft_ordered::IndirectSort as _;
 
 use super::{Reference, status_list};
 use crate::cluster::Cluster;
@@ -43,7 +42,7 @@ impl Route {
             objects.map(move |object| Self { resource, object: Arc::clone(object), parents: BTreeMap::new() })
         };
         let mut routes: Vec<_> = [HTTP_ROUTE, GRPC_ROUTE, TLS_ROUTE, TCP_ROUTE].into_iter().flat_map(of_kind).collect();
-        routes.indirect_sort_by_key(|route| route.object.age());
+        routes.sort_by_cached_key(|route| route.object.age());
         routes
     }
 

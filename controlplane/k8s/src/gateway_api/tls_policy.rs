@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
-use weft_ordered::IndirectSort as _;
 
 use super::authorities::Validation;
 use super::gateway::PlannedGateway;
@@ -82,7 +81,7 @@ impl TlsPolicies {
             Policy { object: Arc::clone(object), fields, unresolved, ancestors: BTreeMap::new() }
         };
         let mut all: Vec<_> = cluster.all(&BACKEND_TLS_POLICY).map(read).collect();
-        all.indirect_sort_by_key(|policy| policy.object.age());
+        all.sort_by_cached_key(|policy| policy.object.age());
         Self { all, backends: BTreeMap::new() }
     }
 

@@ -4,7 +4,6 @@
 //! and its new one, until the label says `mirror-only`. The config entries for that come from `config::moves`.
 
 use weft_model::names::namespace::{self, DEFAULT};
-use weft_ordered::CollectOrdered as _;
 
 use super::Owners;
 use crate::kubernetes::Object;
@@ -63,7 +62,7 @@ impl Owners {
             Mirroring::On => true,
             Mirroring::Only => false,
         });
-        self.moving = moving.cloned().collect_ordered();
+        self.moving = moving.cloned().collect();
     }
 
     /// The former names of the services that a moving namespace has run.

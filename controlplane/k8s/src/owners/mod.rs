@@ -16,7 +16,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use weft_model::names::namespace::{DEFAULT, split};
-use weft_ordered::CollectOrdered as _;
 
 use crate::cluster::Cluster;
 use crate::kubernetes::Object;
@@ -190,7 +189,7 @@ impl Owners {
     fn record(&mut self, settings: &Settings, uses: &[Use], outside: BTreeSet<String>) {
         self.claims.extend(outside.into_iter().map(|name| (name, vec![Claim::default()])));
         let running: BTreeSet<_> =
-            uses.iter().filter(|it| it.runs).filter_map(|it| it.subject.claimed_name()).collect_ordered();
+            uses.iter().filter(|it| it.runs).filter_map(|it| it.subject.claimed_name()).collect();
         self.claims.retain(|name, _| match split(name).0 {
             DEFAULT => true,
             namespace => {

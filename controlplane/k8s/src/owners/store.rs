@@ -13,7 +13,6 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use weft_model::settings::ENFORCE_NAME_OWNERS;
-use weft_ordered::CollectOrdered as _;
 
 use super::mirroring::is_in_default;
 use super::uses::{self, Subject, Use};
@@ -111,7 +110,7 @@ async fn round(context: &Context, cluster: &Cluster, is_audit: bool) -> Result<O
     let named = uses.iter().rev().filter_map(|one| Some((one.subject.claimed_name()?, one)));
     let new = named.filter(|(name, one)| owners.lacks(settings, &one.key.namespace, name, one.runs));
     let mut outside = BTreeSet::new();
-    for (name, one) in new.collect_ordered::<BTreeMap<_, _>>() {
+    for (name, one) in new.collect::<BTreeMap<_, _>>() {
         if owners.of(&name).is_empty() && runs_outside(context, &one.key.namespace, &name).await? {
             outside.insert(name);
         }
@@ -146,7 +145,7 @@ async fn read_all(context: &Context) -> Result<Claims, Error> {
         let record = weft_codec::json::from_slice(&bytes).map(|record: Record| (record.name, record.claims));
         record.map_err(|error| Error::Invalid(format!("the key {key:?} is invalid ({error}): delete it")))
     };
-    unless(StatusCode::NOT_FOUND, rows)?.into_iter().flatten().map(decode).collect_ordered()
+    unless(StatusCode::NOT_FOUND, rows)?.into_iter().flatten().map(decode).collect()
 }
 
 async fn write(context: &Context, stored: &Claims, wanted: &Claims) -> Result<(), Error> {

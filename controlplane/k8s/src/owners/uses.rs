@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use weft_model::config_entry::{ConfigEntry, ServiceDefaults, TerminatingGateway};
 use weft_model::names::WILDCARD;
-use weft_ordered::IndirectSort as _;
 
 use super::Owners;
 use super::mirroring::is_in_default;
@@ -116,6 +115,6 @@ pub(super) fn all(settings: &Settings, cluster: &Cluster, owners: &Owners) -> Ve
             uses.extend(entry.iter().flat_map(Subject::of_entry).map(|it| Use::new(kind.resource, object, it, false)));
         }
     }
-    uses.indirect_sort_by_key(|one| (!one.runs, one.since));
+    uses.sort_by_key(|one| (!one.runs, one.since));
     uses
 }

@@ -5,7 +5,6 @@ use std::str::FromStr;
 
 use weft_model::decode::spelling_hint;
 use weft_model::go_text::boolean;
-use weft_ordered::CollectOrdered as _;
 
 use crate::kubernetes::Labels;
 use crate::names::{GATEWAY_LABEL, INJECT_LABEL};
@@ -111,7 +110,7 @@ impl<'a> Annotations<'a> {
         self.0
             .iter()
             .filter_map(|(key, value)| Some((key.strip_prefix(META_PREFIX)?.to_owned(), value.clone())))
-            .collect_ordered()
+            .collect()
     }
 
     /// A warning for each annotation that looks as if it were meant for the mesh, but has no effect.
@@ -148,7 +147,7 @@ pub(crate) fn with_defaults(own: &Labels, namespace: &Labels, defaults: &Labels)
         .iter()
         .chain(inherited.chain(own).filter(is_set))
         .map(|(key, value)| (key.clone(), value.clone()))
-        .collect_ordered()
+        .collect()
 }
 
 pub(crate) fn expected(key: &str, what: impl Display, found: &str) -> String {

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use weft_model::names::namespace::split;
 use weft_model::settings::{MESH_GATEWAY_PROGRAM, ProxyProgram};
-use weft_ordered::CollectOrdered as _;
 
 use super::annotations::{self, Annotations, with_defaults};
 use super::containers::{self, Containers, PROXY_USER, Program, variable};
@@ -176,7 +175,7 @@ fn add_proxy(mut pod: Object, around: Surroundings<'_>, is_running: bool) -> Res
                 added.push(redirect(&mut pod.spec, &containers, &mut workload, &mut probes)?);
             }
             probes.extend(workload.merged_metrics.clone());
-            workload.check_ports(probes.iter().map(|probe| probe.listener_port).collect_ordered())?;
+            workload.check_ports(probes.iter().map(|probe| probe.listener_port).collect())?;
             added.extend(containers.sidecars(&probes)?);
             if let Some(sidecar) = added.last_mut().filter(|_| is_new_job) {
                 containers.await_last_report(sidecar, pod.spec["terminationGracePeriodSeconds"].as_u64().unwrap_or(30));
@@ -297,5 +296,5 @@ fn recorded(workload: &Workload, given: Annotations<'_>) -> Labels {
         pairs.push((annotations::EXPOSED_PATHS, json!(workload.probes).to_string()));
     }
     pairs.extend(metrics::for_prometheus(workload, given));
-    pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect_ordered()
+    pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }

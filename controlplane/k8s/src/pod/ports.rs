@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use weft_ordered::CollectOrdered as _;
-
 use super::selection::{target, tcp_ports};
 use super::{PUBLIC_PORT, Workload};
 use crate::kubernetes::Object;
@@ -84,6 +82,6 @@ impl Ports {
             .iter()
             .filter(|port| workload.public_ports().any(|it| it == port.public))
             .map(|port| port.number)
-            .collect_ordered()
+            .collect()
     }
 }

@@ -9,7 +9,6 @@ use weft_model::catalog::{
 use weft_model::names::namespace::{DEFAULT, split};
 use weft_model::registration::transparent::BIND_ADDRESS;
 use weft_model::settings::DIRECT_CALLS;
-use weft_ordered::IndirectSort as _;
 
 use super::containers::listed;
 use super::ports::{Port, Ports};
@@ -91,7 +90,7 @@ pub(crate) fn register(
         return Ok(Registration { instances: vec![instance(proxy_id, service)], group: None });
     }
     let mut with_former = [services.clone(), former.selecting(&key.namespace, &pod.labels)].concat();
-    with_former.indirect_sort_by_key(|service| service.age());
+    with_former.sort_by_cached_key(|service| service.age());
     let ports = Ports::of(workload, name_there, &with_former);
     let id = names::instance(&key.namespace, &key.name);
     let mut sidecar = with_ports(common.clone(), &ports, |port| port.public, PUBLIC_PORT);

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::Value;
-use weft_ordered::IndirectSort as _;
 
 use super::Workload;
 use super::ports::Ports;
@@ -38,7 +37,7 @@ impl ServiceIndex {
             labels.iter().filter_map(|(key, value)| self.0.get(&[namespace, key, value].map(str::to_owned)));
         let mut found: Vec<_> =
             candidates.flatten().map(|service| &**service).filter(|it| selects(it, labels)).collect();
-        found.indirect_sort_by_key(|service| service.age());
+        found.sort_by_cached_key(|service| service.age());
         found
     }
 }

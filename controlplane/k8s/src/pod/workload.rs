@@ -7,7 +7,6 @@ use std::num::NonZero;
 use serde_json::Value;
 use weft_model::catalog::{ExposePath, ServiceKind, TransparentProxy, Upstream};
 use weft_model::names::namespace::{DEFAULT, join};
-use weft_ordered::CollectOrdered as _;
 
 use super::annotations::{self, Annotations, expected};
 use super::{ADMIN_PORT, NodeState, PUBLIC_PORT, Program, READY_PORT, metrics, upstreams};
@@ -254,7 +253,7 @@ impl Workload {
         let is_used =
             |port: &u16| self.declared_ports.0.iter().any(|(_, number)| number == port) || self.is_of_sidecar(*port);
         let all = (PUBLIC_PORT..).take(PORTS_MAX).filter(|_| self.has_spare_ports && !self.has_chosen_ports);
-        all.filter(|port| !is_used(port)).collect_ordered()
+        all.filter(|port| !is_used(port)).collect()
     }
 
     /// Whether the sidecar listens on a port. No Service may open its admin interface or its upstreams.

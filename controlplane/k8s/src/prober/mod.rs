@@ -22,7 +22,6 @@ use serde::{Deserialize, Serialize};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use weft_http::{Body, Handler, Stop};
-use weft_ordered::CollectOrdered as _;
 
 /// The environment variable with the probes, in JSON.
 pub const VARIABLE: &str = "WEFT_PROBES";
@@ -67,7 +66,7 @@ pub(crate) enum Scheme {
 /// The value is invalid, or a port cannot be opened.
 pub fn start(probes: &str) -> io::Result<JoinSet<()>> {
     let (probes, mut tasks) = (weft_codec::json::from_str::<Vec<Probe>>(probes)?, JoinSet::new());
-    for port in probes.iter().map(|probe| probe.listener_port).collect_ordered::<BTreeSet<_>>() {
+    for port in probes.iter().map(|probe| probe.listener_port).collect::<BTreeSet<_>>() {
         let own = probes.iter().filter(|probe| probe.listener_port == port).cloned().collect();
         weft_tasks::spawn_in(&mut tasks, serve(crate::http::listen((Ipv4Addr::UNSPECIFIED, port).into(), true)?, own));
     }

@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use weft_model::names::namespace::DEFAULT;
-use weft_ordered::CollectOrdered as _;
 
 use crate::catalog::{AUDIT_PAUSE, Catalog, Instance, in_namespace_of};
 use crate::cluster::Cluster;
@@ -190,7 +189,7 @@ impl Services {
     fn affected(&mut self, cluster: &Cluster) -> BTreeSet<Key> {
         let tables = |kind| (self.cluster.table(kind), cluster.table(kind));
         let (services, slices, namespaces) = (tables(&SERVICE), tables(&ENDPOINT_SLICE), tables(&NAMESPACE));
-        let mut keys: BTreeSet<_> = changes(&services.0, &services.1).map(|(key, ..)| key.clone()).collect_ordered();
+        let mut keys: BTreeSet<_> = changes(&services.0, &services.1).map(|(key, ..)| key.clone()).collect();
         let service_of = |slice: &Object| Some(Key::new(slice.namespace(), slice.label(SLICE_OF)?));
         for (key, old, new) in changes(&slices.0, &slices.1) {
             if let Some(service) = old.and_then(service_of) {
@@ -235,7 +234,7 @@ pub(crate) async fn run(
                 .pods
                 .keys()
                 .flat_map(|group| group.selections.iter().map(|it| Key::new(&group.namespace, &it.service)))
-                .collect_ordered()
+                .collect()
         });
         let current = cluster.borrow_and_update().clone();
         services.update(&context.settings, current, meshed, &mut catalog);

@@ -8,7 +8,6 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use weft_model::names::namespace::{DEFAULT, split};
-use weft_ordered::IndirectSort as _;
 
 use crate::cluster::Cluster;
 use crate::controller::Context;
@@ -99,7 +98,7 @@ async fn round(
     let (cluster, namespace) = (cluster.borrow().clone(), &settings.sync.write_namespace);
     let (mut wanted, mut problems) = (BTreeMap::new(), Vec::new());
     // A service of `default` keeps its copy if that of another one would have the same name.
-    summaries.indirect_sort_by_key(|summary| split(&summary.name).0 != DEFAULT);
+    summaries.sort_by_key(|summary| split(&summary.name).0 != DEFAULT);
     for summary in summaries.iter().filter(|summary| summary.kind.is_empty() && summary.name != "consul") {
         let key = Key::new(namespace, &format!("{}{}", settings.sync.kubernetes_prefix, copied_name(&summary.name)));
         let is_foreign =

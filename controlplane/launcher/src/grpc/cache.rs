@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use weft_client::failure::{Context, Failure};
-use weft_ordered::CollectOrdered as _;
 use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 use weft_xds::resources::proxyless::Summary;
 use weft_xds::resources::{LEAF, ROOTS};
@@ -82,6 +81,6 @@ impl Cache {
         let fixed = [(Runtime, Summary::NAME), (Secret, LEAF), (Secret, ROOTS)];
         let parents = of.kind().parent.into_iter().flat_map(|parent| self.set.iter(parent));
         let children = parents.flat_map(|parent| parent.refs()).map(|child| (child.of, &*child.name));
-        children.chain(fixed).filter(|(kind, _)| *kind == of).map(|(_, name)| name.to_owned()).collect_ordered()
+        children.chain(fixed).filter(|(kind, _)| *kind == of).map(|(_, name)| name.to_owned()).collect()
     }
 }

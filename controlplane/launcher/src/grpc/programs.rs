@@ -16,7 +16,6 @@ use tonic::service::Routes;
 use weft_http::{Handler, Server, accept_unix};
 use weft_mesh::plan::Asked;
 use weft_model::ServiceName;
-use weft_ordered::CollectOrdered as _;
 use weft_xds::ads::{Ads, Config};
 use weft_xds::ledger::{Ledger, PolicyChange};
 use weft_xds::resources::proxyless::{Summary, server_name};
@@ -134,7 +133,7 @@ impl Programs {
         let offer = self.offer.borrow();
         streams.iter().any(|(_, all)| {
             let answered = all.iter().filter(|it| it.held.is_some() || it.is_rejected);
-            let answered: BTreeSet<_> = answered.map(|it| (it.of, &*it.name)).collect_ordered();
+            let answered: BTreeSet<_> = answered.map(|it| (it.of, &*it.name)).collect();
             let mut referenced = all.iter().filter_map(|it| it.acked.as_ref()).flat_map(|it| it.refs());
             referenced.any(|to| offer.set.get(to.of, &to.name).is_some() && !answered.contains(&(to.of, &*to.name)))
         })
@@ -153,7 +152,7 @@ impl Programs {
                 let nack = record.types.get(of.kind().short)?.last_nack.as_ref()?;
                 Some((of, format!("{}: {}", record.identity.agent, nack.message)))
             };
-            record.refusal().map(|_| ResourceType::all().filter_map(of_type).collect_ordered())
+            record.refusal().map(|_| ResourceType::all().filter_map(of_type).collect())
         });
         let of_probe = self.faults().without_certificate.map(|address| {
             let cure = "give it xDS credentials and access to the state directory";
@@ -162,7 +161,7 @@ impl Programs {
                 format!("the gRPC server at {address} does not present the current certificate: {cure}"),
             )
         });
-        by_stream.into_iter().flatten().chain(of_probe).collect_ordered()
+        by_stream.into_iter().flatten().chain(of_probe).collect()
     }
 
     /// The number of streams, including those of the former process that may still connect.
@@ -185,12 +184,12 @@ impl Programs {
 
     /// The streams that have the rules of a server at one of these addresses.
     pub(super) async fn servers(&self, addresses: impl IntoIterator<Item = &SocketAddr>) -> BTreeSet<u64> {
-        let names: BTreeSet<_> = addresses.into_iter().map(server_name).collect_ordered();
+        let names: BTreeSet<_> = addresses.into_iter().map(server_name).collect();
         let mut streams = self.ledger.all_holdings().await;
         streams.retain(|(_, all)| {
             all.iter().any(|it| it.of == ResourceType::RouteConfiguration && names.contains(&*it.name))
         });
-        streams.into_iter().map(|(stream, _)| stream).collect_ordered()
+        streams.into_iter().map(|(stream, _)| stream).collect()
     }
 
     /// Waits until no program is known to run without a stream.

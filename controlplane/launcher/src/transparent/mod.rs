@@ -30,7 +30,6 @@ use weft_base::secret_file::{self, Durability};
 use weft_client::failure::{Context, Failure};
 use weft_client::{Address, Client};
 use weft_model::registration::transparent::{MISSING, RESTORED};
-use weft_ordered::CollectOrdered as _;
 use weft_proxy_lite::{Sockets, StateDir};
 
 use follow::Report;
@@ -145,7 +144,7 @@ impl Machine {
     pub(crate) async fn hand_over(&self) -> (impl Sized + use<>, Sockets) {
         let others = self.namespaces.iter().map(|(path, namespace)| (path.as_path(), namespace));
         let all = std::iter::once((Path::new(HOST), &self.host)).chain(others);
-        (self.names.pause().await, all.map(|(path, it)| (path.display().to_string(), it.sockets())).collect_ordered())
+        (self.names.pause().await, all.map(|(path, it)| (path.display().to_string(), it.sockets())).collect())
     }
 
     /// Answers the queries at the sockets of [`Self::hand_over`].
@@ -185,14 +184,14 @@ impl Machine {
         // Without a saved state, the rules of the last process know more than this one.
         let is_fine = (!knows_agent && self.host.has_rules()) || self.write_rules(&mut faults);
         self.report(is_fine);
-        self.state.faults = faults.iter().cloned().collect_ordered();
+        self.state.faults = faults.iter().cloned().collect();
         faults.extend(self.save(knows_agent).err().map(|error| format!("cannot save the state: {error}")));
         let state = &self.state;
         faults
             .extend(state.registered.sidecars.iter().filter_map(|it| Some(format!("{}: {}", it.id, state.fault(it)?))));
         faults.extend(state.settings.warnings());
         faults.iter().filter(|fault| !self.faults.contains(*fault)).for_each(|fault| tracing::warn!("{fault}"));
-        self.faults = faults.into_iter().collect_ordered();
+        self.faults = faults.into_iter().collect();
         // Envoy cannot start before the agent, which starts after this unit.
         let is_ready = (knows_agent && are_listening) || (self.saved.is_some() && !self.has_hot_restarts());
         if self.starts_until.take_if(|until| is_ready || Instant::now() >= *until).is_some() {
@@ -203,24 +202,19 @@ impl Machine {
         let is_ready = |path: &Path| {
             self.namespaces.get(path).is_some_and(|it| it.relays(&to_agent)) && !gone.iter().any(|it| it == path)
         };
-        self.state
-            .proxies()
-            .filter(|it| self.state.netns(it).is_none_or(is_ready))
-            .map(|it| it.id.clone())
-            .collect_ordered()
+        self.state.proxies().filter(|it| self.state.netns(it).is_none_or(is_ready)).map(|it| it.id.clone()).collect()
     }
 
     /// Lets the metadata of the sidecars say what is wrong with their rules. A new sidecar has some time to listen.
     fn report(&mut self, are_written: bool) {
         let since = |id: &String| (id.clone(), self.unprotected.get(id).copied().unwrap_or_else(Instant::now));
-        self.unprotected = self.state.unprotected().map(since).collect_ordered();
+        self.unprotected = self.state.unprotected().map(since).collect();
         let restored = self.lost.filter(|lost| lost.elapsed() < REPORTED).map(|_| RESTORED);
         let of_sidecar = |id: &String| {
             let is_open = !are_written || self.unprotected.get(id).is_some_and(|since| since.elapsed() >= READY_MAX);
             Some((id.clone(), is_open.then_some(MISSING).or(restored)?))
         };
-        self.report
-            .send_replace(self.state.registered.sidecars.iter().filter_map(|it| of_sidecar(&it.id)).collect_ordered());
+        self.report.send_replace(self.state.registered.sidecars.iter().filter_map(|it| of_sidecar(&it.id)).collect());
     }
 
     /// Whether the start still waits for proxies, so that they should be looked for often.
@@ -296,7 +290,7 @@ impl Machine {
             let found = self.slices.processes(name).map_err(|error| faults.push(format!("{name}: {error}")));
             Some(((*name).clone(), found.ok()?))
         });
-        let slices = slices.collect_ordered();
+        let slices = slices.collect();
         let others = self.namespaces.iter_mut().map(|(path, namespace)| (Some(path.as_path()), namespace));
         for (path, namespace) in std::iter::once((None, &mut self.host)).chain(others) {
             if namespace.has_lost_rules() {

@@ -11,7 +11,6 @@ use weft_model::ServiceName;
 use weft_model::catalog::ConfigKey;
 use weft_model::catalog::TransparentProxy;
 use weft_model::registration::transparent::RULES_META;
-use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 use weft_state::wire::service::MachineAddresses;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -61,7 +60,7 @@ impl Registered {
             let answer = client.get(format!("/v1/agent/service/{}", encode_segment(&missing.id))).send_optional().await;
             sidecars.extend((!matches!(answer, Ok(None))).then(|| missing.clone()));
         }
-        sidecars.indirect_sort_by(|one, other| one.id.cmp(&other.id));
+        sidecars.sort_by(|one, other| one.id.cmp(&other.id));
         let agent = match client.get("/v1/agent/xds").fetch().await {
             // Without a service, the token of a machine may not ask for this.
             Err(_) if sidecars.is_empty() => return Ok(Self { sidecars, ..former.clone() }),
@@ -100,7 +99,7 @@ impl Sidecar {
             address: own["Address"].as_str().and_then(|address| address.parse().ok()),
             outbound_port: is_transparent.then_some(outbound_port),
             public_port,
-            ports: named.chain(default).collect_ordered(),
+            ports: named.chain(default).collect(),
             is_on_loopback: local_address(&proxy["LocalServiceAddress"]).is_loopback(),
             upstreams: list(&proxy["Upstreams"]).filter_map(upstream).collect(),
             exposed_ports: list(&proxy["Expose"]["Paths"])

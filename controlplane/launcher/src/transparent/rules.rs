@@ -8,7 +8,6 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use weft_names::caller_address::{HOP_LIMIT, OF_PROXY};
-use weft_ordered::CollectOrdered as _;
 
 use super::registered::Sidecar;
 use super::settings::{Access, Settings};
@@ -127,7 +126,7 @@ impl Rules<'_> {
         let all =
             self.workloads.iter().enumerate().flat_map(|(number, one)| one.owners.iter().map(move |it| (number, it)));
         let mut all = Vec::from_iter(all);
-        weft_ordered::IndirectSort::indirect_sort_by(&mut all[..], |one, other| depth(other.1).cmp(&depth(one.1)));
+        all.sort_by_key(|member| std::cmp::Reverse(depth(member.1)));
         all
     }
 
@@ -350,10 +349,8 @@ impl Rules<'_> {
             let sidecars = self.workloads.iter().map(|one| one.sidecar);
             let own = sidecars.flat_map(|it| it.ports.values().chain([&it.public_port]).chain(&it.exposed_ports));
             let waiting = self.workloads.iter().filter(|one| !one.is_redirected && one.sidecar.outbound_port.is_some());
-            let open: std::collections::BTreeSet<_> = own
-                .chain(&self.settings.open_ports)
-                .chain(waiting.flat_map(|one| one.sidecar.ports.keys()))
-                .collect_ordered();
+            let open: std::collections::BTreeSet<_> =
+                own.chain(&self.settings.open_ports).chain(waiting.flat_map(|one| one.sidecar.ports.keys())).collect();
             rules.extend(excluded("tcp dport", &Vec::from_iter(open)));
             rules.push(format!("{SYN} {REFUSE}"));
         }

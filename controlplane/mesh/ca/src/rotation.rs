@@ -13,6 +13,7 @@
 
 mod plan_inputs;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use weft_model::Timestamp;
@@ -186,7 +187,7 @@ pub fn distrust_former(state: &CaState) -> Result<CaState, CaError> {
     let is_former = |root: &CaRoot| !root.active && root.rotated_out_at.is_some();
     let mut next = with_roots(state, &|root| !is_former(root))?;
     next.revoked.extend(state.roots.iter().filter(|root| is_former(root)).map(|root| {
-        let services = weft_ordered::btree_set([weft_names::namespace::ALL.into()]);
+        let services = BTreeSet::from([weft_names::namespace::ALL.into()]);
         (
             root.id.clone(),
             weft_model::ca::Revocation { services, subject: format!("root {}", root.id), until: root.not_after },

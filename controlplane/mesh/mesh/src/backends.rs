@@ -10,7 +10,6 @@ use std::sync::Arc;
 use weft_model::config_entry::{Backend, ConfigEntry, Kind, Protocol, ServiceResolver, VirtualPort};
 use weft_model::discovery_chain::{Entries, Overrides, Request, Selection, Target, compile};
 use weft_model::{Datacenter, ServiceName};
-use weft_ordered::{IndirectSort as _, btree_map};
 use weft_state::StateView;
 
 use crate::defaults::Defaults;
@@ -61,7 +60,7 @@ fn limit_legs(routing: &mut Routing, replacements: &mut BTreeMap<Target, Replace
         }
     }
     let (mut counts, mut sum) = (Vec::from_iter(counts), 0);
-    counts.indirect_sort_by_key(|(_, count)| *count);
+    counts.sort_by_key(|(_, count)| *count);
     for (target, count) in counts {
         sum += count;
         if sum > routing::LEGS_MAX {
@@ -144,7 +143,7 @@ impl Pool<'_> {
         let (routing, mut replacements) = (self.compile(first, "", self.is_http)?, BTreeMap::new());
         let is_own = |target: &Target| target.selection.as_ref().is_some_and(|it| it.backend == *first);
         for (target, destination) in routing.targets.iter().filter(|(target, _)| !others.is_empty() && is_own(target)) {
-            let mut members = btree_map([(target.clone(), destination.clone())]);
+            let mut members = BTreeMap::from([(target.clone(), destination.clone())]);
             for other in others {
                 members.extend(self.compile(other, &target.subset, false)?.targets);
             }

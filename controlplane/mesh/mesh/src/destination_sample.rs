@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use weft_model::ServiceName;
 use weft_model::config_entry::{ServiceDefaults, ServiceIntentions};
 use weft_model::discovery_chain::protocol;
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::{MeshDestination, StateView};
 
 use crate::call::Router;
@@ -24,7 +23,7 @@ pub struct DestinationSample {
 
 impl DestinationSample {
     pub(crate) fn of(&self, caller: &ServiceName) -> BTreeSet<&ServiceName> {
-        self.by_caller.get(caller).into_iter().flatten().chain(&self.common).collect_ordered()
+        self.by_caller.get(caller).into_iter().flatten().chain(&self.common).collect()
     }
 
     /// Adds the destinations for which a sidecar has settings of its own.
@@ -80,7 +79,7 @@ pub fn named_callers(view: &StateView<'_>, router: &Router<'_>, name: &ServiceNa
         .chain(of_routes)
         .cloned()
         .chain(granted)
-        .collect_ordered()
+        .collect()
 }
 
 /// The properties of a destination that decide whether unnamed callers reach it, and which settings of the whole mesh apply
@@ -92,7 +91,7 @@ fn kind(view: &StateView<'_>, router: &Router<'_>, destination: &MeshDestination
         let own = view.document::<ServiceDefaults>(name.as_str()).map(|own| {
             let is_direct = own.transparent_proxy.as_ref().is_some_and(|it| it.dialed_directly);
             let flags = [own.protocol.is_empty(), own.max_request_headers_kb.is_some(), is_direct];
-            (flags, own.mesh_gateway.mode.clone(), btree_set(own.port_protocols.values().cloned()))
+            (flags, own.mesh_gateway.mode.clone(), BTreeSet::from_iter(own.port_protocols.values().cloned()))
         });
         let for_all = Vec::from_iter(for_all.map(|source| (source.name.clone(), source.action.map(|it| it.as_str()))));
         (name.namespace().to_owned(), protocol(view, name.as_str()), for_all, own)
@@ -101,7 +100,7 @@ fn kind(view: &StateView<'_>, router: &Router<'_>, destination: &MeshDestination
     let chain = router.has_chain(name).then(|| router.routing(name, true).ok()).flatten().map(|routing| {
         let targets = routing.all_targets().map(|it| (it.datacenter.clone(), it.peer.clone(), of_service(&it.service)));
         let has_failover = routing.targets.values().any(|target| !target.failover.is_empty());
-        (btree_set(targets), has_failover, routing.routes.len() > 1)
+        (BTreeSet::from_iter(targets), has_failover, routing.routes.len() > 1)
     });
     (of_service(name), chain, [ports.is_empty(), chosen_ips.is_empty(), *is_dialed_directly || *may_be_direct])
 }

@@ -11,7 +11,6 @@ use weft_model::filter::{Filter, HEALTH_ROW};
 use weft_model::health::{self, CheckStatus};
 use weft_model::peering::ADDRESS_CHECK;
 use weft_model::replication::{Listing, Origin};
-use weft_ordered::CollectOrdered as _;
 use weft_state::wire::health::health_value;
 use weft_state::{Instance, StateView};
 
@@ -181,7 +180,7 @@ fn applications(view: &StateView<'_>, target: &Target) -> (Weighted, Weighted) {
         .filter_map(|one| {
             Some((&one.node.value.name, one.service.value.proxy.as_ref()?.destination_service_id.as_str()))
         })
-        .collect_ordered();
+        .collect();
     let mut found = view.instances(&target.service);
     found.retain(|instance| instance.service.value.kind == ServiceKind::Typical && is_in(instance, &target.datacenter));
     let healthy = select(view, target, found).into_iter().filter(|(_, weight)| weight.is_some());
@@ -268,7 +267,7 @@ fn unknown_port(view: &StateView<'_>, origin: Option<&Origin>, target: &Target) 
         .flat_map(|service| &service.ports)
         .map(|port| port.name.as_str())
         .filter(|name| !name.is_empty())
-        .collect_ordered();
+        .collect();
     if instances.is_empty() || names.contains(target.port.as_str()) {
         return None;
     }
@@ -311,7 +310,7 @@ fn plain(local: &Datacenter, target: &Target) -> Option<Endpoints> {
     let selection @ Selection { backend, .. } = target.selection.as_deref().filter(|_| target.is_plain())?;
     let is_reachable = backend.port != 0 && (backend.datacenter.is_empty() || backend.datacenter == local.as_str());
     let called = backend.endpoints.iter().filter(|endpoint| is_reachable && is_near(selection, &endpoint.node));
-    let addresses: BTreeSet<IpAddr> = called.filter_map(|endpoint| endpoint.address.parse().ok()).collect_ordered();
+    let addresses: BTreeSet<IpAddr> = called.filter_map(|endpoint| endpoint.address.parse().ok()).collect();
     let list = addresses.into_iter().map(|ip| Endpoint { ip, port: backend.port, weight: 1, locality: None }).collect();
     Some(Endpoints { list, ..Endpoints::default() })
 }

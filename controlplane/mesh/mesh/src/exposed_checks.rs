@@ -7,7 +7,6 @@ use weft_model::catalog::{ExposePath, Service, ServiceKind};
 use weft_model::discovery_chain::digest;
 use weft_model::health::Check;
 use weft_model::{CheckId, NodeName, ServiceId};
-use weft_ordered::IndirectSort as _;
 use weft_state::{Instance, StateView};
 
 use crate::effective;
@@ -42,7 +41,7 @@ pub fn of_node(view: &StateView<'_>, node: &NodeName) -> Vec<ExposedCheck> {
         }
     }
     let mut checks = view.node_checks(node);
-    checks.indirect_sort_by_key(|check| check.create_index);
+    checks.sort_by_key(|check| check.create_index);
     let exposed = checks.iter().map(|check| &*check.value).filter(|check| is_request(check)).filter_map(|check| {
         let sidecar = (*sidecars.get(&check.service_id)?).clone();
         let path = path(check).ok_or("the check uses TLS, or has no valid port").and_then(|path| {

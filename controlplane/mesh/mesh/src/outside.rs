@@ -8,7 +8,6 @@ use weft_model::catalog::{Service, ServiceKind};
 use weft_model::config_entry::{ConfigEntry, Destination, Mesh, ServiceDefaults};
 use weft_model::intention::DefaultPolicy;
 use weft_names::outside::{Called, Pattern, Rule, Rules};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::call::{Basis, Caller, Guard};
@@ -159,7 +158,7 @@ fn callers_among<'a>(
     let fits = |one: &&Service| {
         one.kind == ServiceKind::ConnectProxy && effective::is_transparent(view, one) == is_transparent
     };
-    registrations.filter(fits).filter_map(Service::mesh_destination).cloned().collect_ordered()
+    registrations.filter(fits).filter_map(Service::mesh_destination).cloned().collect()
 }
 
 /// What an entry about the outside does not achieve.

@@ -6,7 +6,6 @@ use weft_model::catalog::{DestinationType, ServiceKind, Upstream};
 use weft_model::config_entry::Kind;
 use weft_model::names::WILDCARD;
 use weft_model::{Datacenter, ServiceName};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::{Mesh, effective, queries};
@@ -21,7 +20,7 @@ use crate::{Mesh, effective, queries};
 pub fn subscriptions(mesh: &Mesh, view: &StateView<'_>) -> BTreeMap<Datacenter, BTreeSet<ServiceName>> {
     let local = &mesh.scope().datacenter;
     let entries = crate::call::CHAIN_KINDS.into_iter().flat_map(|kind| view.entries_in_effect(kind));
-    let mut chains: BTreeSet<_> = entries.map(|entry| (ServiceName::from(entry.value.name()), local)).collect_ordered();
+    let mut chains: BTreeSet<_> = entries.map(|entry| (ServiceName::from(entry.value.name()), local)).collect();
     let is_far = |upstream: &&Upstream| {
         let is_service = upstream.destination_type == DestinationType::Service && upstream.destination_peer.is_empty();
         is_service && !upstream.datacenter.is_empty() && upstream.datacenter != *local
@@ -70,8 +69,7 @@ fn of_transparent_proxies(mesh: &Mesh, view: &StateView<'_>) -> Vec<ServiceName>
     // The list of the entries below stands for the topics of all their intentions.
     let untracked = StateView::untracked(view.state());
     let is_called = |to: &ServiceName| {
-        let named: BTreeSet<_> =
-            untracked.enforced_intentions_to(to).into_iter().map(|one| one.source).collect_ordered();
+        let named: BTreeSet<_> = untracked.enforced_intentions_to(to).into_iter().map(|one| one.source).collect();
         let other = by_namespace.values().filter_map(|all| all.iter().copied().find(|from| !named.contains(*from)));
         named
             .iter()

@@ -6,7 +6,6 @@ use weft_model::ServiceName;
 use weft_model::mutant::{self, Mutant};
 use weft_model::peering::PeerCluster;
 use weft_names::holder;
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 /// The trust domain and the root certificates of a mesh.
@@ -68,8 +67,5 @@ impl Trust {
 #[must_use]
 pub fn importers(view: &StateView<'_>, service: &ServiceName, own: &str) -> BTreeMap<String, Trust> {
     let peers = crate::peers::consumers(view, service).into_iter().filter_map(|name| Some((view.peer(&name)?, name)));
-    peers
-        .filter(|(peer, _)| peer.trust_domain != own)
-        .map(|(peer, name)| (name, Trust::of_peer(&peer, own)))
-        .collect_ordered()
+    peers.filter(|(peer, _)| peer.trust_domain != own).map(|(peer, name)| (name, Trust::of_peer(&peer, own))).collect()
 }

@@ -13,7 +13,6 @@ use weft_model::config_entry::{
     Kind, PROXY_DEFAULTS_NAME, ProxyDefaults, ServiceDefaults, ServiceIntentions, ServiceResolver, TerminatingGateway,
 };
 use weft_model::names::{WILDCARD, namespace};
-use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 use weft_state::history::Subject;
 use weft_state::{State, StateView, leading_to};
 
@@ -70,8 +69,8 @@ impl<'a> Affected<'a> {
             let with_peers = entries.filter(|entry| entry.sources.iter().any(|source| !source.peer.is_empty()));
             found.services.extend(with_peers.map(|entry| entry.name.clone()));
         }
-        let named = found.services.iter().map(ToString::to_string).collect_ordered();
-        found.services = leading_to(named, &[before, after]).into_iter().map(Into::into).collect_ordered();
+        let named = found.services.iter().map(ToString::to_string).collect();
+        found.services = leading_to(named, &[before, after]).into_iter().map(Into::into).collect();
         found.is_general |= found.services.iter().any(ServiceName::is_wildcard);
         found
     }
@@ -178,7 +177,7 @@ impl<'a> Affected<'a> {
     }
 
     fn candidates(&self, mut groups: Vec<Vec<Replica<'a>>>) -> Candidates<'a> {
-        groups.indirect_sort_by_key(|group| {
+        groups.sort_by_cached_key(|group| {
             let sidecar = group[0].sidecar();
             (!self.written.contains(group[0].service), !sidecar.is_some_and(|it| self.is_caller(it)), sidecar.is_some())
         });
@@ -186,7 +185,7 @@ impl<'a> Affected<'a> {
         let mut callers: Vec<_> = groups.iter().map(|group| group[0]).collect();
         callers.retain(|proxy| self.views.iter().any(|view| effective::is_transparent(view, proxy.registration)));
         for view in self.views.iter().filter(|_| !callers.is_empty()) {
-            sample.add(view, &view.mesh_destinations_among(self.services.iter().collect_ordered()), &callers);
+            sample.add(view, &view.mesh_destinations_among(self.services.iter().collect()), &callers);
         }
         if self.services.len() <= COMPLETE_MAX {
             sample.common.extend(self.services.iter().cloned());
@@ -227,8 +226,7 @@ impl<'a> Affected<'a> {
         let (view, any, mut named) = (&self.views[0], ServiceName::from(WILDCARD), BTreeSet::<ServiceName>::new());
         for view in &self.views {
             let router = Router::new(view);
-            let names: BTreeSet<_> =
-                self.services.iter().chain([&any]).flat_map(ServiceName::with_wildcards).collect_ordered();
+            let names: BTreeSet<_> = self.services.iter().chain([&any]).flat_map(ServiceName::with_wildcards).collect();
             named.extend(names.iter().flat_map(|name| named_callers(view, &router, name)));
         }
         let (mut single, mut joined) = (Vec::new(), Vec::<((Option<Locality>, _), &Proxy, Vec<Replica<'a>>)>::new());

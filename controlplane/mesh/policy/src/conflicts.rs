@@ -9,7 +9,6 @@ use weft_model::acl::{AccessLevel, Permission};
 use weft_model::config_entry::{CHAIN_KINDS, Chains, ConfigEntry, Kind, Protocol};
 use weft_model::discovery_chain::{Entries, Overrides, Request, compile, protocol};
 use weft_model::{ConfigOp, TxnError, TxnOp};
-use weft_ordered::CollectOrdered as _;
 use weft_state::{State, StateView, leading_to};
 
 /// The search ends after this number of notices.
@@ -141,7 +140,7 @@ impl<'a> Refused<'a> {
         }
 
         let entry = self.entry(kind, service)?;
-        let mut targets: BTreeSet<&str> = entry.destinations().into_iter().collect_ordered();
+        let mut targets: BTreeSet<&str> = entry.destinations().into_iter().collect();
         targets.retain(|target| !target.is_empty() && may_read(target) && protocol(self, target) != own);
         let target = targets.first()?;
         Some(Notice::new(

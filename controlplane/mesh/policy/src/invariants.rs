@@ -9,7 +9,6 @@ use weft_model::config_entry::ServiceIntentions;
 use weft_model::config_entry::{Assertion, AssertionMode, Grant, Invariant, Kind};
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::WILDCARD;
-use weft_ordered::CollectOrdered as _;
 use weft_state::{State, StateView};
 
 use crate::prove::{self, Breach, Proof};
@@ -118,7 +117,7 @@ fn reads_chains(view: &StateView<'_>, assertion: Assertion<'_>, reads: &dyn Fn(&
     let sources = view.documents::<ServiceIntentions>().flat_map(|entry| &entry.sources).map(|source| &source.name);
     let sources = sources.chain(view.documents::<Grant>().map(|it| &it.from));
     let known: BTreeSet<&ServiceName> =
-        registered.chain(named).filter(|name| !name.is_wildcard()).chain(sources).collect_ordered();
+        registered.chain(named).filter(|name| !name.is_wildcard()).chain(sources).collect();
     let (mut ahead, mut seen) = (Vec::from_iter(prove::services_of(view, assertion.calls)), BTreeSet::new());
     while let Some(service) = ahead.pop() {
         if !reads(service.as_str()) {

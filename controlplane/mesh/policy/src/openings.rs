@@ -8,7 +8,6 @@ use weft_mesh::{effective, exposed_checks, plan};
 use weft_model::ServiceName;
 use weft_model::catalog::{Service, ServiceKind};
 use weft_model::config_entry::ServiceDefaults;
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 /// A way around the intentions of a service.
@@ -41,7 +40,7 @@ pub(crate) fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> B
         true => plan::is_permissive(view, service),
         false => plan::is_written_permissive(view, service, &mut Vec::new()) == Some(true),
     };
-    exposed.chain(is_permissive.then_some(Opening::Permissive)).collect_ordered()
+    exposed.chain(is_permissive.then_some(Opening::Permissive)).collect()
 }
 
 /// The services whose config entries may give them other openings than `*` has.

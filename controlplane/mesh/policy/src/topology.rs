@@ -11,7 +11,6 @@ use weft_model::discovery_chain::Target;
 use weft_model::intention::Action;
 use weft_model::peering::RoutedTarget;
 use weft_model::{Datacenter, ServiceName};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::explain::Outage;
@@ -148,7 +147,7 @@ impl Topology<'_> {
                 taken.iter().for_each(|at| self.add(&call.from, target, self.at(&call.from, at, Reason::Upstream)));
             } else {
                 let place = taken.iter().position(|one| *one == target);
-                let refused_at = taken[..place.unwrap_or(0)].iter().map(|one| one.service.clone()).collect_ordered();
+                let refused_at = taken[..place.unwrap_or(0)].iter().map(|one| one.service.clone()).collect();
                 let reason = if place.is_some() { Reason::Failover } else { Reason::Standby };
                 self.add(&call.from, target, Calls { refused_at, ..self.at(&call.from, target, reason) });
             }
@@ -206,7 +205,7 @@ impl Topology<'_> {
             () if target.is_plain() => Verdict::Unguarded,
             () => Verdict::Ruled(self.calls.guard(&target.service).ruling(from, &[&target.port])),
         };
-        let decided_at = (verdict != Verdict::AtPeer).then(|| target.service.clone()).into_iter().collect_ordered();
+        let decided_at = (verdict != Verdict::AtPeer).then(|| target.service.clone()).into_iter().collect();
         Calls { reason, verdict, decided_at, refused_at: BTreeSet::new() }
     }
 

@@ -12,7 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::Value;
-use weft_ordered::CollectOrdered as _;
 use weft_proto::envoy::filter::http::jwt_authn::jwt_requirement::RequiresType;
 use weft_proto::envoy::filter::http::jwt_authn::requirement_rule::RequirementType;
 use weft_proto::envoy::filter::http::jwt_authn::{JwtAuthentication, JwtRequirement};
@@ -114,7 +113,7 @@ impl Tokens {
             }
             Ok(Self { own_headers, steps: Vec::new(), providers, is_required: !choices.is_empty() })
         };
-        wire.requirement_map.iter().map(|(name, requirement)| Ok((name.clone(), read(requirement)?))).collect_ordered()
+        wire.requirement_map.iter().map(|(name, requirement)| Ok((name.clone(), read(requirement)?))).collect()
     }
 
     /// The tokens of the first provider that has some, all of them valid.

@@ -10,7 +10,6 @@ use http::{HeaderName, HeaderValue};
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use weft_jwt::{Key, Token};
-use weft_ordered::CollectOrdered as _;
 use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::filter::http::jwt_authn::JwtProvider;
 use weft_proto::envoy::filter::http::jwt_authn::jwt_provider::JwksSourceSpecifier;
@@ -123,7 +122,7 @@ impl Provider {
             audiences: wire.audiences.clone(),
             requires_expiration: wire.require_expiration,
             skew: if wire.clock_skew_seconds == 0 { 60 } else { wire.clock_skew_seconds.into() },
-            locations: headers.chain(parameters).chain(cookies).collect_ordered(),
+            locations: headers.chain(parameters).chain(cookies).collect(),
             is_forwarded: wire.forward,
             keys,
             payload_header: match wire.forward_payload_header.as_str() {

@@ -9,7 +9,6 @@ use weft_jwt::{Key, Token};
 use weft_model::Timestamp;
 use weft_model::secret::Secret;
 use weft_net::fetch;
-use weft_ordered::CollectOrdered as _;
 
 use super::jwks::{KeySource, Signers, is_same_issuer};
 use super::method_config::MethodConfig;
@@ -78,10 +77,7 @@ impl JwtConfig {
     pub(super) fn variables(&self) -> Verified {
         let value = |(_, name): &(String, String)| (format!("value.{name}"), String::new());
         let list = |(_, name): &(String, String)| (format!("list.{name}"), Vec::new());
-        Verified {
-            values: self.claims.iter().map(value).collect_ordered(),
-            lists: self.list_claims.iter().map(list).collect_ordered(),
-        }
+        Verified { values: self.claims.iter().map(value).collect(), lists: self.list_claims.iter().map(list).collect() }
     }
 }
 

@@ -7,7 +7,6 @@ use futures::future::join_all;
 use weft_calls::{AllServers, Call};
 use weft_host::canary::{StepQuestion, observe_here};
 use weft_model::Datacenter;
-use weft_ordered::CollectOrdered as _;
 use weft_policy::canary::Observation;
 
 use super::Datacenters;
@@ -24,7 +23,7 @@ impl Datacenters {
     ) -> BTreeMap<Datacenter, Result<Observation, String>> {
         let members = self.registry().store.current().other_members();
         let answers = join_all(members.iter().map(|name| self.observe_member(name, step))).await;
-        members.into_iter().zip(answers).collect_ordered()
+        members.into_iter().zip(answers).collect()
     }
 
     async fn observe_member(&self, name: &Datacenter, step: &StepQuestion) -> Result<Observation, String> {

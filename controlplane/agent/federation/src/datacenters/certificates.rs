@@ -1,5 +1,6 @@
 //! One trust domain for all datacenters of a federation: the primary signs an intermediate CA for each secondary.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,6 @@ use weft_model::datacenter::FederationOp;
 use weft_model::replication::Feed;
 use weft_model::secret::Secret;
 use weft_model::{Command, Datacenter, Topic};
-use weft_ordered::btree_set;
 use weft_state::{State, StateView};
 
 use super::feeds::check_secondary;
@@ -37,7 +37,7 @@ impl Datacenters {
     /// On the leader: keeps the CA in line with the place of this datacenter. Runs forever.
     pub(super) async fn keep_certificates(&self) {
         let (store, raft) = (&self.registry().store, &self.registry().raft);
-        let mut changes = store.subscribe(btree_set([Topic::Ca, Topic::Replication, Topic::Datacenters]));
+        let mut changes = store.subscribe(BTreeSet::from([Topic::Ca, Topic::Replication, Topic::Datacenters]));
         let (mut backoff, mut clock) = (Backoff::new(RETRY_MIN, RETRY_MAX), ClockJumps::subscribe());
         loop {
             let state = store.current();

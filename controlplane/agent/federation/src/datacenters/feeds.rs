@@ -16,7 +16,6 @@ use weft_model::datacenter::OtherDatacenter;
 use weft_model::names::WILDCARD;
 use weft_model::replication::{Feed, ImportedInstance, Listing, Origin};
 use weft_model::{Datacenter, ServiceName};
-use weft_ordered::CollectOrdered as _;
 use weft_state::{Instance, State, StateView, primary_topics};
 
 use super::succession::Knowledge;
@@ -95,10 +94,10 @@ impl Datacenters {
         let members = others.values().filter(|other| other.is_member());
         let instances = members.map(|other| {
             let names = services.remove(&other.name).unwrap_or_default();
-            Stream::Instances(other.name.clone(), names.into_iter().take(SERVICES_MAX).collect_ordered())
+            Stream::Instances(other.name.clone(), names.into_iter().take(SERVICES_MAX).collect())
         });
         let is_copied = place.is_secondary() && others.contains_key(&place.primary);
-        instances.chain(is_copied.then(|| Stream::Primary(place.primary.clone()))).collect_ordered()
+        instances.chain(is_copied.then(|| Stream::Primary(place.primary.clone()))).collect()
     }
 
     /// Copies the rows of a stream, and opens it again whenever it ends. Runs forever.
@@ -196,7 +195,7 @@ impl Export for PrimaryExport {
         check_secondary(state, &self.secondary)?;
         let changes = state.primary_changes(&self.sent);
         self.sent = Arc::clone(state);
-        Ok(Update { changes, index: state.primary_index(), topics: primary_topics().collect_ordered() })
+        Ok(Update { changes, index: state.primary_index(), topics: primary_topics().collect() })
     }
 }
 
@@ -217,7 +216,7 @@ impl Selection for MeshEndpoints {
             let room = SERVICES_MAX.saturating_sub(services.len());
             services.extend(view.mesh_destinations().into_iter().map(|destination| destination.name).take(room));
         }
-        Ok(services.into_iter().map(Listing::Connect).chain([Listing::MeshGateways]).collect_ordered())
+        Ok(services.into_iter().map(Listing::Connect).chain([Listing::MeshGateways]).collect())
     }
 
     fn instances(&self, view: &StateView<'_>, listing: &Listing) -> Vec<ImportedInstance> {

@@ -14,7 +14,6 @@ use weft_base::backoff::Backoff;
 use weft_calls::Call;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, Topic};
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_settings::JoinToken;
 use weft_state::{OwnData, StateView};
 
@@ -50,7 +49,7 @@ impl Datacenters {
             by_host.entry(if is_pair { host } else { address }).or_default().insert(address.clone());
         }
         let servers = by_host.into_iter().map(|(host, all)| (format!("retry_join_wan {host}"), all, None));
-        let gateways = Some(config.primary_gateways.iter().cloned().collect_ordered::<BTreeSet<_>>());
+        let gateways = Some(config.primary_gateways.iter().cloned().collect::<BTreeSet<_>>());
         let gateways = gateways.filter(|all| !all.is_empty() && config.token.is_none() && config.primary.is_some());
         let gateways = gateways.map(|all| ("primary_gateways".to_owned(), all, registry.configured_primary()));
         let meeting =
@@ -104,7 +103,7 @@ impl Datacenters {
     /// On the leader of a datacenter whose configuration names no other primary: ends a join that has never begun.
     async fn keep_own_primary(&self) {
         let registry = self.registry();
-        let mut changes = registry.store.subscribe(btree_set([Topic::Datacenters]));
+        let mut changes = registry.store.subscribe(BTreeSet::from([Topic::Datacenters]));
         loop {
             let state = registry.store.current();
             if !is_unjoined(&state) {
@@ -161,7 +160,7 @@ fn refusal(primary: &Datacenter, own: OwnData) -> String {
 async fn present(registry: &Registry, token: &JoinToken) -> Result<(), String> {
     let sni = weft_names::server_name::servers(token.primary.as_str());
     let tls = registry.tls.with_token(&token.primary, &token.roots, &sni).map_err(|error| format!("{error:#}"))?;
-    let addresses = token.addresses.iter().chain(&registry.config.primary_gateways).cloned().collect_ordered();
+    let addresses = token.addresses.iter().chain(&registry.config.primary_gateways).cloned().collect();
     let greeting = Arc::new(TokenGreeting { registry: registry.clone(), token: token.clone() });
     let servers = Servers::new(tls, greeting, Arc::clone(&registry.node), addresses, None);
     servers.connection().await.map(drop).map_err(|error| error.to_string())

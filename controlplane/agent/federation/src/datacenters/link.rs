@@ -20,7 +20,6 @@ use weft_model::datacenter::OtherDatacenter;
 use weft_model::replication::Feed;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, Timestamp};
-use weft_ordered::CollectOrdered as _;
 
 use super::RETRY_MIN;
 use super::introduction::IntroductionGreeting;
@@ -67,7 +66,7 @@ impl Link {
         let of_state = || registry.store.current().place().map(|place| place.primary.clone());
         let primary = registry.config.primary.clone().or_else(of_state);
         let is_primary = primary.as_ref() == Some(&name);
-        let seeds = registry.config.primary_gateways.iter().filter(|_| is_primary).cloned().collect_ordered();
+        let seeds = registry.config.primary_gateways.iter().filter(|_| is_primary).cloned().collect();
         let tls = registry.tls.of_datacenter(Some(&name))?;
         let sought = Some(format!("any server of datacenter {name}"));
         let servers = Servers::new(tls, greeting.clone(), Arc::clone(&registry.node), seeds, sought);

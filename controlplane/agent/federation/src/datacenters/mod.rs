@@ -22,7 +22,7 @@ mod rollout;
 mod root_rollout;
 mod succession;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -36,7 +36,6 @@ use weft_host::{Change, Enforcement};
 use weft_mesh::Mesh;
 use weft_model::ca::CaConfig;
 use weft_model::{Datacenter, Topic};
-use weft_ordered::btree_set;
 
 pub use answer::Inside;
 use link::Link;
@@ -144,7 +143,7 @@ impl Datacenters {
     }
 
     async fn keep_links(&self) {
-        let mut changes = self.registry().store.subscribe(btree_set([Topic::Datacenters]));
+        let mut changes = self.registry().store.subscribe(BTreeSet::from([Topic::Datacenters]));
         let mut tasks: Vec<(Arc<Link>, AbortOnDropHandle<()>)> = Vec::new();
         let mut place = None;
         loop {

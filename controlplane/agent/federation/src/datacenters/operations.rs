@@ -16,7 +16,6 @@ use weft_model::prepared_query::ServiceQuery;
 use weft_model::replication::{Feed, Origin};
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, ServiceName};
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_policy::canary::Observation;
 use weft_settings::{JoinToken, join};
 use weft_state::{FailoverResult, State, secret_hash};
@@ -31,7 +30,7 @@ impl weft_host::Datacenters for Datacenters {
 
     fn links(&self) -> BTreeMap<Datacenter, DatacenterLink> {
         let others = self.registry().others();
-        others.keys().filter_map(|name| Some((name.clone(), self.link(name)?.status()))).collect_ordered()
+        others.keys().filter_map(|name| Some((name.clone(), self.link(name)?.status()))).collect()
     }
 
     fn problems(&self) -> Vec<String> {
@@ -46,7 +45,7 @@ impl weft_host::Datacenters for Datacenters {
                 Feed::Primary(name) | Feed::Instances(Origin::Datacenter(name)) => name.to_string(),
                 Feed::Instances(Origin::Peer(name)) => format!("the peer {name}"),
             });
-            let names = Vec::from_iter(names.collect_ordered::<BTreeSet<_>>()).join(", ");
+            let names = Vec::from_iter(names.collect::<BTreeSet<_>>()).join(", ");
             all.push(format!(
                 "this rebuilt cluster configures no running proxy while it waits for {names}, for a minute at most"
             ));
@@ -88,7 +87,7 @@ impl weft_host::Datacenters for Datacenters {
     fn join(&self, address: String) -> BoxFuture<'_, Result<(), String>> {
         async move {
             let address = join::address(&address)?;
-            let servers = self.unmet(btree_set([address.clone()]), None)?;
+            let servers = self.unmet(BTreeSet::from([address.clone()]), None)?;
             let hint = join::gossip_port(&address).map(|hint| format!("; {hint}")).unwrap_or_default();
             self.meet(&servers).await.map(drop).map_err(|why| format!("{why}{hint}"))
         }

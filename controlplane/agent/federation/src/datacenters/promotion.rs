@@ -5,6 +5,7 @@
 //! forced:                                                             higher epoch ─introductions─> all follow
 //! ```
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -14,7 +15,6 @@ use weft_model::datacenter::Federation;
 use weft_model::replication::Feed;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, Topic};
-use weft_ordered::btree_set;
 
 use super::Datacenters;
 use super::feeds::check_secondary;
@@ -83,7 +83,7 @@ impl Datacenters {
     /// Waits until the copy of the primary's rows has reached an index of the primary. Returns whether it has.
     pub(super) async fn is_copied(&self, primary: &Datacenter, index: u64, within: Duration) -> bool {
         let (store, feed) = (&self.registry().store, Feed::Primary(primary.clone()));
-        let mut changes = store.subscribe(btree_set([Topic::Replication]));
+        let mut changes = store.subscribe(BTreeSet::from([Topic::Replication]));
         let copied = async {
             while store.current().cursor(&feed).source_index < index {
                 changes.changed().await;

@@ -11,7 +11,6 @@ use weft_model::datacenter::{Federation, FederationOp, OtherDatacenter, OtherDat
 use weft_model::feature::DATACENTERS;
 use weft_model::health::CheckStatus;
 use weft_model::{Author, Datacenter, NodeName, Topic};
-use weft_ordered::CollectOrdered as _;
 use weft_raft::{Member, Raft};
 use weft_settings::FederationConfig;
 use weft_state::{Instance, OwnData, State, StateView, Store};
@@ -72,13 +71,13 @@ impl Registry {
         };
         let members = self.raft.cluster_state().members;
         let gateways = match self.config.uses_gateways {
-            true => view.instances_of(ServiceKind::MeshGateway).iter().filter_map(gateway_address).collect_ordered(),
+            true => view.instances_of(ServiceKind::MeshGateway).iter().filter_map(gateway_address).collect(),
             false => BTreeSet::new(),
         };
         let datacenter = OtherDatacenter {
             name: self.name().clone(),
             cluster,
-            servers: members.iter().filter_map(|member| self.wan_server(&view, member)).collect_ordered(),
+            servers: members.iter().filter_map(|member| self.wan_server(&view, member)).collect(),
             gateways,
             roots: self.tls.roots(),
             primary,
@@ -101,7 +100,7 @@ impl Registry {
     pub(crate) fn wan_addresses(&self, view: &StateView<'_>) -> BTreeSet<String> {
         view.note(Topic::Service("consul".into()));
         let members = self.raft.cluster_state().members;
-        members.iter().filter_map(|member| Some(self.wan_server(view, member)?.address)).collect_ordered()
+        members.iter().filter_map(|member| Some(self.wan_server(view, member)?.address)).collect()
     }
 
     /// A server with its WAN address. `None` until the catalog has that: other addresses never leave the datacenter.

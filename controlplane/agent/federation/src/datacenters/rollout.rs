@@ -24,7 +24,6 @@ use weft_model::ca::CaRoot;
 use weft_model::replication::Feed;
 use weft_model::secret::Secret;
 use weft_model::{Author, Command, Datacenter, ServiceName, Topic};
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::history::Subject;
 use weft_state::{State, StateView};
 
@@ -91,11 +90,11 @@ impl Datacenters {
         let question = match self.question(change, max_wait).await {
             Ok(Some(question)) => Question { callers_of, ..question },
             Ok(None) => return BTreeMap::new(),
-            Err(why) => return members.into_iter().map(|name| (name, Err(why.clone()))).collect_ordered(),
+            Err(why) => return members.into_iter().map(|name| (name, Err(why.clone()))).collect(),
         };
         let answers =
             join_all(members.iter().map(|name| self.ask_member(name, question.clone(), token, deadline))).await;
-        members.into_iter().zip(answers).collect_ordered()
+        members.into_iter().zip(answers).collect()
     }
 
     /// `None`: the change is one of this datacenter alone.
@@ -206,7 +205,7 @@ impl Datacenters {
     /// Waits until the leader has added the copied roots to the CA of this secondary. `false` without a copy.
     async fn follows_roots(&self) -> bool {
         let store = &self.registry().store;
-        let mut changes = store.subscribe(btree_set([Topic::Ca, Topic::Replication]));
+        let mut changes = store.subscribe(BTreeSet::from([Topic::Ca, Topic::Replication]));
         loop {
             let state = store.current();
             let Some((own, copied)) = StateView::new(&state).ca().zip(StateView::new(&state).primary_roots()) else {
@@ -286,7 +285,7 @@ impl Question {
 /// The topics of the single objects that a change may name, by which another datacenter finds its copy of the change.
 fn named(state: &State, change: Change) -> BTreeSet<Topic> {
     if let Some(revision) = change.revision(state) {
-        return revision.subjects().map(Subject::topic).collect_ordered();
+        return revision.subjects().map(Subject::topic).collect();
     }
     let is_cut = is_cut(state, change);
     let is_named = |topic: &&Topic| {
@@ -295,7 +294,7 @@ fn named(state: &State, change: Change) -> BTreeSet<Topic> {
             || (is_cut && matches!(topic, Topic::Cut(_)))
     };
     let policy = Some(Topic::DefaultPolicy).filter(|topic| state.touched_at(topic) >= change.since);
-    state.touched_since(change.since).filter(is_named).cloned().chain(policy).collect_ordered()
+    state.touched_since(change.since).filter(is_named).cloned().chain(policy).collect()
 }
 
 /// Whether a change may be a cut of connections. The state has only the last cut of each service, so a log entry counts too

@@ -1,5 +1,6 @@
 //! Who outside the primary trusts a staged root, or refuses the revoked certificates: the proxies of the secondaries, and the cluster peers of all datacenters.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -9,7 +10,6 @@ use weft_host::{Change, OpenCluster, StreamStatus, now};
 use weft_model::ca::CaState;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, ErrorCode, Topic};
-use weft_ordered::btree_set;
 use weft_state::StateView;
 use weft_state::holders::{REVOCATIONS_ID, revocations_id};
 
@@ -61,7 +61,7 @@ impl Datacenters {
     /// Waits until the proxies of this secondary trust a root of the primary. Returns whether all do.
     pub(super) async fn root_rollout(&self, root_id: &str) -> bool {
         let store = &self.registry().store;
-        let mut changes = store.subscribe(btree_set([Topic::Ca, Topic::Replication]));
+        let mut changes = store.subscribe(BTreeSet::from([Topic::Ca, Topic::Replication]));
         let has_root = |ca: &CaState| {
             ca.roots.iter().any(|root| root.id == root_id)
                 || revocations_id(ca.revoked.keys()).is_some_and(|id| id == root_id)

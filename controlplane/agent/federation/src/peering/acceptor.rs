@@ -17,7 +17,6 @@ use weft_model::Timestamp;
 use weft_model::acl::SecretHash;
 use weft_model::peering::{PeerCluster, Peering, PeeringOp, Phase, Side};
 use weft_model::secret::Secret;
-use weft_ordered::CollectOrdered as _;
 use weft_state::{State, StateView, secret_hash};
 
 use super::streams::Session;
@@ -85,7 +84,7 @@ impl Peerings {
         }
         let own = self.describe_acceptor(&StateView::new(&self.registry.store.current()), "")?;
         let is_manual = !manual.is_empty();
-        let addresses = if is_manual { manual.iter().cloned().collect_ordered() } else { own.addresses };
+        let addresses = if is_manual { manual.iter().cloned().collect() } else { own.addresses };
         if addresses.is_empty() {
             return Err("PeerThroughMeshGateways is set, but no mesh gateway is registered".to_owned());
         }

@@ -11,7 +11,6 @@ use weft_base::backoff::Backoff;
 use weft_ca::cert::CertificateInfo;
 use weft_host::Change;
 use weft_model::Topic;
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::{StateView, Store};
 
 use crate::datacenters::{LocalRollouts, RETRY_MIN};
@@ -34,16 +33,15 @@ impl TrustedRoots {
 }
 
 async fn run(store: Arc<Store>, rollouts: Arc<dyn LocalRollouts>, peer: String, ids: watch::Sender<BTreeSet<String>>) {
-    let mut changes = store.subscribe(btree_set([Topic::Peerings]));
+    let mut changes = store.subscribe(BTreeSet::from([Topic::Peerings]));
     let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
     loop {
         let Some(row) = StateView::new(&store.current()).peering(&peer) else { return };
         let roots = row.value.peer().into_iter().flat_map(|cluster| &cluster.roots);
         let revoked = row.value.peer().and_then(|cluster| weft_state::holders::revocations_id(&cluster.revoked));
-        let mut stored: BTreeSet<_> =
-            roots.filter_map(|root| Some(CertificateInfo::from_pem(root).ok()?.id)).collect_ordered();
+        let mut stored: BTreeSet<_> = roots.filter_map(|root| Some(CertificateInfo::from_pem(root).ok()?.id)).collect();
         let (change, known) = (Change::at(row.modify_index), ids.borrow().clone());
-        if stored.iter().chain(&revoked).cloned().collect_ordered::<BTreeSet<_>>() == known {
+        if stored.iter().chain(&revoked).cloned().collect::<BTreeSet<_>>() == known {
             backoff.reset();
             changes.changed().await;
             continue;

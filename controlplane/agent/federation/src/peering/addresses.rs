@@ -17,7 +17,6 @@ use weft_model::health::{Check, CheckStatus};
 use weft_model::peering::ADDRESS_CHECK;
 use weft_model::replication::{Change, Listing, Row};
 use weft_names::Network;
-use weft_ordered::CollectOrdered as _;
 
 use super::export::check_of;
 
@@ -115,7 +114,7 @@ pub(super) async fn of_servers(
     in_token: &BTreeSet<String>,
     named: &BTreeSet<String>,
 ) -> BTreeSet<String> {
-    let mut kept: BTreeSet<String> = named.intersection(in_token).cloned().collect_ordered();
+    let mut kept: BTreeSet<String> = named.intersection(in_token).cloned().collect();
     if kept.len() == named.len() {
         return kept;
     }

@@ -8,7 +8,6 @@ use weft_model::discovery_chain::protocol;
 use weft_model::peering::{self, PeerCluster, ServiceProtocols};
 use weft_model::{Datacenter, ServiceName};
 use weft_names::TrustDomain;
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::Peerings;
@@ -41,16 +40,16 @@ impl Peerings {
         Ok(PeerCluster {
             datacenter: self.registry.node.datacenter.clone(),
             trust_domain: ca.value.trust_domain.clone(),
-            roots: ca.value.roots.iter().map(|root| root.root_cert.trim().to_owned()).collect_ordered(),
+            roots: ca.value.roots.iter().map(|root| root.root_cert.trim().to_owned()).collect(),
             name_for_us: name.to_owned(),
-            services: services.collect_ordered(),
+            services: services.collect(),
             ..PeerCluster::default()
         })
     }
 
     /// The description of this cluster for a peer that dials it.
     pub(super) fn describe_acceptor(&self, view: &StateView<'_>, name: &str) -> Result<PeerCluster, String> {
-        let addresses = self.addresses(view).into_iter().take(ADDRESSES_MAX).collect_ordered();
+        let addresses = self.addresses(view).into_iter().take(ADDRESSES_MAX).collect();
         Ok(PeerCluster { addresses, server_roots: self.registry.tls.roots(), ..self.describe(view, name)? })
     }
 
@@ -61,16 +60,13 @@ impl Peerings {
         }
         let gateways = view.instances_of(weft_model::catalog::ServiceKind::MeshGateway);
         let addresses = gateways.iter().map(|gateway| gateway.service.value.wan_address(&gateway.node.value));
-        addresses
-            .map(|(host, port)| host_and_port(host, port))
-            .filter(|all| check_address(all).is_ok())
-            .collect_ordered()
+        addresses.map(|(host, port)| host_and_port(host, port)).filter(|all| check_address(all).is_ok()).collect()
     }
 }
 
 fn protocols(view: &StateView<'_>, service: &ServiceName) -> ServiceProtocols {
     let ports = view.service_defaults(service.as_str()).map(|defaults| defaults.port_protocols).unwrap_or_default();
-    let ports = ports.into_iter().map(|(port, protocol)| (port.to_ascii_lowercase(), protocol)).collect_ordered();
+    let ports = ports.into_iter().map(|(port, protocol)| (port.to_ascii_lowercase(), protocol)).collect();
     ServiceProtocols { default: protocol(view, service.as_str()), ports }
 }
 

@@ -21,7 +21,6 @@ use weft_model::replication::Origin;
 use weft_model::secret::Secret;
 use weft_model::{Timestamp, Topic};
 use weft_names::server_name;
-use weft_ordered::btree_set;
 use weft_state::{StateView, secret_hash};
 
 use super::acceptor::{EXCHANGE, Exchange, REBUILT, STREAM, TERMINATE, credential};
@@ -121,7 +120,7 @@ impl Peerings {
     /// On the leader: keeps a stream open for each peering that this cluster dials. Runs forever.
     pub async fn run(self) {
         let (store, raft) = (&self.registry.store, &self.registry.raft);
-        let mut changes = store.subscribe(btree_set([Topic::Peerings]));
+        let mut changes = store.subscribe(BTreeSet::from([Topic::Peerings]));
         let mut tasks: Vec<((Session, Phase), AbortOnDropHandle<()>)> = Vec::new();
         loop {
             let (state, leads) = (store.current(), raft.leads());

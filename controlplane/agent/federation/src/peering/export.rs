@@ -15,7 +15,6 @@ use weft_model::health::{Check, CheckStatus, Definition, aggregate};
 use weft_model::peering::PeerCluster;
 use weft_model::replication::{Change, Feed, ImportedInstance, Listing, Row};
 use weft_model::{CheckId, ServiceName};
-use weft_ordered::CollectOrdered as _;
 use weft_state::{Instance, State, StateView};
 
 use super::Peerings;
@@ -60,15 +59,14 @@ impl Export for PeerExport {
             false => self.peerings.describe(&view, name)?,
         };
         let published = view.peering(name).map(|peering| peering.value.routes.clone()).unwrap_or_default();
-        cluster.routes =
-            published.into_iter().map(|(service, published)| (service, published.routes)).collect_ordered();
+        cluster.routes = published.into_iter().map(|(service, published)| (service, published.routes)).collect();
         cluster.routes.retain(|service, routes| !routes.is_empty() && cluster.services.contains_key(service));
         let mut size = 0;
         cluster.routes.retain(|_, routes| {
             size += routes.len();
             size <= super::description::ROUTES_BYTES_MAX
         });
-        cluster.revoked = view.ca().iter().flat_map(|ca| ca.value.revoked.keys().cloned()).collect_ordered();
+        cluster.revoked = view.ca().iter().flat_map(|ca| ca.value.revoked.keys().cloned()).collect();
         cluster.trusted_roots = Some(self.trusted.ids.borrow_and_update().clone());
         let cluster = Arc::new(cluster);
         let Update { mut changes, mut topics, .. } = self.instances.update(state)?;
@@ -103,7 +101,7 @@ impl Selection for Exported {
         let services = view.exported_to(&self.peer);
         let gateways = (!services.is_empty()).then_some(Listing::MeshGateways);
         let lists = services.into_iter().flat_map(|name| [Listing::Connect(name.clone()), Listing::Service(name)]);
-        Ok(lists.chain(gateways).collect_ordered())
+        Ok(lists.chain(gateways).collect())
     }
 
     fn instances(&self, view: &StateView<'_>, listing: &Listing) -> Vec<ImportedInstance> {
@@ -128,7 +126,7 @@ impl Exported {
     fn mesh_endpoints(&self, view: &StateView<'_>, name: &ServiceName, gateways: &[Instance]) -> Vec<ImportedInstance> {
         let (local, peering) = (&self.mesh.scope().datacenter, view.peering(&self.peer));
         let routed = peering.iter().filter_map(|peering| peering.value.routes.get(name)).flat_map(|it| &it.targets);
-        let mut targets: BTreeSet<_> = routed.map(|to| local_target(view, local, to, "")).collect_ordered();
+        let mut targets: BTreeSet<_> = routed.map(|to| local_target(view, local, to, "")).collect();
         targets.insert(exported_target(view, local, name, ""));
         let sidecars: Vec<_> = targets.iter().flat_map(|target| view.connect_instances(&target.service)).collect();
         if sidecars.is_empty() {
@@ -137,13 +135,12 @@ impl Exported {
         // A healthy mirror must not keep the importer from failing over. A name with only a router has no default target.
         let published = peering.iter().filter_map(|peering| peering.value.routes.get(name));
         let main = published.flat_map(weft_mesh::peers::default_targets).map(|to| local_target(view, local, &to, ""));
-        let main: BTreeSet<_> =
-            main.filter(|target| !view.connect_instances(&target.service).is_empty()).collect_ordered();
+        let main: BTreeSet<_> = main.filter(|target| !view.connect_instances(&target.service).is_empty()).collect();
         let is_served = if main.is_empty() { &targets } else { &main }
             .iter()
             .any(|target| !self.mesh.endpoints(view, target).value.is_empty());
         let ports = sidecars.iter().flat_map(|found| &found.service.value.ports);
-        let ports: BTreeMap<_, _> = ports.map(|port| (port.name.to_ascii_lowercase(), port)).collect_ordered();
+        let ports: BTreeMap<_, _> = ports.map(|port| (port.name.to_ascii_lowercase(), port)).collect();
         let endpoint = |found: &Instance| {
             let ImportedInstance { node, service: of_gateway, .. } = gateway(found);
             let service = Service {

@@ -14,7 +14,6 @@ use weft_host::Change;
 use weft_model::feature::PEER_ROUTES;
 use weft_model::peering::{PeeringOp, PublishedRoutes, RoutedTarget};
 use weft_model::{ServiceName, Topic};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::Peerings;
@@ -45,7 +44,7 @@ impl Publisher {
     /// The rows to write now, and whether others have to wait for the proxies.
     fn plan(&mut self, stored: &Table, wanted: &Table, now: Instant) -> (Table, bool) {
         let (mut writes, mut waits, closing) = (Table::new(), false, std::mem::take(&mut self.closing));
-        for key in stored.keys().chain(wanted.keys()).collect_ordered::<BTreeSet<_>>() {
+        for key in stored.keys().chain(wanted.keys()).collect::<BTreeSet<_>>() {
             let [old, mut new, prepared] =
                 [stored, wanted, &self.prepared].map(|it| it.get(key).cloned().unwrap_or_default());
             if !(&new.targets - &old.targets).is_subset(&prepared.targets) {

@@ -1,6 +1,6 @@
 //! The stream of a peering at one of its ends, and what the servers know about the streams that they carry.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,7 +16,6 @@ use weft_model::Topic;
 use weft_model::feature::PEER_ROUTES;
 use weft_model::peering::{Peering, Side};
 use weft_model::replication::{Change, Feed, Origin, Row};
-use weft_ordered::btree_set;
 use weft_state::{State, StateView};
 
 use super::Peerings;
@@ -181,7 +180,7 @@ impl Peerings {
         let stores_routes = || store.current().level() >= PEER_ROUTES;
         let stored_routes = stores_routes();
         let ended = async {
-            let mut changes = store.subscribe(btree_set([Topic::Peerings]));
+            let mut changes = store.subscribe(BTreeSet::from([Topic::Peerings]));
             while session.check(&StateView::new(&store.current())).is_ok() && stores_routes() == stored_routes {
                 changes.changed().await;
             }

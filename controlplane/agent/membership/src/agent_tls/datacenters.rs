@@ -18,7 +18,6 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, DistinguishedName, RootCertStore};
 use weft_base::signature_methods;
 use weft_model::Datacenter;
-use weft_ordered::CollectOrdered as _;
 use weft_raft::peer::{self, Tls};
 use weft_state::{StateView, Store};
 
@@ -63,7 +62,7 @@ impl DatacenterTls {
 
     /// The CAs of this datacenter's servers, in the form that the registry and tokens have.
     pub fn roots(&self) -> BTreeSet<String> {
-        self.verifier.credentials.current().roots.roots.iter().map(encode).collect_ordered()
+        self.verifier.credentials.current().roots.roots.iter().map(encode).collect()
     }
 
     /// The other datacenter for which a certificate chain is trusted now.

@@ -13,7 +13,6 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DistinguishedName, RootCertStore};
 use weft_base::signature_methods;
 use weft_model::NodeName;
-use weft_ordered::btree_set;
 use weft_raft::peer::{self, Tls};
 use weft_settings::Config;
 use weft_settings::join_secret::JoinSecret;
@@ -42,7 +41,7 @@ impl MachineIdentity {
         let Some((datacenter, node)) = role::machine(leaf) else { return Ok(None) };
         let revoked = || rustls::Error::InvalidCertificate(CertificateError::Revoked);
         let (node, machine) = StateView::new(state).machines().get_key_value(&node).ok_or_else(revoked)?;
-        let verifier = verifier_of(&btree_set([machine.root.clone()])).map_err(|_| revoked())?;
+        let verifier = verifier_of(&BTreeSet::from([machine.root.clone()])).map_err(|_| revoked())?;
         let name = ServerName::try_from(weft_names::server_name::clients(&datacenter)).map_err(|_| revoked())?;
         match verifier.verify_server_cert(leaf, &[], &name, &[], UnixTime::now()) {
             Ok(_) => Ok(Some(Self { node: node.clone(), root: machine.root.clone() })),

@@ -9,7 +9,6 @@ use weft_model::catalog::Node;
 use weft_model::command::Target;
 use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::{Command, NodeName};
-use weft_ordered::CollectOrdered as _;
 use weft_raft::Member;
 use weft_state::StateView;
 
@@ -27,7 +26,7 @@ pub(super) fn nodes(view: &StateView<'_>, members: &[Member]) -> BTreeSet<NodeNa
     };
     let servers = view.instances(&SERVER_SERVICE.into()).into_iter().map(|server| server.node.value);
     let unknown_servers = servers.filter(|node| !is_member(node)).map(|node| node.name.clone());
-    unknown_servers.filter(|name| view.check(name, &SERF_HEALTH.into()).is_some()).collect_ordered()
+    unknown_servers.filter(|name| view.check(name, &SERF_HEALTH.into()).is_some()).collect()
 }
 
 /// Marks the nodes of servers that are no longer in the Raft configuration as failed after [`FAILED_AFTER`], and

@@ -9,7 +9,6 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, timeout_at};
-use weft_ordered::CollectOrdered as _;
 use weft_raft::peer::PeerIdentity;
 use weft_raft::{Method, PeerAddress, Raft, Server, Transport, TransportError};
 
@@ -289,7 +288,7 @@ impl Driver {
             settled: self.machine.is_settled(),
             cluster: self.saved.cluster.clone(),
             stop: self.status.borrow().stop.clone(),
-            builds: self.machine.present(now.monotonic).chain([&own]).map(feature_level::of).collect_ordered(),
+            builds: self.machine.present(now.monotonic).chain([&own]).map(feature_level::of).collect(),
         };
         self.status.send_if_modified(|shown| std::mem::replace(shown, status) != *shown);
     }
@@ -340,6 +339,6 @@ pub(super) fn view(raft: &Raft) -> RaftView {
         level: raft.level(),
         leads: raft.leads() && raft.contact().known_leader,
         changing: state.changing,
-        members: state.members.into_iter().map(place).collect_ordered(),
+        members: state.members.into_iter().map(place).collect(),
     }
 }

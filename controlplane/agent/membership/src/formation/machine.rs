@@ -20,7 +20,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use weft_model::Timestamp;
-use weft_ordered::CollectOrdered as _;
 use weft_raft::{Server, TransportError};
 
 use super::admission;
@@ -198,7 +197,7 @@ impl Machine {
         let members = self.view.members.values().map(|member| &member.server.address);
         let all = self.local.retry_join.iter().chain(&self.known_addresses).chain(peers).chain(members);
         let own = |address: &String| *address == self.local.server.address || self.own_addresses.contains(address);
-        all.filter(|address| !own(address) && !address.is_empty()).cloned().collect_ordered()
+        all.filter(|address| !own(address) && !address.is_empty()).cloned().collect()
     }
 
     /// The last hello of each server that was recently in contact.
@@ -225,7 +224,7 @@ impl Machine {
             (Question::Pledge(_), Verdict::Pending | Verdict::Refused(_)) => Outcome::NotPledged,
             (Question::Greet | Question::Invite | Question::Join, _) => Outcome::Nothing,
         };
-        let known = self.present(now.monotonic).map(Hello::raft_entry).collect_ordered();
+        let known = self.present(now.monotonic).map(Hello::raft_entry).collect();
         // The hello is created last, so that it includes a new pledge.
         (Answer { hello: self.hello(now), verdict, known, outcome }, actions)
     }
@@ -390,7 +389,7 @@ impl Machine {
     fn may_open(&self) -> bool {
         let own = self.identity.raft_id;
         let voters: BTreeSet<_> =
-            self.view.members.iter().filter(|(_, member)| member.voter).map(|(id, _)| *id).collect_ordered();
+            self.view.members.iter().filter(|(_, member)| member.voter).map(|(id, _)| *id).collect();
         let accepted_by = self.accepted_by.intersection(&voters).count();
         if voters.contains(&own) { (accepted_by + 1) * 2 > voters.len() } else { accepted_by > 0 }
     }

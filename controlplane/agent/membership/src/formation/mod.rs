@@ -33,7 +33,6 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use weft_calls::{Call, Handlers};
 use weft_model::feature::LEVEL;
-use weft_ordered::CollectOrdered as _;
 use weft_raft::peer::PeerIdentity;
 use weft_raft::{Raft, Server, Transport};
 use weft_settings::ClusterConfig;
@@ -100,7 +99,7 @@ impl Bootstrap {
         if let Some(words) = bootstrap_expect::warning(expect, !retry_join.is_empty()) {
             tracing::warn!("{words}");
         }
-        let retry_join = retry_join.iter().cloned().collect_ordered();
+        let retry_join = retry_join.iter().cloned().collect();
         let local = LocalServer { server, version, level: LEVEL, nonce: rand::random(), expect, retry_join };
         let now = Now { wall: weft_host::now(), random: rand::random(), ..Now::default() };
         let machine = Machine::new(local, opened.identity.clone(), driver::view(&raft), now);

@@ -7,7 +7,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use weft_model::NodeName;
-use weft_ordered::CollectOrdered as _;
 
 /// A client agent without a heartbeat for this long is forgotten.
 const KEPT: Duration = Duration::from_secs(60);
@@ -43,7 +42,7 @@ impl LastSeen {
         let mut inner = self.0.lock();
         inner.last_heartbeats.retain(|_, at| now.duration_since(*at) < KEPT);
         let heard = inner.last_heartbeats.iter().map(|(node, at)| (node.clone(), now.duration_since(*at)));
-        heard.filter(|(_, ago)| *ago < time).collect_ordered()
+        heard.filter(|(_, ago)| *ago < time).collect()
     }
 
     pub(super) fn record_leader_contact(&self) {

@@ -14,7 +14,6 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use weft_calls::{Call, Empty, Handlers};
 use weft_model::{Command, NodeName};
-use weft_ordered::CollectOrdered as _;
 use weft_raft::Raft;
 use weft_state::{StateView, Store};
 
@@ -68,7 +67,7 @@ fn log(command: &Command) {
 
 async fn report(raft: &Raft, last_seen: &LastSeen) {
     let ago = |(node, ago): (NodeName, Duration)| (node, u64::try_from(ago.as_millis()).unwrap_or(u64::MAX));
-    let heard: HeartbeatAges = last_seen.seen_within(FAILED_AFTER).into_iter().map(ago).collect_ordered();
+    let heard: HeartbeatAges = last_seen.seen_within(FAILED_AFTER).into_iter().map(ago).collect();
     if heard.is_empty() {
         return;
     }

@@ -17,7 +17,6 @@ use weft_model::ca::CaState;
 use weft_model::catalog::Indexed;
 use weft_model::mutant::{self, Mutant};
 use weft_model::{NodeName, ServiceId, Timestamp, Topic};
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_raft::Raft;
 
 use super::root_rotation::refused;
@@ -77,7 +76,7 @@ enum Verdict {
 impl LocalAuthority {
     /// On the leader, activates each staged root as soon as it may. Runs forever.
     pub async fn activate_staged_roots(self, raft: Arc<Raft>) {
-        let mut changes = self.store.subscribe(btree_set([Topic::Ca]));
+        let mut changes = self.store.subscribe(BTreeSet::from([Topic::Ca]));
         let (mut warn_at, mut clock) = (Instant::now(), ClockJumps::subscribe());
         loop {
             let seen =
@@ -135,7 +134,7 @@ impl LocalAuthority {
         }
         let mut seen = self.first_seen.0.lock();
         let lacking = proxies.open.iter().filter(|open| is_connected(open.standing));
-        let lacking = lacking.map(|open| (open.node.clone(), open.proxy.clone())).collect_ordered();
+        let lacking = lacking.map(|open| (open.node.clone(), open.proxy.clone())).collect();
         // The proxies of a cluster that is away still get leaves of the old root.
         if !seen.lacking.is_disjoint(&lacking) || clusters.iter().any(|cluster| !cluster.connected) {
             seen.lacking_at = now();

@@ -1,6 +1,7 @@
 //! Manages the leaf of one service: loads it from disk or issues it, and renews it before it expires or after the
 //! active root has changed. The old leaf stays in use until the new one is issued.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -10,7 +11,6 @@ use weft_base::clock_jumps::ClockJumps;
 use weft_ca::renewal::Schedule;
 use weft_host::{AuthorityError, IssuedLeaf, now};
 use weft_model::Topic;
-use weft_ordered::btree_set;
 use weft_state::{StateView, Store, Subscription};
 
 use super::holder::LeafKey;
@@ -78,7 +78,7 @@ pub(super) struct LeafRenewal {
 impl LeafRenewal {
     /// Renews a leaf certificate until the last handle on the leaves is dropped, or the leaf is no longer used.
     pub(super) async fn run(self, store: Arc<Store>) {
-        let mut roots = store.subscribe(btree_set([Topic::Ca]));
+        let mut roots = store.subscribe(BTreeSet::from([Topic::Ca]));
         drop(store);
         let Some(mut schedule) = self.load_or_issue(&mut roots).await else { return };
         while let Some(leaves) = due(&mut schedule, &self.leaves, &mut roots).await {

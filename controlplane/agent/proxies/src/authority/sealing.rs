@@ -1,5 +1,6 @@
 //! Logs problems with the storage of the CA's private keys: they are unencrypted, or this server cannot decrypt them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,7 +8,6 @@ use tokio::time::{Instant, timeout};
 use weft_ca::seal::Keyring;
 use weft_ca::seal::state::{Condition, condition};
 use weft_model::Topic;
-use weft_ordered::btree_set;
 use weft_raft::Raft;
 use weft_state::{StateView, Store};
 
@@ -18,7 +18,7 @@ const REPEAT: Duration = Duration::from_secs(600);
 
 /// Runs forever.
 pub async fn log_key_encryption(store: Arc<Store>, raft: Arc<Raft>, keys: Keyring) {
-    let mut subscription = store.subscribe(btree_set([Topic::Ca]));
+    let mut subscription = store.subscribe(BTreeSet::from([Topic::Ca]));
     let mut last = (Condition::Encrypted, false, Instant::now());
     loop {
         let ca = StateView::new(&store.current()).ca();

@@ -11,7 +11,6 @@ use weft_mesh::plan::ListenerForm;
 use weft_model::catalog::{Indexed, Service};
 use weft_model::config_entry::{Chains, Kind, PROXY_DEFAULTS_NAME};
 use weft_model::{NodeName, ServiceName, Topic};
-use weft_ordered::CollectOrdered as _;
 use weft_policy::affected::Affected;
 use weft_state::history::{Revision, Subject};
 use weft_state::{State, StateView};
@@ -45,7 +44,7 @@ pub(crate) fn registered_of(
     let view = StateView::untracked(state);
     let sidecars = services.iter().flat_map(|service| view.mesh_registrations(service));
     let ids = sidecars.map(|(node, sidecar)| (node, &sidecar.id)).chain(state.gateway_ids());
-    let mut ids: BTreeSet<_> = ids.map(|(node, id)| ProxyId { node: node.clone(), id: id.clone() }).collect_ordered();
+    let mut ids: BTreeSet<_> = ids.map(|(node, id)| ProxyId { node: node.clone(), id: id.clone() }).collect();
     ids.extend(others);
     ids.iter().filter_map(|ProxyId { node, id }| Registered::of(node, &view.own_service(node, id)?)).collect()
 }
@@ -86,8 +85,7 @@ pub(crate) fn services(state: &State, change: Change) -> Option<BTreeSet<Service
 
 /// Returns a function that says whether a change may have touched a topic of policy.
 pub(crate) fn touched_by(state: &State, change: Change) -> impl Fn(&Topic) -> bool + Sync + '_ {
-    let known: Option<BTreeSet<Topic>> =
-        change.revision(state).map(|one| one.subjects().flat_map(topics).collect_ordered());
+    let known: Option<BTreeSet<Topic>> = change.revision(state).map(|one| one.subjects().flat_map(topics).collect());
     move |topic| match &known {
         // The history does not say which of these a revision has changed.
         _ if matches!(topic, Topic::Transparent(_)) => state.touched_at(topic) >= change.since,
@@ -100,7 +98,7 @@ pub(crate) fn touched_by(state: &State, change: Change) -> impl Fn(&Topic) -> bo
 /// Returns a function that says whether a log entry in a range of indexes may have written something that a change names.
 pub(crate) fn builds_on(state: &State, change: Change) -> impl Fn(RangeInclusive<u64>) -> bool + Sync + '_ {
     let own = state.revisions().skip_while(|one| one.index > change.index).take_while(|one| one.index >= change.since);
-    let subjects: BTreeSet<&Subject> = own.flat_map(Revision::subjects).collect_ordered();
+    let subjects: BTreeSet<&Subject> = own.flat_map(Revision::subjects).collect();
     move |indexes| {
         let mut earlier = state.revisions().filter(|one| one.index < change.index && indexes.contains(&one.index));
         (*indexes.start() <= change.index && *indexes.end() >= change.since)

@@ -25,7 +25,6 @@ use weft_host::{Change, Enforcement, UnconfirmedProxy, UnconfirmedReason};
 use weft_mesh::{Mesh, ProxyId};
 use weft_model::ServiceName;
 use weft_model::mutant::{self, Mutant};
-use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 use weft_state::{Rows, State, StateView, Store};
 use weft_xds::ledger::{AckStatus, StreamAck};
 use weft_xds::resources::SharedResources;
@@ -71,7 +70,7 @@ impl Rollouts {
         let exported: BTreeSet<_> = {
             let view = StateView::untracked(&state);
             let names = view.mesh_destinations().into_iter().map(|it| it.name);
-            names.filter(|service| view.consumers_of(service).iter().any(|name| name == peer)).collect_ordered()
+            names.filter(|service| view.consumers_of(service).iter().any(|name| name == peer)).collect()
         };
         let streams = crate::streams::ledger::ask_all(&self.all, Some(exported.clone())).await;
         let mut refuses = BTreeMap::new();
@@ -175,7 +174,7 @@ impl Rollouts {
             return Vec::new();
         }
         let (resources, turn) = (Arc::clone(&self.resources), Arc::clone(&self.compiling).acquire_owned().await);
-        absent.indirect_sort_by(|one, other| one.service.cmp(&other.service));
+        absent.sort_by(|one, other| one.service.cmp(&other.service));
         let mut last = None;
         let judge = move |proxy: Registered| {
             let is_concerned = concerned::concerns_absent(&resources, &state, change, &proxy, &mut last);

@@ -9,7 +9,6 @@ use weft_mesh::plan::LeafRequest;
 use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::secret::Secret;
-use weft_ordered::CollectOrdered as _;
 use weft_state::State;
 use weft_xds::resources::{ProxyCompiler, Update};
 
@@ -92,7 +91,7 @@ impl GatewayLeaves {
             }
         }
         self.held.set(validities);
-        compiler.settle_leaves(state, self.refused.keys().cloned().collect_ordered::<BTreeSet<_>>())
+        compiler.settle_leaves(state, self.refused.keys().cloned().collect::<BTreeSet<_>>())
     }
 
     /// Waits until a leaf has changed since the last update.

@@ -30,7 +30,7 @@ impl HeldLeaves {
     pub(super) fn set(&self, leaves: impl IntoIterator<Item = (Range<Timestamp>, String)>) {
         let (validities, roots): (Vec<_>, Vec<_>) = leaves.into_iter().unzip();
         let common = validities.into_iter().reduce(|one, other| one.start.max(other.start)..one.end.min(other.end));
-        *self.0.lock() = common.map_or(Held::Unknown, |time| Held::Valid(time, weft_ordered::btree_set(roots)));
+        *self.0.lock() = common.map_or(Held::Unknown, |time| Held::Valid(time, BTreeSet::from_iter(roots)));
     }
 
     /// Records that a leaf could not be issued. A proxy that has one keeps it.
@@ -48,7 +48,7 @@ impl HeldLeaves {
         Arc::new(move || {
             (
                 all.iter().find_map(|leaves| leaves.fault(weft_host::now())),
-                weft_ordered::btree_set(all.iter().flat_map(roots)),
+                BTreeSet::from_iter(all.iter().flat_map(roots)),
             )
         })
     }

@@ -13,7 +13,6 @@ use weft_mesh::replicas::Replica;
 use weft_mesh::{ProxyId, Scope};
 use weft_model::ServiceName;
 use weft_model::health::CheckStatus;
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_policy::affected::{Affected, Candidates};
 use weft_state::{State, StateView};
 use weft_xds::ledger::Ledger;
@@ -111,7 +110,7 @@ fn closing(live: &Arc<SharedResources>, ledger: &Ledger, before: &State, after: 
         let id = proxy.id();
         let [was, is] = [before, after].map(|state| listeners(&cache, state, &id));
         let (closed, _) = closed_listeners(&id, [(before, &was), (after, &is)]);
-        let listeners: BTreeSet<_> = closed.into_iter().take(LISTENERS_MAX).collect_ordered();
+        let listeners: BTreeSet<_> = closed.into_iter().take(LISTENERS_MAX).collect();
         if !listeners.is_empty() {
             found.push(ServiceImpact { service: proxy.service.clone(), listeners, ..Default::default() });
         }
@@ -125,7 +124,7 @@ fn envoys<'a>(
     groups: &'a [Vec<Replica<'a>>],
     ledger: &Ledger,
 ) -> impl Iterator<Item = &'a Replica<'a>> {
-    let services = groups.iter().flatten().map(|proxy| proxy.service.clone()).collect_ordered();
+    let services = groups.iter().flatten().map(|proxy| proxy.service.clone()).collect();
     let is_envoy: BTreeMap<_, _> = ledger.identities_of(&services, |it| {
         (ProxyId { node: it.node_name.as_str().into(), id: it.node.as_str().into() }, it.agent.starts_with("envoy"))
     });
@@ -156,7 +155,7 @@ impl<'a> Comparison<'a> {
             let _ = compiler.update(state, &BTreeSet::new());
             compiler
         });
-        let (was, is, known) = (old.compiled(), new.compiled(), btree_set(old.notices()));
+        let (was, is, known) = (old.compiled(), new.compiled(), BTreeSet::from_iter(old.notices()));
         let (listeners, asks_otherwise) = closed_listeners(proxy, [(self.0[0].0, was), (self.0[1].0, is)]);
         let notices = new.notices().iter().filter(|notice| !known.contains(notice)).map(ToString::to_string).collect();
         Effect { is_changed: was != is || asks_otherwise, listeners, notices }

@@ -12,7 +12,6 @@ use weft_host::{Change, Enforcement, PlanRefused, ProxyLedger, ProxyStream, Serv
 use weft_metrics::Gauge;
 use weft_model::ServiceName;
 use weft_model::health::CheckStatus;
-use weft_ordered::CollectOrdered as _;
 use weft_policy::observed::proxies::{StreamRow, SyncState};
 use weft_state::{State, StateView, Store};
 use weft_xds::ledger::Ledger;
@@ -38,7 +37,7 @@ impl LedgerView {
     /// Removes the closed connections of the services that are known to have no Envoy. The built-in proxy keeps its own.
     async fn only_for_envoy(&self, mut services: Vec<ServiceImpact>) -> Vec<ServiceImpact> {
         let closing = services.iter().filter(|row| !row.listeners.is_empty());
-        let names: BTreeSet<_> = closing.map(|row| row.service.clone()).collect_ordered();
+        let names: BTreeSet<_> = closing.map(|row| row.service.clone()).collect();
         if names.is_empty() {
             return services;
         }

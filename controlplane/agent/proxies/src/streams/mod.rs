@@ -29,6 +29,7 @@ mod stream;
 mod sync_state;
 mod tap;
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -46,7 +47,6 @@ use weft_model::envoy::LISTENER_FORM;
 use weft_model::mutant::{self, Mutant};
 use weft_model::secret::Secret;
 use weft_model::{NodeName, ServiceName, Topic};
-use weft_ordered::btree_set;
 use weft_proto::certificate::OWN_KEY;
 use weft_proto::envoy;
 use weft_proto::google::protobuf::value::Kind as Value;
@@ -278,7 +278,7 @@ impl Shared {
         }
         tracing::warn!(proxy = proxy.id.as_str(), "a proxy runs without a registration, and keeps its former rules");
         let stream = self.deregistered.waiting(proxy, service);
-        let mut changes = self.store.subscribe(btree_set([Topic::Instance(proxy.node.clone(), proxy.id.clone())]));
+        let mut changes = self.store.subscribe(BTreeSet::from([Topic::Instance(proxy.node.clone(), proxy.id.clone())]));
         while identity(&self.store.current(), proxy).is_err() {
             changes.changed().await;
         }

@@ -13,7 +13,6 @@ use openraft::EntryPayload;
 use openraft::storage::RaftLogReader;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
-use weft_ordered::IndirectSort as _;
 use weft_state::Changes;
 
 use super::quorum_read::{self, ReadPoint};
@@ -84,7 +83,7 @@ async fn follow(core: &Core, leader: u64) -> Option<()> {
 /// Applies the entries up to a read point, from this server's own log or from any other.
 pub(super) async fn catch_up(core: &Core, point: ReadPoint) -> Option<()> {
     let mut sources = core.member_ids();
-    sources.indirect_sort_by_key(|id| *id == core.id);
+    sources.sort_by_key(|id| *id == core.id);
     loop {
         let from = core.progress.published().next_index();
         if from > point.last.index {

@@ -13,7 +13,6 @@ use rocksdb::{
     ReadOptions, WriteBatch, WriteOptions,
 };
 use weft_model::mutant::{Mutant, active};
-use weft_ordered::CollectOrdered as _;
 
 use super::{torn_writes, watermark};
 use crate::data_dir::{DataDir, sync_dir, sync_parent};
@@ -103,7 +102,7 @@ impl Db {
     /// The names of the table files with log entries.
     fn tables(&self) -> io::Result<BTreeSet<String>> {
         let files = self.rocks.live_files().map_err(io_error)?;
-        Ok(files.into_iter().filter(|file| file.column_family_name == LOGS).map(|file| file.name).collect_ordered())
+        Ok(files.into_iter().filter(|file| file.column_family_name == LOGS).map(|file| file.name).collect())
     }
 
     /// Deletes the table files that have only entries up to `last`, because a range deletion frees no disk space by itself.

@@ -22,7 +22,6 @@ use weft_model::command::Target;
 use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::secret::Secret;
 use weft_model::{ApplyError, CheckId, Command, Datacenter, ErrorCode, NodeName, ServiceName, Topic};
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_raft::Raft;
 use weft_state::{ProposeError, State, StateView, Store};
 
@@ -70,10 +69,7 @@ impl AgentHandler {
     fn welcome(&self) -> Welcome {
         let members = self.raft.cluster_state().members.into_iter();
         let addresses = members.map(|member| member.server.address).filter(|address| !address.is_empty());
-        Welcome {
-            servers: addresses.collect_ordered::<BTreeSet<_>>(),
-            in_touch: self.last_seen.has_leader_contact(IN_TOUCH),
-        }
+        Welcome { servers: addresses.collect::<BTreeSet<_>>(), in_touch: self.last_seen.has_leader_contact(IN_TOUCH) }
     }
 
     /// The catalog entries of an agent's node. Reading them needs `node:write`, because check definitions may hold
@@ -129,7 +125,7 @@ impl AgentHandler {
         read: impl Fn(&State) -> Result<(u64, T), AgentError>,
     ) -> Result<T, AgentError> {
         let deadline = Instant::now() + WAIT_MAX;
-        let mut changes = self.store.subscribe(btree_set([Topic::Node(node.clone())]));
+        let mut changes = self.store.subscribe(BTreeSet::from([Topic::Node(node.clone())]));
         loop {
             let (found, value) = read(&self.store.current())?;
             if found > index {

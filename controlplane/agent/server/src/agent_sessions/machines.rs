@@ -1,6 +1,6 @@
 //! Answers the messages of machines: uses up their join tokens, and issues the tokens of their services.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use http::StatusCode;
@@ -10,7 +10,6 @@ use weft_membership::agent_tls::MachineIdentity;
 use weft_model::acl::{AclTable, MachineOp};
 use weft_model::secret::Secret;
 use weft_model::{ApplyError, Topic};
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::{ProposeError, StateView, secret_hash};
 
 use super::handler::{AgentError, AgentHandler, unavailable};
@@ -54,9 +53,9 @@ impl AgentHandler {
         }
         let random = || Secret::from(Uuid::new_v4().to_string().as_str());
         let services: BTreeMap<_, _> =
-            valid.into_iter().map(|(name, is_valid)| (name, (!is_valid).then(random))).collect_ordered();
+            valid.into_iter().map(|(name, is_valid)| (name, (!is_valid).then(random))).collect();
         let issued = services.iter().filter_map(|(name, secret)| Some((name.clone(), secret_hash(secret.as_ref()?))));
-        let tokens: BTreeMap<_, _> = issued.map(|(name, secret)| (name, (Uuid::new_v4(), secret))).collect_ordered();
+        let tokens: BTreeMap<_, _> = issued.map(|(name, secret)| (name, (Uuid::new_v4(), secret))).collect();
         if !tokens.is_empty() {
             let MachineIdentity { node, root } = caller.clone();
             self.propose(MachineOp::IssueTokens { node, root, tokens }).await?;
@@ -71,13 +70,13 @@ impl AgentHandler {
         let machine = view.machines().get(node).filter(|_| caller.is_current(&state));
         let machine = machine.ok_or_else(|| forbidden(format!("the machine {node} was removed")))?;
         let is_valid = |name: &str| held.get(name).and_then(|secret| view.service_token(node, name, secret)).is_some();
-        Ok(machine.services.keys().map(|name| (name.clone(), is_valid(name))).collect_ordered())
+        Ok(machine.services.keys().map(|name| (name.clone(), is_valid(name))).collect())
     }
 
     /// Waits until a machine is removed or replaced; forever for other agents.
     pub(super) async fn revoked(&self, machine: Option<&MachineIdentity>) {
         let Some(machine) = machine else { return std::future::pending().await };
-        let mut changes = self.store.subscribe(btree_set([Topic::Acl(AclTable::Tokens)]));
+        let mut changes = self.store.subscribe(BTreeSet::from([Topic::Acl(AclTable::Tokens)]));
         while machine.is_current(&self.store.current()) {
             changes.changed().await;
         }

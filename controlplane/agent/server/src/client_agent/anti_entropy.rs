@@ -10,7 +10,6 @@ use weft_model::command::Target;
 use weft_model::health::{Check, CheckStatus, SERF_HEALTH};
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::{CheckId, Command, ServiceId};
-use weft_ordered::CollectOrdered as _;
 
 use super::registration_files::Key;
 
@@ -48,7 +47,7 @@ pub(super) struct Write {
 pub(super) fn plan(local: &Local, remote: &Rows, due: &BTreeSet<CheckId>) -> Plan {
     let mut plan = Plan::default();
     plan.node(local, remote);
-    let known: BTreeMap<_, _> = remote.services.iter().map(|service| (&service.id, service)).collect_ordered();
+    let known: BTreeMap<_, _> = remote.services.iter().map(|service| (&service.id, service)).collect();
     let mut registered = BTreeSet::new();
     for (id, service) in &local.services {
         match known.get(id) {
@@ -108,7 +107,7 @@ impl Plan {
     }
 
     fn checks(&mut self, local: &Local, remote: &Rows, registered: &BTreeSet<&ServiceId>, due: &BTreeSet<CheckId>) {
-        let known: BTreeMap<_, _> = remote.checks.iter().map(|check| (&check.id, check)).collect_ordered();
+        let known: BTreeMap<_, _> = remote.checks.iter().map(|check| (&check.id, check)).collect();
         for (id, check) in local.checks.iter().filter(|(_, check)| !registered.contains(&check.service_id)) {
             let Some(known) = known.get(id) else {
                 self.write(Some(Key::of(check)), register(&local.node, vec![], vec![(**check).clone()]));
@@ -135,8 +134,8 @@ impl Plan {
     /// for its node.
     fn deregister_unknown(&mut self, local: &Local, remote: &Rows) {
         let node = &local.node.name;
-        let gone: BTreeSet<_> = remote.services.iter().map(|service| &service.id).collect_ordered();
-        let gone: BTreeSet<_> = gone.into_iter().filter(|id| !local.services.contains_key(*id)).collect_ordered();
+        let gone: BTreeSet<_> = remote.services.iter().map(|service| &service.id).collect();
+        let gone: BTreeSet<_> = gone.into_iter().filter(|id| !local.services.contains_key(*id)).collect();
         for id in &gone {
             let command = Command::Deregister { node: node.clone(), target: Target::Service((*id).clone()) };
             self.write(Some(Key::Service((*id).clone())), command);

@@ -17,7 +17,6 @@ use weft_agent_link::message::{Hello, PROTOCOL};
 use weft_api::{Limits, PlainText};
 use weft_membership::{agent_tls, coordinates, node};
 use weft_model::catalog::Node;
-use weft_ordered::CollectOrdered as _;
 use weft_settings::Config;
 
 use super::checks::{ClientChecks, RemoteNodeHealth};
@@ -164,7 +163,7 @@ async fn servers(
     tasks: &mut Tasks,
 ) -> anyhow::Result<Servers> {
     let hello = Arc::new(Hello { protocol: PROTOCOL, node: Node::clone(node), version: crate::VERSION.to_owned() });
-    let seeds = config.cluster.retry_join.iter().cloned().collect_ordered();
+    let seeds = config.cluster.retry_join.iter().cloned().collect();
     let with = |tls| Servers::new(tls, hello, Arc::clone(node), seeds, Some("any server".to_owned()));
     if let Some(machine) = &config.machine {
         let mut machine = Machine::open(config, machine, acl, tokens.clone()).await?;

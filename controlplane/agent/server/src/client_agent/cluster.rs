@@ -16,7 +16,6 @@ use weft_host::{Cluster, ClusterError, Contact, Member, NoLeader};
 use weft_membership::node;
 use weft_model::ServiceName;
 use weft_model::secret::Secret;
-use weft_ordered::btree_map;
 
 use crate::cluster::{ANNOUNCE_MAX, join_error, stats};
 use crate::departure::Departure;
@@ -54,7 +53,7 @@ impl Cluster for ClientCluster {
             ("known_servers", self.servers.known().len().to_string()),
             ("weft_server", server),
         ];
-        btree_map([
+        BTreeMap::from([
             ("build".to_owned(), stats::build()),
             ("consul".to_owned(), consul.map(|(key, value)| (key.to_owned(), value)).into()),
             ("runtime".to_owned(), stats::runtime()),

@@ -20,7 +20,6 @@ use weft_model::health::NODE_MAINTENANCE;
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::secret::Secret;
 use weft_model::{Command, Envelope, NodeName, RequestId, ServiceId};
-use weft_ordered::CollectOrdered as _;
 use weft_raft::disk::is_no_space;
 use weft_state::{Committed, Proposal, ProposeError, State, StateView, Store, apply, secret_hash};
 use weft_tasks::spawn_blocking;
@@ -251,8 +250,8 @@ impl LocalStateWriter {
         Local {
             index: self.sequence,
             node: view.node(&self.node).map(|node| (*node.value).clone()).unwrap_or_default(),
-            services: services.map(|service| (service.value.id.clone(), service.value)).collect_ordered(),
-            checks: checks.map(|check| (check.value.id.clone(), check.value)).collect_ordered(),
+            services: services.map(|service| (service.value.id.clone(), service.value)).collect(),
+            checks: checks.map(|check| (check.value.id.clone(), check.value)).collect(),
             pending_tags: self.pending_tags.begin_sync(),
         }
     }
@@ -317,7 +316,7 @@ impl LocalStateWriter {
             let kept = SavedRegistration::of(&key, &view, &self.node, self.tokens.of(&key), &self.pending_tags);
             (key, kept)
         };
-        let changes: BTreeMap<_, _> = keys.into_iter().map(kept).collect_ordered();
+        let changes: BTreeMap<_, _> = keys.into_iter().map(kept).collect();
         for key in changes.keys() {
             self.results.remove(key);
         }
@@ -383,19 +382,19 @@ fn changes_status(command: &Command, view: &StateView<'_>) -> bool {
 fn keys(command: &Command, view: &StateView<'_>, node: &NodeName) -> BTreeSet<Key> {
     if let Command::Register(registration) = command {
         let services = registration.services.iter().map(|service| Key::Service(service.service.id.clone()));
-        return services.chain(registration.checks.iter().map(Key::of)).collect_ordered();
+        return services.chain(registration.checks.iter().map(Key::of)).collect();
     }
     if let Command::Deregister { target: Target::Service(id), .. } = command {
         let services = view.node_services(node).into_iter();
         let gone = services.filter(|service| service.value.id == *id || service.value.sidecar_of.as_ref() == Some(id));
-        return gone.map(|service| Key::Service(service.value.id.clone())).collect_ordered();
+        return gone.map(|service| Key::Service(service.value.id.clone())).collect();
     }
     // Besides registrations and deregistrations, only updates of checks reach the local state.
     let (Command::Deregister { target: Target::Check(id), .. } | Command::UpdateCheck { check: id, .. }) = command
     else {
         return BTreeSet::new();
     };
-    view.check(node, id).map(|check| Key::of(&check.value)).into_iter().collect_ordered()
+    view.check(node, id).map(|check| Key::of(&check.value)).into_iter().collect()
 }
 
 #[cfg(test)]

@@ -16,7 +16,6 @@ use weft_model::catalog::Node;
 use weft_model::health::CheckStatus;
 use weft_model::secret::Secret;
 use weft_model::{CheckId, Command, ErrorCode, ServiceId, Topic};
-use weft_ordered::{CollectOrdered as _, btree_set};
 
 use super::anti_entropy::{Local, Plan, Write, plan, withdrawals};
 use super::local_state::{LocalState, Tokens};
@@ -73,7 +72,7 @@ impl StateSyncer {
     /// Runs forever.
     pub(super) async fn run(self) {
         let mut state = SyncState { remote: None, outputs: BTreeMap::new(), failures: 0, last_logged: None };
-        let mut changes = self.local.store.subscribe(btree_set([Topic::Node(self.node.name.clone())]));
+        let mut changes = self.local.store.subscribe(BTreeSet::from([Topic::Node(self.node.name.clone())]));
         let mut catalog_read: Option<BoxFuture<'_, Result<Rows, RequestError>>> = Some(self.read_catalog(0).boxed());
         let mut read_at = Instant::now();
         let mut sync_at = None;
@@ -175,7 +174,7 @@ impl StateSyncer {
         let Some(remote) = &state.remote else { return Ok(false) };
         let now = Instant::now();
         let Some(local) = self.local.read().await else { return Ok(false) };
-        let due = state.outputs.iter().filter(|(_, at)| **at <= now).map(|(check, _)| check.clone()).collect_ordered();
+        let due = state.outputs.iter().filter(|(_, at)| **at <= now).map(|(check, _)| check.clone()).collect();
         let Plan { writes, outputs, adopted } = plan(&local, remote, &due);
         state.outputs.retain(|check, _| outputs.contains(check));
         for check in outputs {
@@ -207,7 +206,7 @@ impl StateSyncer {
     ) -> Result<BTreeSet<String>, RequestError> {
         let checks = state.remote.iter().flat_map(|rows| &rows.checks);
         let serving = checks.filter(|check| check.status != CheckStatus::Critical);
-        let serving = serving.map(|check| check.id.clone()).collect_ordered();
+        let serving = serving.map(|check| check.id.clone()).collect();
         let mut refused = BTreeSet::new();
         for (token, owners, commands) in self.batches(writes) {
             tracing::debug!(writes = commands.len(), "updating the catalog");

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use weft_model::catalog::Service;
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::{Command, NodeName, ServiceId};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 /// The services whose registered tags have not reached the catalog yet.
@@ -51,7 +50,7 @@ impl PendingTags {
     /// Returns the services whose tags a sync has to write.
     pub(super) fn begin_sync(&mut self) -> BTreeSet<ServiceId> {
         self.has_sync_begun = true;
-        self.registered_at.keys().cloned().collect_ordered()
+        self.registered_at.keys().cloned().collect()
     }
 
     /// Records that the catalog has the service as it was at `index`. A later registration stays pending.

@@ -1,11 +1,12 @@
 //! The members of the cluster: all nodes with a `serfHealth` check.
 
+use std::collections::BTreeMap;
+
 use weft_host::{Member, MemberStatus};
 use weft_membership::node::{CONSUL_VERSION_META, SERVER_SERVICE};
 use weft_model::catalog::Node;
 use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::{CheckId, WEFT_VERSION_META};
-use weft_ordered::{CollectOrdered as _, btree_map};
 use weft_state::StateView;
 
 /// All members of the cluster in the catalog, by name.
@@ -25,7 +26,7 @@ fn member(view: &StateView<'_>, node: &Node) -> Option<Member> {
     let (weft_version, revision) = weft.split_once('+').unwrap_or((weft, ""));
     // Servers of weft 0.1.0 have the version only in their service's metadata.
     let version = node_meta(CONSUL_VERSION_META).map_or_else(|| meta("version"), str::to_owned);
-    let mut tags = btree_map([
+    let mut tags = BTreeMap::from([
         ("acls", "0".to_owned()),
         ("build", format!("{version}:{revision}")),
         ("dc", node.datacenter.as_str().to_owned()),
@@ -44,7 +45,7 @@ fn member(view: &StateView<'_>, node: &Node) -> Option<Member> {
         name: node.name.clone(),
         address: node.address.clone(),
         port,
-        tags: tags.into_iter().map(|(key, value)| (key.to_owned(), value)).collect_ordered(),
+        tags: tags.into_iter().map(|(key, value)| (key.to_owned(), value)).collect(),
         status: if alive { MemberStatus::Alive } else { MemberStatus::Failed },
     })
 }

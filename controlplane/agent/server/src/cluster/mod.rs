@@ -29,7 +29,6 @@ use weft_model::feature::LEVEL;
 use weft_model::health::SERF_HEALTH;
 use weft_model::secret::Secret;
 use weft_model::{ApplyError, Command, NodeName, ServiceName, SessionId};
-use weft_ordered::CollectOrdered as _;
 use weft_raft::{ClusterState, Raft};
 use weft_settings::machine::Membership;
 use weft_settings::{MachineToken, join};
@@ -199,7 +198,7 @@ impl ServerCluster for LocalCluster {
                         keygen` and start it with --encrypt-file"
                 .to_owned());
         }
-        let (datacenter, servers) = (self.node.datacenter.clone(), self.peers().into_iter().collect_ordered());
+        let (datacenter, servers) = (self.node.datacenter.clone(), self.peers().into_iter().collect());
         let membership = Membership { datacenter, node, servers, roots: self.tls.roots() };
         Ok(MachineToken { membership, secret }.encode())
     }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use weft_host::RaftStats;
 use weft_model::{CONSUL_VERSION, NodeName};
-use weft_ordered::{CollectOrdered as _, btree_map};
 use weft_raft::{ClusterState, DiskState, Role, Status};
 use weft_state::StateView;
 
@@ -20,7 +19,7 @@ pub(super) fn sections(
     expect: u32,
     levels: (u32, Vec<String>),
 ) -> BTreeMap<String, Section> {
-    btree_map([
+    BTreeMap::from([
         ("agent".to_owned(), agent(view, node)),
         ("build".to_owned(), build()),
         ("consul".to_owned(), consul(&cluster.status, expect, levels)),
@@ -111,5 +110,5 @@ pub(crate) fn runtime() -> Section {
 }
 
 fn section<const N: usize>(entries: [(&str, String); N]) -> Section {
-    entries.into_iter().map(|(key, value)| (key.to_owned(), value)).collect_ordered()
+    entries.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }

@@ -1,5 +1,6 @@
 //! A duty of the leader: creates the anonymous and the initial management token, and deletes expired tokens.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,6 @@ use weft_host::now;
 use weft_model::acl::{AclOp, AclTable, Token};
 use weft_model::secret::Secret;
 use weft_model::{Command, Topic};
-use weft_ordered::btree_set;
 use weft_raft::{Raft, Role};
 use weft_state::{State, StateView, Store, secret_hash};
 
@@ -19,7 +19,7 @@ const EVERY: Duration = Duration::from_secs(5);
 /// Creates the initial ACL tokens and deletes expired ones. Runs for as long as the agent does; acts only while this
 /// server is the leader.
 pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>, initial: Option<Secret>, awaits_restore: bool) {
-    let mut changes = store.subscribe(btree_set([Topic::Acl(AclTable::Tokens)]));
+    let mut changes = store.subscribe(BTreeSet::from([Topic::Acl(AclTable::Tokens)]));
     let mut clock = ClockJumps::subscribe();
     loop {
         if raft.status().role == Role::Leader

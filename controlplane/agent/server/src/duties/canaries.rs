@@ -1,5 +1,6 @@
 //! The loop in which the leader of the primary datacenter moves the canaries on. It keeps nothing between its rounds.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -10,7 +11,6 @@ use weft_host::{Host, ProvenWrite, ServerParts, cut};
 use weft_model::config_entry::canary::Phase;
 use weft_model::config_entry::{Canary, Kind};
 use weft_model::{ApplyError, Author, Command, Reply, Topic};
-use weft_ordered::btree_set;
 use weft_policy::canary::{Decision, Observation, Transition};
 use weft_state::{ProposeError, State, StateView};
 
@@ -26,7 +26,7 @@ pub(crate) async fn drive(host: Host) {
 /// Each phase has its own rounds, so that many waiting canaries do not delay a rollback.
 async fn rounds(host: &Host, phase: Phase) {
     let Some(server) = &host.server else { return };
-    let mut changes = host.store.subscribe(btree_set([Topic::ConfigKind(Kind::Canary)]));
+    let mut changes = host.store.subscribe(BTreeSet::from([Topic::ConfigKind(Kind::Canary)]));
     loop {
         let names = names_in(&host.store.current(), phase);
         if names.is_empty() {

@@ -1,11 +1,11 @@
 //! The default intention policy of the cluster: the first leader takes it from its configuration. Every server logs if
 //! its own configuration differs.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use weft_model::intention::DefaultPolicy;
 use weft_model::{Command, Topic, feature};
-use weft_ordered::btree_set;
 use weft_state::{State, StateView, Store};
 
 use super::PlanContext;
@@ -25,7 +25,7 @@ pub(crate) fn initial(state: &State, configured: DefaultPolicy) -> Option<Comman
 /// Logs when the cluster's default intention policy differs from the configured one: at the start, and after each
 /// change. Runs forever.
 pub(crate) async fn log_difference(store: Arc<Store>, configured: DefaultPolicy) {
-    let mut subscription = store.subscribe(btree_set([Topic::DefaultPolicy]));
+    let mut subscription = store.subscribe(BTreeSet::from([Topic::DefaultPolicy]));
     let mut last = None;
     loop {
         let policy = StateView::new(&store.current()).default_policy();

@@ -1,5 +1,6 @@
 //! A duty of the leader: deletes each grant at its end. The leader of a secondary datacenter deletes its own copy.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,7 +8,6 @@ use tokio::time::timeout;
 use weft_host::now;
 use weft_model::config_entry::{Grant, Kind};
 use weft_model::{Author, Command, Timestamp, Topic};
-use weft_ordered::btree_set;
 use weft_raft::{Raft, Role};
 use weft_state::{State, StateView, Store};
 
@@ -16,7 +16,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Runs for as long as the agent does; acts only while this server is the leader.
 pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>) {
-    let mut changes = store.subscribe(btree_set([Topic::ConfigKind(Kind::Grant)]));
+    let mut changes = store.subscribe(BTreeSet::from([Topic::ConfigKind(Kind::Grant)]));
     loop {
         let Some((end, note, command)) = first_to_end(&store.current()) else {
             drop(changes.changed().await);

@@ -1,7 +1,7 @@
 //! A duty of the leader: fetches the keys of `jwt-provider` entries with a remote key set. All proxies get them from the
 //! replicated state, so that no proxy needs access to the issuer, and a restart does not need the issuer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +15,6 @@ use weft_model::config_entry::{FetchedKeys, JwtProvider, Kind, RemoteKeySet};
 use weft_model::feature::ENTRY_ADDITIONS;
 use weft_model::{Author, Command, Topic};
 use weft_net::fetch;
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_raft::{Raft, Role};
 use weft_state::{StateView, Store};
 
@@ -40,7 +39,7 @@ struct Schedule {
 
 /// Fetches keys for as long as the agent runs, but only while this server is the leader.
 pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>) {
-    let mut subscription = store.subscribe(btree_set([Topic::ConfigKind(Kind::JwtProvider)]));
+    let mut subscription = store.subscribe(BTreeSet::from([Topic::ConfigKind(Kind::JwtProvider)]));
     let mut schedules: BTreeMap<String, Schedule> = BTreeMap::new();
     let mut clock = ClockJumps::subscribe();
     loop {
@@ -90,7 +89,7 @@ fn remotes(view: &StateView<'_>) -> BTreeMap<String, RemoteKeySet> {
     let providers = view.config_entries(Kind::JwtProvider);
     let providers = providers.iter().filter_map(|entry| entry.value.document::<JwtProvider>());
     let remote = |provider: &JwtProvider| Some((provider.name.clone(), provider.key_set.clone()?.remote?));
-    providers.filter_map(remote).collect_ordered()
+    providers.filter_map(remote).collect()
 }
 
 /// Writes new keys or a new error to the replicated state. After a failure, the former keys stay in use. Returns

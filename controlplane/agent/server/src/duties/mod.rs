@@ -13,6 +13,7 @@ mod peering_secrets;
 pub(crate) mod timers;
 mod trial;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +26,6 @@ use weft_model::acl::AclTable;
 use weft_model::config_entry::Kind;
 use weft_model::intention::DefaultPolicy;
 use weft_model::{ApplyError, Author, Command, Timestamp, Topic};
-use weft_ordered::btree_set;
 use weft_raft::{Raft, Role};
 use weft_state::{ProposeError, State, Store};
 
@@ -82,7 +82,7 @@ pub(crate) async fn run(
     keys: Keyring,
 ) {
     let topics = [Topic::Ca, Topic::Acl(AclTable::Methods), Topic::ConfigKind(Kind::InlineCertificate), Topic::Queries];
-    let mut subscription = store.subscribe(btree_set(topics));
+    let mut subscription = store.subscribe(BTreeSet::from_iter(topics));
     let mut clock = ClockJumps::subscribe();
     loop {
         // A new round of duties starts after a change of data with secrets as well as after the timeout.

@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use regex::Regex;
 use weft_model::decode::spelling_hint;
 use weft_names::Network;
-use weft_ordered::IndirectSort as _;
 
 use super::interface::{Flags, Interface};
 use super::parse::Command;
@@ -306,7 +305,7 @@ fn sorted(mut found: Vec<Interface>, by: &str) -> Result<Vec<Interface>, String>
         Ok((compare, is_reversed))
     };
     let orders = by.split(',').map(order).collect::<Result<Vec<_>, _>>()?;
-    found.indirect_sort_by(|a, b| {
+    found.sort_by(|a, b| {
         let compared = orders.iter().map(|(compare, is_reversed)| {
             let order = compare(a, b);
             if *is_reversed { order.reverse() } else { order }

@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::IpAddr;
 
-use weft_ordered::{CollectOrdered as _, IndirectSort as _};
-
 use if_addrs::{IfAddr, get_if_addrs};
 
 /// An IP address of this machine and its network interface.
@@ -58,8 +56,7 @@ impl Flags {
 pub(super) fn all() -> Result<Vec<Interface>, String> {
     let known = get_if_addrs().map_err(|error| format!("cannot list the network interfaces: {error}"))?;
     let default = default_interface(&fs::read_to_string("/proc/net/route").unwrap_or_default());
-    let flags: BTreeMap<String, Flags> =
-        known.iter().map(|one| (one.name.clone(), Flags::of(&one.name))).collect_ordered();
+    let flags: BTreeMap<String, Flags> = known.iter().map(|one| (one.name.clone(), Flags::of(&one.name))).collect();
     let mut found: Vec<(Option<u32>, Interface)> = known
         .into_iter()
         .map(|one| {
@@ -74,7 +71,7 @@ pub(super) fn all() -> Result<Vec<Interface>, String> {
         })
         .collect();
     // Order the addresses by interface: the system lists them by address family.
-    found.indirect_sort_by_key(|(index, _)| *index);
+    found.sort_by_key(|(index, _)| *index);
     Ok(found.into_iter().map(|(_, interface)| interface).collect())
 }
 

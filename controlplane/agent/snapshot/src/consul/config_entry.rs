@@ -9,7 +9,6 @@ use weft_mesh::{restrictions, settings_without_effect};
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, Kind, Mesh};
 use weft_model::names::{WILDCARD, namespace};
 use weft_model::{Command, ConfigOp, Reply, TxnOp};
-use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 use weft_state::StateView;
 
 use super::document::{self, Document};
@@ -62,12 +61,11 @@ impl Import<'_> {
     fn write_entries(&mut self, mut entries: Vec<ConfigEntry>) -> Result<(), String> {
         // The first entry of a discovery chain gets the chain's error, so the defaults of the service come last.
         let routing = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
-        entries.indirect_sort_by_key(|entry| {
-            routing.iter().position(|kind| *kind == entry.kind()).unwrap_or(routing.len())
-        });
+        entries
+            .sort_by_cached_key(|entry| routing.iter().position(|kind| *kind == entry.kind()).unwrap_or(routing.len()));
         let set = |entry: &ConfigEntry| TxnOp::Config(ConfigOp::Set { entry: Box::new(entry.clone()), cas: None });
         while let Reply::Txn(Err(errors)) = self.apply(Command::Txn(entries.iter().map(set).collect()))? {
-            let refused: BTreeMap<_, _> = errors.into_iter().map(|error| (error.op, error.what)).collect_ordered();
+            let refused: BTreeMap<_, _> = errors.into_iter().map(|error| (error.op, error.what)).collect();
             for (position, entry) in std::mem::take(&mut entries).into_iter().enumerate() {
                 match refused.get(&position) {
                     Some(reason) => self.lose_entry(entry.kind().as_str(), entry.name(), reason)?,

@@ -8,7 +8,6 @@ use weft_model::Command;
 use weft_model::config_entry::{ConfigEntry, Kind, ServiceIntentions, Source};
 use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::names::{ALL, WILDCARD, namespace};
-use weft_ordered::IndirectSort as _;
 use weft_state::StateView;
 
 use super::document::{self, Document};
@@ -35,7 +34,7 @@ impl Import<'_> {
     /// The intentions of Consul 1.8 as `service-intentions`, by destination.
     pub(super) fn legacy_intentions(&mut self) -> Vec<(String, Result<Document, String>)> {
         let mut records: Vec<_> = self.records.take(records::INTENTION).collect();
-        records.indirect_sort_by_key(|record| Reverse(record.number("Precedence")));
+        records.sort_by_key(|record| Reverse(record.number("Precedence")));
         let is_plain = |own: &str| namespace::is_default(own) || own == WILDCARD;
         let namespaces = |record: &Packed| [record.text("SourceNS"), record.text("DestinationNS")];
         self.has_namespaces |= records.iter().flat_map(namespaces).any(|own| !is_plain(&own));

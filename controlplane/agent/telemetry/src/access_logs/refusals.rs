@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use weft_metrics::{Counter, Metrics};
 use weft_model::{ServiceName, Timestamp};
-use weft_ordered::IndirectSort as _;
 use weft_policy::observed::{Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair};
 
 const KEPT: Duration = Duration::from_secs(3600);
@@ -197,7 +196,7 @@ impl RefusalTable {
         };
         let recent = recent.filter(|one| is_readable(&one.pair));
         let mut recent: Vec<_> = recent.filter(|one| one.time >= start && selects(query, &one.pair)).collect();
-        recent.indirect_sort_by_key(|refusal| Reverse(refusal.time));
+        recent.sort_by_key(|refusal| Reverse(refusal.time));
         Refusals {
             pairs: pairs.filter(|pair| pair.count > 0).collect(),
             recent: recent.into_iter().take(RECENT_MAX).cloned().collect(),

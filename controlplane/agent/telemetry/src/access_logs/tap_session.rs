@@ -13,7 +13,6 @@ use uuid::Uuid;
 use weft_calls::{AllServers, ServersAsked};
 use weft_host::{Taps, TooManyTaps};
 use weft_model::ServiceName;
-use weft_ordered::IndirectSort as _;
 use weft_policy::observed::{TapEvent, TapQuery, TapStatus};
 use weft_state::{StateView, Store};
 
@@ -124,7 +123,7 @@ impl Session {
             requests.extend(answer.requests);
             tapping.extend(answer.tapping);
         }
-        requests.indirect_sort_by_key(|request| request.time);
+        requests.sort_by_key(|request| request.time);
         let admitted = self.admit(requests.len(), now);
         self.omitted += requests.drain(admitted..).count() as u64;
         self.adapt_sampling(now);

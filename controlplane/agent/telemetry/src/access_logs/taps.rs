@@ -13,7 +13,6 @@ use uuid::Uuid;
 use weft_calls::Call;
 use weft_model::discovery_chain::set_protocol;
 use weft_model::{ServiceName, Topic};
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_policy::observed::{TapQuery, TappedRequest};
 use weft_state::{StateView, Store};
 use weft_xds::ledger::{Identity, Ledger, ProxyRecord};
@@ -102,7 +101,7 @@ impl Taps {
 
     /// Switches the taps again whenever a trial starts or ends. Runs forever.
     pub(super) async fn follow_trials(&self) {
-        let mut subscription = self.store.subscribe(btree_set([Topic::Trial]));
+        let mut subscription = self.store.subscribe(BTreeSet::from([Topic::Trial]));
         loop {
             self.switch(&self.open.lock());
             drop(subscription.changed().await);
@@ -132,7 +131,7 @@ impl Taps {
         let view = StateView::new(&state);
         let of_trial = TapSwitch { percent: 100, is_at_callers: false };
         let tried = view.trials().flat_map(|trial| trial.value.http_services());
-        let mut switches: BTreeMap<_, _> = tried.map(|service| (service.clone(), of_trial)).collect_ordered();
+        let mut switches: BTreeMap<_, _> = tried.map(|service| (service.clone(), of_trial)).collect();
         for Tap { poll, .. } in open.values() {
             let switch = switches.entry(poll.query.service.clone()).or_default();
             let is_at_callers = set_protocol(&view, poll.query.service.as_str()).is_none();
@@ -168,7 +167,7 @@ impl Taps {
             registered.is_some_and(|registered| registered.value.proxy_identity().is_some_and(&selects))
         };
         let proxies = self.ledger.list_of(is_of_service).into_iter().filter(is_on).map(|record| record.identity);
-        proxies.map(|proxy| (proxy.node_name, proxy.node)).collect_ordered()
+        proxies.map(|proxy| (proxy.node_name, proxy.node)).collect()
     }
 }
 

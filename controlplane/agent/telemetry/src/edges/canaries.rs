@@ -8,7 +8,6 @@ use weft_host::canary::{RUNNING_MAX, Reporter, StepCounts, StepQuestion};
 use weft_mesh::ProxyId;
 use weft_model::config_entry::canary::{Sample, Version};
 use weft_model::{ServiceName, Timestamp};
-use weft_ordered::CollectOrdered as _;
 use weft_policy::canary::{Samples, Windows};
 
 use super::counts::Count;
@@ -88,7 +87,7 @@ impl Steps {
                 windows: Windows::default(),
                 period_start: now,
                 former_period: Samples::default(),
-                reporters: connected.into_iter().chain(earlier).take(REPORTERS_MAX).map(expected).collect_ordered(),
+                reporters: connected.into_iter().chain(earlier).take(REPORTERS_MAX).map(expected).collect(),
             }
         });
         step.asked = now;

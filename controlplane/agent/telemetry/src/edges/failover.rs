@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use weft_mesh::effective::is_transparent;
 use weft_mesh::plan::{ListenerForm, plan};
 use weft_mesh::{Mesh, Part, ProxyId};
-use weft_ordered::CollectOrdered as _;
 use weft_state::{StateView, leading_to};
 
 use super::counts::Count;
@@ -28,8 +27,8 @@ pub(super) fn aggregates(
     let own = view.own_service(&proxy.node, &proxy.id);
     let of_transparent = own.filter(|own| is_transparent(view, &own.value)).map(|_| {
         let called = clusters.iter().filter_map(|name| Some(Callee::in_state(name, mesh, view)?.service.to_string()));
-        let names = leading_to(called.collect_ordered(), &[view.state()]);
-        mesh.with_destinations(names.into_iter().map(Into::into).collect_ordered())
+        let names = leading_to(called.collect(), &[view.state()]);
+        mesh.with_destinations(names.into_iter().map(Into::into).collect())
     });
     let mesh = of_transparent.as_ref().unwrap_or(mesh);
     let trust = mesh.trust(view);
@@ -52,7 +51,7 @@ pub(super) fn assign(
 ) {
     let is_aggregate = |cluster: &ClusterReport| cluster.attempts == 0 && cluster.counts[Count::Requests] > 0;
     let aggregates_with_requests: BTreeSet<String> =
-        clusters.iter().filter(|(_, cluster)| is_aggregate(cluster)).map(|(name, _)| name.clone()).collect_ordered();
+        clusters.iter().filter(|(_, cluster)| is_aggregate(cluster)).map(|(name, _)| name.clone()).collect();
     let mut has_failover = false;
     for (name, member) in clusters.iter_mut() {
         match name.strip_prefix(MEMBER).map(|target| aggregates_with_requests.contains(target)) {

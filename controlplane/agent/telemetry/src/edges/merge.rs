@@ -8,7 +8,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use weft_calls::ServersAsked;
 use weft_model::{Datacenter, ServiceName, Timestamp};
-use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 use weft_policy::observed::{
     EdgeHistory, EdgePoint, EdgeSummary, Figures, ObservedEdge, ObservedService, PortProtocol, RemoteService,
 };
@@ -79,7 +78,7 @@ impl Sum {
             Figures { requests_per_second: share.or(figures.requests_per_second), ..figures }
         };
         let subsets = self.subsets.iter().map(|(name, counts)| (name.clone(), of(counts, None)));
-        Figures { subsets: subsets.collect_ordered(), ..of(&self.counts, open) }
+        Figures { subsets: subsets.collect(), ..of(&self.counts, open) }
     }
 }
 
@@ -138,7 +137,7 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
 }
 
 fn gaps(others: &BTreeMap<&Datacenter, Outgoing>) -> BTreeMap<Datacenter, String> {
-    others.iter().filter_map(|(name, other)| Some(((*name).clone(), other.gap.clone()?))).collect_ordered()
+    others.iter().filter_map(|(name, other)| Some(((*name).clone(), other.gap.clone()?))).collect()
 }
 
 /// The sum of the edges to each service. The connections of a mesh gateway count only where they are neither reported by
@@ -191,7 +190,7 @@ pub(super) fn edges<'a>(
         let first = &mut heard.entry(*service).or_default().first;
         *first = Some(first.map_or(report.first_heard, |first| first.min(report.first_heard)));
     }
-    reports.indirect_sort_by_key(|(service, id, report, _)| (*service, *id, std::cmp::Reverse(report.heard)));
+    reports.sort_by_key(|(service, id, report, _)| (*service, *id, std::cmp::Reverse(report.heard)));
     reports.dedup_by_key(|(service, id, ..)| (*service, *id));
     let mut times = BTreeMap::<_, (i64, Vec<i64>)>::new();
     for (service, _, report, answer) in reports {
@@ -240,7 +239,7 @@ fn services<'a>(
     let query = &question.query;
     let reporting = heard.iter().filter(|(_, heard)| heard.reporting > 0 && query.from.is_none());
     let local = called.iter().filter(|(to, _)| to.is_local());
-    let mut services: BTreeMap<_, _> = local.map(|(to, sum)| (&to.service, sum.clone())).collect_ordered();
+    let mut services: BTreeMap<_, _> = local.map(|(to, sum)| (&to.service, sum.clone())).collect();
     for (name, _) in reporting {
         services.entry(*name).or_insert_with(|| Sum { coverage: coverage(answers, name), ..Sum::default() });
     }
@@ -263,7 +262,7 @@ fn trend(question: &Question, trends: &[&Trends], sum: &Sum, service: &ServiceNa
 /// The services whose calls a history adds up.
 pub(super) fn callers(question: &Question, answers: &[Summary]) -> BTreeSet<ServiceName> {
     let named = question.query.from.iter().filter(|from| question.query.may_read(from));
-    answers.iter().flat_map(|answer| &answer.edges).map(|edge| &edge.from).chain(named).cloned().collect_ordered()
+    answers.iter().flat_map(|answer| &answer.edges).map(|edge| &edge.from).chain(named).cloned().collect()
 }
 
 pub(super) fn history(question: &Question, answers: Vec<History>, servers: ServersAsked) -> EdgeHistory {

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use weft_calls::ServersAsked;
 use weft_model::{Datacenter, ServiceName};
-use weft_ordered::CollectOrdered as _;
 
 use super::counts::Counts;
 use super::merge::{self, Heard, Sum};
@@ -62,7 +61,7 @@ impl Outgoing {
         let reports = question.query.incoming.reports.iter();
         reports
             .map(|(name, report)| (name, report.as_ref().map_or_else(|why| Self::missing(why.clone()), read)))
-            .collect_ordered()
+            .collect()
     }
 
     fn missing(reason: String) -> Self {

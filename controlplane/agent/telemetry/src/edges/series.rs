@@ -5,7 +5,6 @@ use std::ops::Range;
 
 use prost::encoding::{decode_varint, encode_varint};
 use serde::{Deserialize, Serialize};
-use weft_ordered::CollectOrdered as _;
 
 use super::counts::Counts;
 
@@ -54,7 +53,7 @@ impl Series {
         self.0.drain(..expired);
         // Only the last steps are encoded again.
         let first = floor(seconds.start, resolution.step);
-        let mut changed: BTreeMap<_, _> = self.since(first).collect_ordered();
+        let mut changed: BTreeMap<_, _> = self.since(first).collect();
         for (start, part) in steps(seconds, resolution.step) {
             *changed.entry(start).or_default() += &counts.take(part.end.abs_diff(part.start), end.abs_diff(part.start));
         }
@@ -122,7 +121,7 @@ impl Coverage {
 
     /// The set without the minutes that end before `start`.
     pub(super) fn since(&self, start: i64) -> Self {
-        Self(self.0.range(floor(start, 60)..).map(|(minute, bits)| (*minute, *bits)).collect_ordered())
+        Self(self.0.range(floor(start, 60)..).map(|(minute, bits)| (*minute, *bits)).collect())
     }
 
     /// How many of these seconds are in the set.

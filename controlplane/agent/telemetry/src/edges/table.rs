@@ -10,7 +10,6 @@ use weft_mesh::ProxyId;
 use weft_mesh::report_interval::{LONGEST_INTERVAL, USUAL_INTERVAL};
 use weft_model::config_entry::canary::Version;
 use weft_model::{Datacenter, ServiceName, Timestamp};
-use weft_ordered::CollectOrdered as _;
 use weft_policy::observed::{EdgeQuery, PortProtocol};
 
 use super::canaries::BeforeStep;
@@ -344,7 +343,7 @@ impl Table {
     pub(super) fn before_step(&self, [old, new]: &[Version; 2], now: Timestamp) -> BeforeStep {
         let mut known = BeforeStep::default();
         let names = [old, new].into_iter().filter_map(|version| self.called_by.get(&version.service)).flatten();
-        for caller in names.collect_ordered::<BTreeSet<_>>().into_iter().filter_map(|name| self.callers.get(name)) {
+        for caller in names.collect::<BTreeSet<_>>().into_iter().filter_map(|name| self.callers.get(name)) {
             let edges = caller.edges.iter().filter(|(to, _)| to.service == new.service && to.peer.is_empty());
             let last_calls = edges.filter_map(|(_, edge)| edge.part(new.subset.as_deref())?.last_call);
             known.last_call = known.last_call.max(last_calls.max());
@@ -375,7 +374,7 @@ impl Table {
                     }
                 }
                 let detected = edge.detected.iter().filter(|(_, last)| **last >= question.start);
-                let detected = detected.map(|(protocol, _)| protocol.clone()).collect_ordered();
+                let detected = detected.map(|(protocol, _)| protocol.clone()).collect();
                 positions.insert(to, summary.edges.len());
                 let (last_call, subsets) = (edge.last_call, question.subsets(edge));
                 summary.edges.push(EdgeSum {
@@ -392,7 +391,7 @@ impl Table {
                 let Reporter { first_heard, heard, valid_until, delay, .. } = *proxy;
                 (*id, Reporter { first_heard, heard, valid_until, open, delay })
             });
-            summary.proxies.insert(from.clone(), proxies.collect_ordered());
+            summary.proxies.insert(from.clone(), proxies.collect());
         }
         summary
     }

@@ -11,7 +11,6 @@ use weft_client::failure::{Context, Failure};
 use weft_client::{Client, ClientError, Json, Request, encode_segment, parse};
 use weft_host::http_settings::RequestLimits;
 use weft_model::ErrorCode;
-use weft_ordered::CollectOrdered as _;
 
 use crate::changes;
 use crate::output::printable;
@@ -76,7 +75,7 @@ pub(crate) fn parts(steps: &[Step]) -> Vec<&[Step]> {
 /// The steps that change something, each on the condition that its entry is still as in the plan; and the other steps.
 pub(crate) fn planned(steps: &[Step], plan: &Plan) -> (Vec<Step>, Vec<Step>) {
     let changes: BTreeMap<_, _> =
-        plan.changes.iter().map(|planned| (changes::object(&planned.change.subject), planned)).collect_ordered();
+        plan.changes.iter().map(|planned| (changes::object(&planned.change.subject), planned)).collect();
     let (mut changing, unchanged): (Vec<_>, _) =
         steps.iter().cloned().partition(|step| changes.contains_key(&step.object));
     for step in &mut changing {

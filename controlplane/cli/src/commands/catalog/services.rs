@@ -7,7 +7,6 @@ use weft_api::wire::catalog::NodeServicesRow;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE};
 use weft_client::{Client, ClientError, HttpFlags, encode_segment};
-use weft_ordered::CollectOrdered as _;
 use weft_state::wire::service::ServiceRow;
 
 use super::with_node_meta;
@@ -58,7 +57,7 @@ impl Services {
         let Some(node) = &self.node else {
             let request = with_node_meta(client.get("/v1/catalog/services"), &self.node_meta);
             let services: BTreeMap<String, Option<Vec<String>>> = request.read().await?;
-            return Ok(services.into_iter().map(|(name, tags)| (name, tags.unwrap_or_default())).collect_ordered());
+            return Ok(services.into_iter().map(|(name, tags)| (name, tags.unwrap_or_default())).collect());
         };
         let path = format!("/v1/catalog/node/{}", encode_segment(node));
         let request = with_node_meta(client.get(path), &self.node_meta);

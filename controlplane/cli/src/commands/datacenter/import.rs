@@ -11,7 +11,6 @@ use weft_client::{Client, ClientError, Json, encode_segment};
 use weft_model::ErrorCode;
 use weft_model::config_entry::{KINDS, Kind};
 use weft_model::names::namespace;
-use weft_ordered::CollectOrdered as _;
 
 use crate::commands::apply::transaction::{self, Step, refused};
 
@@ -75,7 +74,7 @@ impl Import {
                 Err(error) => error,
             };
             let reasons: BTreeMap<_, _> =
-                transaction::errors(&error).into_iter().filter(|(at, _)| *at < steps.len()).collect_ordered();
+                transaction::errors(&error).into_iter().filter(|(at, _)| *at < steps.len()).collect();
             if reasons.is_empty() {
                 return Err(Failure::new(format!("Not joined, because the primary refuses the import: {error}")));
             }

@@ -22,7 +22,6 @@ use weft_client::failure::{CommandResult, Context, Failure};
 use weft_client::process::stop_signal;
 use weft_client::{Client, HttpFlags};
 use weft_model::GoDuration;
-use weft_ordered::CollectOrdered as _;
 
 use crate::output;
 use capture::CaptureDir;
@@ -127,7 +126,7 @@ impl Debug {
             CaptureTarget::Agent,
             CaptureTarget::Cluster,
         ];
-        let given = self.capture.iter().copied().collect_ordered::<BTreeSet<_>>();
+        let given = self.capture.iter().copied().collect::<BTreeSet<_>>();
         Ok(if given.is_empty() { all.into() } else { given })
     }
 

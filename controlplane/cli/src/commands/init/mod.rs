@@ -9,7 +9,6 @@ use std::path::PathBuf;
 use weft_client::failure::{CommandResult, Context, Failure};
 use weft_client::input;
 use weft_model::Datacenter;
-use weft_ordered::CollectOrdered as _;
 use weft_settings::{JoinToken, check_token_path, join};
 
 use crate::output;
@@ -79,7 +78,7 @@ impl Init {
         if let Some(other) = of_token.filter(|other| *other != datacenter.as_str()) {
             return Err(Failure::new(format!("--datacenter: the join token is for {other}: leave out this flag")));
         }
-        let servers = self.servers.iter().map(|server| join::address(server.trim())).collect_ordered::<Result<_, _>>();
+        let servers = self.servers.iter().map(|server| join::address(server.trim())).collect::<Result<_, _>>();
         let servers: std::collections::BTreeSet<_> = servers.context("--servers")?;
         if servers.len() < self.servers.len() {
             return Err(Failure::new("--servers: an address is given twice: name each server once"));

@@ -7,7 +7,6 @@ use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
 use weft_client::{Client, ClientError, parse_value};
 use weft_model::ErrorCode;
-use weft_ordered::CollectOrdered as _;
 
 use super::selector::{IntentionSelector, service, with_services};
 use super::show;
@@ -67,7 +66,7 @@ impl Create {
         let client = self.write.client(env)?;
         if self.grant.duration.is_some() {
             let note = self.description.as_deref().or(self.write.note());
-            self.grant.create(&client, &self.words, note, &self.meta.iter().cloned().collect_ordered()).await?;
+            self.grant.create(&client, &self.words, note, &self.meta.iter().cloned().collect()).await?;
             return self.write.finish(&client).await;
         }
         let intentions = if self.file {
@@ -95,7 +94,7 @@ impl Create {
             ("Action".to_owned(), json!(if self.deny { "deny" } else { "allow" })),
         ]);
         if !self.meta.is_empty() {
-            intention.insert("Meta".to_owned(), json!(self.meta.iter().cloned().collect_ordered::<BTreeMap<_, _>>()));
+            intention.insert("Meta".to_owned(), json!(self.meta.iter().cloned().collect::<BTreeMap<_, _>>()));
         }
         intention.extend(self.description.as_ref().map(|text| ("Description".to_owned(), json!(text))));
         Ok(Value::Object(intention))

@@ -7,7 +7,6 @@ use weft_api::wire::peering::{EstablishRequest, PeeringRow, PeeringTokenAnswer, 
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context};
 use weft_client::{Client, HttpFlags, encode_segment};
-use weft_ordered::CollectOrdered as _;
 
 use crate::commands::key_value;
 use crate::output::{self, FormatFlag, QueryFlags};
@@ -81,7 +80,7 @@ impl Peering {
             Self::GenerateToken { name, meta, server_external_addresses, format, http } => {
                 let body = json!(PeeringTokenRequest {
                     peer_name: name.clone(),
-                    meta: meta.iter().cloned().collect_ordered(),
+                    meta: meta.iter().cloned().collect(),
                     server_external_addresses: server_external_addresses.clone(),
                     ..PeeringTokenRequest::default()
                 });
@@ -93,7 +92,7 @@ impl Peering {
             Self::Establish { name, peering_token, meta, http } => {
                 let body = json!(EstablishRequest {
                     peer_name: name.clone(),
-                    meta: meta.iter().cloned().collect_ordered(),
+                    meta: meta.iter().cloned().collect(),
                     peering_token: peering_token.as_str().into(),
                     ..EstablishRequest::default()
                 });

@@ -6,7 +6,6 @@ use serde_json::{Map, Value, json};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::{Client, HttpFlags};
-use weft_ordered::CollectOrdered as _;
 
 use super::definitions;
 use crate::commands::key_value;
@@ -95,7 +94,7 @@ impl Register {
             body.insert("Tags".to_owned(), json!(self.tags));
         }
         if !self.meta.is_empty() {
-            body.insert("Meta".to_owned(), json!(self.meta.iter().cloned().collect_ordered::<BTreeMap<_, _>>()));
+            body.insert("Meta".to_owned(), json!(self.meta.iter().cloned().collect::<BTreeMap<_, _>>()));
         }
         let tagged = self.tagged_address.iter().map(tagged_address).collect::<Result<Map<_, _>, _>>()?;
         if !tagged.is_empty() {

@@ -11,7 +11,6 @@ use weft_api::wire::access_logs::{TapLine, TappedRow};
 use weft_client::Json;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, DONE};
-use weft_ordered::IndirectSort as _;
 use weft_policy::observed::TapStatus;
 
 use super::called;
@@ -119,7 +118,7 @@ impl Table {
     /// The rows, the most frequent first.
     fn sorted(&self) -> Vec<(&[String; 4], &Row)> {
         let mut rows: Vec<_> = self.rows.iter().collect();
-        rows.indirect_sort_by_key(|(_, row)| Reverse(row.count));
+        rows.sort_by_key(|(_, row)| Reverse(row.count));
         rows
     }
 

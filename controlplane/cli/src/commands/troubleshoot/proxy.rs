@@ -9,7 +9,6 @@ use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
 use weft_client::{Client, HttpFlags, non_empty};
 use weft_model::Timestamp;
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_policy::diagnosis::proxy as checks;
 use weft_policy::diagnosis::report::{Diagnosis, Outcome, Step};
 use weft_policy::observed::proxies::{ProxyResources, ProxyRow};
@@ -106,14 +105,14 @@ async fn of_proxy(sidecar: &Sidecar, answer: &ProxyResources) -> Vec<Step> {
 async fn of_upstream(client: &Client, proxy: &ProxyRow, answer: &ProxyResources, wanted: &Wanted) -> Vec<Step> {
     let known = || answer.upstreams.iter().map(|upstream| &upstream.id).chain(answer.omitted_upstreams.keys());
     let ids = match wanted {
-        Wanted::Id(id) if known().any(|other| other == id) => btree_set([id]),
+        Wanted::Id(id) if known().any(|other| other == id) => BTreeSet::from([id]),
         // The name alone stands for all upstreams with it, such as `api?dc=dc2`.
         Wanted::Id(id) => {
-            let named: BTreeSet<_> = known().filter(|other| other.split('?').next() == Some(id)).collect_ordered();
-            if named.is_empty() { btree_set([id]) } else { named }
+            let named: BTreeSet<_> = known().filter(|other| other.split('?').next() == Some(id)).collect();
+            if named.is_empty() { BTreeSet::from([id]) } else { named }
         }
         Wanted::Ip(ip) => match answer.upstreams.iter().find(|upstream| upstream.ips.contains(ip)) {
-            Some(upstream) => btree_set([&upstream.id]),
+            Some(upstream) => BTreeSet::from([&upstream.id]),
             None => return vec![checks::no_upstream(proxy, &ip.to_string())],
         },
     };

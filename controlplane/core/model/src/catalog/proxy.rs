@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use weft_ordered::CollectOrdered as _;
 
 use super::ConfigKey;
 use crate::is_default;
@@ -160,6 +159,6 @@ impl Upstream {
     #[must_use]
     pub fn server_names(&self) -> BTreeSet<String> {
         let names = ConfigKey::ServerNames.get(&self.config).and_then(Value::as_array).into_iter().flatten();
-        names.filter_map(Value::as_str).map(str::to_ascii_lowercase).collect_ordered()
+        names.filter_map(Value::as_str).map(str::to_ascii_lowercase).collect()
     }
 }

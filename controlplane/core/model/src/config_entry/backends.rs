@@ -1,9 +1,9 @@
 //! `Backends` and `Ports` of a `service-resolver`: a name that stands for chosen endpoints, as a Service of Kubernetes does.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use weft_ordered::btree_set;
 
 use super::shared::is_default;
 use crate::faults::Faults;
@@ -89,7 +89,7 @@ impl Backend {
 }
 
 pub(super) fn validate_ports(ports: &[VirtualPort], faults: &mut Faults) {
-    let mut seen = btree_set([0]);
+    let mut seen = BTreeSet::from([0]);
     for (position, VirtualPort { port, protocol, backends }) in ports.iter().enumerate() {
         let path = |field: &str| format!("Ports[{position}].{field}");
         if !seen.insert(*port) {

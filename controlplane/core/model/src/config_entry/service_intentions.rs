@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use weft_ordered::IndirectSort as _;
 
 use super::Entry;
 use super::shared::validate_partition;
@@ -79,7 +78,7 @@ impl ServiceIntentions {
                 method.make_ascii_uppercase();
             }
         }
-        self.sources.indirect_sort_by_key(|source| std::cmp::Reverse(source.precedence));
+        self.sources.sort_by_key(|source| std::cmp::Reverse(source.precedence));
     }
 
     /// The names of the `jwt-provider` entries whose tokens the intentions need.

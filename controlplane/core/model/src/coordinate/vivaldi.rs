@@ -4,8 +4,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use weft_ordered::IndirectSort as _;
-
 use super::{Coordinate, DIMENSIONS};
 use crate::names::NodeName;
 
@@ -70,7 +68,7 @@ impl Vivaldi {
             recent.pop_front();
         }
         let mut sorted: Vec<f64> = recent.iter().copied().collect();
-        sorted.indirect_sort_by(f64::total_cmp);
+        sorted.sort_by(f64::total_cmp);
         sorted[sorted.len() / 2]
     }
 

@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_ordered::CollectOrdered as _;
-
 use super::{CompiledSplit, CompiledTarget, Node, NodeKind, SHARES_MAX};
 use crate::config_entry::HeaderModifiers;
 
@@ -101,6 +99,6 @@ pub(super) fn drop_unused(
         .flat_map(|resolver| {
             [&resolver.target].into_iter().chain(resolver.failover.iter().flat_map(|failover| &failover.targets))
         })
-        .collect_ordered();
+        .collect();
     targets.retain(|id, _| kept.contains(id));
 }

@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use weft_ordered::IndirectSort as _;
-
 use crate::decode::fold;
 use crate::faults::Faults;
 
@@ -50,7 +48,7 @@ impl Places {
     #[must_use]
     pub fn explain(&self, faults: &Faults) -> Faults {
         let mut found: Vec<_> = faults.0.iter().map(|fault| (self.find(fault.place()), fault)).collect();
-        found.indirect_sort_by_key(|(place, _)| (place.line, place.column));
+        found.sort_by_key(|(place, _)| (place.line, place.column));
         let mut explained = Faults::default();
         for (place, fault) in found {
             // An error that concerns the whole document has no line and column.

@@ -12,7 +12,6 @@ use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::WILDCARD;
 use weft_model::{ApplyError, Reply, Topic};
 use weft_model::{ServiceName, Timestamp};
-use weft_ordered::CollectOrdered as _;
 
 use super::Txn;
 use crate::Legacy;
@@ -120,7 +119,7 @@ impl Txn {
             callers.iter().any(may_call) || (has_new_of_peer && !is.consumers_of(service).is_empty())
         };
         let services: BTreeSet<_> =
-            is.registered_services().map(|one| one.proxy_identity().unwrap_or(&one.name)).collect_ordered();
+            is.registered_services().map(|one| one.proxy_identity().unwrap_or(&one.name)).collect();
         let linked = is
             .documents::<ServiceDefaults>()
             .filter(|one| one.destination.is_some())

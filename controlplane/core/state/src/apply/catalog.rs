@@ -9,7 +9,6 @@ use weft_model::feature::{CONSUL_FORMS, DEPARTED_GATEWAYS};
 use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::{ApplyError, CheckId, NodeName, Reply, ServiceId, ServiceName, Topic};
-use weft_ordered::CollectOrdered as _;
 
 use super::Txn;
 
@@ -117,7 +116,7 @@ impl Txn {
         service.name = self.stored_service_name(service.name);
         let Some((first, last)) = registration.port_range else { return Ok(service) };
         let former = self.state.services.get(&(node.clone(), service.id.clone())).map(|former| &former.value);
-        let mut own: BTreeSet<u16> = service.port_numbers().collect_ordered();
+        let mut own: BTreeSet<u16> = service.port_numbers().collect();
         let mut assigned = |former: Option<u16>| match former.filter(|port| own.insert(*port)) {
             Some(port) => Ok(port),
             None => {

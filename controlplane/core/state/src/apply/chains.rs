@@ -7,7 +7,6 @@ use weft_model::config_entry::{CHAIN_KINDS, Chains as Dependents, Kind, ServiceI
 use weft_model::discovery_chain::{Overrides, Request, compile};
 use weft_model::intention::Action;
 use weft_model::names::{WILDCARD, namespace};
-use weft_ordered::{CollectOrdered as _, btree_set};
 
 use crate::State;
 use crate::references::leading_to;
@@ -42,10 +41,10 @@ impl<'a> Chains<'a> {
         // A chain that reaches the entry only over a new link depends on the entry with this link, too.
         let mut affected_services: BTreeSet<String> = match kind.chains() {
             Dependents::None => return Ok(()),
-            Dependents::OfService => leading_to(btree_set([name.to_owned()]), &[before]),
+            Dependents::OfService => leading_to(BTreeSet::from([name.to_owned()]), &[before]),
             Dependents::All => {
                 let former = CHAIN_KINDS.into_iter().flat_map(|kind| before.entries_in_effect(kind));
-                former.chain(after.entry_in_effect(kind, name)).map(|it| it.value.name().to_owned()).collect_ordered()
+                former.chain(after.entry_in_effect(kind, name)).map(|it| it.value.name().to_owned()).collect()
             }
         };
         // The datacenter appears only in the error texts of discovery chains, so the one of any node will do.

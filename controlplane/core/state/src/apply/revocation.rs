@@ -8,7 +8,6 @@ use weft_model::config_entry::Kind;
 use weft_model::feature::REVOCATIONS;
 use weft_model::intention::{Action, DefaultPolicy, Rule};
 use weft_model::names::{ALL, WILDCARD};
-use weft_ordered::CollectOrdered as _;
 
 use crate::StateView;
 use crate::diff::differences;
@@ -23,7 +22,7 @@ impl State {
         }
         let destination = |(kind, name): &(Kind, String)| kind.destination(name);
         let mut names: BTreeSet<_> =
-            differences(&before.config, &self.config).filter_map(|(key, ..)| destination(key)).collect_ordered();
+            differences(&before.config, &self.config).filter_map(|(key, ..)| destination(key)).collect();
         let any = StateView::untracked(before).any_caller();
         if has_other_default || names.iter().any(ServiceName::is_wildcard) {
             names.extend(self.config.keys().filter_map(destination).chain(self.revocations.keys().cloned()));

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use weft_model::config_entry::{ConfigEntry, Kind};
 use weft_model::txn::MARK;
-use weft_ordered::CollectOrdered as _;
 
 use super::{Revision, Setting, Subject};
 use crate::state::State;
@@ -21,7 +20,7 @@ impl State {
     pub fn pruned(&self, mark: &str) -> BTreeSet<&Subject> {
         let changes = self.revisions().flat_map(|revision| &revision.changed);
         let marked = changes.filter(|(_, before)| is_marked(before.as_ref(), mark)).map(|(subject, _)| subject);
-        marked.filter(|subject| self.setting(subject).is_none()).collect_ordered()
+        marked.filter(|subject| self.setting(subject).is_none()).collect()
     }
 
     /// Checks that no revision after the log index `since` has changed policy; with `mark`, an entry that has or had this

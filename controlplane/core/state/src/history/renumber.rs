@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use weft_model::catalog::Indexed;
-use weft_ordered::CollectOrdered as _;
 
 use super::{Floor, History, Revision, Setting};
 use crate::state::State;
@@ -33,7 +32,7 @@ impl State {
     /// Gives the history and the config entries indexes below `end`. The oldest revisions are dropped if they do not fit.
     pub(crate) fn renumber_policy(&mut self, end: u64) {
         let routes = self.config.values().filter(|entry| entry.value.kind().is_ordered_by_age());
-        let mut distinct: BTreeSet<_> = routes.map(|route| route.create_index).collect_ordered();
+        let mut distinct: BTreeSet<_> = routes.map(|route| route.create_index).collect();
         distinct
             .extend(self.records().map(|revision| revision.index).chain(self.history_floor().map(|floor| floor.index)));
         let new = Renumbering { distinct: distinct.into_iter().collect(), end };

@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use weft_model::catalog::{Indexed, Node, Service, ServiceKind};
 use weft_model::health::Check;
 use weft_model::{CheckId, NodeName, ServiceId, ServiceName, Topic};
-use weft_ordered::CollectOrdered as _;
 
 use super::StateView;
 use crate::State;
@@ -48,7 +47,7 @@ impl<'a> StateView<'a> {
         let state = self.state;
         let gateways = state.derived.gateways.iter().filter_map(|key| Some((&key.0, &*state.services.get(key)?.value)));
         let all = services.iter().flat_map(|name| self.mesh_registrations(name)).chain(gateways);
-        let sorted: BTreeMap<_, _> = all.map(|(node, one)| ((node, &one.id), one)).collect_ordered();
+        let sorted: BTreeMap<_, _> = all.map(|(node, one)| ((node, &one.id), one)).collect();
         sorted.into_iter().map(|((node, _), one)| (node, one)).collect()
     }
 

@@ -8,7 +8,6 @@ use weft_model::catalog::{Indexed, Service};
 use weft_model::datacenter::{Federation, OtherDatacenters};
 use weft_model::replication::{ImportedInstance, Listing, Origin, Row};
 use weft_model::{Topic, acl};
-use weft_ordered::CollectOrdered as _;
 
 use super::{Instance, StateView};
 
@@ -83,7 +82,7 @@ impl StateView<'_> {
     pub fn imported_listings(&self, origin: &Origin) -> BTreeSet<Listing> {
         self.note(Topic::Imports(origin.clone()));
         let rows = self.state.federation.imported_from(origin, &Listing::MeshGateways);
-        rows.map(|((_, listing, ..), _)| listing.clone()).collect_ordered()
+        rows.map(|((_, listing, ..), _)| listing.clone()).collect()
     }
 }
 

@@ -9,7 +9,6 @@ use weft_model::config_entry::{
 };
 use weft_model::discovery_chain::protocol;
 use weft_model::names::{SERVERS, namespace};
-use weft_ordered::CollectOrdered as _;
 
 use super::{Instance, StateView};
 
@@ -27,7 +26,7 @@ impl StateView<'_> {
     #[must_use]
     pub fn ordinary_services(&self) -> Vec<ServiceName> {
         let typical = self.registered_services().filter(|it| it.kind == ServiceKind::Typical && it.name != SERVERS);
-        typical.map(|service| &service.name).collect_ordered::<BTreeSet<_>>().into_iter().cloned().collect()
+        typical.map(|service| &service.name).collect::<BTreeSet<_>>().into_iter().cloned().collect()
     }
 
     /// The [ordinary services](Self::ordinary_services) that a wildcard stands for.
@@ -68,7 +67,7 @@ impl StateView<'_> {
         let entries = self.config_entries(Kind::IngressGateway);
         let documents = entries.iter().filter_map(|entry| entry.value.document::<IngressGateway>());
         let exposing = documents.filter(|gateway| gateway.listeners.iter().any(|one| self.exposes(one, service)));
-        exposing.map(|gateway| ServiceName::from(&gateway.name)).collect_ordered()
+        exposing.map(|gateway| ServiceName::from(&gateway.name)).collect()
     }
 
     /// The services that a terminating gateway stands for, each with its item in the entry. The wildcard stands for the

@@ -10,7 +10,6 @@ use weft_model::health::CheckStatus;
 use weft_model::names::parse_uuid;
 use weft_model::prepared_query::{PreparedQuery, ServiceQuery};
 use weft_model::{Datacenter, NodeName, Topic};
-use weft_ordered::CollectOrdered as _;
 
 use super::{Instance, StateView};
 use crate::derived::folded;
@@ -137,7 +136,7 @@ fn is_healthy(query: &ServiceQuery, instance: &Instance) -> bool {
 
 fn matches_filters(query: &ServiceQuery, instance: &Instance) -> bool {
     let has_all = |wanted: &Meta, found: &Meta| wanted.iter().all(|(key, value)| found.get(key) == Some(value));
-    let tags: BTreeSet<String> = instance.service.value.tags.iter().map(|tag| tag.to_lowercase()).collect_ordered();
+    let tags: BTreeSet<String> = instance.service.value.tags.iter().map(|tag| tag.to_lowercase()).collect();
     has_all(&query.node_meta, &instance.node.value.meta)
         && has_all(&query.service_meta, &instance.service.value.meta)
         && query.tags.iter().all(|tag| match tag.strip_prefix('!') {

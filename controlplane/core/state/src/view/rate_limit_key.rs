@@ -2,7 +2,6 @@
 
 use sha2::{Digest as _, Sha256};
 use weft_model::ServiceName;
-use weft_ordered::IndirectSort as _;
 
 use super::StateView;
 
@@ -13,7 +12,7 @@ impl StateView<'_> {
     pub fn rate_limit_keys(&self, service: &ServiceName) -> Vec<String> {
         let Some(ca) = self.ca() else { return Vec::new() };
         let mut roots: Vec<_> = ca.value.roots.iter().filter(|root| !root.signing_key.0.is_empty()).collect();
-        roots.indirect_sort_by_key(|root| !root.active);
+        roots.sort_by_key(|root| !root.active);
         let key = |secret: &str| {
             let secret = Sha256::digest(secret.as_bytes());
             let mut hash = Sha256::new_with_prefix(secret);

@@ -23,7 +23,6 @@ use http::Method;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::sync::watch;
-use weft_ordered::CollectOrdered as _;
 
 pub use process::become_proxy;
 
@@ -91,7 +90,7 @@ impl Proxies {
         let watching = watch.run_with_fields(fields, kubernetes.clone(), Reporter::default(), |table| {
             let running =
                 table.values().filter_map(|pod| Some((Option::as_ref(pod)?.uid.clone(), Option::clone(pod)?)));
-            sender.send_replace(running.collect_ordered::<BTreeMap<_, Arc<Pod>>>());
+            sender.send_replace(running.collect::<BTreeMap<_, Arc<Pod>>>());
         });
         let supervising = async {
             // Before the first list, all pods would seem to be gone.

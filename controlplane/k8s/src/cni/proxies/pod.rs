@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
-use weft_ordered::CollectOrdered as _;
 
 use super::process::{self, Group};
 use super::{Node, PAUSE, SHORT_PAUSE, rules};
@@ -65,7 +64,7 @@ impl Pod {
             uid: pod.uid().to_owned(),
             state: NodeState::of(pod).filter(|_| runs)?,
             addresses: items(&pod.status["podIPs"]).iter().filter_map(|it| text(&it["ip"]).parse().ok()).collect(),
-            containers: ids.map(|(_, id)| id.to_owned()).filter(|id| id.len() >= 32).collect_ordered(),
+            containers: ids.map(|(_, id)| id.to_owned()).filter(|id| id.len() >= 32).collect(),
             waits: items(&pod.spec["initContainers"]).iter().any(|it| it["name"] == REDIRECT_CONTAINER),
         }))
     }
@@ -253,7 +252,7 @@ impl<'a> Supervised<'a> {
         let _turn = self.node.writing.lock().await;
         let all =
             fs::read_dir(&self.node.settings.state_dir)?.flatten().filter_map(|entry| Record::read(&entry.path()));
-        let probed: BTreeSet<_> = all.flat_map(|record| record.probed).collect_ordered();
+        let probed: BTreeSet<_> = all.flat_map(|record| record.probed).collect();
         let nft = self.node.settings.nft;
         let write = move || {
             // A kernel may lack this family. With br_netfilter, the packets of bridges pass the other rules.

@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Gid, Pid, Resource, Rlimit, Signal, Uid, getrlimit, kill_process, setrlimit};
 use rustix::thread::{self, LinkNameSpaceType};
-use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 
 use super::Proxies;
 
@@ -56,7 +55,7 @@ pub(super) fn network_of(containers: &BTreeSet<String>) -> io::Result<Option<Fil
 
 /// The oldest process first.
 fn by_age(mut pids: Vec<i32>) -> Vec<i32> {
-    pids.indirect_sort_by_key(|pid| {
+    pids.sort_by_cached_key(|pid| {
         let status = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         status.rsplit_once(") ").and_then(|(_, fields)| fields.split(' ').nth(19)?.parse().ok()).unwrap_or(u64::MAX)
     });
@@ -67,11 +66,7 @@ fn by_age(mut pids: Vec<i32>) -> Vec<i32> {
 /// `with_new` adds those that are being opened.
 pub(super) fn connections(pid: i32, except_user: u32, with_new: bool) -> BTreeSet<String> {
     let tables = ["tcp", "tcp6"].map(|name| fs::read_to_string(format!("/proc/{pid}/net/{name}")).unwrap_or_default());
-    tables
-        .iter()
-        .flat_map(|table| table.lines())
-        .filter_map(|line| connection(line, except_user, with_new))
-        .collect_ordered()
+    tables.iter().flat_map(|table| table.lines()).filter_map(|line| connection(line, except_user, with_new)).collect()
 }
 
 fn connection(line: &str, except_user: u32, with_new: bool) -> Option<String> {

@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 use weft_model::config_entry::{BACKENDS_MAX, Backend, Kind};
 use weft_model::names::namespace::DEFAULT;
 use weft_model::settings::PROTOCOLS_FROM_PORT_NAMES;
-use weft_ordered::CollectOrdered as _;
 
 use super::entries::Entries;
 use super::protocols::{Port, Protocols};
@@ -352,7 +351,7 @@ pub(super) fn represented(settings: &Settings, cluster: &Cluster) -> BTreeMap<Ke
         let may_name = is_for_copies || cluster.mesh_namespace(settings, namespace).is_some();
         (may_name && is_valid && !is_alias && service.spec["selector"].is_null()).then(|| (service.key(), name))
     };
-    cluster.all(&SERVICE).filter_map(|service| of_service(service)).collect_ordered()
+    cluster.all(&SERVICE).filter_map(|service| of_service(service)).collect()
 }
 
 /// Adds a backend, or its endpoints to the one with the same instances.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use weft_model::config_entry::{Backend, Kind, VirtualPort};
-use weft_ordered::IndirectSort as _;
 
 use super::{ADDRESSES_MAX, Addresses, Destinations, app_protocol};
 use crate::config::entries::Entries;
@@ -22,7 +21,7 @@ impl Destinations<'_> {
         let is_in_mesh = |it: &Object| self.cluster.mesh_namespace(self.settings, it.namespace()).is_some();
         let mut services: Vec<_> =
             self.cluster.all(&SERVICE).filter(|it| is_in_mesh(it) || self.annotated(it).is_some()).collect();
-        services.indirect_sort_by_key(|service| service.age());
+        services.sort_by_cached_key(|service| service.age());
         for service in services {
             let mut fault = self.fault(service).map(|why| format!("sidecars do not call all its endpoints: {why}"));
             if cluster_ip(service).is_some() && self.is_destination(entries, service) {

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use weft_model::config_entry::Kind;
 use weft_model::settings::STANDARD_APP_PROTOCOL;
-use weft_ordered::CollectOrdered as _;
 
 use super::{Destinations, Member, app_protocol, local_name};
 use crate::config::entries::Entries;
@@ -81,7 +80,7 @@ impl Destinations<'_> {
         let declared =
             app_protocol(self.settings, service, port).filter(|_| self.has_standard_app_protocol()).unwrap_or("tcp");
         let of_member = |it: &Member<'_>| self.protocols.of(entries, it.port).unwrap_or_else(|| declared.to_owned());
-        let all: BTreeSet<_> = self.members(service, port).iter().map(of_member).collect_ordered();
+        let all: BTreeSet<_> = self.members(service, port).iter().map(of_member).collect();
         let protocol = all.first().map_or(declared, String::as_str);
         if all.len() <= 1 && matches!(protocol, "http" | "http2" | "grpc") { protocol } else { "tcp" }.to_owned()
     }

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use weft_ordered::CollectOrdered as _;
 use weft_proto::Decode as _;
 use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse, Resource};
 use weft_proto::envoy::extension::tls::Secret;
@@ -63,7 +62,7 @@ impl Secrets {
     pub(super) fn report(&mut self) -> Option<DeltaDiscoveryRequest> {
         std::mem::take(&mut self.is_report_due).then_some(())?;
         let faults = self.watched.iter().filter_map(|(name, it)| Some((name.clone(), it.fault()?.to_owned())));
-        let mut names = self.reported.update(faults.collect_ordered());
+        let mut names = self.reported.update(faults.collect());
         names.retain(|name| self.watched.contains_key(name));
         (!names.is_empty()).then(|| DeltaDiscoveryRequest {
             type_url: type_url().to_owned(),

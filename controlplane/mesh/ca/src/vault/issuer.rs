@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use weft_model::ca::CaRoot;
 use weft_model::{GoDuration, Timestamp};
-use weft_ordered::IndirectSort as _;
 
 use crate::cert::CertificateInfo;
 use crate::error::CaError;
@@ -34,7 +33,7 @@ impl Issuer {
     pub fn read(certificate: &str, ca_chain: &str) -> Result<Self, CaError> {
         let mut chain = vec![first_certificate(certificate).map_err(unusable)?];
         let mut others = certificates(ca_chain).map_err(unusable)?;
-        others.indirect_sort_by_key(|other| (!other.is_self_signed(), std::cmp::Reverse(other.not_after)));
+        others.sort_by_key(|other| (!other.is_self_signed(), std::cmp::Reverse(other.not_after)));
         while let Some(last) = chain.last().filter(|last| !last.is_self_signed())
             && let Some(next) = others.iter().find(|other| !chain.contains(other) && last.is_issued_by(other))
         {

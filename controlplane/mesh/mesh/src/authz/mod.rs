@@ -34,7 +34,6 @@ use weft_model::ServiceName;
 use weft_model::config_entry::{EnvoyExtension, ExtensionSettings, Protocol};
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_names::patterns;
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::call::{Basis, Ports};
@@ -151,7 +150,7 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
     let has_http_port = || Ports::of(view, destination, Basis::Entries).has_http();
     if !terms.protocol.is_http() && !compiled.notices.is_empty() && has_http_port() {
         let needs_http = enforced.iter().filter(|one| one.grant.is_none() && one.needs_http());
-        let subjects: BTreeSet<_> = needs_http.map(|one| about(&one.source, &one.destination)).collect_ordered();
+        let subjects: BTreeSet<_> = needs_http.map(|one| about(&one.source, &one.destination)).collect();
         for notice in compiled.notices.iter_mut().filter(|notice| subjects.contains(&notice.about)) {
             "permissions and JWTs need an HTTP protocol; the intention applies to the HTTP ports of the service, and \
              denies the connections to its TCP ports"
@@ -222,7 +221,7 @@ pub fn jwt_providers(enforced: &[Intention]) -> BTreeSet<&str> {
     });
     let of_permissions = of_permissions.filter(|permission| !permission.audit).filter_map(|one| one.jwt.as_ref());
     let needed = enforced.iter().filter_map(|intention| intention.jwt.as_ref()).chain(of_permissions);
-    needed.flat_map(|jwt| &jwt.providers).map(|provider| provider.name.as_str()).collect_ordered()
+    needed.flat_map(|jwt| &jwt.providers).map(|provider| provider.name.as_str()).collect()
 }
 
 /// The subject of notices about an intention: `intention web => api`.

@@ -7,7 +7,6 @@ use weft_model::ServiceName;
 use weft_model::config_entry::{
     ApiGateway, HttpRoute, HttpRouteMatch, HttpRouteRule, IngressGateway, Kind, TlsBackend,
 };
-use weft_ordered::{CollectOrdered as _, IndirectSort as _, btree_set};
 
 use super::{GATEWAY_KINDS, GatewayRule, Listener, Router, Table};
 use crate::defaults::Defaults;
@@ -66,7 +65,7 @@ fn of_tls_backend(router: &Router<'_>, backend: &TlsBackend, tables: &[Table]) -
             let Some(mut table) = of_service(router, (listener.port, &listener.server_name), &name, false) else {
                 continue;
             };
-            let mut rule = GatewayRule { services: btree_set([name]), tokens: Vec::new() };
+            let mut rule = GatewayRule { services: BTreeSet::from([name]), tokens: Vec::new() };
             for (origin, _) in listener.rules.iter().zip(routes).filter(|(_, route)| leads_there(route)) {
                 rule.services.extend(origin.services.iter().cloned());
                 rule.tokens.extend(origin.tokens.iter().cloned());
@@ -114,7 +113,7 @@ fn of_service(
 ) -> Option<Table> {
     gateway::check_protocol(router.view, service, is_http).ok()?;
     let routing = router.routing(service, is_http).ok()?;
-    let rule = GatewayRule { services: btree_set([service.clone()]), tokens: Vec::new() };
+    let rule = GatewayRule { services: BTreeSet::from([service.clone()]), tokens: Vec::new() };
     let listener = Listener {
         port,
         is_https: false,
@@ -133,7 +132,7 @@ fn of_http_listeners(router: &Router<'_>, listeners: &[BoundListener<'_>]) -> Ve
     for BoundListener { listener, routes, .. } in listeners {
         for route in routes.iter().filter_map(|route| route.document::<HttpRoute>()) {
             for (position, rule) in route.rules.iter().enumerate() {
-                let services = rule.services.iter().map(|service| service.name.as_str().into()).collect_ordered();
+                let services = rule.services.iter().map(|service| service.name.as_str().into()).collect();
                 let origin = GatewayRule { services, tokens: TokenRequirement::of_rule(listener, rule) };
                 for found in rule.effective_matches() {
                     let routing = of_match(router, (route, position), (rule, found));
@@ -151,7 +150,7 @@ fn of_http_listeners(router: &Router<'_>, listeners: &[BoundListener<'_>]) -> Ve
     }
     let mut tables = Vec::new();
     for (((port, server_name), host), mut matches) in by_host {
-        matches.indirect_sort_by(|one, other| Ord::cmp(&one.0, &other.0));
+        matches.sort_by(|one, other| Ord::cmp(&one.0, &other.0));
         let (mut all, mut rules) = (Routing::default(), Vec::new());
         for (_, routing, origin) in matches {
             rules.extend(std::iter::repeat_n(origin, routing.routes.len()));
@@ -202,6 +201,6 @@ fn of_match(
     let name = format!("{}[{position}]", route.name);
     Routing {
         routes: http_route::routes(&name, (rule, found), &services, false, Defaults::of(router.view), &mut Vec::new()),
-        targets: services.iter().flat_map(|(_, routing)| routing.targets.clone()).collect_ordered(),
+        targets: services.iter().flat_map(|(_, routing)| routing.targets.clone()).collect(),
     }
 }

@@ -8,7 +8,6 @@ use weft_model::ServiceName;
 use weft_model::config_entry::Protocol;
 use weft_model::intention::{Action, DefaultPolicy, GrantId, Intention, Rule};
 use weft_model::names::{ALL, WILDCARD};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{Basis, Caller, Ports};
@@ -117,11 +116,11 @@ impl Guard {
 
     /// The callers that the intentions distinguish: for this mesh and each peer, the named ones and then any other.
     pub fn callers(&self) -> impl Iterator<Item = Caller> {
-        let peers: BTreeSet<_> = once("").chain(self.peers.iter().map(String::as_str)).collect_ordered();
+        let peers: BTreeSet<_> = once("").chain(self.peers.iter().map(String::as_str)).collect();
         peers.into_iter().flat_map(|peer| {
             let intentions = self.intentions(peer);
             let sources = intentions.iter().map(|intention| intention.source.clone());
-            let named: BTreeSet<_> = sources.filter(|source| *source != WILDCARD && *source != ALL).collect_ordered();
+            let named: BTreeSet<_> = sources.filter(|source| *source != WILDCARD && *source != ALL).collect();
             // Rules without namespaces allow other namespaces nothing that they deny `*`.
             let has_namespaces = !self.service.is_in_default()
                 || intentions.iter().any(|one| one.names_namespace() && !one.is_implied());
@@ -209,7 +208,7 @@ impl Guard {
     /// The decision about all calls of a caller to some ports.
     #[must_use]
     pub fn ruling(&self, caller: &Caller, ports: &[&str]) -> Ruling {
-        let protocols: BTreeSet<_> = ports.iter().flat_map(|port| self.ports.protocols(port)).collect_ordered();
+        let protocols: BTreeSet<_> = ports.iter().flat_map(|port| self.ports.protocols(port)).collect();
         // HTTP comes first, because only there a grant for some requests applies.
         let rules = protocols.into_iter().rev().flat_map(|protocol| self.policy(caller, protocol).rules());
         let verdicts: Vec<_> = rules.map(|rule| rule.verdict).collect();
@@ -231,8 +230,8 @@ impl Guard {
 
 fn by_peer(grants: Vec<Intention>, stored: &[Intention]) -> BTreeMap<String, Vec<Intention>> {
     let named = stored.iter().map(|one| one.source_peer.as_str()).filter(|peer| !peer.is_empty());
-    let peers: BTreeSet<_> = named.chain([OTHER_PEERS]).collect_ordered();
+    let peers: BTreeSet<_> = named.chain([OTHER_PEERS]).collect();
     let own = grants.into_iter().chain(stored.iter().filter(|one| one.source_peer.is_empty()).cloned()).collect();
     let of_peers = peers.into_iter().map(|peer| (peer.to_owned(), authz::intentions_of_peer(stored, peer)));
-    of_peers.chain([(String::new(), own)]).collect_ordered()
+    of_peers.chain([(String::new(), own)]).collect()
 }

@@ -12,7 +12,6 @@ use weft_model::discovery_chain::protocol;
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::WILDCARD;
 use weft_model::{Datacenter, ServiceName};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{CHAIN_KINDS, Call, Caller, GATEWAY_KINDS, Listener, Lookup, Table, UpstreamSettings, gateways};
@@ -197,7 +196,7 @@ impl<'a> Router<'a> {
             .iter()
             .flat_map(|kind| self.view.entries_in_effect(*kind))
             .map(|entry| entry.value.name().into())
-            .collect_ordered()
+            .collect()
     }
 
     /// Each gateway with each service that its routes name.
@@ -219,10 +218,7 @@ impl<'a> Router<'a> {
     /// The names whose calls routes can send elsewhere.
     #[must_use]
     pub fn routed_names(&self) -> BTreeSet<ServiceName> {
-        self.names_of(&CHAIN_KINDS)
-            .into_iter()
-            .chain(self.gateway_calls().into_iter().map(|call| call.to))
-            .collect_ordered()
+        self.names_of(&CHAIN_KINDS).into_iter().chain(self.gateway_calls().into_iter().map(|call| call.to)).collect()
     }
 
     /// One caller for each set of tables that lead to `to`: `*`, the gateways, and the services whose
@@ -232,7 +228,7 @@ impl<'a> Router<'a> {
         let calls = self.gateway_calls.get_or_init(|| self.find_gateway_calls());
         let gateways = calls.iter().filter(|call| call.to == *to).map(|call| &call.from.service);
         let choosing = self.has_chain(to).then(|| self.choosing_callers.get_or_init(|| self.find_choosing_callers()));
-        choosing.into_iter().flatten().chain(gateways).cloned().chain([WILDCARD.into()]).collect_ordered()
+        choosing.into_iter().flatten().chain(gateways).cloned().chain([WILDCARD.into()]).collect()
     }
 
     fn find_choosing_callers(&self) -> Vec<ServiceName> {

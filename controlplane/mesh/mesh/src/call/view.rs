@@ -7,7 +7,6 @@ use std::rc::Rc;
 use weft_model::catalog::{Proxy, ServiceKind};
 use weft_model::intention::{DefaultPolicy, GrantId};
 use weft_model::{ServiceName, Timestamp};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{Basis, Call, Caller, End, Guard, Router, Ruling, Table};
@@ -127,7 +126,7 @@ impl<'a> CallView<'a> {
     fn calls_of(&self, from: &ServiceName) -> BTreeSet<Call> {
         let view = self.router.view;
         if self.router.is_gateway(from) {
-            return self.router.gateway_calls().into_iter().filter(|it| it.from.service == *from).collect_ordered();
+            return self.router.gateway_calls().into_iter().filter(|it| it.from.service == *from).collect();
         }
         let (mut calls, mut last) = (BTreeSet::new(), None::<&Proxy>);
         for (_, sidecar) in view.mesh_registrations(from).filter(|(_, own)| own.kind == ServiceKind::ConnectProxy) {

@@ -13,7 +13,6 @@ use weft_model::Topic;
 use weft_model::catalog::{Proxy, ProxyMode, Service, ServiceKind, Upstream, is_same_setting};
 use weft_model::config_entry::{CLUSTER_DEFAULTS_NAME, Kind};
 use weft_model::config_entry::{EnvoyExtension, PROXY_DEFAULTS_NAME, Protocol, ProxyDefaults, ServiceDefaults};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::mesh_gateways::GatewayMode;
@@ -198,7 +197,7 @@ fn first(texts: &[&str]) -> String {
 fn fill<'a>(config: &mut Map<String, Value>, central: impl IntoIterator<Item = (&'a String, &'a Value)>) {
     let folded = |key: &str| key.replace('_', "").to_ascii_lowercase();
     // Of several spellings, the first one counts.
-    let mut spellings: BTreeMap<_, _> = config.keys().rev().map(|key| (folded(key), key.clone())).collect_ordered();
+    let mut spellings: BTreeMap<_, _> = config.keys().rev().map(|key| (folded(key), key.clone())).collect();
     for (key, value) in central {
         let spelling = spellings.entry(folded(key)).or_insert_with(|| key.clone());
         let Some(own) = config.get_mut(spelling.as_str()) else {

@@ -8,7 +8,6 @@ use weft_model::ServiceName;
 use weft_model::catalog::{DestinationType, MeshGateway, Proxy, Upstream};
 use weft_model::config_entry::{ProxyDefaults, ServiceDefaults, UpstreamDefaults};
 use weft_model::discovery_chain::set_protocol;
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{fill, first};
@@ -44,7 +43,7 @@ impl Sources {
     /// Adds the upstreams that config entries define and the proxy's registration does not.
     pub(super) fn add_unregistered(&self, view: &StateView<'_>, proxy: &mut Proxy) {
         let services = proxy.upstreams.iter().filter(|upstream| upstream.destination_type == DestinationType::Service);
-        let registered: BTreeSet<_> = services.map(|upstream| upstream.destination_name.clone()).collect_ordered();
+        let registered: BTreeSet<_> = services.map(|upstream| upstream.destination_name.clone()).collect();
         let all = self.for_all().map(|_| ServiceName::from(ALL));
         let overrides =
             self.own.upstream_config.iter().flat_map(|config| &config.overrides).filter(|one| one.peer.is_empty());

@@ -9,7 +9,6 @@ use weft_model::config_entry::{
 };
 use weft_model::discovery_chain::protocol;
 use weft_model::intention::JwtRequirement;
-use weft_ordered::{CollectOrdered as _, IndirectSort as _, btree_set};
 use weft_state::StateView;
 
 use super::hosts;
@@ -78,7 +77,7 @@ pub(super) fn accepted(mesh: &Mesh, view: &StateView<'_>, gateway: &ApiGateway, 
         parents(&route.value).iter().any(|parent| parent.name == gateway.name)
             && (stays_bound(&route.value) || accept(mesh, view, &route.value).is_ok())
     });
-    routes.indirect_sort_by_key(|route| route.create_index);
+    routes.sort_by_key(|route| route.create_index);
     routes.into_iter().map(|route| route.value).collect()
 }
 
@@ -134,10 +133,10 @@ pub(crate) fn domains(listener: &ApiGatewayListener, route: &HttpRoute) -> BTree
     let pattern = if listener.hostname.is_empty() { hosts::ANY } else { &listener.hostname };
     let Ok(pattern) = hosts::parse(pattern) else { return BTreeSet::new() };
     if route.hostnames.is_empty() {
-        return btree_set([pattern]);
+        return BTreeSet::from([pattern]);
     }
     let own = route.hostnames.iter().filter_map(|host| hosts::parse(host).ok());
-    own.filter(|host| hosts::matches(&pattern, host)).collect_ordered()
+    own.filter(|host| hosts::matches(&pattern, host)).collect()
 }
 
 /// Checks that a route has services, and that a gateway can call all of them.
@@ -202,5 +201,5 @@ pub fn route_services(route: &ConfigEntry) -> BTreeSet<ServiceName> {
         route.document::<TcpRoute>().into_iter().flat_map(|route| &route.services).map(|service| &service.name);
     let backends = route.document::<ApiGateway>().into_iter().flat_map(|gateway| &gateway.tls_backends);
     let of_backends = backends.flat_map(|backend| &backend.services).map(|service| &service.name);
-    of_http.chain(of_tcp).chain(of_backends).map(ServiceName::from).collect_ordered()
+    of_http.chain(of_tcp).chain(of_backends).map(ServiceName::from).collect()
 }

@@ -8,7 +8,6 @@ use weft_model::intention::{Action, Rule};
 use weft_model::peering::{PublishedRoutes, RoutedTarget};
 use weft_model::{Datacenter, ServiceName};
 use weft_names::ServerName;
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::flatten::flatten;
@@ -60,7 +59,7 @@ fn allowed_peers(view: &StateView<'_>, service: &ServiceName) -> BTreeSet<String
         }
     };
     let own = view.intentions_to(service).into_iter().filter(|one| one.destination == *service && one.is_enforced());
-    own.filter(|one| !one.source_peer.is_empty() && allows(&one.rule)).map(|one| one.source_peer).collect_ordered()
+    own.filter(|one| !one.source_peer.is_empty() && allows(&one.rule)).map(|one| one.source_peer).collect()
 }
 
 /// The names of the peers whose certificates a service accepts, whether or not these peers exist: those to which it is
@@ -83,7 +82,7 @@ fn routed_names(view: &StateView<'_>) -> BTreeSet<ServiceName> {
         .into_iter()
         .flat_map(|kind| view.entries_in_effect(kind))
         .map(|entry| entry.value.name().into())
-        .collect_ordered()
+        .collect()
 }
 
 /// The routes that the config entries give a peer, by exported service.
@@ -91,9 +90,7 @@ fn routed_names(view: &StateView<'_>) -> BTreeSet<ServiceName> {
 pub fn wanted_routes(view: &StateView<'_>, local: &Datacenter, peer: &str) -> BTreeMap<ServiceName, PublishedRoutes> {
     let exported = routed_names(view).into_iter().filter(|service| is_exported(view, peer, service));
     let routes = exported.filter_map(|service| Some((flatten(view, local, peer, &service).0?, service)));
-    routes
-        .map(|(it, service)| (service, PublishedRoutes { routes: it.encode(), targets: it.targets() }))
-        .collect_ordered()
+    routes.map(|(it, service)| (service, PublishedRoutes { routes: it.encode(), targets: it.targets() })).collect()
 }
 
 /// The targets of the routes that a peer will get, has, or may still have.
@@ -109,7 +106,7 @@ fn routed_targets(view: &StateView<'_>, local: &Datacenter, peer: &str) -> impl 
 /// All targets for which gateways accept the connections of a peer.
 pub fn served_targets(view: &StateView<'_>, local: &Datacenter, peer: &str) -> BTreeSet<RoutedTarget> {
     let exported = view.exported_to(peer).into_iter().map(|service| RoutedTarget { service, subset: String::new() });
-    exported.chain(routed_targets(view, local, peer)).collect_ordered()
+    exported.chain(routed_targets(view, local, peer)).collect()
 }
 
 /// The routing of a peer's requests, or connections, for an exported service, with the targets of this cluster. `None`:

@@ -11,7 +11,6 @@ use weft_model::config_entry::{
 use weft_model::discovery_chain::{Entries, Overrides, Request, Target, compile};
 use weft_model::peering::RoutedTarget;
 use weft_model::{Datacenter, ServiceName};
-use weft_ordered::CollectOrdered as _;
 
 use crate::defaults::Defaults;
 use crate::gateway::hosts;
@@ -97,7 +96,7 @@ impl Routes {
         let mirrors = self.requests.iter().flat_map(|flat| &flat.route.destination).flat_map(|to| &to.mirror);
         let named = splits.chain(mirrors.map(|to| (&to.service, &to.service_subset)));
         let targets = named.map(|(service, subset)| RoutedTarget { service: service.into(), subset: subset.clone() });
-        targets.chain([self.connections.clone()]).collect_ordered()
+        targets.chain([self.connections.clone()]).collect()
     }
 
     /// The routing of requests. It passes the validation and the compiler of config entries. Its targets have only a

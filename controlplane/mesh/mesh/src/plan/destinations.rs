@@ -12,7 +12,6 @@ use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::{Target, protocol};
 use weft_names::Network;
 use weft_names::outside::{Pattern, Rule};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{
@@ -37,7 +36,7 @@ pub struct CalledHosts {
 pub(super) fn ips(mesh: &Mesh, view: &StateView<'_>) -> BTreeSet<IpAddr> {
     let all = mesh.outside(view);
     let behind_gateways = all.value.iter().filter(|(_, to)| !to.direct);
-    behind_gateways.flat_map(|(_, to)| &to.addresses).filter_map(|it| it.parse().ok()).collect_ordered()
+    behind_gateways.flat_map(|(_, to)| &to.addresses).filter_map(|it| it.parse().ok()).collect()
 }
 
 /// Adds the filter chains of all destinations. The addresses of the mesh's services keep their chains.
@@ -203,7 +202,7 @@ impl TransparentListener {
                 Pattern::Network(network) => Some((Some(network.bits()), !is_allowed, Some(*network), *port)),
                 Pattern::Host(_) | Pattern::Suffix(_) => (!is_allowed).then_some((None, true, None, *port)),
             })
-            .collect_ordered();
+            .collect();
         let named = all.into_iter().rev().map(|(_, is_denied, network, port): (_, bool, Option<Network>, _)| {
             let name = network
                 .filter(|_| !is_denied)
@@ -221,7 +220,7 @@ impl TransparentListener {
         view: &StateView<'_>,
         (sidecar, listeners): (&Service, &Listeners),
     ) {
-        let services: BTreeSet<_> = self.outside.list.iter().filter_map(|rule| rule.via.clone()).collect_ordered();
+        let services: BTreeSet<_> = self.outside.list.iter().filter_map(|rule| rule.via.clone()).collect();
         for name in services {
             let (service, datacenter) = (ServiceName::from(&name), mesh.scope().datacenter.clone());
             let about = format!("calls of {} to the wildcards and networks of {service}", plan.proxy.id);

@@ -10,7 +10,6 @@ use weft_model::catalog::REDIRECTED_PORTS_META;
 use weft_model::catalog::{ExposePath, Proxy, Service};
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::digest;
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::gateway::Gateway;
@@ -149,7 +148,7 @@ fn of_checks(
 ) -> Vec<(ExposePath, Option<BTreeSet<IpAddr>>)> {
     let node = view.node(&plan.proxy.node);
     let addresses = node.iter().map(|node| &node.value.address).chain([&sidecar.address]);
-    let sources: BTreeSet<IpAddr> = addresses.filter_map(|address| address.parse().ok()).collect_ordered();
+    let sources: BTreeSet<IpAddr> = addresses.filter_map(|address| address.parse().ok()).collect();
     let mut paths = Vec::new();
     for exposed in mesh.exposed_checks(view, &plan.proxy.node).value.iter().filter(|it| it.sidecar == sidecar.id) {
         match exposed.path.clone() {

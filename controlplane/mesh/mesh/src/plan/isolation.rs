@@ -11,7 +11,6 @@ use weft_model::config_entry::Backend;
 use weft_model::discovery_chain::{Selection, Target};
 use weft_model::settings::NAMESPACE_ISOLATION;
 use weft_names::namespace::DEFAULT;
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::virtual_ports::is_absent;
@@ -103,8 +102,7 @@ pub(super) fn visible(
         return (routing, None);
     }
     let caller = plan.service.clone();
-    let hidden: BTreeSet<_> =
-        routing.all_targets().filter(|to| is_hidden(mesh, view, &caller, to)).cloned().collect_ordered();
+    let hidden: BTreeSet<_> = routing.all_targets().filter(|to| is_hidden(mesh, view, &caller, to)).cloned().collect();
     if hidden.is_empty() {
         return (routing, None);
     }

@@ -44,7 +44,6 @@ use std::sync::Arc;
 use weft_model::catalog::{Service, Upstream};
 use weft_model::{NodeName, ServiceId, ServiceName};
 use weft_names::spiffe;
-use weft_ordered::btree_set;
 use weft_state::StateView;
 
 use crate::address::Bind;
@@ -286,7 +285,7 @@ impl Plan {
         Some(Self {
             proxy: proxy.clone(),
             service: registration.proxy_identity()?.clone(),
-            parts: btree_set([Part::Roots]),
+            parts: BTreeSet::from([Part::Roots]),
             registration: Arc::clone(registration),
             leaves: BTreeSet::new(),
             notices: Vec::new(),

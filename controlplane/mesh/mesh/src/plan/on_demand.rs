@@ -10,7 +10,6 @@ use weft_model::settings::{Destinations, Resolved, Source, TRANSPARENT_DESTINATI
 use weft_model::{ServiceName, Topic, TransparentTopic};
 use weft_names::Network;
 use weft_names::on_demand::IDLE_TIMEOUT;
-use weft_ordered::CollectOrdered as _;
 use weft_state::{MeshDestination, StateView};
 
 use super::transparent::Services;
@@ -126,7 +125,7 @@ impl TransparentListener {
 
     fn part<'a>(&self, coverage: Coverage, addresses: impl IntoIterator<Item = &'a IpAddr>) -> Self {
         let addresses: BTreeMap<_, _> =
-            addresses.into_iter().filter_map(|ip| Some((*ip, self.addresses.get(ip)?.clone()))).collect_ordered();
+            addresses.into_iter().filter_map(|ip| Some((*ip, self.addresses.get(ip)?.clone()))).collect();
         let (hosts, outside) = if matches!(coverage, Coverage::Address(_)) {
             Default::default()
         } else {
@@ -135,7 +134,7 @@ impl TransparentListener {
         let of_addresses = addresses.values().flat_map(|called| called.by_port.values().chain(&called.others));
         let of_hosts = hosts.values().flat_map(|called| called.by_server_name.values().chain(&called.http));
         let chain = |name: &String| Some((name.clone(), self.chains.get(name)?.clone()));
-        let chains = of_addresses.chain(of_hosts).filter_map(chain).collect_ordered();
+        let chains = of_addresses.chain(of_hosts).filter_map(chain).collect();
         Self { bind: self.bind.clone(), outside, coverage, chains, addresses, hosts, ..*self }
     }
 }

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use weft_model::catalog::{Service, Upstream};
 use weft_model::config_entry::{Kind, ServiceResolver};
 use weft_model::discovery_chain::Target;
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{Cluster, HealthCheck, HealthRequest, PeerService};
@@ -70,7 +69,7 @@ pub(super) fn targets(
             let (gateway, peer) = (GatewayMode::of(view, local, target, chosen), PeerService::of(view, target));
             (target.clone(), RemoteTarget { gateway, peer, has_connect_timeout })
         })
-        .collect_ordered()
+        .collect()
 }
 
 impl RemoteTarget {

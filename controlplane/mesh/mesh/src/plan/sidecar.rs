@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use weft_model::catalog::Proxy;
 use weft_model::config_entry::Kind;
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{
@@ -94,9 +93,7 @@ pub(super) fn add_upstreams(
 pub(super) fn patch(plan: &mut Plan, listeners: &Listeners) {
     let patches = &listeners.extensions.patches;
     if !patches.is_empty() {
-        plan.parts = std::mem::take(&mut plan.parts)
-            .into_iter()
-            .map(|part| extensions::patched(part, patches))
-            .collect_ordered();
+        plan.parts =
+            std::mem::take(&mut plan.parts).into_iter().map(|part| extensions::patched(part, patches)).collect();
     }
 }

@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use weft_model::Topic;
 use weft_model::catalog::{Proxy, Service, ServiceKind};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{Asked, ISOLATED, ListenerForm, Listeners, Part, Plan, ProxyId, exposed, inbound, sidecar};
@@ -46,8 +45,7 @@ impl Template {
             ..own.clone()
         };
         proxy.config.retain(|key, _| !OWN_KEYS.contains(&key.as_str()));
-        let meta =
-            service.meta.get(ISOLATED).map(|value| (ISOLATED.to_owned(), value.clone())).into_iter().collect_ordered();
+        let meta = service.meta.get(ISOLATED).map(|value| (ISOLATED.to_owned(), value.clone())).into_iter().collect();
         Some(Service { kind: service.kind, id: ANY.into(), meta, proxy: Some(proxy.into()), ..Service::default() })
     }
 
@@ -72,8 +70,8 @@ impl Template {
         if view.has_noted(&Topic::Instance(ANY.into(), ANY.into())) || view.has_noted(&Topic::Node(ANY.into())) {
             return None;
         }
-        let binds = plan.parts.iter().filter_map(Part::listener).map(|(bind, _)| bind.clone()).collect_ordered();
-        let notices: BTreeSet<_> = plan.notices.into_iter().chain(plan.of_entries).collect_ordered();
+        let binds = plan.parts.iter().filter_map(Part::listener).map(|(bind, _)| bind.clone()).collect();
+        let notices: BTreeSet<_> = plan.notices.into_iter().chain(plan.of_entries).collect();
         Some((Self { listeners, binds, notices: notices.into_iter().collect() }, plan.parts))
     }
 

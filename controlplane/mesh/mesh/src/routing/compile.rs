@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use weft_model::config_entry::{HeaderModifiers, Protocol, RouteDestination, RouteMirror};
 use weft_model::discovery_chain::{CompiledChain, CompiledResolver, CompiledRoute, CompiledSplit, Node, Target};
 use weft_model::{Timeout, re2};
-use weft_ordered::IndirectSort as _;
 
 use super::forward::millis;
 use super::{
@@ -250,7 +249,7 @@ pub(crate) fn shares(weights: &[f64]) -> Vec<u32> {
     let exact: Vec<f64> = weights.iter().map(|weight| weight / total * f64::from(SHARES)).collect();
     let mut shares: Vec<u32> = exact.iter().map(|share| share.floor() as u32).collect();
     let mut order: Vec<usize> = (0..weights.len()).collect();
-    order.indirect_sort_by(|one, other| exact[*other].fract().total_cmp(&exact[*one].fract()));
+    order.sort_by(|one, other| exact[*other].fract().total_cmp(&exact[*one].fract()));
     let missing = SHARES.saturating_sub(shares.iter().sum()) as usize;
     for position in order.into_iter().take(missing) {
         shares[position] += 1;

@@ -23,7 +23,6 @@ use std::collections::BTreeMap;
 
 use weft_model::ServiceName;
 use weft_model::discovery_chain::Target;
-use weft_ordered::CollectOrdered as _;
 
 pub use balance::{Balance, HashPolicy, Hashed, SlowStart};
 pub(crate) use compile::{LEGS_MAX, compile, shares};
@@ -127,7 +126,7 @@ impl Routing {
             let failover = destination.failover.iter().map(|(target, policy)| (at(target), policy.clone())).collect();
             (at(target), Destination { failover, ..destination.clone() })
         });
-        routing.targets = targets.collect_ordered();
+        routing.targets = targets.collect();
         routing
     }
 
@@ -159,7 +158,7 @@ impl Routing {
             let failover = failover.into_iter().map(|target| (target, policy.clone())).collect();
             (target, Destination { policy: policy.clone(), failover })
         });
-        Self { routes, targets: only.into_iter().collect_ordered() }
+        Self { routes, targets: only.into_iter().collect() }
     }
 
     /// The routing for the proxies of one calling service. `None` if it is the same.

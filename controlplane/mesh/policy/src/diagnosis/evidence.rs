@@ -7,7 +7,6 @@ use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME};
 use weft_model::discovery_chain::Target;
 use weft_model::{ServiceName, Topic};
 use weft_names::cluster_name::{ClusterName, Prefix};
-use weft_ordered::IndirectSort as _;
 use weft_state::Instance;
 
 use super::{Case, Observations, routes};
@@ -155,7 +154,7 @@ impl<'a> Case<'a> {
         let mut all = series(self, &self.callers(), |_, name| without_prefixes(name).is_some_and(is_wanted));
         // A cluster with older calls than another one of its proxy has been replaced.
         let age = |one: &Series<'_>| one.cluster.samples.first().map_or(Duration::MAX, |sample| sample.age);
-        all.indirect_sort_by_key(age);
+        all.sort_by_cached_key(age);
         let mut newest = std::collections::BTreeMap::new();
         all.retain(|one| *newest.entry(super::id(&one.proxy)).or_insert_with(|| age(one)) == age(one));
         let has_requests =

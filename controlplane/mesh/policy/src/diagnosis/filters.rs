@@ -6,7 +6,6 @@ use weft_model::acl::permission;
 use weft_model::config_entry::Kind;
 use weft_model::discovery_chain::Target;
 use weft_model::intention::Rule;
-use weft_ordered::CollectOrdered as _;
 
 use super::cure::{Document, Field};
 use super::{Case, id, instances, intentions};
@@ -73,7 +72,7 @@ pub(super) fn jwt_advice(case: &Case<'_>, target: &Target) -> Option<String> {
         one.jwt.iter().chain(permissions.iter().flat_map(|permission| &permission.jwt))
     });
     let names: std::collections::BTreeSet<_> =
-        requirements.flat_map(|jwt| &jwt.providers).map(|it| it.name.as_str()).collect_ordered();
+        requirements.flat_map(|jwt| &jwt.providers).map(|it| it.name.as_str()).collect();
     let unfetched =
         names.iter().filter(|name| case.reads_entry(Kind::JwtProvider, &(**name).into())).find_map(|name| {
             let keys = case.view.jwt_keys(name).filter(|keys| !keys.error.is_empty())?;

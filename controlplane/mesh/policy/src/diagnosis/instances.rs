@@ -6,7 +6,6 @@ use weft_model::catalog::ServiceKind;
 use weft_model::discovery_chain::Target;
 use weft_model::health::{Check, CheckStatus, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX};
 use weft_model::{ServiceName, rfc3339};
-use weft_ordered::IndirectSort as _;
 use weft_state::Instance;
 
 use super::cure::{Document, quoted};
@@ -146,7 +145,7 @@ pub(super) fn streams(
     is_needed: &dyn Fn(&str) -> bool,
 ) -> Vec<Step> {
     let mut faults: Vec<_> = proxies.iter().filter_map(|one| stream(case, one, is_needed)).collect();
-    faults.indirect_sort_by_key(|step| step.outcome != Outcome::Failed);
+    faults.sort_by_key(|step| step.outcome != Outcome::Failed);
     faults.truncate(NAMED_MAX);
     if faults.is_empty() && !proxies.is_empty() {
         faults.push(Step::passed(format!(

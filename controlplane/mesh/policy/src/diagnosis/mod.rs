@@ -37,7 +37,6 @@ use weft_model::config_entry::Kind;
 use weft_model::decode::spelling_hint;
 use weft_model::discovery_chain::Target;
 use weft_model::{ServiceName, Timestamp};
-use weft_ordered::CollectOrdered as _;
 use weft_state::{Instance, StateView};
 
 use crate::diagnosis::report::{Diagnosis, Outcome, Step, Verdict};
@@ -261,7 +260,7 @@ impl<'a> Case<'a> {
     fn meant(&self, name: &str) -> Option<String> {
         let name = Some(ServiceName::from(name)).filter(|name| self.is_unknown(name))?;
         let all = self.view.registered_services().filter_map(|service| service.proxy_identity());
-        let names: BTreeSet<_> = all.collect_ordered();
+        let names: BTreeSet<_> = all.collect();
         let readable = names.into_iter().filter(|known| self.reads(known));
         let near = readable.filter(|known| known.namespace() == name.namespace()).map(ServiceName::local);
         let hint = spelling_hint(name.local(), near)?;

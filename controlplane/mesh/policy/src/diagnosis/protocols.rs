@@ -8,7 +8,6 @@ use weft_model::catalog::ConfigKey;
 use weft_model::config_entry::{Kind, Protocol};
 use weft_model::discovery_chain::{Target, protocol};
 use weft_model::intention::Rule;
-use weft_ordered::CollectOrdered as _;
 use weft_state::Instance;
 
 use super::cure::{Document, Field, quoted};
@@ -121,7 +120,7 @@ fn needs_http(case: &Case<'_>, Target { service, .. }: &Target) -> bool {
 pub(super) fn mismatch(case: &Case<'_>, target: &Target) -> Option<Step> {
     let (callers, sidecars) = (case.callers(), case.sidecars(target));
     let theirs: std::collections::BTreeMap<_, _> =
-        sidecars.iter().map(|one| (of_sidecar(case, target, Some(one)), one)).collect_ordered();
+        sidecars.iter().map(|one| (of_sidecar(case, target, Some(one)), one)).collect();
     callers.iter().filter(|one| case.sees(one)).find_map(|caller| {
         let registered = case.upstream(caller).and_then(|(at, _)| {
             Some(in_config(&effective::proxy(case.view, &caller.service.value).upstreams.get(at)?.config))
@@ -148,8 +147,7 @@ pub(super) fn mismatch(case: &Case<'_>, target: &Target) -> Option<Step> {
 
 /// The protocols that the callers have detected in their connections to a target.
 pub(super) fn detected(case: &Case<'_>, target: &Target) -> Option<Step> {
-    let all: BTreeSet<_> =
-        case.sent(target).iter().flat_map(|one| one.cluster.detected.iter().copied()).collect_ordered();
+    let all: BTreeSet<_> = case.sent(target).iter().flat_map(|one| one.cluster.detected.iter().copied()).collect();
     let names = Vec::from_iter(all.iter().map(|one| one.as_str())).join(" and ");
     let is_undeclared = effective::declared_protocol(case.view, &target.service, &target.port).is_none();
     let message = format!(

@@ -1,7 +1,8 @@
 //! The xDS state of one proxy: its stream, its certificates, and the resources of an upstream.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
-use weft_ordered::btree_set;
 use weft_state::wire::OpenEnum;
 
 use crate::diagnosis::report::Step;
@@ -123,7 +124,7 @@ pub fn resources(upstream: &UpstreamRow, resources: &[ResourceRow]) -> Vec<Step>
         )
     };
     let (mut checks, mut clusters) =
-        (Vec::new(), btree_set(upstream.cluster.iter().chain(&upstream.clusters).map(String::as_str)));
+        (Vec::new(), BTreeSet::from_iter(upstream.cluster.iter().chain(&upstream.clusters).map(String::as_str)));
     for (what, of, name) in [("Listener", "lds", Some(&upstream.listener)), ("Route", "rds", upstream.routes.as_ref())]
     {
         let Some(name) = name else { continue };

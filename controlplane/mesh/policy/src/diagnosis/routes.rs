@@ -8,7 +8,6 @@ use weft_mesh::routing::Criteria;
 use weft_model::config_entry::{Kind, ServiceRouter};
 use weft_model::decode::spelling_hint;
 use weft_model::discovery_chain::Target;
-use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 use weft_state::StateView;
 
 use super::cure::{Document, Field};
@@ -164,7 +163,7 @@ pub(super) fn rerouted(case: &Case<'_>, step: Step, target: &Target) -> Step {
 
 fn dead_ends(explanation: &Explanation) -> BTreeSet<&Target> {
     let is_dead = |leg: &&Leg| leg.outage.is_some() || leg.targets.iter().all(|(_, count)| count.healthy == 0);
-    legs(explanation).filter(is_dead).map(|leg| &leg.call.target).collect_ordered()
+    legs(explanation).filter(is_dead).map(|leg| &leg.call.target).collect()
 }
 
 fn of_upstream<'a>(case: &Case<'_>, sidecar: &'a weft_state::Instance, target: &Target) -> Option<(Field<'a>, Patch)> {
@@ -224,7 +223,7 @@ fn changes<'a>(case: &Case<'a>, target: &'a Target) -> Vec<(Field<'a>, Patch)> {
     add(&|one| (!one.pointer.starts_with("/Splits") && one.pointer != "/Redirect/Service").then_some(Value::Null));
     let weight = |at: usize| splits[at]["Weight"].as_f64().unwrap_or_default();
     let mut others: Vec<_> = (0..splits.len()).filter(|at| Some(*at) != split).collect();
-    others.indirect_sort_by(|one, other| weight(*other).total_cmp(&weight(*one)));
+    others.sort_by(|one, other| weight(*other).total_cmp(&weight(*one)));
     changes.extend(others.into_iter().take(TRIES_MAX).filter_map(|other| {
         let own = case.field(splitter, &format!("/Splits/{}/Weight", split?))?;
         let mut patch = own.patch(json!(0));

@@ -36,7 +36,6 @@ use weft_model::config_entry::{EnvoyExtension, ExtensionSettings, Protocol};
 use weft_model::discovery_chain::Target;
 use weft_model::replication::Origin;
 use weft_model::{Datacenter, ServiceName, Timestamp, intention};
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
 
 /// The calls to explain.
@@ -217,8 +216,8 @@ pub fn answer(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> Expl
     let stands_for_other = |Leg { call: RoutedCall { target, .. }, remote, .. }: &Leg| {
         !target.peer.is_empty() || (target.service != *to && remote.contains_key(target))
     };
-    let ends: BTreeSet<_> = routes.iter().flat_map(|all| legs(all)).map(stands_for_other).collect_ordered();
-    let has_rules = call.uses_chain() && ends != btree_set([true]);
+    let ends: BTreeSet<_> = routes.iter().flat_map(|all| legs(all)).map(stands_for_other).collect();
+    let has_rules = call.uses_chain() && ends != BTreeSet::from([true]);
     Explanation {
         decision: decision.filter(|_| obstacle.is_none()),
         obstacle,
@@ -373,8 +372,8 @@ impl<'a> Explainer<'a> {
     fn new(mesh: &Mesh, calls: &CallView<'_>, question: Question<'a>, table: &'a Table, asked: &'a Asked) -> Self {
         let Question { from, peer, to, request, arrivals, .. } = question;
         let (view, local) = (calls.router.view, &mesh.scope().datacenter);
-        let targets: BTreeSet<&Target> = table.routing.all_targets().collect_ordered();
-        let services: BTreeSet<_> = targets.iter().map(|target| (&target.service, &target.port)).collect_ordered();
+        let targets: BTreeSet<&Target> = table.routing.all_targets().collect();
+        let services: BTreeSet<_> = targets.iter().map(|target| (&target.service, &target.port)).collect();
         // A gateway has the routes of many services, of which only those for the called one are explained.
         let outcomes = table.listener.as_ref().map(|_| Vec::from_iter(table.outcomes(from, to)));
         let is_called = |(service, _): &(&ServiceName, &String)| {
@@ -385,7 +384,7 @@ impl<'a> Explainer<'a> {
             let filters = Filters::of(mesh, view, &guard, port);
             ((service.clone(), port.clone()), (guard, filters))
         };
-        let guards = services.into_iter().filter(is_called).map(guarded).collect_ordered();
+        let guards = services.into_iter().filter(is_called).map(guarded).collect();
         let reach = |target: &Target| {
             let mode = GatewayMode::of(view, local, target, asked.gateway);
             // The datacenter of a peer's target means nothing here.
@@ -395,11 +394,10 @@ impl<'a> Explainer<'a> {
             let lacks_gateway = endpoints::lacks_gateway(mesh, view, target, mode).filter(is_named);
             (target.clone(), Reach { mode, lacks_gateway, outage: Outage::on_way(mesh, view, target, mode) })
         };
-        let remote =
-            targets.iter().copied().filter(|target| origin(target, local).is_some()).map(reach).collect_ordered();
+        let remote = targets.iter().copied().filter(|target| origin(target, local).is_some()).map(reach).collect();
         let here = targets.iter().copied().filter(|target| origin(target, local).is_none());
         let terminated =
-            here.filter_map(|target| Some((target.clone(), endpoints::terminated(view, target)?))).collect_ordered();
+            here.filter_map(|target| Some((target.clone(), endpoints::terminated(view, target)?))).collect();
         let sidecars = view.connect_instances(from).into_iter().map(|instance| Service::clone(&instance.service.value));
         let callers = sidecars.chain([Service { name: from.clone(), ..Service::default() }]);
         let has_outbound_filter = table.listener.is_none()
@@ -413,9 +411,9 @@ impl<'a> Explainer<'a> {
                     && EnvoyExtension::read(&item).ok().is_none_or(decides)
             });
         let hidden = hidden_from(mesh, view, &asked.call.from);
-        let hidden = targets.iter().map(|&to| (to.clone(), hidden(to))).collect_ordered();
+        let hidden = targets.iter().map(|&to| (to.clone(), hidden(to))).collect();
         let counts =
-            targets.into_iter().map(|target| (target.clone(), endpoints::count(view, local, target))).collect_ordered();
+            targets.into_iter().map(|target| (target.clone(), endpoints::count(view, local, target))).collect();
         let mut request = request.cloned();
         let before_routes = request.as_mut().and_then(|request| obstacles::at_caller(mesh, view, from, table, request));
         Self {
@@ -546,10 +544,8 @@ impl<'a> Explainer<'a> {
         let received = self.request.as_ref().map(|request| routing::received(&route.criteria, forward, leg, request));
         let counted = |target: &Target| (target.clone(), self.counts.get(target).copied().unwrap_or_default());
         let mut targets: Vec<_> = self.table.targets_of(leg).map(counted).collect();
-        let remote: BTreeMap<Target, Reach> = targets
-            .iter()
-            .filter_map(|(target, _)| Some((target.clone(), self.remote.get(target)?.clone())))
-            .collect_ordered();
+        let remote: BTreeMap<Target, Reach> =
+            targets.iter().filter_map(|(target, _)| Some((target.clone(), self.remote.get(target)?.clone()))).collect();
         let is_up = |target: &Target| {
             counted(target).1.healthy > 0 && remote.get(target).is_none_or(|reach| reach.outage.is_none())
         };

@@ -11,7 +11,6 @@ use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME, Protocol};
 use weft_model::discovery_chain::protocol;
 use weft_model::intention::{Action, DefaultPolicy, Rule};
 use weft_model::names::{ALL, WILDCARD};
-use weft_ordered::CollectOrdered as _;
 
 use super::{Code, Context, Finding};
 use crate::openings::{self, Opening};
@@ -30,7 +29,7 @@ pub(super) fn findings(context: &Context<'_>) -> Vec<Finding> {
     findings.extend(on_tcp_ports(context, &shows));
     let with_entry = view.config_entries(Kind::ServiceDefaults).into_iter().map(|entry| entry.value.name().into());
     let in_mesh = context.registered().iter().filter(|name| view.is_in_mesh(name));
-    let services: BTreeSet<ServiceName> = in_mesh.map(|name| (*name).clone()).chain(with_entry).collect_ordered();
+    let services: BTreeSet<ServiceName> = in_mesh.map(|name| (*name).clone()).chain(with_entry).collect();
     for service in services.iter().filter(|service| shows(service) && is_guarded(context, service)) {
         findings.extend(open(context, service));
     }

@@ -9,7 +9,6 @@ use weft_mesh::write_notices::{Neighbours, of_address, of_settings};
 use weft_model::NodeName;
 use weft_model::catalog::{DestinationType, Node, Service, ServiceKind, Upstream};
 use weft_model::registration::transparent::fault_of_rules;
-use weft_ordered::CollectOrdered as _;
 
 use super::{Code, Context, Finding, remote, unknown_services, upgrade};
 
@@ -108,10 +107,10 @@ fn protocols(context: &Context<'_>, upstream: &Upstream) -> Vec<(Code, String)> 
         let sidecars = context.view.mesh_registrations(callee).filter_map(|one| Replica::of(one)?.sidecar());
         let mut sidecars: Vec<_> = sidecars.collect();
         sidecars.dedup_by(|one, other| one.config == other.config);
-        sidecars.into_iter().map(|sidecar| effective::protocol(context.view, sidecar)).collect_ordered()
+        sidecars.into_iter().map(|sidecar| effective::protocol(context.view, sidecar)).collect()
     });
     let others: BTreeSet<_> =
-        theirs.iter().filter(|theirs| **theirs != own && upstream.destination_port.is_empty()).collect_ordered();
+        theirs.iter().filter(|theirs| **theirs != own && upstream.destination_port.is_empty()).collect();
     let message =
         |theirs: &str| format!("the upstream {callee} uses {}, but a sidecar of {callee} uses {theirs}", own.as_str());
     others.into_iter().map(|theirs| (Code::ProtocolMismatch, message(theirs.as_str()))).collect()

@@ -34,7 +34,6 @@ use weft_model::config_entry::{ConfigEntry, KINDS, Kind, Protocol};
 use weft_model::intention::{Action, Rule};
 use weft_model::names::WILDCARD;
 use weft_model::{Datacenter, ServiceName};
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
 
 /// The key in the `Meta` of a config entry or an instance whose value lists the codes to omit, separated by commas.
@@ -316,7 +315,7 @@ pub fn lint(
     let groups = replicas::groups(&[view], proxies);
     let sampling = Mesh::sampling(mesh.scope(), sample(view, &groups));
     let mut context = Context::new(&sampling, view, others, allows);
-    let mut findings = btree_set(remote::not_checked(&context));
+    let mut findings = BTreeSet::from_iter(remote::not_checked(&context));
     for entry in KINDS.iter().flat_map(|row| view.config_entries(row.kind)).map(|entry| entry.value) {
         if entry.kind().permission(entry.name(), AccessLevel::Read).is_some_and(|need| !allows(&need)) {
             continue;
@@ -376,7 +375,5 @@ fn sample(view: &StateView<'_>, groups: &[Vec<Replica<'_>>]) -> DestinationSampl
 }
 
 fn registered<'a>(view: &'a StateView<'_>) -> BTreeSet<&'a ServiceName> {
-    view.registered_services()
-        .flat_map(|service| service.proxy_identity().into_iter().chain([&service.name]))
-        .collect_ordered()
+    view.registered_services().flat_map(|service| service.proxy_identity().into_iter().chain([&service.name])).collect()
 }

@@ -12,7 +12,6 @@ use weft_model::catalog::{Meta, Service, ServiceKind};
 use weft_model::config_entry::{ConfigEntry, ExportedServices, ServiceIntentions};
 use weft_model::intention::{Action, Rule};
 use weft_model::{Datacenter, NodeName, ServiceName};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{Code, Context, Finding, unknown_services};
@@ -36,9 +35,9 @@ impl Catalog {
     #[must_use]
     pub fn of(view: &StateView<'_>, allows: &dyn Fn(&Permission) -> bool) -> Self {
         let may_see = |name: &&ServiceName| allows(&Permission::Named(NamedResource::Service, name.to_string(), Read));
-        let registered: BTreeSet<_> = super::registered(view).into_iter().filter(may_see).cloned().collect_ordered();
+        let registered: BTreeSet<_> = super::registered(view).into_iter().filter(may_see).cloned().collect();
         Self {
-            in_mesh: registered.iter().filter(|name| view.is_in_mesh(name)).cloned().collect_ordered(),
+            in_mesh: registered.iter().filter(|name| view.is_in_mesh(name)).cloned().collect(),
             registered,
             complete: allows(&view.state().to_read_all_services()),
         }
@@ -120,7 +119,7 @@ pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code,
         named.insert(peer);
     }
     let exported = entry.document::<ExportedServices>().into_iter().flat_map(|entry| &entry.services);
-    let consumers: BTreeSet<_> = exported.flat_map(|service| &service.consumers).map(|to| &to.peer).collect_ordered();
+    let consumers: BTreeSet<_> = exported.flat_map(|service| &service.consumers).map(|to| &to.peer).collect();
     for peer in consumers.into_iter().filter(|peer| !peer.is_empty() && context.reads_peerings()) {
         // Services outside the mesh are exported for discovery, which needs no gateway.
         let is_in_mesh = |service: &ServiceName| context.may_see(service) && view.is_in_mesh(service);

@@ -19,7 +19,6 @@ use weft_model::discovery_chain::{is_ambiguous, protocol};
 use weft_model::filter::{CLAIMS, Filter, SERVICE_ACCOUNT};
 use weft_model::replication::Origin;
 use weft_model::settings::{self, Place, REVOCABLE_LEAVES};
-use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 use weft_state::Legacy;
 
 use super::{Code, Context, Finding};
@@ -187,7 +186,7 @@ fn assertions(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
 /// Mesh gateways with the name of another service, whose token has probably registered them.
 fn foreign_gateways(context: &Context<'_>) -> Vec<Found> {
     let gateways = context.view.instances_of(ServiceKind::MeshGateway);
-    let names: BTreeSet<_> = gateways.iter().map(|gateway| &gateway.service.value.name).collect_ordered();
+    let names: BTreeSet<_> = gateways.iter().map(|gateway| &gateway.service.value.name).collect();
     let is_shared = |name: &&ServiceName| {
         let mut instances = context.view.instances(name).into_iter().chain(context.view.connect_instances(name));
         context.may_see(name) && instances.any(|one| one.service.value.kind != ServiceKind::MeshGateway)
@@ -266,7 +265,7 @@ fn binding_rules(context: &Context<'_>) -> Vec<Found> {
     let tokens = context.view.tokens();
     for method in methods {
         let mut of_method: Vec<_> = tokens.iter().filter(|token| token.value.auth_method == method).collect();
-        of_method.indirect_sort_by_key(|token| token.value.created);
+        of_method.sort_by_key(|token| token.value.created);
         if let Some(oldest) = of_method.first() {
             let (count, oldest) = (of_method.len(), oldest.value.accessor);
             let message = format!(
@@ -282,12 +281,11 @@ fn binding_rules(context: &Context<'_>) -> Vec<Found> {
 /// The tokens that may write a registered mesh gateway, but cannot register its name anew.
 fn gateway_tokens(context: &Context<'_>) -> Vec<Found> {
     let gateways = context.view.instances_of(ServiceKind::MeshGateway);
-    let names: BTreeSet<_> = gateways.iter().map(|gateway| &gateway.service.value.name).collect_ordered();
+    let names: BTreeSet<_> = gateways.iter().map(|gateway| &gateway.service.value.name).collect();
     let tokens = if names.is_empty() { Vec::new() } else { context.view.tokens() };
     // The join token of a machine has allowed its gateways.
     let machines = context.view.machines().values();
-    let joined: BTreeSet<_> =
-        machines.flat_map(|one| one.service_tokens.values().chain([&one.agent_token])).collect_ordered();
+    let joined: BTreeSet<_> = machines.flat_map(|one| one.service_tokens.values().chain([&one.agent_token])).collect();
     let found = tokens.iter().filter(|token| !joined.contains(&token.value.accessor)).filter_map(|token| {
         let grant = context.view.state().grant(&token.value.secret, context.mesh.scope().datacenter.as_str())?;
         let rights = Authorizer::new(grant.rules?, Fallback::Deny);

@@ -8,7 +8,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use weft_calls::ServersAsked;
 use weft_model::{NodeName, ServiceName, Timestamp};
-use weft_ordered::IndirectSort as _;
 
 use super::EdgeQuery;
 
@@ -43,8 +42,8 @@ impl Refusals {
             }
         }
         merged.pairs = pairs.into_values().collect();
-        merged.pairs.indirect_sort_by_key(|pair| Reverse(pair.last));
-        merged.recent.indirect_sort_by_key(|refusal| Reverse(refusal.time));
+        merged.pairs.sort_by_key(|pair| Reverse(pair.last));
+        merged.recent.sort_by_key(|refusal| Reverse(refusal.time));
         merged.recent.truncate(Self::RECENT_MAX);
         merged
     }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use weft_model::config_entry::Protocol;
 use weft_model::{NodeName, ServiceId};
-use weft_ordered::IndirectSort as _;
 
 /// Selects proxies and their clusters.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -82,7 +81,7 @@ impl ProxyOutcomes {
     /// Joins the answers of all servers: an Envoy can send each report to another one.
     #[must_use]
     pub fn merge(mut all: Vec<Self>) -> Vec<Self> {
-        all.indirect_sort_by_key(|proxy| proxy.age);
+        all.sort_by_key(|proxy| proxy.age);
         let mut merged: Vec<Self> = Vec::new();
         for proxy in all {
             match merged.iter_mut().find(|known| known.node == proxy.node && known.id == proxy.id) {
@@ -99,7 +98,7 @@ impl ProxyOutcomes {
         };
         known.reached = known.reached.max(cluster.reached);
         known.samples.extend(cluster.samples);
-        known.samples.indirect_sort_by_key(|sample| sample.age);
+        known.samples.sort_by_key(|sample| sample.age);
         known.samples.truncate(2);
         if let [newest, former] = known.samples.as_mut_slice() {
             newest.since = newest.since.max(former.until);

@@ -10,7 +10,6 @@ use weft_mesh::plan::REFUSED;
 use weft_model::ServiceName;
 use weft_model::config_entry::Calls;
 use weft_model::intention::{Action, JwtRequirement, Rule};
-use weft_ordered::CollectOrdered as _;
 
 use super::conditions::Edited;
 use super::routed::Routed;
@@ -137,7 +136,7 @@ fn parts_of(
 /// The services of this mesh at which the tables let the calls end.
 pub(super) fn targets(call: &Call, tables: &[Rc<Table>]) -> BTreeSet<ServiceName> {
     let outcomes = tables.iter().flat_map(|table| table.outcomes(&call.from.service, &call.to));
-    outcomes.filter_map(|outcome| outcome.service().cloned()).collect_ordered()
+    outcomes.filter_map(|outcome| outcome.service().cloned()).collect()
 }
 
 impl RoutedAccess {

@@ -13,7 +13,6 @@ use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, ServiceDefaults, ServiceIntentions, Source};
 use weft_model::intention::{Action, DefaultPolicy, Rule};
 use weft_model::names::{ALL, WILDCARD};
-use weft_ordered::CollectOrdered as _;
 
 use super::{Counterexample, Prover, search};
 use crate::openings;
@@ -152,7 +151,7 @@ impl<'a> Prover<'a> {
     /// Begins a search with the services that may make one of the assertion's calls.
     fn add_last_links(&mut self, search: &mut Search<'a>) -> Result<(), Unknown> {
         let own = self.guard.callers().filter(|caller| caller.peer.is_empty() && caller.service != WILDCARD);
-        let named: BTreeSet<_> = own.map(|caller| caller.service).collect_ordered();
+        let named: BTreeSet<_> = own.map(|caller| caller.service).collect();
         let admits_others = self.at_sidecars(&Caller::own(&WILDCARD.into()))?.is_some();
         for link in self.candidates(search, named.iter(), admits_others) {
             if !named.contains(&link) || self.at_sidecars(&Caller::own(&link))?.is_some() {
@@ -210,7 +209,7 @@ impl<'a> Prover<'a> {
             .chain(open)
             .chain(self.state.grants().flat_map(|grant| [grant.from.clone(), grant.to.clone()]))
             .chain([WILDCARD.into()])
-            .collect_ordered()
+            .collect()
     }
 
     /// A cheap test that is true for each service with an opening.
@@ -218,7 +217,7 @@ impl<'a> Prover<'a> {
         let view = self.state.view;
         let is_general = self.state.calls.basis == Basis::Registrations
             || !openings::of(view, &WILDCARD.into(), Basis::Entries).is_empty();
-        let own: BTreeSet<_> = openings::with_own_settings(view).collect_ordered();
+        let own: BTreeSet<_> = openings::with_own_settings(view).collect();
         move |service| is_general || own.contains(service)
     }
 

@@ -9,7 +9,6 @@ use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, Grant, Kind};
 use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::names::{ALL, WILDCARD};
-use weft_ordered::CollectOrdered as _;
 use weft_state::{State, StateView};
 
 use super::access::{self, Access};
@@ -113,8 +112,7 @@ pub fn access_changes(
 fn compare(mut comparison: Comparison<'_>, count_max: usize) -> Vec<AccessChange> {
     let (views, shows) = (comparison.states.each_ref().map(|state| state.view), comparison.shows);
     let kinds = [Kind::ServiceIntentions, Kind::ServiceDefaults];
-    let granted: BTreeSet<_> =
-        views.iter().flat_map(|view| view.documents::<Grant>()).map(|it| &it.to).collect_ordered();
+    let granted: BTreeSet<_> = views.iter().flat_map(|view| view.documents::<Grant>()).map(|it| &it.to).collect();
     let is_guarded = |name: &ServiceName| {
         name.is_wildcard()
             || granted.contains(name)
@@ -170,14 +168,11 @@ impl<'a> Comparison<'a> {
     }
 
     pub(super) fn routed_names(&self) -> BTreeSet<ServiceName> {
-        self.states.iter().flat_map(|state| state.calls.router.routed_names()).collect_ordered()
+        self.states.iter().flat_map(|state| state.calls.router.routed_names()).collect()
     }
 
     pub(super) fn ports(&self, to: &ServiceName) -> BTreeSet<String> {
-        self.states
-            .iter()
-            .flat_map(|state| Vec::from_iter(state.calls.guard(to).ports.names().cloned()))
-            .collect_ordered()
+        self.states.iter().flat_map(|state| Vec::from_iter(state.calls.guard(to).ports.names().cloned())).collect()
     }
 
     /// The tables of a call in both states. A gateway has none in the state without its config entry.
@@ -195,8 +190,7 @@ impl<'a> Comparison<'a> {
     fn callers(&self, to: &ServiceName, is_routed: bool) -> BTreeSet<Caller> {
         let [was, is] = self.states.each_ref().map(|state| state.calls.guard(to));
         let others = self.other_namespaces().as_ref().map(Caller::own);
-        let mut callers: BTreeSet<_> =
-            was.callers().chain(is.callers()).chain(others).filter(|_| was != is).collect_ordered();
+        let mut callers: BTreeSet<_> = was.callers().chain(is.callers()).chain(others).filter(|_| was != is).collect();
         if is_routed {
             let [was, is] = self.states.each_ref().map(|state| state.inputs(&WILDCARD.into(), to));
             if was != is {
@@ -238,8 +232,7 @@ impl<'a> Comparison<'a> {
     /// The changes at the sidecars of a service: one, unless the sidecars have different protocols on the port.
     fn direct(&mut self, caller: &Caller, to: &ServiceName, port: &str) -> Vec<AccessChange> {
         let [was, is] = self.states.each_ref().map(|state| state.calls.guard(to));
-        let protocols: BTreeSet<_> =
-            was.ports.of_sidecars(port).iter().zip(is.ports.of_sidecars(port)).collect_ordered();
+        let protocols: BTreeSet<_> = was.ports.of_sidecars(port).iter().zip(is.ports.of_sidecars(port)).collect();
         let changes = protocols.into_iter().filter_map(|(before, after)| {
             let change = change(was.policy(caller, *before), is.policy(caller, *after), &mut self.budget)?;
             Some(AccessChange::new(caller, to, Way::Direct, change))
@@ -263,9 +256,8 @@ impl<'a> Comparison<'a> {
             return None;
         }
         let examples = if is_same { Ok([None, None]) } else { self.examples(call, &tables) };
-        let way = Way::Routed(
-            access::targets(call, &tables[1]).into_iter().filter(|name| (self.shows)(name)).collect_ordered(),
-        );
+        let way =
+            Way::Routed(access::targets(call, &tables[1]).into_iter().filter(|name| (self.shows)(name)).collect());
         Some(AccessChange::new(&call.from, &call.to, way, (was, is, examples)))
     }
 

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use weft_model::config_entry::{Assertion, Invariant, Kind};
 use weft_model::intention::DefaultPolicy;
 use weft_names::namespace;
-use weft_ordered::CollectOrdered as _;
 use weft_state::history::Subject;
 use weft_state::{State, StateView};
 
@@ -102,9 +101,9 @@ fn first_new(mut before: Option<Prover<'_>>, mut after: Prover<'_>) -> Option<Pr
         return None;
     }
     // A caller whose intention the write deletes is among the others afterwards, who may have been allowed before.
-    let former: BTreeSet<_> = before.iter().flat_map(Prover::callers).collect_ordered();
+    let former: BTreeSet<_> = before.iter().flat_map(Prover::callers).collect();
     let mut callers = after.callers();
-    callers.extend(&former - &callers.iter().cloned().collect_ordered());
+    callers.extend(&former - &callers.iter().cloned().collect());
     let found = callers.into_iter().find_map(|caller| {
         let proof = match after.refute(&caller) {
             Ok(found) => Proof::Broken(Box::new(found?)),

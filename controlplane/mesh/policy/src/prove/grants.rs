@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use weft_model::config_entry::{Assertion, AssertionMode, Grant};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 /// The names of grants that count as absent.
@@ -30,5 +29,5 @@ pub(super) fn variants([before, after]: &[StateView<'_>; 2]) -> Vec<Ignored> {
 }
 
 pub(super) fn names(view: &StateView<'_>, selects: impl Fn(&Grant) -> bool) -> Ignored {
-    view.documents::<Grant>().filter(|grant| selects(grant)).map(|grant| grant.name.clone()).collect_ordered()
+    view.documents::<Grant>().filter(|grant| selects(grant)).map(|grant| grant.name.clone()).collect()
 }

@@ -32,7 +32,6 @@ use weft_model::ServiceName;
 use weft_model::config_entry::{Assertion, AssertionMode, Calls, ServiceDefaults};
 use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::names::{ALL, WILDCARD};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::openings::Opening;
@@ -125,7 +124,7 @@ pub fn prove_with_gaps(view: &StateView<'_>, default: DefaultPolicy, assertion: 
 pub fn services_of(view: &StateView<'_>, calls: &Calls) -> BTreeSet<ServiceName> {
     let inputs =
         Routed::new(view, DefaultPolicy::Deny, Basis::Entries, grants::Ignored::new()).inputs(&calls.from, &calls.to);
-    inputs.services.into_keys().collect_ordered()
+    inputs.services.into_keys().collect()
 }
 
 /// Notices about the names in an assertion that may be misspelt: an assertion about a service that does not exist holds
@@ -230,7 +229,7 @@ impl<'a> Prover<'a> {
             others.extend(self.state.grants().map(|grant| Caller::own(&grant.from)));
             others.extend(named.iter().map(|intention| Caller::own(&intention.source)));
         }
-        let of_routes = &others - &of_sidecars.iter().cloned().collect_ordered();
+        let of_routes = &others - &of_sidecars.iter().cloned().collect();
         of_sidecars.into_iter().chain(of_routes).filter(counts).collect()
     }
 

@@ -16,7 +16,6 @@ use weft_model::config_entry::{Calls, Grant, Protocol};
 use weft_model::discovery_chain::Target;
 use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::names::{ALL, WILDCARD};
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
 
 use super::conditions::{self, Edited};
@@ -74,28 +73,26 @@ impl<'a> Routed<'a> {
     /// The inputs for the calls of one service; with `*`, for those of all.
     pub(super) fn inputs(&self, from: &ServiceName, to: &ServiceName) -> Inputs {
         let callers =
-            if from.is_wildcard() { self.calls.router.routing_callers(to) } else { btree_set([from.clone()]) };
+            if from.is_wildcard() { self.calls.router.routing_callers(to) } else { BTreeSet::from([from.clone()]) };
         let own = self.calls.guard(to);
         let calls = callers.iter().flat_map(|from| own.ports.names().map(move |port| (from, port)));
         let tables = calls.map(|(from, port)| {
             ((from.clone(), port.clone()), self.calls.router.tables(&Caller::own(from).calling(to, port)))
         });
-        let tables: BTreeMap<_, _> = tables.collect_ordered();
-        let mut services = btree_set([to]);
+        let tables: BTreeMap<_, _> = tables.collect();
+        let mut services = BTreeSet::from([to]);
         let own_tables =
             tables.iter().flat_map(|((caller, _), own)| own.iter().flatten().map(move |one| (caller, one)));
         for (caller, table) in own_tables {
             // The table of `*` is also that of the callers that its routes name.
             let named = table.routing.routes.iter().flat_map(|route| &route.callers).filter(|_| *caller == WILDCARD);
             let callers = named.chain([caller]);
-            let outcomes =
-                callers.collect_ordered::<BTreeSet<_>>().into_iter().flat_map(|from| table.outcomes(from, to));
+            let outcomes = callers.collect::<BTreeSet<_>>().into_iter().flat_map(|from| table.outcomes(from, to));
             services.extend(outcomes.filter_map(Outcome::service));
         }
         let peers = self.view.consumers_of(to).into_iter().filter(|_| from.is_wildcard());
         let of_peer = |peer| self.calls.router.tables(&Caller { peer, service: from.clone() }.calling(to, ""));
-        let of_peers: BTreeMap<_, _> =
-            peers.map(|peer| (peer.clone(), of_peer(peer).unwrap_or_default())).collect_ordered();
+        let of_peers: BTreeMap<_, _> = peers.map(|peer| (peer.clone(), of_peer(peer).unwrap_or_default())).collect();
         let outcomes = of_peers.values().flatten().flat_map(|table| table.outcomes(from, to));
         services.extend(outcomes.filter_map(Outcome::service));
         let any = ServiceName::from(WILDCARD);
@@ -107,9 +104,9 @@ impl<'a> Routed<'a> {
         };
         let targets = tables.values().flatten().flatten().filter(can_close).flat_map(|it| it.routing.targets.keys());
         let unreached = targets.map(|target| &target.service).filter(|name| !services.contains(name));
-        let unreached = unreached.map(|name| (name.clone(), self.calls.guard(name))).collect_ordered();
+        let unreached = unreached.map(|name| (name.clone(), self.calls.guard(name))).collect();
         let rules = |name| (self.calls.guard(name), self.openings(name));
-        let services = services.into_iter().map(|name| (name.clone(), rules(name))).collect_ordered();
+        let services = services.into_iter().map(|name| (name.clone(), rules(name))).collect();
         Inputs { tables, of_peers, services, unreached }
     }
 
@@ -264,7 +261,7 @@ impl Inputs {
     fn callers(&self, with_unreached: bool, shows: &dyn Fn(&ServiceName) -> bool) -> BTreeSet<Caller> {
         let routes = self.tables.values().flatten().flatten().flat_map(|table| &table.routing.routes);
         let of_routes = routes.flat_map(|route| &route.callers).chain(self.tables.keys().map(|(from, _)| from));
-        let mut all: BTreeSet<_> = of_routes.map(Caller::own).collect_ordered();
+        let mut all: BTreeSet<_> = of_routes.map(Caller::own).collect();
         let unreached = self.unreached.values().filter(|_| with_unreached);
         for guard in self.services.values().map(|(guard, _)| guard).chain(unreached) {
             let is_readable = shows(&guard.service);

@@ -7,7 +7,6 @@ use weft_mesh::call::{Basis, Guard, Router};
 use weft_model::ServiceName;
 use weft_model::config_entry::{Grant, Protocol};
 use weft_model::intention::DefaultPolicy;
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_state::StateView;
 
 use super::text;
@@ -21,7 +20,7 @@ pub(crate) fn same_callers(
     [old, new]: [&ServiceName; 2],
 ) -> Result<(), String> {
     let declared = Router::new(before).declared().into_iter().filter(|call| call.to == called && call.uses_chain());
-    let declared = declared.map(|call| call.from.service).collect_ordered();
+    let declared = declared.map(|call| call.from.service).collect();
     let is_granted = before.documents::<Grant>().next().is_some();
     // The services must agree now, and after the end of all grants.
     [true].into_iter().chain(is_granted.then_some(false)).try_for_each(|has_grants| {
@@ -39,8 +38,8 @@ fn compare(
     if let Some(port) = was.ports.names().find(|port| is.ports.names().all(|other| other != *port)) {
         return Err(format!("{new} lacks the port {port} of {old}"));
     }
-    let (known, mut budget) = (btree_set(was.callers()), Budget::default());
-    for caller in &known | &is.callers().collect_ordered() {
+    let (known, mut budget) = (BTreeSet::from_iter(was.callers()), Budget::default());
+    for caller in &known | &is.callers().collect() {
         let [of_old, of_new] = [was, is].map(|guard| guard.policy(&caller, Protocol::Http));
         let mut difference = |allowing, denying| {
             let found = space::difference(allowing, denying, &mut budget);

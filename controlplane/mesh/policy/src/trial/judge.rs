@@ -7,7 +7,6 @@ use weft_calls::ServersAsked;
 use weft_mesh::call::{CallView, Caller};
 use weft_model::trial::Trial;
 use weft_model::{ServiceName, Timestamp};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{Budget, Coverage};
@@ -146,7 +145,7 @@ pub fn judge(
 }
 
 fn in_mesh<'a>(view: &'a StateView<'a>) -> BTreeSet<&'a ServiceName> {
-    view.registered_services().filter_map(|one| one.mesh_destination()).collect_ordered()
+    view.registered_services().filter_map(|one| one.mesh_destination()).collect()
 }
 
 impl Observed {
@@ -245,9 +244,9 @@ impl<'a, 'b> TcpPorts<'a, 'b> {
         for edge in summary.edges.iter().filter(|edge| edge.datacenter.is_empty() && edge.peer.is_empty()) {
             edges.entry(&edge.to).or_default().push(edge);
         }
-        let reporting = summary.services.iter().map(|service| (&service.name, service)).collect_ordered();
+        let reporting = summary.services.iter().map(|service| (&service.name, service)).collect();
         let gateways = view.instances_of(weft_model::catalog::ServiceKind::MeshGateway);
-        let mesh_gateways = gateways.iter().map(|gateway| gateway.service.value.name.clone()).collect_ordered();
+        let mesh_gateways = gateways.iter().map(|gateway| gateway.service.value.name.clone()).collect();
         Self { view, now, calls, trial, edges, reporting, mesh_gateways }
     }
 

@@ -15,7 +15,6 @@ use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::{ALL, WILDCARD};
 use weft_model::trial::{Trial, TrialService};
 use weft_model::{ServiceName, Topic};
-use weft_ordered::CollectOrdered as _;
 use weft_state::{ROUTE_TOPICS, State, StateView};
 
 use crate::openings::{self, Opening};
@@ -33,8 +32,7 @@ pub use outside::outside_callers;
 pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, TrialService>, String> {
     let (before, after) = (StateView::new(before), StateView::new(after));
     let registered = before.registered_services();
-    let names: BTreeSet<_> =
-        registered.flat_map(|one| one.proxy_identity().into_iter().chain([&one.name])).collect_ordered();
+    let names: BTreeSet<_> = registered.flat_map(|one| one.proxy_identity().into_iter().chain([&one.name])).collect();
     let has_other_default = before.default_policy() != after.default_policy();
     let mut services = BTreeMap::new();
     for name in names {
@@ -122,7 +120,7 @@ pub fn unjudged(
             break;
         }
     }
-    let names: BTreeSet<_> = views[0].registered_services().filter_map(|one| one.mesh_destination()).collect_ordered();
+    let names: BTreeSet<_> = views[0].registered_services().filter_map(|one| one.mesh_destination()).collect();
     for name in names {
         let shown = if shows(name) { name.as_str() } else { "a service that the token may not read" };
         let [was, is] = views.each_ref().map(|view| openings::of(view, name, Basis::Registrations));
@@ -154,7 +152,7 @@ fn redirects_to_nowhere(view: &StateView<'_>) -> BTreeSet<String> {
     let is_lost = |resolver: &&ServiceResolver| {
         resolver.redirect.as_ref().is_some_and(|to| call::is_unknown(view, &to.datacenter.as_str().into()))
     };
-    resolvers.filter(is_lost).map(|resolver| resolver.name.clone()).collect_ordered()
+    resolvers.filter(is_lost).map(|resolver| resolver.name.clone()).collect()
 }
 
 /// A service in a trial, with what tells whether its calls are all judged.
@@ -198,14 +196,14 @@ pub fn coverage(calls: &CallView<'_>, trial: &Trial) -> BTreeMap<ServiceName, Co
             .filter(|one| !one.is_implied() || view.state().uses_namespaces())
             .map(|one| one.source.clone())
             .chain([WILDCARD.into()])
-            .collect_ordered();
+            .collect();
         let narrows = |peer: &str| {
             sources.iter().any(|from| may_narrow(&lasting, &Caller { peer: peer.to_owned(), service: from.clone() }))
         };
         let callers = |is_http: bool| {
             let ends = ports.has_tcp().then(|| ends_at(name)).into_iter().flatten();
             let speaks = |port: &str| ports.protocols(port).iter().any(|protocol| protocol.is_http() == is_http);
-            ends.filter(|end| speaks(end.port())).map(|end| end.from.service.clone()).collect_ordered()
+            ends.filter(|end| speaks(end.port())).map(|end| end.from.service.clone()).collect()
         };
         let loses = |from: Caller| was.allows_connections(&from) && !tried.allows_connections(&from);
         let coverage = Coverage {
@@ -221,7 +219,7 @@ pub fn coverage(calls: &CallView<'_>, trial: &Trial) -> BTreeMap<ServiceName, Co
         };
         (name.clone(), coverage)
     };
-    trial.services.keys().map(of_service).collect_ordered()
+    trial.services.keys().map(of_service).collect()
 }
 
 /// The rules that a service enforces, and those that it would enforce.

@@ -8,7 +8,6 @@ use weft_model::intention::DefaultPolicy;
 use weft_model::trial::Trial;
 use weft_model::{ServiceName, Timestamp};
 use weft_names::outside::{Called, Rules};
-use weft_ordered::CollectOrdered as _;
 use weft_state::{State, StateView};
 
 use super::PLAIN_REPORT_DELAY;
@@ -23,7 +22,7 @@ pub fn outside_callers(before: &State, after: &State, default: DefaultPolicy) ->
             sides.each_ref().map(|(all, view)| all.rules(view, view.default_policy().unwrap_or(default), &caller));
         (was != is && !(was.allows_all() && is.allows_all())).then(|| (caller, is.to_string()))
     });
-    changed.collect_ordered()
+    changed.collect()
 }
 
 /// Whether all connections of a row would pass.

@@ -9,7 +9,6 @@ use weft_model::config_entry::{Kind, ServiceIntentions};
 use weft_model::intention::{Action, Rule};
 use weft_model::names::namespace;
 use weft_model::{ServiceName, Timestamp, rfc3339};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use crate::observed::{EdgeQuery, EdgeSummary, Figures};
@@ -46,7 +45,7 @@ pub fn intentions(
         return Err(reason);
     }
     let reporting = summary.services.iter().filter_map(|one| Some((&one.name, one.reporting_since?)));
-    let reporting: BTreeMap<_, _> = reporting.filter(|(_, since)| is_whole(*since)).collect_ordered();
+    let reporting: BTreeMap<_, _> = reporting.filter(|(_, since)| is_whole(*since)).collect();
     let (mut used, mut last_calls) = (BTreeSet::new(), BTreeMap::new());
     for edge in &summary.edges {
         let last_call: &mut Option<Timestamp> = last_calls.entry((&edge.from, &edge.to)).or_default();

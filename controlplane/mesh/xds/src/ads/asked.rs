@@ -6,7 +6,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 use weft_mesh::plan::Asked;
 use weft_names::on_demand::{self, ADDRESSES_MAX, METADATA};
-use weft_ordered::CollectOrdered as _;
 use weft_proto::envoy::core::Node;
 use weft_proto::google::protobuf::value::Kind;
 
@@ -25,7 +24,7 @@ const BATCH_MAX: Duration = Duration::from_secs(2);
 pub fn first_asked(node: &Node, protocol: Protocol) -> Option<Asked> {
     let Kind::StringValue(list) = node.metadata.as_ref()?.fields.get(METADATA)?.kind.as_ref()? else { return None };
     let addresses = list.split(',').take(ANSWERS_MAX).filter_map(|address| address.parse().ok());
-    (protocol == Protocol::Delta).then(|| addresses.collect_ordered())
+    (protocol == Protocol::Delta).then(|| addresses.collect())
 }
 
 /// The addresses of one stream.

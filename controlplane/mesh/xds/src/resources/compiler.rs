@@ -20,7 +20,6 @@ use weft_mesh::{Notice, Plan, ProxyId};
 use weft_model::ca::Leaf;
 use weft_model::catalog::Service;
 use weft_model::{ServiceName, Topic};
-use weft_ordered::CollectOrdered as _;
 use weft_state::{State, StateView};
 
 use super::built_parts::{BuiltParts, Planned};
@@ -259,7 +258,7 @@ impl ProxyCompiler {
     pub fn notices(&self) -> Vec<Notice> {
         let own = self.plan.iter().flat_map(|plan| plan.notices.iter().chain(&plan.of_entries));
         let of_parts = self.own.notices().chain(self.of_group.parts.notices().filter(|_| self.is_sharing));
-        let all: BTreeSet<&Notice> = own.chain(of_parts).collect_ordered();
+        let all: BTreeSet<&Notice> = own.chain(of_parts).collect();
         all.into_iter().cloned().collect()
     }
 

@@ -3,8 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use weft_ordered::{CollectOrdered as _, btree_set};
-
 use x509_parser::prelude::ParsedExtension;
 
 use super::Certificate;
@@ -25,11 +23,11 @@ struct Policies<'a> {
 /// Checks the policies of a path, which begins with the leaf. Those of the trusted certificate do not count.
 pub(super) fn check(path: &[Certificate<'_>]) -> Result<(), &'static str> {
     let (mut explicit, mut mapping, mut any) = (u32::MAX, u32::MAX, u32::MAX);
-    let mut expected = btree_set([ANY]);
+    let mut expected = BTreeSet::from([ANY]);
     for (at, certificate) in path.iter().enumerate().rev().skip(1) {
         let (policies, counts) = (Policies::of(certificate), at == 0 || !certificate.is_self_issued());
         let is_expected = |policy: &&[u8]| *policy != ANY && (expected.contains(policy) || expected.contains(ANY));
-        let mut valid: BTreeSet<&[u8]> = policies.own.iter().copied().filter(is_expected).collect_ordered();
+        let mut valid: BTreeSet<&[u8]> = policies.own.iter().copied().filter(is_expected).collect();
         if policies.own.contains(ANY) && (any > 0 || !counts) {
             valid.append(&mut expected);
         }

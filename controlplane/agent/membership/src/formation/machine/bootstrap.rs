@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use weft_ordered::CollectOrdered as _;
 use weft_raft::Server;
 
 use super::super::hello::{Hello, Outcome, Question};
@@ -41,16 +40,13 @@ impl Machine {
             return;
         }
         let fresh = |hello: &&Hello| hello.cluster.is_none() && !hello.initialized && hello.expect == self.local.expect;
-        let mut members: BTreeMap<u64, Server> = self
-            .present(now.monotonic)
-            .filter(fresh)
-            .map(|hello| (hello.raft_id, hello.server.clone()))
-            .collect_ordered();
+        let mut members: BTreeMap<u64, Server> =
+            self.present(now.monotonic).filter(fresh).map(|hello| (hello.raft_id, hello.server.clone())).collect();
         members.insert(self.identity.raft_id, self.local.server.clone());
         if members.len() < expect || members.first_key_value().is_none_or(|(id, _)| *id != self.identity.raft_id) {
             return;
         }
-        let members: BTreeMap<_, _> = members.into_iter().take(expect).collect_ordered();
+        let members: BTreeMap<_, _> = members.into_iter().take(expect).collect();
         self.identity.attempt += 1;
         let cluster = uuid::Builder::from_random_bytes(now.random.to_be_bytes()).into_uuid().to_string();
         let (founder, attempt) = (self.identity.raft_id, self.identity.attempt);

@@ -1,6 +1,7 @@
 //! Sends requests to Vault: with limits of time and size, without redirects, and without secrets in errors. Requests are
 //! repeated as by Vault's Go client.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -11,7 +12,6 @@ use weft_ca::vault::{VaultSettings, secrets};
 use weft_model::secret::Secret;
 use weft_net::http_client::{self, Dialer, Failure, Options};
 use weft_net::tls::{self, Trust};
-use weft_ordered::btree_map;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a request is repeated. The first pause is 1 to 1.5 seconds, and the second twice that.
@@ -102,7 +102,7 @@ impl Client<'_> {
             ("X-Vault-Namespace", self.namespace),
             ("X-Vault-Token", self.token.reveal()),
         ];
-        let mut headers = btree_map(headers.map(|(name, value)| (name.to_owned(), vec![value.to_owned()])));
+        let mut headers = BTreeMap::from_iter(headers.map(|(name, value)| (name.to_owned(), vec![value.to_owned()])));
         headers.retain(|_, values| *values != [""]);
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let request = http_client::request(method, &url.parse()?, &headers, body)?;

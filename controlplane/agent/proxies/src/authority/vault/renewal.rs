@@ -1,6 +1,7 @@
 //! On the leader: renews the token for Vault and the certificate from Vault. Each has a loop of its own, so that failures of
 //! one do not delay the other.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,6 @@ use weft_ca::vault::{self, Credentials};
 use weft_host::{AuthorityError, now};
 use weft_model::Topic;
 use weft_model::ca::CaState;
-use weft_ordered::btree_set;
 use weft_raft::Raft;
 
 use super::token;
@@ -39,7 +39,7 @@ impl LocalAuthority {
     }
 
     async fn keep_renewed(&self, subject: Subject, raft: &Raft) {
-        let mut changes = self.store.subscribe(btree_set([Topic::Ca]));
+        let mut changes = self.store.subscribe(BTreeSet::from([Topic::Ca]));
         let (mut backoff, mut warn_at) = (Backoff::new(PAUSE_MIN, PAUSE_MAX), Instant::now());
         let mut clock = ClockJumps::subscribe();
         loop {

@@ -17,7 +17,6 @@ use weft_host::access::AgentToken;
 use weft_membership::agent_tls::MachineTls;
 use weft_model::acl::MachineRequest;
 use weft_model::secret::Secret;
-use weft_ordered::CollectOrdered as _;
 use weft_settings::machine::{CREDENTIALS_FILE, Credentials, MachineConfig};
 use weft_settings::{Config, MachineToken, join_secret};
 use weft_state::secret_hash;
@@ -90,7 +89,7 @@ fn servers(config: &Config, token: &MachineToken, credentials: &Credentials) -> 
         service_tokens: held_tokens(credentials),
     };
     let greeting = Arc::new(TokenGreeting(JoinRequest { secret: token.secret.clone(), request }));
-    let seeds = config.cluster.retry_join.iter().chain(&token.membership.servers).cloned().collect_ordered();
+    let seeds = config.cluster.retry_join.iter().chain(&token.membership.servers).cloned().collect();
     Ok(Servers::new(tls.with_token()?, greeting, Arc::default(), seeds, Some("a server of the join token".to_owned())))
 }
 

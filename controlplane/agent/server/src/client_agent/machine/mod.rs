@@ -19,7 +19,6 @@ use weft_host::access::AgentToken;
 use weft_membership::agent_tls::MachineTls;
 use weft_model::acl::is_service_identity;
 use weft_model::secret::Secret;
-use weft_ordered::CollectOrdered as _;
 use weft_settings::Config;
 use weft_settings::machine::{CREDENTIALS_FILE, Credentials, MachineConfig};
 use weft_state::secret_hash;
@@ -62,7 +61,7 @@ impl Machine {
             .into_iter()
             .filter(|kind| !config.acl.tokens.contains_key(kind));
         acl.set_machine_tokens(
-            unset.chain([AgentToken::Agent]).map(|kind| (kind, credentials.agent_token.clone())).collect_ordered(),
+            unset.chain([AgentToken::Agent]).map(|kind| (kind, credentials.agent_token.clone())).collect(),
         );
         let is_new = machine.saved.as_ref() != Some(&credentials);
         Ok(Self { tls: MachineTls::new(config, &credentials)?, credentials, is_new, file, token_dir, tokens })
@@ -127,5 +126,5 @@ impl Machine {
 }
 
 fn held_tokens(credentials: &Credentials) -> HeldTokens {
-    credentials.service_tokens.iter().map(|(service, token)| (service.clone(), secret_hash(token))).collect_ordered()
+    credentials.service_tokens.iter().map(|(service, token)| (service.clone(), secret_hash(token))).collect()
 }

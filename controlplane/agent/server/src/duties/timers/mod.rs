@@ -25,7 +25,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use uuid::Uuid;
 use weft_model::{Command, SessionId, Topic, failpoint};
-use weft_ordered::btree_set;
 use weft_state::{ProposeError, StateView, Store, Subscription};
 
 use self::session_ttl::{Expired, SessionTimers};
@@ -121,7 +120,7 @@ impl Timers {
     /// Runs the timers of sessions and lock delays until this server no longer leads in `term` or another server runs
     /// them.
     async fn lead(&self, term: u64) {
-        let topics = btree_set([Topic::Sessions, Topic::LockDelays, Topic::Timekeeper]);
+        let topics = BTreeSet::from([Topic::Sessions, Topic::LockDelays, Topic::Timekeeper]);
         let mut changes = self.store.subscribe(topics);
         let keeper = Uuid::new_v4();
         if let Err(error) = self.store.propose(Command::Timekeeper(keeper)).await {

@@ -13,7 +13,6 @@ use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::{Client, HttpFlags, encode_segment};
 use weft_launcher::nftables::{self, MARK, ROUTES, Rules, TABLE, is_network, removal};
 use weft_model::catalog::{ConfigKey, ProxyMode, ServiceKind, TransparentProxy};
-use weft_ordered::CollectOrdered as _;
 use weft_state::wire::service::AgentService;
 
 use super::lookup;
@@ -142,11 +141,7 @@ impl RedirectTraffic {
             uids: self.proxy_uid.iter().chain(&self.exclude_uid).copied().collect(),
             outbound_port: self.proxy_outbound_port.unwrap_or(registered.outbound_port),
             inbound_port: self.proxy_inbound_port.or(registered.inbound_port),
-            inbound_ports: registered
-                .inbound_ports
-                .into_iter()
-                .chain(self.inbound_port.iter().copied())
-                .collect_ordered(),
+            inbound_ports: registered.inbound_ports.into_iter().chain(self.inbound_port.iter().copied()).collect(),
             excluded_inbound_ports: [&self.exclude_inbound_port[..], &registered.excluded_inbound_ports].concat(),
             excluded_outbound_ports: self.exclude_outbound_port.clone(),
             excluded_cidrs: self.exclude_outbound_cidr.clone(),
@@ -194,7 +189,7 @@ async fn registered(client: &Client, id: &str) -> Result<Rules, Failure> {
     let application = service(own.destination_service_id.unwrap_or_default().as_str()).await.unwrap_or_default();
     let named = |service: &AgentService<'_>| {
         let all = service.ports.iter().filter(|one| !one.default && one.port != 0);
-        all.map(|one| (one.name.clone(), one.port)).collect_ordered::<BTreeMap<_, _>>()
+        all.map(|one| (one.name.clone(), one.port)).collect::<BTreeMap<_, _>>()
     };
     let listeners = named(&sidecar);
     let inbound_ports = named(&application).into_iter().filter_map(|(name, port)| Some((port, *listeners.get(&name)?)));
@@ -205,7 +200,7 @@ async fn registered(client: &Client, id: &str) -> Result<Rules, Failure> {
     Ok(Rules {
         outbound_port: settings.port(),
         inbound_port: bind_port.into_iter().chain([sidecar.port]).find(|port| *port != 0),
-        inbound_ports: inbound_ports.collect_ordered(),
+        inbound_ports: inbound_ports.collect(),
         excluded_inbound_ports: exposed.chain(of_admin).collect(),
         uses_tproxy: settings.tproxy,
         has_ipv6: ConfigKey::ListenIpv6.is_on(&config) && !settings.tproxy,

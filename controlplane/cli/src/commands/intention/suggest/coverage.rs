@@ -6,7 +6,6 @@ use std::time::Duration;
 use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::topology::ServiceRow;
 use weft_model::{GoDuration, ServiceName};
-use weft_ordered::CollectOrdered as _;
 use weft_policy::observed::proxies::{AllProxies, ProxyRow};
 
 use crate::output;
@@ -39,7 +38,7 @@ pub(super) fn of(
     // These gateways only forward the calls of others.
     callers.retain(|_, own| own.iter().any(|proxy| !matches!(&*proxy.kind, "mesh-gateway" | "terminating-gateway")));
 
-    let reports: BTreeMap<_, _> = edges.services.iter().map(|service| (&service.name, service)).collect_ordered();
+    let reports: BTreeMap<_, _> = edges.services.iter().map(|service| (&service.name, service)).collect();
     let (mut seen, mut reporting, mut longest) = (Vec::new(), 0, GoDuration::default());
     for (name, own) in &callers {
         let count = reports.get(name).map_or(0, |report| report.reporting.min(own.len()));

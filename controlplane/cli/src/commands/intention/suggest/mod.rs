@@ -22,7 +22,6 @@ use weft_model::config_entry::{ConfigEntry, ServiceIntentions};
 use weft_model::decode::DecodeError;
 use weft_model::intention::DefaultPolicy;
 use weft_model::{ErrorCode, ServiceName, TxnError};
-use weft_ordered::CollectOrdered as _;
 use weft_policy::suggest::Need;
 
 use crate::commands::config::export;
@@ -221,7 +220,7 @@ impl Suggest {
         let text = |[requests, connections]: [u64; 2]| {
             if requests > 0 { format!("requests: {requests}") } else { format!("connections: {connections}") }
         };
-        (traffic.into_iter().map(|(pair, counts)| (pair, text(counts))).collect_ordered(), left_out)
+        (traffic.into_iter().map(|(pair, counts)| (pair, text(counts))).collect(), left_out)
     }
 }
 
@@ -253,7 +252,7 @@ async fn stored_rules(client: &Client, intentions: &[Value]) -> Result<Offline, 
 /// The entries of the destinations of `added`: the stored documents with the new sources.
 fn extended(stored: &[Value], added: &Pairs<'_>) -> Vec<Value> {
     let stored: BTreeMap<_, _> =
-        stored.iter().filter_map(|entry| Some((document::text(entry, "Name")?, entry))).collect_ordered();
+        stored.iter().filter_map(|entry| Some((document::text(entry, "Name")?, entry))).collect();
     let mut sources = BTreeMap::<_, Vec<_>>::new();
     for (from, to) in added.keys() {
         sources.entry(*to).or_default().push(json!({ "Name": from, "Action": "allow" }));

@@ -7,7 +7,6 @@ use weft_api::wire::access_logs::OutsideRow;
 use weft_model::ServiceName;
 use weft_model::discovery_chain::digest;
 use weft_model::names::{ALL, WILDCARD};
-use weft_ordered::CollectOrdered as _;
 
 use super::{Pairs, extended};
 
@@ -42,8 +41,8 @@ pub(super) fn suggest(rows: &[OutsideRow], stored: &[Value], with_refused: bool)
         .iter()
         .filter(|(row, ..)| row.destination.is_none())
         .map(|(row, host, to)| (to, (host, row.port)))
-        .collect_ordered();
-    let pairs: Pairs<'_> = wanted.iter().map(|(row, _, to)| ((&row.from, to), String::new())).collect_ordered();
+        .collect();
+    let pairs: Pairs<'_> = wanted.iter().map(|(row, _, to)| ((&row.from, to), String::new())).collect();
     let others = if rows.iter().all(|row| row.from.is_in_default()) { WILDCARD } else { ALL };
     let mut entries = extended(stored, &pairs);
     for entry in entries.iter_mut().filter(|entry| new.keys().any(|to| entry["Name"] == to.as_str())) {

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 use weft_model::acl::{AclTable, Identities, Machine, MachineOp, MachineRequest, SecretHash, Token};
 use weft_model::{Datacenter, NodeName};
-use weft_ordered::CollectOrdered as _;
 
 use super::Changed;
 use crate::apply::Txn;
@@ -43,7 +42,7 @@ impl Txn {
         let Some(grant) = view.check_machine_join(&secret, request, self.at)? else { return Ok(()) };
         let kept = request.service_tokens.iter().filter(|(name, _)| grant.services.contains_key(*name));
         let kept = kept.filter_map(|(name, hash)| Some((name.clone(), (view.service_token(node, name, hash)?, *hash))));
-        let kept = kept.collect_ordered();
+        let kept = kept.collect();
         let machine = Machine {
             root: request.root.clone(),
             join_token: secret,

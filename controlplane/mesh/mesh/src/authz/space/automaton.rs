@@ -8,7 +8,6 @@ use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson;
 use regex_automata::util::{start, syntax};
 use regex_automata::{Anchored, MatchKind};
-use weft_ordered::btree_set;
 
 use super::{Budget, Unknown};
 use crate::text::{Form, Text};
@@ -111,7 +110,7 @@ pub(super) fn shortest(
     let alphabet = distinct(&automata, alphabet);
     budget.spend(256 * automata.len())?;
     let start: Vec<LazyStateID> = automata.iter().map(|(automaton, _)| automaton.start).collect();
-    let mut seen = btree_set([start.clone()]);
+    let mut seen = BTreeSet::from([start.clone()]);
     let mut queue = VecDeque::from([(start, Vec::new())]);
     while let Some((states, text)) = queue.pop_front() {
         let mut is_wanted = true;

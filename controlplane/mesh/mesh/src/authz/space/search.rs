@@ -6,8 +6,6 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use weft_ordered::CollectOrdered as _;
-
 use super::Unknown;
 use super::atoms::{Atoms, Formula, Lines, Literal};
 use crate::request::Request;
@@ -84,7 +82,7 @@ impl Search<'_, '_> {
                 Ok(lines) => values[literal.dimension] = lines,
                 Err(conflict) => {
                     let causes = conflict.iter().filter_map(|one| self.literals.iter().find(|(other, _)| other == one));
-                    return Ok(Some(causes.flat_map(|(_, because)| because.iter().copied()).collect_ordered()));
+                    return Ok(Some(causes.flat_map(|(_, because)| because.iter().copied()).collect()));
                 }
             }
         }
@@ -98,7 +96,7 @@ impl Search<'_, '_> {
             return Err(Unknown::too_complex());
         }
         let (alternatives, because) = self.open.remove(position);
-        let chosen = Rc::new(because.iter().copied().chain([depth]).collect_ordered::<Choices>());
+        let chosen = Rc::new(because.iter().copied().chain([depth]).collect::<Choices>());
         let mut conflict = Choices::clone(&because);
         for alternative in alternatives.iter() {
             match self.assume(alternative, &chosen, values.clone(), depth + 1)? {

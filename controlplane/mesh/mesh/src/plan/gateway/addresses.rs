@@ -5,7 +5,6 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use serde_json::Value;
 use weft_model::catalog::{Service, as_whole_number, setting};
-use weft_ordered::IndirectSort as _;
 
 use crate::Notice;
 use crate::address::Bind;
@@ -82,7 +81,7 @@ pub(super) fn read(
 
 /// Removes each address that another one covers, because Envoy cannot listen on both.
 pub(super) fn distinct(mut addresses: Vec<GatewayAddress>) -> Vec<GatewayAddress> {
-    addresses.indirect_sort_by_key(|address| !address.ip.is_unspecified());
+    addresses.sort_by_key(|address| !address.ip.is_unspecified());
     let mut kept: Vec<GatewayAddress> = Vec::new();
     for address in addresses {
         if !kept.iter().any(|known| known.covers(&address)) {

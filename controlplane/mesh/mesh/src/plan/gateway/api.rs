@@ -7,7 +7,6 @@ use weft_model::config_entry::{
     TcpRouteService, TlsDirection,
 };
 use weft_model::discovery_chain::digest;
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::api_host::Choices;
@@ -68,9 +67,9 @@ fn add_with(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &Gatewa
             edge.listen(&prefix, *port, &chains);
         }
     }
-    edge.finish(&by_port.keys().copied().collect_ordered());
+    edge.finish(&by_port.keys().copied().collect());
     if entry.listeners.iter().any(|listener| listener.protocol == "http") {
-        let names: BTreeSet<&str> = choices.iter().flatten().map(String::as_str).collect_ordered();
+        let names: BTreeSet<&str> = choices.iter().flatten().map(String::as_str).collect();
         let providers = Tokens::named(view, names, &mut plan.of_entries);
         plan.add_gateway_part(GatewayPart::Tokens(EdgeTokens { providers, choices }));
     }

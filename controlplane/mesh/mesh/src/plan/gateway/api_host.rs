@@ -7,7 +7,6 @@ use serde_json::Map;
 use weft_model::config_entry::{
     ApiGatewayListener, HttpRoute, HttpRouteMatch, HttpRouteRule, Kind, Protocol, Route, ServiceRouter,
 };
-use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 
 use super::edge::Edge;
 use super::{RouteGroup, SharedHost, TokenRequirement, VirtualHost};
@@ -46,9 +45,9 @@ pub(super) fn plan<'r>(
         }
     }
     // The sort is stable, so that the older route and the earlier rule win among equal matches.
-    groups.indirect_sort_by(|one, other| Ord::cmp(&one.0, &other.0));
+    groups.sort_by(|one, other| Ord::cmp(&one.0, &other.0));
     let groups: Vec<_> = groups.into_iter().map(|(_, group)| group).collect();
-    let choices = groups.iter().map(RouteGroup::providers).filter(|providers| !providers.is_empty()).collect_ordered();
+    let choices = groups.iter().map(RouteGroup::providers).filter(|providers| !providers.is_empty()).collect();
     let host =
         VirtualHost { name: domain.to_owned(), domains: vec![domain.to_owned()], groups, ..VirtualHost::default() };
     PlannedHost { host: (!host.groups.is_empty()).then(|| SharedHost(edge.complete(host).into())), choices, notices }
@@ -58,7 +57,7 @@ pub(super) fn plan<'r>(
 fn router_group(edge: &mut Edge<'_>, listener: &ApiGatewayListener, rule: &HttpRouteRule) -> Option<RouteGroup> {
     let [service] = &rule.services[..] else { return None };
     let router = edge.view.document::<ServiceRouter>(&service.name)?;
-    let hosts = router.routes.iter().flat_map(named_hosts).collect_ordered();
+    let hosts = router.routes.iter().flat_map(named_hosts).collect();
     let mut group = edge.upstream(&service.name.as_str().into(), true, Map::new()).ok()?.routes();
     // The last route matches all requests, which would not reach the next rule.
     group.routes.pop();
@@ -102,7 +101,7 @@ fn group(
     RouteGroup {
         protocol: if is_grpc { Protocol::Grpc } else { Protocol::Http },
         routes,
-        clusters: upstreams.iter().flat_map(|(_, upstream)| upstream.routes().clusters).collect_ordered(),
+        clusters: upstreams.iter().flat_map(|(_, upstream)| upstream.routes().clusters).collect(),
         tokens: TokenRequirement::of_rule(listener, rule),
         hosts: [hosts::ANY.to_owned()].into(),
     }

@@ -9,7 +9,6 @@ use serde_json::{Map, Value};
 use weft_model::ServiceName;
 use weft_model::config_entry::{Protocol, TcpRouteService, TlsBackend, TlsDirection};
 use weft_model::discovery_chain::Target;
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::addresses::distinct;
@@ -285,7 +284,7 @@ impl Upstream {
             group.hosts.insert(hosts::ANY.to_owned());
             group.routes.clone_from(&table.routing.routes);
             group.clusters =
-                table.routing.targets.keys().map(|target| (target.clone(), table.cluster(target))).collect_ordered();
+                table.routing.targets.keys().map(|target| (target.clone(), table.cluster(target))).collect();
         }
         group
     }

@@ -8,7 +8,6 @@ use weft_model::config_entry::{
     GatewaySds, GatewayTls, IngressGateway, IngressLimits, IngressListener, IngressService, TlsDirection,
 };
 use weft_model::names::{ALL, namespace};
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::edge::{self, Edge};
@@ -50,7 +49,7 @@ pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &
             listener.add_http(&mut edge);
         }
     }
-    edge.finish(&entry.listeners.iter().map(|listener| listener.port).collect_ordered());
+    edge.finish(&entry.listeners.iter().map(|listener| listener.port).collect());
 }
 
 /// Whether a service has the kind of protocol of its listener. The notices about the entry name those that do not.
@@ -181,7 +180,7 @@ impl Listener<'_> {
             Some(sds) => SecretRef { name: sds.cert_resource.clone(), server: Some(sds.cluster_name.clone()) },
             None if self.blocks().any(|tls| tls.enabled) => {
                 let services = edge.view.ingress_services(self.spec);
-                let of_dns = self.names.certified(&services.keys().map(ServiceName::namespace).collect_ordered());
+                let of_dns = self.names.certified(&services.keys().map(ServiceName::namespace).collect());
                 let written = self.spec.services.iter().flat_map(|service| service.hosts.iter().flatten());
                 edge.builtin_certificate(of_dns.iter().chain(written).filter_map(|host| hosts::parse(host).ok()))
             }

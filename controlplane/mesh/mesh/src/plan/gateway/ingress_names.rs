@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use weft_model::names::namespace::{self, DEFAULT};
 use weft_names::patterns;
-use weft_ordered::CollectOrdered as _;
 
 use super::edge::Edge;
 use crate::routing::{Criteria, HeaderCriterion, Matcher};
@@ -24,7 +23,7 @@ impl DnsNames {
         let (datacenter, others) = (scope.datacenter.as_str().to_ascii_lowercase(), edge.view.datacenters());
         let datacenters = others.keys().map(|name| name.as_str().to_ascii_lowercase()).chain([datacenter.clone()]);
         let domains = scope.dns_domains.iter().map(String::as_str).chain(["consul"]).map(str::to_ascii_lowercase);
-        Self { datacenters: datacenters.collect_ordered(), domains: domains.collect_ordered(), datacenter }
+        Self { datacenters: datacenters.collect(), domains: domains.collect(), datacenter }
     }
 
     /// The hosts that reach a service.

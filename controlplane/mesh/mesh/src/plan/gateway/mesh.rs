@@ -23,7 +23,6 @@ use weft_model::names::SERVERS;
 use weft_model::replication::Origin;
 use weft_model::{Datacenter, NodeName, ServiceName};
 use weft_names::{Place, server_name};
-use weft_ordered::CollectOrdered as _;
 use weft_state::{Instance, StateView};
 
 use super::Gateway;
@@ -154,8 +153,7 @@ impl Forwarding {
         self.add_chain(&format!("*.{domain}"), SniChain::ByServerName);
         let resolvers = view.config_entries(Kind::ServiceResolver);
         let resolvers = resolvers.iter().filter_map(|entry| entry.value.document::<ServiceResolver>());
-        let resolvers: BTreeMap<&str, _> =
-            resolvers.map(|resolver| (resolver.name.as_str(), resolver)).collect_ordered();
+        let resolvers: BTreeMap<&str, _> = resolvers.map(|resolver| (resolver.name.as_str(), resolver)).collect();
         // A service with the name `_<port>.<service>` must not take the server name of that port.
         let (late, early): (Vec<_>, Vec<_>) =
             mesh_ports(view).into_iter().partition(|(name, _)| name.local().starts_with('_'));

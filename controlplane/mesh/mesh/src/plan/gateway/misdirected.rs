@@ -5,8 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_ordered::{CollectOrdered as _, IndirectSort as _};
-
 use super::edge::respond;
 use super::{EdgeChain, EdgeTraffic, RouteGroup, SharedHost, VirtualHost};
 use crate::gateway::hosts::{self, ANY};
@@ -34,7 +32,7 @@ pub(super) fn add(chains: &[EdgeChain], tables: &mut Tables) {
     }
     let sites = sites(chains, tables);
     let owners: BTreeMap<&str, &Site<'_>> =
-        sites.values().flat_map(|site| site.server_names.iter().map(move |name| (*name, site))).collect_ordered();
+        sites.values().flat_map(|site| site.server_names.iter().map(move |name| (*name, site))).collect();
     let mut claims = Vec::new();
     for (table, site) in &sites {
         // The chain for all other names has only the hosts of its routes, unless it passes connections on.
@@ -43,7 +41,7 @@ pub(super) fn add(chains: &[EdgeChain], tables: &mut Tables) {
         claims.extend(names.chain(&site.routed).filter(is_own).map(|host| (*host, site)));
     }
     // A pattern comes before the hosts that it covers.
-    claims.indirect_sort_by_key(|(host, _)| (!host.starts_with('*'), host.len()));
+    claims.sort_by_key(|(host, _)| (!host.starts_with('*'), host.len()));
     let secured = sites.iter().filter(|(_, site)| site.has_tls);
     let added: Vec<_> = secured.filter_map(|(table, site)| Some(((*table)?.to_owned(), site.added(&claims)))).collect();
     for (table, added) in added {
@@ -83,7 +81,7 @@ impl<'a> Site<'a> {
     /// The virtual hosts that the table needs for the hosts of these sites.
     fn added(&self, claims: &[(&'a str, &Self)]) -> Vec<VirtualHost> {
         // For each domain of the table, whether it gets status 421.
-        let mut domains: BTreeMap<&str, bool> = self.domains.keys().map(|domain| (*domain, false)).collect_ordered();
+        let mut domains: BTreeMap<&str, bool> = self.domains.keys().map(|domain| (*domain, false)).collect();
         // Within a pattern that gets this status, the table's own hosts need a copy of their routes.
         let mut copies = BTreeMap::new();
         for &(host, owner) in claims {

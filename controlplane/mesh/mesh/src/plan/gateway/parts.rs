@@ -8,7 +8,6 @@ use std::sync::Arc;
 use weft_model::ServiceName;
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::Target;
-use weft_ordered::CollectOrdered as _;
 
 use super::TokenRequirement;
 use crate::address::Bind;
@@ -313,7 +312,7 @@ impl RouteGroup {
     /// The providers whose JWTs the routes verify.
     #[must_use]
     pub fn providers(&self) -> BTreeSet<String> {
-        self.tokens.iter().flat_map(TokenRequirement::providers).cloned().collect_ordered()
+        self.tokens.iter().flat_map(TokenRequirement::providers).cloned().collect()
     }
 
     /// The condition for the verified JWTs of a request; `None` if the routes need none.

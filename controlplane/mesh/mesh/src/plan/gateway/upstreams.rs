@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use weft_model::discovery_chain::Target;
 use weft_model::replication::Origin;
-use weft_ordered::CollectOrdered as _;
 use weft_state::StateView;
 
 use super::{EdgeListener, EdgeTraffic, GatewayPart, NextHop};
@@ -75,7 +74,7 @@ impl Plan {
                 }
             });
             let groups = tables.flat_map(|routes| &routes.hosts).flat_map(|host| &host.groups);
-            let planned: BTreeSet<_> = groups.flat_map(|group| &group.clusters).collect_ordered();
+            let planned: BTreeSet<_> = groups.flat_map(|group| &group.clusters).collect();
             for call in router.gateway_calls().into_iter().filter(|call| call.from.service == self.service) {
                 let mut tables = router.tables(&call).unwrap_or_default();
                 tables.retain(|table| table.listener.as_ref().is_some_and(|own| own.port == port));

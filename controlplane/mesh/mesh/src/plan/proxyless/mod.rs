@@ -7,10 +7,10 @@ mod client;
 mod routes;
 mod server;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use weft_model::config_entry::{Protocol, TlsDirection};
-use weft_ordered::btree_set;
 use weft_state::StateView;
 
 use super::filters::Filters;
@@ -59,7 +59,7 @@ pub(super) fn whole(mut plan: Plan, mesh: &Mesh, view: &StateView<'_>) -> Option
     no_effect::proxy(&about, service.proxy.as_ref()?, &mut plan.notices);
     let effective = effective::proxy(view, &service);
     let listeners = sidecar::listeners(&mut plan, mesh, view, &effective, ListenerForm::Proxyless);
-    let mut parts = btree_set([Part::Roots, server::plan(&mut plan, mesh, view, &effective, &listeners).into()]);
+    let mut parts = BTreeSet::from([Part::Roots, server::plan(&mut plan, mesh, view, &effective, &listeners).into()]);
     for upstream in &effective.upstreams {
         parts.extend(client::plan(&mut plan, mesh, view, upstream, &listeners));
     }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use weft_model::config_entry::Protocol;
 use weft_names::patterns;
-use weft_ordered::CollectOrdered as _;
 
 use super::{refusal, without_effect};
 use crate::Notice;
@@ -133,7 +132,7 @@ fn retries(spec: &Retries, protocol: Protocol) -> Option<Retries> {
         "retriable-status-codes" if spec.status_codes.contains(&503) => Some("unavailable".to_owned()),
         _ => None,
     };
-    let on: BTreeSet<_> = spec.on.iter().filter_map(status).collect_ordered();
+    let on: BTreeSet<_> = spec.on.iter().filter_map(status).collect();
     let repeats = spec.methods.iter().any(|it| it == POST) || (spec.methods.is_empty() && protocol == Protocol::Grpc);
     (repeats && !on.is_empty()).then(|| Retries {
         on: on.into_iter().collect(),

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use weft_model::ServiceName;
 use weft_model::catalog::Proxy;
-use weft_ordered::btree_set;
 use weft_state::StateView;
 
 use super::{ProxylessPart, other_protocol, refusal, required_extensions, restricts_tls, without_effect};
@@ -99,7 +98,7 @@ fn server(
     let ignored = [("MutualTLSMode", inbound.is_permissive), (age, inbound.max_age_ms.is_some())];
     plan.notices.extend(refused.into_iter().chain(without_effect(&about, ignored)));
 
-    let mut ips = btree_set([ip]);
+    let mut ips = BTreeSet::from([ip]);
     if ip.is_unspecified() || config.find("bind_address").is_none() {
         ips.extend([IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)]);
         ips.extend(outbound::own_address(view, &plan.proxy).parse::<IpAddr>());

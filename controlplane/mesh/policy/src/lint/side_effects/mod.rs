@@ -20,7 +20,6 @@ use weft_model::acl::AccessLevel::Read;
 use weft_model::acl::{Permission, permission};
 use weft_model::catalog::DestinationType;
 use weft_model::config_entry::{Kind, ServiceDefaults};
-use weft_ordered::{CollectOrdered as _, IndirectSort as _};
 use weft_state::history::Subject;
 use weft_state::{State, StateView};
 
@@ -83,7 +82,7 @@ fn written_entries(before: &State, after: &State) -> BTreeSet<EntryKey> {
             Subject::Entry(kind, name) => Some((kind, name)),
             Subject::DefaultPolicy | Subject::CaConfig | Subject::CaRoot => None,
         })
-        .collect_ordered()
+        .collect()
 }
 
 struct Comparison<'a> {
@@ -116,7 +115,7 @@ impl<'a> Comparison<'a> {
         let mut entries = Vec::from_iter(dependents.entries.union(&dependents.by_wildcard));
         entries.retain(|(kind, name)| after.config_entry(*kind, name).is_some());
         // Gateways are few, and must not fall behind the limit.
-        entries.indirect_sort_by_key(|(kind, _)| {
+        entries.sort_by_cached_key(|(kind, _)| {
             !matches!(kind, Kind::IngressGateway | Kind::ApiGateway | Kind::TerminatingGateway)
         });
         self.is_incomplete |= entries.len() > ENTRIES_MAX;
@@ -140,10 +139,10 @@ impl<'a> Comparison<'a> {
     }
 
     fn add_proxies(&mut self, mut groups: Vec<Vec<Replica<'_>>>) {
-        groups.indirect_sort_by_key(|group| group[0].sidecar().is_some());
+        groups.sort_by_key(|group| group[0].sidecar().is_some());
         self.is_incomplete |= groups.len() > PROXIES_MAX;
         // Proxies repeat the faults of their entries under their own names.
-        let of_entries = self.own.iter().chain(&self.found).map(|notice| notice.reason.clone()).collect_ordered();
+        let of_entries = self.own.iter().chain(&self.found).map(|notice| notice.reason.clone()).collect();
         let mut repeats = BTreeMap::<String, usize>::new();
 
         for group in groups.iter().take(PROXIES_MAX) {
@@ -186,7 +185,7 @@ impl<'a> Comparison<'a> {
 
         let former_view = StateView::untracked(before);
         let former = faults(&Context::new(former_mesh, &former_view, &others, self.allows));
-        let former: BTreeSet<Notice> = former.into_iter().collect_ordered();
+        let former: BTreeSet<Notice> = former.into_iter().collect();
         new.retain(|notice| !former.contains(notice));
         if new.is_empty() {
             return new;

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use weft_mesh::plan::{EdgeHttp, EdgeTokens, Inbound, TokenLocation, TokenProvider, Tokens, VerificationKeys};
-use weft_ordered::btree_set;
 use weft_proto::envoy::core::{DataSource, TypedExtensionConfig, data_source};
 use weft_proto::envoy::filter::http::jwt_authn::jwt_provider::JwksSourceSpecifier;
 use weft_proto::envoy::filter::http::jwt_authn::jwt_requirement::RequiresType;
@@ -150,7 +149,7 @@ fn with_headers(provider: &JwtProvider, stays: impl Fn(&str) -> bool) -> JwtProv
 fn shared_locations(tokens: &Tokens) -> BTreeMap<TokenLocation, Vec<&TokenProvider>> {
     let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for spec in &tokens.0 {
-        for location in btree_set(locations(spec)) {
+        for location in BTreeSet::from_iter(locations(spec)) {
             all.entry(location).or_default().push(spec);
         }
     }

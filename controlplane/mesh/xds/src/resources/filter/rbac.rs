@@ -3,13 +3,12 @@
 //! The rules of an HTTP service are part of its routes, so that a change of intentions applies to the next request of
 //! every open connection. The HTTP filter itself denies all requests, in case a route has no rules.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use weft_mesh::authz::{Authorization, Expr, Principal as Caller};
 use weft_mesh::plan::ListenerForm;
 use weft_model::intention::{self, RequiredClaim};
 use weft_names::spiffe;
-use weft_ordered::btree_map;
 use weft_proto::envoy::filter::{http, network};
 use weft_proto::envoy::matcher::metadata_matcher::path_segment;
 use weft_proto::envoy::matcher::string_matcher::MatchPattern as TextPattern;
@@ -135,7 +134,7 @@ fn rules(authorization: &Authorization, form: ListenerForm) -> Rbac {
 /// The policies that match exactly the requests that the given ones do not, of which no two have a common caller. Grants
 /// can be added only to policies that allow.
 fn complement(policies: HashMap<String, Policy>) -> HashMap<String, Policy> {
-    let mut policies = btree_map(policies);
+    let mut policies = BTreeMap::from_iter(policies);
     let named: Vec<_> = policies.values().flat_map(|policy| policy.principals.clone()).collect();
     for policy in policies.values_mut() {
         let any = rule(permission::Rule::OrRules(permission::Set { rules: std::mem::take(&mut policy.permissions) }));

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use weft_mesh::Mesh;
 use weft_mesh::endpoints::{self, Endpoints};
 use weft_mesh::plan::{ConnectionPool, Inbound, Limits, LinkedCluster, RetryBudget, TerminatingListener};
-use weft_ordered::{CollectOrdered as _, btree_set};
 use weft_proto::envoy::cluster::cluster::{ClusterDiscoveryType, DiscoveryType, DnsLookupFamily, EdsClusterConfig};
 use weft_proto::envoy::cluster::{Cluster, UpstreamConnectionOptions};
 use weft_proto::envoy::core::TrafficDirection;
@@ -30,7 +29,7 @@ pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingList
         let (Some(authorization), Some(linked)) = (&authorization.value, &inbound.linked) else { continue };
         notices.extend(authorization.notices.iter().cloned());
         let name = linked.server_name.to_ascii_lowercase();
-        let server_names = Vec::from_iter(btree_set([weft_names::server_name::for_tls(&name), name]));
+        let server_names = Vec::from_iter(BTreeSet::from([weft_names::server_name::for_tls(&name), name]));
         let mut chain = FilterChain {
             filter_chain_match: Some(FilterChainMatch { server_names, ..FilterChainMatch::default() }),
             metadata: linked.outside.as_deref().map(transparent::metadata),
@@ -108,10 +107,9 @@ pub(super) fn cluster(view: &StateView<'_>, spec: &LinkedCluster, trust_domain: 
 /// The result is never empty, because Envoy would then accept any name.
 fn server_names(spec: &LinkedCluster, configured: &str, endpoints: &Endpoints) -> BTreeSet<String> {
     if !configured.is_empty() {
-        return btree_set([configured.to_owned()]);
+        return BTreeSet::from([configured.to_owned()]);
     }
     let hosts = endpoints.names.iter().map(|named| named.host.trim_end_matches('.').to_owned());
-    let names: BTreeSet<String> =
-        hosts.chain(endpoints.list.iter().map(|endpoint| endpoint.ip.to_string())).collect_ordered();
-    if names.is_empty() { btree_set([spec.id.target.service.to_string()]) } else { names }
+    let names: BTreeSet<String> = hosts.chain(endpoints.list.iter().map(|endpoint| endpoint.ip.to_string())).collect();
+    if names.is_empty() { BTreeSet::from([spec.id.target.service.to_string()]) } else { names }
 }
