@@ -10,7 +10,9 @@ use toml::{Table, Value};
 const GROUPS: &[&[&str]] = &[
     &["proto", "controlplane/core", "controlplane/patches"],
     &["controlplane/mesh", "proxy-lite"],
-    &["controlplane/agent", "api"],
+    &["controlplane/agent"],
+    &["api"],
+    &["controlplane/server"],
     &["controlplane/k8s", "controlplane/client", "controlplane/launcher", "controlplane/cli"],
     &["controlplane/tests", "jepsen"],
 ];
@@ -86,7 +88,7 @@ fn crates_that_must_not_know_each_other_stay_apart() {
 
 #[test]
 fn the_modules_of_the_server_import_each_other_in_no_circle() {
-    let imports = module_imports(&root().join("controlplane/agent/server/src"));
+    let imports = module_imports(&root().join("controlplane/server/src"));
     assert!(imports["agent"].contains("app") && imports["app"].contains("duties"), "{imports:#?}");
     assert_no_circle(imports);
 }
@@ -328,7 +330,7 @@ fn module_imports(directory: &Path) -> BTreeMap<String, BTreeSet<String>> {
 }
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(3).unwrap().to_owned()
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap().to_owned()
 }
 
 fn read(path: &Path) -> Table {
