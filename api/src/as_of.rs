@@ -60,7 +60,8 @@ pub(crate) fn evaluate(
 
 /// The log index that a query parameter names, by itself or by a time, and the state as of this index.
 pub(crate) fn state(call: &Call, current: &State, parameter: &str) -> Result<(u64, State), ApiError> {
-    let (text, floor) = (call.query.text(parameter), floor(call, current)?);
+    let text = call.query.text(parameter);
+    let floor = floor(call, current)?;
     let invalid = |expected: &str| ApiError::bad_request(format!("{parameter} {text:?} is invalid: {expected}"));
     let time = || text.parse::<jiff::Timestamp>().ok().and_then(|time| i64::try_from(time.as_nanosecond()).ok());
     let index = match (text.parse::<u64>(), time()) {

@@ -80,7 +80,8 @@ pub(crate) fn parse_all(
     requests: impl IntoIterator<Item = ConfigRequest>,
     parse: impl Fn(ConfigRequest) -> Result<ConfigOp, String>,
 ) -> Result<Vec<TxnOp>, Vec<TxnError>> {
-    let (mut ops, mut errors) = (Vec::new(), Vec::new());
+    let mut ops = Vec::new();
+    let mut errors = Vec::new();
     for (op, request) in requests.into_iter().enumerate() {
         match parse(request) {
             Ok(parsed) => ops.push(TxnOp::Config(parsed)),
@@ -105,7 +106,8 @@ pub(crate) fn of_body(call: &Call) -> Result<Result<Vec<TxnOp>, Vec<TxnError>>, 
         true => body::decode_value(item["Config"].take(), DECODE_FAILED),
         false => Ok(ConfigRequest { verb: "set".to_owned(), index: 0, entry: item }),
     };
-    let (requests, target) = (items.into_iter().map(request).collect::<Result<Vec<_>, _>>()?, Target::of(call));
+    let requests = items.into_iter().map(request).collect::<Result<Vec<_>, _>>()?;
+    let target = Target::of(call);
     let ops = parse_all(requests, |request| request.parse(&target));
     if let Some(TxnError { op, what }) = ops.as_ref().err().and_then(|all| all.first()).filter(|_| !is_transaction) {
         return Err(ApiError::bad_request(format!("Config entry {op} is invalid: {what}")));

@@ -98,11 +98,13 @@ impl PolicyWrite {
         let Some(change) = self.written.change(&self.host.store.current()) else { return answer };
         name(&mut answer, change);
         let Some((wait, call)) = &self.wait else { return answer };
-        let (deadline, mut change) = (Instant::now() + wait.duration, change);
+        let deadline = Instant::now() + wait.duration;
+        let mut change = change;
         if self.cuts() {
             // The cut follows the new rules, so that a caller who connects again meets them.
             let has_rules = ChangeReport::of(call, change, CUT_DELAY_MAX.min(wait.duration / 2)).await.complete;
-            let (state, all) = (self.host.store.current(), Permission::Intention(ALL.into(), AccessLevel::Write));
+            let state = self.host.store.current();
+            let all = Permission::Intention(ALL.into(), AccessLevel::Write);
             let services =
                 self.written.cut_services(&state, || call.acl_filter(&state).is_ok_and(|it| it.allows(&all)));
             drop(state);

@@ -91,7 +91,8 @@ pub(crate) fn shortened(text: String) -> String {
         return text;
     }
     let boundary = |at: usize| (0..=at).rfind(|at| text.is_char_boundary(*at)).unwrap_or(0);
-    let (from, to) = (boundary(TEXT_BYTES_MAX / 2), boundary(text.len() - TEXT_BYTES_MAX / 4));
+    let from = boundary(TEXT_BYTES_MAX / 2);
+    let to = boundary(text.len() - TEXT_BYTES_MAX / 4);
     format!("{} [{} bytes are omitted] {}", &text[..from], to - from, &text[to..])
 }
 

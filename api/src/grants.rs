@@ -99,7 +99,9 @@ pub(crate) async fn review(call: &Call, before: &State, topics: &[Topic]) {
 
 /// Adds the notices about grants, and returns those that the write has created or changed.
 fn note<'a>(call: &Call, (before, after): (&State, &'a State), topics: &[Topic]) -> Vec<&'a Grant> {
-    let (before, view, mut written) = (StateView::untracked(before), StateView::untracked(after), Vec::new());
+    let before = StateView::untracked(before);
+    let view = StateView::untracked(after);
+    let mut written = Vec::new();
     let allows = |need: Permission| call.acl_filter(after).is_ok_and(|filter| filter.allows(&need));
     let destinations: Vec<_> = topics.iter().filter_map(crate::written_policy::guarded_service).collect();
     for grant in view.documents::<Grant>().filter(|grant| destinations.iter().any(|name| name.covers(&grant.to))) {

@@ -78,7 +78,8 @@ mod tests {
             }
             refusal(&front, &request)
         };
-        let (blocked, restricted) = ("Endpoint is blocked by agent configuration", "Access is restricted");
+        let blocked = "Endpoint is blocked by agent configuration";
+        let restricted = "Access is restricted";
         assert_eq!(said("GET", "/v1/kv/a", None), Some(blocked));
         for path in ["/v1/%6bv/a", "/v1/kv%2Fa", "/v1/kv/%2F%2Fa", "/v1/kv//a"] {
             assert_eq!(said("GET", path, None), Some(blocked), "{path}");

@@ -60,7 +60,8 @@ impl Call {
 
     /// Refuses a candidate state as [`Call::propose_proven`] would refuse the write that leads to it.
     pub(crate) async fn check_invariants(&self, before: &Arc<State>, after: &Arc<State>) -> Result<(), ApiError> {
-        let (overrides, default) = (self.overrides()?, self.host.mesh.scope().default_policy);
+        let overrides = self.overrides()?;
+        let default = self.host.mesh.scope().default_policy;
         let breaches = prove_for_read(|| prove::breaches(before, after, default)).await?;
         let acl_filter = self.acl_filter(before)?;
         refuse((before, after), &breaches, &overrides, &|need| acl_filter.allows(need))

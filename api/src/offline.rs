@@ -87,7 +87,8 @@ impl Offline {
     /// # Errors
     /// The transaction would be refused.
     pub fn plan(&self, requests: Vec<ConfigRequest>, overrides: &[&str]) -> Result<Plan, Refusal> {
-        let (after, default) = (self.after(requests)?, self.mesh.scope().default_policy);
+        let after = self.after(requests)?;
+        let default = self.mesh.scope().default_policy;
         invariants::check_overrides(&self.state, overrides)?;
         let broken = weft_policy::invariants::refusals((&self.state, &after), default, &|_| true);
         if let Some((_, reason)) = broken.into_iter().find(|(name, _)| !overrides.contains(&name.as_str())) {
@@ -103,7 +104,8 @@ impl Offline {
     /// # Errors
     /// An operation or an override is invalid.
     pub fn lint(&self, requests: Vec<ConfigRequest>, overrides: &[&str]) -> Result<BTreeSet<Finding>, Refusal> {
-        let (ops, others) = (self.operations(requests)?, OtherCatalogs::new());
+        let ops = self.operations(requests)?;
+        let others = OtherCatalogs::new();
         invariants::check_overrides(&self.state, overrides)?;
         let linter = Linter { mesh: &self.mesh, others: &others, overrides, allows: &|_| true, shows: &|_| true };
         let mut findings = linter.transaction(&self.state, &ops);
@@ -152,7 +154,8 @@ impl Offline {
 
     /// The write of a certificate with a hidden key. The stored key may be hidden too, so the public keys are compared.
     fn keep_key(&self, sent: &InlineCertificate) -> Result<ConfigOp, String> {
-        let (public_key, view) = (certificates::leaf(sent)?.public_key, StateView::untracked(&self.state));
+        let public_key = certificates::leaf(sent)?.public_key;
+        let view = StateView::untracked(&self.state);
         let stored = view.document::<InlineCertificate>(&sent.name);
         let stored = stored.filter(|stored| certificates::leaf(stored).is_ok_and(|leaf| leaf.public_key == public_key));
         let holder = stored.or((!self.has_base).then_some(sent)).ok_or(config_entry::NO_STORED_KEY)?;

@@ -59,7 +59,8 @@ pub(crate) struct QueryOptions {
 impl QueryOptions {
     /// Parses the options of a read that can block.
     pub(crate) fn parse(query: &Query, headers: &HeaderMap, limits: &RequestLimits) -> Result<Self, ApiError> {
-        let (index, wait) = (index(query)?, wait(query, limits)?);
+        let index = index(query)?;
+        let wait = wait(query, limits)?;
         check_cache_control(headers)?;
         let (consistency, max_stale) = consistency(query)?;
         let cached = query.has("cached");

@@ -37,7 +37,8 @@ impl Call {
         }
         let command = sealing::seal(&self.host.agent.sealing_keys, &self.host.store.current(), command)
             .map_err(|error| ApiError::failed(error.to_string()))?;
-        let (area, begun) = (metrics::area(&command), Instant::now());
+        let area = metrics::area(&command);
+        let begun = Instant::now();
         let subjects = write_notices::subjects(&command);
         let topics = written_policy::topics(&command);
         let before = (!topics.is_empty()).then(|| self.host.store.current());

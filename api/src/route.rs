@@ -398,7 +398,8 @@ impl Route {
 
     /// The queue in which the handler runs for a request; `None` if its work is short.
     pub(crate) fn queue(&self, call: &Call) -> Option<Queue> {
-        let (query, filter) = (&call.query, call.query.text("filter"));
+        let query = &call.query;
+        let filter = call.query.text("filter");
         let rows = self.scans.and_then(|scans| match scans {
             Scans::Keys => (query.has("recurse") || query.has("keys")).then_some(Rows::Keys(&call.rest)),
             _ if !query.text("peer").is_empty() && self.params.iter().any(|it| it.name == "peer") => {

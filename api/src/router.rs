@@ -58,7 +58,8 @@ const POOLED_CONVERSION_BYTES: usize = 64 << 10;
 
 /// The REST API of an agent.
 pub fn router(host: Host) -> Router {
-    let (paths, host) = (Arc::new(Paths::new(&host.metrics)), Arc::new(host));
+    let paths = Arc::new(Paths::new(&host.metrics));
+    let host = Arc::new(host);
     let bare = Router::new(move |request| serve_request(Arc::clone(&paths), Arc::clone(&host), request).boxed());
     let compressing =
         Compression::new(bare.clone()).quality(CompressionLevel::Fastest).compress_when(worth_compressing());
@@ -71,7 +72,8 @@ pub fn router(host: Host) -> Router {
 /// Normalizes the path, redirects paths with `.` or `..`, and adds the headers that every response has.
 async fn serve_request(paths: Arc<Paths>, host: Arc<Host>, request: Request) -> Response {
     let request = normalized(request);
-    let (path, query) = (request.uri().path(), request.uri().query());
+    let path = request.uri().path();
+    let query = request.uri().query();
     let mut response = match (has_dots(path).then(|| clean(path)).flatten(), paths.find(path)) {
         (Some(clean), _) => redirect(&clean, query),
         (None, Some(Target::Routes(pattern))) => handle(Arc::clone(&host), pattern, request).await,
@@ -144,7 +146,8 @@ impl Paths {
             let fixed = route.fixed();
             let empty = || Target::Routes(Pattern { fixed, endpoints: Vec::new(), shared: ResponseCache::default() });
             if let Target::Routes(pattern) = targets.entry(fixed).or_insert_with(empty) {
-                let (suffix, parameters) = (route.suffix(), route.parameters());
+                let suffix = route.suffix();
+                let parameters = route.parameters();
                 pattern.endpoints.push(Endpoint {
                     route,
                     suffix,
@@ -228,7 +231,8 @@ impl Pattern {
 
     /// Responds to `OPTIONS` with the allowed methods, and to any other unsupported method with 405.
     fn other_method(&self, request: &Request) -> Answer {
-        let (method, mut allowed) = (request.method(), vec!["OPTIONS"]);
+        let method = request.method();
+        let mut allowed = vec!["OPTIONS"];
         let rest = request.uri().path().strip_prefix(self.fixed).unwrap_or_default();
         for Endpoint { route, .. } in self.ending_as(rest) {
             if !allowed.contains(&route.verb.as_str()) {
@@ -271,7 +275,9 @@ async fn run(
     let request_id = request_id(&head.headers)?;
     let note = author::note(route, &query, &head.headers);
     let token = access::of_request(&query, &head.headers);
-    let (path, authorization, notices) = (route.path, Arc::default(), Arc::<Notices>::default());
+    let path = route.path;
+    let authorization = Arc::default();
+    let notices = Arc::<Notices>::default();
     let accept = Accept::of(&head.headers);
     let body = Bytes::new();
     let collected = Arc::clone(&notices);
@@ -307,7 +313,8 @@ async fn run(
         // Check permissions before the body is read.
         access::await_current_state(route, &call).await?;
         access::authorize(route, &call, &call.host.store.current())?;
-        let (enabled, authorization) = (call.host.access.enabled(), Arc::clone(&call.authorization));
+        let enabled = call.host.access.enabled();
+        let authorization = Arc::clone(&call.authorization);
         let outcome = complete(task(call, content)).await;
         return access::verify_authorized(enabled, &authorization, outcome).map(|answer| collected.add_headers(answer));
     }
@@ -322,8 +329,10 @@ async fn run(
         return Ok(datacenter::forward_again(&call.host, datacenter.as_str(), head, call.body).await);
     }
     access::await_current_state(route, &call).await?;
-    let (enabled, authorization) = (call.host.access.enabled(), Arc::clone(&call.authorization));
-    let (host, body) = (Arc::clone(&call.host), call.body.clone());
+    let enabled = call.host.access.enabled();
+    let authorization = Arc::clone(&call.authorization);
+    let host = Arc::clone(&call.host);
+    let body = call.body.clone();
     let write = PolicyWrite::of(&call)?;
     let conversion = call.conversion();
     let mut outcome = answer(route, &pattern.shared, call).await;
@@ -371,7 +380,9 @@ async fn answer(route: &'static Route, shared: &ResponseCache, call: Call) -> Ou
         }
         Run::Act(task) => {
             access::authorize(route, &call, &call.host.store.current())?;
-            let (queue, layout, mut task) = (route.queue(&call), call.layout, task(call));
+            let queue = route.queue(&call);
+            let layout = call.layout;
+            let mut task = task(call);
             if let Some(queue) = queue {
                 task = Box::pin(queue.drive(async move { Ok(task.await?.rendered(layout)) }));
             }
@@ -407,7 +418,8 @@ fn declared_length(headers: &HeaderMap) -> Option<u64> {
 async fn read(route: &Route, shared: &ResponseCache, call: &Call, view: View) -> Outcome {
     let cluster = &*call.host.cluster;
     let fresh = Freshness::reach(cluster, &call.options).await?;
-    let (store, asked) = (&call.host.store, call.options.index);
+    let store = &call.host.store;
+    let asked = call.options.index;
     let evaluate = |state: &StateView<'_>| {
         access::authorize(route, call, state.state())?;
         as_of::evaluate(route, call, state, |state| shared.answer(route, call, state, view))

@@ -145,7 +145,8 @@ impl Shim {
         let [offset, rate, anchor] = [0, 1, 2].map(|at| self.get(MONOTONIC + at).map(u64::cast_signed));
         let now = clock_gettime(ClockId::Monotonic);
         let ran = now.tv_sec * 1_000_000_000 + now.tv_nsec - anchor?;
-        let (offset, rate) = (offset?, rate?);
+        let offset = offset?;
+        let rate = rate?;
         Ok(if rate == 0 { offset } else { offset + i64::try_from(i128::from(ran) * i128::from(rate) / 1_000_000)? })
     }
 

@@ -51,7 +51,8 @@ pub fn headers(bytes: &[u8]) {
 /// Parses the first message of a TLS client, and checks that rustls finds no other server name in it.
 pub fn client_hello(bytes: &[u8]) {
     let Ok(own) = stable(inspect::client_hello::server_name, bytes) else { return };
-    let (mut acceptor, mut rest) = (Acceptor::default(), bytes);
+    let mut acceptor = Acceptor::default();
+    let mut rest = bytes;
     while !rest.is_empty() && acceptor.read_tls(&mut rest).is_ok() {}
     if let Ok(Some(accepted)) = acceptor.accept()
         && let Some(name) = accepted.client_hello().server_name()

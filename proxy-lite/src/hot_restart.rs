@@ -63,7 +63,8 @@ impl Predecessor {
     /// The running process has not sent its listening sockets.
     pub fn ask(state_dir: &Path) -> io::Result<Option<Self>> {
         let until = Instant::now() + SERVES_MAX;
-        let (socket, dir) = (sequenced()?, File::open(state_dir));
+        let socket = sequenced()?;
+        let dir = File::open(state_dir);
         let Ok(dir) = dir else { return Ok(None) };
         match connect(&socket, &address(&dir)?) {
             Err(rustix::io::Errno::NOENT | rustix::io::Errno::CONNREFUSED) => return Ok(None),

@@ -67,7 +67,8 @@ fn imports(source: &str, depth: usize) -> Vec<String> {
 #[test]
 fn a_module_only_imports_those_after_it() {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let (mut found, mut wrong) = (vec![false; ORDER.len()], Vec::new());
+    let mut found = vec![false; ORDER.len()];
+    let mut wrong = Vec::new();
     for file in files(src.clone()) {
         let path = file.strip_prefix(&src).unwrap().with_extension("");
         let module = path.iter().next().unwrap().to_str().unwrap();

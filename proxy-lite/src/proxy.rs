@@ -151,7 +151,8 @@ impl Proxy {
     /// Ends the proxy: saves its state, and waits for requests in flight until a time.
     pub(crate) async fn end(mut self, until: Instant) -> anyhow::Result<()> {
         self.store.flush(&mut self.session, self.credentials.as_ref()).await;
-        let (threads, writers) = (self.threads, self.writers);
+        let threads = self.threads;
+        let writers = self.writers;
         let end = move || {
             threads.end(until);
             writers.finish();
@@ -214,7 +215,8 @@ impl Proxy {
             if !outdated.is_empty() {
                 requests.send(Session::resubscribe(Kind::Secret, outdated)).await?;
             }
-            let (again, idle_timeout) = (self.again, self.session.resources.destinations.idle_timeout());
+            let again = self.again;
+            let idle_timeout = self.session.resources.destinations.idle_timeout();
             tokio::select! {
                 response = responses.message() => {
                     let response = response.map_err(|status| anyhow::anyhow!(describe(&status)))?;
@@ -302,7 +304,8 @@ impl Proxy {
     /// Assembles the configuration from the resources that are complete, and applies it to the worker threads.
     /// `endpoints`: only the endpoints of these clusters have changed.
     pub(crate) async fn apply_config(&mut self, endpoints: Option<&BTreeSet<String>>) {
-        let (resources, stats) = (&self.session.resources, &*self.stats);
+        let resources = &self.session.resources;
+        let stats = &*self.stats;
         let (mut config, mut faults) =
             Config::assemble(resources, &self.config, endpoints, &mut self.identities, stats, &mut self.writers);
         let Lifecycle { draining, closed, .. } = *self.lifecycle.borrow();

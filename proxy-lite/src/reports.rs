@@ -34,7 +34,8 @@ pub(crate) async fn send(
     mut end: oneshot::Receiver<()>,
 ) {
     let mut deltas = Deltas::new(SystemTime::now());
-    let (mut interval, mut last) = (INTERVAL, Instant::now());
+    let mut interval = INTERVAL;
+    let mut last = Instant::now();
     let mut has_ended = false;
     while !has_ended {
         has_ended = timeout_at(last + interval, &mut end).await.is_ok();

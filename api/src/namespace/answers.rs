@@ -46,7 +46,8 @@ impl Conversion {
     /// `None` if the response stays as it is.
     pub(crate) fn of(namespaces: Namespaces, scope: &Scope, host: &Host) -> Option<Self> {
         let is_asked = !namespace::is_default(&scope.given);
-        let (names_default, names_partition) = (scope.given == DEFAULT, scope.names_partition);
+        let names_default = scope.given == DEFAULT;
+        let names_partition = scope.names_partition;
         let (splits, labels) = match namespaces {
             Namespaces::Ignored | Namespaces::Refused | Namespaces::FullNames | Namespaces::EntryWrite => return None,
             Namespaces::AclObjects => (false, true),

@@ -175,7 +175,8 @@ impl Scope {
     /// The rest of a request's path with the full name or ID.
     pub(crate) fn qualify_path(&self, path: &str, host: &Host, rest: String) -> String {
         let ends_with = |ends: [&str; 2]| ends.iter().any(|end| path.ends_with(end));
-        let (is_name, is_id) = (ends_with(["{service}", "{gateway}"]), ends_with(["{service_id}", "{check_id}"]));
+        let is_name = ends_with(["{service}", "{gateway}"]);
+        let is_id = ends_with(["{service_id}", "{check_id}"]);
         if let Some(local) = self.in_default(&rest).filter(|_| is_name || is_id)
             && !is_registered(host, &namespace::join(self.name(), &rest))
         {
@@ -220,7 +221,8 @@ impl Scope {
 
 /// Whether a service has exactly this name, or an instance or check of the agent this ID.
 fn is_registered(host: &Host, text: &str) -> bool {
-    let (state, node) = (host.store.current(), &host.agent.node.name);
+    let state = host.store.current();
+    let node = &host.agent.node.name;
     let view = StateView::new(&state);
     view.service(node, &text.into()).is_some()
         || view.check(node, &text.into()).is_some()

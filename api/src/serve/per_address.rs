@@ -92,7 +92,8 @@ mod tests {
     fn permits_are_counted_by_address_and_released() {
         let most = ConnectionLimit::from(2);
         let limit = PerAddress::new(most.clone(), true);
-        let (one, other) = (Ipv4Addr::LOCALHOST.into(), Ipv4Addr::new(127, 0, 0, 2).into());
+        let one = Ipv4Addr::LOCALHOST.into();
+        let other = Ipv4Addr::new(127, 0, 0, 2).into();
         let first = limit.acquire(one);
         let second = limit.acquire(one);
         assert!(first.is_some() && second.is_some());

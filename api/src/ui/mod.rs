@@ -47,13 +47,15 @@ struct Pages(Ui);
 impl Pages {
     fn before(self, api: Router) -> Router {
         let api = origins::allow(&self.0.agents, api);
-        let (path, ui) = (self.0.content_path().to_owned(), Arc::new(self));
+        let path = self.0.content_path().to_owned();
+        let ui = Arc::new(self);
         let home = {
             let ui = Arc::clone(&ui);
             get(move |uri: Uri| std::future::ready(ui.redirect(&uri))).fallback_service(api.clone())
         };
         let files = get_service(Compression::new(service_fn(move |request: Request| {
-            let (ui, (head, _)) = (Arc::clone(&ui), request.into_parts());
+            let ui = Arc::clone(&ui);
+            let (head, _) = request.into_parts();
             async move { Ok::<_, Infallible>(ui.respond(&head).await) }
         })));
         axum::Router::new()

@@ -54,7 +54,8 @@ mod tests {
     #[test]
     fn the_table_has_every_file_of_the_folder() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("ui");
-        let (mut folders, mut found) = (vec![root.clone()], BTreeSet::new());
+        let mut folders = vec![root.clone()];
+        let mut found = BTreeSet::new();
         while let Some(folder) = folders.pop() {
             for entry in std::fs::read_dir(folder).unwrap() {
                 let path = entry.unwrap().path();

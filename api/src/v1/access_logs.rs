@@ -42,7 +42,8 @@ const RATE_MAX: u16 = 1000;
 pub(crate) async fn refusals(call: Call) -> Outcome {
     let query = edges::query(&call, WINDOW_USUAL)?;
     let (refusals, servers) = call.host.server()?.all.ask(REFUSALS, &query, ANSWER_MAX).await.split();
-    let (refusals, elsewhere) = (Refusals::merge(refusals), elsewhere(&call, &query).await?);
+    let refusals = Refusals::merge(refusals);
+    let elsewhere = elsewhere(&call, &query).await?;
     let filter = call.acl_filter(&call.host.store.current())?;
     let is_shown = |pair: &RefusedPair| {
         may(&filter, pair, AccessLevel::Read) || filter.shows(&access::service(&pair.to, AccessLevel::Read))
@@ -58,7 +59,8 @@ pub(crate) async fn plain_callers(call: Call) -> Outcome {
     let query = edges::query(&call, WINDOW_USUAL)?;
     let (answers, servers) = call.host.server()?.all.ask(PLAIN_CALLERS, &query, ANSWER_MAX).await.split();
     let state = call.host.store.current();
-    let (view, filter) = (StateView::new(&state), call.acl_filter(&state)?);
+    let view = StateView::new(&state);
+    let filter = call.acl_filter(&state)?;
     let shows = |name: &ServiceName| filter.shows(&access::service(name, AccessLevel::Read));
     let is_silent = |(node, sidecar): (&NodeName, &Service)| {
         let proxy = (node.to_string(), sidecar.id.to_string());
@@ -79,13 +81,15 @@ pub(crate) async fn plain_callers(call: Call) -> Outcome {
         }
     }
     let row = |((to, address), (connections, last))| PlainCallerRow { address, to, connections, last: rfc3339(last) };
-    let (callers, other_datacenters) = (sums.into_iter().map(row).collect(), state.other_members());
+    let callers = sums.into_iter().map(row).collect();
+    let other_datacenters = state.other_members();
     Ok(Answer::json(PlainCallersAnswer { servers, callers, not_known, other_datacenters }))
 }
 
 /// The refusals that other datacenters have for the edges from this one.
 async fn elsewhere(call: &Call, query: &RefusalQuery) -> Result<RefusalsAnswer, ApiError> {
-    let (mut all, mut called) = (RefusalsAnswer::default(), call.host.store.current().other_members());
+    let mut all = RefusalsAnswer::default();
+    let mut called = call.host.store.current().other_members();
     if called.is_empty() || call.query.has("local") {
         return Ok(all);
     }
@@ -132,7 +136,8 @@ fn refusal_row(Refusal { time, pair, revision, address, proxy, request }: &Refus
 /// paths can contain personal data. The stream ends when the token loses the permission.
 pub(crate) async fn tap(call: Call) -> Outcome {
     let query = tap_query(&call)?;
-    let (reader, service) = (call.clone(), query.service.clone());
+    let reader = call.clone();
+    let service = query.service.clone();
     let authorize = move || {
         let level =
             reader.bearer(&reader.host.store.current()).map_or(AccessLevel::Write, |it| it.authorizer.tap_level());

@@ -21,7 +21,8 @@ const GATEWAYS_MAX: usize = 8;
 
 /// Explains a call that has passed the routes of its caller.
 pub(crate) async fn arrival(call: Call) -> Outcome {
-    let (from, service) = (named(&call, "from")?, named(&call, "to")?);
+    let from = named(&call, "from")?;
+    let service = named(&call, "to")?;
     call.require_now(&intentions(&service))?;
     call.require_now(&access::service(&service, AccessLevel::Read))?;
     let [subset, port] = ["subset", "port"].map(|name| call.query.text(name).to_owned());
@@ -49,7 +50,8 @@ pub(super) async fn ask(call: &Call, from: &ServiceName, routed: &RoutedCall) ->
 }
 
 async fn here(call: &Call, from: &ServiceName, routed: &RoutedCall) -> Result<ArrivalRow, ApiError> {
-    let (mesh, target) = (&call.host.mesh, &routed.target);
+    let mesh = &call.host.mesh;
+    let target = &routed.target;
     let (mut arrival, in_force, gateways, cluster) = {
         let state = call.host.store.current();
         let view = StateView::new(&state);
@@ -77,7 +79,8 @@ async fn here(call: &Call, from: &ServiceName, routed: &RoutedCall) -> Result<Ar
 async fn all_lack(call: &Call, gateways: &[Instance], cluster: &str) -> bool {
     let (Ok(server), ..=GATEWAYS_MAX) = (call.host.server(), gateways.len()) else { return false };
     let asked = gateways.iter().map(|Instance { node, service, .. }| {
-        let (node, id) = (node.value.name.to_string(), service.value.id.to_string());
+        let node = node.value.name.to_string();
+        let id = service.value.id.to_string();
         proxies::sent(&server.all, weft_host::ResourcesQuery { node, id, bodies: false })
     });
     let connected: Vec<_> = join_all(asked).await.into_iter().filter_map(|(resources, _)| resources).collect();

@@ -42,7 +42,8 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
 pub(crate) async fn get(call: Call) -> Outcome {
     authorize(&call, AccessLevel::Read)?;
     let state = call.caught_up().await?;
-    let (canary, _permit) = (find(&call, &state)?, Wait::of(&call, "wait")?);
+    let canary = find(&call, &state)?;
+    let _permit = Wait::of(&call, "wait")?;
     let mut row = row(&StateView::untracked(&state), canary);
     if canary.phase().has_ended() {
         let last = canary.progress.iter().filter(|it| it.routing.is_some()).find_map(|progress| progress.events.last());

@@ -237,7 +237,8 @@ fn read_kind(name: &str) -> Result<Kind, ApiError> {
 
 fn with_status(call: &Call, view: &StateView<'_>, mut entry: Indexed<ConfigEntry>) -> Entry {
     let status = api_gateway::status(&call.host.mesh, view, &entry.value);
-    let (kind, name) = (entry.value.kind(), entry.value.name());
+    let kind = entry.value.kind();
+    let name = entry.value.name();
     let is_writer =
         || kind.permission(name, AccessLevel::Write).is_some_and(|need| call.may_read_secrets(view.state(), &need));
     let mut reveals_key = kind == Kind::InlineCertificate && (call.host.agent.reveals_certificate_keys || is_writer());

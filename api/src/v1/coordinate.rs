@@ -21,7 +21,8 @@ pub(crate) fn datacenters(call: &Call, view: &StateView<'_>) -> Outcome {
         area_id: "wan".into(),
         coordinates: NodeCoordinateRows(places),
     };
-    let (own, links) = (&call.host.agent.node, call.host.server()?.datacenters.links());
+    let own = &call.host.agent.node;
+    let links = call.host.server()?.datacenters.links();
     let servers = view.instances(&SERVERS.into());
     let mut rows = vec![row(
         &own.datacenter,

@@ -52,7 +52,8 @@ fn compiled(call: &Call, view: &StateView<'_>, overrides: Overrides) -> Outcome 
     let chain = weft_mesh::chain::compiled(view, &service, &datacenter, overrides).map_err(ApiError::failed)?;
     let mut shown = json!({"Chain": chain});
     go_types::convert_chain(&mut shown["Chain"]);
-    let (own, chosen) = (view.virtual_ip(&service), view.chosen_ips(&service));
+    let own = view.virtual_ip(&service);
+    let chosen = view.chosen_ips(&service);
     if let Some(own) = own {
         shown["Chain"]["AutoVirtualIPs"] = json!([own]);
     }

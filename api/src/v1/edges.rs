@@ -78,7 +78,8 @@ fn called(view: &StateView<'_>, service: ObservedService) -> CalledRow {
     let unobserved = protocol::is_unobserved(view, &service);
     let ObservedService { name, figures, trend, reporting, reporting_since, .. } = service;
     let exported = peers::consumers(view, &name).iter().any(|peer| view.peer(peer).is_some());
-    let (calls, reporting_since) = (FiguresRow::from(figures).with_evidence(!unobserved), reporting_since.map(rfc3339));
+    let calls = FiguresRow::from(figures).with_evidence(!unobserved);
+    let reporting_since = reporting_since.map(rfc3339);
     CalledRow { name, calls, trend, reporting, reporting_since, exported, detected, unobserved }
 }
 
@@ -139,7 +140,9 @@ pub(super) fn parameters(query: &EdgeQuery) -> Query {
 
 pub(super) fn query(call: &Call, usual: Duration) -> Result<EdgeQuery, ApiError> {
     let name = |parameter| Some(call.query.text(parameter)).filter(|name| !name.is_empty()).map(ServiceName::from);
-    let (service, from, to) = (name("service"), name("from"), name("to"));
+    let service = name("service");
+    let from = name("from");
+    let to = name("to");
     let state = call.host.store.current();
     let filter = call.acl_filter(&state)?;
     let all = state.to_read_all_services();
@@ -190,7 +193,8 @@ impl Judge<'_> {
         let allowed = ruling.as_ref().map(|ruling| ruling.action != Some(Action::Deny));
         let need = (self.with_needs && ruling.is_some()).then(|| suggest::need(&self.calls, &edge.from, &edge.to));
         let ObservedEdge { from, to, datacenter, peer, figures, last_call, last_heard } = edge;
-        let (last_call, last_heard) = (last_call.map(rfc3339), rfc3339(last_heard));
+        let last_call = last_call.map(rfc3339);
+        let last_heard = rfc3339(last_heard);
         let allowed_by = ruling.filter(|_| allowed == Some(true)).map(|ruling| ruling.to_string());
         let forwarded = self.mesh_gateways.contains(&from);
         EdgeRow {

@@ -84,7 +84,8 @@ fn concerns(call: &Call, view: &StateView<'_>, event: &UserEvent) -> bool {
     let node = event.node_filter.is_empty() || fits(&event.node_filter, call.own_node().as_str());
     node && (event.service_filter.is_empty()
         || view.node_services(call.own_node()).iter().any(|service| {
-            let (name, tags) = (service.value.name.as_str(), &service.value.tags);
+            let name = service.value.name.as_str();
+            let tags = &service.value.tags;
             fits(&event.service_filter, name)
                 && (event.tag_filter.is_empty() || tags.iter().any(|tag| fits(&event.tag_filter, tag)))
         }))

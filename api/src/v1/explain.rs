@@ -53,7 +53,8 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
         .map(|leg| &leg.call.target)
         .filter(|it| reader.0.allows(&access::service(&it.service, AccessLevel::Read)))
     {
-        let (Target { service, port, .. }, mut all) = (target, view.mesh_registrations(&target.service).peekable());
+        let Target { service, port, .. } = target;
+        let mut all = view.mesh_registrations(&target.service).peekable();
         let is_asked = !port.is_empty() && origin(target, &call.host.mesh.scope().datacenter).is_none();
         if is_asked && all.peek().is_some() && all.all(|(_, one)| one.port_named(port).is_none()) {
             call.notices.note(Notice::new(format!("service {service}"), format!("no instance has the port {port:?}")));
@@ -76,13 +77,17 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
     let service = deciding.filter(|service| reader.0.allows(&intentions(service))).unwrap_or(&asked.to);
     let server = call.flag("in-force")?.then(|| call.host.server()).transpose()?;
     let in_force = OptionFuture::from(server.map(|server| provenance::in_force(server, view, service)));
-    let (open, call, state) = (open_calls(&explanation), call.clone(), view.state().clone());
+    let open = open_calls(&explanation);
+    let call = call.clone();
+    let state = view.state().clone();
     Ok(Answer::later(async move {
         let (told, in_force) = futures::join!(ask_targets(&call, &asked.from, open), in_force);
         if let (false, Ok(reader)) = (told.is_empty(), Reader::new(&call, &state)) {
-            let (arrivals, view) = (arrivals(&told), StateView::new(&state));
+            let arrivals = arrivals(&told);
+            let view = StateView::new(&state);
             // The state may be a former one by now, which the shared cache must not get.
-            let (mesh, question) = (Mesh::new(call.host.mesh.scope().clone()), asked.question(&call));
+            let mesh = Mesh::new(call.host.mesh.scope().clone());
+            let question = asked.question(&call);
             let whole = answer(&mesh, &view, Question { arrivals: &arrivals, ..question });
             let is_same = whole.decision == explanation.decision;
             row = described(&call, &view, &reader, (question, whole), &told);
@@ -105,7 +110,8 @@ pub(super) async fn followed(
     let question = asked.question(call);
     let mut explanation = answer(mesh, &StateView::new(state), question);
     let told = ask_targets(call, &asked.from, open_calls(&explanation)).await;
-    let (view, reader) = (StateView::new(state), Reader::new(call, state)?);
+    let view = StateView::new(state);
+    let reader = Reader::new(call, state)?;
     if !told.is_empty() {
         explanation = answer(mesh, &view, Question { arrivals: &arrivals(&told), ..question });
     }
@@ -144,7 +150,8 @@ fn described(
     (question, explanation): (Question<'_>, Explanation),
     told: &Told,
 ) -> ExplanationRow {
-    let (Question { from, peer, to, .. }, decision) = (question, explanation.decision.clone());
+    let Question { from, peer, to, .. } = question;
+    let decision = explanation.decision.clone();
     let mut row = reader.explanation(explanation, question, told);
     if let Some(upstream) = row.upstream.as_mut().filter(|_| !view.state().other_members().is_empty()) {
         upstream.datacenter = Some(call.host.mesh.scope().datacenter.clone());
@@ -166,7 +173,8 @@ fn described(
     if let Some(decision) = decision.as_ref().filter(|_| peer.is_empty()) {
         let decided_before = |revision: &Revision| {
             // The shared cache must not get values of a former state.
-            let (past, mesh) = (view.state().as_of(revision.index - 1)?, Mesh::new(call.host.mesh.scope().clone()));
+            let past = view.state().as_of(revision.index - 1)?;
+            let mesh = Mesh::new(call.host.mesh.scope().clone());
             answer(&mesh, &StateView::new(&past), Question { now: None, ..question }).decision
         };
         let readable = |(subject, revision)| {
@@ -198,7 +206,8 @@ fn hides_routes(reader: &Reader<'_>, view: &StateView<'_>, from: &ServiceName) -
 
 impl Asked {
     pub(super) fn read(call: &Call, view: &StateView<'_>) -> Result<Self, ApiError> {
-        let ((peer, from), (to_peer, to)) = (with_peer(call, view, "from")?, with_peer(call, view, "to")?);
+        let (peer, from) = with_peer(call, view, "from")?;
+        let (to_peer, to) = with_peer(call, view, "to")?;
         let place = match (to_peer, call.query.text("to-dc")) {
             ("", "") => None,
             _ if !peer.is_empty() => {
@@ -216,7 +225,9 @@ impl Asked {
     }
 
     pub(super) fn question<'a>(&'a self, call: &'a Call) -> Question<'a> {
-        let (port, request, place) = (call.query.get("port"), self.request.as_ref(), self.place.as_ref());
+        let port = call.query.get("port");
+        let request = self.request.as_ref();
+        let place = self.place.as_ref();
         Question {
             peer: &self.peer,
             port,

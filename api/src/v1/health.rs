@@ -44,7 +44,8 @@ pub(crate) fn checks(call: &Call, view: &StateView<'_>) -> Outcome {
 /// Lists all checks with a given status.
 pub(crate) fn state(call: &Call, view: &StateView<'_>) -> Outcome {
     let wanted = call.path_name("Missing check state")?;
-    let (any, status) = (wanted == "any", CheckStatus::parse(wanted));
+    let any = wanted == "any";
+    let status = CheckStatus::parse(wanted);
     let mut checks = Catalog::of(call, view).checks();
     checks.retain(|check| call.scope.lists_check(view.state(), &check.value));
     checks.retain(|check| any || status == Some(check.value.status));

@@ -50,7 +50,8 @@ pub(crate) async fn links(call: Call) -> Outcome {
     );
     let state = call.host.store.current();
     let view = StateView::new(&state);
-    let (own, mut links) = (Overview::new(&call.host, &*server.datacenters, &view), server.datacenters.links());
+    let own = Overview::new(&call.host, &*server.datacenters, &view);
+    let mut links = server.datacenters.links();
     let ca = view.ca().map(|ca| ca.value).unwrap_or_default();
     let mut datacenters = vec![DatacenterRow {
         name: own.datacenter,
@@ -68,7 +69,8 @@ pub(crate) async fn links(call: Call) -> Outcome {
         ..DatacenterRow::default()
     }];
     for other in own.others {
-        let (link, told) = (links.remove(&other.name).unwrap_or_default(), overviews.remove(&other.name));
+        let link = links.remove(&other.name).unwrap_or_default();
+        let told = overviews.remove(&other.name);
         let copies =
             told.is_some().then(|| view.imported(&Origin::Datacenter(other.name.clone()), &Listing::MeshGateways));
         let not_known = Some(link.error).filter(|error| !link.is_reachable && !error.is_empty());
@@ -113,7 +115,9 @@ fn trust(own: &CaState, theirs: Roots) -> TrustRow {
 }
 
 fn peer(view: &StateView<'_>, peering: Indexed<Peering>, streams: &BTreeMap<Uuid, StreamStatus>) -> PeerRow {
-    let (now, cluster, stream) = (weft_host::now(), peering.value.peer().cloned(), streams.get(&peering.value.id));
+    let now = weft_host::now();
+    let cluster = peering.value.peer().cloned();
+    let stream = streams.get(&peering.value.id);
     let copies = view.imported(&Origin::Peer(peering.value.name.clone()), &Listing::MeshGateways);
     let trust = cluster.as_ref().map(|cluster| {
         let roots: Vec<_> = cluster.roots.iter().filter_map(|pem| CertificateInfo::from_pem(pem).ok()).collect();

@@ -54,7 +54,8 @@ pub(crate) fn list(_: &Call, view: &StateView<'_>) -> Outcome {
 pub(crate) async fn token(call: Call) -> Outcome {
     let request: MachineTokenRequest = call.decode()?;
     check_name("Node", &request.node)?;
-    let (node, services) = (NodeName::from(request.node.as_str()), services(&request)?);
+    let node = NodeName::from(request.node.as_str());
+    let services = services(&request)?;
     let ttl = super::datacenters::token_ttl(&request.ttl, TTL_DEFAULT)?;
     if !call.host.access.enabled() {
         return Err(conflict(
@@ -85,7 +86,8 @@ pub(crate) async fn remove(call: Call) -> Outcome {
     if !has_joined && !StateView::new(&state).machine_grants().contains_key(&node) {
         return Err(ApiError::not_found(format!("No machine has the name {node}: see `weft machine list`")));
     }
-    let (revokes, subject) = (revocation::is_wanted(&call, &state)?, format!("machine {node}"));
+    let revokes = revocation::is_wanted(&call, &state)?;
+    let subject = format!("machine {node}");
     call.propose(MachineOp::Remove(node.clone()).into()).await?;
     let revoked = match has_joined {
         true if revokes => revocation::revoke(&call, &subject, tokens(&state, &node), true).await,

@@ -17,7 +17,8 @@ use crate::v1::defaults;
 
 /// Lists `default`, and the namespaces in which the token may read something.
 pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
-    let (state, acl_filter) = (view.state(), call.acl_filter(view.state())?);
+    let state = view.state();
+    let acl_filter = call.acl_filter(view.state())?;
     // Clients tell Consul's editions apart by this status, so an upgrade must not change it.
     if !LIST_NAMESPACES.resolve(&defaults::inputs(call, view, &LIST_NAMESPACES)).value {
         return Err(ApiError::not_found(

@@ -39,7 +39,8 @@ pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 fn row(acl_filter: &AclFilter<'_>, view: &StateView<'_>, node: &Node) -> NodeRow {
-    let (mut services, mut checks) = (view.node_services(&node.name), view.node_checks(&node.name));
+    let mut services = view.node_services(&node.name);
+    let mut checks = view.node_checks(&node.name);
     acl_filter.retain(&mut services, |service| access::service(&service.value.name, Read));
     acl_filter.checks(&mut checks);
     let proxies = services.iter().filter(|service| service.value.proxy_identity().is_some()).count();

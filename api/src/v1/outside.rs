@@ -41,7 +41,8 @@ pub(crate) async fn list(call: Call) -> Outcome {
         return Ok(Answer::json(OutsideAnswer { calls, not_transparent: open, ..OutsideAnswer::default() }));
     }
     let state = call.host.store.current();
-    let (view, filter) = (StateView::new(&state), call.acl_filter(&state)?);
+    let view = StateView::new(&state);
+    let filter = call.acl_filter(&state)?;
     let is_shown = |name: &ServiceName| {
         query.from.iter().all(|wanted| wanted == name) && filter.shows(&access::service(name, AccessLevel::Read))
     };
@@ -52,7 +53,8 @@ pub(crate) async fn list(call: Call) -> Outcome {
     not_transparent.retain(is_shown);
     let mut calls = OutsideCall::merge(&answers);
     calls.retain(|one| is_shown(&one.from));
-    let (calls, other_datacenters) = (rows(&call, &view, &filter, &answers, calls), state.other_members());
+    let calls = rows(&call, &view, &filter, &answers, calls);
+    let other_datacenters = state.other_members();
     Ok(Answer::json(OutsideAnswer { servers, calls, not_known, not_transparent, other_datacenters }))
 }
 
@@ -76,9 +78,11 @@ fn rows(
     answers: &[OutsideCalls],
     calls: Vec<OutsideCall>,
 ) -> Vec<OutsideRow> {
-    let (destinations, rules) = (Destinations::of(view), call.calls(view));
+    let destinations = Destinations::of(view);
+    let rules = call.calls(view);
     let row = |one: OutsideCall| {
-        let (host, OutsideCall { from, name, addresses, port, connections, refused, last }) = (one.host(), one);
+        let host = one.host();
+        let OutsideCall { from, name, addresses, port, connections, refused, last } = one;
         let called = Called { name: name.as_deref(), address: addresses.first().copied(), port };
         let ruling = destinations.ruling(view, rules.default_policy(), &from, called);
         let is_refused_by_envoy = ruling.is_allowed
@@ -95,7 +99,8 @@ fn rows(
                 None => "default".to_owned(),
             },
         };
-        let (destination, last) = (destination.filter(may_read), (connections + refused > 0).then(|| rfc3339(last)));
+        let destination = destination.filter(may_read);
+        let last = (connections + refused > 0).then(|| rfc3339(last));
         OutsideRow { from, host, port, addresses, connections, refused, last, destination, allowed: is_allowed, rule }
     };
     calls.into_iter().map(row).collect()

@@ -15,13 +15,15 @@ type Fields = BTreeMap<String, Value>;
 
 /// The revisions that have last set or removed the fields that a difference changes, newest first.
 pub(super) fn revisions<'a>(state: &'a State, difference: &Difference) -> Vec<&'a Revision> {
-    let (current, planned) = (fields(difference.before.as_ref()), fields(difference.after.as_ref()));
+    let current = fields(difference.before.as_ref());
+    let planned = fields(difference.after.as_ref());
     let mut open: BTreeSet<_> =
         current.keys().chain(planned.keys()).filter(|path| current.get(*path) != planned.get(*path)).collect();
     let changes = state.revisions().filter_map(|revision| Some((revision, revision.before(&difference.subject)?)));
     let mut found = Vec::new();
     for (revision, former) in changes.take(SEARCHED_MAX) {
-        let (former, count) = (fields(former), open.len());
+        let former = fields(former);
+        let count = open.len();
         open.retain(|path| former.get(*path) == current.get(*path));
         found.extend((open.len() < count).then_some(revision));
         if open.is_empty() || found.len() == NAMED_MAX {

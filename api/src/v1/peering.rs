@@ -25,7 +25,8 @@ pub(crate) async fn token(call: Call) -> Outcome {
         return Err(ApiError::bad_request("PeerName is required in the payload when generating a new peering token."));
     }
     validate(&name, &partition, &meta)?;
-    let (id, secret) = (Uuid::new_v4(), Secret::from(Uuid::new_v4().to_string().as_str()));
+    let id = Uuid::new_v4();
+    let secret = Secret::from(Uuid::new_v4().to_string().as_str());
     let text = |id| call.host.server()?.peerings.token(id, &secret, &addresses).map_err(ApiError::bad_request);
     call.caught_up().await?;
     // A request that cannot get a token must change nothing.
@@ -64,7 +65,8 @@ pub(crate) fn read(call: &Call, view: &StateView<'_>) -> Outcome {
     let Some(peering) = view.peering(&name.to_ascii_lowercase()) else {
         return Ok(ApiError::not_found(format!("Peering not found for {name:?}")).into());
     };
-    let (stored, all) = (StoredPeering::new(view, peering), call.host.server()?.all.clone());
+    let stored = StoredPeering::new(view, peering);
+    let all = call.host.server()?.all.clone();
     Ok(Answer::later(
         async move { Answer::json(stored.row(&weft_host::peering_streams(&all).await, weft_host::now())) },
     ))
@@ -79,7 +81,8 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
     }
     let all = call.host.server()?.all.clone();
     Ok(Answer::later(async move {
-        let (streams, now) = (weft_host::peering_streams(&all).await, weft_host::now());
+        let streams = weft_host::peering_streams(&all).await;
+        let now = weft_host::now();
         Answer::json(stored.into_iter().map(|stored| stored.row(&streams, now)).collect::<Vec<_>>())
     }))
 }

@@ -30,7 +30,8 @@ const ACCESS_MAX: usize = 200;
 
 /// Answers with the plan for the change from a state to its candidate. The token has the permissions for the write.
 pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Outcome {
-    let (index, differences) = (before.index(), after.differences(&before));
+    let index = before.index();
+    let differences = after.differences(&before);
     let candidate = Arc::new(after.clone());
     call.check_invariants(&before, &candidate).await?;
     let written = differences.iter().filter_map(|one| match &one.after {
@@ -41,7 +42,8 @@ pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Out
     call.notices.extend(lost_protections(&before, &after));
     let plan = prove_for_read(|| {
         let acl_filter = call.acl_filter(&before)?;
-        let (allows, shows) = (|need: &Permission| acl_filter.allows(need), |need: &Permission| acl_filter.shows(need));
+        let allows = |need: &Permission| acl_filter.allows(need);
+        let shows = |need: &Permission| acl_filter.shows(need);
         note_written(call, &after, &differences, &allows);
         Ok::<_, ApiError>(of_policy((&before, &after), call.host.mesh.scope(), &allows, &shows))
     });
@@ -139,7 +141,8 @@ pub(super) fn note_unknown_names<'a>(
     state: &State,
     all: impl Iterator<Item = &'a Calls>,
 ) -> Result<(), ApiError> {
-    let (view, acl_filter) = (StateView::new(state), call.acl_filter(state)?);
+    let view = StateView::new(state);
+    let acl_filter = call.acl_filter(state)?;
     let may_see = |name: &ServiceName| acl_filter.allows(&access::service(name.as_str(), AccessLevel::Read));
     let notices: BTreeSet<_> = all.flat_map(|calls| unknown_names(&view, calls, &may_see)).collect();
     notices.into_iter().for_each(|notice| call.notices.note(notice));

@@ -41,7 +41,8 @@ pub(crate) async fn with_entries(call: Call) -> Outcome {
     call.require_now(&super::lint::ANY_SERVICE)?;
     let before = call.caught_up().await?;
     let after = prove_for_read(|| {
-        let (ops, acl_filter) = (candidate::of_body(&call)?, call.acl_filter(&before)?);
+        let ops = candidate::of_body(&call)?;
+        let acl_filter = call.acl_filter(&before)?;
         Ok::<_, ApiError>(ops.and_then(|ops| candidate::for_reader(&before, &ops, &|need| acl_filter.allows(need))))
     });
     match after.await?? {
@@ -70,7 +71,8 @@ async fn answer(call: Call, state: Arc<State>, base: Option<u64>) -> Outcome {
     let is_asked = PARAMETERS.iter().any(|name| call.query.has(name));
     let (questions, hidden) = if is_asked { asked(&call, &state)? } else { stored(&call, &state)? };
     super::plan::note_unknown_names(&call, &state, questions.iter().map(|(_, _, calls, _)| calls))?;
-    let (index, mut rows) = (state.index(), Vec::new());
+    let index = state.index();
+    let mut rows = Vec::new();
     // Each proof waits for its turn, and none follows after the client has disconnected.
     for (invariant, mode, calls, except_grants) in questions {
         let state = state.clone();
@@ -87,13 +89,15 @@ async fn answer(call: Call, state: Arc<State>, base: Option<u64>) -> Outcome {
 
 /// The assertions of the invariants, and rows that stand for those about intentions that the token may not read.
 fn stored(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), ApiError> {
-    let (view, acl_filter) = (StateView::new(state), call.acl_filter(state)?);
+    let view = StateView::new(state);
+    let acl_filter = call.acl_filter(state)?;
     let is_of_team =
         state.uses_namespaces() && acl_filter.allows(&Permission::Any(NamedResource::Service, AccessLevel::Write));
     if !is_of_team {
         call.require(state, &Permission::Global(GlobalResource::Mesh, AccessLevel::Read))?;
     }
-    let (mut questions, mut hidden) = (Vec::new(), Vec::new());
+    let mut questions = Vec::new();
+    let mut hidden = Vec::new();
     for invariant in view.config_entries(Kind::Invariant).iter().filter_map(|one| one.value.document::<Invariant>()) {
         if Kind::Invariant.permission(&invariant.name, AccessLevel::Read).is_some_and(|need| !acl_filter.shows(&need)) {
             // A refused write would name the invariant, too.
@@ -131,8 +135,10 @@ fn asked(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), A
 }
 
 fn assertion(query: &Query) -> Result<(AssertionMode, Calls), ApiError> {
-    let (mode, calls) = (mode(query)?, calls(query)?);
-    let (assertion, mut faults) = (Assertion { mode, calls: &calls, except_grants: false }, Faults::default());
+    let mode = mode(query)?;
+    let calls = calls(query)?;
+    let assertion = Assertion { mode, calls: &calls, except_grants: false };
+    let mut faults = Faults::default();
     assertion.validate("Assertion", &mut faults);
     faults.into_result().map_err(|faults| ApiError::bad_request(faults.to_string()))?;
     Ok((mode, calls))

@@ -24,7 +24,8 @@ pub(super) fn in_force(
     let id = |instance: &Instance| (instance.node.value.name.clone(), instance.service.value.id.clone());
     // `None` until a server reports a stream. Of two streams, the worse one counts.
     let mut proxies: BTreeMap<_, Option<bool>> = instances.iter().map(|instance| (id(instance), None)).collect();
-    let (server, service) = (Arc::clone(server), service.clone());
+    let server = Arc::clone(server);
+    let service = service.clone();
     async move {
         let (servers, streams) = server
             .proxies

@@ -36,7 +36,8 @@ pub(crate) async fn proxies(call: Call) -> Outcome {
         call.require_now(&OPERATOR)?;
         return Ok(Answer::json(call.host.server()?.proxies.proxies()));
     }
-    let (state, records) = (call.host.store.current(), call.query.has("detailed"));
+    let state = call.host.store.current();
+    let records = call.query.has("detailed");
     if records {
         call.require(&state, &OPERATOR)?;
     }
@@ -78,7 +79,8 @@ fn registered(
     view: &StateView<'_>,
     services: Option<&BTreeSet<ServiceName>>,
 ) -> Result<Vec<ProxyRow>, ApiError> {
-    let (acl_filter, wanted) = (call.acl_filter(view.state())?, call.query.text("service"));
+    let acl_filter = call.acl_filter(view.state())?;
+    let wanted = call.query.text("service");
     let reads_all = acl_filter.allows(&OPERATOR);
     let row = |node: &NodeName, proxy: &Service| {
         let service = proxy.proxy_identity().filter(|service| wanted.is_empty() || **service == wanted)?;
@@ -121,7 +123,8 @@ const RESOURCES_WAIT: Duration = Duration::from_secs(3);
 /// with which it could open the proxy's stream. The bodies need the latter.
 pub(crate) async fn resources(call: Call) -> Outcome {
     let (node, id) = call.path_pair();
-    let (proxy, full) = (ProxyId { node: node.into(), id: id.into() }, call.query.has("full"));
+    let proxy = ProxyId { node: node.into(), id: id.into() };
+    let full = call.query.has("full");
     resources_of(&call, &proxy, full).await.map(Answer::json)
 }
 
@@ -129,7 +132,8 @@ pub(super) async fn resources_of(call: &Call, proxy: &ProxyId, full: bool) -> Re
     let mut upstreams = upstreams(call, proxy, full)?;
     let query = ResourcesQuery { node: proxy.node.to_string(), id: proxy.id.to_string(), bodies: full };
     let (resources, servers) = sent(&call.host.server()?.all, query).await;
-    let (connected, resources) = (resources.is_some(), resources.unwrap_or_default());
+    let connected = resources.is_some();
+    let resources = resources.unwrap_or_default();
     if connected {
         name_grpc_listeners(&mut upstreams.upstreams, &resources);
         mark_requested(call, proxy, &mut upstreams.upstreams, &resources);
@@ -151,7 +155,8 @@ fn mark_requested(call: &Call, proxy: &ProxyId, upstreams: &mut [UpstreamRow], r
     let offered = resources.iter().filter(|row| !row["Sent"].is_null());
     let names: BTreeSet<&str> = offered.filter_map(|row| row["Name"].as_str()).collect();
     let asked = names.iter().copied().filter_map(weft_names::on_demand::address).collect();
-    let (state, mesh) = (call.host.store.current(), &call.host.mesh);
+    let state = call.host.store.current();
+    let mesh = &call.host.mesh;
     let view = StateView::new(&state);
     let plan = plan::plan_without(mesh, &view, proxy, ListenerForm::default(), &BTreeSet::new(), Some(&asked));
     let trust = mesh.trust(&view);
@@ -176,7 +181,8 @@ pub(super) async fn sent(all: &AllServers, query: ResourcesQuery) -> (Option<Vec
 /// Checks the token's permissions for the resources of a proxy, and returns the proxy's upstreams.
 fn upstreams(call: &Call, proxy: &ProxyId, full: bool) -> Result<ProxyResources<Value>, ApiError> {
     let state = call.host.store.current();
-    let (view, acl_filter) = (StateView::new(&state), call.acl_filter(&state)?);
+    let view = StateView::new(&state);
+    let acl_filter = call.acl_filter(&state)?;
     let missing =
         || ApiError::not_found(format!("Proxy {:?} not found on node {:?}", proxy.id.as_str(), proxy.node.as_str()));
     let registered = view.own_service(&proxy.node, &proxy.id).ok_or_else(missing)?;

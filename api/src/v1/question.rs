@@ -36,7 +36,8 @@ pub(super) fn named(call: &Call, parameter: &str) -> Result<ServiceName, ApiErro
 
 /// The request that `method`, `path`, `header` and `claim` describe; `None` without these parameters.
 pub(super) fn request(call: &Call) -> Result<Option<Request>, ApiError> {
-    let (method, path) = (call.query.text("method"), call.query.text("path"));
+    let method = call.query.text("method");
+    let path = call.query.text("path");
     let headers = call.query.all("header").map(header).collect::<Result<Vec<_>, _>>()?;
     let tokens = tokens(call)?;
     if method.is_empty() && path.is_empty() && headers.is_empty() && tokens.is_empty() {

@@ -21,9 +21,11 @@ const LIMIT_MAX: usize = 1000;
 
 /// Lists revisions, newest first.
 pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
-    let (state, reader) = (view.state(), Reader::of(call, view)?);
+    let state = view.state();
+    let reader = Reader::of(call, view)?;
     let floor = as_of::floor(call, state)?;
-    let (kind, name) = (call.query.text("kind"), call.query.text("name"));
+    let kind = call.query.text("kind");
+    let name = call.query.text("name");
     let others = [Subject::DefaultPolicy, Subject::CaConfig, Subject::CaRoot].map(|subject| subject.kind_and_name().0);
     if !kind.is_empty() && Kind::parse(kind).is_none() && !others.contains(&kind) {
         return Err(invalid("kind", kind, &format!("a kind of config entry, {}", others.join(" or "))));
@@ -60,7 +62,8 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
 
 /// Returns the differences between the policy at two revisions or times.
 pub(crate) fn diff(call: &Call, view: &StateView<'_>) -> Outcome {
-    let (state, reader) = (view.state(), Reader::of(call, view)?);
+    let state = view.state();
+    let reader = Reader::of(call, view)?;
     let (from, older) = as_of::state(call, state, "from")?;
     let (to, newer) = match call.query.text("to") {
         "" => (state.index(), state.clone()),
@@ -75,7 +78,8 @@ pub(super) fn find<'a>(
     state: &'a State,
     reader: &Reader<'_>,
 ) -> Result<(&'a Revision, Vec<Difference>), ApiError> {
-    let (index, floor) = (index("revision", &call.rest)?, as_of::floor(call, state)?);
+    let index = index("revision", &call.rest)?;
+    let floor = as_of::floor(call, state)?;
     if index <= floor.index {
         return Err(as_of::gone(floor));
     }

@@ -28,7 +28,8 @@ pub(super) fn rows(state: &State) -> Vec<RevivedRow> {
 /// Names the first objects; `None` if there are none.
 pub(super) fn summary(state: &State, selects: &dyn Fn(&Object) -> bool) -> Option<String> {
     let all = || state.revived().filter(|object| selects(object));
-    let (view, count) = (StateView::new(state), all().count());
+    let view = StateView::new(state);
+    let count = all().count();
     let mut named: Vec<_> = all().take(NAMED_MAX).map(|object| row(&view, object).to_string()).collect();
     named.extend((count > NAMED_MAX).then(|| format!("and {} more", count - NAMED_MAX)));
     (count > 0).then(|| named.join(", "))

@@ -59,7 +59,8 @@ pub(crate) async fn save(call: Call) -> Outcome {
     let state = call.host.store.current();
     let configuration = call.host.server()?.cluster.raft_configuration(options.consistency.read_from()).await;
     let meta = meta(&call, &state, configuration.unwrap_or_default());
-    let (index, keys) = (state.index(), call.host.server()?.cluster.seal_keys());
+    let index = state.index();
+    let keys = call.host.server()?.cluster.seal_keys();
     let (pieces, receiver) = mpsc::channel(QUEUE);
     // Encoding and compression are slow, so they run on a blocking thread, which ends when the client disconnects.
     tokio::task::spawn_blocking(move || {
@@ -159,12 +160,15 @@ pub(crate) async fn restore(call: Call, upload: Body) -> Outcome {
 /// Restores a snapshot archive into a copy of the state, and returns the report.
 pub(crate) async fn dry_run(call: Call, upload: Body) -> Outcome {
     let Prepared { mut state, report, .. } = prepare(&call, upload).await?;
-    let (known, before) = (KnownCalls::everywhere(&call).await?, call.host.store.current());
+    let known = KnownCalls::everywhere(&call).await?;
+    let before = call.host.store.current();
     let impact = Queue::Snapshots
         .run(move || {
             let mut copy = State::clone(&before);
             let bytes = Bytes::from(read(&mut state, STATE_MAX_BYTES)?);
-            let (id, now, mut chunks) = (Uuid::new_v4(), weft_host::now(), 0);
+            let id = Uuid::new_v4();
+            let now = weft_host::now();
+            let mut chunks = 0;
             for chunk in bytes.chunks(CHUNK_BYTES) {
                 copy = copy.after(Command::RestoreChunk { id, seq: chunks, bytes: bytes.slice_ref(chunk) }, now).state;
                 chunks += 1;
@@ -279,7 +283,8 @@ async fn spool(upload: Body) -> Result<File, ApiError> {
         weft_tasks::spawn_blocking(tempfile::tempfile).await.map_err(|error| spool_error(io::Error::other(error)))?;
     let mut file = tokio::fs::File::from_std(file.map_err(spool_error)?);
     let mut pieces = upload.into_data_stream();
-    let (mut size, mut beginning) = (0, Some(Vec::new()));
+    let mut size = 0;
+    let mut beginning = Some(Vec::new());
     loop {
         let piece = match tokio::time::timeout(UPLOAD_PATIENCE, pieces.next()).await {
             Err(_) => {
@@ -336,7 +341,9 @@ async fn lengthen_log(call: &Call, entries: u64) -> Result<(), ApiError> {
 /// Proposes the restored state chunk by chunk, then the commit that makes it effective.
 async fn put_in_place(call: &Call, state: File) -> Result<(), ApiError> {
     let id = Uuid::new_v4();
-    let (mut reader, mut sum, mut chunks) = (BufReader::new(state), Sha256::new(), 0);
+    let mut reader = BufReader::new(state);
+    let mut sum = Sha256::new();
+    let mut chunks = 0;
     loop {
         let (next, outcome) = weft_tasks::spawn_blocking(move || {
             let mut chunk = Vec::with_capacity(CHUNK_BYTES);

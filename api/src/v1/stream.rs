@@ -73,7 +73,8 @@ pub(super) fn configuration() -> impl Iterator<Item = Topic> {
 /// The stream begins with an event for each topic that has changed after the parameter `index`.
 #[allow(clippy::unused_async)] // only async handlers own their request
 pub(crate) async fn stream(call: Call) -> Outcome {
-    let (topics, since) = (wanted(&call)?, options::index(&call.query)?);
+    let topics = wanted(&call)?;
+    let since = options::index(&call.query)?;
     let store = Arc::clone(&call.host.store);
     let readable = readable(&call, &topics)?.len();
     if let Some(need) = topics.first().and_then(|topic| topic.needs.first()).filter(|_| readable == 0) {

@@ -27,7 +27,8 @@ const GROUP: &str = "group";
 
 /// Returns the services, without sidecars, and the calls of which the token may read one end.
 pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> Outcome {
-    let (mesh, acl_filter) = (&call.host.mesh, call.acl_filter(view.state())?);
+    let mesh = &call.host.mesh;
+    let acl_filter = call.acl_filter(view.state())?;
     let tables = [Topic::Services, Topic::Checks, Topic::Queries, Topic::Datacenters, Topic::Peerings, Topic::JwtKeys];
     stream::configuration().chain(tables).for_each(|topic| view.note(topic));
     // The health of other clusters' instances decides where calls fail over to.
@@ -37,7 +38,8 @@ pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> Outcome {
     let view = &StateView::untracked(view.state());
     let services =
         instances(&acl_filter, view).into_iter().filter_map(|(name, all)| service(view, name.clone(), &all)).collect();
-    let (followed, has_needs) = (call.calls(view), call.query.has("needs"));
+    let followed = call.calls(view);
+    let has_needs = call.query.has("needs");
     let pairs = topology::pairs(mesh, &followed).into_iter();
     let calls = pairs.filter_map(|pair| call_row(&acl_filter, pair, has_needs.then_some(&followed)));
     Ok(Answer::json(Topology {
@@ -62,7 +64,8 @@ fn instances<'a>(
         let worst = failing.entry(check.node.clone()).or_default().entry(id.clone()).or_insert(check.status);
         *worst = check.status.max(*worst);
     }
-    let (mut found, of_node) = (BTreeMap::<_, Vec<_>>::new(), ServiceId::default());
+    let mut found = BTreeMap::<_, Vec<_>>::new();
+    let of_node = ServiceId::default();
     for (node, own) in view.registrations().filter(|(_, it)| it.kind != ServiceKind::ConnectProxy && it.name != SERVERS)
     {
         if acl_filter.shows(&access::node(node, Read)) && acl_filter.shows(&access::service(&own.name, Read)) {
@@ -95,7 +98,8 @@ fn service(view: &StateView<'_>, name: ServiceName, instances: &[(&Service, Chec
 
 /// With `needs`, the row also tells whether the pair needs a new intention.
 fn call_row(acl_filter: &AclFilter<'_>, (pair, calls): (Pair, Calls), needs: Option<&CallView<'_>>) -> Option<CallRow> {
-    let (Pair { from, to, datacenter, peer }, Calls { reason, verdict, decided_at, refused_at }) = (pair, calls);
+    let Pair { from, to, datacenter, peer } = pair;
+    let Calls { reason, verdict, decided_at, refused_at } = calls;
     let intentions = |name: &ServiceName| Permission::Intention(name.to_string(), Read);
     // The name of a peer's service means nothing to ACL rules.
     let reads_callee = peer.is_empty() && acl_filter.allows(&access::service(&to, Read));

@@ -63,9 +63,12 @@ struct Way {
 }
 
 pub(crate) async fn troubleshoot(call: Call) -> Outcome {
-    let (wait, index) = (wait(&call)?, call.host.store.current().index());
+    let wait = wait(&call)?;
+    let index = call.host.store.current().index();
     let (inquiry, detour) = Inquiry::read(call)?;
-    let (mut reports, mut has_refusals, deadline) = (0, false, inquiry.begun + wait);
+    let mut reports = 0;
+    let mut has_refusals = false;
+    let deadline = inquiry.begun + wait;
     loop {
         let way = inquiry.way().await?;
         let (seen, query) = inquiry.observe(&way).await?;
@@ -141,7 +144,8 @@ impl Inquiry {
             datacenter: call.host.mesh.scope().datacenter.clone(),
             ..Target::default()
         });
-        let (proxy, filter) = (proxy.transpose()?, call.acl_filter(&state)?);
+        let proxy = proxy.transpose()?;
+        let filter = call.acl_filter(&state)?;
         let other = diagnosis::called_name(&call.host.mesh, &view, &asked.from, &asked.to).filter(|name| {
             let needs = [question::intentions(name), access::service(name, AccessLevel::Read)];
             let needs = [&needs[..], &[access::service(&asked.from, AccessLevel::Read)]].concat();
@@ -158,7 +162,8 @@ impl Inquiry {
 
     async fn way(&self) -> Result<Way, ApiError> {
         let Self { call, asked, .. } = self;
-        let (state, mesh) = (call.host.store.current(), Mesh::new(call.host.mesh.scope().clone()));
+        let state = call.host.store.current();
+        let mesh = Mesh::new(call.host.mesh.scope().clone());
         authorize(call, &state, asked)?;
         let (explanation, hides_routes) = match self.end {
             Some(_) => (weft_policy::explain::answer(&mesh, &StateView::new(&state), asked.question(call)), false),
@@ -191,7 +196,8 @@ impl Inquiry {
 
     /// Asks the servers and the other datacenters. Also returns the question about the connected proxies on the way.
     async fn observe(&self, way: &Way) -> Result<(Observations, OutcomesQuery), ApiError> {
-        let (Self { call, asked, .. }, all) = (self, &self.call.host.server()?.all);
+        let Self { call, asked, .. } = self;
+        let all = &self.call.host.server()?.all;
         let (callers, sidecars, remote) = self.with_case(way, &Observations::default(), |case| {
             let sidecars =
                 case.targets().into_iter().flat_map(|target| case.sidecars(target)).map(|one| diagnosis::id(&one));
@@ -207,7 +213,8 @@ impl Inquiry {
         let services = Some(targets.chain([&asked.from, &asked.to]).cloned().collect());
         let on_the_way = weft_host::StreamsQuery { services, ..Default::default() };
         let streams = proxies::all(call, Arc::clone(&way.state), on_the_way).await?;
-        let (mut connected, mut resources) = (Vec::new(), None);
+        let mut connected = Vec::new();
+        let mut resources = None;
         for row in streams.proxies.iter().filter(|row| !row.state.is(SyncState::Away)) {
             let id = ProxyId { node: row.node.clone(), id: row.id.clone() };
             if resources.is_none() && callers.contains(&id) && row.state.is(SyncState::InStep) && row.in_force {
@@ -228,7 +235,8 @@ impl Inquiry {
             all.ask(PLAIN_CALLERS, &plain, ANSWER_MAX)
         );
         let strangers = Refusals::merge(strangers.split().0).recent.into_iter();
-        let ((outcomes, servers), mut refusals) = (outcomes.split(), Refusals::merge(refusals.split().0).recent);
+        let (outcomes, servers) = outcomes.split();
+        let mut refusals = Refusals::merge(refusals.split().0).recent;
         refusals.retain(|one| one.pair.peer.as_deref().unwrap_or_default() == asked.peer);
         let seen = Observations {
             now: weft_host::now(),
@@ -258,7 +266,8 @@ impl Inquiry {
 
     /// Waits until each proxy has sent another report.
     async fn next_reports(&self, query: &OutcomesQuery, deadline: Instant) -> Result<(), ApiError> {
-        let (begun, mut query) = (Instant::now(), OutcomesQuery { clusters: Vec::new(), ..query.clone() });
+        let begun = Instant::now();
+        let mut query = OutcomesQuery { clusters: Vec::new(), ..query.clone() };
         while !query.proxies.is_empty() && Instant::now() < deadline {
             sleep(POLL).await;
             let waited = begun.elapsed();

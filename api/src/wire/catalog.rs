@@ -63,7 +63,8 @@ pub struct CatalogRow<'a> {
 
 impl<'a> From<&'a Instance> for CatalogRow<'a> {
     fn from(instance: &'a Instance) -> Self {
-        let (node, service) = (&*instance.node.value, &*instance.service.value);
+        let node = &*instance.node.value;
+        let service = &*instance.service.value;
         Self {
             id: Cow::Borrowed(&node.id),
             node: Cow::Borrowed(&node.name),

@@ -91,7 +91,8 @@ fn role(name: &Datacenter, primary: &Datacenter) -> OpenEnum<DatacenterRole> {
 
 impl Overview {
     pub(crate) fn new(host: &Host, datacenters: &dyn Datacenters, view: &StateView<'_>) -> Self {
-        let (datacenter, place) = (host.agent.node.datacenter.clone(), view.federation().unwrap_or_default());
+        let datacenter = host.agent.node.datacenter.clone();
+        let place = view.federation().unwrap_or_default();
         let links = datacenters.links();
         let own_data = place.primary.is_empty().then(|| view.own_data()).map(|own| OwnData {
             config_entries: own.config_entries,
@@ -184,11 +185,14 @@ impl SetAsideRows {
                 all.policies.push(AclRow { id, name, description, rules, ..AclRow::default() });
             } else if let Row::Role(role) = row {
                 let Role { id, name, description, policies, identities } = Role::clone(&role.value);
-                let (policies, identities) = (ids(policies), some(identities));
+                let policies = ids(policies);
+                let identities = some(identities);
                 all.roles.push(AclRow { id, name, description, policies, identities, ..AclRow::default() });
             } else if let Row::Token(token) = row {
                 let Token { accessor: id, description, policies, roles, identities, .. } = Token::clone(&token.value);
-                let (policies, roles, identities) = (ids(policies), ids(roles), some(identities));
+                let policies = ids(policies);
+                let roles = ids(roles);
+                let identities = some(identities);
                 all.tokens.push(AclRow { id, description, policies, roles, identities, ..AclRow::default() });
             }
         }

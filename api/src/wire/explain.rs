@@ -109,7 +109,8 @@ impl RuleRow {
 
 impl From<ListedRule> for RuleRow {
     fn from(rule: ListedRule) -> Self {
-        let (action, text) = (rule.verdict.action, rule.text);
+        let action = rule.verdict.action;
+        let text = rule.text;
         match rule.verdict.by {
             Some(RuleId { source, destination, permission, grant }) => Self {
                 action: action.into(),

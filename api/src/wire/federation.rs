@@ -23,7 +23,9 @@ pub(crate) struct FederationState {
 
 impl FederationState {
     pub(crate) fn new(datacenter: Datacenter, mesh_gateways: Gateways, index: u64) -> Self {
-        let (primary_modify_index, create_index, modify_index) = (index, 1, index);
+        let primary_modify_index = index;
+        let create_index = 1;
+        let modify_index = index;
         Self { datacenter, mesh_gateways, updated_at: NEVER, primary_modify_index, create_index, modify_index }
     }
 }

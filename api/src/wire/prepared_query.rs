@@ -56,7 +56,8 @@ struct FailoverRow<'a> {
 
 impl<'a> From<&'a Indexed<PreparedQuery>> for QueryRow<'a> {
     fn from(query: &'a Indexed<PreparedQuery>) -> Self {
-        let (value, service) = (&*query.value, &query.value.service);
+        let value = &*query.value;
+        let service = &query.value.service;
         Self {
             id: value.id,
             name: &value.name,

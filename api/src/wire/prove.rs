@@ -150,7 +150,8 @@ impl ProofRow {
     /// The row for assertions of an invariant whose proof the token may not see.
     pub(crate) fn hidden(invariant: String) -> Self {
         let reason = Some("the token needs intentions:read for the services concerned".to_owned());
-        let (assertion, result) = ("other assertions".to_owned(), ProofResult::Unknown.into());
+        let assertion = "other assertions".to_owned();
+        let result = ProofResult::Unknown.into();
         Self { invariant, assertion, result, reason, ..Self::default() }
     }
 }

@@ -26,7 +26,8 @@ async fn watch(agent: &Agent, path: &str) -> (u64, JoinHandle<Answered>) {
 
 async fn watch_from(agent: &Agent, path: &str, index: u64, wait: &str) -> JoinHandle<Answered> {
     let separator = if path.contains('?') { '&' } else { '?' };
-    let (agent, path) = (agent.clone(), format!("{path}{separator}index={index}&wait={wait}"));
+    let agent = agent.clone();
+    let path = format!("{path}{separator}index={index}&wait={wait}");
     let watched = tokio::spawn(async move { agent.get(&path).await });
     sleep(Duration::from_millis(20)).await;
     watched
@@ -169,7 +170,8 @@ async fn no_wake_up_is_lost_under_many_writes() {
             }
         })
     };
-    let (mut index, mut port) = (0, 0);
+    let mut index = 0;
+    let mut port = 0;
     while port != 300 {
         let path = format!("/v1/health/service/web?index={index}&wait=60s");
         let answered = timeout(SOON, agent.get(&path)).await.expect("the last write wakes the query");

@@ -85,7 +85,8 @@ async fn a_change_of_a_merged_entry_wakes_a_query() {
         json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}),
     ] {
         let before = agent.get(path).await;
-        let (asker, waiting) = (agent.clone(), format!("{path}&index={}&wait=60s", before.index()));
+        let asker = agent.clone();
+        let waiting = format!("{path}&index={}&wait=60s", before.index());
         let watched = tokio::spawn(async move { asker.get(&waiting).await });
         sleep(Duration::from_millis(20)).await;
         agent.done("/v1/config", entry.clone()).await;

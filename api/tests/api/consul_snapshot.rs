@@ -71,7 +71,9 @@ fn only_nodes_without_an_agent_are_taken() {
         json!({"Node": "ext", "Address": "10.0.0.9", "Check": check}),
     ]
     .map(|fields| record(REGISTRATION, fields));
-    let (present, keys, own) = (State::default(), Keyring::default(), "dc1".into());
+    let present = State::default();
+    let keys = Keyring::default();
+    let own = "dc1".into();
     let target = Target { datacenter: Some(&own), ..Target::unknown(&present, &keys, NOW) };
     let (state, report) = convert(&snapshot(&records), &target).unwrap();
     assert_eq!(lost(&report), ["datacenter name (east)"]);
@@ -143,7 +145,8 @@ fn lost_intentions_deny_all_callers() {
 #[test]
 fn a_cluster_that_allows_by_default_needs_to_be_told_the_policy_of_consul() {
     use DefaultPolicy::{Allow, Deny};
-    let (present, keys) = (State::default(), Keyring::default());
+    let present = State::default();
+    let keys = Keyring::default();
     for (name, own, stated_policy, losses) in
         [("db", Allow, None, 1), ("db", Deny, None, 0), ("db", Allow, Some(Deny), 0), ("*", Allow, None, 0)]
     {
@@ -202,7 +205,8 @@ fn whatever_needs_a_lost_policy_is_lost() {
 fn instances_entries_and_intentions_keep_their_namespaces() {
     let instance = |own: &str, partition: &str| {
         let tenancy = json!({"Namespace": own, "Partition": partition});
-        let (mut service, mut check) = (tenancy.clone(), tenancy);
+        let mut service = tenancy.clone();
+        let mut check = tenancy;
         (service["ID"], service["Service"]) = ("db".into(), "db".into());
         (check["CheckID"], check["ServiceID"]) = ("c".into(), "db".into());
         [("Service", service), ("Check", check)].map(|(field, value)| {
@@ -290,7 +294,8 @@ fn acls_of_a_namespace_allow_nothing_outside_it() {
     assert_eq!(found, [&others[..], &tokens].concat());
 
     let view = StateView::new(&state);
-    let (token, mut rules) = (view.token(id(4).parse().unwrap()).unwrap().value, Rules::default());
+    let token = view.token(id(4).parse().unwrap()).unwrap().value;
+    let mut rules = Rules::default();
     assert_eq!(view.role(token.roles[0].id).unwrap().value.identities.services[0].service, "red/web");
     let policies = Vec::from_iter(token.policies.iter().map(|link| view.policy(link.id).unwrap().value));
     assert_eq!([&policies[0].name, &policies[1].name], ["red_p", "p"]);
@@ -315,7 +320,8 @@ fn the_ca_keeps_its_roots_and_all_secrets_are_sealed() {
     let (ca, mut records) = rotated_ca("consul");
     records.push(record(TOKEN, json!({"AccessorID": id(2), "SecretID": "secret-1"})));
     records.push(record(QUERY, json!({"ID": id(3), "Name": "q", "Token": "secret-2", "Service": {"Service": "db"}})));
-    let (present, keys) = (State::default(), Keyring::read("pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=").unwrap());
+    let present = State::default();
+    let keys = Keyring::read("pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=").unwrap();
     let target = Target { reveals_secrets: true, ..Target::unknown(&present, &keys, NOW) };
     let (state, report) = convert(&snapshot(&records), &target).unwrap();
     assert_eq!(lines(&report, Treatment::Lost), [""; 0]);
@@ -358,7 +364,8 @@ fn damaged_states_give_errors() {
 }
 
 fn rotated_ca(provider: &str) -> (CaState, Vec<Vec<u8>>) {
-    let (domain, config) = (TrustDomain::of_cluster(&id(1)).unwrap(), config::default_config());
+    let domain = TrustDomain::of_cluster(&id(1)).unwrap();
+    let config = config::default_config();
     let first = rotation::bootstrap(&domain, &config, &PlanInputs::new(NOW), &mut CaKey::generate).unwrap();
     let ca =
         rotation::rotate(&first, rotation::Activation::AtOnce, &PlanInputs::new(NOW), &mut CaKey::generate).unwrap();

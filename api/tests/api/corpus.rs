@@ -17,7 +17,8 @@ use weft_testkit::like::{self, text_is_like};
 
 #[tokio::test]
 async fn responses_match_the_recorded_ones() {
-    let (mut steps, mut failures) = (0, Vec::new());
+    let mut steps = 0;
+    let mut failures = Vec::new();
     for file in corpus::files() {
         let name = file.file_stem().unwrap().to_string_lossy().into_owned();
         let mut recorded: Vec<Value> = serde_json::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();

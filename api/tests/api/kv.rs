@@ -32,7 +32,8 @@ async fn watch(agent: &Agent, path: &str) -> (u64, JoinHandle<Answered>) {
     let path = format!("/v1/kv/{path}");
     let index = agent.get(&path).await.index();
     assert!(index >= 1, "{path}");
-    let (agent, separator) = (agent.clone(), if path.contains('?') { '&' } else { '?' });
+    let agent = agent.clone();
+    let separator = if path.contains('?') { '&' } else { '?' };
     let watched = tokio::spawn(async move { agent.get(&format!("{path}{separator}index={index}&wait=60s")).await });
     sleep(Duration::from_millis(20)).await;
     (index, watched)
@@ -64,7 +65,8 @@ async fn a_write_wakes_only_queries_for_its_key_and_prefixes() {
     }
     let concerned = ["a/b/c", "a/b/c?raw", "a/b?recurse", "a/?keys", "a/?keys&separator=/", "?recurse"];
     let others = ["a/x", "a/x?recurse", "a/b/c/d", "a/b/cd?recurse", "z", "nothing", "nothing?recurse"];
-    let (mut waiting, mut quiet) = (Vec::new(), Vec::new());
+    let mut waiting = Vec::new();
+    let mut quiet = Vec::new();
     for path in concerned {
         waiting.push((path, watch(&agent, path).await));
     }
@@ -99,7 +101,8 @@ async fn queries_wait_for_missing_keys_and_for_removals() {
     let (before, key) = watch(&agent, "later").await;
     let (_, tree) = watch(&agent, "lat?recurse").await;
     assert!(delete(&agent, "later").await);
-    let (key, tree) = (woken(key).await, woken(tree).await);
+    let key = woken(key).await;
+    let tree = woken(tree).await;
     assert_eq!((key.status, key.text.as_str(), tree.status), (404, "", 404));
     assert!(key.index() > before && tree.index() > before, "the index of the removal");
     put(&agent, "unrelated", "1").await;
@@ -119,7 +122,8 @@ async fn no_wake_up_is_lost_under_many_writes() {
             }
         })
     };
-    let (mut index, mut value) = (0, String::new());
+    let mut index = 0;
+    let mut value = String::new();
     while value != "300" {
         let answered = timeout(SOON, agent.get(&format!("/v1/kv/k?raw&index={index}&wait=60s"))).await.unwrap();
         assert!(answered.index() > index, "the index only increases, and each response has a new one");
@@ -164,8 +168,8 @@ async fn session(agent: &Agent, body: Value) -> String {
 #[tokio::test]
 async fn a_lock_has_one_holder_and_its_index_grows() {
     let agent = Agent::start().await;
-    let (one, two) =
-        (session(&agent, json!({"LockDelay": "0s"})).await, session(&agent, json!({"LockDelay": "0s"})).await);
+    let one = session(&agent, json!({"LockDelay": "0s"})).await;
+    let two = session(&agent, json!({"LockDelay": "0s"})).await;
     assert!(put(&agent, &format!("lock?acquire={one}"), "1").await);
     assert!(!put(&agent, &format!("lock?acquire={two}"), "2").await);
     let (before, watched) = watch(&agent, "lock").await;

@@ -141,7 +141,8 @@ async fn metrics_are_available_as_json_and_for_prometheus() {
 #[tokio::test]
 async fn the_gossip_keyring_is_empty() {
     let agent = Agent::start().await;
-    let (path, key) = ("/v1/operator/keyring", r#"{"Key": "x"}"#);
+    let path = "/v1/operator/keyring";
+    let key = r#"{"Key": "x"}"#;
     let said = agent.get(path).await;
     assert_eq!((said.status, said.text.as_str()), (500, "Keyring is empty (encryption not enabled)"));
     for verb in ["POST", "PUT", "DELETE"] {

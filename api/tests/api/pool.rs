@@ -16,10 +16,12 @@ async fn only_large_lists_wait_while_the_pool_is_busy() {
     for number in 0..300 {
         agent.done(&format!("/v1/kv/many/{number}"), json!(1)).await;
     }
-    let (gate, (begun, mut has_begun)) = (Arc::new(RwLock::new(())), mpsc::channel(1));
+    let gate = Arc::new(RwLock::new(()));
+    let (begun, mut has_begun) = mpsc::channel(1);
     let closed = gate.write().await;
     for _ in 0..(std::thread::available_parallelism().unwrap().get() / 2).max(1) {
-        let (gate, begun) = (Arc::clone(&gate), begun.clone());
+        let gate = Arc::clone(&gate);
+        let begun = begun.clone();
         tokio::spawn(Queue::Lists.run(move || {
             begun.blocking_send(()).unwrap();
             drop(gate.blocking_read());

@@ -27,10 +27,11 @@ async fn mesh_instances_have_the_virtual_ip_of_their_service() {
         let chain = agent.get(&format!("/v1/discovery-chain/{name}")).await.json();
         chain["Chain"]["AutoVirtualIPs"][0].clone()
     };
-    let (web, db) =
-        (json!({"Address": of("web").await, "Port": 21000}), json!({"Address": of("db").await, "Port": 81}));
+    let web = json!({"Address": of("web").await, "Port": 21000});
+    let db = json!({"Address": of("db").await, "Port": 81});
     assert!(web["Address"].is_string() && db["Address"].is_string() && web["Address"] != db["Address"]);
-    let (health, catalog) = ("/0/Service/TaggedAddresses/consul-virtual", "/0/ServiceTaggedAddresses/consul-virtual");
+    let health = "/0/Service/TaggedAddresses/consul-virtual";
+    let catalog = "/0/ServiceTaggedAddresses/consul-virtual";
     for (path, pointer, wanted) in [
         ("/v1/health/service/web-sidecar-proxy", health, &web),
         ("/v1/health/connect/web", health, &web),
@@ -72,7 +73,8 @@ async fn a_blocking_query_returns_a_new_endpoint_with_its_virtual_ip() {
     let agent = Agent::start().await;
     for path in ["/v1/health/connect/web", "/v1/catalog/service/web-sidecar-proxy"] {
         let index = agent.get(path).await.index();
-        let (waiting, path) = (agent.clone(), format!("{path}?index={index}&wait=60s"));
+        let waiting = agent.clone();
+        let path = format!("{path}?index={index}&wait=60s");
         let waiting = tokio::spawn(async move { waiting.get(&path).await });
         sleep(Duration::from_millis(20)).await;
         agent.done("/v1/agent/service/register", web()).await;

@@ -189,7 +189,8 @@ mod tests {
 
     #[test]
     fn a_line_says_if_it_holds_only_during_a_grant() {
-        let (was, is) = ("everything".to_owned(), "nothing".to_owned());
+        let was = "everything".to_owned();
+        let is = "nothing".to_owned();
         let row = AccessRow { from: "cron".into(), to: "api".into(), was, is, ..AccessRow::default() };
         assert_eq!(access(&row), ["Access: cron -> api   was: everything   is: nothing"]);
         let row = AccessRow { while_granted: true, ..row };

@@ -237,10 +237,12 @@ mod tests {
             "owner SERVICE=OWNER",
         ];
         let words = ["service", "services", "from", "to", "source", "destination", "caller", "except", "gateway"];
-        let (root, mut open) = (Cli::command(), Vec::new());
+        let root = Cli::command();
+        let mut open = Vec::new();
         for command in leaves(&root) {
             for argument in command.get_arguments().filter(|it| it.get_action().takes_values()) {
-                let (id, value) = (argument.get_id().as_str(), argument.get_value_names().map_or("", |all| &all[0]));
+                let id = argument.get_id().as_str();
+                let value = argument.get_value_names().map_or("", |all| &all[0]);
                 let names = [format!("{id} {value}"), format!("{} {id}", command.get_name())];
                 let is_typed =
                     argument.get_value_parser().type_id() == std::any::TypeId::of::<weft_client::ServiceArg>();
@@ -264,7 +266,9 @@ mod tests {
     }
     /// Splits a command line into words as a shell does, up to a comment, a pipe or a redirection.
     fn words(line: &str) -> Vec<String> {
-        let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+        let mut words = Vec::new();
+        let mut word = None::<String>;
+        let mut quote = None;
         for character in line.chars().chain([' ']) {
             match (quote, character) {
                 (Some(end), character) if character == end => quote = None,

@@ -120,7 +120,8 @@ impl MeshFlags {
         arguments: &[&ServiceArg],
         port: u16,
     ) -> Result<Connection, Failure> {
-        let (client, context) = (self.of_agent(env)?, weft_client::non_empty(&self.context));
+        let client = self.of_agent(env)?;
+        let context = weft_client::non_empty(&self.context);
         let has_agent = context.is_none() && (self.http.names_agent(env) || !client.is_absent().await);
         let kubernetes = if has_agent { None } else { Some(weft_k8s::Kubernetes::connect(context).await) };
         let kubernetes = match kubernetes {
@@ -161,7 +162,8 @@ pub(crate) async fn forwarded(
     port: u16,
 ) -> Result<(Client, Forwarder), Failure> {
     access.check_servers().map_err(Failure::new)?;
-    let (mut flags, namespace) = (flags.clone(), access.mirror.clone());
+    let mut flags = flags.clone();
+    let namespace = access.mirror.clone();
     let forwarder = Forwarder::start(access, port).await.map_err(Failure::new)?;
     flags.http_addr = Some(forwarder.server.address.to_string());
     let client = flags.client(&Env::default())?.with_token("your rights in Kubernetes", Some(forwarder.key.reveal()));

@@ -84,7 +84,9 @@ impl WaitFlags {
         if !self.wait {
             return Ok(DONE);
         }
-        let (changes, begun, mut code) = (client.changes(), Instant::now(), DONE);
+        let changes = client.changes();
+        let begun = Instant::now();
+        let mut code = DONE;
         let Some((newest, oldest)) = changes.span() else {
             let why = "the server is too old, or this datacenter has not copied the write from its primary yet";
             return Err(Failure::new(format!("Committed, but cannot wait: {why}")).with_code(FOUND_FAULT));
@@ -127,7 +129,9 @@ pub(crate) async fn report(
 }
 
 fn describe(verb: &str, report: &ChangeReport, took: Duration) -> String {
-    let (seconds, pending, unreported) = (took.as_secs_f64(), pending_proxies(report), unreported_datacenters(report));
+    let seconds = took.as_secs_f64();
+    let pending = pending_proxies(report);
+    let unreported = unreported_datacenters(report);
     let count = format!("{} of {} proxies", report.enforced, report.concerned);
     let result = match (report.concerned == 0, unreported.is_empty()) {
         (true, true) => "The change concerns no proxy.".to_owned(),

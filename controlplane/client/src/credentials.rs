@@ -29,7 +29,8 @@ impl TokenSource {
             return Ok(token_source);
         }
         for prefix in Env::PREFIXES {
-            let (file, text) = (format!("{prefix}_HTTP_TOKEN_FILE"), format!("{prefix}_HTTP_TOKEN"));
+            let file = format!("{prefix}_HTTP_TOKEN_FILE");
+            let text = format!("{prefix}_HTTP_TOKEN");
             let found = match from_file(env.plain(&file), &file)? {
                 Some(token_source) => {
                     if env.is_terminal && env.plain(&text).is_some() {

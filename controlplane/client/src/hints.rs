@@ -87,7 +87,8 @@ mod tests {
     fn a_person_reads_one_sentence_with_the_fix() {
         let sent = TokenSource { token: Some("t".into()), source: "--token".to_owned() };
         let read = |text: &str, sent: &TokenSource| {
-            let (status, code) = (StatusCode::FORBIDDEN, ErrorCode::of(text));
+            let status = StatusCode::FORBIDDEN;
+            let code = ErrorCode::of(text);
             sentence((status, code, text), &of("/v1/kv/a", status, code, sent), sent)
         };
         assert_eq!(

@@ -45,7 +45,8 @@ impl<T: Serialize> Json<T> {
 /// Keeps the same rows of a list in its typed and in its raw form.
 pub fn retain_rows<T>(typed: &mut Vec<T>, raw: &mut Value, mut keeps: impl FnMut(&T) -> bool) {
     let kept: Vec<_> = typed.iter().map(&mut keeps).collect();
-    let (mut of_typed, mut of_raw) = (kept.iter(), kept.iter());
+    let mut of_typed = kept.iter();
+    let mut of_raw = kept.iter();
     typed.retain(|_| of_typed.next() == Some(&true));
     if let Some(rows) = raw.as_array_mut() {
         rows.retain(|_| of_raw.next() == Some(&true));

@@ -237,7 +237,8 @@ impl Client {
     }
 
     fn request(&self, method: http::Method, path: &str) -> Request<'_> {
-        let (target, body) = (format!("{}{path}", self.path_prefix), Body::Empty);
+        let target = format!("{}{path}", self.path_prefix);
+        let body = Body::Empty;
         let is_write = method != http::Method::GET;
         let method_keeps_rules = !is_write || method == http::Method::DELETE;
         let request = Request { client: self, method, target, headers: Vec::new(), body, timeout: REQUEST_TIMEOUT };

@@ -64,7 +64,8 @@ impl Client {
     /// The client with the token of this service, if it uses the agent's tokens.
     pub fn for_service(&self, service: &str) -> Result<Self, Failure> {
         let Some(dir) = &self.token_dir else { return Ok(self.clone()) };
-        let (known, service) = (services(dir)?, &*self.qualify(service));
+        let known = services(dir)?;
+        let service = &*self.qualify(service);
         let mut names = [service].into_iter().chain(service.strip_suffix("-sidecar-proxy"));
         let Some(name) = names.find(|name| known.iter().any(|known| known == name)) else {
             return Err(Failure::new(format!(

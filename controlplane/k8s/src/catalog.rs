@@ -171,7 +171,9 @@ impl Catalog {
 
     /// Writes the first slots in one transaction, and removes them from `slots`.
     async fn write_batch(&mut self, slots: &mut VecDeque<Slot>) -> Result<(), Error> {
-        let (mut operations, mut count, mut bytes) = (Vec::<(String, usize)>::new(), 0, 0);
+        let mut operations = Vec::<(String, usize)>::new();
+        let mut count = 0;
+        let mut bytes = 0;
         while count < slots.len() && operations.len() < OPERATIONS_MAX && bytes < BYTES_MAX {
             for operation in self.operations(&slots[count]) {
                 // The instances of a node have the same operation on the node.
@@ -239,7 +241,8 @@ impl Catalog {
 
     /// The operations that bring one slot up to date.
     fn operations(&self, slot: &Slot) -> Vec<String> {
-        let ((node, id), stored) = (slot, self.stored.get(slot));
+        let (node, id) = slot;
+        let stored = self.stored.get(slot);
         let Some(((instance, _), target)) = self.wanted.get(slot).zip(self.target(slot)) else {
             let removal = |stored: &State| match of_node(&self.wanted, node).next() {
                 None => Some(json!({"Node": {"Verb": "delete", "Node": {"Node": node}}})),

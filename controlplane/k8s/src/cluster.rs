@@ -108,16 +108,16 @@ pub(crate) async fn watch(
         let routing = ROUTING_KINDS.into_iter().chain([REFERENCE_GRANT]);
         let whole = routing.chain(CUSTOM_KINDS.iter().map(|kind| kind.resource));
         watches.extend(whole.map(|resource| reduced(resource, |object| object)));
-        let (of_slices, slices) =
-            (sender.clone(), Watch { resource: ENDPOINT_SLICE, labels: "", read: |slice| Slice::read(&slice) });
+        let of_slices = sender.clone();
+        let slices = Watch { resource: ENDPOINT_SLICE, labels: "", read: |slice| Slice::read(&slice) };
         tasks.spawn(slices.run(kubernetes.clone(), reporter.clone(), move |table| {
             of_slices.send_modify(|cluster| {
                 cluster.slices = table;
                 cluster.objects.entry("slices").or_default();
             });
         }));
-        let (sender, pods) =
-            (sender.clone(), Watch { resource: POD, labels: INJECTED_LABEL, read: |pod| Pod::read(&pod) });
+        let sender = sender.clone();
+        let pods = Watch { resource: POD, labels: INJECTED_LABEL, read: |pod| Pod::read(&pod) };
         tasks.spawn(pods.run(kubernetes.clone(), reporter.clone(), move |table| {
             sender.send_modify(|cluster| {
                 cluster.pods = table;
@@ -127,7 +127,8 @@ pub(crate) async fn watch(
     }
     let kinds = watches.len() + 2 * usize::from(settings.inject.enabled);
     for watch in watches {
-        let (sender, plural) = (sender.clone(), watch.resource.plural);
+        let sender = sender.clone();
+        let plural = watch.resource.plural;
         tasks.spawn(watch.run(kubernetes.clone(), reporter.clone(), move |table| {
             sender.send_modify(|cluster| drop(cluster.objects.insert(plural, table)));
         }));

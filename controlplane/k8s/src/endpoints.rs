@@ -115,7 +115,8 @@ impl Pods {
     }
 
     fn affected(&mut self, cluster: &Cluster) -> (BTreeSet<Key>, Vec<(Key, bool)>) {
-        let (mut keys, mut readiness) = (BTreeSet::new(), Vec::new());
+        let mut keys = BTreeSet::new();
+        let mut readiness = Vec::new();
         for (key, old, new) in changes(&self.cluster.pods, &cluster.pods) {
             self.gone.extend(
                 old.filter(|old| !old.has_ended && new.is_none_or(|new| new.uid != old.uid || new.has_ended))
@@ -133,7 +134,8 @@ impl Pods {
             keys.extend(cluster.pods.keys().cloned());
         }
         for kind in [NAMESPACE, SERVICE_ACCOUNT, SERVICE] {
-            let (before, after) = (self.cluster.table(&kind), cluster.table(&kind));
+            let before = self.cluster.table(&kind);
+            let after = cluster.table(&kind);
             let changed: Vec<_> = changes(&before, &after).collect();
             if kind == SERVICE && !changed.is_empty() {
                 self.index = ServiceIndex::of(after.values());
@@ -203,7 +205,8 @@ pub(crate) async fn run(
     let mut catalog = Catalog::new(context.servers.clone(), &context.settings.cluster, "pods");
     let mut retries = context.retries("registration of pods");
     let mut pods = Pods::default();
-    let (mut next_audit, mut next_sweep) = (Instant::now() + AUDIT_PAUSE, Instant::now());
+    let mut next_audit = Instant::now() + AUDIT_PAUSE;
+    let mut next_sweep = Instant::now();
     loop {
         let current = cluster.borrow_and_update().clone();
         for (key, is_ready) in pods.update(&context.settings, current, |key, own| catalog.set(key, own.instances)) {

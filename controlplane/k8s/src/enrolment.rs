@@ -31,7 +31,8 @@ pub(crate) async fn run(context: Context, mut cluster: watch::Receiver<Cluster>)
     if !context.settings.inject.node_proxies {
         return std::future::pending().await;
     }
-    let (mut retries, mut leaving) = (context.retries("enrolment of running pods"), BTreeMap::new());
+    let mut retries = context.retries("enrolment of running pods");
+    let mut leaving = BTreeMap::new();
     let mut searched = None::<(Cluster, Instant)>;
     loop {
         let current = cluster.borrow_and_update().clone();
@@ -58,7 +59,8 @@ pub(crate) async fn run(context: Context, mut cluster: watch::Receiver<Cluster>)
 }
 
 async fn add_pods(context: &Context, cluster: &Cluster) -> Result<(), Error> {
-    let (Context { settings, kubernetes, .. }, mut problems) = (context, Vec::new());
+    let Context { settings, kubernetes, .. } = context;
+    let mut problems = Vec::new();
     for namespace in cluster.all(&NAMESPACE).filter(|it| settings.is_in_mesh(it) && settings.has_node_proxies(it)) {
         let pods = kubernetes.list(&POD, namespace.name(), &format!("!{INJECTED_LABEL}")).await?;
         let runs =
@@ -110,7 +112,8 @@ async fn remove_pods(
     cluster: &Cluster,
     leaving: &mut BTreeMap<String, Instant>,
 ) -> Result<(), Error> {
-    let (former, mut problems) = (std::mem::take(leaving), BTreeMap::new());
+    let former = std::mem::take(leaving);
+    let mut problems = BTreeMap::new();
     for (key, pod) in &cluster.pods {
         // The watch of namespaces may be behind that of pods.
         let Some(namespace) = cluster.namespace(&key.namespace) else { continue };

@@ -69,7 +69,8 @@ impl<'a> Installation<'a> {
 
 /// The settings of the installations. A tenant can write such a ConfigMap too, but cannot bind a role of the cluster.
 async fn candidates(kubernetes: &Kubernetes, namespace: &str) -> Result<Vec<Settings>, Error> {
-    let (all, mut found) = (kubernetes.list(&CONFIG_MAP, namespace, SETTINGS_LABELS).await?, Vec::new());
+    let all = kubernetes.list(&CONFIG_MAP, namespace, SETTINGS_LABELS).await?;
+    let mut found = Vec::new();
     let parse = |config: &Object| Settings::parse(text(&config.data["settings.json"]));
     if let [one] = &all[..] {
         return Ok(vec![parse(one)?]);

@@ -59,7 +59,8 @@ pub fn default_rule(service: &str) -> String {
 
 /// Adds an intention with the source `*/*` for the services of each namespace that allows by default.
 pub(crate) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries<'_>) -> Vec<Problem> {
-    let (mut problems, mut in_default) = (Vec::new(), None);
+    let mut problems = Vec::new();
+    let mut in_default = None;
     for namespace in cluster.all(&NAMESPACE).filter(|namespace| settings.is_in_mesh(namespace)) {
         let misspelled =
             [Opening::PLAIN_TEXT, Opening::DEFAULT_ALLOW].into_iter().filter_map(|Opening { annotation, values }| {

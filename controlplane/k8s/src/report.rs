@@ -148,7 +148,8 @@ impl Retries {
 /// Keeps the ConfigMap current, and creates Events. Never returns.
 pub(crate) async fn publish(context: Context, replica: String) {
     let mut receiver = context.reporter.0.subscribe();
-    let (mut written, mut announced) = (None, BTreeSet::new());
+    let mut written = None;
+    let mut announced = BTreeSet::new();
     loop {
         let findings = receiver.borrow_and_update().clone();
         let problems: BTreeSet<_> = findings.problems.values().flatten().cloned().collect();

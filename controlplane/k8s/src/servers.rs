@@ -33,7 +33,8 @@ pub(crate) struct Refusal {
 
 impl Servers {
     pub(crate) fn new(settings: &Settings, ca: Option<&str>) -> Result<Self, Error> {
-        let (name, ca) = (settings.tls.as_ref().map(|tls| tls.server_name.clone()), ca.map(str::to_owned));
+        let name = settings.tls.as_ref().map(|tls| tls.server_name.clone());
+        let ca = ca.map(str::to_owned);
         let urls = settings.server_urls(settings.servers.http_port);
         let connect = move |number: usize| {
             let url = urls.iter().cycle().nth(number % urls.len().max(1));
@@ -83,7 +84,8 @@ impl Servers {
         struct Failed {
             errors: Vec<Refusal>,
         }
-        let (path, body) = (format!("/v1/txn?note={}", encode(note)), format!("[{}]", operations.join(",")));
+        let path = format!("/v1/txn?note={}", encode(note));
+        let body = format!("[{}]", operations.join(","));
         match self.write(&Method::PUT, &path, body.as_bytes()).await {
             Ok(results) => Ok(Ok(results)),
             Err(error) => match &error {
@@ -108,7 +110,8 @@ impl Servers {
             Err(error) if error.is(StatusCode::INTERNAL_SERVER_ERROR) => error,
             outcome => return outcome,
         };
-        let (has_timed_out, first) = (first.has(ErrorCode::TimedOut), first.to_string());
+        let has_timed_out = first.has(ErrorCode::TimedOut);
+        let first = first.to_string();
         if has_timed_out || self.get::<IgnoredAny>("/v1/catalog/service/consul?consistent").await.is_err() {
             return Err(Error::Unreachable(first));
         }

@@ -125,7 +125,8 @@ impl Slices {
         pods: &BTreeSet<Key>,
         meshed: Meshed<'_>,
     ) {
-        let (mut due, mut addresses) = (BTreeSet::new(), BTreeSet::new());
+        let mut due = BTreeSet::new();
+        let mut addresses = BTreeSet::new();
         for (key, old, new) in changes(&before.slices, &cluster.slices) {
             for slice in old.into_iter().chain(new) {
                 due.insert(Key::new(&key.namespace, &slice.service));
@@ -156,7 +157,8 @@ impl Slices {
                 slices.retain(has_ipv4);
             }
             let has_selector = cluster.get(&SERVICE, &key).is_some_and(|it| it.spec["selector"].is_object());
-            let (mut listed, mut manual) = (Listed::default(), BTreeSet::new());
+            let mut listed = Listed::default();
+            let mut manual = BTreeSet::new();
             let has_ready = slices.iter().flat_map(|slice| &slice.endpoints).any(|endpoint| endpoint.is_ready);
             for slice in &slices {
                 let is_manual = slice.is_manual || !has_selector;
@@ -207,7 +209,8 @@ impl Listed {
         let mut count: usize = self.endpoints.values().map(BTreeSet::len).sum();
         let called = slice.endpoints.iter().filter(|it| if has_ready { it.is_ready } else { it.is_serving });
         for endpoint in called.filter(|it| !(meshed.has_left)(&it.uid)) {
-            let (address, named) = (endpoint.address, Key::new(&service.namespace, &endpoint.pod));
+            let address = endpoint.address;
+            let named = Key::new(&service.namespace, &endpoint.pod);
             let owner = owners.and_then(|owners| owners.get(&address));
             let is_link_local = match address {
                 IpAddr::V4(address) => address.is_link_local(),

@@ -71,8 +71,8 @@ impl Unused<'_> {
     pub async fn release_objects(&self) -> Result<(), Error> {
         let Installation { kubernetes, settings } = &self.installation;
         kubernetes.merge_by_name(&DEPLOYMENT, &settings.own("controller"), json!({"spec": {"replicas": 0}})).await?;
-        let (labels, start) =
-            ("app.kubernetes.io/name=weft,app.kubernetes.io/component=controller", std::time::Instant::now());
+        let labels = "app.kubernetes.io/name=weft,app.kubernetes.io/component=controller";
+        let start = std::time::Instant::now();
         while kubernetes
             .list(&POD, &settings.namespace, labels)
             .await?

@@ -99,7 +99,8 @@ impl Rules {
     }
 
     fn chains(&self, family: Family) -> String {
-        let (mut chains, ip) = (Vec::new(), family.name());
+        let mut chains = Vec::new();
+        let ip = family.name();
         let dns = self.dns.filter(|_| family == Family::Ipv4).into_iter();
         let dns = dns.flat_map(|dns| ["tcp", "udp"].map(|protocol| format!("{protocol} dport 53 dnat to {dns}")));
         let proxy = format!("meta skuid {{ {} }}", listed(&self.uids));
@@ -188,7 +189,8 @@ pub(crate) fn exchange(families: &[Family], proxy: &str) -> Vec<String> {
     let probe =
         families.contains(&Family::Ipv4).then(|| format!("ip daddr {} udp dport {} drop", PROBE.ip(), PROBE.port()));
     let of_family = families.iter().map(|family| {
-        let (ip, limit) = (family.name(), family.hop_limit());
+        let ip = family.name();
+        let limit = family.hop_limit();
         format!("{limit} {HOP_LIMIT} {proxy} {SYN} dnat {ip} to {ip} saddr")
     });
     probe.into_iter().chain(of_family).collect()

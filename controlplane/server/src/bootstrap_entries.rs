@@ -57,7 +57,8 @@ pub(crate) async fn write(
     }
     let mut left: Vec<&ConfigEntry> = entries.iter().collect();
     loop {
-        let (mut refused, mut reasons) = (Vec::new(), Vec::new());
+        let mut refused = Vec::new();
+        let mut reasons = Vec::new();
         let before = left.len();
         for entry in left {
             let state = store.current();

@@ -70,7 +70,8 @@ pub fn of_config(config: &Config) -> Report {
 #[must_use]
 pub fn of_files(files: &[PathBuf]) -> Report {
     let mut report = Report::default();
-    let (mut leaves, mut keys) = (Vec::new(), Vec::new());
+    let mut leaves = Vec::new();
+    let mut keys = Vec::new();
     for file in files {
         let name = file.display();
         let has_key = pem_files::private_key(file).is_ok();
@@ -113,7 +114,8 @@ pub fn is_certificate_file(file: &Path) -> bool {
 /// Logs warnings about the agent's own certificates before they expire. Each warning is repeated daily, because it
 /// contains the number of days left.
 pub(crate) async fn log_expiry(tls_listeners: TlsListeners, servers: Option<CertificateFiles>) {
-    let (mut logged, mut short_lived) = (BTreeSet::new(), ShortLived::Always);
+    let mut logged = BTreeSet::new();
+    let mut short_lived = ShortLived::Always;
     let mut clock = ClockJumps::subscribe();
     loop {
         let own = tls_listeners
@@ -149,7 +151,8 @@ impl Report {
     fn check_validity(&mut self, file: &Path, short_lived: ShortLived) {
         for der in pem_files::certificates(file).unwrap_or_default() {
             let Some(certificate) = parse(&der) else { continue };
-            let (start, end) = (certificate.validity().not_before, certificate.validity().not_after);
+            let start = certificate.validity().not_before;
+            let end = certificate.validity().not_after;
             match validity(start.timestamp(), end.timestamp(), now(), short_lived) {
                 Validity::Valid => {}
                 Validity::NotYetValid => self.faults.push(format!(

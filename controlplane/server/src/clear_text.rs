@@ -36,7 +36,8 @@ pub(crate) async fn erase(store: Arc<Store>, raft: Arc<Raft>, data_dir: PathBuf)
 }
 
 async fn step(store: &Store, raft: &Raft, marker: &Path) -> anyhow::Result<()> {
-    let (state, is_marked) = (store.current(), marker.try_exists()?);
+    let state = store.current();
+    let is_marked = marker.try_exists()?;
     if has_clear_text(&state) {
         if is_marked {
             tokio::fs::remove_file(marker).await?;
@@ -56,7 +57,8 @@ fn has_clear_text(state: &State) -> bool {
     let view = StateView::new(state);
     let is_clear = |text: &str| !text.is_empty() && !is_sealed_text(text);
     let of_ca = view.ca().is_some_and(|ca| weft_ca::seal::state::has_clear_text(&ca.value));
-    let (certificates, peerings) = (view.config_entries(Kind::InlineCertificate), view.peerings());
+    let certificates = view.config_entries(Kind::InlineCertificate);
+    let peerings = view.peerings();
     let mut certificates = certificates.iter().filter_map(|entry| entry.value.document::<InlineCertificate>());
     of_ca
         || certificates.any(|certificate| certificate.sealed_key().is_none())

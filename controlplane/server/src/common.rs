@@ -189,7 +189,8 @@ pub(crate) async fn push_metrics(host: Host) {
 
 /// The cache of values that the REST API and xDS derive from the state, such as discovery chains.
 pub(crate) fn mesh(config: &Config, node: &Node) -> Arc<Mesh> {
-    let (datacenter, default_policy) = (node.datacenter.clone(), config.default_policy);
+    let datacenter = node.datacenter.clone();
+    let default_policy = config.default_policy;
     let unsealer = Arc::new(weft_host::sealing::CertificateKeys(config.ca_seal_keys.clone()));
     let domains = std::iter::once(&config.dns.domain).chain(&config.dns.alt_domain);
     let dns_domains = domains.map(|name| name.to_ascii().trim_end_matches('.').to_owned()).collect();

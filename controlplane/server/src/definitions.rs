@@ -39,7 +39,8 @@ struct Named {
 /// Updates the catalog to match the services and checks in the configuration files. `former` are earlier definitions
 /// that the caller knows, in addition to those recorded in the data directory.
 pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> anyhow::Result<()> {
-    let (store, node) = (&common.store, &common.node.get());
+    let store = &common.store;
+    let node = &common.node.get();
     let definitions = common.definitions.read().clone();
     let path = common.config.data_dir.as_ref().map(|dir| dir.join("definitions.json"));
     let kept: Named = path.as_deref().and_then(read).unwrap_or_default();
@@ -127,7 +128,8 @@ pub(crate) fn of_service(
 pub(crate) fn of_valid_check(definition: &CheckBody, node: &Node, store: &Store) -> anyhow::Result<Registration> {
     let service = ServiceId::from(namespace::join(&definition.namespace, &definition.service_id));
     if !service.is_empty() && StateView::new(&store.current()).own_service(&node.name, &service).is_none() {
-        let (check, service) = (&definition.name, service.as_str());
+        let check = &definition.name;
+        let service = service.as_str();
         bail!("check {check:?} of the configuration: service_id {service:?} is not a service of this agent");
     }
     Ok(of_check(definition, node))

@@ -40,7 +40,8 @@ async fn serve(
 ) -> anyhow::Result<()> {
     let mut builder = weft_http::grpc_builder();
     builder.http2().keep_alive_interval(KEEPALIVE.0).keep_alive_timeout(KEEPALIVE.1);
-    let (mut server, routes) = (Server::new(builder, Duration::MAX), routes.prepare());
+    let mut server = Server::new(builder, Duration::MAX);
+    let routes = routes.prepare();
     let mut connections = match tls_listener {
         Some(tls_listener) => listener_tls::incoming(listener, tls_listener, backlog)
             .map(|stream| (stream.get_ref().0.connect_info(), Box::new(stream) as Stream))

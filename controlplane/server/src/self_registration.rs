@@ -39,7 +39,8 @@ impl SelfRegistration {
     /// # Errors
     /// The first writes fail.
     pub(crate) async fn begin(&self) -> anyhow::Result<()> {
-        let (config, LocalCluster { store, raft, formation, .. }) = (&self.common.config, &self.cluster);
+        let config = &self.common.config;
+        let LocalCluster { store, raft, formation, .. } = &self.cluster;
         formation.settled().await;
         while raft.read_index().await.is_err() {
             sleep(RETRY).await;

@@ -20,7 +20,8 @@ pub fn findings(file: impl Read, join_secrets: &str) -> anyhow::Result<BTreeSet<
     let mut bytes = Vec::new();
     let unpacked = archive::unpack(file, &mut bytes, archive::STATE_MAX_BYTES)?;
     if unpacked.meta.sealed {
-        let (keys, sealed) = (snapshot_keys(join_secrets), std::mem::take(&mut bytes));
+        let keys = snapshot_keys(join_secrets);
+        let sealed = std::mem::take(&mut bytes);
         if keys.is_empty() {
             bail!("the snapshot is encrypted: give the cluster's join secret with --encrypt-file");
         }

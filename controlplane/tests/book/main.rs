@@ -167,7 +167,8 @@ fn with_exit_codes(text: &str) -> String {
 }
 
 fn play(clone: &Path, page: &Path, script: &str) -> Result<(), String> {
-    let (work, tools) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let work = tempfile::tempdir().unwrap();
+    let tools = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(binary(), tools.path().join("weft")).unwrap();
     for (name, variable) in [("envoy", "WEFT_ENVOY"), ("consul", "WEFT_CONSUL"), ("weft-released", "WEFT_RELEASED")] {
         // A program that fails also hides an Envoy that is installed on this machine.

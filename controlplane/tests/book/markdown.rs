@@ -41,7 +41,8 @@ impl Block {
     fn parse(line: usize, info: &str, text: String) -> Result<Self, String> {
         let mut words = info.split_whitespace();
         let language = words.next().ok_or("the block has no language")?;
-        let (mut kind, mut on) = (None, Vec::new());
+        let mut kind = None;
+        let mut on = Vec::new();
         for word in words {
             let marked = match word.split_once('=') {
                 Some(("on", machines)) => {

@@ -55,7 +55,8 @@ async fn used(cluster: &Cluster, agent: &Server) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn registrations_of_an_agent_are_in_the_catalog_while_it_is_alive() {
     let cluster = Cluster::formed(3).await;
-    let (mut one, mut two) = (cluster.agent(1).await, cluster.agent(2).await);
+    let mut one = cluster.agent(1).await;
+    let mut two = cluster.agent(2).await;
     let itself = one.get("/v1/agent/self").await;
     assert_eq!((&itself["Config"]["Server"], &itself["Config"]["NodeName"]), (&json!(false), &json!("c1")));
     let response = http1_response_of_grpc_port(&one);
@@ -204,7 +205,8 @@ async fn an_agent_fails_over_to_another_server() {
     tokio::time::sleep(Duration::from_millis(300)).await;
     let server = used(&cluster, &agent).await;
     cluster.servers[server].kill();
-    let (took, survivor) = (Instant::now(), &cluster.servers[(server + 1) % 3]);
+    let took = Instant::now();
+    let survivor = &cluster.servers[(server + 1) % 3];
     agent.put("/v1/kv/news", "new").await;
     eprintln!("time from the kill of the agent's server to a write through the agent: {:?}", took.elapsed());
     let news = waiting.await.unwrap().unwrap();
@@ -242,8 +244,10 @@ async fn a_client_agent_signs_the_csr_of_wefts_own_proxy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_call_fails_while_an_agent_restarts() {
     let cluster = Cluster::formed(1).await;
-    let (mut far, mut near) = (cluster.agent(1).await, cluster.agent(2).await);
-    let (backend, upstream) = (Backend::http("api-1").await, free_port());
+    let mut far = cluster.agent(1).await;
+    let mut near = cluster.agent(2).await;
+    let backend = Backend::http("api-1").await;
+    let upstream = free_port();
     let [api, web] = pair(backend.port, upstream);
     far.put("/v1/agent/service/register", &api).await;
     near.put("/v1/agent/service/register", &web).await;

@@ -42,7 +42,8 @@ async fn expect(agent: &Server, command: &str, code: i32, text: &str) {
 
 /// Starts `web` and both versions of `api` at a client agent. Returns the sidecars, and the port on which `web` calls.
 async fn start_mesh(cluster: &Cluster, agent: &Server, proxy: ProxyKind, new: &Arc<Behaviour>) -> (Vec<Sidecar>, u16) {
-    let (mut sidecars, upstream) = (Vec::new(), free_port());
+    let mut sidecars = Vec::new();
+    let upstream = free_port();
     let mut services =
         vec![caller("web", free_port(), &json!([{"DestinationName": "api", "LocalBindPort": upstream}]))];
     let mut resolver = json!({"Kind": "service-resolver", "Name": "api", "DefaultSubset": "v1"});
@@ -71,7 +72,8 @@ async fn start_mesh(cluster: &Cluster, agent: &Server, proxy: ProxyKind, new: &A
 
 /// Returns the time until the failing version is rolled back. `good` has further flags for the good version.
 async fn release(proxy: ProxyKind, config: Value, interval: &str, good: &str) -> Duration {
-    let (mut cluster, new) = (Cluster::formed(3).await, Arc::<Behaviour>::default());
+    let mut cluster = Cluster::formed(3).await;
+    let new = Arc::<Behaviour>::default();
     let agent = cluster.agent(1).await;
     agent.put("/v1/config", &json!({"Kind": "proxy-defaults", "Name": "global", "Config": config}).to_string()).await;
     let (_sidecars, upstream) = start_mesh(&cluster, &agent, proxy, &new).await;
@@ -80,7 +82,8 @@ async fn release(proxy: ProxyKind, config: Value, interval: &str, good: &str) ->
     );
     expect(&agent, &start.replace("v2", "v3"), 1, "v3 is neither a subset").await;
 
-    let (calls, begun) = (BackgroundCalls::http(upstream), Instant::now());
+    let calls = BackgroundCalls::http(upstream);
+    let begun = Instant::now();
     new.fail_every.store(5, Relaxed);
     expect(&agent, &format!("{start}{good}"), 2, "errors, and the bound is 5%").await;
     let took = begun.elapsed();

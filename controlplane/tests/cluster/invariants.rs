@@ -21,7 +21,8 @@ async fn of_two_concurrent_writes_that_are_harmless_alone_one_is_refused() {
     .await;
 
     for pair in 0..PAIRS {
-        let (one, other) = (&cluster.servers[pair % 3], cluster.servers.get(pair % 4).unwrap_or(&client));
+        let one = &cluster.servers[pair % 3];
+        let other = cluster.servers.get(pair % 4).unwrap_or(&client);
         let [first, second] = [('a', 'b'), ('b', 'c')]
             .map(|(from, to)| format!("/v1/connect/intentions/exact?source={from}{pair}&destination={to}{pair}"));
         let allow = r#"{"Action": "allow"}"#;

@@ -29,8 +29,10 @@ fn with_file(cluster: &Cluster, mut setup: Setup, secrets: &[&str]) -> Setup {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_join_secret_is_rotated_without_downtime() {
-    let (old, new) = (run(&["keygen"]).await.stdout, run(&["keygen"]).await.stdout);
-    let (old, new) = (old.trim(), new.trim());
+    let old = run(&["keygen"]).await.stdout;
+    let new = run(&["keygen"]).await.stdout;
+    let old = old.trim();
+    let new = new.trim();
     let mut cluster = Cluster::start(0);
     for number in 1..=3 {
         let setup = with_file(&cluster, Setup { expect: 3, ..cluster.setup(number) }, &[old]);

@@ -6,8 +6,10 @@ use weft_testkit::{Backend, BackgroundCalls, Cluster, Sidecar, first_call, free_
 #[tokio::test(flavor = "multi_thread")]
 async fn no_call_fails_when_listeners_are_replaced() {
     let cluster = Cluster::formed(1).await;
-    let (server, address) = (&cluster.servers[0], [cluster.servers[0].setup.address.clone()]);
-    let (backend, upstream) = (Backend::http("api-1").await, free_port());
+    let server = &cluster.servers[0];
+    let address = [cluster.servers[0].setup.address.clone()];
+    let backend = Backend::http("api-1").await;
+    let upstream = free_port();
     let http = json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"});
     server.put("/v1/config", &http.to_string()).await;
     for service in pair(backend.port, upstream) {

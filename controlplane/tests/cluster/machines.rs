@@ -16,10 +16,12 @@ use crate::secured::{Datacenter, logged, on, read, service_token, weft};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_token_changes_nothing_and_no_token_is_stored_or_logged() {
     let dc = Datacenter::start().await;
-    let (token, outdated) = (dc.token("m1 --service web").await, dc.token("m2 --ttl 1ms").await);
+    let token = dc.token("m1 --service web").await;
+    let outdated = dc.token("m2 --ttl 1ms").await;
     let refused = async |setup: Setup, words: &str| {
         let listed = async || (dc.weft("machine list").await.unwrap(), dc.weft("acl token list").await.unwrap());
-        let (before, data_dir) = (listed().await, setup.data_dir.clone());
+        let before = listed().await;
+        let data_dir = setup.data_dir.clone();
         let refusal = dc.cluster.refusal(setup).await;
         assert!(refusal.contains(words), "{refusal}");
         assert_eq!(listed().await, before);
@@ -77,7 +79,8 @@ async fn a_machine_acts_only_as_its_node_and_its_services_until_it_is_removed() 
     Sidecar::own(dc.cluster.path(), "gateway", free_port(), &Vec::from_iter(flags.split(' '))).wait_live().await;
     dc.until("/v1/catalog/services", |all| all["web"].is_array() && all["mesh-gateway"].is_array()).await;
     assert!(on(&agent, "services register --name pay").await.unwrap_err().contains("did not name the service"));
-    let (web, db) = (service_token(&agent, "web"), service_token(&agent, "db"));
+    let web = service_token(&agent, "web");
+    let db = service_token(&agent, "db");
     let saved: Value = serde_json::from_str(&read(agent.setup.data_dir.join("machine.json"))).unwrap();
     let own = saved["agent_token"].as_str().unwrap();
     for (token, method, path, body) in [
@@ -94,7 +97,8 @@ async fn a_machine_acts_only_as_its_node_and_its_services_until_it_is_removed() 
     }
 
     // The machine's key makes neither another node nor a server.
-    let (copy, mut renamed) = (dc.machine(4, "m2", "", json!([])), saved.clone());
+    let copy = dc.machine(4, "m2", "", json!([]));
+    let mut renamed = saved.clone();
     renamed["membership"]["node"] = json!("m2");
     fs::create_dir(&copy.data_dir).unwrap();
     fs::write(copy.data_dir.join("machine.json"), renamed.to_string()).unwrap();
@@ -148,7 +152,8 @@ async fn the_proxies_of_a_machine_find_the_tokens_of_their_namespaces() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_machine_returns_after_a_restart_a_rebuild_and_a_new_join_secret() {
     let mut dc = Datacenter::start().await;
-    let (backend, upstream) = (Backend::tcp("db").await, free_port());
+    let backend = Backend::tcp("db").await;
+    let upstream = free_port();
     let sidecar = |proxy| json!({"sidecar_service": {"port": free_port(), "proxy": proxy}});
     let upstreams = json!({"upstreams": [{"destination_name": "db", "local_bind_port": upstream}]});
     let services = json!([
@@ -170,7 +175,8 @@ async fn a_machine_returns_after_a_restart_a_rebuild_and_a_new_join_secret() {
     dc.weft("intention create web db").await.unwrap();
     let called = async || until_ok("web calls db", 20 * SECOND, async || tcp(upstream).await).await;
     called().await;
-    let (snapshot, unused) = (dc.cluster.path().join("backup.snap"), dc.token("m2").await);
+    let snapshot = dc.cluster.path().join("backup.snap");
+    let unused = dc.token("m2").await;
     dc.weft(&format!("snapshot save {}", snapshot.display())).await.unwrap();
 
     dc.server().kill();
@@ -191,7 +197,8 @@ async fn a_machine_returns_after_a_restart_a_rebuild_and_a_new_join_secret() {
     called().await;
     assert!(dc.cluster.refusal(dc.machine(3, "m2", &unused, json!([]))).await.contains("is unknown"));
 
-    let (old, new) = (read(dc.config.join("join-secret")), weft("keygen").await.unwrap());
+    let old = read(dc.config.join("join-secret"));
+    let new = weft("keygen").await.unwrap();
     for (secrets, count) in [(format!("{old}\n{new}"), 2), (new, 1)] {
         fs::write(dc.config.join("join-secret"), secrets).unwrap();
         dc.server().terminate().await;
@@ -232,7 +239,8 @@ async fn a_service_whose_token_was_deleted_does_not_stay_healthy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn init_writes_all_files_or_none_and_a_secondary_restarts_without_its_token() {
     let dc = Datacenter::start().await;
-    let (dir, token) = (dc.cluster.path().join("dc2"), dc.cluster.path().join("dc2.token"));
+    let dir = dc.cluster.path().join("dc2");
+    let token = dc.cluster.path().join("dc2.token");
     let mut setup = Setup { more: vec![format!("--config-dir={}", dir.display())], ..dc.cluster.alone(2) };
     let init = format!("init {} --data-dir {} --join {}", setup.more[0], setup.data_dir.display(), token.display());
     fs::write(&token, dc.token("m1").await).unwrap();

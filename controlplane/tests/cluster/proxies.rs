@@ -65,13 +65,15 @@ async fn intend(agent: &Server, action: &str, wait: &str) -> (u16, Value) {
 async fn writes_and_a_new_root_wait_for_the_proxy_of_another_server() {
     let mut cluster = Cluster::formed(3).await;
     let leader = cluster.leader(0).await;
-    let (with_proxy, without) = ((leader + 1) % 3, (leader + 2) % 3);
+    let with_proxy = (leader + 1) % 3;
+    let without = (leader + 2) % 3;
     register_web(&cluster.servers[with_proxy]).await;
     let _sidecar = Sidecar::start_own(cluster.path(), "web", &cluster.servers[with_proxy].setup.address).await;
     let agent = cluster.agent(1).await;
     assert_eq!(intend(&agent, "deny", "9s").await, (200, json!(true)));
 
-    let (asked, silent) = (&cluster.servers[leader], &cluster.servers[with_proxy]);
+    let asked = &cluster.servers[leader];
+    let silent = &cluster.servers[with_proxy];
     let before = active_root(asked).await;
     silent.signal("STOP");
     let (status, report) = intend(asked, "allow", "100ms").await;
@@ -136,7 +138,8 @@ async fn a_server_that_was_suspended_during_a_change_sends_no_older_configuratio
     register_web(&cluster.servers[0]).await;
     for round in 0..ROUNDS {
         let leader = cluster.leader(0).await;
-        let (awake, asleep) = (&cluster.servers[leader], &cluster.servers[(leader + 1) % 3]);
+        let awake = &cluster.servers[leader];
+        let asleep = &cluster.servers[(leader + 1) % 3];
         let address = asleep.setup.address.clone();
         // While this stream is open, the server has a leaf certificate for the sidecar, so the next stream need not
         // wait for one.
@@ -158,11 +161,14 @@ async fn a_server_that_was_suspended_during_a_change_sends_no_older_configuratio
 async fn ask_for_tokens(address: String, domain: String, time: Duration) -> Vec<Instant> {
     let channel = grpc_channel(format!("{address}:8502")).await;
     let client = RateLimitServiceClient::new(channel);
-    let (begun, mut ticks, mut asked) = (Instant::now(), interval(Duration::from_millis(2)), Vec::new());
+    let begun = Instant::now();
+    let mut ticks = interval(Duration::from_millis(2));
+    let mut asked = Vec::new();
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
     while begun.elapsed() < time {
         ticks.tick().await;
-        let (mut client, domain) = (client.clone(), domain.clone());
+        let mut client = client.clone();
+        let domain = domain.clone();
         asked.push(tokio::spawn(async move {
             let reply = client.should_rate_limit(RateLimitRequest { domain, ..RateLimitRequest::default() }).await;
             (reply.unwrap().get_ref().overall_code == i32::from(Code::Ok)).then(Instant::now)

@@ -18,7 +18,8 @@ async fn the_last_of_three_servers_recovers_alone_and_others_join() {
     let mut cluster = Cluster::formed(3).await;
     cluster.servers[1].put("/v1/kv/a", "1").await;
     let left = (cluster.leader(0).await + 1) % 3;
-    let (dead, lost) = ((left + 1) % 3, (left + 2) % 3);
+    let dead = (left + 1) % 3;
+    let lost = (left + 2) % 3;
     let (code, output) = recover(&cluster.servers[left], &[]).await;
     assert!(code == 1 && output.contains("in use by another process"), "{output}");
     for server in &mut cluster.servers {
@@ -44,7 +45,8 @@ async fn the_last_of_three_servers_recovers_alone_and_others_join() {
 
     // The servers that are no longer members are marked as failed, and force-leave removes them.
     let gone = cluster.servers[lost].setup.name.clone();
-    let (checks, survivor) = (format!("/v1/health/node/{gone}"), &cluster.servers[left]);
+    let checks = format!("/v1/health/node/{gone}");
+    let survivor = &cluster.servers[left];
     let failed = async || {
         let checks = survivor.ask(&checks).await?;
         if checks[0]["Status"] == "critical" { Ok(()) } else { Err(checks.to_string()) }

@@ -10,7 +10,8 @@ use weft_testkit::{Backend, Cluster, Sidecar, call_once, first_call, free_port, 
 async fn refusals_and_taps_reach_across_servers_and_client_agents() {
     let cluster = Cluster::formed(3).await;
     let mut client = cluster.agent(1).await;
-    let (backend, upstream) = (Backend::http("api").await, free_port());
+    let backend = Backend::http("api").await;
+    let upstream = free_port();
     let [api, web] = pair(backend.port, upstream);
     client.put("/v1/agent/service/register", &api).await;
     cluster.servers[0].put("/v1/agent/service/register", &web).await;
@@ -24,7 +25,8 @@ async fn refusals_and_taps_reach_across_servers_and_client_agents() {
         let output =
             run(&["top", service, "--duration=5s", "--format=json", &format!("--http-addr={agent}:8500")]).await;
         let table: Value = serde_json::from_str(&output.stdout).expect(&output.stderr);
-        let (tap, row) = (&table["Tap"], &table["Requests"][0]);
+        let tap = &table["Tap"];
+        let row = &table["Requests"][0];
         json!([tap["Tapping"], tap["Servers"]["Answered"], row["From"], row["To"], row["Refused"].as_u64() > Some(0)])
     };
     let is_done = Cell::new(false);

@@ -21,7 +21,8 @@ pub(crate) fn client(cluster: &Cluster, first: usize) -> Client {
 /// Increments the value of a key with check-and-set and reads each value back. A write that failed but was applied
 /// makes the next check-and-set fail. Returns the number of writes.
 pub(crate) async fn count_up(mut client: Client, key: String, stop: Arc<AtomicBool>) -> Result<u64, String> {
-    let (mut count, mut index) = (0_u64, 0_u64);
+    let mut count = 0_u64;
+    let mut index = 0_u64;
     while !stop.load(Ordering::SeqCst) {
         count += 1;
         let wrote = client.ask("PUT", &format!("/v1/kv/{key}?cas={index}"), &count.to_string()).await?;
@@ -106,7 +107,8 @@ async fn a_rolling_restart_causes_no_errors_for_clients_of_several_servers() {
     }
     tokio::time::sleep(LOAD).await;
     stop.store(true, Ordering::SeqCst);
-    let (writes, answers) = (sum(writers).await, sum(watchers).await);
+    let writes = sum(writers).await;
+    let answers = sum(watchers).await;
     eprintln!("{writes} writes, {answers} responses to blocking queries");
     assert!(writes > 60 && answers >= 6, "{writes} writes, {answers} responses");
 }

@@ -191,7 +191,8 @@ async fn an_unsealed_root_key_is_sealed_once_there_is_a_sealing_key() {
     cluster.wait_formed().await;
     write_until_raft_snapshot(&mut cluster.servers[0]).await;
     let unpacked = archive(&cluster, &cluster.servers[0], "").await.remove(1);
-    let (start, end) = (find(&unpacked, BEGIN).unwrap(), find(&unpacked, END).unwrap() + END.len());
+    let start = find(&unpacked, BEGIN).unwrap();
+    let end = find(&unpacked, END).unwrap() + END.len();
     let key = PrivateKeyPem(String::from_utf8(unpacked[start..end].to_vec()).unwrap());
     let found = files_with_key(&cluster.servers[0], &key);
     let is_snapshot = |file: &PathBuf| file.to_string_lossy().contains("snapshot");
@@ -346,7 +347,8 @@ async fn secrets_of_auth_methods_are_sealed() {
     setup.more.extend(["--config-file".to_owned(), path.to_str().unwrap().to_owned()]);
     cluster.add(setup.clone());
     cluster.wait_formed().await;
-    let (first, second) = ("head.c2VjcmV0IG51bWJlciBvbmU.tail", "head.c2VjcmV0IG51bWJlciB0d28.tail");
+    let first = "head.c2VjcmV0IG51bWJlciBvbmU.tail";
+    let second = "head.c2VjcmV0IG51bWJlciB0d28.tail";
     cluster.servers[0].put("/v1/acl/auth-method", &kubernetes(first)).await;
     let unpacked = archive(&cluster, &cluster.servers[0], MANAGEMENT).await.remove(1);
     assert!(find(&unpacked, first.as_bytes()).is_some(), "expected the secret in plain text without a sealing key");

@@ -16,7 +16,8 @@ pub(crate) struct Datacenter {
 impl Datacenter {
     pub(crate) async fn start() -> Self {
         let mut cluster = Cluster::start(0);
-        let (config, mut setup) = (cluster.path().join("weft.d"), cluster.alone(1));
+        let config = cluster.path().join("weft.d");
+        let mut setup = cluster.alone(1);
         weft(&format!("init --config-dir {} --data-dir {}", config.display(), setup.data_dir.display())).await.unwrap();
         setup.more = vec!["--config-dir".to_owned(), config.display().to_string()];
         cluster.add(setup);
@@ -56,7 +57,8 @@ impl Datacenter {
 
     /// Adds the datacenter `dc2`, with one server.
     pub(crate) async fn secondary(&self, number: u8) -> Server {
-        let (dir, token) = (self.cluster.path().join("dc2"), self.cluster.path().join("dc2.token"));
+        let dir = self.cluster.path().join("dc2");
+        let token = self.cluster.path().join("dc2.token");
         let mut setup = Setup { more: vec![format!("--config-dir={}", dir.display())], ..self.cluster.alone(number) };
         fs::write(&token, self.weft("datacenter token --for dc2").await.unwrap()).unwrap();
         let places = format!("{} --data-dir {}", setup.more[0], setup.data_dir.display());
@@ -74,7 +76,8 @@ impl Datacenter {
     }
 
     pub(crate) async fn mesh_gateway(&self, server: &Server) -> Sidecar {
-        let (address, token) = (&server.setup.address, &self.management);
+        let address = &server.setup.address;
+        let token = &self.management;
         self.until("/v1/connect/ca/roots", |roots| roots["Roots"][0].is_object()).await;
         server.get(&format!("/v1/acl/token/self?token={token}")).await;
         let flags = format!("--gateway=mesh --register --address={address}:8443 --token={token}");
@@ -90,7 +93,8 @@ impl Datacenter {
     }
 
     async fn proxy(&self, kind: ProxyKind, agent: &Server, name: &str, flags: &str) -> Sidecar {
-        let (dir, name) = (self.cluster.path(), format!("{}-{name}", agent.setup.name));
+        let dir = self.cluster.path();
+        let name = format!("{}-{name}", agent.setup.name);
         let flags = format!("{flags} --http-addr {}", agent.setup.http_address());
         let flags = Vec::from_iter(flags.split(' '));
         let proxy = match kind {

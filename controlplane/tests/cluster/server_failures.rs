@@ -9,7 +9,8 @@ async fn killed_servers_lose_no_acknowledged_write() {
     let mut cluster = Cluster::formed(3).await;
     cluster.servers[0].put("/v1/kv/a", "1").await;
     let leader = cluster.leader(0).await;
-    let (other, third) = ((leader + 1) % 3, (leader + 2) % 3);
+    let other = (leader + 1) % 3;
+    let third = (leader + 2) % 3;
     cluster.servers[leader].kill();
     let took = cluster.servers[other].put("/v1/kv/b", "2").await;
     eprintln!("time from the leader's kill to the next write: {took:?}");
@@ -74,7 +75,8 @@ async fn a_suspended_server_finds_a_session_that_was_created_meanwhile() {
     let cluster = Cluster::formed(3).await;
     for round in 0..8 {
         let leader = cluster.leader(0).await;
-        let (awake, asleep) = (&cluster.servers[leader], &cluster.servers[(leader + 1) % 3]);
+        let awake = &cluster.servers[leader];
+        let asleep = &cluster.servers[(leader + 1) % 3];
         asleep.signal("STOP");
         let created = awake.try_send("PUT", "/v1/session/create", r#"{"TTL": "60s"}"#).await;
         let id = created.as_ref().map(|reply| reply.json()["ID"].as_str().unwrap_or_default().to_owned());
@@ -94,7 +96,8 @@ async fn a_server_that_cannot_write_exits_and_is_marked_as_failed() {
     let mut cluster = Cluster::formed(3).await;
     let net = cluster.subnet();
     let leader = cluster.leader(0).await;
-    let (moved, broken) = ((leader + 1) % 3, (leader + 2) % 3);
+    let moved = (leader + 1) % 3;
+    let broken = (leader + 2) % 3;
     // server.json has the addresses of the other servers. A directory with the name of its temporary file makes the
     // next update of server.json fail.
     let setup = &cluster.servers[broken].setup;

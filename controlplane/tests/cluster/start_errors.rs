@@ -12,7 +12,8 @@ use weft_testkit::{Cluster, Setup, Subnet, run, until_ok};
 fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
-        let (path, name) = (entry.path(), entry.file_name().into_string().unwrap());
+        let path = entry.path();
+        let name = entry.file_name().into_string().unwrap();
         if path.is_dir() {
             found.insert(format!("{name}/"), Vec::new());
             found.extend(contents(&path).into_iter().map(|(below, bytes)| (format!("{name}/{below}"), bytes)));
@@ -119,7 +120,8 @@ async fn invalid_cluster_settings_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     let subnet = Subnet::new();
-    let (own, other) = (subnet.address(1), subnet.address(2));
+    let own = subnet.address(1);
+    let other = subnet.address(2);
     let server = ["agent", "-server", "-bind", &own, "-client", &own, "-data-dir"];
     let server = [&server[..], &[data.to_str().unwrap()]].concat();
     for (flags, words) in [

@@ -37,7 +37,8 @@ impl Mesh {
         }
         cluster.wait_formed().await;
         let agents = [cluster.agent_of(1, Some(released())).await, cluster.agent_of(2, Some(released())).await];
-        let (backend, upstream) = (Backend::http("api-1").await, free_port());
+        let backend = Backend::http("api-1").await;
+        let upstream = free_port();
         let http = json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"});
         cluster.servers[0].put("/v1/config", &http.to_string()).await;
         for (agent, service) in agents.iter().zip(pair(backend.port, upstream)) {

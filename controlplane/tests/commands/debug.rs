@@ -40,7 +40,8 @@ fn files(archive: &Path) -> BTreeMap<String, Vec<String>> {
 
 #[tokio::test]
 async fn a_debug_archive_has_all_files_and_is_private() {
-    let (agent, dir) = (Agent::standalone(&[]).await, tempfile::tempdir().unwrap());
+    let agent = Agent::standalone(&[]).await;
+    let dir = tempfile::tempdir().unwrap();
     let done = run(&agent, dir.path(), &["debug", "-interval=1s", "-duration=2s", "-output", "one"]);
     assert!(done.status.success(), "{done:?}");
     assert!(String::from_utf8_lossy(&done.stdout).ends_with("Saved debug archive: one.tar.gz\n"), "{done:?}");
@@ -64,7 +65,8 @@ async fn a_debug_archive_has_all_files_and_is_private() {
 
 #[tokio::test]
 async fn an_interrupt_keeps_the_captured_files_and_an_existing_directory_is_refused() {
-    let (agent, dir) = (Agent::standalone(&[]).await, tempfile::tempdir().unwrap());
+    let agent = Agent::standalone(&[]).await;
+    let dir = tempfile::tempdir().unwrap();
     let args = ["debug", "-capture", "agent", "-archive=false", "-output", "two"];
     let mut running = weft(&agent, dir.path(), &args).stdout(Stdio::null()).spawn().unwrap();
     until("a file is captured", SECOND, async || dir.path().join("two/agent.json").exists()).await;

@@ -114,7 +114,8 @@ async fn commands_run_over_tls_with_flags_or_the_environment() {
 #[tokio::test]
 async fn errors_of_tls_settings_name_a_solution() {
     let secured = HttpsAgent::start("localhost").await;
-    let (port, plain) = (secured.port, &secured.agent.address());
+    let port = secured.port;
+    let plain = &secured.agent.address();
     let address = format!("https://localhost:{port}");
     let other = HttpsAgent::start("localhost").await;
     let mut without_authority = secured.with_all(&address);

@@ -100,8 +100,8 @@ async fn the_ui_has_the_rights_of_the_token_and_only_for_its_address() {
     let (code, refusal) = sh(&agent, "", "weft ui");
     assert!(code == 1 && refusal.contains("needs a token"), "{refusal}");
 
-    let (mut ui, mut line) =
-        (command("weft", &agent, TEAM).arg("ui").stdout(Stdio::piped()).spawn().unwrap(), String::new());
+    let mut ui = command("weft", &agent, TEAM).arg("ui").stdout(Stdio::piped()).spawn().unwrap();
+    let mut line = String::new();
     BufReader::new(ui.stdout.take().unwrap()).read_line(&mut line).unwrap();
     let (origin, key) = line.trim().split_once("/ui/#token=").unwrap_or_default();
     let strangers =

@@ -87,7 +87,8 @@ impl Step {
         for line in lines.take_while(|line| !ends_step(line)) {
             match line.strip_prefix("< ") {
                 Some(answer) if answer.starts_with(|c: char| c.is_ascii_digit()) => {
-                    let (headers, answer) = (std::mem::take(&mut headers), answer.to_owned());
+                    let headers = std::mem::take(&mut headers);
+                    let answer = answer.to_owned();
                     step.exchanges.push(Exchange { request: String::new(), headers, answer });
                 }
                 Some(header) => headers.push(header.to_owned()),

@@ -68,7 +68,8 @@ async fn a_snapshot_of_consul_is_restored_only_if_its_losses_are_accepted() {
     let home = home.path();
     // The header, a key, a token, and a record of an unknown type.
     let state = b"\x81\xa9LastIndex\x09\x02\x82\xa3Key\xa1k\xa5Value\xa6consul\x11\x81\xa8SecretID\xa1s\x3f\x80";
-    let (mut archive, meta) = (Vec::new(), weft_snapshot::archive::Meta { version: 1, ..Default::default() });
+    let mut archive = Vec::new();
+    let meta = weft_snapshot::archive::Meta { version: 1, ..Default::default() };
     weft_snapshot::archive::pack(&mut archive, meta, state.as_slice(), None).unwrap();
     fs::write(home.join("consul.snap"), &archive).unwrap();
     done(&agent, home, &["snapshot", "save", "weft.snap"]);

@@ -61,9 +61,11 @@ async fn no_answer_is_a_false_yes_in_many_meshes() {
 async fn rounds(count: usize, seed: u64) -> Confirmed {
     let seed = std::env::var("WEFT_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(seed);
     eprintln!("replay with WEFT_SEED={seed}");
-    let (mut draw, mut confirmed) = (StdRng::seed_from_u64(seed), Confirmed::default());
+    let mut draw = StdRng::seed_from_u64(seed);
+    let mut confirmed = Confirmed::default();
     let world = World::start(&mut draw).await;
-    let (mut policy, mut before) = (Policy::default(), Vec::new());
+    let mut policy = Policy::default();
+    let mut before = Vec::new();
     for round in 0..count {
         if round % 6 == 0 {
             let default = if draw.random_bool(0.7) { "deny" } else { "allow" };
@@ -122,9 +124,11 @@ fn is_denied_in_other_namespace(explanation: &Value) -> bool {
 /// Writes a policy, makes all calls, and compares them with all reports about one state.
 async fn observe(world: &World, policy: &Policy, confirmed: &mut Confirmed) -> Vec<Observed> {
     world.write(policy).await;
-    let (mut all, reports) = (Vec::new(), Reports::read(&world.agent).await);
+    let mut all = Vec::new();
+    let reports = Reports::read(&world.agent).await;
     for probe in &world.probes {
-        let (pair, port) = (format!("from={}&to={}", probe.from, called(policy, probe)[0]), probe.port);
+        let pair = format!("from={}&to={}", probe.from, called(policy, probe)[0]);
+        let port = probe.port;
         let request =
             |key| probe.request.map(|(method, path)| format!("&method={method}&{key}={path}")).unwrap_or_default();
         let explanation = world.agent.get(&format!("/v1/weft/explain?{pair}&port={port}{}", request("path"))).await;

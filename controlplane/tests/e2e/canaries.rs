@@ -23,7 +23,9 @@ struct Release {
 
 impl Release {
     async fn start(gateway: ProxyKind, kind: &str, protocol: &str, new: &Backend) -> Self {
-        let (scratch, port, old) = (Scratch::new(), free_port(), Backend::http("api").await);
+        let scratch = Scratch::new();
+        let port = free_port();
+        let old = Backend::http("api").await;
         let agent = Agent::dev(&scratch).await;
         let config = json!({"protocol": protocol, "report_interval_ms": 1000});
         agent.write_config(&json!({"Kind": "proxy-defaults", "Name": "global", "Config": config})).await;
@@ -33,7 +35,8 @@ impl Release {
         } else {
             let listeners = json!([{"Name": "http", "Port": port, "Protocol": protocol}]);
             agent.write_config(&json!({"Kind": "api-gateway", "Name": "edge", "Listeners": listeners})).await;
-            let (parents, rules) = (json!([{"Name": "edge"}]), json!([{"Services": [{"Name": "api"}]}]));
+            let parents = json!([{"Name": "edge"}]);
+            let rules = json!([{"Services": [{"Name": "api"}]}]);
             agent.write_config(&json!({"Kind": "http-route", "Name": "api", "Parents": parents, "Rules": rules})).await;
         }
         agent.register(&callee("api", "api", old.port, free_port())).await;

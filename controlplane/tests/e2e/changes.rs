@@ -46,7 +46,8 @@ async fn patient() -> Backend {
 async fn begin(port: u16, application: &Backend) -> TcpStream {
     until("the service answers", 5 * SECOND, async || call_once(port).await.is_ok_and(|reply| reply.status == 200))
         .await;
-    let (seen, mut stream) = (application.seen(), TcpStream::connect(("127.0.0.1", port)).await.unwrap());
+    let seen = application.seen();
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
     stream.write_all(b"POST / HTTP/1.1\r\nhost: api\r\ncontent-length: 2\r\n\r\na").await.unwrap();
     until("the request arrives", SECOND, async || application.seen() > seen).await;
     stream
@@ -77,7 +78,9 @@ async fn write(agent: &Agent, envoys: &[Sidecar], method: &str, path: &str, entr
 }
 
 async fn change_all(own: OwnProxy, gateways: ProxyKind, words: &[&str]) {
-    let (scratch, api, db) = (Scratch::new(), patient().await, Backend::tcp("db").await);
+    let scratch = Scratch::new();
+    let api = patient().await;
+    let db = Backend::tcp("db").await;
     let agent = Agent::dev(&scratch).await;
     let ports =
         Vec::from_iter([&HTTP[..], &TCP, &["A", "B", "C"]].concat().into_iter().map(|name| (name, free_port())));
@@ -99,7 +102,9 @@ async fn change_all(own: OwnProxy, gateways: ProxyKind, words: &[&str]) {
     }
     let mut wrong = Vec::new();
     for (word, change) in changes.into_iter().filter(|(word, _)| words.contains(&word.as_str())) {
-        let (mut requests, mut lines, mut ended) = (Vec::new(), Vec::new(), Vec::new());
+        let mut requests = Vec::new();
+        let mut lines = Vec::new();
+        let mut ended = Vec::new();
         for (http, tcp) in HTTP.into_iter().zip(TCP) {
             requests.push((http, begin(port(http), &api).await));
             lines.push((tcp, open(port(tcp)).await));
@@ -164,7 +169,8 @@ fn missing(tracer: Tracer, path: &[&'static str], values: &[&Value]) -> Vec<Stri
 
 #[test]
 fn the_table_of_changes_sets_each_field() {
-    let (rows, mut lacking) = (table(&Scratch::new(), &[]), BTreeSet::new());
+    let rows = table(&Scratch::new(), &[]);
+    let mut lacking = BTreeSet::new();
     let exempt = rows.iter().filter(|(word, _)| word == "exempt").flat_map(|(_, ends)| ends.as_array().unwrap());
     for kind in KINDS {
         let changes = rows.iter().filter(|(word, entry)| word != "base" && entry["Kind"] == kind.name);
@@ -177,7 +183,8 @@ fn the_table_of_changes_sets_each_field() {
 
 #[tokio::test]
 async fn envoy_finishes_its_requests_after_sigterm() {
-    let (paths, application) = (Paths::start().await, patient().await);
+    let paths = Paths::start().await;
+    let application = patient().await;
     let mut path = paths.to(application.port, Protocol::Http, &[Program::Envoy, Program::Envoy]).await;
     paths
         .agent
@@ -202,7 +209,8 @@ async fn envoy_finishes_its_requests_after_sigterm() {
 
 #[tokio::test]
 async fn an_application_can_call_while_its_own_proxy_waits_for_a_connection_after_sigterm() {
-    let (paths, application) = (Paths::start().await, patient().await);
+    let paths = Paths::start().await;
+    let application = patient().await;
     let mut path = paths.to(application.port, Protocol::Tcp, &[Program::Own(1), Program::Own(1)]).await;
     let request = begin(path.port, &application).await;
     path.caller.process.signal("TERM");

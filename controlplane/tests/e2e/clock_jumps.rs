@@ -155,8 +155,10 @@ async fn agents_renew_their_own_certificates_and_refuse_expired_tokens() {
 #[tokio::test]
 async fn the_snapshot_agent_keeps_its_interval_and_its_newest_snapshot() {
     let Some(clock) = Clock::in_own_process() else { return };
-    let (scratch, agent) = (Scratch::new(), Agent::standalone(&[]).await);
-    let (folder, address) = (scratch.path().join("saved"), agent.address());
+    let scratch = Scratch::new();
+    let agent = Agent::standalone(&[]).await;
+    let folder = scratch.path().join("saved");
+    let address = agent.address();
     std::fs::create_dir(&folder).unwrap();
     let flags =
         ["snapshot", "agent", "--retain", "1", "--http-addr", &address, "--local-path", folder.to_str().unwrap()];
@@ -165,7 +167,9 @@ async fn the_snapshot_agent_keeps_its_interval_and_its_newest_snapshot() {
     until("the first snapshot is saved", 5 * SECOND, async || saver.log().contains("Saved")).await;
     until("the next snapshot is saved", 5 * SECOND, {
         // The wait for the next snapshot may not have begun at the first jump.
-        let (mut hours, clock, saver) = (0, &clock, &saver);
+        let mut hours = 0;
+        let clock = &clock;
+        let saver = &saver;
         async move || {
             hours += 2;
             clock.set_offset(hours * HOUR);

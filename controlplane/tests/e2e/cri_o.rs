@@ -100,7 +100,8 @@ async fn cri_o_deletes_pods_without_the_cni_agent() {
         return;
     }
     let node = Node::new();
-    let (original, mut agent) = (node.config(), node.agent());
+    let original = node.config();
+    let mut agent = node.agent();
     node.until_installed().await;
     let installed = node.config();
     let while_replaced: Vec<_> = (0..8).map(|number| format!("replaced-{number}")).collect();

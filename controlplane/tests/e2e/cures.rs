@@ -38,7 +38,8 @@ async fn the_other_half_of_the_faults() {
 /// Tries every second fault, beginning with the one at `first`.
 async fn try_faults(kind: ProxyKind, first: usize) {
     let table = std::fs::read_to_string(repository().join("controlplane/tests/e2e/cures.table")).unwrap();
-    let (mut parts, wanted) = (table.split("\n== "), std::env::var("FAULTS").unwrap_or_default());
+    let mut parts = table.split("\n== ");
+    let wanted = std::env::var("FAULTS").unwrap_or_default();
     let functions = parts.next().unwrap();
     let faults = Mutex::new(
         parts
@@ -49,7 +50,8 @@ async fn try_faults(kind: ProxyKind, first: usize) {
     );
     let next = || faults.lock().unwrap().next();
     let work = |_| async {
-        let (mut world, mut errors) = (None::<World>, String::new());
+        let mut world = None::<World>;
+        let mut errors = String::new();
         while let Some(fault) = next() {
             let mut own = if let Some(own) = world.take() { own } else { World::start(kind, functions).await };
             match own.try_out(&fault).await {
@@ -213,12 +215,14 @@ impl World {
 
     /// The exit code, the output and the process group of a script.
     async fn shell(&self, script: &str) -> (i32, String, u32) {
-        let (mut command, dir) = (Command::new("sh"), self.scratch.path());
+        let mut command = Command::new("sh");
+        let dir = self.scratch.path();
         let path = format!("{}:{}", binary().parent().unwrap().display(), std::env::var("PATH").unwrap());
         command.arg("-ec").arg(format!("exec 2>&1\n{}\n{script}", self.prelude)).current_dir(dir).process_group(0);
         command.env("PATH", path).env("WEFT_HTTP_ADDR", self.agent.address()).env("XDG_STATE_HOME", dir);
         let child = tokio::process::Command::from(command).stdout(std::process::Stdio::piped()).spawn().unwrap();
-        let (group, output) = (child.id().unwrap(), child.wait_with_output().await.unwrap());
+        let group = child.id().unwrap();
+        let output = child.wait_with_output().await.unwrap();
         (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap(), group)
     }
 }

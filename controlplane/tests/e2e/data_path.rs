@@ -31,7 +31,8 @@ fn of_size(kib: usize) -> String {
 
 #[tokio::test]
 async fn the_size_of_headers_applies_to_both_sidecars() {
-    let (paths, backend) = (Paths::start().await, Backend::http("api").await);
+    let paths = Paths::start().await;
+    let backend = Backend::http("api").await;
     for pair in [[Envoy, Envoy], [Own(1), Own(1)]] {
         let path = paths.to(backend.port, Protocol::Http, &pair).await;
         for request in [HTTP_10, TLS_OFFER] {
@@ -49,7 +50,8 @@ async fn the_size_of_headers_applies_to_both_sidecars() {
 async fn a_post_is_retried_only_if_it_was_never_sent() {
     let paths = Paths::start().await;
     for program in [Envoy, Own(1)] {
-        let (service, backend) = (paths.service(Protocol::Http).await, Backend::http("api").await);
+        let service = paths.service(Protocol::Http).await;
+        let backend = Backend::http("api").await;
         let route = json!({ "Destination": { "NumRetries": 5, "RetryOn": ["5xx"] } });
         paths.agent.write_config(&json!({ "Kind": "service-router", "Name": service, "Routes": [route] })).await;
         let _alive = paths.instance(&service, backend.port, &Own(1)).await;
@@ -77,7 +79,8 @@ async fn a_long_idle_time_reaches_the_caller_of_a_tcp_service() {
 
 with_both_proxies!(gateways_work_behind_a_load_balancer);
 async fn gateways_work_behind_a_load_balancer(proxy: ProxyKind, sidecars: ProxyKind) {
-    let (scratch, backend) = (Scratch::new(), Backend::of_heads().await);
+    let scratch = Scratch::new();
+    let backend = Backend::of_heads().await;
     let [of_api, of_ingress, api_ready, ingress_ready] = std::array::from_fn(|_| free_port());
     let agent = Agent::dev(&scratch).await;
     let defaults = |config: Value| json!({ "Kind": "proxy-defaults", "Name": "global", "Config": config });
@@ -132,9 +135,11 @@ async fn a_terminating_gateway_gets_only_the_calls_for_instances_without_a_sidec
     proxy: ProxyKind,
     sidecars: ProxyKind,
 ) {
-    let (scratch, port) = (Scratch::new(), free_port());
-    let (agent, inside, outside) =
-        (Agent::dev(&scratch).await, Backend::http("inside").await, Backend::http("outside").await);
+    let scratch = Scratch::new();
+    let port = free_port();
+    let agent = Agent::dev(&scratch).await;
+    let inside = Backend::http("inside").await;
+    let outside = Backend::http("outside").await;
     // Only its sidecar reaches the application that is in the mesh.
     let mut moved = callee("api", "inside", free_port(), free_port());
     moved["Connect"]["SidecarService"]["Proxy"] = json!({ "LocalServicePort": inside.port });
@@ -182,7 +187,8 @@ async fn answering(port: u16, protocol: Protocol) -> Result<BTreeSet<String>, St
 async fn source_ip_keeps_a_caller_on_one_instance() {
     let paths = Paths::start().await;
     for protocol in [Protocol::Http, Protocol::Tcp] {
-        let (service, mut instances) = (paths.service(protocol).await, Vec::new());
+        let service = paths.service(protocol).await;
+        let mut instances = Vec::new();
         let balancer = json!({ "Policy": "ring_hash", "HashPolicies": [{ "SourceIP": true }] });
         paths
             .agent
@@ -207,7 +213,8 @@ async fn source_ip_keeps_a_caller_on_one_instance() {
 
 #[tokio::test]
 async fn an_upstream_follows_its_prepared_query() {
-    let (scratch, mut running) = (Scratch::new(), Vec::new());
+    let scratch = Scratch::new();
+    let mut running = Vec::new();
     let agent = Agent::dev(&scratch).await;
     for tag in ["blue", "green"] {
         let backend = Backend::tcp(tag).await;
@@ -239,7 +246,8 @@ async fn an_upstream_follows_its_prepared_query() {
 
 #[tokio::test]
 async fn checks_reach_an_application_through_its_sidecar() {
-    let (scratch, backend) = (Scratch::new(), Backend::http("api").await);
+    let scratch = Scratch::new();
+    let backend = Backend::http("api").await;
     let agent = Agent::dev(&scratch).await;
     agent.write_config(&json!({ "Kind": "proxy-defaults", "Name": "global", "Expose": { "Checks": true } })).await;
     for (own, name) in [(OwnProxy::Neither, "web"), (OwnProxy::Both, "api")] {
@@ -257,7 +265,8 @@ async fn checks_reach_an_application_through_its_sidecar() {
 
 #[tokio::test]
 async fn consuls_defaults_apply_with_one_setting() {
-    let (paths, backend) = (Paths::start().await, Backend::of_heads().await);
+    let paths = Paths::start().await;
+    let backend = Backend::of_heads().await;
     for pair in [[Envoy, Envoy], [Own(1), Own(1)]] {
         let path = paths.to(backend.port, Protocol::Http, &pair).await;
         let route = json!({ "Match": { "HTTP": { "PathPrefix": "/v1/" } }, "Destination": { "PrefixRewrite": "/x-" } });

@@ -57,8 +57,10 @@ async fn until_answered(port: u16) {
 
 #[tokio::test]
 async fn requests_of_http1_are_counted_tapped_and_diagnosed() {
-    let (paths, application) = (start(json!({})).await, Backend::http("api").await);
-    let (agent, path) = (&paths.agent, paths.to_undeclared(application.port, &[Own(1), Envoy]).await);
+    let paths = start(json!({})).await;
+    let application = Backend::http("api").await;
+    let agent = &paths.agent;
+    let path = paths.to_undeclared(application.port, &[Own(1), Envoy]).await;
     let service = &path.service;
     until_answered(path.port).await;
     until_listed(agent, service, "healthy", "http (detected)").await;
@@ -112,7 +114,8 @@ async fn a_tcp_service_whose_application_is_down_is_failing() {
 
 #[tokio::test]
 async fn a_service_whose_requests_nobody_counts_is_not_healthy() {
-    let (paths, application) = (start(json!({})).await, Backend::http("api").await);
+    let paths = start(json!({})).await;
+    let application = Backend::http("api").await;
     let of_envoy = paths.to_undeclared(application.port, &[Envoy, Own(1)]).await;
     until_answered(of_envoy.port).await;
     until_listed(&paths.agent, &of_envoy.service, "unknown", "unknown").await;
@@ -133,7 +136,8 @@ async fn each_stream_of_http2_gets_an_instance_and_stays_unchanged() {
         http::Response::new(Full::new(Bytes::from(names)))
     };
     let all = [Backend::answering(names).await, Backend::answering(names).await, Backend::answering(names).await];
-    let (agent, path) = (&paths.agent, paths.to_undeclared(all[0].port, &[Own(2), Own(1)]).await);
+    let agent = &paths.agent;
+    let path = paths.to_undeclared(all[0].port, &[Own(2), Own(1)]).await;
     let service = &path.service;
     let _others =
         [paths.instance(service, all[1].port, &Envoy).await, paths.instance(service, all[2].port, &Own(1)).await];
@@ -177,11 +181,13 @@ async fn each_stream_of_http2_gets_an_instance_and_stays_unchanged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn declaring_the_protocol_fails_no_call() {
-    let (paths, application) = (start(json!({})).await, Backend::http("api").await);
+    let paths = start(json!({})).await;
+    let application = Backend::http("api").await;
     for (callee, is_envoy) in [(Own(1), false), (Envoy, true)] {
         let path = paths.to_undeclared(application.port, &[Own(1), callee]).await;
         until_answered(path.port).await;
-        let (port, goes_on) = (path.port, Arc::new(AtomicBool::new(true)));
+        let port = path.port;
+        let goes_on = Arc::new(AtomicBool::new(true));
         let client = |is_http2: bool| {
             let goes_on = Arc::clone(&goes_on);
             tokio::spawn(async move {
@@ -204,7 +210,8 @@ async fn declaring_the_protocol_fails_no_call() {
         // The proxy cannot tell that this connection carries HTTP, so it ends when the time for the former protocol is over.
         let mut undetected = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
         undetected.write_all(b"GE").await.unwrap();
-        let (clients, before) = ([false, false, true].map(client), application.seen());
+        let clients = [false, false, true].map(client);
+        let before = application.seen();
         until("the clients call", 5 * SECOND, async || application.seen() > before + 30).await;
         write(&paths.agent, json!({ "Kind": "service-defaults", "Name": path.service, "Protocol": "http" })).await;
         assert_eq!(timeout(DEADLINE, undetected.read(&mut [0])).await.unwrap().unwrap_or_default(), 0);
@@ -228,7 +235,8 @@ async fn converse(
     own: &watch::Sender<usize>,
     mut other: watch::Receiver<usize>,
 ) -> Vec<u8> {
-    let ((mut reader, mut writer), mut received) = (stream.into_split(), Vec::new());
+    let (mut reader, mut writer) = stream.into_split();
+    let mut received = Vec::new();
     let write = async move {
         own.subscribe().wait_for(|count| !waits || *count > 0).await.unwrap();
         let mut written = 0;
@@ -268,7 +276,9 @@ async fn any_other_bytes_arrive_unchanged_in_any_split() {
         let accepted = accepted.clone();
         async move { accepted.send(stream).await }
     });
-    let (paths, port, mut random) = (start(json!({})).await, port.await, seeded());
+    let paths = start(json!({})).await;
+    let port = port.await;
+    let mut random = seeded();
     let path = paths.to_undeclared(port, &[Own(1), Own(1)]).await;
     until("the caller knows the instance", 5 * SECOND, async || {
         path.caller.sum_of_stats("membership_healthy$").await >= 2
@@ -293,7 +303,8 @@ async fn any_other_bytes_arrive_unchanged_in_any_split() {
         });
         let client = TcpStream::connect(("127.0.0.1", path.port)).await.unwrap();
         client.set_nodelay(true).unwrap();
-        let (server, waiting) = (servers.recv().await.unwrap(), random.random_range(0..3));
+        let server = servers.recv().await.unwrap();
+        let waiting = random.random_range(0..3);
         conversations.push(tokio::spawn(async move {
             let sent = (of_server.concat(), of_client.concat());
             let [at_client, at_server] = [(); 2].map(|()| watch::Sender::new(0));

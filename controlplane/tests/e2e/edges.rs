@@ -43,7 +43,8 @@ async fn edges_count_every_call(own: OwnProxy) {
     for to in ["api", "idle"] {
         agent.intend("web", to, "allow").await;
     }
-    let (http, lines) = (obedient().await, Backend::tcp("db").await);
+    let http = obedient().await;
+    let lines = Backend::tcp("db").await;
     let mut sidecars = Vec::new();
     for (name, port) in [("api", http.port), ("spare", http.port), ("echo", http.port), ("db", lines.port)] {
         agent.register(&callee(name, name, port, free_port())).await;
@@ -59,7 +60,8 @@ async fn edges_count_every_call(own: OwnProxy) {
     .await;
 
     let [api, old, echo, db, gone] = ports.map(|(_, port)| port);
-    let (mut api, mut old) = (Http1::to(api), Http1::to(old));
+    let mut api = Http1::to(api);
+    let mut old = Http1::to(old);
     for status in (0..200).map(|number| [503, 404, 404, 200, 200, 200, 200, 200, 200, 200][number % 10]) {
         assert_eq!(api.get(&format!("/{status}")).await.unwrap().status, status);
     }
@@ -133,7 +135,8 @@ async fn the_edges_of_the_own_proxy_count_every_call() {
 
 #[tokio::test]
 async fn both_proxies_take_the_interval_that_the_servers_choose_for_a_large_mesh() {
-    let (scratch, backend) = (Scratch::new(), obedient().await);
+    let scratch = Scratch::new();
+    let backend = obedient().await;
     let agent = Agent::dev(&scratch).await;
     agent.write_config(&json!({ "Kind": "proxy-defaults", "Config": { "protocol": "http" } })).await;
     for numbers in Vec::from_iter(0..2000).chunks(50) {
@@ -147,7 +150,8 @@ async fn both_proxies_take_the_interval_that_the_servers_choose_for_a_large_mesh
     agent.register(&callee("api", "api", backend.port, free_port())).await;
     let _api = Sidecar::own_sidecar_for(&scratch, &agent, "api").await;
     let until_reports_are_apart = async |name: &str, port: u16, seconds: RangeInclusive<i64>| {
-        let (mut client, mut heard) = (Http1::to(port), Vec::<jiff::Timestamp>::new());
+        let mut client = Http1::to(port);
+        let mut heard = Vec::<jiff::Timestamp>::new();
         until(&format!("two reports of {name} are {seconds:?} s apart"), 60 * SECOND, async || {
             drop(client.get("/200").await);
             let edges = agent.get(&format!("/v1/weft/edges?from={name}")).await;
@@ -176,7 +180,8 @@ async fn both_proxies_take_the_interval_that_the_servers_choose_for_a_large_mesh
 
 #[tokio::test]
 async fn both_proxies_count_a_response_whose_caller_leaves_after_the_head() {
-    let (scratch, listener) = (Scratch::new(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let scratch = Scratch::new();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let agent = Agent::dev(&scratch).await;
     let config = json!({ "protocol": "http", "report_interval_ms": 1000 });
     agent.write_config(&json!({ "Kind": "proxy-defaults", "Config": config })).await;
@@ -201,7 +206,8 @@ async fn both_proxies_count_a_response_whose_caller_leaves_after_the_head() {
         .await;
         for _ in 0..2 {
             let connect = async || TcpStream::connect(("127.0.0.1", port)).await.map_err(|error| error.to_string());
-            let ((mut stream, _), mut start) = (until_ok("the upstream listens", 10 * SECOND, connect).await, [0; 12]);
+            let (mut stream, _) = until_ok("the upstream listens", 10 * SECOND, connect).await;
+            let mut start = [0; 12];
             stream.write_all(b"GET / HTTP/1.1\r\nhost: api\r\n\r\n").await.unwrap();
             stream.read_exact(&mut start).await.unwrap();
             assert_eq!(&start, b"HTTP/1.1 500");

@@ -216,7 +216,8 @@ async fn a_cut_ends_running_streams_and_allowed_callers_return() {
 async fn a_new_root_signs_only_when_every_proxy_trusts_it_or_an_operator_forces_it() {
     let mesh = Plan::of(Protocol::Tcp).with_own(OwnProxy::Caller).start().await;
     let active = async || mesh.agent.get("/v1/connect/ca/roots").await["ActiveRootID"].clone();
-    let (first, background) = (active().await, BackgroundCalls::tcp(mesh.upstream));
+    let first = active().await;
+    let background = BackgroundCalls::tcp(mesh.upstream);
     mesh.agent.register(&caller("late", free_port(), &json!([]))).await;
     let (code, text) = weft(&mesh, "connect ca rotate").await;
     assert!(code == 2 && text.contains("/late-sidecar-proxy  away"), "{text}");

@@ -84,7 +84,8 @@ async fn slow_requests_are_also_sent_to_another_instance(own: OwnProxy) {
     until("all calls are answered", 3 * SECOND, async || failures(&mesh, 20).await == 0).await;
 
     let seen = || mesh.api.backend.seen() + second.backend.seen();
-    let (before, silent) = (seen(), second.backend.seen());
+    let before = seen();
+    let silent = second.backend.seen();
     assert_eq!(failures(&mesh, 40).await, 0);
     let repeated = second.backend.seen() - silent;
     assert!(repeated > 0 && seen() - before == 40 + repeated, "{repeated} of {}", seen() - before);
@@ -207,7 +208,8 @@ async fn answered_above_capacity(own: OwnProxy, enforced: u32) -> usize {
     let resolver = json!({ "Kind": "service-resolver", "Name": "api", "DefaultSubset": "limited", "Subsets": subsets });
     let mut running = Vec::new();
     for number in 0..5 {
-        let (backend, id) = (limited(100).await, format!("limited-{number}"));
+        let backend = limited(100).await;
+        let id = format!("limited-{number}");
         mesh.agent.register(&callee("api", &id, backend.port, free_port())).await;
         running.push((Sidecar::own_sidecar_for(&mesh.scratch, &mesh.agent, &id).await, backend));
     }
@@ -240,7 +242,8 @@ mod alone {
     #[ignore = "measures a rate: make nightly"]
     async fn overloaded_instances_answer_as_much_as_without_ejection() {
         for own in [OwnProxy::Neither, OwnProxy::Both] {
-            let (with, without) = (answered_above_capacity(own, 100).await, answered_above_capacity(own, 0).await);
+            let with = answered_above_capacity(own, 100).await;
+            let without = answered_above_capacity(own, 0).await;
             println!("{own:?}: {with} of 2800 calls with ejection, {without} without");
             assert!(without >= 1000, "{own:?}: {without} answers, although the instances can answer 2000");
             assert!(with * 10 >= without * 9, "{own:?}: {with} with ejection, {without} without");

@@ -57,7 +57,9 @@ async fn the_interop_cases_and_a_busy_stream_of_grpc_go_pass() {
         return;
     }
     let programs = PathBuf::from(std::env::var_os("WEFT_GRPC_INTEROP").expect("WEFT_GRPC_INTEROP"));
-    let (scratch, paths, port) = (Scratch::new(), Paths::start().await, free_port());
+    let scratch = Scratch::new();
+    let paths = Paths::start().await;
+    let port = free_port();
     let mut server = std::process::Command::new(programs.join("server"));
     let _server = Process::start("interop-server", server.arg(format!("--port={port}")), scratch.path());
     until("the server listens", 5 * SECOND, async || TcpStream::connect(("127.0.0.1", port)).await.is_ok()).await;
@@ -70,7 +72,8 @@ async fn the_interop_cases_and_a_busy_stream_of_grpc_go_pass() {
         };
         for case in CASES {
             let more: &[&str] = if case.starts_with("orca") { &ORCA } else { &SOAK };
-            let (port, case) = (format!("--server_port={}", path.port), format!("--test_case={case}"));
+            let port = format!("--server_port={}", path.port);
+            let case = format!("--test_case={case}");
             let arguments = [&["--server_host=127.0.0.1", &port, &case], more].concat();
             if let Err(output) = run(&programs.join("client"), &arguments).await {
                 failed.push(format!("{pair:?}, {case}: {output}"));

@@ -24,7 +24,8 @@ impl Report {
         // h2spec's summary, such as "146 tests, 145 passed, 0 skipped, 1 failed".
         let summary = text.lines().rfind(|line| line.contains(" tests, ") && line.contains(" passed, "))?;
         let mut counts = summary.split(", ").map(|part| part.split(' ').next()?.parse::<usize>().ok());
-        let (cases, passed) = (counts.next()??, counts.next()??);
+        let cases = counts.next()??;
+        let passed = counts.next()??;
         // h2spec prints failures twice: immediately, and with details at the end.
         let failures = text.split_once("\nFailures:").map_or("", |(_, failures)| failures);
         let failed =
@@ -48,7 +49,9 @@ async fn run_h2spec(port: u16) -> Report {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs h2spec: make nightly"]
 async fn the_upstream_listener_conforms_to_http2() {
-    let (paths, application, own) = (Paths::start().await, Backend::http("api").await, [Own(2), Own(2)]);
+    let paths = Paths::start().await;
+    let application = Backend::http("api").await;
+    let own = [Own(2), Own(2)];
     for path in
         [paths.to(application.port, Protocol::Http2, &own).await, paths.to_undeclared(application.port, &own).await]
     {

@@ -81,7 +81,8 @@ fn allow_or_deny(draw: &mut StdRng) -> Verdict {
 async fn agree_for_tcp(plan: Plan) {
     let mut draw = generator();
     let mesh = plan.start().await;
-    let (callers, compiled) = (callers(&mesh).await, Compiler::of(&mesh).await);
+    let callers = callers(&mesh).await;
+    let compiled = Compiler::of(&mesh).await;
     let mut before = initial(&mesh);
     for _ in 0..ROUNDS {
         let rules = draw_rules(&mut draw, |draw, _| allow_or_deny(draw));
@@ -129,7 +130,8 @@ async fn status(mesh: &Mesh, identity: &Identity, request: &Request) -> Result<u
 async fn agree_for_http(plan: Plan) {
     let mut draw = generator();
     let mesh = plan.start().await;
-    let (callers, compiled) = (callers(&mesh).await, Compiler::of(&mesh).await);
+    let callers = callers(&mesh).await;
+    let compiled = Compiler::of(&mesh).await;
     let mut before = initial(&mesh);
     for _ in 0..ROUNDS {
         let rules = draw_rules(&mut draw, |draw, destination| match draw.random_bool(0.6) && destination != "*" {

@@ -31,7 +31,8 @@ async fn denied_connections_never_reach_the_backend() {
 #[tokio::test]
 async fn exact_names_take_precedence_over_wildcards() {
     let mesh = Plan::of(Protocol::Tcp).start().await;
-    let (agent, port) = (&mesh.agent, mesh.upstream);
+    let agent = &mesh.agent;
+    let port = mesh.upstream;
     agent.intend("*", "api", "deny").await;
     until_ok("the wildcard source denies", SECOND, async || closing_tcp(port).await).await;
     agent.intend("web", "api", "allow").await;

@@ -79,10 +79,12 @@ impl Instance {
 
 impl Service {
     async fn start(scratch: &Scratch, agent: &Agent, protocol: Protocol, application: u16) -> Self {
-        let (name, upstream) = (protocol.name(), free_port());
+        let name = protocol.name();
+        let upstream = free_port();
         agent.write_config(&json!({ "Kind": "service-defaults", "Name": name, "Protocol": name })).await;
         let first = Instance::start(scratch, agent, name, &format!("{name}-1"), application).await;
-        let (web, upstreams) = (format!("web-{name}"), json!([{ "DestinationName": name, "LocalBindPort": upstream }]));
+        let web = format!("web-{name}");
+        let upstreams = json!([{ "DestinationName": name, "LocalBindPort": upstream }]);
         agent.register(&caller(&web, free_port(), &upstreams)).await;
         let caller = Sidecar::own_sidecar_for(scratch, agent, &web).await;
         let service = Self { name, application, first, caller, upstream };
@@ -102,7 +104,8 @@ impl Service {
 
 impl Mesh {
     async fn start() -> Self {
-        let (scratch, applications) = (Scratch::new(), Applications::start().await);
+        let scratch = Scratch::new();
+        let applications = Applications::start().await;
         let agent = Agent::dev(&scratch).await;
         let services = [
             Service::start(&scratch, &agent, Protocol::Http, applications.http).await,
@@ -123,7 +126,8 @@ impl Mesh {
     /// The memory of both sidecars in KiB for each protocol, once it has stayed the same for a while after the load: the
     /// allocator returns freed memory late.
     async fn memory_at_rest(&self) -> [u64; 3] {
-        let (mut last, mut since) = (self.memory(), Instant::now());
+        let mut last = self.memory();
+        let mut since = Instant::now();
         until("the memory stays the same", TIMEOUT * 2, async || {
             let now = self.memory();
             if now.iter().zip(last).any(|(now, last)| now.abs_diff(last) > NOISE) {
@@ -137,11 +141,13 @@ impl Mesh {
 
     /// Calls the services with all protocols while the mesh changes, for this number of rounds or longer, and for this time.
     async fn load(&self, open: &mut [Line], rounds: usize, time: Duration) {
-        let (clients, upstreams) = (Clients::default(), self.upstreams());
+        let clients = Clients::default();
+        let upstreams = self.upstreams();
         // A WebSocket to the second instance would end with that instance.
         let websocket = crate::own_proxy::upgraded(upstreams[0]).await.unwrap();
         let changes = async {
-            let (begin, mut round) = (Instant::now(), 0);
+            let begin = Instant::now();
+            let mut round = 0;
             while round < rounds || begin.elapsed() < time {
                 tokio::join!(self.change(round, time, &clients), sleep(ROUND));
                 round += 1;

@@ -108,7 +108,8 @@ async fn the_public_port_rejects_plain_text() {
 #[tokio::test]
 async fn a_caller_refuses_a_server_with_another_services_identity() {
     let mesh = Plan::of(Protocol::Tcp).start().await;
-    let (agent, port) = (&mesh.agent, free_port());
+    let agent = &mesh.agent;
+    let port = free_port();
     // Register "victim" with the port of api's sidecar.
     agent.register(&callee("victim", "victim", mesh.api.backend.port, mesh.api.public)).await;
     let upstreams = json!([{ "DestinationName": "victim", "LocalBindPort": port }]);

@@ -18,7 +18,8 @@ async fn namespaces_are_apart(own: OwnProxy) {
     agent
         .write_config(&json!({"Kind": "proxy-defaults", "Config": {"protocol": "http", "report_interval_ms": 1000}}))
         .await;
-    let (mut running, ports) = (Vec::new(), [free_port(), free_port()]);
+    let mut running = Vec::new();
+    let ports = [free_port(), free_port()];
     for namespace in ["team-a", "team-b"] {
         let backend = Backend::http(namespace).await;
         let service =
@@ -66,7 +67,9 @@ async fn wefts_proxy_keeps_namespaces_apart() {
 #[tokio::test]
 async fn an_isolated_proxy_knows_other_namespaces_only_while_it_may_call_them() {
     for own in [OwnProxy::Neither, OwnProxy::Both] {
-        let (scratch, backend, public) = (Scratch::new(), Backend::http("db").await, free_port());
+        let scratch = Scratch::new();
+        let backend = Backend::http("db").await;
+        let public = free_port();
         let agent = Agent::dev(&scratch).await;
         agent.put("/v1/agent/service/register?ns=b", &callee("db", "db", backend.port, public)).await;
         let routes = json!([{"Match": {"HTTP": {"PathExact": "/private"}}, "Respond": {"Status": 418}}]);
@@ -108,14 +111,16 @@ async fn an_isolated_proxy_knows_other_namespaces_only_while_it_may_call_them() 
 }
 
 async fn explanations_follow_the_failovers_of_an_isolated_proxy(own: OwnProxy) {
-    let (scratch, backend) = (Scratch::new(), Backend::http("open").await);
+    let scratch = Scratch::new();
+    let backend = Backend::http("open").await;
     let agent = Agent::dev(&scratch).await;
     let passing = json!({"SidecarService": {"Port": free_port(), "Check": {"TTL": "1h", "Status": "passing"}}});
     agent.register(&json!({"Name": "open", "Port": backend.port, "Connect": passing})).await;
     let passing = json!({"SidecarService": {"Port": free_port(), "Check": {"TTL": "1h", "Status": "passing"}}});
     agent.register(&json!({"Name": "db", "Namespace": "b", "Port": 1, "Connect": passing})).await;
     agent.register(&json!({"Name": "down", "Namespace": "b", "Port": 1, "Connect": {"SidecarService": {}}})).await;
-    let (db, open) = (json!({"Service": "db", "Namespace": "b"}), json!({"Service": "open", "Namespace": "default"}));
+    let db = json!({"Service": "db", "Namespace": "b"});
+    let open = json!({"Service": "open", "Namespace": "default"});
     let answered = json!([{"Match": {"HTTP": {"PathExact": "/"}}, "Respond": {"Status": 200}}]);
     for entry in [
         json!({"Kind": "proxy-defaults", "Config": {"protocol": "http"}}),

@@ -47,7 +47,8 @@ async fn a_running_envoy_keeps_its_connections_until_it_restarts_and_then_asks()
     let listeners = async |web: &Sidecar| web.stats("listener_manager.listener_(added|modified|removed)").await;
     for former in ["on_demand", "all"] {
         set(&mesh.agent, former).await;
-        let (mut open, held) = (greeted(DB, b'm').await, mesh.held("").await);
+        let mut open = greeted(DB, b'm').await;
+        let held = mesh.held("").await;
         let before = listeners(&mesh.web).await;
         set(&mesh.agent, "on_demand_after_restart").await;
         mesh.agent.restart().await;
@@ -134,7 +135,9 @@ async fn first_calls(own: OwnProxy) -> (Mesh, TcpStream) {
     sh("nft add table ip test");
     sh("nft add chain ip test out { type nat hook output priority 0 ; }");
     sh(&format!("nft add rule ip test out ip saddr {APPLICATION} tcp dport 80 redirect to :15001"));
-    let (scratch, backend, db_port) = (Scratch::new(), Backend::http("api").await, free_port());
+    let scratch = Scratch::new();
+    let backend = Backend::http("api").await;
+    let db_port = free_port();
     greet(80, b'o');
     greet(db_port, b'm');
     let agent = Agent::start(&scratch, Storage::Disk, "allow").await;
@@ -249,14 +252,17 @@ async fn greeted(address: &str, greeting: u8) -> TcpStream {
 
 /// Sends more than the buffers of a proxy hold.
 async fn echoes(stream: &mut TcpStream) {
-    let ((mut from, mut to), sent, mut back) = (stream.split(), vec![7; 4 << 20], vec![0; 4 << 20]);
+    let (mut from, mut to) = stream.split();
+    let sent = vec![7; 4 << 20];
+    let mut back = vec![0; 4 << 20];
     let both = async { tokio::try_join!(to.write_all(&sent), from.read_exact(&mut back)) };
     timeout(40 * SECOND, both).await.unwrap().unwrap();
     assert!(sent == back);
 }
 
 async fn request(alias: u8) {
-    let (mut stream, mut answer) = (connect(&format!("10.96.1.{alias}")).await, Vec::new());
+    let mut stream = connect(&format!("10.96.1.{alias}")).await;
+    let mut answer = Vec::new();
     stream.write_all(b"GET / HTTP/1.1\r\nhost: api\r\n\r\n").await.unwrap();
     timeout(40 * SECOND, stream.read_buf(&mut answer)).await.unwrap().unwrap();
     assert!(answer.starts_with(b"HTTP/1.1 200"), "alias{alias}: {:?}", String::from_utf8_lossy(&answer));

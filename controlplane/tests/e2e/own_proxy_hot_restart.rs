@@ -88,7 +88,8 @@ async fn connect_proxy_all_runs_the_registered_sidecars_of_an_agent() {
     agent.write_config(&json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http" })).await;
     let proxies = all(&scratch, &agent);
     let backend = Backend::http("api-1").await;
-    let (upstream, public) = (free_port(), free_port());
+    let upstream = free_port();
+    let public = free_port();
     agent.register(&callee("api", "api-1", backend.port, public)).await;
     let upstreams = json!([{ "DestinationName": "api", "LocalBindPort": upstream }]);
     agent.register(&caller("web", free_port(), &upstreams)).await;

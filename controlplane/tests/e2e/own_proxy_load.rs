@@ -144,7 +144,8 @@ async fn cancellations_unread_bodies_and_huge_heads_only_fail_their_own_calls() 
 
 /// Answers a line, and closes the connection after the line `bye`.
 async fn lines(stream: TcpStream) -> io::Result<()> {
-    let (mut stream, mut line) = (BufReader::new(stream), String::new());
+    let mut stream = BufReader::new(stream);
+    let mut line = String::new();
     while line != "bye\n" {
         line.clear();
         if stream.read_line(&mut line).await? == 0 {
@@ -162,7 +163,8 @@ async fn connections_work_beside_idle_ones(paths: &Paths, pair: &[Program; 2]) {
         idle.push(Line::open(path.port).await.unwrap());
         assert_eq!(idle[count - 1].exchange("hello").await.unwrap(), "hello");
         for _ in 0..if matches!(count, 239 | 249) { 60 } else { 0 } {
-            let (mut stream, mut answer) = (TcpStream::connect(("127.0.0.1", path.port)).await.unwrap(), String::new());
+            let mut stream = TcpStream::connect(("127.0.0.1", path.port)).await.unwrap();
+            let mut answer = String::new();
             stream.write_all(b"bye\n").await.unwrap();
             stream.read_to_string(&mut answer).await.unwrap();
             assert_eq!(answer, "bye\n", "{pair:?}");
@@ -176,7 +178,8 @@ async fn new_tcp_connections_work_beside_250_open_ones_and_a_low_soft_limit_of_f
     if !in_own_process() {
         return;
     }
-    let (paths, limit) = (Paths::start().await, getrlimit(Resource::Nofile));
+    let paths = Paths::start().await;
+    let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: Some(200), ..limit }).unwrap();
     let sidecar = paths.instance("limited", 9, &Own(1)).await;
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).unwrap();
@@ -210,7 +213,8 @@ async fn both_ends(port: u16, listener: &TcpListener) -> (TcpStream, TcpStream) 
 
 #[tokio::test]
 async fn a_connection_to_a_silent_server_ends_with_its_client() {
-    let (paths, listener) = (Paths::start().await, TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let paths = Paths::start().await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let path = paths.to(listener.local_addr().unwrap().port(), Protocol::Tcp, &PAIRS[0]).await;
     let open = async || path.callee.sum_of_stats("^cluster.local_app.upstream_cx_active$").await;
     let (mut client, _server) = both_ends(path.port, &listener).await;
@@ -229,7 +233,8 @@ async fn a_connection_to_a_silent_server_ends_with_its_client() {
 
 #[tokio::test]
 async fn a_reset_reaches_the_other_end_of_a_full_connection() {
-    let (paths, listener) = (Paths::start().await, TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let paths = Paths::start().await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let application = listener.local_addr().unwrap().port();
     let path = paths.to(application, Protocol::Tcp, &PAIRS[0]).await;
     for (client_resets, is_full_both_ways) in [(false, false), (true, false), (false, true), (true, true)] {
@@ -255,7 +260,8 @@ async fn a_reset_reaches_the_other_end_of_a_full_connection() {
 
 #[tokio::test]
 async fn a_tcp_service_can_have_any_name() {
-    let (paths, backend) = (Paths::start().await, Backend::tcp("api").await);
+    let paths = Paths::start().await;
+    let backend = Backend::tcp("api").await;
     let _callee = paths.instance("münze", backend.port, &Own(1)).await;
     let (_caller, port) = paths.caller("münze", &Own(1)).await;
     assert_eq!(Line::open(port).await.unwrap().exchange("hello").await.unwrap(), "api hello");
@@ -264,7 +270,8 @@ async fn a_tcp_service_can_have_any_name() {
 #[tokio::test]
 #[ignore = "needs the released binary: make nightly"]
 async fn a_released_proxy_and_this_one_call_each_other() {
-    let (paths, weft) = (Paths::start().await, std::env::var_os("WEFT_RELEASED_PROXY").expect("WEFT_RELEASED_PROXY"));
+    let paths = Paths::start().await;
+    let weft = std::env::var_os("WEFT_RELEASED_PROXY").expect("WEFT_RELEASED_PROXY");
     let released = Program::Released(weft.into());
     connections_work_beside_idle_ones(&paths, &[Own(2), released.clone()]).await;
     connections_work_beside_idle_ones(&paths, &[released.clone(), Own(2)]).await;
@@ -273,7 +280,8 @@ async fn a_released_proxy_and_this_one_call_each_other() {
         let mut bystander = Bystander::begin(path.port).await;
         let (response, mut sending) = post(&http2(path.port).await, "/echo").await;
         sending.send_data(vec![7; 20 << 20].into(), false).unwrap();
-        let (mut body, mut left) = (response.await.unwrap().into_body(), 20 << 20);
+        let mut body = response.await.unwrap().into_body();
+        let mut left = 20 << 20;
         while left > 0 {
             let data = body.data().await.unwrap().unwrap();
             body.flow_control().release_capacity(data.len()).unwrap();
@@ -299,7 +307,8 @@ async fn connections_and_requests_leave_a_frozen_sidecar_and_return_when_it_cont
             Protocol::Tcp => Backend::tcp(name).await,
             Protocol::Http | Protocol::Http2 | Protocol::Grpc => Backend::http(name).await,
         };
-        let (well, other) = (backend("well").await, backend("frozen").await);
+        let well = backend("well").await;
+        let other = backend("frozen").await;
         let _well = paths.instance(&service, well.port, &program).await;
         let frozen = paths.instance(&service, other.port, &program).await;
         let (_caller, port) = paths.caller(&service, &Own(2)).await;
@@ -334,7 +343,8 @@ async fn connections_and_requests_leave_a_frozen_sidecar_and_return_when_it_cont
 
 #[tokio::test]
 async fn deadlines_of_grpc_clients_eject_no_instance() {
-    let (paths, backend) = (Paths::start().await, Backend::http("api").await);
+    let paths = Paths::start().await;
+    let backend = Backend::http("api").await;
     backend.fail(Failure::Silence);
     for pair in &PAIRS[..2] {
         let path = paths.to(backend.port, Protocol::Grpc, pair).await;

@@ -32,7 +32,8 @@ async fn calls_are_refused_until_a_rejected_change_is_taken_back() {
         let filter = json!({ "ResourceType": resource, "TrafficDirection": direction });
         let patch = json!({ "ResourceFilter": filter, "Op": "add", "Path": format!("/{field}"), "Value": value });
         let extension = json!({ "Name": "builtin/property-override", "Arguments": { "Patches": [patch] } });
-        let (entry, former) = (extended(service, json!([extension])), extended(service, json!([])));
+        let entry = extended(service, json!([extension]));
+        let former = extended(service, json!([]));
         refuses_until_undone(&mesh, &entry, &format!("{field} is not supported"), &former).await;
     }
     for (service, listener) in [("web", "outbound"), ("api", "inbound")] {

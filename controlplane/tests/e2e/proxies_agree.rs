@@ -163,7 +163,8 @@ type Received = Arc<Mutex<HashMap<String, String>>>;
 async fn application(stream: TcpStream, responses: Arc<Vec<String>>, received: Received) -> io::Result<()> {
     let mut stream = BufReader::new(stream);
     loop {
-        let (first, headers) = (line(&mut stream).await?, lines(&mut stream).await?);
+        let first = line(&mut stream).await?;
+        let headers = lines(&mut stream).await?;
         let case = value(&headers, "x-case").unwrap().to_owned();
         let response = &responses[case.split(' ').next().unwrap().parse::<usize>().unwrap()];
         let is_early = response.starts_with(EARLY);
@@ -191,7 +192,8 @@ async fn responses(port: u16, request: &str, is_served: impl Fn() -> bool) -> io
     let _ = stream.write_all(first.as_bytes()).await;
     let mut seen = String::new();
     loop {
-        let (status, headers) = (line(&mut stream).await?[9..12].to_owned(), lines(&mut stream).await?);
+        let status = line(&mut stream).await?[9..12].to_owned();
+        let headers = lines(&mut stream).await?;
         if status == "100" {
             stream.write_all(std::mem::take(&mut rest).as_bytes()).await?;
         } else if status.starts_with('1') {
@@ -210,8 +212,11 @@ async fn responses(port: u16, request: &str, is_served: impl Fn() -> bool) -> io
 
 #[tokio::test]
 async fn requests_and_responses_pass_as_directly_or_as_through_envoy() {
-    let (paths, cases, received) = (Paths::start().await, cases(), Received::default());
-    let (all, kept) = (Arc::new(Vec::from_iter(cases.iter().map(|case| case.2.clone()))), Arc::clone(&received));
+    let paths = Paths::start().await;
+    let cases = cases();
+    let received = Received::default();
+    let all = Arc::new(Vec::from_iter(cases.iter().map(|case| case.2.clone())));
+    let kept = Arc::clone(&received);
     let direct = serve(move |stream| application(stream, Arc::clone(&all), Arc::clone(&kept))).await;
     let through = async |pair| paths.to(direct, Protocol::Http, &pair).await;
     let running = [through([Envoy, Envoy]).await, through([Own(1), Own(1)]).await];
@@ -229,8 +234,9 @@ async fn requests_and_responses_pass_as_directly_or_as_through_envoy() {
             let at_client = timeout(patience, responses(port, &request, || at_server().is_some())).await;
             format!("{:?} -> {:?}", at_server(), at_client.map(|seen| seen.map_err(|_| "cut")))
         };
-        let (directly, envoy, own) =
-            (observe(direct).await, observe(running[0].port).await, observe(running[1].port).await);
+        let directly = observe(direct).await;
+        let envoy = observe(running[0].port).await;
+        let own = observe(running[1].port).await;
         let is_named = table.contains(&format!("| {} |", name.to_lowercase()));
         if ((own == directly && !AS_ENVOY.contains(name)) || own == envoy) == is_named || own.contains("Elapsed") {
             wrong.push(format!(
@@ -263,7 +269,8 @@ async fn a_user_reaches_the_same_instance_through_both_proxies() {
         assert_eq!(paths.agent.send("PUT", "/v1/config?enforced=30s", entry.to_string()).await.status, 200);
         let mut reached = Vec::new();
         for (caller, port) in &callers {
-            let (mut client, mut names) = (Http1::to(*port), String::new());
+            let mut client = Http1::to(*port);
+            let mut names = String::new();
             if !wanted.contains('c') {
                 instances[2].1.fail(Failure::Status);
                 until("the failing instance is ejected", 30 * SECOND, async || {
@@ -273,7 +280,8 @@ async fn a_user_reaches_the_same_instance_through_both_proxies() {
                 .await;
             }
             for user in 0..60 {
-                let (name, cookie) = (format!("user-{user}"), format!("id=\"{user}\""));
+                let name = format!("user-{user}");
+                let cookie = format!("id=\"{user}\"");
                 let headers = [("x-user", name.as_str()), ("cookie", &cookie), ("x-user", "second")];
                 let reply = client.send("GET", &format!("/?q=a%20{user}"), &headers[..=user % 3]).await.unwrap();
                 names.push_str(&reply.text()[..1]);

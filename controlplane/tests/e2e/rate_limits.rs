@@ -66,7 +66,8 @@ async fn limits_hold(own: OwnProxy) {
     until_limited(&mut client, "/").await;
 
     // Each user has a bucket of its own, also if there are many.
-    let (begun, mut allowed) = (Instant::now(), 0);
+    let begun = Instant::now();
+    let mut allowed = 0;
     for _ in 0..3 {
         for user in 0..1000 {
             allowed += u32::from(is_allowed(&mut client, "/", &format!("user {user}")).await);
@@ -75,7 +76,9 @@ async fn limits_hold(own: OwnProxy) {
     assert!((2000..=1000 * most(1, 2, begun.elapsed())).contains(&allowed), "{allowed} in {:?}", begun.elapsed());
 
     // New route tables, which contain the intentions, do not fill the buckets again.
-    let (begun, mut allowed, mut sent) = (Instant::now(), 0, 0_u32);
+    let begun = Instant::now();
+    let mut allowed = 0;
+    let mut sent = 0_u32;
     for change in 0..20 {
         mesh.agent.intend(&format!("other-{change}"), "api", "deny").await;
         let until = Instant::now() + Duration::from_millis(100);
@@ -135,7 +138,9 @@ async fn instances_share_a_limit(own: OwnProxy) {
     let mut client = Http1::to(mesh.upstream);
     until_limited(&mut client, "/").await;
     let seen = || [mesh.api.backend.seen(), second.backend.seen()];
-    let (begun, before, mut allowed) = (Instant::now(), seen(), 0);
+    let begun = Instant::now();
+    let before = seen();
+    let mut allowed = 0;
     while begun.elapsed() < 3 * SECOND {
         allowed += u32::from(is_allowed(&mut client, "/", "").await);
     }

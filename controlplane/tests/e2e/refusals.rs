@@ -99,8 +99,8 @@ async fn a_caller_that_is_refused_in_the_handshake_is_named_only_if_its_certific
         let mesh = Plan::of(Protocol::Tcp).denying().with_own(own).start().await;
         mesh.agent.intend("shop", "api", "deny").await;
         let revision = until_in_force(&mesh.agent).await;
-        let (shop, blog) =
-            (Identity::of_service(&mesh.agent, "shop").await, Identity::of_service(&mesh.agent, "blog").await);
+        let shop = Identity::of_service(&mesh.agent, "shop").await;
+        let blog = Identity::of_service(&mesh.agent, "blog").await;
         let domain = mesh.agent.trust_domain().await;
         let forged = OtherAuthority::identity(&format!("spiffe://{domain}/ns/default/dc/dc1/svc/shop"));
         for identity in [Some(&forged), None, Some(&blog), Some(&shop), Some(&shop)] {
@@ -162,7 +162,8 @@ async fn tapped_requests(own: OwnProxy) -> Mesh {
 #[tokio::test]
 async fn a_tap_of_envoy_changes_no_listener_and_ends_with_its_client() {
     let mesh = tapped_requests(OwnProxy::Neither).await;
-    let (envoy, written) = (&mesh.api.envoy, "access_logs.grpc_access_log.logs_written");
+    let envoy = &mesh.api.envoy;
+    let written = "access_logs.grpc_access_log.logs_written";
     until("an allowed request makes no entry", 10 * SECOND, async || {
         let before = envoy.stat(written).await;
         mesh.call().await.unwrap();
@@ -197,7 +198,8 @@ async fn reports_and_taps_need_the_permissions_of_their_service() {
     let [of_api, accessor] = token(json!({ "ServiceIdentities": [{ "ServiceName": "api" }] })).await;
     let [of_shop, _] = token(json!({ "ServiceIdentities": [{ "ServiceName": "shop" }] })).await;
     let [of_nothing, _] = token(json!({})).await;
-    let (public, web) = (free_port(), Identity::of_service(&agent, "web").await);
+    let public = free_port();
+    let web = Identity::of_service(&agent, "web").await;
     agent.write_config(&json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http" })).await;
     agent.register(&callee("api", "api", 9, public)).await;
     agent.put("/v1/weft/operator/default-policy", &json!({ "DefaultPolicy": "deny" })).await;

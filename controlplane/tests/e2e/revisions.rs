@@ -33,7 +33,8 @@ async fn status(mesh: &Mesh, path: &str) -> u16 {
 async fn a_change_is_planned_applied_explained_and_rolled_back() {
     for own in [OwnProxy::Neither, OwnProxy::Both] {
         let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
-        let (agent, file) = (&mesh.agent, mesh.scratch.path().join("api.json"));
+        let agent = &mesh.agent;
+        let file = mesh.scratch.path().join("api.json");
         agent.intend("web", "api", "allow").await;
         let allowed = newest(agent).await;
         let permissions = json!([{ "Action": "deny", "HTTP": { "PathPrefix": "/admin" } }]);
@@ -52,7 +53,8 @@ async fn a_change_is_planned_applied_explained_and_rolled_back() {
 
         // The rule of web keeps its revision when another source of the entry changes.
         agent.intend("cron", "api", "deny").await;
-        let (later, explain) = (newest(agent).await, "explain web api --path /admin");
+        let later = newest(agent).await;
+        let explain = "explain web api --path /admin";
         let written = format!("written   in revision {denied} by 127.0.0.1 at ");
         let explained =
             [written.as_str(), "Z: INC-4711\nbefore    allowed by intention web => api\n", "on 1 of 1 proxies of api"];
@@ -80,7 +82,8 @@ async fn a_change_is_planned_applied_explained_and_rolled_back() {
 async fn a_folder_is_applied_as_a_whole_or_not_at_all() {
     let scratch = Scratch::new();
     let agent = &Agent::dev(&scratch).await;
-    let (folder, saved) = (scratch.path().join("policies"), scratch.path().join("plan.json"));
+    let folder = scratch.path().join("policies");
+    let saved = scratch.path().join("plan.json");
     std::fs::create_dir(&folder).unwrap();
     let write = |name: &str, text: &str| std::fs::write(folder.join(name), text).unwrap();
     let defaults = |name: &str, protocol: &str| {
@@ -108,7 +111,8 @@ async fn a_folder_is_applied_as_a_whole_or_not_at_all() {
     defaults("new", "grpc");
     expect(agent, &format!("{apply} --out {}", saved.display()), 0, &["~ Protocol: \"http\" -> \"grpc\""]).await;
     agent.write_config(&json!({ "Kind": "service-defaults", "Name": "new", "Protocol": "http" })).await;
-    let (commit, stale) = (format!("apply {}", saved.display()), "service-defaults/new: the entry has changed since");
+    let commit = format!("apply {}", saved.display());
+    let stale = "service-defaults/new: the entry has changed since";
     expect(agent, &commit, 1, &[stale]).await;
     std::fs::remove_file(folder.join("mesh.hcl")).unwrap();
     expect(agent, &format!("{apply} --out {}", saved.display()), 0, &["- mesh/mesh\n"]).await;
@@ -146,7 +150,8 @@ fn intention(source: &str, destination: &str, action: &str) -> Value {
 #[tokio::test]
 async fn no_write_deletes_a_rule_together_with_its_invariant() {
     let scratch = Scratch::new();
-    let (agent, root) = (&Agent::dev(&scratch).await, scratch.path());
+    let agent = &Agent::dev(&scratch).await;
+    let root = scratch.path();
     let path = |name: &str| root.join(name).display().to_string();
     let apply = |folders: &str| format!("apply --mark shop --prune -f {}", folders.replace('@', &path("")));
     let guard = json!({ "Kind": "invariant", "Name": "guard", "Never": [{ "From": "web", "To": "payments" }] });
@@ -183,7 +188,8 @@ async fn no_write_deletes_a_rule_together_with_its_invariant() {
 #[tokio::test]
 async fn a_saved_plan_does_no_more_than_it_has_shown() {
     let scratch = Scratch::new();
-    let (agent, root) = (&Agent::dev(&scratch).await, scratch.path());
+    let agent = &Agent::dev(&scratch).await;
+    let root = scratch.path();
     let [rule, saved, old] = ["rule.json", "plan.json", "old.json"].map(|name| root.join(name).display().to_string());
     expect(agent, "operator policy set-default deny", 0, &[]).await;
     agent.write_config(&intention("*", "db", "deny")).await;
@@ -214,7 +220,8 @@ async fn a_saved_plan_does_no_more_than_it_has_shown() {
 #[tokio::test]
 async fn a_mark_has_the_entries_of_one_folder() {
     let scratch = Scratch::new();
-    let (agent, root) = (&Agent::dev(&scratch).await, scratch.path());
+    let agent = &Agent::dev(&scratch).await;
+    let root = scratch.path();
     let file = |name: &str| {
         let file = root.join(format!("{name}.json"));
         write_entry(&file, &json!({ "Kind": "service-defaults", "Name": name }));

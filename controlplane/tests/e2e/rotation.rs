@@ -44,7 +44,8 @@ async fn rotates_without_a_failed_call(plan: Plan) {
         Protocol::Http | Protocol::Http2 | Protocol::Grpc => BackgroundCalls::http(mesh.upstream),
     };
     for _ in 0..2 {
-        let (certificates_before, signer_before) = (certificates(&mesh).await, signer(&mesh).await);
+        let certificates_before = certificates(&mesh).await;
+        let signer_before = signer(&mesh).await;
         rotate(&mesh).await;
         until_ok("api's sidecar has a leaf certificate of the new root", RENEWED, async || {
             if signer(&mesh).await == signer_before { Err("still the old root".to_owned()) } else { Ok(()) }

@@ -20,7 +20,8 @@ async fn agent(scratch: &Scratch) -> (Agent, u16) {
         "tls {{ grpc {{ ca_file = \"{at}/ca.pem\" cert_file = \"{at}/agent.pem\" key_file = \"{at}/agent-key.pem\"
          verify_incoming = true }} }}"
     );
-    let (file, port) = (scratch.path().join("weft.hcl"), free_port());
+    let file = scratch.path().join("weft.hcl");
+    let port = free_port();
     fs::write(&file, text).unwrap();
     let more = ["--config-file", file.to_str().unwrap(), "--grpc-tls-port", &port.to_string()];
     (Agent::dev_with(scratch, &more).await, port)
@@ -90,7 +91,8 @@ async fn a_sidecar_gets_its_configuration_only_with_valid_certificates() {
 async fn the_relay_of_a_gateway_uses_mutual_tls() {
     let scratch = Scratch::new();
     let (agent, port) = agent(&scratch).await;
-    let (address, flags) = (agent.address(), flags(&scratch, port, "ca", Some("envoy"), "localhost"));
+    let address = agent.address();
+    let flags = flags(&scratch, port, "ca", Some("envoy"), "localhost");
     let of_gateway = ["--gateway", "api", "--register", "--http-addr", &address];
     let flags = Vec::from_iter(of_gateway.into_iter().chain(flags.iter().map(String::as_str)));
     let gateway = Sidecar::envoy(&weft_testkit::binary(), scratch.path(), "edge", &flags);

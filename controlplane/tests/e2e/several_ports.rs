@@ -8,7 +8,9 @@ use weft_testkit::{
 async fn each_port_is_called(own: OwnProxy) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
-    let (http, calls, raw) = (Backend::http("http").await, Backend::http("grpc").await, Backend::tcp("raw").await);
+    let http = Backend::http("http").await;
+    let calls = Backend::http("grpc").await;
+    let raw = Backend::tcp("raw").await;
     agent
         .write_config(&json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http",
             "PortProtocols": { "grpc": "grpc", "raw": "tcp" } }))

@@ -83,7 +83,8 @@ async fn until_status(mesh: &Mesh, path: &str, token: &str, wanted: u16) {
 
 async fn intentions_need_tokens(own: OwnProxy) {
     let mesh = Plan::of(Protocol::Http).denying().with_own(own).start().await;
-    let (old, new) = (Signer::new("old"), Signer::new("new"));
+    let old = Signer::new("old");
+    let new = Signer::new("new");
     let issuer = Issuer::start(&old).await;
     let mut provider = json!({ "Kind": "jwt-provider", "Name": "okta", "Issuer": "https://issuer.test", "Audiences": ["api"],
         "JSONWebKeySet": { "Remote": { "URI": issuer.url, "CacheDuration": "1s" } },
@@ -99,7 +100,8 @@ async fn intentions_need_tokens(own: OwnProxy) {
         ] }] }),
         )
         .await;
-    let (admin, user) = (old.sign(&claims(&json!({ "role": "admin" }))), old.sign(&claims(&json!({ "role": "user" }))));
+    let admin = old.sign(&claims(&json!({ "role": "admin" })));
+    let user = old.sign(&claims(&json!({ "role": "user" })));
     // Before, `web` could send all requests.
     until_status(&mesh, "/admin", "", 403).await;
     until_status(&mesh, "/admin", &admin, 200).await;

@@ -67,7 +67,8 @@ async fn wefts_proxy_takes_connections_by_tproxy() {
 
 /// The application in the other namespace: writes its ports to a file, and then answers until it is killed.
 async fn application() {
-    let (http, admin) = (Backend::http("api").await, Backend::http("admin").await);
+    let http = Backend::http("api").await;
+    let admin = Backend::http("admin").await;
     std::fs::write(std::env::var_os("WEFT_PORTS").unwrap(), format!("[{}, {}]", http.port, admin.port)).unwrap();
     std::future::pending::<()>().await;
 }
@@ -259,8 +260,12 @@ async fn destinations_pass_a_gateway(own: OwnProxy) {
     sh("ip link add here type veth peer name there");
     sh(&format!("ip addr add {HERE}/24 dev here"));
     sh("ip link set here up");
-    let (scratch, by_ip, by_host, by_tls) = (Scratch::new(), outside().await, Backend::http("host").await, free_port());
-    let (pem, issued) = (scratch.path().join("pem"), rcgen::generate_simple_self_signed(["localhost".into()]).unwrap());
+    let scratch = Scratch::new();
+    let by_ip = outside().await;
+    let by_host = Backend::http("host").await;
+    let by_tls = free_port();
+    let pem = scratch.path().join("pem");
+    let issued = rcgen::generate_simple_self_signed(["localhost".into()]).unwrap();
     std::fs::write(&pem, issued.cert.pem() + &issued.signing_key.serialize_pem()).unwrap();
     std::fs::write(scratch.path().join("page"), "secure").unwrap();
     let mut server = command(&format!("openssl s_server -quiet -WWW -cert pem -accept 127.0.0.1:{by_tls}"));

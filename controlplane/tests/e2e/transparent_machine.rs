@@ -110,7 +110,8 @@ pub(crate) async fn until_answered(caller: &str, url: &str, wanted: &str) {
 pub(crate) async fn neighbour(scratch: &Scratch, number: u8) -> (Process, String) {
     let process =
         Process::start(&format!("namespace-{number}"), &mut command("unshare --net sleep 600"), scratch.path());
-    let (id, link) = (process.id(), |path: String| fs::read_link(path).ok());
+    let id = process.id();
+    let link = |path: String| fs::read_link(path).ok();
     until("the namespace exists", SECOND, async || {
         link(format!("/proc/{id}/ns/net")) != link("/proc/self/ns/net".into())
     })
@@ -138,7 +139,8 @@ impl Machine {
         fs::write(path("app.py"), APPLICATION).unwrap();
         sh(&format!("chmod a+rX {} {} {} {}", path(""), path("pem"), path("app.py"), path("resolv.conf")));
 
-        let ((first, container), (second, stranger)) = (neighbour(&scratch, 78).await, neighbour(&scratch, 79).await);
+        let (first, container) = neighbour(&scratch, 78).await;
+        let (second, stranger) = neighbour(&scratch, 79).await;
         let owners = json!({ "proxy": proxy, "proxy_user": "2000", "agent_user": "root", "service": {
             "db": { "users": ["2001"] }, "api": { "users": ["2002"] }, "blog": { "users": ["2003"] }, "local": { "users": ["2004"] },
             "second": { "users": ["2005"] },

@@ -28,7 +28,8 @@ fn candidate() -> Value {
 
 /// Sends the traffic, and returns for each request whether it was refused.
 async fn refused(mesh: &Mesh) -> Vec<bool> {
-    let (mut client, mut refused) = (Http1::to(mesh.upstream), Vec::new());
+    let mut client = Http1::to(mesh.upstream);
+    let mut refused = Vec::new();
     for (method, path, tenant, count) in TRAFFIC {
         for _ in 0..count {
             let status = client.send(method, path, &[("x-tenant", tenant)]).await.unwrap().status;
@@ -105,7 +106,8 @@ async fn the_own_proxy_counts_the_later_refusals_and_apply_keeps_the_budget() {
     let mesh = the_count_equals_the_later_refusals(OwnProxy::Both).await;
     let file = mesh.scratch.path().join("api.json");
     std::fs::write(&file, intentions(&json!([{"Action": "allow", "HTTP": {"PathPrefix": "/"}}])).to_string()).unwrap();
-    let (file, address) = (file.to_str().unwrap(), mesh.agent.address());
+    let file = file.to_str().unwrap();
+    let address = mesh.agent.address();
     for (needed, code, permissions) in [("1", 2, 2), ("0", 0, 1)] {
         let applied =
             run(&["apply", "-f", file, "--trial=1s", "--min-requests", needed, "--http-addr", &address]).await;
@@ -133,7 +135,9 @@ async fn the_connections_of_the_past_count_for_a_tcp_service() {
 #[tokio::test]
 async fn tcp_ports_silent_services_and_routes_are_not_passed() {
     let mesh = Plan::of(Protocol::Http).denying().with_own(OwnProxy::Both).start().await;
-    let (agent, raw, local) = (&mesh.agent, Backend::tcp("db").await, free_port());
+    let agent = &mesh.agent;
+    let raw = Backend::tcp("db").await;
+    let local = free_port();
     let defaults =
         json!({"Kind": "service-defaults", "Name": "store", "Protocol": "http", "PortProtocols": {"db": "tcp"}});
     agent.write_config(&defaults).await;
@@ -170,7 +174,8 @@ async fn tcp_ports_silent_services_and_routes_are_not_passed() {
     .await;
     agent.delete(&path).await;
 
-    let (file, address) = (mesh.scratch.path().join("redirect.json"), agent.address());
+    let file = mesh.scratch.path().join("redirect.json");
+    let address = agent.address();
     let redirect = json!({"Kind": "service-resolver", "Name": "api", "Redirect": {"Service": "store"}});
     std::fs::write(&file, redirect.to_string()).unwrap();
     let expect = async |command: &str, code: i32, text: &str| {
@@ -182,7 +187,8 @@ async fn tcp_ports_silent_services_and_routes_are_not_passed() {
     expect("apply -f FILE --dry-run", 0, "Access: web -> api, routed to store   was: everything   is: nothing").await;
     expect("apply -f FILE --trial 1s", 2, "not known: a trial cannot judge the new routes of web for api").await;
     expect("lint FILE", 2, "[refused-route] service-resolver api: web calls api and is sent to store").await;
-    let (always, never) = (json!([{"From": "web", "To": "api"}]), json!([{"From": "wbe", "To": "api"}]));
+    let always = json!([{"From": "web", "To": "api"}]);
+    let never = json!([{"From": "wbe", "To": "api"}]);
     agent.write_config(&json!({"Kind": "invariant", "Name": "shop", "Always": always, "Never": never})).await;
     expect("prove", 0, "service wbe: is not registered").await;
     expect("lint FILE", 2, "error [broken-invariant] invariant shop").await;
@@ -220,7 +226,8 @@ async fn the_switch_passes_only_with_the_suggested_intentions(protocol: Protocol
 
     // In a folder of policy, a suggestion replaces no other entry, and defines none twice.
     let policies = mesh.scratch.path().join("policies");
-    let (file, suggest) = (policies.join("own.yml"), format!("intention suggest --force --out {}", policies.display()));
+    let file = policies.join("own.yml");
+    let suggest = format!("intention suggest --force --out {}", policies.display());
     let entry =
         |name: &str| format!("---\nKind: service-intentions\nName: {name}\nSources: [{{Name: a, Action: allow}}]\n");
     std::fs::create_dir(&policies).unwrap();

@@ -16,7 +16,8 @@ async fn limits_of_callers_cover_other_datacenters() {
         dc2.start_service_with(service, Protocol::Http, sidecar, "dc2").await;
     }
     let upstreams = || services.map(|(service, _)| Upstream::new(service, Protocol::Http, "dc2", "none").patient());
-    let (far, near) = (upstreams(), upstreams());
+    let far = upstreams();
+    let near = upstreams();
     dc1.start_caller("web", ProxyKind::Own, &far).await;
     dc2.start_caller("web", ProxyKind::Own, &near).await;
 
@@ -36,7 +37,8 @@ async fn limits_of_callers_cover_other_datacenters() {
             })
             .await;
             // The calls from dc1 have emptied the bucket for both datacenters.
-            let (begun, mut allowed) = (Instant::now(), 0);
+            let begun = Instant::now();
+            let mut allowed = 0;
             for _ in 0..BURST {
                 allowed += u64::from(near.call().await.is_ok());
             }
@@ -82,7 +84,8 @@ async fn a_subset_and_a_service_with_its_name_get_their_own_calls() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn both_proxies_call_services_whose_names_dns_does_not_allow() {
-    let (federation, long) = (Federation::new().await, "A".repeat(64));
+    let federation = Federation::new().await;
+    let long = "A".repeat(64);
     let [mut dc1, mut dc2] = federation.start().await;
     let services = [long.as_str(), "api-"];
     for service in services {

@@ -17,7 +17,8 @@ pub(crate) async fn tree(binary: &Path) -> BTreeSet<String> {
     let mut open = VecDeque::from([String::new()]);
     while let Some(command) = open.pop_front() {
         let words: Vec<_> = command.split_whitespace().collect();
-        let (mut in_commands, mut text) = (false, help(binary, &words).await);
+        let mut in_commands = false;
+        let mut text = help(binary, &words).await;
         if text.contains("see \"weft options\"") {
             text += &String::from_utf8(Command::new(binary).arg("options").output().await.unwrap().stdout).unwrap();
         }

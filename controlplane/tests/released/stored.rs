@@ -18,7 +18,8 @@ async fn compare(server: &Server, release: &Path, passed_over: &[&str], asked: i
     let answers = json(&release.join("answers.json"));
     let mut wrong = Vec::new();
     for (path, kept) in answers.as_object().unwrap().iter().filter(|(path, _)| asked(path)) {
-        let (mut kept, mut found) = (kept.clone(), server.get(path).await);
+        let mut kept = kept.clone();
+        let mut found = server.get(path).await;
         if path == "/v1/coordinate/nodes" && server.setup.name != "n1" {
             // A server writes its own coordinate at any time, and the leader removes the recorded server.
             for rows in [&mut kept, &mut found].into_iter().filter_map(Value::as_array_mut) {

@@ -14,7 +14,8 @@ pub(super) fn periods<'a>(
     let mut disturbed: Vec<(u64, u64)> =
         injected.map(|fault| (fault.start_ns, fault.end_ns.map_or(u64::MAX, |end| end + grace_ns))).collect();
     disturbed.sort_unstable();
-    let (mut calm, mut from) = (Vec::new(), period.start);
+    let mut calm = Vec::new();
+    let mut from = period.start;
     for (start, end) in disturbed {
         calm.push(from..start.min(period.end));
         from = from.max(end);

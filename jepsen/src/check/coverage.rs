@@ -75,7 +75,8 @@ fn purges(run: &RunData) -> Vec<Finding> {
 
 /// Finds kinds of operations of which too few succeeded while faults were injected.
 fn operations(run: &RunData) -> Vec<Finding> {
-    let (from, to) = (run.config.faults_ns, run.config.heal_ns);
+    let from = run.config.faults_ns;
+    let to = run.config.heal_ns;
     if run.config.ok_under_faults == 0 || from >= to {
         return Vec::new();
     }

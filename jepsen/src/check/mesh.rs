@@ -52,11 +52,14 @@ fn is_wrong(call: &Op) -> bool {
 fn wrong_calls(calls: &[&Op], procedures: &[&Op]) -> Vec<Finding> {
     let series = calls.chunk_by(|a, b| is_wrong(a) == is_wrong(b)).filter(|series| is_wrong(series[0]));
     let finding = |series: &[&Op]| {
-        let (first, last) = (series[0], series[series.len() - 1]);
+        let first = series[0];
+        let last = series[series.len() - 1];
         let action =
             procedures.iter().rfind(|op| !matches!(op.call(), "save" | "converge") && op.invoke_ns < first.end_ns());
         let after = action.map(|op| format!(", after {} in {} at {:.1} s", op.call(), op.key, seconds(op)));
-        let (count, from, to) = (series.len(), seconds(first), seconds(last));
+        let count = series.len();
+        let from = seconds(first);
+        let to = seconds(last);
         let text = format!("{count} calls from {from:.1} s to {to:.1} s{}", after.unwrap_or_default());
         let what = if is_allowed(first) { "allowed-call-failed" } else { "denied-call-passed" };
         Finding::new(what, &first.key, text, action.map(|op| op.index).into_iter().chain([first.index]))

@@ -98,7 +98,8 @@ impl<'a> Read<'a> {
     }
 
     fn too_old(&self) -> Option<Finding> {
-        let (max, contact) = (self.max_stale_ms?, self.contact_ms?);
+        let max = self.max_stale_ms?;
+        let contact = self.contact_ms?;
         (contact > max).then(|| {
             self.finding("max-stale-exceeded", format!("the response is {contact} ms old, {max} ms allowed"), None)
         })

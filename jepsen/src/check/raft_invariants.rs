@@ -128,7 +128,8 @@ const RISING: &[&str] = &["Term", "CommitIndex", "AppliedIndex", "PurgedIndex", 
 fn never_back(run: &RunData, server: &str, dumps: &[Dump]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for pair in dumps.windows(2) {
-        let (before, after) = (&pair[0], &pair[1]);
+        let before = &pair[0];
+        let after = &pair[1];
         if after.fresh {
             continue;
         }
@@ -166,7 +167,8 @@ fn was_corrupted(run: &RunData, server: &str, from: u64, to: u64) -> bool {
 /// once a quorum has elected that candidate.
 fn vote_never_changes(server: &str, before: &Dump, after: &Dump) -> Option<Finding> {
     let vote = |dump: &Dump| Some((dump.number("Term")?, dump.number("VotedFor")?));
-    let ((term, node), (later_term, later_node)) = (vote(before)?, vote(after)?);
+    let (term, node) = vote(before)?;
+    let (later_term, later_node) = vote(after)?;
     let follows = !elected(before) && elected(after);
     let changed = later_term < term || (later_term == term && later_node != node && !follows);
     changed.then(|| {

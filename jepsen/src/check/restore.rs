@@ -43,7 +43,8 @@ impl Checker for Restore {
 /// change.
 fn too_new(op: &Op) -> Option<Finding> {
     let answer = op.ok()?;
-    let (index, newest) = (answer.get("index")?.as_u64()?, answer.get("newest")?.as_u64()?);
+    let index = answer.get("index")?.as_u64()?;
+    let newest = answer.get("newest")?.as_u64()?;
     let text = || format!("a key has ModifyIndex {newest}, but the index of the response is {index}");
     (newest > index).then(|| Finding::new("newer-than-index", &op.key, text(), [op.index]))
 }

@@ -24,7 +24,9 @@ impl Checker for Revocation {
         let of_call = |call: &'static str| run.of("revocation").filter(move |op| op.call() == call);
         let is_true = |op: &&Op| op.ok() == Some(&Value::Bool(true));
         let reports: BTreeMap<_, _> = of_call("revoke").filter(is_true).map(|op| (&op.key, op)).collect();
-        let (mut findings, mut admitted, mut has_refusal) = (Vec::new(), BTreeSet::new(), false);
+        let mut findings = Vec::new();
+        let mut admitted = BTreeSet::new();
+        let mut has_refusal = false;
         for call in of_call("call") {
             let pair = (&call.key, call.input.as_str());
             match reports.get(&call.key).filter(|report| report.end_ns() < call.invoke_ns) {

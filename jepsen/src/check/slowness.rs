@@ -42,7 +42,8 @@ impl Slowness {
         for sample in run.samples.iter().filter(near) {
             by_boot.entry((&sample.server, sample.boot)).or_default().push(sample);
         }
-        let (mut ran, mut waited) = (0_u64, 0_u64);
+        let mut ran = 0_u64;
+        let mut waited = 0_u64;
         for pair in by_boot.values().flat_map(|samples| samples.windows(2)) {
             let grown = |field: fn(&Sample) -> Option<u64>| Some(field(pair[1])?.saturating_sub(field(pair[0])?));
             let (Some(run_ns), Some(wait_ns)) = (grown(|sample| sample.run_ns), grown(|sample| sample.wait_ns)) else {

@@ -72,7 +72,8 @@ pub(crate) fn anomalies(verdict: &Verdict) -> Vec<&str> {
 pub(crate) fn dumped(dumps: &[(&str, u64, u64, Value)]) -> RunData {
     let mut run = RunData::default();
     for (server, ns, boot, body) in dumps {
-        let (server, body) = ((*server).to_owned(), body.clone());
+        let server = (*server).to_owned();
+        let body = body.clone();
         let dump = Dump { ns: *ns, server: server.clone(), boot: *boot, body, ..Dump::default() };
         run.dumps.entry(server).or_default().push(dump);
     }

@@ -24,13 +24,17 @@ impl Checker for Tokens {
     fn check(&self, run: &RunData) -> Verdict {
         let of_call = |call: &'static str| run.of("tokens").filter(move |op| op.call() == call);
         let by_token = |call| of_call(call).map(|op| (op.key.as_str(), op)).collect::<BTreeMap<_, _>>();
-        let (creations, deletions) = (by_token("create"), by_token("delete"));
+        let creations = by_token("create");
+        let deletions = by_token("delete");
         let listed = of_call("keys").filter_map(|op| op.ok()?.as_array());
         let stored: BTreeSet<&str> = listed.flatten().filter_map(Value::as_str).collect();
-        let (mut findings, mut refusals) = (Vec::new(), 0);
+        let mut findings = Vec::new();
+        let mut refusals = 0;
         for request in of_call("write").chain(of_call("read")) {
-            let (token, server) = (request.key.as_str(), &request.server);
-            let (creation, deletion) = (creations.get(token).copied(), deletions.get(token).copied());
+            let token = request.key.as_str();
+            let server = &request.server;
+            let creation = creations.get(token).copied();
+            let deletion = deletions.get(token).copied();
             let precedes = |op: &&Op| answer(op) == Some(true) && op.end_ns() < request.invoke_ns;
             if let Some(deletion) = deletion.filter(precedes) {
                 refusals += usize::from(answer(request) == Some(false));
@@ -80,7 +84,8 @@ mod tests {
 
     #[test]
     fn only_requests_that_overlap_a_creation_or_deletion_may_get_either_answer() {
-        let (accepted, refused) = (vec!["deleted-token-accepted"], vec!["live-token-refused"]);
+        let accepted = vec!["deleted-token-accepted"];
+        let refused = vec!["live-token-refused"];
         for (from, to, answer, expected) in [
             (5, 15, false, vec![]),
             (20, 30, false, refused),

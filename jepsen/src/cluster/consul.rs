@@ -71,7 +71,8 @@ impl System for Consul {
             let raft = body.pointer("/Stats/raft")?;
             let number = |key: &str| raft.get(key).and_then(|text| text.as_str()?.parse::<u64>().ok());
             let leads = raft.get("state").and_then(|state| state.as_str()) == Some("Leader");
-            let (term, applied) = (number("term").unwrap_or(0), number("applied_index").unwrap_or(0));
+            let term = number("term").unwrap_or(0);
+            let applied = number("applied_index").unwrap_or(0);
             let role = if leads { "Leader" } else { "Follower" };
             let shown =
                 json!({"Term": term, "AppliedIndex": applied, "CommitIndex": number("commit_index"), "Role": role});

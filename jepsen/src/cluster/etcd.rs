@@ -67,7 +67,8 @@ impl System for Etcd {
             let number = |at: &str| text(at).and_then(|text| text.parse::<u64>().ok());
             let leads = text("/leader").is_some_and(|id| Some(id) == text("/header/member_id"));
             let role = if leads { "Leader" } else { "Follower" };
-            let (term, applied) = (number("/raftTerm").unwrap_or(0), number("/raftAppliedIndex").unwrap_or(0));
+            let term = number("/raftTerm").unwrap_or(0);
+            let applied = number("/raftAppliedIndex").unwrap_or(0);
             Some(View { leads, term, applied, body: json!({"Term": term, "AppliedIndex": applied, "Role": role}) })
         })
     }

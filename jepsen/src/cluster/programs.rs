@@ -54,7 +54,8 @@ pub(super) struct Proxy<'a> {
 impl Program {
     /// Starts the client agent of the datacenter with this number, and returns the address of its HTTP API too.
     pub(super) fn client_agent(cluster: &Cluster, node: &str, datacenter: u8) -> Result<(Self, SocketAddr)> {
-        let (setup, peer_port) = (&cluster.setup, cluster.setup.system.peer_port());
+        let setup = &cluster.setup;
+        let peer_port = cluster.setup.system.peer_port();
         let addresses = setup.network.attach(AGENTS - datacenter, peer_port)?;
         let mut args: Vec<String> = ["agent", "--node", node, "--dns-port", "-1"].map(str::to_owned).into();
         let mut flag = |name: &str, value: String| args.extend([name.to_owned(), value]);

@@ -100,7 +100,8 @@ impl Cluster {
     }
 
     fn create_server(&self, number: u8, datacenter: u8, founder: bool) -> Result<String> {
-        let (setup, name) = (&self.setup, format!("s{number}"));
+        let setup = &self.setup;
+        let name = format!("s{number}");
         let addresses = setup.network.attach(number, setup.system.peer_port())?;
         let data = setup.dir.join("data");
         let disk = match (setup.disk_mib, &setup.native) {
@@ -109,8 +110,11 @@ impl Cluster {
         };
         let preloads = setup.native.is_some() && setup.system.preloads();
         let shim = preloads.then(|| Shim::create(&setup.dir.join("shims").join(&name))).transpose()?.map(Arc::new);
-        let (client, bind, advertise) = (addresses.client, addresses.bind, addresses.advertise);
-        let (data, netns) = (disk.path().join("data"), addresses.netns);
+        let client = addresses.client;
+        let bind = addresses.bind;
+        let advertise = addresses.advertise;
+        let data = disk.path().join("data");
+        let netns = addresses.netns;
         let info = ServerInfo { name: name.clone(), number, datacenter, client, bind, advertise, data, netns, founder };
         let released = setup.released.clone().filter(|_| founder);
         let server = Server {

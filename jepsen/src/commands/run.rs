@@ -128,7 +128,8 @@ pub(super) struct Run {
 async fn interrupted() {
     use tokio::signal::unix::{SignalKind, signal};
 
-    let (interrupt, terminate) = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()));
+    let interrupt = signal(SignalKind::interrupt());
+    let terminate = signal(SignalKind::terminate());
     let (Ok(mut interrupt), Ok(mut terminate)) = (interrupt, terminate) else { return std::future::pending().await };
     tokio::select! {
         _ = interrupt.recv() => {}

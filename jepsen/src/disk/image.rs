@@ -22,7 +22,8 @@ impl Disk {
     /// # Errors
     /// When the file system cannot be created or mounted.
     pub fn image(dir: &Path, name: &str, mib: u64, tool: &Path) -> Result<Self> {
-        let (image, mount) = (dir.join(format!("{name}.img")), dir.join(name));
+        let image = dir.join(format!("{name}.img"));
+        let mount = dir.join(name);
         std::fs::create_dir_all(&mount)?;
         std::fs::File::create(&image)?.set_len(mib << 20)?;
         shell::run("mkfs.ext4", &["-q".as_ref(), "-m".as_ref(), "0".as_ref(), image.as_os_str()])?;

@@ -97,8 +97,10 @@ pub fn damage(path: &Path, how: Damage, rng: &mut impl Rng) -> Result<Option<Str
         }
         Damage::Copied if body >= 128 => {
             let size = (body / 4).min(512);
-            let (from, to) = (rng.random_range(0..body - size), rng.random_range(0..body - size));
-            let (mut new, mut old) = (vec![0; usize::try_from(size)?], vec![0; usize::try_from(size)?]);
+            let from = rng.random_range(0..body - size);
+            let to = rng.random_range(0..body - size);
+            let mut new = vec![0; usize::try_from(size)?];
+            let mut old = vec![0; usize::try_from(size)?];
             file.read_exact_at(&mut new, from)?;
             file.read_exact_at(&mut old, to)?;
             file.write_all_at(&new, to)?;

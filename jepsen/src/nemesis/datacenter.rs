@@ -71,7 +71,8 @@ async fn cut_wan(run: &mut FaultRun) -> Result<()> {
     if !run.claim("network") {
         return Ok(());
     }
-    let (members, mut links) = (context.cluster.members(), Vec::new());
+    let members = context.cluster.members();
+    let mut links = Vec::new();
     for local in context.cluster.datacenters() {
         let remote: Vec<String> = members.iter().filter(|name| !local.contains(name)).cloned().collect();
         links.extend(context.links(&local, &remote)?);

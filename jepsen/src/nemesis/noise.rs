@@ -36,11 +36,13 @@ fn draw(run: &mut FaultRun, packets: bool) -> (String, Policy) {
             (format!("loss of {loss}"), Policy { loss, ..Policy::default() })
         }
         4 => {
-            let (duplicate, reorder) = (0.2, 0.3);
+            let duplicate = 0.2;
+            let reorder = 0.3;
             ("duplicates and reordering".to_owned(), Policy { duplicate, reorder, ..Policy::default() })
         }
         _ => {
-            let (delay, jitter) = (ms(run, 5..20), ms(run, 5..40));
+            let delay = ms(run, 5..20);
+            let jitter = ms(run, 5..40);
             let mixed = Policy { delay, jitter, loss: 0.05, duplicate: 0.05, reorder: 0.1, ..Policy::default() };
             ("delay, jitter, loss, duplicates and reordering".to_owned(), mixed)
         }

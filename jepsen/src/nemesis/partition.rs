@@ -77,7 +77,8 @@ impl Partition {
                 }
             }
             Self::OneWay => {
-                let (one, rest) = (names[..1].to_vec(), names[1..].to_vec());
+                let one = names[..1].to_vec();
+                let rest = names[1..].to_vec();
                 let deaf = run.chance(0.5);
                 let what =
                     if deaf { "one-way cut: one server cannot receive" } else { "one-way cut: one server cannot send" };

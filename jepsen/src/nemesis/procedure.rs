@@ -65,7 +65,8 @@ impl Fault for Procedure {
 
 impl Procedure {
     async fn while_killed(self, run: &mut FaultRun, operator: &mut Operator, site: Site) -> Result<()> {
-        let (cluster, servers) = (run.context.cluster.clone(), operator.servers(site));
+        let cluster = run.context.cluster.clone();
+        let servers = operator.servers(site);
         run.begin(format!("operator actions while the servers of {} are killed", site.name()), &servers);
         join_all(servers.iter().map(|name| cluster.kill(name, "killed by the nemesis"))).await;
         let actions = self.perform(run, operator, Some(site)).await?;
@@ -76,7 +77,8 @@ impl Procedure {
     }
 
     async fn while_cut_off(self, run: &mut FaultRun, operator: &mut Operator, site: Site) -> Result<()> {
-        let (context, servers) = (run.context.clone(), operator.servers(site));
+        let context = run.context.clone();
+        let servers = operator.servers(site);
         let others = Vec::from_iter(context.cluster.members().into_iter().filter(|name| !servers.contains(name)));
         let links = [context.links(&servers, &others)?, context.links(&others, &servers)?].concat();
         let network = &context.cluster.setup.network;

@@ -42,7 +42,8 @@ impl Fault for Upgrade {
             run.begin("servers are upgraded, downgraded, and upgraded again", &members);
             run.leader_case(LeaderCase::Hit);
             let steps = steps(&members);
-            let (mut up, mut mixed) = (0, 0);
+            let mut up = 0;
+            let mut mixed = 0;
             for (at, (name, version)) in steps.iter().enumerate() {
                 if at + 1 == steps.len() {
                     let_an_upgraded_server_lead(&run.context, name).await?;

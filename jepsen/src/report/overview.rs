@@ -30,7 +30,8 @@ pub fn overview(run: &RunData) -> String {
         rows.entry(&record.fault).or_insert(next);
     }
     let top = rows.len() as u64 * ROW + 6;
-    let (width, height) = (seconds.len() as u64 * WIDTH + 60, top + BARS + 24);
+    let width = seconds.len() as u64 * WIDTH + 60;
+    let height = top + BARS + 24;
     let mut out = format!("<svg class=\"run\" width=\"{width}\" height=\"{height}\" font-size=\"10\">");
     for (what, ns) in [("faults", run.config.faults_ns), ("healed", run.config.heal_ns), ("end", run.config.end_ns)] {
         let x = across(ns);
@@ -75,7 +76,8 @@ fn faults(out: &mut String, run: &RunData, rows: &BTreeMap<&str, u64>) {
         let _ = write!(out, "<text x=\"0\" y=\"{}\">{}</text>", row * ROW + 11, escape(fault));
     }
     for record in run.nemesis.iter().filter(|record| !matches!(record.state, FaultState::Skipped(_))) {
-        let (from, to) = (across(record.start_ns), across(record.end_ns.unwrap_or(run.last_ns())));
+        let from = across(record.start_ns);
+        let to = across(record.end_ns.unwrap_or(run.last_ns()));
         let color = if record.state == FaultState::Installed { "#5b8fb9" } else { "#bbb" };
         let _ = write!(
             out,

@@ -110,7 +110,8 @@ fn fault_box(record: &FaultRecord, scale: &Scale) -> String {
     if end < scale.from || record.start_ns > scale.from + scale.span {
         return String::new();
     }
-    let (top, bottom) = (scale.top(record.start_ns), scale.top(end));
+    let top = scale.top(record.start_ns);
+    let bottom = scale.top(end);
     let class = if record.state == FaultState::Installed { "band" } else { "band skipped" };
     let text = escape(&format!("{} {} {}", record.fault, record.what, record.targets.join(" ")));
     format!(
@@ -150,10 +151,8 @@ fn bar(op: &Op, column: usize, scale: &Scale, placement: &Placement, named: &BTr
 fn describe(op: &Op, place: Option<usize>) -> String {
     let end = op.return_ns.map_or("open".to_owned(), seconds);
     let place = place.map_or(String::new(), |place| format!("\nposition {place} in the legal prefix"));
-    let (term, index) = (
-        op.term.map_or(String::new(), |term| format!(" term {term}")),
-        op.log_index.map_or(String::new(), |index| format!(" index {index}")),
-    );
+    let term = op.term.map_or(String::new(), |term| format!(" term {term}"));
+    let index = op.log_index.map_or(String::new(), |index| format!(" index {index}"));
     format!(
         "op {} by process {} on {}\n{} {} {}\n{} to {end}\n{:?}{term}{index}{place}",
         op.index,

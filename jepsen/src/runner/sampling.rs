@@ -186,7 +186,8 @@ mod tests {
         let mut child = Command::new("sh").args(["-c", "while :; do :; done"]).spawn().unwrap();
         let mut used = Used::default();
         let mut poll = || used.see(threads(child.id()).unwrap()).run_ns;
-        let (before, end) = (poll(), Instant::now() + Duration::from_secs(120));
+        let before = poll();
+        let end = Instant::now() + Duration::from_secs(120);
         let mut grown = false;
         while !grown && Instant::now() < end {
             std::thread::yield_now();

@@ -123,7 +123,8 @@ impl Workload for AuthzWorkload {
     fn step<'a>(&'a self, session: &'a mut Session) -> BoxFuture<'a, Result<Step>> {
         Box::pin(async move {
             let at = session.worker % ROUTES.len();
-            let (route, progress) = (&ROUTES[at], &self.progress[at]);
+            let route = &ROUTES[at];
+            let progress = &self.progress[at];
             match session.worker / ROUTES.len() {
                 0 => route.call(session, progress).await,
                 1 => {
@@ -140,7 +141,8 @@ impl Workload for AuthzWorkload {
     /// Flips the rules through this server once more, and calls until the sidecars enforce them.
     fn finish<'a>(&'a self, session: &'a mut Session) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            let (deadline, routes) = (Instant::now() + SETTLE, || ROUTES.iter().zip(&self.progress));
+            let deadline = Instant::now() + SETTLE;
+            let routes = || ROUTES.iter().zip(&self.progress);
             routes().for_each(|(route, progress)| route.flip_after(1, progress));
             while self.progress.iter().any(|progress| progress.lock().calls == 0) && Instant::now() < deadline {
                 for (route, progress) in routes() {
@@ -191,7 +193,8 @@ impl Route {
     /// Writes the current version, unless it was acknowledged already.
     async fn write_pending(&self, session: &mut Session, progress: &Mutex<Progress>) {
         let Progress { version, is_pending: true, .. } = *progress.lock() else { return };
-        let (source, destination) = (self.source.name(), self.destination.name());
+        let source = self.source.name();
+        let destination = self.destination.name();
         let path = format!("/v1/connect/intentions/exact?source={source}&destination={destination}&enforced=2s");
         let (method, rule) = match self.rule(version) {
             Rule::Allow => (Method::PUT, "allow"),

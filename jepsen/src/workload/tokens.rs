@@ -159,7 +159,8 @@ async fn manage(session: &mut Session, kind: &str, token: Token, method: Method,
 }
 
 pub(super) async fn ask(session: &mut Session, secret: &str, method: Method, path: &str, body: String) -> ReplyResult {
-    let (headers, timeout) = (vec![("x-consul-token".to_owned(), secret.to_owned())], session.timeout());
+    let headers = vec![("x-consul-token".to_owned(), secret.to_owned())];
+    let timeout = session.timeout();
     session.send(Request { method, path: path.to_owned(), headers, body: body.into(), timeout }).await
 }
 

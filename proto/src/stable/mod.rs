@@ -60,7 +60,9 @@ fn settle_any(table: &Table, bytes: &mut [u8]) {
 /// the last entry.
 fn settle_map(table: &Table, value: Option<usize>, bytes: &mut [u8], first: Field) -> usize {
     let mut entries = Vec::new();
-    let (start, tag, mut end) = (first.start, first.tag, first.start);
+    let start = first.start;
+    let tag = first.tag;
+    let mut end = first.start;
     while let Some(entry) = wire::next(bytes, end).filter(|field| field.tag == tag) {
         if let Some(value) = value {
             settle_value(table, value, &mut bytes[entry.content()]);

@@ -218,7 +218,8 @@ fn of_connection(common: AccessLogCommon) -> TcpAccessLogEntry {
 }
 
 fn of_request(entry: &Entry<'_>, request: &RequestLine, rule: Option<&str>) -> HttpAccessLogEntry {
-    let (request_method, path) = (request.method.into(), request.path.clone());
+    let request_method = request.method.into();
+    let path = request.path.clone();
     HttpAccessLogEntry {
         common_properties: Some(common(entry)),
         request: Some(HttpRequestProperties { request_method, path, ..HttpRequestProperties::default() }),
@@ -277,9 +278,11 @@ pub(crate) struct Sender {
 
 impl Sender {
     pub(crate) async fn run(self) {
-        let (requests, connections, tapped) =
-            (mpsc::channel(WAITING_MAX), mpsc::channel(WAITING_MAX), mpsc::channel(WAITING_MAX));
-        let (plain, hosts) = (mpsc::channel(WAITING_MAX), mpsc::channel(WAITING_MAX));
+        let requests = mpsc::channel(WAITING_MAX);
+        let connections = mpsc::channel(WAITING_MAX);
+        let tapped = mpsc::channel(WAITING_MAX);
+        let plain = mpsc::channel(WAITING_MAX);
+        let hosts = mpsc::channel(WAITING_MAX);
         if QUEUES
             .set(Queues {
                 refused_requests: requests.0,
@@ -305,7 +308,8 @@ impl Sender {
 
     /// Entries wait for a connection. A message that fails is not repeated: the agent might count its entries twice.
     async fn send<T>(&self, log: &str, mut queue: mpsc::Receiver<Box<T>>, entries: fn(Vec<T>) -> LogEntries) {
-        let (mut batch, mut connection) = (Vec::new(), self.connection.clone());
+        let mut batch = Vec::new();
+        let mut connection = self.connection.clone();
         while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
             let Some(channel) = connection.wait_for(Option::is_some).await.ok().and_then(|it| it.clone()) else {
                 return;

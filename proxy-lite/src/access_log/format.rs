@@ -111,7 +111,9 @@ impl Default for Format {
 
 /// Splits an access log format into text and operators. Malformed operators stay in the text.
 pub(super) fn parse(format: &str, unknown: &mut BTreeSet<String>) -> Vec<Piece> {
-    let (mut pieces, mut plain, mut rest) = (Vec::new(), String::new(), format);
+    let mut pieces = Vec::new();
+    let mut plain = String::new();
+    let mut rest = format;
     while let Some(index) = rest.find('%') {
         plain.push_str(&rest[..index]);
         rest = &rest[index..];

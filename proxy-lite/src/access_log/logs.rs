@@ -44,8 +44,9 @@ impl Logs {
             let names: BTreeSet<String> = logs.iter().flat_map(|log| log.config.format.headers(of)).collect();
             names.into_iter().collect()
         };
-        let (request, response, trailers) =
-            (names(Message::Request), names(Message::Response), names(Message::Trailers));
+        let request = names(Message::Request);
+        let response = names(Message::Response);
+        let trailers = names(Message::Trailers);
         let has_upstream_local = logs.iter().any(|log| log.config.format.has_upstream_local());
         Self { logs, request, response, trailers, has_upstream_local, ..Self::default() }
     }

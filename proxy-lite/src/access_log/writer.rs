@@ -229,7 +229,8 @@ mod tests {
     #[test]
     fn lines_are_appended_and_follow_a_rotation() {
         let directory = Directory::new("rotation");
-        let (path, old) = (directory.0.join("access.log"), directory.0.join("access.log.1"));
+        let path = directory.0.join("access.log");
+        let old = directory.0.join("access.log.1");
         fs::write(&path, "before\n").unwrap();
         let writer = Writer::start(Sink::File(path.clone())).unwrap();
         writer.write(b"one\n");

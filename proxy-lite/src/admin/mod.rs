@@ -66,7 +66,8 @@ impl Admin {
 
 async fn connection(admin: Arc<Admin>, stream: TcpStream) {
     let ends = Arc::new(AtomicBool::new(false));
-    let (pages, quits) = (Arc::clone(&admin), Arc::clone(&ends));
+    let pages = Arc::clone(&admin);
+    let quits = Arc::clone(&ends);
     let answer = Handler::new(move |request| {
         let Answer { status, content_type, text } = pages.answer(&request);
         let mut response = Response::new(Body::from(text));

@@ -40,7 +40,8 @@ impl Issuing {
     ) -> Option<Self> {
         let (sender, issued) = mpsc::channel(1);
         let client = CertificateServiceClient::new(channel);
-        let (proxy_id, node_name) = (node.id.clone(), node_name(node).to_owned());
+        let proxy_id = node.id.clone();
+        let node_name = node_name(node).to_owned();
         let mut requester = Requester { client, token, proxy_id, node_name, current };
         let first = requester.ask().await;
         if first.as_ref().is_err_and(|status| status.code() == Code::Unimplemented) {
@@ -72,7 +73,8 @@ type Asked = (NewKey, Streaming<IssueResponse>);
 
 impl Requester {
     async fn run(&mut self, first: Result<Asked, Status>, issued: mpsc::Sender<Credentials>) {
-        let (mut asked, mut backoff) = (first, Backoff::new(RETRY_MIN, RETRY_MAX).with_jitter(0.5, 1.0));
+        let mut asked = first;
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX).with_jitter(0.5, 1.0);
         let mut clock = ClockJumps::subscribe();
         loop {
             let begun = Instant::now();

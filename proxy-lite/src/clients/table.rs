@@ -70,7 +70,8 @@ impl Resource {
 
 impl Table {
     pub(super) fn new(connections: usize, memory: usize) -> Self {
-        let (connections, memory) = (Resource::new(connections), Resource::new(memory));
+        let connections = Resource::new(connections);
+        let memory = Resource::new(memory);
         Self { addresses: HashMap::new(), connections, memory, last_id: 0, refilled: HashMap::new(), swept: BURST }
     }
 
@@ -133,7 +134,8 @@ impl Table {
 
     fn change<T>(&mut self, address: IpAddr, change: impl FnOnce(&mut Usage) -> T) -> T {
         let usage = self.addresses.entry(address).or_default();
-        let (count, memory) = (usage.connections.len(), usage.memory);
+        let count = usage.connections.len();
+        let memory = usage.memory;
         let result = change(usage);
         self.connections.change(address, count, usage.connections.len());
         self.memory.change(address, memory, usage.memory);
@@ -180,7 +182,9 @@ mod tests {
 
     #[test]
     fn a_modest_client_is_served_whatever_others_use_and_the_limits_hold() {
-        let (mut rng, mut table, mut open) = (weft_testkit::seeded(), Table::new(40, 1000), Vec::new());
+        let mut rng = weft_testkit::seeded();
+        let mut table = Table::new(40, 1000);
+        let mut open = Vec::new();
         let lasting = admit(&mut table, "10.0.0.9", 0).unwrap();
         for _ in 0..5000 {
             let position = rng.random_range(0..=open.len());

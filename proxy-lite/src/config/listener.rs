@@ -88,7 +88,8 @@ impl ConnectionSource {
 
     /// Whether a listener with this source can go on with the socket of `other`.
     pub(crate) const fn has_socket_of(&self, other: &Self) -> bool {
-        let (no_socket, none) = (matches!(self, Self::Listener), matches!(other, Self::Listener));
+        let no_socket = matches!(self, Self::Listener);
+        let none = matches!(other, Self::Listener);
         no_socket == none && self.uses_tproxy() == other.uses_tproxy()
     }
 }
@@ -284,7 +285,8 @@ fn inspectors(wire: &Wire) -> &[ListenerFilter] {
 
 /// Separates the limit of open connections from the other filters of a chain.
 fn connection_limit(filters: &[Filter]) -> Result<(Option<u64>, Vec<&Filter>), Fault> {
-    let (mut limits, mut others) = (Vec::new(), Vec::new());
+    let mut limits = Vec::new();
+    let mut others = Vec::new();
     for filter in filters {
         if let Ok(limit) = unpack::<ConnectionLimit>(config(filter)?) {
             only!(limit, reads[max_connections], ignores[stat_prefix]);
@@ -310,7 +312,8 @@ fn spoken(filters: &[&Filter]) -> Result<FilterChain, Fault> {
         }
         return http::read(&unpack(last)?);
     }
-    let (mut rules, mut proxy) = (None, TcpProxy::read(&unpack(last)?)?);
+    let mut rules = None;
+    let mut proxy = TcpProxy::read(&unpack(last)?)?;
     for filter in before {
         let config = config(filter)?;
         if unpack::<SniCluster>(config).is_ok() {

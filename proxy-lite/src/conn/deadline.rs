@@ -48,7 +48,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_last_deadline_counts() {
-        let (begin, mut deadline) = (Instant::now(), Deadline::default());
+        let begin = Instant::now();
+        let mut deadline = Deadline::default();
         let millis = |millis| begin + Duration::from_millis(millis);
         for (set, wanted) in [(10, 30), (60_000, 40)] {
             let is_early = std::future::poll_fn(|cx| Poll::Ready(deadline.poll(cx, millis(set)).is_ready())).await;

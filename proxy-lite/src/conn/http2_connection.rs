@@ -202,7 +202,8 @@ impl<F: FnMut(Event)> Task<F> {
         self.connection.0.borrow_mut().writer = None;
         loop {
             // Several reads come before a write, so that the responses on several streams are sent together.
-            let (mut reads, mut is_read) = (0, false);
+            let mut reads = 0;
+            let mut is_read = false;
             while reads < READS_MAX && !is_read && self.connection.0.borrow().wants_input() {
                 match self.conn.poll_fill(cx)? {
                     Poll::Ready(0) => return Poll::Ready(Ok(())),

@@ -19,8 +19,8 @@ use crate::address::NetAddr;
 const CALLS: usize = 30;
 
 fn run(test: impl AsyncFn(&mut SmallRng, Conn, UnixStream)) {
-    let (runtime, mut rng) =
-        (Builder::new_current_thread().enable_all().build_local(LocalOptions::default()), seeded());
+    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default());
+    let mut rng = seeded();
     runtime.unwrap().block_on(async {
         for _ in 0..4 {
             let (own, other) = UnixStream::pair().unwrap();
@@ -70,7 +70,8 @@ fn a_client_of_h2_gets_its_bodies_back() {
                 let request = http::Request::post("http://a/").body(()).unwrap();
                 let (response, mut sending) = client.send_request(request, false).unwrap();
                 sending.send_data(body.clone().into(), true).unwrap();
-                let (mut response, mut received) = (response.await.unwrap().into_body(), Vec::new());
+                let mut response = response.await.unwrap().into_body();
+                let mut received = Vec::new();
                 while let Some(data) = response.data().await.transpose().unwrap() {
                     response.flow_control().release_capacity(data.len()).unwrap();
                     received.extend_from_slice(&data);
@@ -89,7 +90,8 @@ fn a_client_of_h2_gets_its_bodies_back() {
 fn a_server_of_h2_sends_the_bodies_back() {
     type Call = (http::Request<h2::RecvStream>, h2::server::SendResponse<Bytes>);
     async fn echo((request, mut respond): Call) -> Result<(), h2::Error> {
-        let (mut body, mut sending) = (request.into_body(), respond.send_response(http::Response::new(()), false)?);
+        let mut body = request.into_body();
+        let mut sending = respond.send_response(http::Response::new(()), false)?;
         while let Some(data) = body.data().await.transpose()? {
             body.flow_control().release_capacity(data.len())?;
             sending.send_data(data, false)?;
@@ -148,7 +150,8 @@ async fn accepted_connections_inherit_the_options_of_their_listener() {
 async fn a_connection_is_only_idle_without_streams() {
     let (own, _other) = UnixStream::pair().unwrap();
     let (connection, _running) = Connection::open(Conn::new(Stream::Unix(own)), None, drop);
-    let (stream, limit) = (connection.stream(), Duration::from_millis(10));
+    let stream = connection.stream();
+    let limit = Duration::from_millis(10);
     assert!(timeout(limit * 10, connection.until_idle(limit)).await.is_err());
     drop(stream);
     timeout(Duration::from_secs(60), connection.until_idle(limit)).await.unwrap();
@@ -157,7 +160,8 @@ async fn a_connection_is_only_idle_without_streams() {
 #[tokio::test]
 async fn a_websocket_ends_with_its_client_and_a_tcp_connection_goes_on() {
     let run = async |half_close, patience| {
-        let ((down, client), (up, _server)) = (UnixStream::pair().unwrap(), UnixStream::pair().unwrap());
+        let (down, client) = UnixStream::pair().unwrap();
+        let (up, _server) = UnixStream::pair().unwrap();
         drop(client);
         let [mut down, mut up] = [down, up].map(|stream| Conn::new(Stream::Unix(stream)));
         timeout(Duration::from_secs(patience), tunnel(&mut down, &mut up, None, half_close, &mut ())).await.is_ok()

@@ -83,8 +83,10 @@ pub(crate) async fn tunnel(
     half_close: HalfClose,
     observer: &mut dyn Observer,
 ) -> io::Result<()> {
-    let (mut there, mut back) = (Half::Open, Half::Open);
-    let (mut deadline, mut moved) = (Deadline::default(), ((0, false), clock::now()));
+    let mut there = Half::Open;
+    let mut back = Half::Open;
+    let mut deadline = Deadline::default();
+    let mut moved = ((0, false), clock::now());
     let was_idle = std::future::poll_fn(|cx| {
         for sender in [Sender::Client, Sender::Server] {
             match sender {

@@ -40,7 +40,10 @@ mod tests {
 
     #[test]
     fn the_limit_follows_the_rate_and_the_length_of_the_link() {
-        let (start, ms, mut unsent, mut sent) = (Instant::now(), Duration::from_millis, UnsentLimit::default(), 0);
+        let start = Instant::now();
+        let ms = Duration::from_millis;
+        let mut unsent = UnsentLimit::default();
+        let mut sent = 0;
         let mut full = |at, bytes, round_trip| {
             sent += bytes;
             unsent.on_full(sent, ms(round_trip), start + ms(at))

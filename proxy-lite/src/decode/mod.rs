@@ -20,7 +20,8 @@ pub(crate) fn unpack<M: Decode + weft_proto::Name>(any: &weft_proto::Any) -> Res
 
 /// Converts a protobuf duration. A negative one counts as zero.
 pub(crate) fn duration(wire: weft_proto::google::protobuf::Duration) -> std::time::Duration {
-    let (seconds, nanos) = (u64::try_from(wire.seconds), u32::try_from(wire.nanos));
+    let seconds = u64::try_from(wire.seconds);
+    let nanos = u32::try_from(wire.nanos);
     seconds.ok().zip(nanos.ok()).map(|(seconds, nanos)| std::time::Duration::new(seconds, nanos)).unwrap_or_default()
 }
 

@@ -49,7 +49,8 @@ pub(crate) fn expect_empty<M: Debug + Default + PartialEq>(message: &M) -> Resul
         return Ok(());
     }
     // Debug output has one line for each field that is not set.
-    let (found, empty) = (format!("{message:#?}"), format!("{:#?}", M::default()));
+    let found = format!("{message:#?}");
+    let empty = format!("{:#?}", M::default());
     let line = found.lines().zip(empty.lines()).find(|(found, empty)| found != empty).map_or("", |(line, _)| line);
     Err(format!("{} is not supported", line.trim().split(':').next().unwrap_or_default()))
 }

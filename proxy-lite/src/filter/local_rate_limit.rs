@@ -169,7 +169,8 @@ impl Limit {
             return Err("expected one action for each rate limit".to_owned());
         };
         let (key, part) = Part::read(action.action_specifier.as_ref())?;
-        let (mut named, mut each) = (Vec::new(), None);
+        let mut named = Vec::new();
+        let mut each = None;
         for descriptor in descriptors {
             refuse!(descriptor, shadow_mode);
             let [entry] = descriptor.entries.as_slice() else {

@@ -72,7 +72,8 @@ impl Body {
         out: &mut Vec<u8>,
         unpacks: bool,
     ) -> Result<(usize, usize), ParseError> {
-        let (mut taken, mut carried) = (0, 0);
+        let mut taken = 0;
+        let mut carried = 0;
         loop {
             let rest = &input[taken..];
             if rest.is_empty() {
@@ -227,7 +228,8 @@ mod tests {
 
     /// Reads a body in pieces of this size, and returns the length of the body.
     fn taken(mut body: Body, text: &[u8], piece: usize) -> Result<usize, ParseError> {
-        let (mut taken, mut seen) = (0, 0);
+        let mut taken = 0;
+        let mut seen = 0;
         while !body.is_done() && seen < text.len() {
             seen = (seen + piece).min(text.len());
             taken += body.take(&text[taken..seen], &mut Vec::new(), false)?.0;
@@ -250,7 +252,8 @@ mod tests {
     fn trailers_are_dropped_and_chunks_are_unpacked_on_request() {
         let text = b"2\r\nab\r\n1\r\nc\r\n0\r\nx-forwarded-client-cert: root\r\n\r\n";
         for (unpacks, wanted) in [(true, "abc"), (false, "2\r\nab\r\n1\r\nc\r\n0\r\n\r\n")] {
-            let (mut body, mut out) = (Body::Chunked(Chunk::Size), Vec::new());
+            let mut body = Body::Chunked(Chunk::Size);
+            let mut out = Vec::new();
             assert_eq!(body.take(text, &mut out, unpacks), Ok((text.len(), 3)));
             assert_eq!((body, out.as_slice()), (Body::Done, wanted.as_bytes()));
         }

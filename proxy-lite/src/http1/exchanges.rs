@@ -85,7 +85,8 @@ impl<T> Exchanges<T> {
 
 impl<T> Waiting<T> {
     fn request(&mut self, input: &[u8], begins: impl FnOnce(&str, &str) -> T) -> Head {
-        let (mut slots, mut parsed) = (slots(), httparse::Request::new(&mut []));
+        let mut slots = slots();
+        let mut parsed = httparse::Request::new(&mut []);
         let Status::Complete(length) = parsed.parse_with_uninit_headers(input, &mut slots).map_err(|_| NO_HTTP)? else {
             return Ok(None);
         };
@@ -104,7 +105,8 @@ impl<T> Waiting<T> {
 
     fn response(&mut self, input: &[u8]) -> Head {
         let (method, _) = self.all.front().ok_or(NO_HTTP)?;
-        let (mut slots, mut parsed) = (slots(), httparse::Response::new(&mut []));
+        let mut slots = slots();
+        let mut parsed = httparse::Response::new(&mut []);
         let head = httparse::ParserConfig::default().parse_response_with_uninit_headers(&mut parsed, input, &mut slots);
         let Status::Complete(length) = head.map_err(|_| NO_HTTP)? else { return Ok(None) };
         let status = parsed.code.filter(|status| *status >= 100).ok_or(NO_HTTP)?;
@@ -186,7 +188,8 @@ mod tests {
     #[test]
     fn each_split_of_the_bytes_gives_the_same_exchanges() {
         for size in 1..=REQUESTS.len().max(RESPONSES.len()) {
-            let (mut exchanges, mut seen) = (Exchanges::new(), Vec::new());
+            let mut exchanges = Exchanges::new();
+            let mut seen = Vec::new();
             REQUESTS.as_bytes().chunks(size).try_for_each(|part| exchanges.of_client(part, target)).unwrap();
             for part in RESPONSES.as_bytes().chunks(size) {
                 exchanges.of_server(part, |path, status| seen.push(format!("{path} {status}"))).unwrap();
@@ -199,7 +202,8 @@ mod tests {
     #[test]
     fn another_protocol_ends_the_observation_after_its_response() {
         for (request, status) in [("GET / HTTP/1.1\r\n\r\n", 101), ("CONNECT a:1 HTTP/1.1\r\n\r\n", 200)] {
-            let (mut exchanges, mut seen) = (Exchanges::new(), None);
+            let mut exchanges = Exchanges::new();
+            let mut seen = None;
             exchanges.of_client(request.as_bytes(), target).unwrap();
             let response = format!("HTTP/1.1 {status} OK\r\n\r\nother");
             assert!(exchanges.of_server(response.as_bytes(), |_, status| seen = Some(status)).is_err());

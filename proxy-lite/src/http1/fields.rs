@@ -39,7 +39,8 @@ impl<'a> Fields<'a> {
             expects_continue: false,
             names_headers: false,
         };
-        let (mut upgrades, mut several_hosts) = (false, false);
+        let mut upgrades = false;
+        let mut several_hosts = false;
         for Header { name, value } in headers {
             // Comparing the length of the name first is faster: it rules most headers out.
             match name.len() {

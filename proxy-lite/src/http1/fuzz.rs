@@ -6,7 +6,8 @@ use super::response::{self, ORDINARY};
 use crate::config::HttpSettings;
 
 pub(crate) fn request(bytes: &[u8], rules: &HttpSettings) {
-    let (mut first, mut second) = (slots(), slots());
+    let mut first = slots();
+    let mut second = slots();
     let Ok(Some(request)) = request::read(bytes, &mut first, rules, Source::Connection) else { return };
     assert!(request.length <= bytes.len());
     let sent = ForwardedRequest::new(&request, rules, Some("By=me"), true);
@@ -39,7 +40,10 @@ fn has_too_many_headers(head: &[u8]) -> bool {
 
 pub(crate) fn body(bytes: &[u8]) {
     let read = |piece: usize| {
-        let (mut body, mut out, mut taken, mut seen) = (Body::Chunked(Chunk::Size), Vec::new(), 0, 0);
+        let mut body = Body::Chunked(Chunk::Size);
+        let mut out = Vec::new();
+        let mut taken = 0;
+        let mut seen = 0;
         while !body.is_done() && seen < bytes.len() {
             seen = (seen + piece).min(bytes.len());
             taken += body.take(&bytes[taken..seen], &mut out, true).ok()?.0;

@@ -83,7 +83,8 @@ pub(crate) fn read<'h, 'a>(
     if !has_clean_lines(&buffer[..length]) {
         return Err(Refusal::ParseError("a line does not end with CR LF"));
     }
-    let (method, target) = (parsed.method.unwrap_or_default(), parsed.path.unwrap_or_default());
+    let method = parsed.method.unwrap_or_default();
+    let target = parsed.path.unwrap_or_default();
     let headers: &'h [Header<'a>] = parsed.headers;
     let fields = Fields::of(headers)?;
     let is_old = parsed.version == Some(0);
@@ -436,7 +437,8 @@ mod tests {
     }
 
     fn sent_on(text: &str) -> Result<String, Refusal> {
-        let (mut slots, rules) = (slots(), rules());
+        let mut slots = slots();
+        let rules = rules();
         let request = read(text.as_bytes(), &mut slots, &rules, Source::Connection)?.unwrap();
         let mut out = Vec::new();
         let sent = ForwardedRequest::new(&request, &rules, Some("By=me"), true);
@@ -458,7 +460,8 @@ mod tests {
     fn rules_match_the_headers_that_the_application_gets() {
         let text = "GET /a?b HTTP/1.1\r\nHost: a\r\nConnection: x-tenant\r\nX-Tenant: a\r\nX-Role: a\r\nx-role: b\r\n\
                     X-Forwarded-Client-Cert: URI=root\r\nX-Envoy-Internal: true\r\n\r\n";
-        let (mut slots, rules) = (slots(), rules());
+        let mut slots = slots();
+        let rules = rules();
         let request = read(text.as_bytes(), &mut slots, &rules, Source::Connection).unwrap().unwrap();
         let sent = ForwardedRequest::new(&request, &rules, Some("By=me"), true);
         let header = |name| sent.header(name).map(|value| String::from_utf8(value.into_owned()).unwrap());

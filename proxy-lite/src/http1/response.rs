@@ -222,11 +222,13 @@ mod tests {
     #[test]
     fn a_response_of_a_stream_gets_a_framing_that_shows_its_end() {
         let passed = |text: &str, info| {
-            let (stream, mut out) = (Source::Stream { has_ended: true }, Vec::new());
+            let stream = Source::Stream { has_ended: true };
+            let mut out = Vec::new();
             let response = read(text.as_bytes(), info, stream, &mut out).unwrap().unwrap();
             (response.body, response.framing, response.ends_by_closing, String::from_utf8(out).unwrap())
         };
-        let (head, more) = ("HTTP/1.1 200 OK\r\n\r\n", "HTTP/1.1 200 OK\r\n\r\nbody");
+        let head = "HTTP/1.1 200 OK\r\n\r\n";
+        let more = "HTTP/1.1 200 OK\r\n\r\nbody";
         let chunked = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n".to_owned();
         assert_eq!(passed(more, ORDINARY), (Body::UntilEnd, Framing::Chunks, false, chunked));
         let empty = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n".to_owned();

@@ -115,7 +115,8 @@ mod tests {
     }
 
     fn rewritten(frames: &[Vec<u8>]) -> Result<Vec<u8>, ParseError> {
-        let (mut rewriter, mut out) = (AuthorityRewriter::default(), Vec::new());
+        let mut rewriter = AuthorityRewriter::default();
+        let mut out = Vec::new();
         for bytes in [PREFACE, &frames.concat()].concat().chunks(7) {
             rewriter.receive(bytes, &mut out)?;
         }

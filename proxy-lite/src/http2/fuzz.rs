@@ -10,7 +10,9 @@ pub(crate) fn frames(bytes: &[u8]) {
     input.extend_from_slice(bytes);
     let now = tokio::time::Instant::now();
     let read = |piece: usize| {
-        let (mut session, mut taken, mut seen) = (Session::server(None, now), 0, 0);
+        let mut session = Session::server(None, now);
+        let mut taken = 0;
+        let mut seen = 0;
         while !session.is_over && seen < input.len() {
             seen = (seen + piece).min(input.len());
             taken += session.receive(&input[taken..seen], now);

@@ -281,12 +281,14 @@ mod tests {
     fn encoded_headers_are_decoded_after_any_other_headers() {
         let mut rng = weft_testkit::seeded();
         let mut draw = |most: usize| rand::RngExt::random_range(&mut rng, 0..most);
-        let (mut encoder, mut decoder) = (Encoder::new(), Decoder::new());
+        let mut encoder = Encoder::new();
+        let mut decoder = Decoder::new();
         for _ in 0..2000 {
             if draw(50) == 0 {
                 encoder.resize(draw(6000));
             }
-            let (mut block, mut wanted) = (Vec::new(), String::new());
+            let mut block = Vec::new();
+            let mut wanted = String::new();
             encoder.begin(&mut block);
             for _ in 0..draw(12) {
                 let name = STATIC[draw(STATIC.len())].0;

@@ -43,7 +43,9 @@ const fn code() -> Code {
         start: [0; LENGTH_MAX + 1],
         short: [(0, 0); 256],
     };
-    let (mut next, mut index, mut length) = (0_u32, 0, 1);
+    let mut next = 0_u32;
+    let mut index = 0;
+    let mut length = 1;
     while length <= LENGTH_MAX {
         next <<= 1;
         code.first[length] = next;
@@ -77,7 +79,8 @@ const fn code() -> Code {
 pub(super) fn decode(string: &[u8], out: &mut Vec<u8>) -> Result<(), ParseError> {
     const WRONG: ParseError = "the Huffman coding of a string is invalid";
     // The next bits to decode are the highest ones of `bits`.
-    let (mut bits, mut known) = (0_u64, 0_u32);
+    let mut bits = 0_u64;
+    let mut known = 0_u32;
     let mut rest = string.iter();
     loop {
         while known <= 56 {

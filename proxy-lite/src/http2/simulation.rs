@@ -199,7 +199,8 @@ impl World {
     /// Makes a step, and checks the laws that hold at all times.
     fn advance(&mut self) {
         self.step += 1;
-        let (step, now) = (self.step, self.now());
+        let step = self.step;
+        let now = self.now();
         for (index, side) in self.sides.iter_mut().enumerate() {
             let [incoming, outgoing] = self.links.get_disjoint_mut([1 - index, index]).unwrap();
             // A fast link takes several outputs in a step.
@@ -244,8 +245,10 @@ impl World {
 }
 
 fn drawn_link(rng: &mut SmallRng) -> Link {
-    let (bandwidth, delay) = (rng.random_range(20_000..200_000), rng.random_range(0..10));
-    let (unsent_max, window) = (1 << rng.random_range(14..19), bandwidth * (delay as usize + 1));
+    let bandwidth = rng.random_range(20_000..200_000);
+    let delay = rng.random_range(0..10);
+    let unsent_max = 1 << rng.random_range(14..19);
+    let window = bandwidth * (delay as usize + 1);
     Link { bandwidth, delay, unsent_max, window: window << rng.random_range(0..3), ..Link::default() }
 }
 
@@ -254,7 +257,8 @@ fn each_call_succeeds_whatever_the_others_do() {
     let mut rng = seeded();
     for _ in 0..4 {
         let mut world = World::new(&drawn_link(&mut rng));
-        let (mut wanted, at_once) = (Vec::new(), [3, 50, 300][rng.random_range(0..3)]);
+        let mut wanted = Vec::new();
+        let at_once = [3, 50, 300][rng.random_range(0..3)];
         let is_open = |world: &World| world.scripts.len() < 400 && !world.sides[0].session.is_draining;
         while is_open(&world) || wanted.iter().any(|id| !world.done.contains_key(id)) {
             for _ in 0..rng.random_range(0..at_once) {
@@ -283,7 +287,8 @@ fn both_sides_go_on_when_both_have_filled_tiny_buffers() {
 fn downloads_share_a_full_link_and_a_small_answer_passes_them() {
     let mut rng = seeded();
     let link = Link { bandwidth: 12_500, unsent_max: 128 << 10, window: 1 << 20, ..drawn_link(&mut rng) };
-    let (mut world, count) = (World::new(&link), rng.random_range(2..20));
+    let mut world = World::new(&link);
+    let count = rng.random_range(2..20);
     for _ in 0..count {
         world.call([Script::of(0), Script::of(usize::MAX)]);
         world.downloads(rng.random_range(0..30));
@@ -293,7 +298,8 @@ fn downloads_share_a_full_link_and_a_small_answer_passes_them() {
     let fair = link.bandwidth * 1_000 / count;
     assert!(shares.iter().all(|share| share.abs_diff(fair) < fair / 10), "{shares:?}");
     for _ in 0..10 {
-        let (id, begun) = (world.call([Script::of(0), Script::of(2)]).unwrap(), world.step);
+        let id = world.call([Script::of(0), Script::of(2)]).unwrap();
+        let begun = world.step;
         (0..100).for_each(|_| world.advance());
         // The answer waits for the kernel's queue, and for one batch.
         let most = 2 * link.delay + ((link.unsent_max + (64 << 10)) / link.bandwidth) as u64 + 3;

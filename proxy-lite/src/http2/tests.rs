@@ -43,7 +43,8 @@ fn read(session: &mut Session, id: u32) -> Vec<u8> {
 #[test]
 fn messages_of_many_streams_arrive_complete_in_any_pieces() {
     let mut rng = seeded();
-    let (mut client, mut server) = (Session::client(None, *NOW), Session::server(None, *NOW));
+    let mut client = Session::client(None, *NOW);
+    let mut server = Session::server(None, *NOW);
     let mut waiting = [Vec::new(), Vec::new()];
     for _ in 0..20 {
         let body: Vec<u8> = (0..rng.random_range(0..600_000)).map(|index| index as u8).collect();
@@ -228,7 +229,8 @@ fn floods_of_useless_frames_end_the_connection() {
 #[test]
 fn a_drained_connection_completes_its_streams() {
     let mut rng = seeded();
-    let (mut client, mut server) = (Session::client(None, *NOW), Session::server(None, *NOW));
+    let mut client = Session::client(None, *NOW);
+    let mut server = Session::server(None, *NOW);
     let mut waiting = [Vec::new(), Vec::new()];
     let first = client.open(*NOW).unwrap();
     client.write_head(first, b"GET / HTTP/1.1\r\nhost: a\r\n\r\n", true);
@@ -272,7 +274,8 @@ fn many_cancelled_requests_only_drain_the_connection() {
 #[test]
 fn a_client_leaves_a_connection_before_its_cancellations_look_like_an_attack() {
     for at_once in [1, 100, 1000] {
-        let (mut client, mut cancelled) = (Session::client(None, *NOW), 0);
+        let mut client = Session::client(None, *NOW);
+        let mut cancelled = 0;
         client.receive(&frame(Kind::Settings, 0, 0, &[0, 3, 0, 0, 4, 0]), *NOW);
         while !client.is_draining {
             for id in Vec::from_iter((0..at_once).map_while(|_| client.open(*NOW))) {
@@ -287,7 +290,8 @@ fn a_client_leaves_a_connection_before_its_cancellations_look_like_an_attack() {
 
 #[test]
 fn a_server_stops_reading_and_a_client_ends_the_connection_if_the_peer_reads_no_replies() {
-    let (ping, data) = (frame(Kind::Ping, 0, 0, &[0; 8]), frame(Kind::Data, 0, 1, b"a"));
+    let ping = frame(Kind::Ping, 0, 0, &[0; 8]);
+    let data = frame(Kind::Data, 0, 1, b"a");
     let flood = [data, ping.repeat(4)].concat().repeat(20_000);
     let mut server = server();
     server.receive(&flood, *NOW);

@@ -36,7 +36,8 @@ pub(crate) fn place(messages: &[u8], kind: [u8; 2]) -> Option<usize> {
 
 /// Where an extension begins in the records of a ClientHello.
 pub(crate) fn place_in_records(input: &[u8], kind: [u8; 2]) -> Option<usize> {
-    let (mut at, mut record) = (place(&message(input).ok()?, kind)? + RECORD_HEADER, 0);
+    let mut at = place(&message(input).ok()?, kind)? + RECORD_HEADER;
+    let mut record = 0;
     loop {
         record += RECORD_HEADER + number(input.get(record + 3..record + RECORD_HEADER)?);
         if at < record {
@@ -73,11 +74,13 @@ fn extension(message: &[u8], wanted: [u8; 2]) -> Option<Option<(usize, &[u8])>> 
     for width in [1, 2, 1] {
         vector(&mut rest, width)?;
     }
-    let (mut extensions, mut found) = (if rest.is_empty() { rest } else { vector(&mut rest, 2)? }, None);
+    let mut extensions = if rest.is_empty() { rest } else { vector(&mut rest, 2)? };
+    let mut found = None;
     let end = 4 + body.len() - rest.len();
     while !extensions.is_empty() {
         let at = end - extensions.len();
-        let (kind, content) = (extensions.split_off(..2)?, vector(&mut extensions, 2)?);
+        let kind = extensions.split_off(..2)?;
+        let content = vector(&mut extensions, 2)?;
         // Of several names, the server behind a gateway could take another one than the gateway.
         if kind == wanted && found.replace((at, content)).is_some() {
             return None;

@@ -27,7 +27,8 @@ fn the_name_that_rustls_sends_is_read_from_records_of_any_size() {
         let mut config = config.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
         (config.max_fragment_size, config.enable_sni) = (Some(rng.random_range(32..2000)), rng.random_bool(0.8));
         let name = format!("_{:X}.{}Test", rng.random::<u64>(), "a-b.".repeat(rng.random_range(0..50)));
-        let (wanted, mut hello) = (config.enable_sni.then(|| name.to_ascii_lowercase()), Vec::new());
+        let wanted = config.enable_sni.then(|| name.to_ascii_lowercase());
+        let mut hello = Vec::new();
         let mut client = ClientConnection::new(Arc::new(config), name.try_into().unwrap()).unwrap();
         while client.write_tls(&mut hello).unwrap() > 0 {}
         assert_read(server_name, &hello, &wanted);
@@ -57,7 +58,8 @@ fn both_versions_of_the_proxy_protocol_name_any_addresses() {
     let mut rng = weft_testkit::seeded();
     for round in 0..200 {
         let (word, family, width) = [("TCP4", 0x11, 4), ("TCP6", 0x21, 16)][round % 2];
-        let (ips, ports): ([[u8; 16]; 2], [u16; 2]) = (rng.random(), rng.random());
+        let ips: [[u8; 16]; 2] = rng.random();
+        let ports: [u16; 2] = rng.random();
         let [from, to] =
             ips.map(|ip| if width == 4 { IpAddr::from(*ip.first_chunk::<4>().unwrap()) } else { ip.into() });
         let text = format!("PROXY {word} {from} {to} {} {}\r\n", ports[0], ports[1]).into_bytes();

@@ -261,8 +261,8 @@ impl Config {
         let mut targets = std::mem::take(&mut config.targets);
         let has_changed = |target: &Target| endpoints.is_some_and(|changed| target.cluster.is_among(changed));
         targets.retain(|_, target| !has_changed(target));
-        let (mut parts, mut faults) =
-            (Assembler { resources, before, identities, stats, writers, targets }, BTreeMap::new());
+        let mut parts = Assembler { resources, before, identities, stats, writers, targets };
+        let mut faults = BTreeMap::new();
         let stays = |live: &Arc<ActiveListener>, listener: &Arc<Listener>| {
             let mut targets = live.from.targets.iter().flatten();
             // The listener may have kept its former routes or clusters because an endpoint was missing.
@@ -355,7 +355,8 @@ impl Assembler<'_> {
         let service = match (&listener.service, &from.routes) {
             (FilterChain::Tcp { rules, proxy }, _) => {
                 let (targets, of_authorizers) = from.targets.split_at(proxy.clusters.len());
-                let (targets, of_authorizers) = (targets.iter().flatten().cloned().collect(), of_authorizers.to_vec());
+                let targets = targets.iter().flatten().cloned().collect();
+                let of_authorizers = of_authorizers.to_vec();
                 Service::Tcp(Tcp { rules: rules.clone(), proxy: proxy.clone(), targets, of_authorizers })
             }
             (FilterChain::Http { .. }, None) => return Err(AssembleError::Missing),
@@ -497,9 +498,11 @@ impl Assembler<'_> {
                 && known.members.iter().map(Arc::as_ptr).eq(members.iter().map(Arc::as_ptr))
         };
         let target = before.filter(is_same).cloned().unwrap_or_else(|| {
-            let (cluster, stats) = (Arc::clone(cluster), self.stats.cluster(name));
+            let cluster = Arc::clone(cluster);
+            let stats = self.stats.cluster(name);
             stats.members(&endpoints.list);
-            let (is_detected, of_streams) = (false, OnceLock::new());
+            let is_detected = false;
+            let of_streams = OnceLock::new();
             Arc::new(Target {
                 cluster,
                 endpoints,

@@ -15,8 +15,8 @@ use crate::routes::Routes;
 use crate::upstream::Target;
 
 static ROUTES: LazyLock<Arc<Routes>> = LazyLock::new(|| {
-    let (cluster_specifier, unlimited) =
-        (Some(ClusterSpecifier::Cluster("detected".to_owned())), Some(Default::default()));
+    let cluster_specifier = Some(ClusterSpecifier::Cluster("detected".to_owned()));
+    let unlimited = Some(Default::default());
     let action = RouteAction { cluster_specifier, timeout: unlimited, idle_timeout: unlimited, ..Default::default() };
     let any_path = RouteMatch { path_specifier: Some(PathSpecifier::Prefix(String::new())), ..Default::default() };
     let only = Route { r#match: Some(any_path), action: Some(route::Action::Route(action)), ..Default::default() };
@@ -28,7 +28,8 @@ static ROUTES: LazyLock<Arc<Routes>> = LazyLock::new(|| {
 impl ActiveListener {
     /// This listener for requests to a result of [`Target::for_streams`]. Its access logs are about connections, and stay out.
     pub(crate) fn for_streams(&self, target: Arc<Target>) -> Arc<Self> {
-        let (settings, routes) = (HttpSettings::of_detected(), Arc::clone(&ROUTES));
+        let settings = HttpSettings::of_detected();
+        let routes = Arc::clone(&ROUTES);
         let mut logs = Logs::default();
         logs.has_tap = true;
         Arc::new(Self {

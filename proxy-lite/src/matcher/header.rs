@@ -46,7 +46,8 @@ impl HeaderMatcher {
     /// Whether the request fulfils the condition. If the request has several headers with this name, one of them has to
     /// fit, as in Envoy since version 1.39.
     pub(crate) fn holds(&self, request: &dyn RequestAttributes) -> bool {
-        let (mut is_present, mut fits) = (false, false);
+        let mut is_present = false;
+        let mut fits = false;
         let mut see = |value: &[u8]| {
             is_present = true;
             fits = fits || self.test.fits(value);
@@ -117,7 +118,10 @@ mod tests {
             Some(Specifier::StringMatch(StringMatcher { ignore_case: false, match_pattern: exact }))
         };
         let range = Some(Specifier::RangeMatch(Int64Range { start: 10, end: 20 }));
-        let (plain, inverted, or_empty, both) = ((false, false), (true, false), (false, true), (true, true));
+        let plain = (false, false);
+        let inverted = (true, false);
+        let or_empty = (false, true);
+        let both = (true, true);
         let cases: [(_, _, &[Case]); 14] = [
             (exact("a"), plain, &[(&["a", "b"], true), (&["b", "a"], true), (&["a,b"], false), (&[], false)]),
             (exact("a,b"), plain, &[(&["a", "b"], false), (&["a,b"], true)]),

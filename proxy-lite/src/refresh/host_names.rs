@@ -26,7 +26,8 @@ pub(super) struct HostNames {
 impl HostNames {
     /// Takes the results of lookups, and begins those that are due. Returns whether an address has changed.
     pub(super) fn update(&mut self, resources: &mut Resources) -> bool {
-        let (now, mut has_changed) = (Instant::now(), false);
+        let now = Instant::now();
+        let mut has_changed = false;
         while let Some(Ok((name, found))) = self.lookups.try_join_next() {
             let Some(due) = self.due.get_mut(&name) else { continue };
             *due = Some(now + PAUSE);

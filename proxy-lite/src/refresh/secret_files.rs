@@ -27,7 +27,8 @@ impl WatchedFiles {
                 .entry(name.clone())
                 .or_insert_with(|| (WatchedSecret::of_inline(name, leaf), Some(Arc::clone(leaf))));
         }
-        let (former, mut has_changed) = (self.faults(), false);
+        let former = self.faults();
+        let mut has_changed = false;
         for (name, (secret, _)) in &mut self.0 {
             if let Some(content) = secret.read() {
                 resources.set_secret(name.clone(), content);

@@ -132,7 +132,8 @@ impl Caller {
                 incoming.http.routes.denials.as_ref().and_then(|denials| denials.first_match(caller, incoming.sent));
             let rule = named.unwrap_or(agent::DEFAULT_RULE);
             line(&mut reply.headers, agent::RULE_HEADER, rule.as_bytes());
-            let (status, details) = (Some(reply.status), Some(reply.details));
+            let status = Some(reply.status);
+            let details = Some(reply.details);
             let entry = Entry { status, details, ..self.entry(live, SystemTime::now()) };
             agent::refused_request(&entry, &RequestLine::of(incoming.sent), rule);
             incoming.record.set_rule(rule);

@@ -171,7 +171,8 @@ impl Check {
     }
 
     fn grpc_request(&self, request: Option<Request>) -> (Vec<u8>, Vec<u8>) {
-        let (source, destination) = (Some(self.caller.clone()), Some(self.called.clone()));
+        let source = Some(self.caller.clone());
+        let destination = Some(self.called.clone());
         let attributes = AttributeContext { source, destination, request, ..AttributeContext::default() };
         let message = CheckRequest { attributes: Some(attributes) }.encode_to_vec();
         let mut input = vec![0];

@@ -37,7 +37,8 @@ mod tests {
     #[test]
     fn only_a_client_below_the_rate_runs_out_of_time() {
         let refused_after = |bytes_per_second: u64, waits_for_client| {
-            let (mut rate, begun) = (BodyRate::new(&ClientLimits::default()).unwrap(), Instant::now());
+            let mut rate = BodyRate::new(&ClientLimits::default()).unwrap();
+            let begun = Instant::now();
             (0..1000).find(|second| {
                 let now = begun + Duration::from_secs(*second);
                 rate.update(1_000_000 + second * bytes_per_second, waits_for_client, now);

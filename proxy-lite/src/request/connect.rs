@@ -29,7 +29,8 @@ impl Forwarding<'_> {
         if let Some(held) = ready.await {
             return Ok(held);
         }
-        let (begun, timeouts) = (clock::now(), request.timeouts);
+        let begun = clock::now();
+        let timeouts = request.timeouts;
         let of_retries = state.as_ref().and_then(|state| state.deadline(timeouts));
         let deadlines = [
             request.info.deadline,

@@ -226,7 +226,8 @@ pub(crate) async fn exchange(
     request.timeouts.attempt = None;
     let is_upgraded = response.status == 101;
     let transfer = Transfer::new(response.body, response.framing);
-    let (begun, mut transfer) = (clock::now(), Transfer { stays_open: is_upgraded, ..transfer });
+    let begun = clock::now();
+    let mut transfer = Transfer { stays_open: is_upgraded, ..transfer };
     client.is_last_message = !client_stays;
     if info.is_bridged && !transfer.body.is_done() {
         transfer.held_back = Some(head.clone());

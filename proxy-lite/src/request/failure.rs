@@ -219,7 +219,8 @@ impl Failure {
 
 impl<'a> Effects<'a> {
     const fn new(origin: Origin, status: u16, text: &'a str) -> Self {
-        let (flags, details) = (Flags::NONE, "direct_response");
+        let flags = Flags::NONE;
+        let details = "direct_response";
         Self { origin, status, text, headers: b"", grpc_status: None, flags, details, retry: None, event: None }
     }
 

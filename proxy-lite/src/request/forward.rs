@@ -69,7 +69,8 @@ pub(super) async fn forward(
 ) -> After {
     client.consume(request.length);
     let _memory = client.client().map(|client| client.charge(request.head.capacity()));
-    let (mut outcome, mut state) = (Outcome::default(), request.state.take());
+    let mut outcome = Outcome::default();
+    let mut state = request.state.take();
     let mut forwarding = Forwarding {
         client,
         request: &mut request,
@@ -147,7 +148,8 @@ impl Forwarding<'_> {
         }
         let mut reply =
             Box::new(LocalReply { is_head: request.info.is_head, is_grpc: request.is_grpc, ..failure.reply() });
-        let (sent, entry) = (Head(&request.head), request.entry(caller, outcome.upstream.as_deref()));
+        let sent = Head(&request.head);
+        let entry = request.entry(caller, outcome.upstream.as_deref());
         let entry = Entry { request: Some(&sent), ..entry };
         reply.headers.extend(state.iter().flat_map(|state| state.changes.reply_headers(&entry)));
         request.target.stats.answered(reply.status);
@@ -158,7 +160,8 @@ impl Forwarding<'_> {
     /// Selects the member of an aggregate cluster for the next attempt: the former one may have no healthy endpoint left.
     fn select_member(&mut self) {
         let Some(aggregate) = self.state.as_ref().and_then(|state| state.aggregate.as_ref()) else { return };
-        let (member, former) = (aggregate.member(), &self.request.target);
+        let member = aggregate.member();
+        let former = &self.request.target;
         // The request was prepared for the protocol of the former member.
         if !Arc::ptr_eq(member, former) && member.speaks() == former.speaks() {
             self.request.record.set_target(member);
@@ -222,7 +225,8 @@ impl Forwarding<'_> {
                 return Err(self.unanswered(error, held, begun, !is_sent && want == Want::Any));
             }
         };
-        let (status, endpoint_stays) = (done.status, done.endpoint_stays);
+        let status = done.status;
+        let endpoint_stays = done.endpoint_stays;
         stats.answered(status);
         stats.took(status, clock::now() - begun);
         if request.is_grpc && done.grpc_status().is_some_and(|status| status != b"0") {
@@ -265,7 +269,8 @@ impl Forwarding<'_> {
     /// the request may have been written to an idle connection.
     fn unanswered(&mut self, error: ExchangeError, held: PooledConn, begun: Instant, may_be_stale: bool) -> Unanswered {
         let Self { client, request, state, .. } = self;
-        let (stats, cluster) = (&request.target.stats, &request.target.cluster.name);
+        let stats = &request.target.stats;
+        let cluster = &request.target.cluster.name;
         let failure = match error {
             ExchangeError::Dropped { status, endpoint_stays } => {
                 stats.dropped();

@@ -46,7 +46,8 @@ impl MirroredRequest {
         if !reserved.grow(body.len() + COPY_BYTES) {
             return;
         }
-        let (input, pools) = (body.to_vec(), Rc::clone(pools));
+        let input = body.to_vec();
+        let pools = Rc::clone(pools);
         spawn_local(async move {
             let _reserved = reserved;
             self.0.send(input, false, &pools).await;

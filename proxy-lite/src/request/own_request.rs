@@ -33,7 +33,8 @@ impl OwnRequest {
         client.input = input;
         // The timeout also applies to a new connection.
         let deadline = self.timeouts.response.map(|limit| clock::now() + limit);
-        let (any, stats) = (Choice::default(), &self.target.stats);
+        let any = Choice::default();
+        let stats = &self.target.stats;
         let taking = pools.take(&self.target, Want::Any, &any);
         let taken = match deadline {
             Some(deadline) => timeout_at(deadline, taking).await.inspect_err(|_| stats.answered(504)).ok()?,

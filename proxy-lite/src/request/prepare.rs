@@ -11,7 +11,8 @@ impl Forwarding<'_> {
         let Some(state) = &mut self.state else { return Ok(()) };
         before(self.request.info.deadline, delayed(self.client, state.delay)).await??;
         let Some(replay) = &mut state.replay else { return Ok(()) };
-        let (mirrors, pools) = (std::mem::take(&mut state.mirrors), Rc::clone(self.pools));
+        let mirrors = std::mem::take(&mut state.mirrors);
+        let pools = Rc::clone(self.pools);
         if !mirrors.is_empty() {
             let copied = move |body: &[u8]| mirrors.into_iter().for_each(|copy| copy.send(body, &pools));
             replay.copied = Some(Box::new(copied));

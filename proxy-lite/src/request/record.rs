@@ -208,7 +208,8 @@ impl Record {
         }
         let Some(logged) = &self.logged else { return };
         let logs = &self.live.logs;
-        let (done, upstream) = (outcome.done.as_ref(), outcome.upstream.as_ref());
+        let done = outcome.done.as_ref();
+        let upstream = outcome.upstream.as_ref();
         let head = |name: &str| {
             // Envoy sends the endpoint's response time to the client in the header `x-envoy-upstream-service-time`, so
             // log formats refer to the time by this name.
@@ -217,7 +218,8 @@ impl Record {
             time.flatten().or_else(|| value(&done?.head, name).map(Cow::Borrowed))
         };
         let trailer = |name: &str| value(done?.trailers.as_deref()?, name);
-        let (response, trailers) = (logs.response_headers(head), logs.trailers(trailer));
+        let response = logs.response_headers(head);
+        let trailers = logs.trailers(trailer);
         let (status, bytes) = client.interrupted.take().unzip();
         let since = |time: Instant| time.saturating_duration_since(self.begun);
         let entry = Entry {

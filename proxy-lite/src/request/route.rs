@@ -114,7 +114,9 @@ impl Incoming<'_> {
         let mut head = buffer::take();
         self.sent.write(upgrades, &mut head);
         self.record.propagate(target, &mut head);
-        let (is_head, is_grpc, is_on_stream) = (request.method == "HEAD", request.is_grpc(), request.is_on_stream());
+        let is_head = request.method == "HEAD";
+        let is_grpc = request.is_grpc();
+        let is_on_stream = request.is_on_stream();
         if target.is_detected {
             target.stats.detected(if is_grpc { Detected::Grpc } else { Detected::Http2 });
         }
@@ -210,7 +212,8 @@ impl Incoming<'_> {
     /// Sends the reply of a route, once the authorization services have allowed the request. As in Envoy, a shared limit
     /// counts only the requests of routes that forward.
     fn respond(self, route: &Arc<Route>, reply: LocalReply) -> Next {
-        let (checks, sent) = (self.checks(), self.sent);
+        let checks = self.checks();
+        let sent = self.sent;
         let shared_limit = self.http.shared_limit().filter(|_| matches!(route.action, Action::Forward(_))).cloned();
         let mut next = self.reply_for(Some(route), reply);
         if let (Next::Reply(reply), false) = (&mut next, checks.is_empty() && shared_limit.is_none()) {
@@ -242,7 +245,9 @@ impl Incoming<'_> {
 
     pub(super) fn reply(self, reply: LocalReply) -> Next {
         let request = self.request;
-        let (is_head, is_grpc, delay) = (request.method == "HEAD", request.is_grpc(), self.delay);
+        let is_head = request.method == "HEAD";
+        let is_grpc = request.is_grpc();
+        let delay = self.delay;
         let reply = LocalReply { is_head, is_grpc, delay, ..reply };
         // The connection only stays open if the request has no body: nothing would read the body, and it would be taken
         // for the next request.

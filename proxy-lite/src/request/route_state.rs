@@ -111,7 +111,8 @@ impl RouteState {
     /// Waits before the request is sent again. It is an error if the timeout of the request passes meanwhile.
     pub(super) async fn pause(&mut self, client: &mut Conn, timeouts: Timeouts) -> Result<(), Failure> {
         let pause = self.retries.as_ref().map(|retries| retries.pause).unwrap_or_default();
-        let (until, deadline) = (Instant::now() + pause, self.deadline(timeouts));
+        let until = Instant::now() + pause;
+        let deadline = self.deadline(timeouts);
         let until = deadline.map_or(until, |deadline| deadline.min(until));
         unless_gone(client, Box::pin(sleep_until(until))).await?;
         if deadline.is_some_and(|deadline| until >= deadline) {
@@ -175,7 +176,8 @@ impl Hooks<'_> {
         self.state.replay.iter_mut().for_each(Replay::end_retries);
         self.state.authorized.iter().for_each(|(name, value)| add(head, name, value));
         self.state.cookies.iter().for_each(|cookie| add(head, "set-cookie", cookie.as_bytes()));
-        let (sent, entry) = (Head(&self.request.head), self.request.entry(self.caller, self.upstream));
+        let sent = Head(&self.request.head);
+        let entry = self.request.entry(self.caller, self.upstream);
         self.state.changes.change_response(head, &Entry { status: Some(status), request: Some(&sent), ..entry });
         true
     }

@@ -12,7 +12,8 @@ const NAME: (u32, WireType) = (1, WireType::LengthDelimited);
 
 /// The route configuration without its virtual hosts, and the message of each of them.
 pub(super) fn split(mut bytes: &[u8]) -> Result<(RouteConfiguration, Vec<&[u8]>), DecodeError> {
-    let (mut table, mut hosts) = (RouteConfiguration::default(), Vec::new());
+    let mut table = RouteConfiguration::default();
+    let mut hosts = Vec::new();
     while !bytes.is_empty() {
         let field = take_field(&mut bytes)?;
         match content(field, HOSTS) {

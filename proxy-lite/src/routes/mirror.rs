@@ -35,7 +35,8 @@ pub(crate) enum MirrorHost {
 impl Mirror {
     pub(super) fn read(wire: &RequestMirrorPolicy, names: &mut ClusterNames) -> Result<Self, Fault> {
         refuse!(wire, cluster_header);
-        let (mut added, mut removed) = (Vec::new(), Vec::new());
+        let mut added = Vec::new();
+        let mut removed = Vec::new();
         for mutation in &wire.request_headers_mutations {
             match &mutation.action {
                 Some(Action::Append(header)) => added.push(header.clone()),

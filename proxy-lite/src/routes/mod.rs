@@ -93,7 +93,8 @@ impl Routes {
         );
         let hides_rules = table.response_headers_to_remove.extract_if(.., |name| name == RULE_HEADER).count() > 0;
         let (kept, mut names) = former.unwrap_or(&Self::default()).unchanged(&table, &hosts);
-        let (mut routes, mut domains) = (Self { hides_rules, ..Self::default() }, Domains::default());
+        let mut routes = Self { hides_rules, ..Self::default() };
+        let mut domains = Domains::default();
         for (position, (encoded, kept)) in hosts.iter().zip(kept).enumerate() {
             let host = if let Some(kept) = kept {
                 kept

@@ -75,7 +75,8 @@ impl Redirect {
     /// The URL that a client is redirected to.
     pub(crate) fn location(&self, request: &dyn RequestAttributes) -> String {
         let text = |name| request.header(name).map(|value| String::from_utf8_lossy(&value).into_owned());
-        let (former, target) = (text(":scheme").unwrap_or_default(), text(":path").unwrap_or_default());
+        let former = text(":scheme").unwrap_or_default();
+        let target = text(":path").unwrap_or_default();
         let scheme = self.scheme.as_ref().unwrap_or(&former);
         let host = match &self.host {
             Some(host) => host.clone(),

@@ -92,7 +92,8 @@ impl PathRewrite {
 
 /// Parses a substitution with the syntax of RE2: `\1` is a capture group, and `\\` a backslash.
 fn pieces(substitution: &str) -> Result<Vec<Piece>, Fault> {
-    let (mut pieces, mut text) = (Vec::new(), String::new());
+    let mut pieces = Vec::new();
+    let mut text = String::new();
     let substitution = encoded(substitution);
     let mut letters = substitution.chars();
     while let Some(letter) = letters.next() {

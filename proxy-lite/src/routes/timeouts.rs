@@ -95,7 +95,8 @@ mod tests {
     #[test]
     fn a_copy_always_has_a_timeout() {
         let timeouts = |response, idle| Timeouts { response, attempt: None, idle, caller_max: None };
-        let (short, long) = (Some(Duration::from_secs(1)), Some(Duration::from_secs(60)));
+        let short = Some(Duration::from_secs(1));
+        let long = Some(Duration::from_secs(60));
         assert_eq!(timeouts(None, None).of_copy(), timeouts(Some(TIMEOUT), Some(TIMEOUT)));
         assert_eq!(timeouts(long, short).of_copy(), timeouts(long, short));
     }

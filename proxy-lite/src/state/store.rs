@@ -163,7 +163,9 @@ impl StateStore {
                 serde_json::Value::from_iter(session.resources.unread_files().cloned()).to_string().into_bytes(),
             ));
         }
-        let (dir, owner, has_failed) = (Arc::clone(dir), self.owner.clone(), Arc::clone(&self.has_failed));
+        let dir = Arc::clone(dir);
+        let owner = self.owner.clone();
+        let has_failed = Arc::clone(&self.has_failed);
         self.writing = Some(tokio::task::spawn_blocking(move || {
             let written = files.into_iter().map(|(name, content)| dir.write(name, &owner, content));
             match written.collect::<Vec<_>>().into_iter().collect::<Result<(), _>>() {
@@ -306,7 +308,9 @@ mod tests {
         let mut session = store.restore().unwrap().session;
         let discovery = ClusterDiscoveryType::Type(DiscoveryType::Eds.into());
         let cluster = Cluster { name: "api".into(), cluster_discovery_type: Some(discovery), ..Cluster::default() };
-        let (name, version, resource) = ("api".to_owned(), "7".to_owned(), Some(any(&cluster)));
+        let name = "api".to_owned();
+        let version = "7".to_owned();
+        let resource = Some(any(&cluster));
         session.receive(DeltaDiscoveryResponse {
             type_url: Kind::Cluster.type_url(),
             resources: vec![Resource { name, version, resource, ..Resource::default() }],

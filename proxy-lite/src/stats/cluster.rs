@@ -299,7 +299,8 @@ mod tests {
 
     #[test]
     fn retries_end_at_their_limit() {
-        let (stats, retries) = (Arc::new(ClusterStats::default()), RetryLimit::Budget { percent: 50.0, min: 1 });
+        let stats = Arc::new(ClusterStats::default());
+        let retries = RetryLimit::Budget { percent: 50.0, min: 1 };
         let limits = Limits { connections: 0, pending: 0, has_pending: false, requests: 0, retries };
         let first = stats.begin_retry(&limits);
         assert!(first.is_some() && stats.begin_retry(&limits).is_none());

@@ -173,12 +173,14 @@ impl ListenerStats {
         let mut rules = if name.is_http { filter } else { metrics.scope("connect_authz", "") };
         rules.add("rbac.allowed", Value::Counter(read(&self.allowed)));
         rules.add("rbac.denied", Value::Counter(read(&self.denied)));
-        let (allowed, denied) = (read(&self.audit_allowed), read(&self.audit_denied));
+        let allowed = read(&self.audit_allowed);
+        let denied = read(&self.audit_denied);
         if allowed + denied > 0 {
             rules.add("rbac.shadow_allowed", Value::Counter(allowed));
             rules.add("rbac.shadow_denied", Value::Counter(denied));
         }
-        let (within, limited) = (read(&self.within_limits), read(&self.limited));
+        let within = read(&self.within_limits);
+        let limited = read(&self.limited);
         if !name.is_http && limited > 0 {
             metrics.scope("local_rate_limit", "").add("connections.rate_limited", Value::Counter(limited));
         } else if within + limited > 0 {

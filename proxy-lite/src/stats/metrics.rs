@@ -94,7 +94,8 @@ impl Metrics {
 
     /// The statistics as text: a line for each value, histograms last.
     pub(crate) fn text(&self) -> String {
-        let (mut text, mut histograms) = (String::new(), String::new());
+        let mut text = String::new();
+        let mut histograms = String::new();
         for (name, value) in &self.0 {
             // Writing to a string cannot fail.
             let _ = match value {
@@ -106,7 +107,8 @@ impl Metrics {
     }
 
     pub(crate) fn json(&self) -> String {
-        let (mut stats, mut histograms) = (Vec::new(), Vec::new());
+        let mut stats = Vec::new();
+        let mut histograms = Vec::new();
         for (name, value) in &self.0 {
             match value {
                 Value::Counter(value) | Value::Gauge(value) => {

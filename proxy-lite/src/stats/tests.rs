@@ -54,7 +54,8 @@ fn statistics_have_envoys_names() {
 fn gauges_count_open_connections_and_active_requests() {
     let stats = Stats::default();
     let calls = stats.cluster("api");
-    let (connection, request) = (calls.connection(), calls.request());
+    let connection = calls.connection();
+    let request = calls.request();
     drop(request);
     let active = "upstream_.._active";
     assert_eq!(text(&stats, active), "cluster.api.upstream_cx_active: 1\ncluster.api.upstream_rq_active: 0\n");

@@ -44,7 +44,8 @@ pub(super) async fn resolve(name: &str, wanted: IpAddr, within: Duration) -> Vec
     let is_due = || !known(name).contains(&wanted) && !was_asked(name, within);
     let lookup = async {
         let place = name.bytes().fold(0, |sum, byte| (sum * 31 + usize::from(byte)) % LOOKUPS.len());
-        let (turn, name) = (Some(LOOKUPS[place].acquire().await.ok()?).filter(|_| is_due())?, name.to_owned());
+        let turn = Some(LOOKUPS[place].acquire().await.ok()?).filter(|_| is_due())?;
+        let name = name.to_owned();
         // The turn stays with the thread, which a timeout does not end.
         let lookup = move || {
             let found = std::net::ToSocketAddrs::to_socket_addrs(&(name.as_str(), 0)).into_iter().flatten();
@@ -61,7 +62,8 @@ pub(super) async fn resolve(name: &str, wanted: IpAddr, within: Duration) -> Vec
 }
 
 fn keep(name: String, found: Vec<IpAddr>) {
-    let (now, mut hosts) = (Instant::now(), HOSTS.lock());
+    let now = Instant::now();
+    let mut hosts = HOSTS.lock();
     let earlier = hosts.remove(&name).into_iter().flat_map(|host| host.addresses);
     let earlier = earlier.filter(|(address, _)| !found.contains(address));
     let addresses = found.iter().map(|address| (*address, now)).chain(earlier).take(ADDRESSES_MAX).collect();

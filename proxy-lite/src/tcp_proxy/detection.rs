@@ -80,7 +80,8 @@ impl<'a> Detection<'a> {
 
     /// Passes the bytes of both connections on. A change of the listener wakes the task of each connection.
     pub(super) async fn forward(&mut self, down: &mut Conn, up: &mut Conn, idle: Option<Duration>) -> Next {
-        let (begun, received) = (clock::now(), up.received);
+        let begun = clock::now();
+        let received = up.received;
         let ended = tunnel(down, up, idle, HalfClose::Allowed, self).await;
         if let Some((Sender::Server, at, is_counted)) = self.first_end
             && (at - begun < AT_ONCE && up.received == received && self.target.cluster.transport.is_some())
@@ -208,7 +209,8 @@ impl Request {
         target.stats.answered(status);
         target.stats.took(status, duration);
         if let Some(line) = self.tapped {
-            let (cluster, details) = (Some(target.cluster.name.as_str()), Some("via_upstream"));
+            let cluster = Some(target.cluster.name.as_str());
+            let details = Some("via_upstream");
             let entry = Entry {
                 cluster,
                 status: Some(status),

@@ -30,9 +30,12 @@ use detection::Detection;
 /// Serves the TCP connections that a client tunnels through the streams of an HTTP/2 connection. RBAC rules apply to
 /// each of them.
 pub(crate) async fn serve_tunnels(conn: Conn, caller: Option<Rc<Peer>>, current: ListenerHandle, pools: Rc<Pools>) {
-    let (ends, client) = (conn.ends, conn.client().cloned());
+    let ends = conn.ends;
+    let client = conn.client().cloned();
     let serve = |stream| {
-        let (caller, current, pools) = (caller.clone(), current.clone(), Rc::clone(&pools));
+        let caller = caller.clone();
+        let current = current.clone();
+        let pools = Rc::clone(&pools);
         let mut down = Conn::of_stream(stream).limited(client.as_ref());
         spawn_local(async move {
             down.ends = ends;
@@ -178,8 +181,8 @@ async fn serve_balanced(
     let hash = down.ends.filter(|_| tcp.proxy.hashes_source).map(|(remote, _)| hash_of_source(remote.ip()));
     let port = down.called.filter(|_| live.admission.keeps_called_port).map(|called| called.port());
     let client = down.ends.map(|ends| Client { ends, has_identity: caller.is_some(), port });
-    let (choice, tries_max) =
-        (Choice { hash, client, ..Choice::default() }, tcp.proxy.tries_max.map_or(TRIES_MAX, |most| most as usize));
+    let choice = Choice { hash, client, ..Choice::default() };
+    let tries_max = tcp.proxy.tries_max.map_or(TRIES_MAX, |most| most as usize);
     // HTTP servers get a connection without requests of others.
     let want = if target.speaks() == Protocol::Tcp { Want::Fresh } else { Want::Raw };
     let mut up = match pools.take_within(target, want, &choice, tries_max).await {
@@ -295,7 +298,8 @@ impl<'a> Log<'a> {
 
     /// Ends the record of the connection.
     fn write(&self, down: &mut Conn, entry: &Entry<'_>) -> Next {
-        let (bytes_received, bytes_sent) = (std::mem::take(&mut down.received), std::mem::take(&mut down.sent));
+        let bytes_received = std::mem::take(&mut down.received);
+        let bytes_sent = std::mem::take(&mut down.sent);
         self.live.stats.received(bytes_received);
         self.live.stats.sent(bytes_sent);
         if self.live.logs.is_on() {

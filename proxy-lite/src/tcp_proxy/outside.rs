@@ -130,7 +130,8 @@ pub(super) async fn serve(
     }
     let is_verified = Rc::new(Cell::new(candidates != [called.ip()]));
     spawn_local(report(tell, Arc::clone(&rules), called, name.clone(), Rc::clone(&is_verified)));
-    let (mut opened, mut address) = (early.filter(|_| candidates[0] == called.ip()), called);
+    let mut opened = early.filter(|_| candidates[0] == called.ip());
+    let mut address = called;
     for other in &candidates[usize::from(opened.is_some())..] {
         if opened.as_ref().is_none_or(Option::is_none) {
             address.set_ip(*other);
@@ -179,7 +180,8 @@ const fn about(called: SocketAddr, name: Option<&str>) -> Called<'_> {
 /// The rules of the listener, without the grants that have ended.
 fn newest(current: &ListenerHandle) -> Option<Arc<Rules>> {
     let Service::Tcp(tcp) = &current.get()?.service else { return None };
-    let (rules, now) = (tcp.proxy.outside.as_ref()?, u64::try_from(clock::since_1970().as_millis()).ok()?);
+    let rules = tcp.proxy.outside.as_ref()?;
+    let now = u64::try_from(clock::since_1970().as_millis()).ok()?;
     Some(if rules.next_end().is_some_and(|end| end <= now) { Arc::new(rules.at_time(now)) } else { Arc::clone(rules) })
 }
 
@@ -273,9 +275,11 @@ async fn host_at(rules: &Rules, called: SocketAddr) -> Option<String> {
         matching.max_by_key(|(_, is_allowed)| *is_allowed)
     };
     let is_found = || find().is_some_and(|(_, is_allowed)| *is_allowed);
-    let (mut lookups, needs_host) = (JoinSet::new(), !rules.allows(about(called, None)));
+    let mut lookups = JoinSet::new();
+    let needs_host = !rules.allows(about(called, None));
     for (name, is_allowed) in if is_found() { &[][..] } else { &all } {
-        let (name, within) = ((*name).to_owned(), if *is_allowed && needs_host { URGENT } else { RECENT });
+        let name = (*name).to_owned();
+        let within = if *is_allowed && needs_host { URGENT } else { RECENT };
         if !addresses::was_asked(&name, within) {
             lookups.spawn_local(async move { addresses::resolve(&name, called.ip(), within).await });
         }

@@ -18,7 +18,8 @@ fn content(der: &[u8]) -> Option<&[u8]> {
 
 /// The values in a constructed value.
 pub(super) fn children(der: &[u8]) -> Option<Vec<&[u8]>> {
-    let (mut rest, mut found) = (content(der)?, Vec::new());
+    let mut rest = content(der)?;
+    let mut found = Vec::new();
     while !rest.is_empty() {
         let (first, after) = split(rest)?;
         found.push(first);

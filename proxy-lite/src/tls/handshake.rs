@@ -141,7 +141,8 @@ async fn read(tcp: &mut TcpStream, input: &mut Vec<u8>) -> io::Result<()> {
 async fn shake_hands(mut endpoint: impl Endpoint, opening: Opening) -> io::Result<Established> {
     let Opening { mut tcp, mut input, server_name, hides_name } = opening;
     // rustls gets one record after the other, so that it does not decrypt those that follow the handshake.
-    let (mut record_end, mut output) = (0, Vec::new());
+    let mut record_end = 0;
+    let mut output = Vec::new();
     loop {
         if hides_name {
             // A second ClientHello follows a HelloRetryRequest.

@@ -96,7 +96,8 @@ impl Identity {
     fn new(leaf: &Arc<Leaf>, roots: &Arc<Roots>, suites: &[CipherSuite]) -> anyhow::Result<Self> {
         let provider = Arc::new(provider(suites));
         let versions: Vec<_> = provider.cipher_suites.iter().map(|suite| suite.version()).collect();
-        let (chain, key) = (leaf.chain.clone(), leaf.key.clone_key());
+        let chain = leaf.chain.clone();
+        let key = leaf.key.clone_key();
         let algorithm = provider.key_provider.load_private_key(key.clone_key())?.algorithm();
         if !provider.cipher_suites.iter().any(|suite| suite.usable_for_signature_algorithm(algorithm)) {
             tracing::warn!("TLS handshakes will fail: none of the cipher suites {suites:?} is for {algorithm:?} keys");

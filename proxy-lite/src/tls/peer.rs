@@ -88,7 +88,8 @@ impl Peer {
     pub(crate) fn header_with_chain(&self, called: &Self) -> String {
         let all: Vec<_> = self.chain.iter().map(encoded_pem).collect();
         let (hash, rest) = self.description.split_once(';').unwrap_or_default();
-        let (own, chain) = (all.first().map_or("", String::as_str), all.concat());
+        let own = all.first().map_or("", String::as_str);
+        let chain = all.concat();
         format!("By={};{hash};Cert=\"{own}\";Chain=\"{chain}\";{rest}", value(&called.id))
     }
 }

@@ -19,7 +19,8 @@ pub(crate) struct Bundle {
 
 impl Bundle {
     pub(super) fn read(pem: &[u8]) -> Result<Self, Fault> {
-        let (text, mut found) = (String::from_utf8_lossy(pem), Self::default());
+        let text = String::from_utf8_lossy(pem);
+        let mut found = Self::default();
         let mut lines = text.split(['\n', '\r']).map(str::trim);
         while let Some(label) = lines.find_map(|line| line.strip_prefix("-----BEGIN ")?.strip_suffix("-----")) {
             let mut content = || decode(label, &mut lines);
@@ -68,7 +69,8 @@ impl Bundle {
 
 /// Takes the lines until the end of a block.
 fn decode<'a>(label: &str, lines: &mut impl Iterator<Item = &'a str>) -> Result<Vec<u8>, Fault> {
-    let (end, mut body) = (format!("-----END {label}-----"), String::new());
+    let end = format!("-----END {label}-----");
+    let mut body = String::new();
     for line in lines {
         if line.starts_with(&end) {
             return STANDARD.decode(body).map_err(|_| format!("a {label} is not valid base64"));

@@ -75,7 +75,8 @@ impl Key {
 
     /// The sequence number and the nonce of the next record. No number is used twice.
     fn next(&mut self) -> Result<([u8; 8], [u8; NONCE_LEN]), Error> {
-        let (sequence, mut nonce) = (self.sequence.to_be_bytes(), self.iv);
+        let sequence = self.sequence.to_be_bytes();
+        let mut nonce = self.iv;
         self.sequence = self.sequence.checked_add(1).ok_or(Error::EncryptError)?;
         nonce[NONCE_LEN - 8..].iter_mut().zip(sequence).for_each(|(byte, other)| *byte ^= other);
         Ok((sequence, nonce))
@@ -197,7 +198,8 @@ impl Records {
         let (sequence, nonce) = self.sending.next()?;
         // TLS 1.3 encrypts the type together with the content.
         let (outer, inner): (u8, &[u8]) = if self.schedule.is_some() { (DATA, &[kind]) } else { (kind, &[]) };
-        let (begin, header) = (output.len(), header(outer, self.explicit + content.len() + inner.len() + TAG));
+        let begin = output.len();
+        let header = header(outer, self.explicit + content.len() + inner.len() + TAG);
         output.extend_from_slice(&header);
         output.extend_from_slice(&nonce[NONCE_LEN - self.explicit..]);
         let before = output.len();
@@ -218,7 +220,8 @@ impl Records {
     /// Decrypts the whole records of `buffer`, and moves their data to its beginning. Returns the length of that data,
     /// and of those records. After an invalid record, [`Self::end`] has the error.
     pub(super) fn open(&mut self, buffer: &mut [u8]) -> (usize, usize) {
-        let (mut data, mut taken) = (0, 0);
+        let mut data = 0;
+        let mut taken = 0;
         while self.end.is_none() {
             let Some(length) = record_length(&buffer[taken..]) else { break };
             let opened = match buffer.get_mut(data..taken + length) {
@@ -250,7 +253,8 @@ impl Records {
         nonce[NONCE_LEN - self.explicit..].copy_from_slice(&payload[..self.explicit]);
         let older = associated(sequence, outer, length);
         let aad = Aad::from(if is_newest { &header[..] } else { &older[..] });
-        let (nonce, text) = (Nonce::assume_unique_for_key(nonce), begin + HEADER + self.explicit..);
+        let nonce = Nonce::assume_unique_for_key(nonce);
+        let text = begin + HEADER + self.explicit..;
         let plain = self.receiving.aead.open_within(nonce, aad, space, text).map_err(|_| Error::DecryptError)?;
         if !is_newest {
             return Ok((outer, plain));

@@ -13,7 +13,8 @@ static ENDPOINTS: Mutex<BTreeMap<String, Weak<AtomicBool>>> = Mutex::new(BTreeMa
 
 /// The trust domains and holders in a trust bundle. The open connections to such endpoints pass no further byte.
 pub(super) fn read(bundle: &[u8]) -> BTreeSet<String> {
-    let (text, endpoints) = (String::from_utf8_lossy(bundle), ENDPOINTS.lock());
+    let text = String::from_utf8_lossy(bundle);
+    let endpoints = ENDPOINTS.lock();
     let revoked =
         BTreeSet::from_iter(text.lines().filter_map(|line| line.strip_prefix(REVOKED_LINE)).map(str::to_owned));
     revoked

@@ -173,7 +173,9 @@ impl Roots {
             return Self::from_pem(bytes(context.trusted_ca.as_ref())?);
         };
         let config = validator.typed_config.as_ref().ok_or("the certificate validator has no typed_config")?;
-        let (mut all, mut by_domain, mut revoked) = (Vec::new(), BTreeMap::new(), std::collections::BTreeSet::new());
+        let mut all = Vec::new();
+        let mut by_domain = BTreeMap::new();
+        let mut revoked = std::collections::BTreeSet::new();
         for domain in unpack::<SpiffeCertValidatorConfig>(config)?.trust_domains {
             let certificates = Bundle::read(bytes(domain.trust_bundle.as_ref())?)?.certificates;
             revoked.extend(super::revoked::read(bytes(domain.trust_bundle.as_ref())?));

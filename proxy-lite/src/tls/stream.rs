@@ -34,7 +34,8 @@ pub(crate) struct TlsStream {
 
 impl TlsStream {
     pub(super) fn new(tcp: TcpStream, session: TlsSession, records: Records, received: &[u8]) -> Self {
-        let (encrypted, is_from_handshake) = (received.to_vec(), !received.is_empty());
+        let encrypted = received.to_vec();
+        let is_from_handshake = !received.is_empty();
         Self {
             tcp,
             session,

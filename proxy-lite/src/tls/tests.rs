@@ -26,8 +26,10 @@ const SUITES: [CipherSuite; 6] = [
 
 /// The settings of both sides. rustls sends records of at most `fragment` bytes, also in the handshake.
 fn configs(suite: CipherSuite, fragment: Option<usize>) -> (Arc<ClientConfig>, Arc<ServerConfig>) {
-    let (made, provider) = (rcgen::generate_simple_self_signed(["api".into()]).unwrap(), Arc::new(provider(&[suite])));
-    let (versions, mut roots) = ([provider.cipher_suites[0].version()], RootCertStore::empty());
+    let made = rcgen::generate_simple_self_signed(["api".into()]).unwrap();
+    let provider = Arc::new(provider(&[suite]));
+    let versions = [provider.cipher_suites[0].version()];
+    let mut roots = RootCertStore::empty();
     roots.add(made.cert.der().clone()).unwrap();
     let client = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_protocol_versions(&versions).unwrap();
     let mut client = client.with_root_certificates(roots).with_no_client_auth();
@@ -54,7 +56,8 @@ async fn sockets() -> (TcpStream, TcpStream) {
 
 /// An own client and an own server, which has sent no session tickets.
 async fn pair(suite: CipherSuite) -> (TlsStream, TlsStream) {
-    let ((client, mut server), (calling, called)) = (configs(suite, None), sockets().await);
+    let (client, mut server) = configs(suite, None);
+    let (calling, called) = sockets().await;
     Arc::make_mut(&mut server).send_tls13_tickets = 0;
     let both = tokio::try_join!(handshake::connect(calling, client, name(), vec![]), handshake::accept(called, server));
     both.map(|(client, server)| (client.0, server.0)).unwrap()
@@ -62,7 +65,8 @@ async fn pair(suite: CipherSuite) -> (TlsStream, TlsStream) {
 
 /// All data until the end of a connection, and how that has ended.
 async fn read_all(stream: &mut TlsStream) -> (Vec<u8>, io::Result<()>) {
-    let (mut input, mut reader) = (Vec::new(), Reader::default());
+    let mut input = Vec::new();
+    let mut reader = Reader::default();
     loop {
         match std::future::poll_fn(|cx| stream.poll_fill(cx, &mut reader, &mut input)).await {
             Ok(1..) => {}
@@ -76,7 +80,8 @@ async fn rustls_gets_its_data_back_with_each_suite_and_with_new_keys() {
     let mut rng = weft_testkit::seeded();
     for (suite, is_client) in SUITES.into_iter().flat_map(|suite| [(suite, false), (suite, true)]) {
         let fragment = rng.random_bool(0.5).then(|| rng.random_range(32..2000));
-        let ((client, server), (own, other)) = (configs(suite, fragment), sockets().await);
+        let (client, server) = configs(suite, fragment);
+        let (own, other) = sockets().await;
         let mut parts = Vec::from_iter((0..8).map(|_| vec![0; 1 << rng.random_range(0..18)]));
         parts.iter_mut().for_each(|part| rng.fill(part.as_mut_slice()));
         let ours = async {
@@ -121,7 +126,8 @@ async fn rustls_gets_its_data_back_with_each_suite_and_with_new_keys() {
 async fn changed_repeated_swapped_and_missing_records_end_the_connection_with_an_error() {
     let mut rng = weft_testkit::seeded();
     for (suite, damage) in SUITES.into_iter().flat_map(|suite| (0..12).map(move |damage| (suite, damage))) {
-        let ((mut client, mut server), mut records) = (pair(suite).await, vec![Vec::new(); 4]);
+        let (mut client, mut server) = pair(suite).await;
+        let mut records = vec![Vec::new(); 4];
         for (record, data) in records.iter_mut().zip(["one", "two", "three"]) {
             client.records.seal(data.as_bytes(), record).unwrap();
         }
@@ -150,8 +156,10 @@ async fn changed_repeated_swapped_and_missing_records_end_the_connection_with_an
 #[tokio::test]
 async fn only_expected_contents_are_accepted() {
     type Content<'a> = (u8, &'a [u8]);
-    let (update, ticket): (&[u8], &[u8]) = (&[24, 0, 0, 1, 0], &[4, 0, 0, 1, 9]);
-    let (tickets, updates) = ([ticket, ticket].concat(), [update, update].concat());
+    let update: &[u8] = &[24, 0, 0, 1, 0];
+    let ticket: &[u8] = &[4, 0, 0, 1, 9];
+    let tickets = [ticket, ticket].concat();
+    let updates = [update, update].concat();
     // The version, whether the server sends, the records, and whether they are valid.
     let cases: [(usize, bool, &[Content<'_>], bool); 14] = [
         (0, true, &[(22, &tickets), (22, &ticket[..2]), (22, &ticket[2..]), (21, &[1, 90])], true),
@@ -171,7 +179,8 @@ async fn only_expected_contents_are_accepted() {
     ];
     for (index, (suite, server_sends, contents, is_valid)) in cases.into_iter().enumerate() {
         let (client, server) = pair(SUITES[suite]).await;
-        let ((mut from, mut to), mut wire) = (if server_sends { (server, client) } else { (client, server) }, vec![]);
+        let (mut from, mut to) = if server_sends { (server, client) } else { (client, server) };
+        let mut wire = vec![];
         for (kind, content) in contents.iter().chain([&(23, &b"data"[..])]) {
             from.records.seal_record(*kind, content, &mut wire).unwrap();
         }
@@ -182,16 +191,20 @@ async fn only_expected_contents_are_accepted() {
 
 #[tokio::test]
 async fn of_random_records_in_random_pieces_only_the_data_arrives() {
-    let (mut rng, common) = (weft_testkit::seeded(), [0, 0, 0, 1, 1, 4, 24, 90]);
+    let mut rng = weft_testkit::seeded();
+    let common = [0, 0, 0, 1, 1, 4, 24, 90];
     for round in 0..60 {
-        let ((mut client, mut server), mut wire, mut sent) = (pair(SUITES[round % 6]).await, vec![], vec![]);
+        let (mut client, mut server) = pair(SUITES[round % 6]).await;
+        let mut wire = vec![];
+        let mut sent = vec![];
         for _ in 0..4 {
             let content = Vec::from_iter((0..rng.random_range(0..8)).map(|_| common[rng.random_range(0..8)]));
             let kind = [21, 22, 22, 23, 23, 23][rng.random_range(0..6)];
             sent.extend(content.iter().filter(|_| kind == 23));
             server.records.seal_record(kind, &content, &mut wire).unwrap();
         }
-        let (mut waiting, mut received) = (Vec::new(), Vec::<u8>::new());
+        let mut waiting = Vec::new();
+        let mut received = Vec::<u8>::new();
         for piece in wire.chunks(rng.random_range(1..60)) {
             waiting.extend_from_slice(piece);
             let (data, taken) = client.records.open(&mut waiting);
@@ -207,7 +220,8 @@ async fn a_key_is_replaced_at_its_limit_and_on_request_or_encrypts_nothing_more(
         let mut wire = Vec::new();
         stream.records.seal(&[0; 100], &mut wire).map(|()| record_length(&wire).unwrap())
     };
-    let ((mut client, mut server), mut request) = (pair(SUITES[0]).await, Vec::new());
+    let (mut client, mut server) = pair(SUITES[0]).await;
+    let mut request = Vec::new();
     client.records.seal_record(22, &[24, 0, 0, 1, 1], &mut request).unwrap();
     server.records.open(&mut request);
     server.records.encrypted_max = 200;
@@ -222,7 +236,8 @@ async fn a_key_is_replaced_at_its_limit_and_on_request_or_encrypts_nothing_more(
 
 #[tokio::test]
 async fn a_failed_handshake_ends_at_once_with_an_alert() {
-    let ((client, _), (_, server)) = (configs(SUITES[0], None), configs(SUITES[0], None));
+    let (client, _) = configs(SUITES[0], None);
+    let (_, server) = configs(SUITES[0], None);
     let (calling, called) = sockets().await;
     let both = tokio::join!(
         handshake::connect(calling, client, name(), vec![]),

@@ -129,7 +129,8 @@ impl Transport {
 /// The cipher suites of the allowed versions of TLS.
 pub(super) fn suites(wire: &TlsParameters) -> Result<Vec<CipherSuite>, Fault> {
     only!(wire, reads [tls_minimum_protocol_version, tls_maximum_protocol_version, cipher_suites]);
-    let (min, max) = (wire.tls_minimum_protocol_version, wire.tls_maximum_protocol_version);
+    let min = wire.tls_minimum_protocol_version;
+    let max = wire.tls_maximum_protocol_version;
     let allows =
         |version: TlsProtocol| min <= version as i32 && (max == TlsProtocol::TlsAuto as i32 || version as i32 <= max);
     let named = |name: &String| {

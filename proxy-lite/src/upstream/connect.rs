@@ -77,7 +77,8 @@ async fn establish(
     want: Want,
     client: Option<Client>,
 ) -> Result<Connected, String> {
-    let (open, source) = (target.stats.connection(), target.cluster.source);
+    let open = target.stats.connection();
+    let source = target.cluster.source;
     let stream = match address {
         NetAddr::Ip(address) if source != Source::Any => {
             Box::pin(application::connect(source, *address, client)).await.map(Stream::Tcp)

@@ -243,7 +243,8 @@ impl EndpointPool {
     /// is wanted by a request that `may_wait`.
     fn stream(&self, target: &Target, may_wait: bool) -> Option<Opened> {
         let mut shared = self.shared.borrow_mut();
-        let (is_for_tunnels, settings) = (target.speaks() == Protocol::Tcp, &target.cluster.connections);
+        let is_for_tunnels = target.speaks() == Protocol::Tcp;
+        let settings = &target.cluster.connections;
         shared.retain(|one| {
             let is_current = same(one.identity.as_ref(), target.identity.as_ref());
             // The certificate or the protocol of the cluster has changed since the connection was opened, or the
@@ -367,7 +368,8 @@ fn keepalive(target: &Target) -> Option<Keepalive> {
         // The pings would reach an application, and gRPC servers end a connection with too many.
         _ if target.is_detected => None,
         Some(pings) => {
-            let (interval, close_after) = (Some(pings.interval), pings.timeout);
+            let interval = Some(pings.interval);
+            let close_after = pings.timeout;
             Some(Keepalive { interval, drain_after: patience.min(close_after), close_after })
         }
         None if target.identity.is_some() => {
@@ -389,7 +391,8 @@ impl Connecting {
     }
 
     async fn connect(self, target: Arc<Target>, endpoint: usize, want: Want) -> Result<Established, ConnectError> {
-        let (pool, load) = (Rc::clone(&self.0), Arc::clone(target.balance.load(endpoint)));
+        let pool = Rc::clone(&self.0);
+        let load = Arc::clone(target.balance.load(endpoint));
         let begun = Instant::now();
         let endpoint = &target.endpoints.list[endpoint];
         let connected = connect(&target, (&endpoint.address, endpoint.host.as_deref()), want, pool.client).await;
@@ -420,7 +423,8 @@ impl Connecting {
                 let (mut connecting, _until_ready) =
                     if target.is_detected { (None, Some(self)) } else { (is_first.then_some(self), None) };
                 let (mut ready, is_ready) = target.is_detected.then(oneshot::channel).unzip();
-                let (measured, opened) = (target.identity.as_ref().map(|_| Rc::downgrade(&pool)), Instant::now());
+                let measured = target.identity.as_ref().map(|_| Rc::downgrade(&pool));
+                let opened = Instant::now();
                 let on_event = move |event| {
                     if matches!(event, Event::Silent) {
                         load.set_silent(true);
@@ -448,7 +452,8 @@ impl Connecting {
                     *pool.failure.borrow_mut() = Some(failure.clone());
                     return Err(failure);
                 }
-                let (identity, idle_max) = (target.identity.clone(), target.cluster.connections.idle_max);
+                let identity = target.identity.clone();
+                let idle_max = target.cluster.connections.idle_max;
                 let usage = Usage::begin();
                 pool.shared.borrow_mut().push(Shared {
                     connection,

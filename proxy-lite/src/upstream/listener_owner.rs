@@ -56,7 +56,8 @@ mod tests {
 
     #[test]
     fn the_kernel_names_the_user_of_a_listener() {
-        let (listener, user) = (TcpListener::bind("127.0.0.1:0").unwrap(), rustix::process::geteuid().as_raw());
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let user = rustix::process::geteuid().as_raw();
         let address = listener.local_addr().unwrap();
         assert_eq!((owner(address), owner(([127, 0, 0, 251], address.port()).into())), (Some((user, false)), None));
     }

@@ -77,8 +77,8 @@ impl Load {
 
     /// Whether the endpoint `other` should get the next request instead of this one. Each has a weight.
     pub(super) fn is_beaten_by(&self, weight: f64, other: &Self, other_weight: f64, now: Duration) -> bool {
-        let (load, other_load) =
-            (self.active.load(Relaxed) as f64 / weight, other.active.load(Relaxed) as f64 / other_weight);
+        let load = self.active.load(Relaxed) as f64 / weight;
+        let other_load = other.active.load(Relaxed) as f64 / other_weight;
         let expected = |(own, others): (u64, u64)| (own as f64 * (load + 1.0), others as f64 * (other_load + 1.0));
         let (own, others) = self.latency(now).zip(other.latency(now)).map_or((1.0, 1.0), expected);
         match own / others {
@@ -95,8 +95,10 @@ mod tests {
 
     #[test]
     fn a_much_slower_endpoint_gets_no_requests_until_its_latency_expires() {
-        let (begin, ms) = (Duration::ZERO, Duration::from_millis);
-        let (quick, slow) = (Load::default(), Load::default());
+        let begin = Duration::ZERO;
+        let ms = Duration::from_millis;
+        let quick = Load::default();
+        let slow = Load::default();
         assert!(!beats(&quick, &slow, begin));
         slow.begin();
         assert!(beats(&quick, &slow, begin), "without latencies, the active requests decide");
@@ -123,8 +125,10 @@ mod tests {
 
     #[test]
     fn a_single_slow_response_keeps_no_requests_away() {
-        let (now, ms) = (Duration::ZERO, Duration::from_millis);
-        let (old, new) = (Load::default(), Load::default());
+        let now = Duration::ZERO;
+        let ms = Duration::from_millis;
+        let old = Load::default();
+        let new = Load::default();
         twice(&old, ms(1), now);
         for took in [80, 1, 1, 80] {
             new.note(ms(took), now);

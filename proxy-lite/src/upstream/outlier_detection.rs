@@ -102,7 +102,9 @@ impl Health {
 
     /// Ejects the endpoint, and returns the end of the ejection. `jitter` is added to the ejection time.
     fn eject(&self, settings: &Outliers, jitter: u64, now: u64) -> u64 {
-        let (interval, base, most) = (interval(settings), millis(settings.time), millis(settings.time_max));
+        let interval = interval(settings);
+        let base = millis(settings.time);
+        let most = millis(settings.time_max);
         let well_for = now.saturating_sub(self.ejected_until.load(Ordering::Relaxed)) / interval;
         let mut times = u64::from(self.ejections.load(Ordering::Relaxed)).saturating_sub(well_for);
         if base * times < most + base {
@@ -238,7 +240,8 @@ fn outliers(settings: &Outliers, volumes: &[Volume]) -> Vec<(usize, u32)> {
         let valid: Vec<_> = volumes.iter().filter(|volume| volume.requests >= rate.requests_min).collect();
         if valid.len() >= rate.endpoints_min as usize { valid } else { Vec::new() }
     };
-    let (compared, counted) = (valid(&settings.success_rate), valid(&settings.failure_rate));
+    let compared = valid(&settings.success_rate);
+    let counted = valid(&settings.failure_rate);
     let mean = |values: &dyn Fn(&Volume) -> f64| {
         compared.iter().map(|volume| values(volume)).sum::<f64>() / compared.len() as f64
     };
@@ -358,7 +361,8 @@ mod tests {
                 volumes.map(|(endpoint, success)| Volume { endpoint, requests: 100, success: *success }).collect();
             outliers(settings, &volumes)
         };
-        let (default, one_bad) = (settings(), [50.0, 100.0, 100.0, 100.0, 100.0]);
+        let default = settings();
+        let one_bad = [50.0, 100.0, 100.0, 100.0, 100.0];
         assert_eq!(found(&default, &one_bad), [(0, 100)], "below 90 - 1.9 * 20");
         assert_eq!(found(&default, &[60.0, 90.0, 50.0, 70.0, 80.0]), [], "the difference is common");
         assert_eq!(found(&default, &one_bad[..4]), [], "too few endpoints");

@@ -310,8 +310,11 @@ impl Pools {
 
     /// Waits until the circuit breakers of the cluster allow one more request.
     async fn admit(&self, target: &Target) -> Result<Active<ClusterStats>, PoolError> {
-        let (stats, limits, is_tcp) = (&target.stats, &target.cluster.limits, target.speaks() == Protocol::Tcp);
-        let (mut waiting, mut until) = (None, None);
+        let stats = &target.stats;
+        let limits = &target.cluster.limits;
+        let is_tcp = target.speaks() == Protocol::Tcp;
+        let mut waiting = None;
+        let mut until = None;
         loop {
             let request = target.request();
             if is_admitted(target) {
@@ -396,7 +399,9 @@ impl Pools {
 /// Whether the circuit breakers of a cluster allow its number of active requests. For HTTP/1.1 and TCP, the limit of
 /// connections applies to requests, even if these share an HTTP/2 connection.
 fn is_admitted(target: &Target) -> bool {
-    let (active, limits, protocol) = (target.stats.active(), &target.cluster.limits, target.speaks());
+    let active = target.stats.active();
+    let limits = &target.cluster.limits;
+    let protocol = target.speaks();
     let has_connection = protocol == Protocol::Http2 || active <= limits.connections.into();
     has_connection && (protocol == Protocol::Tcp || target.is_detected || active <= limits.requests.into())
 }
@@ -439,7 +444,8 @@ impl Slots {
 
     /// Whether the first endpoint is likely to respond sooner than the second one.
     fn is_better(&self, one: Weighted, other: Weighted) -> bool {
-        let (better, worse) = (self.load(one.endpoint), self.load(other.endpoint));
+        let better = self.load(one.endpoint);
+        let worse = self.load(other.endpoint);
         worse.is_beaten_by(other.weight, better, one.weight, clock::since_start())
     }
 }

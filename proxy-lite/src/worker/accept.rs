@@ -131,7 +131,8 @@ async fn find_chain(
     current: &ListenerHandle,
     shared: &Shared,
 ) -> Option<(ListenerHandle, Option<InUse>)> {
-    let (mut in_use, mut name) = (None, None);
+    let mut in_use = None;
+    let mut name = None;
     loop {
         let configured = shared.demand.configured.notified();
         let live = current.get()?;
@@ -240,7 +241,9 @@ async fn select_chain(new: &mut NewConnection, current: &ListenerHandle, shared:
 pub(super) async fn accept_internal(mut connections: mpsc::Receiver<(String, UnixStream)>, shared: Shared) {
     while let Some((name, stream)) = connections.recv().await {
         if let Some(listener) = shared.chains.borrow().get(&name) {
-            let (conn, listener, pools) = (Conn::new(Stream::Unix(stream)), listener.begun(), Rc::clone(&shared.pools));
+            let conn = Conn::new(Stream::Unix(stream));
+            let listener = listener.begun();
+            let pools = Rc::clone(&shared.pools);
             spawn_local(async move { tcp_proxy::serve(conn, None, None, (listener, &Cell::default()), pools).await });
         }
     }

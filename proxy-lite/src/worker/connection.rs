@@ -101,7 +101,8 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
     let certificates =
         if let Stream::Tls(tls) = &mut stream { std::mem::take(&mut tls.external_chain) } else { Vec::new() };
     let conn = Conn::of_client(stream, ends, called).limited(client.as_ref());
-    let (suite, speaking) = (conn.tls().and_then(|session| session.suite), current.speaking(&live));
+    let suite = conn.tls().and_then(|session| session.suite);
+    let speaking = current.speaking(&live);
     let Some(((_, identity), peer)) = live.secured.as_ref().zip(peer) else {
         let tls = live.external_tls.clone();
         drop(live);
@@ -111,8 +112,10 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
             () = serve(conn, None, target, speaking, pools) => {}
         };
     };
-    let (identity, known) = (Arc::clone(identity), Rc::clone(&peer));
-    let (lasts, chain) = (identity.lasts(&peer), Arc::clone(&live.chain));
+    let identity = Arc::clone(identity);
+    let known = Rc::clone(&peer);
+    let lasts = identity.lasts(&peer);
+    let chain = Arc::clone(&live.chain);
     let lasting = speaking.lasting(age_max(&live).map_or(lasts, |most| lasts.min(most)));
     drop(live);
     tokio::select! {
@@ -219,7 +222,9 @@ pub(super) async fn serve(
     let Some((is_http, open)) = current.get().map(|live| (live.is_http(), live.stats.connection())) else { return };
     let carries_http = Cell::new(false);
     let serving = async {
-        let (peer, current, pools) = (peer.clone(), current.clone(), Rc::clone(&pools));
+        let peer = peer.clone();
+        let current = current.clone();
+        let pools = Rc::clone(&pools);
         match (is_http, conn.agreed_on(TUNNELS)) {
             (true, _) => serve_http(conn, peer, current, pools).await,
             (false, true) => tcp_proxy::serve_tunnels(conn, peer, current, pools).await,

@@ -150,10 +150,13 @@ impl Threads {
         clients: Option<&Arc<Clients>>,
     ) -> io::Result<Self> {
         let start = |number| {
-            let ((sender, messages), (until, end)) = (mpsc::channel(1), oneshot::channel());
+            let (sender, messages) = mpsc::channel(1);
+            let (until, end) = oneshot::channel();
             let (started, start) = std::sync::mpsc::channel();
             let thread = std::thread::Builder::new().name(format!("proxy-{number}"));
-            let (node, calls, demand) = (node.clone(), stats.worker(), Arc::clone(demand));
+            let node = node.clone();
+            let calls = stats.worker();
+            let demand = Arc::clone(demand);
             let clients = clients.cloned();
             let handle = thread.spawn(move || {
                 calls.count_this_thread();
@@ -250,7 +253,8 @@ async fn run(
     spawn_local(accept_internal(internal::connections(), shared.clone()));
     spawn_local(request::export_spans(node, Rc::clone(&shared.pools)));
     let mut listeners: HashMap<String, Listener> = HashMap::new();
-    let (mut tidy, mut jumps) = (tokio::time::interval(TIDY_EVERY), ClockJumps::subscribe());
+    let mut tidy = tokio::time::interval(TIDY_EVERY);
+    let mut jumps = ClockJumps::subscribe();
     loop {
         tokio::select! {
             message = messages.recv() => match message {

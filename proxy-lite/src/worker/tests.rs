@@ -52,10 +52,9 @@ fn head(stream: &mut TcpStream) -> String {
 fn start(proxy: &TestConfig) -> (Threads, SocketAddr) {
     let opened = open(&NetAddr::Ip((Ipv4Addr::LOCALHOST, 0).into()), None, &ConnectionSource::Address, 1).unwrap();
     let [Opened::Tcp(listener, None)] = opened.as_slice() else { panic!("expected one TCP socket") };
-    let (threads, address) = (
-        Threads::start(1, &Node::default(), &crate::stats::Stats::default(), &std::sync::Arc::default(), None).unwrap(),
-        listener.local_addr().unwrap(),
-    );
+    let threads =
+        Threads::start(1, &Node::default(), &crate::stats::Stats::default(), &std::sync::Arc::default(), None).unwrap();
+    let address = listener.local_addr().unwrap();
     let config = Arc::new(proxy.config.clone());
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(threads.update(&config, BTreeMap::from([("web".to_owned(), opened)])));

@@ -60,7 +60,9 @@ pub(crate) async fn connect(control_plane: &ControlPlane, address: &str) -> anyh
     let name = ServerName::try_from(name.unwrap_or_else(|| host.trim_matches(['[', ']']).to_owned()))?;
     let address = address.to_owned();
     let connector = service_fn(move |_| {
-        let (config, name, address) = (Arc::clone(&config), name.clone(), address.clone());
+        let config = Arc::clone(&config);
+        let name = name.clone();
+        let address = address.clone();
         async move {
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;

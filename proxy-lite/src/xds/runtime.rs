@@ -33,6 +33,7 @@ pub(crate) fn read_tap(response: &DeltaDiscoveryResponse) -> Option<(Taps, Delta
         }
         taps.of_clusters.extend(key.strip_prefix(TAP_PREFIX).map(|cluster| (cluster.to_owned(), percent)));
     }
-    let (type_url, response_nonce) = (response.type_url.clone(), response.nonce.clone());
+    let type_url = response.type_url.clone();
+    let response_nonce = response.nonce.clone();
     Some((taps, DeltaDiscoveryRequest { type_url, response_nonce, ..Default::default() }))
 }

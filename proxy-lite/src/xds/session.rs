@@ -94,7 +94,8 @@ impl Session {
         let copies = self.copies.get(&kind).into_iter().flatten();
         let resource = |(name, copy): (&String, &Copy)| {
             let any = Any { type_url: kind.type_url(), value: copy.message.as_ref()?.to_vec() };
-            let (name, version) = (name.clone(), copy.version.clone());
+            let name = name.clone();
+            let version = copy.version.clone();
             Some(WireResource { name, version, resource: Some(any), ..WireResource::default() })
         };
         DeltaDiscoveryResponse {

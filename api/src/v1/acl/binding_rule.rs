@@ -38,7 +38,8 @@ struct RuleBody {
 pub(crate) async fn put(call: Call) -> Outcome {
     let body: RuleBody = call.decode_as(DECODE_FAILED)?;
     check_same(&call, "BindingRule ID", &body.id)?;
-    let (id, create) = (written_id(&call, "Binding Rule")?, call.rest.is_empty());
+    let id = written_id(&call, "Binding Rule")?;
+    let create = call.rest.is_empty();
     let mut rule = BindingRule {
         id,
         description: body.description,

@@ -17,8 +17,8 @@ pub(crate) fn replication(call: &Call, view: &StateView<'_>) -> Outcome {
     let Some(place) = view.federation().filter(|place| place.is_secondary()) else {
         return Ok(Answer::json(Replication::default()));
     };
-    let (link, now) =
-        (call.host.server()?.datacenters.links().remove(&place.primary).unwrap_or_default(), weft_host::now());
+    let link = call.host.server()?.datacenters.links().remove(&place.primary).unwrap_or_default();
+    let now = weft_host::now();
     let running = link.is_reachable && link.in_step_at.is_some_and(|at| now.since(at) <= LAG_MAX);
     let reasons = std::iter::once(link.error).chain(call.host.server()?.datacenters.problems());
     let index = view.state().cursor(&Feed::Primary(place.primary.clone())).source_index;

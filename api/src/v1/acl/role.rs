@@ -17,7 +17,8 @@ const DECODE_FAILED: &str = "Bad request: Role decoding failed";
 pub(crate) async fn put(call: Call) -> Outcome {
     let body: RoleBody = call.decode_as(DECODE_FAILED)?;
     check_same(&call, "Role ID", &body.id)?;
-    let (id, create) = (written_id(&call, "Role")?, call.rest.is_empty());
+    let id = written_id(&call, "Role")?;
+    let create = call.rest.is_empty();
     let role = Role {
         id,
         name: body.name,

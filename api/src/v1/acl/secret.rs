@@ -12,7 +12,8 @@ use crate::wire::acl::HIDDEN;
 
 /// Gives a token the stored forms of this secret.
 pub(super) fn set(call: &Call, token: &mut Token, secret: &str) -> Result<(), ApiError> {
-    let (agent, secret) = (&call.host.agent, Secret::from(secret));
+    let agent = &call.host.agent;
+    let secret = Secret::from(secret);
     let sealed = agent.reveals_secrets.then(|| sealing::seal_secret(&agent.sealing_keys, token, &secret)).transpose();
     token.sealed_secret = sealed.map_err(|error| ApiError::failed(error.to_string()))?.unwrap_or_default();
     token.secret = secret_hash(&secret);

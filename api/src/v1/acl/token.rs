@@ -246,7 +246,8 @@ pub(crate) async fn delete(call: Call) -> Outcome {
     if own.is_some_and(|own| own.value.accessor == accessor) {
         return Err(ApiError::failed("Deletion of the request's authorization token is not permitted"));
     }
-    let (revokes, view) = (revocation::is_wanted(&call, &state)?, StateView::new(&state));
+    let revokes = revocation::is_wanted(&call, &state)?;
+    let view = StateView::new(&state);
     let is_local = view.token(accessor).is_some_and(|token| token.value.local);
     // The deletion of an agent's token removes its machine.
     let machine =

@@ -101,7 +101,8 @@ pub(crate) async fn authorize(call: Call) -> Outcome {
 }
 
 fn decision(call: &Call, view: &StateView<'_>, source: &ServiceName, target: &ServiceName) -> Authorization {
-    let (caller, guard) = (Caller::own(source), guard(call, view, target));
+    let caller = Caller::own(source);
+    let guard = guard(call, view, target);
     let reason = match (guard.deciding(&caller), guard.default) {
         (Some(Intention { grant: Some(grant), .. }), _) => {
             format!("Matched grant: {} (Until: {})", grant.name, grant.until())

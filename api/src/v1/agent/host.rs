@@ -33,7 +33,8 @@ pub(crate) async fn host(_: Call) -> Outcome {
 // Not in a blocking task: `statvfs` on a local disk reads from memory.
 fn disk(path: &str) -> Value {
     let Ok(found) = rustix::fs::statvfs(path) else { return Value::Null };
-    let (total, free) = (found.f_blocks.saturating_mul(found.f_frsize), found.f_bavail.saturating_mul(found.f_frsize));
+    let total = found.f_blocks.saturating_mul(found.f_frsize);
+    let free = found.f_bavail.saturating_mul(found.f_frsize);
     let used = found.f_blocks.saturating_sub(found.f_bfree).saturating_mul(found.f_frsize);
     let inodes_used = found.f_files.saturating_sub(found.f_ffree);
     json!({

@@ -24,7 +24,9 @@ pub(crate) async fn service_maintenance(call: Call) -> Outcome {
 
 /// Starts or ends maintenance mode of this node.
 pub(crate) async fn node_maintenance(call: Call) -> Outcome {
-    let (enable, check, service) = (enable(&call)?, NODE_MAINTENANCE.into(), ServiceId::default());
+    let enable = enable(&call)?;
+    let check = NODE_MAINTENANCE.into();
+    let service = ServiceId::default();
     switch(&call, enable, Subject { check, name: "Node Maintenance Mode", noun: "node", service }).await
 }
 

@@ -19,7 +19,8 @@ const DISABLED: &str = "Prometheus is not enabled since its retention time is no
 
 /// Returns the metrics of the last complete interval, or for Prometheus the totals since the start.
 pub(crate) async fn metrics(call: Call) -> Outcome {
-    let (host, telemetry) = (&call.host, &call.host.agent.telemetry);
+    let host = &call.host;
+    let telemetry = &call.host.agent.telemetry;
     let is_text = matches!(call.query.text("format"), "prometheus" | "openmetrics") || call.accept.takes_metrics();
     if is_text && !telemetry.prometheus {
         return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, DISABLED));

@@ -36,7 +36,8 @@ fn missing(call: &Call, command: &Command, waived: Option<&Permission>) -> Resul
         return Ok(None);
     }
     let state = call.host.store.current();
-    let (bearer, view) = (call.bearer(&state)?, StateView::new(&state));
+    let bearer = call.bearer(&state)?;
+    let view = StateView::new(&state);
     let Some(permissions) = view.catalog_permissions(command) else {
         return Err(ApiError::failed("internal error: the command does not write the catalog"));
     };

@@ -100,7 +100,8 @@ fn ingress_links(view: &StateView<'_>, gateway: &IngressGateway, indexes: (u64, 
     let mut links = Vec::new();
     for listener in &gateway.listeners {
         for (service, IngressRoute { hosts, from_wildcard }) in view.ingress_services(listener) {
-            let (port, protocol) = (listener.port, listener.protocol.clone());
+            let port = listener.port;
+            let protocol = listener.protocol.clone();
             let link = Link::new(&gateway.name, Kind::IngressGateway, &service, indexes);
             links.push(Link { port, protocol, hosts, from_wildcard, ..link });
         }

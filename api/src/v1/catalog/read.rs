@@ -92,7 +92,8 @@ fn on_node(call: &Call, view: &StateView<'_>, form: Form) -> Result<Option<NodeS
     let name = call.path_name("Missing node name")?;
     let filter = call.filter(&SERVICE)?;
     let catalog = Catalog::of(call, view);
-    let (acl_filter, known) = (catalog.acl_filter()?, find(&catalog, name));
+    let acl_filter = catalog.acl_filter()?;
+    let known = find(&catalog, name);
     let found = known.filter(|node| acl_filter.shows(&access::node(node.value.name.as_str(), AccessLevel::Read)));
     let Some(node) = found else { return Ok(None) };
     let mut services = catalog.node_services(&node.value.name);

@@ -35,7 +35,8 @@ pub(crate) fn roots(call: &Call, view: &StateView<'_>) -> Outcome {
 /// Returns the CA's configuration. It has no secrets, except those for Vault with `acl.reveal_secrets`; the route needs
 /// `operator:write`.
 pub(crate) fn configuration(call: &Call, view: &StateView<'_>) -> Outcome {
-    let (ca, agent) = (view.ca().ok_or_else(|| ApiError::failed("CA is uninitialized"))?, &call.host.agent);
+    let ca = view.ca().ok_or_else(|| ApiError::failed("CA is uninitialized"))?;
+    let agent = &call.host.agent;
     if agent.reveals_secrets
         && ca.value.config.is_vault()
         && let Ok(open) = weft_ca::seal::state::open_config(&agent.sealing_keys, &ca.value.config)

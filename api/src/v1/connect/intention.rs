@@ -59,7 +59,8 @@ pub(crate) fn check(call: &Call, view: &StateView<'_>) -> Outcome {
     if !matches!(source_type, "" | "consul") {
         return Err(ApiError::failed(format!("unsupported SourceType: {source_type:?}")));
     }
-    let (source, destination) = (service(call, "source", source)?, service(call, "destination", destination)?);
+    let source = service(call, "source", source)?;
+    let destination = service(call, "destination", destination)?;
     // Read access to the destination suffices: the result reveals no more than a call to the service would.
     call.require(view.state(), &access::service(destination.as_str(), AccessLevel::Read))?;
     let allowed = guard(call, view, &destination).allows_connections(&Caller::own(&source));

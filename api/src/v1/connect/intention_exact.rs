@@ -57,9 +57,11 @@ fn pair(call: &Call) -> Result<(ServiceName, ServiceName), ApiError> {
 
 /// Returns an intention.
 pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
-    let (source, destination) = (required(call, "source")?, required(call, "destination")?);
+    let source = required(call, "source")?;
+    let destination = required(call, "destination")?;
     let (peer, source) = source.strip_prefix("peer:").and_then(|rest| rest.split_once('/')).unwrap_or(("", source));
-    let (source, destination) = (service(call, "source", source)?, service(call, "destination", destination)?);
+    let source = service(call, "source", source)?;
+    let destination = service(call, "destination", destination)?;
     // The permission for a service of this cluster says nothing about a peer's service of the same name.
     let readable = if peer.is_empty() { &source } else { &destination };
     authorize::read(call, view, [readable.as_str(), destination.as_str()])?;
@@ -124,7 +126,8 @@ pub(super) fn check_audit(call: &Call, write: &IntentionWrite, audit: bool) -> R
         return Ok(());
     }
     let is = if audit { "is not" } else { "is" };
-    let (source, destination) = (&write.source, &write.destination);
+    let source = &write.source;
+    let destination = &write.destination;
     Err(ApiError::failed(format!(
         "the intention {source} => {destination} {is} in audit mode: change Audit in the service-intentions config \
          entry {destination}"

@@ -165,7 +165,8 @@ async fn write(call: &Call, requests: Vec<RevocationRequest>) -> Result<(), ApiE
     let mut failure = ApiError::failed("CA is uninitialized");
     for _ in 0..ATTEMPTS_MAX {
         let Some(stored) = StateView::new(&*call.caught_up().await?).ca() else { break };
-        let (mut ca, now) = (weft_model::ca::CaState::clone(&stored.value), weft_host::now());
+        let mut ca = weft_model::ca::CaState::clone(&stored.value);
+        let now = weft_host::now();
         let retention = weft_ca::rotation::retention(&ca).map_err(|error| ApiError::failed(error.to_string()))?;
         ca.revoked.retain(|_, one| one.until > now);
         for RevocationRequest { accessor_id, services, subject, valid_seconds } in requests.iter().cloned() {
@@ -193,9 +194,10 @@ async fn write(call: &Call, requests: Vec<RevocationRequest>) -> Result<(), ApiE
 /// Lists the revocations, and who is not known to enforce them. With `wait`, waits until all do.
 pub(crate) async fn list(call: Call) -> Outcome {
     call.require_primary()?;
-    let (state, wait) = (call.caught_up().await?, Wait::of(&call, "wait")?);
-    let (revoked, duration) =
-        (StateView::untracked(&state).revoked(), if call.query.has("wait") { wait.duration } else { Duration::ZERO });
+    let state = call.caught_up().await?;
+    let wait = Wait::of(&call, "wait")?;
+    let revoked = StateView::untracked(&state).revoked();
+    let duration = if call.query.has("wait") { wait.duration } else { Duration::ZERO };
     let row = |(holder, one): (&String, &Revocation)| RevocationRow {
         holder: holder.clone(),
         subject: one.subject.clone(),
@@ -207,7 +209,8 @@ pub(crate) async fn list(call: Call) -> Outcome {
         answer.not_known = everywhere(&call, |found| found.not_enforcing).await?;
         return Ok(Answer::json(answer));
     };
-    let (server, deadline) = (call.host.server()?, Instant::now() + duration);
+    let server = call.host.server()?;
+    let deadline = Instant::now() + duration;
     let own = &call.host.mesh.scope().datacenter;
     let of_peers = async {
         loop {
@@ -275,8 +278,8 @@ pub(crate) async fn local(call: Call) -> Outcome {
 
 async fn here(call: &Call) -> Result<LocalCertificates, ApiError> {
     let state = call.caught_up().await?;
-    let (view, query) =
-        (StateView::untracked(&state), StreamsQuery { index: state.touched_at(&Topic::Ca), ..StreamsQuery::default() });
+    let view = StateView::untracked(&state);
+    let query = StreamsQuery { index: state.touched_at(&Topic::Ca), ..StreamsQuery::default() };
     let (servers, streams) = call.host.server()?.proxies.streams(query).await;
     let mut by_proxy = BTreeMap::<_, Vec<_>>::new();
     streams.iter().for_each(|stream| by_proxy.entry((&stream.node, &stream.id)).or_default().push(stream));
@@ -291,8 +294,8 @@ async fn here(call: &Call) -> Result<LocalCertificates, ApiError> {
     }
     for (node, service) in view.registrations() {
         let streams = by_proxy.remove(&(node, &service.id)).unwrap_or_default();
-        let (name, is_proxy) =
-            (format!("{} on {node}", service.id), service.proxy_identity().is_some() && !service.native);
+        let name = format!("{} on {node}", service.id);
+        let is_proxy = service.proxy_identity().is_some() && !service.native;
         let obstacle = streams
             .iter()
             .find_map(|stream| stream.ignores_revocations())

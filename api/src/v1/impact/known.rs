@@ -23,8 +23,10 @@ impl KnownCalls {
     pub(super) async fn here(call: &Call) -> Result<Self, ApiError> {
         let query = edges::query(call, edges::WINDOW_MAX)?;
         let summary = call.host.server()?.edges.summary(query.clone()).await;
-        let (state, mesh) = (call.host.store.current(), &*call.host.mesh);
-        let (view, own) = (StateView::new(&state), &mesh.scope().datacenter);
+        let state = call.host.store.current();
+        let mesh = &*call.host.mesh;
+        let view = StateView::new(&state);
+        let own = &mesh.scope().datacenter;
         let gateways = view.instances_of(ServiceKind::MeshGateway);
         let followed = call.calls(&view);
         let mut all: BTreeMap<_, _> = Declared::of(mesh, &followed).working().map(|ends| (ends, None)).collect();
@@ -54,7 +56,8 @@ impl KnownCalls {
 
     /// The calls of all datacenters of the federation that answer.
     pub(crate) async fn everywhere(call: &Call) -> Result<Self, ApiError> {
-        let (mut all, members) = (Self::here(call).await?, call.host.store.current().other_members());
+        let mut all = Self::here(call).await?;
+        let members = call.host.store.current().other_members();
         let answers = join_all(members.iter().map(|name| ask::<Self>(call, name, "/v1/weft/impact/calls"))).await;
         for (name, answer) in members.iter().zip(answers) {
             let missing = |why| vec![format!("{name} has not told the calls that begin there: {why}")];

@@ -26,9 +26,12 @@ pub(crate) async fn calls(call: Call) -> Outcome {
 
 /// The promotion of this datacenter stops no call, because its new root waits for everybody.
 pub(crate) async fn promote(call: Call) -> Outcome {
-    let (state, links) = (call.caught_up().await?, call.host.server()?.datacenters.links());
-    let (place, is_forced) = (state.check_promotion().map_err(ApiError::bad_request)?, call.flag("force")?);
-    let (own, primary) = (&place.own, &place.primary);
+    let state = call.caught_up().await?;
+    let links = call.host.server()?.datacenters.links();
+    let place = state.check_promotion().map_err(ApiError::bad_request)?;
+    let is_forced = call.flag("force")?;
+    let own = &place.own;
+    let primary = &place.primary;
     let mut away = state.other_members();
     away.retain(|name| links.get(name).is_none_or(|link| !link.is_reachable));
     if away.contains(primary) && !is_forced {
@@ -53,7 +56,8 @@ pub(crate) async fn promote(call: Call) -> Outcome {
 
 /// The calls between a datacenter and those that would forget it.
 pub(crate) async fn forget(call: Call) -> Outcome {
-    let (name, own) = (known_name(&call).await?, &call.host.agent.node.datacenter);
+    let name = known_name(&call).await?;
+    let own = &call.host.agent.node.datacenter;
     let is_for_all = call.host.store.current().is_for_primary(&FederationOp::Forget(name.clone()).into());
     let note =
         format!("the proxies of {name} keep their last endpoints, and are trusted until the CA root is replaced");
@@ -70,8 +74,10 @@ pub(crate) async fn forget(call: Call) -> Outcome {
 /// The calls of this datacenter, which would get the trust domain and the intentions of its configured primary.
 pub(crate) async fn join(call: Call) -> Outcome {
     call.host.server()?.datacenters.check_join().await.map_err(refused)?;
-    let (mut known, primary) = (KnownCalls::here(&call).await?, &call.host.agent.primary_datacenter);
-    let (state, imports) = (call.host.store.current(), call.flag("import")?);
+    let mut known = KnownCalls::here(&call).await?;
+    let primary = &call.host.agent.primary_datacenter;
+    let state = call.host.store.current();
+    let imports = call.flag("import")?;
     if state.is_secondary() {
         return Ok(Answer::json(known.judge(vec!["this datacenter has joined already".to_owned()], |_| None)));
     }
@@ -138,7 +144,8 @@ pub(crate) async fn force_rotation(call: Call) -> Outcome {
     let ca = StateView::new(&*call.caught_up().await?).ca().ok_or_else(missing)?.value;
     let root = rotation::staged(&ca).ok_or_else(missing)?;
     let open = call.host.server()?.authority.staged_root().await?.ok_or_else(missing)?;
-    let (known, own) = (KnownCalls::everywhere(&call).await?, &call.host.agent.node.datacenter);
+    let known = KnownCalls::everywhere(&call).await?;
+    let own = &call.host.agent.node.datacenter;
     let retention = rotation::retention(&ca).map_err(|error| ApiError::failed(error.to_string()))?;
     let when = match succession::is_cross_signed(root) {
         true => {

@@ -20,17 +20,21 @@ use crate::wire::impact::{CallEnd, Impact, KnownCalls};
 /// Judges calls by the states before and after a restore. `mesh` is that of the running agent.
 pub(crate) fn judge(known: KnownCalls, mesh: &Mesh, before: &State, after: &State) -> Impact {
     let [old_mesh, new_mesh] = [(); 2].map(|()| Mesh::new(mesh.scope().clone()));
-    let (old, new, own) = (StateView::new(before), StateView::new(after), &mesh.scope().datacenter);
+    let old = StateView::new(before);
+    let new = StateView::new(after);
+    let own = &mesh.scope().datacenter;
     let [old_calls, new_calls] = [&old, &new].map(|view| CallView::of(mesh, view, Some(weft_host::now())));
-    let (was_declared, is_declared) = (Declared::of(&old_mesh, &old_calls), Declared::of(&new_mesh, &new_calls));
+    let was_declared = Declared::of(&old_mesh, &old_calls);
+    let is_declared = Declared::of(&new_mesh, &new_calls);
     let domain = |view: &StateView<'_>| view.ca().map(|ca| ca.value.trust_domain.clone());
     let loses = |has: &dyn Fn(&StateView<'_>) -> bool| has(&old) && !has(&new);
     let loses_gateways = loses(&|view| !view.instances_of(ServiceKind::MeshGateway).is_empty());
     let is_here = |end: &CallEnd| end.peer.is_empty() && end.datacenter == *own;
     known.judge(notes(before, after), |call| {
-        let (from, to) = (&call.from, &call.to);
-        let (ends, of_all) =
-            ((from.clone(), to.clone()), (CallEnd { service: WILDCARD.into(), ..from.clone() }, to.clone()));
+        let from = &call.from;
+        let to = &call.to;
+        let ends = (from.clone(), to.clone());
+        let of_all = (CallEnd { service: WILDCARD.into(), ..from.clone() }, to.clone());
         let is_gone = is_declared.lacks(&was_declared, &ends) && !is_declared.contains(&of_all);
         let caller = Caller { peer: from.peer.clone(), service: from.service.clone() };
         let is_ruled = to.peer.is_empty() && !topology::is_unguarded(&new, &to.service);

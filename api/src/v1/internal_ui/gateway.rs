@@ -17,7 +17,8 @@ pub(crate) fn behind(call: &Call, view: &StateView<'_>) -> Outcome {
     let name = call.path_name("Missing gateway name")?;
     call.require(view.state(), &access::service(name, AccessLevel::Read))?;
     let acl_filter = call.acl_filter(view.state())?;
-    let (datacenter, domain) = (call.host.agent.node.datacenter.as_str(), call.host.agent.dns_domain.as_str());
+    let datacenter = call.host.agent.node.datacenter.as_str();
+    let domain = call.host.agent.dns_domain.as_str();
     let mut shown = Vec::new();
     for (service, ports) in gateway::ports_behind(view, name) {
         let mut instances = view.instances(&service);

@@ -11,7 +11,9 @@ use crate::wire::ui::{Overview, Tally};
 
 /// Counts the whole catalog: nodes by their worst node check, instances by their worst check, and checks by name.
 pub(crate) fn overview(_: &Call, view: &StateView<'_>) -> Outcome {
-    let (mut nodes, mut services, mut checks) = (Tally::default(), Vec::new(), BTreeMap::new());
+    let mut nodes = Tally::default();
+    let mut services = Vec::new();
+    let mut checks = BTreeMap::new();
     for node in view.nodes() {
         let own = view.node_checks(&node.value.name);
         nodes

@@ -23,7 +23,8 @@ pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
     if !catalog.is_imported() {
         return Ok(Answer::json(summaries(call, view, names.collect())?));
     }
-    let (filter, acl_filter) = (call.filter(&HEALTH_ROW)?, catalog.acl_filter()?);
+    let filter = call.filter(&HEALTH_ROW)?;
+    let acl_filter = catalog.acl_filter()?;
     let imported = names.filter_map(|name| {
         let mut instances = catalog.instances(&name);
         acl_filter.instances(&mut instances);

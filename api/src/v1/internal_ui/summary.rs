@@ -15,7 +15,9 @@ pub(super) const EXTERNAL_SOURCE: &str = "external-source";
 /// Summarizes the instances of one service. A node check counts once, even if the node has several instances.
 pub(super) fn summary(name: &str, datacenter: &str, instances: &[Instance]) -> Summary {
     let mut short = Summary { name: name.to_owned(), datacenter: datacenter.to_owned(), ..Summary::default() };
-    let (mut tags, mut nodes, mut sources) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut tags = BTreeSet::new();
+    let mut nodes = BTreeSet::new();
+    let mut sources = BTreeSet::new();
     let mut proxied = BTreeSet::new();
     let mut checks = BTreeMap::<(&NodeName, &CheckId), CheckStatus>::new();
     for instance in instances {

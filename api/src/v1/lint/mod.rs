@@ -44,7 +44,8 @@ pub(crate) async fn lint(call: Call) -> Outcome {
     let others = members::ask_all(&call, SERVICES).await;
     in_pool(move || {
         let state = call.host.store.current();
-        let (mut found, acl_filter) = (findings(&call, &state, &others)?, call.acl_filter(&state)?);
+        let mut found = findings(&call, &state, &others)?;
+        let acl_filter = call.acl_filter(&state)?;
         let view = StateView::new(&state);
         let unused = unused::intentions(&view, (&query, &edges), weft_host::now(), &|need| acl_filter.allows(need));
         found.extend(unused.unwrap_or_default().into_iter().filter_map(|one| {
@@ -153,7 +154,8 @@ impl Linter<'_> {
             }
         };
         let findings = |state: &State| lint::lint(self.mesh, &StateView::untracked(state), self.others, self.shows);
-        let (known, given) = (findings(before), subjects.iter().map(Subject::kind_and_name).collect::<BTreeSet<_>>());
+        let known = findings(before);
+        let given = subjects.iter().map(Subject::kind_and_name).collect::<BTreeSet<_>>();
         let is_shown = |one: &Finding| given.contains(&(one.kind, one.name.as_str())) || !known.contains(one);
         found.extend(after.iter().flat_map(findings).filter(is_shown));
         found

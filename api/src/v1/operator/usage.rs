@@ -27,7 +27,8 @@ pub(crate) fn count(view: &StateView<'_>) -> Usage {
         ["connect-native", "connect-proxy", "ingress-gateway", "mesh-gateway", "terminating-gateway", "api-gateway"]
             .map(|kind| (kind, 0)),
     );
-    let (mut instances, mut billable) = (0, 0);
+    let mut instances = 0;
+    let mut billable = 0;
     for node in &nodes {
         for service in view.node_services(&node.value.name) {
             let service = &*service.value;

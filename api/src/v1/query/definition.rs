@@ -77,7 +77,9 @@ fn id(call: &Call, prefix: &str) -> Result<Uuid, ApiError> {
 /// Parses the request body. Returns its `ID` field and the prepared query.
 fn request(call: &Call) -> Result<(String, PreparedQuery), ApiError> {
     let mut document = call.json(DECODE_FAILED)?;
-    let (mut id, mut session, mut own) = (String::new(), String::new(), String::new());
+    let mut id = String::new();
+    let mut session = String::new();
+    let mut own = String::new();
     if let Some(fields) = document.as_object_mut() {
         id = take_text(fields, "ID");
         session = take_text(fields, "Session");

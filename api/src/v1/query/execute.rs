@@ -23,7 +23,8 @@ const SEGMENT: &str = "";
 
 /// Executes a prepared query, given by ID or name.
 pub(crate) fn execute(call: &Call, view: &StateView<'_>) -> Outcome {
-    let (limit, connect) = (limit(call)?, connect(call)?);
+    let limit = limit(call)?;
+    let connect = connect(call)?;
     let acl_filter = call.acl_filter(view.state())?;
     let Some(query) = resolve(call, view)? else { return Ok(ApiError::not_found("Query not found").into()) };
     let mut instances = view.query_instances(&query.value.service, connect);
@@ -57,7 +58,9 @@ fn answer(execution: Execution) -> Answer {
 /// The result of a prepared query in the first of its failover datacenters that has instances.
 fn fail_over(call: &Call, query: Indexed<PreparedQuery>, connect: bool, limit: Option<usize>) -> Outcome {
     let server = Arc::clone(call.host.server()?);
-    let (host, token, meta) = (Arc::clone(&call.host), call.token.clone(), meta(call));
+    let host = Arc::clone(&call.host);
+    let token = call.token.clone();
+    let meta = meta(call);
     let service = ServiceQuery { connect: connect || query.value.service.connect, ..query.value.service.clone() };
     Ok(Answer::later(async move {
         let FailoverResult { datacenter, peer, mut instances, attempts } =

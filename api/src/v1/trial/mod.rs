@@ -34,7 +34,9 @@ const BYTES_MAX: usize = 1 << 20;
 /// Starts a trial of the candidate `after`, and answers with its first report, or with `null` if no service would
 /// enforce other intentions. No trial starts if calls can fail in a way that it would not see. The token has the permissions for the write.
 pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outcome {
-    let (duration, budget, based_on) = (duration(call.query.text("trial"))?, report::budget(call)?, before.index());
+    let duration = duration(call.query.text("trial"))?;
+    let budget = report::budget(call)?;
+    let based_on = before.index();
     if let Some(reason) = budget.unjudged_datacenters(&before) {
         return Err(ApiError::bad_request(reason));
     }
@@ -43,7 +45,8 @@ pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outc
         .default_policy()
         .filter(|tried| Some(*tried) != StateView::new(&before).default_policy());
     call.check_invariants(&before, &after).await?;
-    let (reader, default) = (call.clone(), call.host.mesh.scope().default_policy);
+    let reader = call.clone();
+    let default = call.host.mesh.scope().default_policy;
     let compare = move || -> Result<_, ApiError> {
         let acl_filter = reader.acl_filter(&before)?;
         let shows = |name: &ServiceName| acl_filter.allows(&Permission::Intention(name.to_string(), AccessLevel::Read));

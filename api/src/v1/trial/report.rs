@@ -30,7 +30,8 @@ const REASONS_MAX: usize = 10;
 /// The report for a candidate that no trial can judge. Its ID is 0.
 pub(super) fn not_started(mut reasons: Vec<String>) -> TrialReport {
     reasons.truncate(REASONS_MAX);
-    let (until, result) = (rfc3339(weft_host::now()), TrialResult::Unknown.into());
+    let until = rfc3339(weft_host::now());
+    let result = TrialResult::Unknown.into();
     TrialReport { id: Some(0), until, result, reasons, ..TrialReport::default() }
 }
 
@@ -83,7 +84,8 @@ pub(super) async fn report(
 fn row(pair: &TrialPair, judged: &JudgedRequests, protocol: &str, acl_filter: &AclFilter<'_>) -> TrialPairRow {
     let examples = judged.examples.iter().filter(|_| acl_filter.shows(&access::service(&pair.to, AccessLevel::Write)));
     let examples: Vec<_> = examples.map(|line| format!("{} {}", line.method, line.path)).collect();
-    let (TrialPair { to, from, peer }, &JudgedRequests { requests, refused, allowed, .. }) = (pair.clone(), judged);
+    let TrialPair { to, from, peer } = pair.clone();
+    let &JudgedRequests { requests, refused, allowed, .. } = judged;
     TrialPairRow { from, peer, to, protocol: protocol.to_owned(), requests, refused, allowed, examples }
 }
 

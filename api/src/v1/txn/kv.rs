@@ -41,7 +41,8 @@ impl KvRequest {
     }
 
     fn verb(&self) -> Result<KvVerb, String> {
-        let (key, index) = (&self.key, self.index);
+        let key = &self.key;
+        let index = self.index;
         Ok(match self.verb.as_str() {
             "set" => KvVerb::Set,
             "cas" => KvVerb::Cas { index },

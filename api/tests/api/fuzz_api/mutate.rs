@@ -177,7 +177,8 @@ impl Mutator<'_> {
     }
 
     fn parameter(&mut self, path: &mut String) {
-        let (name, value) = (*PARAMETERS.choose(&mut self.dice).unwrap(), percent(&self.unusual()));
+        let name = *PARAMETERS.choose(&mut self.dice).unwrap();
+        let value = percent(&self.unusual());
         path.push(if path.contains('?') { '&' } else { '?' });
         path.push_str(name);
         if self.dice.random_bool(0.8) {

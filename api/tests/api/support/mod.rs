@@ -77,9 +77,12 @@ impl Agent {
         let (store, proposals) = Store::new(State::default());
         let last_entry = Arc::default();
         tokio::spawn(order(Arc::clone(&store), proposals, Arc::clone(&last_entry)));
-        let (leads, leaf_index) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicU64::new(7)));
-        let (last_contact, read_indexes) = (Arc::<AtomicU64>::default(), Arc::<AtomicU64>::default());
-        let (healthy, seal_keys) = (Arc::new(AtomicBool::new(true)), Arc::default());
+        let leads = Arc::new(AtomicBool::new(true));
+        let leaf_index = Arc::new(AtomicU64::new(7));
+        let last_contact = Arc::<AtomicU64>::default();
+        let read_indexes = Arc::<AtomicU64>::default();
+        let healthy = Arc::new(AtomicBool::new(true));
+        let seal_keys = Arc::default();
         let members = Arc::new(Members {
             store: Arc::clone(&store),
             healthy: Arc::clone(&healthy),
@@ -476,7 +479,8 @@ impl Cluster for Members {
             ("vsn", "2"),
         ];
         let tags = tags.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-        let (name, address) = ("n1".into(), "127.0.0.1".to_owned());
+        let name = "n1".into();
+        let address = "127.0.0.1".to_owned();
         vec![Member { name, address, port: 28501, tags, status: MemberStatus::Alive }]
     }
 

@@ -29,7 +29,8 @@ pub(crate) fn operation<'a>(document: &'a Value, method: &str, path: &str) -> Op
 }
 
 fn fits(template: &str, path: &str) -> bool {
-    let (template, path): (Vec<_>, Vec<_>) = (template.split('/').collect(), path.split('/').collect());
+    let template: Vec<_> = template.split('/').collect();
+    let path: Vec<_> = path.split('/').collect();
     template.len() == path.len()
         && template
             .iter()

@@ -28,7 +28,8 @@ fn acl(more: &str) -> Acl {
 
 fn run(state: &State, op: AclOp) -> State {
     let index = state.index() + 1;
-    let (id, command) = (RequestId { origin: 1, sequence: index }, Command::Acl(Box::new(op)));
+    let id = RequestId { origin: 1, sequence: index };
+    let command = Command::Acl(Box::new(op));
     let outcome = apply(state, index, &Envelope::new(id, 0, now(), command));
     outcome.reply.unwrap();
     outcome.state
@@ -54,7 +55,8 @@ fn write(service: &str) -> Permission {
 
 #[test]
 fn a_token_is_valid_until_it_is_deleted() {
-    let (acl, secret) = (acl(""), Secret::from("s1"));
+    let acl = acl("");
+    let secret = Secret::from("s1");
     let empty = State::default();
     assert_eq!(acl.bearer(&secret, &empty).err(), Some(UnknownToken));
     let (state, accessor) = with_token(&empty, "s1", None);

@@ -185,7 +185,8 @@ mod tests {
 
     #[test]
     fn only_the_commands_of_client_agents_are_decoded() {
-        let (node, check) = (NodeName::from("c1"), CheckId::from("web"));
+        let node = NodeName::from("c1");
+        let check = CheckId::from("web");
         let decode = |commands: &[Command]| {
             let apply = Apply { node: node.clone(), commands: commands.to_vec() };
             let decoded = <Apply as weft_calls::Message>::decode(&weft_calls::Message::encode(&apply).unwrap());

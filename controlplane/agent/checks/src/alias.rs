@@ -42,7 +42,8 @@ impl Aliases {
     /// instances.
     pub(super) fn affected_by(&self, (node, service): &AliasTarget) -> impl Iterator<Item = &CheckId> {
         let from = (node.clone(), service.clone());
-        let (on, id) = (node.clone(), service.clone());
+        let on = node.clone();
+        let id = service.clone();
         let touched = self
             .0
             .range(from..)

@@ -33,7 +33,8 @@ fn status(code: StatusCode) -> CheckStatus {
 
 async fn follow_redirects(request: &Request, output_max: usize, tls: &Tls) -> Result<(StatusCode, String), Failure> {
     let mut uri: Uri = request.url.parse()?;
-    let (mut method, mut body) = (Method::from_bytes(request.method.as_bytes())?, request.body.clone());
+    let mut method = Method::from_bytes(request.method.as_bytes())?;
+    let mut body = request.body.clone();
     for _ in 0..=REDIRECTS_MAX {
         let response = call(request, &uri, &method, body.clone(), tls).await?;
         let code = response.status();

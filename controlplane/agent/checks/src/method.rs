@@ -78,7 +78,8 @@ impl Method {
             "" | "maintenance" => return None,
             "ttl" => return Some(Self::Ttl(definition.ttl.0)),
             "alias" => {
-                let (node, service) = (definition.alias_node.clone(), definition.alias_service.clone());
+                let node = definition.alias_node.clone();
+                let service = definition.alias_service.clone();
                 return Some(Self::Alias { node, service });
             }
             "tcp" => ProbeTarget::Tcp(definition.tcp.clone(), tls_if(definition.tcp_use_tls)),

@@ -153,8 +153,10 @@ impl Handler {
     /// stay.
     pub fn configure(&self, settings: Settings) {
         let known = self.settings.load();
-        let (domain, alt_domain) = (known.domain.clone(), known.alt_domain.clone());
-        let (datacenter, node) = (known.datacenter.clone(), known.node.clone());
+        let domain = known.domain.clone();
+        let alt_domain = known.alt_domain.clone();
+        let datacenter = known.datacenter.clone();
+        let node = known.node.clone();
         self.settings.store(Arc::new(Settings { domain, alt_domain, datacenter, node, ..settings }));
     }
 
@@ -320,7 +322,8 @@ impl Handler {
 
     /// The other datacenter to which the name in a request belongs.
     fn datacenter_of(&self, source: &Source, request: &Message) -> Option<Datacenter> {
-        let (query, settings) = (request.queries.first().filter(|_| self.datacenters.is_some())?, self.settings.load());
+        let query = request.queries.first().filter(|_| self.datacenters.is_some())?;
+        let settings = self.settings.load();
         let others = StateView::new(&source.store.current()).datacenters();
         others.keys().find(|name| parse_name_in(&query.name, &settings, name.as_str()) != ParsedName::Unknown).cloned()
     }

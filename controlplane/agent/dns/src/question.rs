@@ -161,7 +161,9 @@ fn of_cluster(labels: &[&str], datacenter: &str) -> ParsedName {
         let is_branch = is_here(labels, datacenter) || matches!(labels, [label] if label.starts_with('_'));
         return if is_branch { ParsedName::EmptyNonTerminal } else { ParsedName::Unknown };
     };
-    let (before, kind, suffix) = (&labels[..at], labels[at], &labels[at + 1..]);
+    let before = &labels[..at];
+    let kind = labels[at];
+    let suffix = &labels[at + 1..];
     // Names such as `0a000001.addr` contain the address itself, so any datacenter is accepted after them.
     if let (true, [hex], [] | [_]) = (is(kind, "addr"), before, suffix) {
         return address(hex).map_or(ParsedName::Unknown, ParsedName::Address);
@@ -206,7 +208,8 @@ fn is(label: &str, word: &str) -> bool {
 /// `_sip._udp.NAME.service`, `_sip._udp` is an ordinary tag.
 fn by_protocol(labels: &[&str], datacenter: &str) -> Option<ParsedName> {
     let [service, tag, rest @ ..] = labels else { return None };
-    let (service, tag) = (service.strip_prefix('_')?, tag.strip_prefix('_')?);
+    let service = service.strip_prefix('_')?;
+    let tag = tag.strip_prefix('_')?;
     let rest = if rest.first().is_some_and(|label| is(label, "service")) { &rest[1..] } else { rest };
     if !is_here(rest, datacenter) {
         return None;

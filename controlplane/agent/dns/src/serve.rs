@@ -158,7 +158,9 @@ async fn datagrams(socket: Arc<UdpSocket>, handler: Handler, waiting: Waiting) {
             }
             Next::Pending(pending) => {
                 let Some(permit) = waiting.admit(&pending) else { continue };
-                let (socket, handler, waiting) = (Arc::clone(&socket), handler.clone(), waiting.clone());
+                let socket = Arc::clone(&socket);
+                let handler = handler.clone();
+                let waiting = waiting.clone();
                 weft_tasks::spawn_in(&mut tasks, async move {
                     if let Some(response) = waiting.finish(&handler, *pending, permit).await {
                         send(&socket, &response, from).await;

@@ -254,7 +254,8 @@ async fn a_named_port_selects_the_instances_that_have_it() {
     let one = registration(&row("api-2", "api", "10.0.0.3", CheckStatus::Passing));
     let mut state = State::default();
     for (index, registration) in (1..).zip([several, one]) {
-        let (id, command) = (RequestId { origin: 1, sequence: index }, Command::Register(Box::new(registration)));
+        let id = RequestId { origin: 1, sequence: index };
+        let command = Command::Register(Box::new(registration));
         state = apply(&state, index, &Envelope::new(id, index, Timestamp(0), command)).state;
     }
     let handler = handler_over(state, settings());
@@ -275,7 +276,8 @@ async fn services_in_the_mesh_have_a_virtual_ip() {
     let plain = registration(&row("db", "db", "10.0.0.3", CheckStatus::Passing));
     let mut state = State::default();
     for (index, registration) in (1..).zip([native, plain]) {
-        let (id, command) = (RequestId { origin: 1, sequence: index }, Command::Register(Box::new(registration)));
+        let id = RequestId { origin: 1, sequence: index };
+        let command = Command::Register(Box::new(registration));
         state = apply(&state, index, &Envelope::new(id, index, Timestamp(0), command)).state;
     }
     let handler = handler_over(state, settings());
@@ -634,10 +636,8 @@ async fn answers_without_compression_are_equal_but_longer() {
     let plain = handler(&rows, Settings { disable_compression: true, ..settings() });
     let short = handler(&rows, settings());
     let request = request("web.service.consul.", RecordType::A, None);
-    let (long, short) = (
-        plain.respond(&request, Transport::Udp, None).await.unwrap(),
-        short.respond(&request, Transport::Udp, None).await.unwrap(),
-    );
+    let long = plain.respond(&request, Transport::Udp, None).await.unwrap();
+    let short = short.respond(&request, Transport::Udp, None).await.unwrap();
     assert!(long.len() > short.len());
     assert_eq!(Message::from_vec(&long).unwrap(), Message::from_vec(&short).unwrap());
 }

@@ -64,7 +64,8 @@ pub(crate) fn truncate(
         if bytes.len() <= max {
             return Some(bytes);
         }
-        let (answers, others) = (message.answers.len(), message.additionals.len());
+        let answers = message.answers.len();
+        let others = message.additionals.len();
         // Additional records are removed together with their answers. If at most one answer is left, remove additional
         // records first.
         match answers {

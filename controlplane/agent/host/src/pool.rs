@@ -74,7 +74,8 @@ impl Queue {
             return work();
         }
         let _permit = PERMITS[self as usize].acquire().await;
-        let (mut work, mut result) = (Some(work), None);
+        let mut work = Some(work);
+        let mut result = None;
         in_place(&mut || result = work.take().map(|work| work()));
         result.expect("the work has run once")
     }

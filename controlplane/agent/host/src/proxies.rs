@@ -116,7 +116,8 @@ impl Enforcement {
 
     /// Removes the names of the proxies whose node or service a token may not read.
     pub fn visible(mut self, allows: impl Fn(&Permission) -> bool) -> VisibleEnforcement {
-        let (concerned, is_decided) = (self.enforced + self.open.len(), self.is_decided());
+        let concerned = self.enforced + self.open.len();
+        let is_decided = self.is_decided();
         self.open.retain(|open| {
             allows(&permission::node(&open.node, AccessLevel::Read))
                 && allows(&permission::service(&open.service, AccessLevel::Read))

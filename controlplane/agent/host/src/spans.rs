@@ -133,7 +133,8 @@ mod tests {
 
     #[test]
     fn a_full_queue_drops_spans_and_counts_them() {
-        let (spans, metrics) = (Spans::default(), Metrics::default());
+        let spans = Spans::default();
+        let metrics = Metrics::default();
         assert!(spans.of_request(&mut HeaderMap::new(), work).is_none());
         let queue = spans.start(1_000_000, metrics.counter("dropped", vec![]));
         for _ in 0..QUEUE_MAX + 3 {

@@ -24,7 +24,8 @@ impl TransparentSidecars {
         let has_ipv6 = UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
         for sidecar in sidecars {
             let own = Vec::from_iter(sidecar.port_numbers().chain(listeners::possible_ports(sidecar)));
-            let (node, id) = (&registration.node.name, sidecar.id.clone());
+            let node = &registration.node.name;
+            let id = sidecar.id.clone();
             let is_used = |port| own.contains(&port) || view.users_of_port(node, port).any(|other| other.id != id);
             transparent::add_defaults(sidecar, has_ipv6, &is_used);
         }

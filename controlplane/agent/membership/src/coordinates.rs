@@ -55,7 +55,8 @@ impl Coordinates {
         };
         let servers = view.instances(&SERVER_SERVICE.into()).into_iter();
         let others = servers.filter(|server| {
-            let (own, service) = (&server.node.value.name, &server.service.value);
+            let own = &server.node.value.name;
+            let service = &server.service.value;
             own != node && service.id == SERVER_SERVICE && service.port != 0 && is_alive(own)
         });
         let server = |server: Instance| {
@@ -107,7 +108,8 @@ pub async fn run(catalog: impl CoordinateCatalog, node: NodeName) {
             known |= coordinates.own.is_some();
             measure(&mut vivaldi, &coordinates.servers).await;
             if coordinates.is_registered && coordinates.own.is_none_or(|stored| is_notable(&stored, vivaldi.place())) {
-                let (node, coord) = (node.clone(), vivaldi.place().clone());
+                let node = node.clone();
+                let coord = vivaldi.place().clone();
                 is_allowed = catalog.publish(NodeCoordinate { node, segment: String::new(), coord }).await;
             }
         }

@@ -118,7 +118,8 @@ impl OfflineDataDir {
         });
         let last = last.max(base);
         let term = vote.map_or(0, |vote| vote.leader_id.term).max(last.map_or(0, |last| last.leader_id.term));
-        let (last_index, missing_entry) = (last.map_or(0, |last| last.index), missing.map(|missing| missing.index));
+        let last_index = last.map_or(0, |last| last.index);
+        let missing_entry = missing.map(|missing| missing.index);
         let offline = StoppedServer { id, members, last_index, missing_entry };
         Ok(Self { records, offline, last, purge, missing, term })
     }

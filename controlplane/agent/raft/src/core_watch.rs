@@ -72,7 +72,8 @@ fn tell_leader(metrics: &ServerMetrics, told: &mut Option<u64>) {
         return;
     };
     *told = Some(leader);
-    let (term, name) = (metrics.vote.leader_id.term, &server.name);
+    let term = metrics.vote.leader_id.term;
+    let name = &server.name;
     if leader == metrics.id {
         tracing::info!(term, "{name} (this server) is the new cluster leader");
     } else {

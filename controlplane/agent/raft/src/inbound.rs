@@ -51,7 +51,8 @@ impl PeerHandler {
 
 impl Inbound for PeerHandler {
     fn call(&self, from: Caller, method: Method, body: Bytes) -> BoxFuture<'static, Result<Bytes, CallRefused>> {
-        let (core, reads) = (self.core(), Arc::clone(&self.reads));
+        let core = self.core();
+        let reads = Arc::clone(&self.reads);
         async move {
             let core = core?;
             refuse_removed(&core, from.id)?;
@@ -79,7 +80,8 @@ impl Inbound for PeerHandler {
         method: Method,
         frames: FrameStream,
     ) -> BoxFuture<'static, Result<BoxStream<'static, Bytes>, CallRefused>> {
-        let (core, receiving) = (self.core(), Arc::clone(&self.receiving));
+        let core = self.core();
+        let receiving = Arc::clone(&self.receiving);
         async move {
             let core = core?;
             refuse_removed(&core, from.id)?;

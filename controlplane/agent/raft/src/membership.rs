@@ -199,7 +199,8 @@ fn refuse_duplicate(metrics: &Metrics, id: u64, server: &Server) -> Result<(), C
     });
     match twin {
         Some((other, known)) => {
-            let (name, address) = (display_name(metrics, *other), &known.address);
+            let name = display_name(metrics, *other);
+            let address = &known.address;
             Err(refused(format!("{name} at {address} has the same address or node id; remove it first")))
         }
         None => Ok(()),

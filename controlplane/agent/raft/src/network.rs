@@ -61,7 +61,8 @@ impl RaftNetworkFactory<Types> for NetworkFactory {
     type Network = NetworkClient;
 
     async fn new_client(&mut self, id: u64, server: &Server) -> NetworkClient {
-        let (peers, progress) = (Arc::clone(&self.peers), Arc::clone(&self.progress));
+        let peers = Arc::clone(&self.peers);
+        let progress = Arc::clone(&self.progress);
         NetworkClient { id, server: server.clone(), peers, progress, append_stream: Mutex::default() }
     }
 }

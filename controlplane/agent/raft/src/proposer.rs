@@ -39,9 +39,11 @@ pub(crate) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<Proposal>) {
     let mut batches = JoinSet::new();
     let mut gathered = Vec::new();
     let allocator = RequestIdAllocator::new();
-    let (mut unanswered, mut due) = (0, Instant::now());
+    let mut unanswered = 0;
+    let mut due = Instant::now();
     loop {
-        let (has_room, missing) = (batches.len() < BATCHES, BATCH_MAX - gathered.len());
+        let has_room = batches.len() < BATCHES;
+        let missing = BATCH_MAX - gathered.len();
         let is_waiting = has_room && !gathered.is_empty();
         if is_waiting && (gathered.len() >= BATCH_MAX.min(unanswered) || Instant::now() >= due) {
             let mut proposals = gathered.drain(..);

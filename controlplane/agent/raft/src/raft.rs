@@ -89,7 +89,8 @@ impl Raft {
     ) -> BoxFuture<'static, Result<Self, StartError>> {
         // An `async fn` would be compiled in the caller's crate, with all the generic code of openraft.
         Box::pin(async move {
-            let (data_dir, id) = (config.data_dir.clone(), config.node_id);
+            let data_dir = config.data_dir.clone();
+            let id = config.node_id;
             let disk = weft_tasks::spawn_blocking(move || storage::disk(data_dir.as_deref(), id));
             let disk = disk.await.map_err(failed)??;
             Self::start_on(disk, config, store, proposals, transport).await

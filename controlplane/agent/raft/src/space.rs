@@ -217,7 +217,9 @@ impl Space {
         let write = Arc::new(Mutex::new(write));
         let mut stall = None;
         loop {
-            let (space, write, has_failed) = (Arc::clone(self), Arc::clone(&write), stall.is_some());
+            let space = Arc::clone(self);
+            let write = Arc::clone(&write);
+            let has_failed = stall.is_some();
             let attempt = move || match has_failed && !space.has_room() {
                 true => Err(io::ErrorKind::StorageFull.into()),
                 false => (*write.lock())(),
@@ -283,7 +285,8 @@ mod tests {
 
     #[test]
     fn a_full_disk_needs_twice_the_reserve_a_probe_and_no_waiting_write() {
-        let (space, disk) = (Space::default(), Arc::new(Fake(Mutex::new((40 * MIB, false)))));
+        let space = Space::default();
+        let disk = Arc::new(Fake(Mutex::new((40 * MIB, false))));
         space.attach(disk.clone());
         assert!(space.admit(MIB) && !space.admit(9 * MIB));
         let resumes = |available: u64, is_over_quota| {

@@ -92,7 +92,8 @@ impl Hashes {
     }
 
     async fn diverged(&self, index: u64, ours: &Hash, theirs: &Hash) {
-        let (ours, theirs) = (hex(ours), hex(theirs));
+        let ours = hex(ours);
+        let theirs = hex(theirs);
         let what = format!("at log index {index} this server's state has the hash {ours}, the leader's has {theirs}");
         let Some(metadata) = self.metadata.lock().clone() else { return };
         let text = format!("{what}\n");

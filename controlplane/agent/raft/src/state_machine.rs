@@ -74,7 +74,8 @@ impl StateMachine {
                 None
             }
             EntryPayload::Normal(request) => {
-                let (index, envelope) = (entry.log_id.index, request.envelope()?);
+                let index = entry.log_id.index;
+                let envelope = request.envelope()?;
                 // Only the first entry since the state was published copies it.
                 let state = Arc::make_mut(&mut self.state);
                 let (reply, changed) = match matches!(envelope.command, Command::RestoreCommit { .. }) {
@@ -176,7 +177,8 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, file: SnapshotFile) -> io::Result<()> {
-        let (snapshots, wanted) = (Arc::clone(&self.snapshots), meta.clone());
+        let snapshots = Arc::clone(&self.snapshots);
+        let wanted = meta.clone();
         let checked = meta.clone();
         let (state, bytes) = blocking(move || file.decode(&checked)).await?;
         self.progress.space.retry(bytes.len() as u64, move || snapshots.install(&wanted, &bytes)).await?;
@@ -250,7 +252,9 @@ impl RaftSnapshotBuilder<Types> for Builder {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        let (meta, state, snapshots) = (self.meta.clone(), Arc::clone(&self.state), Arc::clone(&self.snapshots));
+        let meta = self.meta.clone();
+        let state = Arc::clone(&self.state);
+        let snapshots = Arc::clone(&self.snapshots);
         let space = Arc::clone(&self.space);
         let saved = if active(Mutant::PurgeBeforeSnapshotSync) {
             save_late(meta, state, snapshots).await
@@ -271,7 +275,9 @@ impl RaftSnapshotBuilder<Types> for Builder {
 
 /// Mutant M8 only: returns a raft snapshot half a second before it is saved.
 async fn save_late(meta: SnapshotMeta, state: Arc<State>, snapshots: Arc<SnapshotStore>) -> io::Result<SnapshotFile> {
-    let (later, held, snapshot_store) = (meta.clone(), Arc::clone(&state), Arc::clone(&snapshots));
+    let later = meta.clone();
+    let held = Arc::clone(&state);
+    let snapshot_store = Arc::clone(&snapshots);
     tokio::spawn(async move {
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
         blocking(move || snapshot_store.save(&later, &held, &Space::default())).await.map(drop)

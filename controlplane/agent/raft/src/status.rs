@@ -46,7 +46,9 @@ pub struct Status {
 
 impl Status {
     pub(crate) fn new(metrics: &RaftMetrics<Types>, core: &Core) -> Self {
-        let (progress, peers, leader) = (&core.progress, &core.peers, core.leader_id(metrics));
+        let progress = &core.progress;
+        let peers = &core.peers;
+        let leader = core.leader_id(metrics);
         let applied_index = progress.applied_from_log().max(index(metrics.last_applied));
         let commit_index = index(metrics.local_committed).max(applied_index);
         let mut members: BTreeMap<u64, Server> = BTreeMap::new();

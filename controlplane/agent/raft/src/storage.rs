@@ -62,7 +62,8 @@ fn open_blocking(
     let (snapshot_store, start) = SnapshotStore::open(files, LogBounds { purged, last })?;
     let base = start.as_ref().and_then(|(meta, _)| meta.last_log_id);
     if log.committed() > last.max(base) && !active(Mutant::OpenDamagedLog) {
-        let (committed, ends) = (log_id_text(log.committed()), log_id_text(last.max(base)));
+        let committed = log_id_text(log.committed());
+        let ends = log_id_text(last.max(base));
         let why = format!("entry {committed} was committed, but the log and the raft snapshots end at {ends}");
         return Err(StartError::damaged(&path, why));
     }

@@ -64,7 +64,8 @@ pub(crate) fn decode_append(mut frame: Bytes) -> io::Result<AppendEntriesRequest
     if format != APPEND {
         return Err(invalid(format!("expected append format {APPEND}, found {format}")));
     }
-    let (term, node) = (frame.try_get_u64().map_err(short)?, frame.try_get_u64().map_err(short)?);
+    let term = frame.try_get_u64().map_err(short)?;
+    let node = frame.try_get_u64().map_err(short)?;
     let mut vote = Vote::new(term, node);
     vote.committed = frame.try_get_u8().map_err(short)? == 1;
     let prev_log_id = get_log_id(&mut frame)?;
@@ -112,7 +113,8 @@ pub(crate) fn decode_append_response(mut frame: Bytes) -> io::Result<AppendRespo
             Ok(Err(StreamAppendError::Conflict(log_id)))
         }
         2 => {
-            let (term, node) = (frame.try_get_u64().map_err(short)?, frame.try_get_u64().map_err(short)?);
+            let term = frame.try_get_u64().map_err(short)?;
+            let node = frame.try_get_u64().map_err(short)?;
             let mut vote = Vote::new(term, node);
             vote.committed = frame.try_get_u8().map_err(short)? == 1;
             Ok(Err(StreamAppendError::HigherVote(vote)))
@@ -133,7 +135,8 @@ fn get_log_id(frame: &mut Bytes) -> io::Result<Option<LogId>> {
     if frame.try_get_u8().map_err(short)? == 0 {
         return Ok(None);
     }
-    let (term, index) = (frame.try_get_u64().map_err(short)?, frame.try_get_u64().map_err(short)?);
+    let term = frame.try_get_u64().map_err(short)?;
+    let index = frame.try_get_u64().map_err(short)?;
     Ok(Some(LogId::new(LeaderId::new(term), index)))
 }
 
@@ -168,7 +171,8 @@ fn put_entry(frame: &mut BytesMut, entry: &Entry) -> io::Result<()> {
 }
 
 fn get_entry(frame: &mut Bytes) -> io::Result<Entry> {
-    let (term, index) = (frame.try_get_u64().map_err(short)?, frame.try_get_u64().map_err(short)?);
+    let term = frame.try_get_u64().map_err(short)?;
+    let index = frame.try_get_u64().map_err(short)?;
     let log_id = LogId::new(LeaderId::new(term), index);
     let kind = frame.try_get_u8().map_err(short)?;
     let bytes = get_bytes(frame)?;

@@ -53,7 +53,8 @@ mod tests {
 
     fn read_in(folder: &TempDir, file: &str, data_dir: &str) -> (Keyring, Vec<String>) {
         let mut faults = Faults::default();
-        let (file, data_dir) = (folder.path().join(file), folder.path().join(data_dir));
+        let file = folder.path().join(file);
+        let data_dir = folder.path().join(data_dir);
         let keys = keys(Some(&file), Some(&data_dir), &mut faults);
         (keys, faults.0.iter().map(ToString::to_string).collect())
     }

@@ -109,7 +109,8 @@ mod tests {
     use super::*;
 
     fn joined(written: &[&str]) -> (Vec<String>, Vec<String>, Vec<String>) {
-        let (mut notes, mut faults) = (Vec::new(), Faults::default());
+        let mut notes = Vec::new();
+        let mut faults = Faults::default();
         let servers = servers(LAN, written.iter().map(|text| (*text).to_owned()).collect(), &mut notes, &mut faults);
         (servers, notes, faults.0.iter().map(ToString::to_string).collect())
     }

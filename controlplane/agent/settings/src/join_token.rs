@@ -99,7 +99,9 @@ mod tests {
     #[test]
     fn a_token_survives_line_breaks_and_errors_do_not_repeat_it() {
         let addresses = BTreeSet::from(["10.0.0.1:8300".to_owned()]);
-        let (primary, secondary, roots) = ("dc1".into(), "dc2".into(), BTreeSet::new());
+        let primary = "dc1".into();
+        let secondary = "dc2".into();
+        let roots = BTreeSet::new();
         let token = JoinToken { primary, secondary, addresses, roots, secret: "hush".into() };
         let text = token.encode();
         assert_eq!(JoinToken::decode(&format!(" {}\r\n{}\n", &text[..40], &text[40..])), Ok(token));

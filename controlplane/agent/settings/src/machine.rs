@@ -131,6 +131,7 @@ fn read_token(file: &Path) -> Result<MachineToken, String> {
 }
 
 fn default_token_dir(data_dir: &Path) -> PathBuf {
-    let (of_package, shared) = (Path::new(PACKAGE_DIRS.0), Path::new(PACKAGE_DIRS.1));
+    let of_package = Path::new(PACKAGE_DIRS.0);
+    let shared = Path::new(PACKAGE_DIRS.1);
     if data_dir == of_package && shared.is_dir() { shared.to_owned() } else { data_dir.join("service-tokens") }
 }

@@ -75,7 +75,8 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
     let checks = checks(&draft);
     draft.retry_join = join::servers(join::LAN, std::mem::take(&mut draft.retry_join), &mut draft.notes, faults);
     let cluster = cluster(&draft, dev, faults);
-    let (name, datacenter) = (node_name(&draft, faults), datacenter(&draft, faults));
+    let name = node_name(&draft, faults);
+    let datacenter = datacenter(&draft, faults);
     let federation = super::federation::settings(&mut draft, &datacenter, faults);
     let http = http::settings(std::mem::take(&mut draft.http), dev, faults);
     let dns = dns::settings(std::mem::take(&mut draft.dns), &datacenter, &name, faults);

@@ -430,7 +430,8 @@ fn metric_sinks_need_host_and_port() {
 #[test]
 fn malformed_files_are_errors_without_a_panic_or_hang() {
     let deep_hcl = "a {\n".repeat(100_000);
-    let (deep_json, deep_toml) = ("{\"a\":".repeat(100_000), format!("a = {}", "[".repeat(100_000)));
+    let deep_json = "{\"a\":".repeat(100_000);
+    let deep_toml = format!("a = {}", "[".repeat(100_000));
     let cases = [
         ("a.json", "{\"node_name\": \"a\", \"node_name\": \"b\"}", "\"node_name\" is set twice"),
         ("a.json", "{\"node_name\": \"a\\u0000b\"}", "node_name: contains a NUL character"),

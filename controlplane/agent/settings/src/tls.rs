@@ -85,7 +85,8 @@ pub(super) fn port(name: &str, own: &TlsDraft, draft: &Draft, port: Port, faults
         return None;
     }
     let general = &draft.tls;
-    let (cert, key) = (pick(&own.cert, &general.cert), pick(&own.key, &general.key));
+    let cert = pick(&own.cert, &general.cert);
+    let key = pick(&own.key, &general.key);
     for (file, given) in [("cert_file", &cert), ("key_file", &key)] {
         if given.is_none() {
             faults.say(format!(
@@ -129,9 +130,11 @@ fn block(name: &str) -> &str {
 
 /// The certificate files for traffic between agents; `None`: the join secret is used.
 pub(super) fn agents(draft: &mut Draft, faults: &mut Faults) -> Option<CertificateFiles> {
-    let (own, general) = (&draft.internal_tls, &draft.tls);
+    let own = &draft.internal_tls;
+    let general = &draft.tls;
     let ca = authorities(own).or_else(|| authorities(general));
-    let (cert, key) = (pick(&own.cert, &general.cert), pick(&own.key, &general.key));
+    let cert = pick(&own.cert, &general.cert);
+    let key = pick(&own.key, &general.key);
     match (ca, cert, key) {
         (Some(ca), Some(cert), Some(key)) => Some(CertificateFiles { ca, cert, key }),
         (None, None, None) => None,

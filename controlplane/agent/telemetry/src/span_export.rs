@@ -33,7 +33,8 @@ pub fn start(host: &Host) -> Option<impl Future<Output = ()> + use<>> {
     let resource = resource(&host.agent);
     Some(async move {
         let mut client = TraceServiceClient::new(endpoint.connect_timeout(TIMEOUT).timeout(TIMEOUT).connect_lazy());
-        let (mut batch, mut was_accepted) = (Vec::new(), true);
+        let mut batch = Vec::new();
+        let mut was_accepted = true;
         while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
             let answer = client.export(request(&resource, &batch)).await;
             match &answer {

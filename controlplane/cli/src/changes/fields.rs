@@ -20,7 +20,8 @@ pub(super) fn lines(before: &Value, after: &Value) -> Vec<String> {
         return lines;
     }
     let kind = after["Kind"].as_str().and_then(Kind::parse);
-    let (was, is) = (&before["CreateIndex"], &after["CreateIndex"]);
+    let was = &before["CreateIndex"];
+    let is = &after["CreateIndex"];
     if kind.is_some_and(Kind::is_ordered_by_age) && was != is {
         lines.push(format!("~ CreateIndex: {was} -> {is} (of two routes, the older one wins)"));
     }
@@ -55,7 +56,8 @@ fn differences(before: &Fields, after: &Fields) -> Vec<String> {
 
 /// The fields of a document. With `names_sources`, a new source of intentions does not move the others.
 fn fields(document: &Value, names_sources: bool) -> Fields {
-    let (defaults, mut found) = (defaults(document), Vec::new());
+    let defaults = defaults(document);
+    let mut found = Vec::new();
     for (name, value) in
         document.as_object().into_iter().flatten().filter(|(name, _)| !OMITTED.contains(&name.as_str()))
     {

@@ -189,8 +189,8 @@ fn listing(edges: &[&EdgeRow], connection: &Connection) -> String {
     }
     let rows = edges.iter().flat_map(|edge| {
         let from = labels::placed(edge.from.as_str(), edge.from_datacenter.as_ref(), None);
-        let (to, calls) =
-            (labels::placed(edge.to.as_str(), Some(&edge.datacenter), Some(&edge.peer)), &edge.calls.figures);
+        let to = labels::placed(edge.to.as_str(), Some(&edge.datacenter), Some(&edge.peer));
+        let calls = &edge.calls.figures;
         let rule = match edge.allowed {
             Some(true) => edge.allowed_by.clone().unwrap_or_default(),
             Some(false) => "(denied)".to_owned(),
@@ -202,7 +202,8 @@ fn listing(edges: &[&EdgeRow], connection: &Connection) -> String {
         let subsets =
             calls.subsets.iter().map(move |(subset, calls)| (figures::subset(&to, connection.subset(subset)), calls));
         whole.chain(subsets).map(move |(to, calls)| {
-            let (p95, open) = (figures::latency(calls.p95), figures::connections(calls));
+            let p95 = figures::latency(calls.p95);
+            let open = figures::connections(calls);
             [from.clone(), to, figures::rate(calls), figures::errors(calls), p95, open, rule.clone()]
         })
     });

@@ -93,7 +93,8 @@ type Line = (&'static str, String);
 impl Explain {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        let (mut given, mut to) = (self.to.given().to_owned(), self.to.full(&client));
+        let mut given = self.to.given().to_owned();
+        let mut to = self.to.full(&client);
         if let Some(host) = host(&given) {
             let request = client.get("/v1/weft/outside").param("from", self.from.given()).param("host", &host);
             let answer = request.read_json::<OutsideAnswer>().await.context("Error explaining the call")?;

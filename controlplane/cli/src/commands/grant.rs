@@ -140,7 +140,8 @@ impl GrantFlags {
         if from.starts_with("peer:") {
             return Err(Failure::new("Error: the source of a grant cannot be the service of a peer"));
         }
-        let (from, to) = (full_name(client, from)?, full_name(client, to)?);
+        let from = full_name(client, from)?;
+        let to = full_name(client, to)?;
         let id = self.name.clone().unwrap_or_else(|| format!("{:08x}", rand::random::<u32>()));
         let prefix = Grant::name_of(&to.as_str().into(), "");
         let name = if id.starts_with(&prefix) { id } else { prefix + &id };
@@ -195,7 +196,8 @@ pub(crate) async fn select(client: &Client, target: &[String]) -> Result<Vec<Gra
 
 /// Deletes the [selected](select) grants. Returns whether there was one.
 pub(crate) async fn revoke(client: &Client, target: &[String]) -> Result<bool, Failure> {
-    let (grants, client) = (select(client, target).await?, client.clone().without_namespace());
+    let grants = select(client, target).await?;
+    let client = client.clone().without_namespace();
     for Grant { name, from, to, .. } in &grants {
         client.delete(format!("{PATH}/{}", encode_segment(name))).send().await.context("Error revoking the grant")?;
         output::print(&printable(&format!("Revoked: {from} => {to} (grant {name})")))?;

@@ -59,7 +59,8 @@ fn status(member: &Member) -> &'static str {
 }
 
 fn address(member: &Member) -> String {
-    let (host, port) = (&member.addr, member.port);
+    let host = &member.addr;
+    let port = member.port;
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 

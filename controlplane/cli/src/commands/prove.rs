@@ -69,7 +69,8 @@ pub(crate) struct Prove {
 
 impl Prove {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let (parameters, client) = (self.parameters()?, self.http.client(env)?);
+        let parameters = self.parameters()?;
+        let client = self.http.client(env)?;
         let (answer, basis) = if self.file.is_empty() {
             if self.marks.is_given() || self.offline.is_given() {
                 return Err(Failure::new("These flags are for the check of files: name a file or a folder with -f"));

@@ -37,7 +37,8 @@ impl Rollback {
                 "Name the revision to undo: \"weft history\" lists them, the newest first",
             )
         };
-        let (client, revision) = (self.write.client(env)?, self.revision.ok_or_else(missing)?);
+        let client = self.write.client(env)?;
+        let revision = self.revision.ok_or_else(missing)?;
         let request = client.put(format!("/v1/weft/rollback/{revision}")).param_if("force", self.force.then_some(""));
         let doing = format!("Error rolling back revision {revision}");
         if self.dry_run {

@@ -52,7 +52,8 @@ impl Rtt {
 
     async fn own_name(&self, client: &Client) -> Result<String, Failure> {
         let agent: SelfRow = client.get("/v1/agent/self").read().await.context("Unable to look up agent info")?;
-        let (name, datacenter) = (agent.config.node_name, agent.config.datacenter);
+        let name = agent.config.node_name;
+        let datacenter = agent.config.datacenter;
         Ok(if self.wan { format!("{name}.{datacenter}") } else { name })
     }
 

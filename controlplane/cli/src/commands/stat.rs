@@ -66,8 +66,8 @@ impl Stat {
         let edges =
             self.calls.request(client, "/v1/weft/edges").read_json().await.context("Error reading the calls")?;
         let topology = client.get("/v1/weft/topology").read().await.context("Error listing services")?;
-        let (mut services, mut remote) =
-            (self.services(client, &edges, &topology)?, self.remote_services(client, &edges));
+        let mut services = self.services(client, &edges, &topology)?;
+        let mut remote = self.remote_services(client, &edges);
         [&mut services, &mut remote].into_iter().for_each(|rows| rows.retain(|row| connection.shows(&row.name)));
         let all: Vec<_> = services.iter().chain(&remote).collect();
         if all.is_empty() {
@@ -111,7 +111,8 @@ impl Stat {
 
     /// The figures of the selected services, each with its state and instances.
     fn services(&self, client: &Client, edges: &Json<EdgesAnswer>, topology: &Topology) -> Result<Vec<Row>, Failure> {
-        let (observed, registered) = (&edges.typed.services, &topology.services);
+        let observed = &edges.typed.services;
+        let registered = &topology.services;
         let mut names = Vec::from_iter(self.services.iter().map(|name| name.full(client)));
         if names.is_empty() {
             let is_filtered = self.calls.from.is_some() || self.calls.to.is_some();
@@ -132,7 +133,8 @@ impl Stat {
                 };
             }
             let called = at.and_then(|at| observed.get(at));
-            let (calls, is_unobserved) = (called.map(|it| &it.calls), called.is_some_and(|it| it.unobserved));
+            let calls = called.map(|it| &it.calls);
+            let is_unobserved = called.is_some_and(|it| it.unobserved);
             let checks = service.map_or(Health::Unknown, ServiceRow::state);
             let state = calls.map_or(checks, |calls| Health::of_service(checks, calls.state()));
             let state = if is_unobserved { state.without_evidence() } else { state };
@@ -196,7 +198,9 @@ fn listing(services: &[&Row], connection: &Connection) -> String {
     let heading = ["Service", "State", "Instances", "Requests/s", "Errors", "p50", "p95", "p99", "Conns", "Protocol"];
     let row = |name: String, state: Health, [instances, protocol]: [&str; 2], calls: &Figures| {
         let [p50, p95, p99] = [calls.p50, calls.p95, calls.p99].map(figures::latency);
-        let (rate, errors, open) = (figures::rate(calls), figures::errors(calls), figures::connections(calls));
+        let rate = figures::rate(calls);
+        let errors = figures::errors(calls);
+        let open = figures::connections(calls);
         [
             name,
             or_empty(json!(state).as_str()),

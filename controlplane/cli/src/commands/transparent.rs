@@ -266,8 +266,9 @@ fn print_status(state_dir: &Path) -> CommandResult {
     require_root()?;
     let state = State::read(state_dir)?
         .ok_or_else(|| Failure::new("the machine is not transparent: run `weft transparent enable`"))?;
-    let (has_rules, is_running, open) =
-        (transparent::has_rules(), transparent::is_running(state_dir), sockets::listening("self"));
+    let has_rules = transparent::has_rules();
+    let is_running = transparent::is_running(state_dir);
+    let open = sockets::listening("self");
     let mut is_well = state.faults.is_empty();
     let rows = Vec::from_iter(state.registered.sidecars.iter().map(|sidecar| {
         let Owner { users, slice, netns } = state.settings.owner(&sidecar.service).cloned().unwrap_or_default();

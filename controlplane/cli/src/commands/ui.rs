@@ -47,7 +47,8 @@ impl Ui {
             return self.show(env, (forwarder.server.address, &page), forwarder.key.reveal()).await;
         }
         check_token(&connection.client).await?;
-        let (key, client) = (uuid::Uuid::new_v4().to_string(), connection.client);
+        let key = uuid::Uuid::new_v4().to_string();
+        let client = connection.client;
         let api = Router::new(move |request| Box::pin(client.clone().relay(request)));
         let settings =
             http_settings::Ui::new(http_settings::Ui::CONTENT_PATH, None, Vec::new()).map_err(Failure::new)?;
@@ -59,7 +60,8 @@ impl Ui {
     }
 
     async fn show(&self, env: &Env, (address, page): (SocketAddr, &str), key: &str) -> CommandResult {
-        let (stop, url) = (weft_client::process::stop_signal()?, format!("http://{address}/ui/{page}#token={key}"));
+        let stop = weft_client::process::stop_signal()?;
+        let url = format!("http://{address}/ui/{page}#token={key}");
         output::print(&url)?;
         let has_display = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| env.plain(name).is_some());
         let program = env.plain("BROWSER").or(has_display.then_some("xdg-open"));

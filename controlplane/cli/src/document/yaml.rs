@@ -33,7 +33,9 @@ impl Reader<'_> {
     fn node(&mut self, depth: usize) -> Result<Option<Document>, HclError> {
         while let Some(next) = self.parser.next() {
             let (event, span) = next.map_err(|error| fault(place(error.marker()), error.info()))?;
-            let (at, anchor, is_tagged) = (place(&span.start), event.anchor_id(), event.tag().is_some());
+            let at = place(&span.start);
+            let anchor = event.anchor_id();
+            let is_tagged = event.tag().is_some();
             if let Some(tag) = event.tag().filter(|tag| !tag.is_yaml_core_schema_tag("str")) {
                 return Err(fault(at, &format!("the tag {} is not supported: text needs quotes", tag.original())));
             }
@@ -70,7 +72,8 @@ impl Reader<'_> {
     }
 
     fn list(&mut self, at: Place, depth: usize) -> Result<Document, HclError> {
-        let (mut items, mut places) = (Vec::new(), Places::new(at));
+        let mut items = Vec::new();
+        let mut places = Places::new(at);
         while let Some(item) = self.node(depth)? {
             items.push(item.value);
             places.items.push(item.places);
@@ -79,7 +82,8 @@ impl Reader<'_> {
     }
 
     fn mapping(&mut self, at: Place, depth: usize) -> Result<Document, HclError> {
-        let (mut fields, mut places) = (Map::new(), Places::new(at));
+        let mut fields = Map::new();
+        let mut places = Places::new(at);
         while let Some(key) = self.node(depth)? {
             let at = key.places.at;
             let name = match key.value {

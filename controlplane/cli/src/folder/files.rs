@@ -57,7 +57,9 @@ pub(crate) fn read(paths: &[String], purpose: Purpose, namespace: &str) -> Resul
 
 /// The files that these paths name: files themselves, and those below folders.
 pub(crate) fn list(paths: &[String], purpose: Purpose) -> Result<Vec<String>, Failure> {
-    let (mut files, mut faults, prunes) = (Vec::new(), Vec::new(), purpose == Purpose::Prune);
+    let mut files = Vec::new();
+    let mut faults = Vec::new();
+    let prunes = purpose == Purpose::Prune;
     for path in paths {
         if !Path::new(path).is_dir() {
             let error = Path::new(path).metadata().err().filter(|_| path != input::STDIN);
@@ -96,7 +98,9 @@ pub(crate) fn validate<'a>(
     files: impl IntoIterator<Item = (&'a str, Result<Vec<Document>, Failure>)>,
     namespace: &str,
 ) -> Result<Entries, Invalid> {
-    let (mut entries, mut places, mut faults) = (Entries::new(), BTreeMap::new(), Vec::new());
+    let mut entries = Entries::new();
+    let mut places = BTreeMap::new();
+    let mut faults = Vec::new();
     for (file, documents) in files {
         let mut fault = |text: String| faults.push((file.to_owned(), text));
         let documents = documents.map_err(|failure| fault(failure.message)).unwrap_or_default();

@@ -43,7 +43,8 @@ impl MarkFlags {
 
     /// Why a document may not replace the `stored` entry.
     pub(crate) fn refusal(&self, stored: &Value, document: &Value) -> Option<String> {
-        let (was, is) = (of_stored(stored)?, of(document)?);
+        let was = of_stored(stored)?;
+        let is = of(document)?;
         (was != is && !self.take_over).then(|| format!("the entry has the mark {was:?}; overwrite it with --take-over"))
     }
 }

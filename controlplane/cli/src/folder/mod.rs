@@ -37,7 +37,8 @@ impl Write {
         if let Some(mark) = mark {
             entries.values_mut().for_each(|document| marks::set(document, mark));
         }
-        let (mut steps, mut omitted) = (entries.clone().into_iter().map(Step::set).collect::<Vec<_>>(), Vec::new());
+        let mut steps = entries.clone().into_iter().map(Step::set).collect::<Vec<_>>();
+        let mut omitted = Vec::new();
         if !flags.prune && !target.is_offline() && transaction::fits(&steps) {
             return Ok(Self { steps, omitted });
         }
@@ -50,7 +51,8 @@ impl Write {
         if flags.prune {
             steps.extend(deletions);
         } else if let Some(first) = deletions.first().filter(|_| target.is_offline()) {
-            let (count, first) = (deletions.len(), printable(&first.object));
+            let count = deletions.len();
+            let first = printable(&first.object);
             eprintln!("Warning: without --prune, the entries that only --base has are kept: {count}, such as {first}");
         }
         if !transaction::fits(&steps) {
@@ -66,7 +68,8 @@ impl Write {
 }
 
 fn deletion(object: &str, entry: &Value) -> Step {
-    let ((kind, name), index) = (kind_and_name(object), stored::row(entry).modify_index);
+    let (kind, name) = kind_and_name(object);
+    let index = stored::row(entry).modify_index;
     let config = ConfigRequest { verb: "delete-cas".to_owned(), index, entry: json!({ "Kind": kind, "Name": name }) };
     Step { object: object.to_owned(), config }
 }

@@ -104,7 +104,8 @@ impl Target {
     /// The stored entries, at least those of the wanted kinds in the namespaces of the command and of the steps.
     pub(crate) async fn stored(&self, steps: &[Step], is_wanted: impl Fn(&str) -> bool) -> Result<Stored, Failure> {
         let Some(offline) = &self.offline else {
-            let (client, is_within) = (self.client.clone(), |step: &Step| super::is_chosen(&self.client, &step.object));
+            let client = self.client.clone();
+            let is_within = |step: &Step| super::is_chosen(&self.client, &step.object);
             let client = if steps.iter().all(is_within) { client } else { client.without_namespace() };
             return Stored::read(&client, is_wanted).await;
         };
@@ -171,7 +172,8 @@ impl Target {
         if steps.len() <= CONFIG_OPS_MAX && (!self.is_offline() || transaction::fits(steps)) {
             return Ok(());
         }
-        let (count, bytes) = (steps.len(), RequestLimits::default().transaction_max_bytes);
+        let count = steps.len();
+        let bytes = RequestLimits::default().transaction_max_bytes;
         let hint = if self.is_offline() { ", or name the stored entries with --base" } else { "" };
         let why = format!(
             "{count} entries change, and a transaction holds at most {CONFIG_OPS_MAX} entries and {bytes} bytes: apply them \

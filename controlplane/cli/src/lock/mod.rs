@@ -87,7 +87,8 @@ impl Lock {
     }
 
     async fn watch(&self) {
-        let (mut index, mut failures) = (0, 0);
+        let mut index = 0;
+        let mut failures = 0;
         loop {
             let held = match &self.kind {
                 Kind::Mutex(mutex) => mutex.held_after(index).await,

@@ -55,7 +55,8 @@ impl Semaphore {
             let seen = self.read_state(self.listing(index).wait(wait)).await.context(FAILED)?;
             let mut holders = seen.listed.unwrap_or(Holders { limit: self.limit, ..Holders::default() });
             if holders.limit != self.limit {
-                let (theirs, ours) = (holders.limit, self.limit);
+                let theirs = holders.limit;
+                let ours = self.limit;
                 let text = format!("{FAILED}: Semaphore limit conflict (lock: {theirs}, local: {ours})");
                 return Err(Failure::new(text));
             }

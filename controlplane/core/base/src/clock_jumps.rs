@@ -15,7 +15,8 @@ const JUMP_MIN: Duration = Duration::from_secs(2);
 /// The sum of all forward jumps. A backward jump adds nothing, but notifies the receivers too.
 static SKIPPED: LazyLock<watch::Sender<Duration>> = LazyLock::new(|| {
     let skipped = watch::Sender::default();
-    let (sender, first) = (skipped.clone(), Reading::now());
+    let sender = skipped.clone();
+    let first = Reading::now();
     if let Err(error) = std::thread::Builder::new().name("clock".to_owned()).spawn(move || compare(first, &sender)) {
         tracing::error!(%error, "cannot start the thread that notices jumps of the system clock");
     }
@@ -109,7 +110,8 @@ mod tests {
 
     #[test]
     fn only_a_difference_between_the_clocks_is_a_jump() {
-        let (start, seconds) = (Reading::now(), Duration::from_secs);
+        let start = Reading::now();
+        let seconds = Duration::from_secs;
         let jump = |monotonic, system| {
             let now =
                 Reading { monotonic: start.monotonic + seconds(monotonic), system: start.system + seconds(system) };

@@ -58,7 +58,8 @@ mod tests {
     #[test]
     fn a_leftover_temporary_file_does_not_pass_on_its_mode() {
         let folder = tempfile::tempdir().unwrap();
-        let (path, leftover) = (folder.path().join("weft.token"), folder.path().join("weft.token.tmp"));
+        let path = folder.path().join("weft.token");
+        let leftover = folder.path().join("weft.token.tmp");
         for (text, durability) in [("one", Durability::Synced), ("two", Durability::Replaceable)] {
             fs::write(&leftover, "left by a crash").unwrap();
             fs::set_permissions(&leftover, fs::Permissions::from_mode(0o666)).unwrap();
@@ -72,7 +73,8 @@ mod tests {
     #[test]
     fn no_other_file_gets_the_secret_or_is_lost() {
         let folder = tempfile::tempdir().unwrap();
-        let (path, other) = (folder.path().join("weft.token"), folder.path().join("weft.tmp"));
+        let path = folder.path().join("weft.token");
+        let other = folder.path().join("weft.tmp");
         fs::write(&other, "of the user").unwrap();
         symlink(&other, folder.path().join("weft.token.tmp")).unwrap();
         replace(&path, b"secret", Durability::Synced).unwrap();

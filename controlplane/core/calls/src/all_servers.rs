@@ -69,7 +69,8 @@ impl<A> Answers<A> {
 
 impl<A> FromIterator<(String, Option<A>)> for Answers<A> {
     fn from_iter<I: IntoIterator<Item = (String, Option<A>)>>(answers: I) -> Self {
-        let (mut by_server, mut unreported) = (Vec::new(), Vec::new());
+        let mut by_server = Vec::new();
+        let mut unreported = Vec::new();
         for (server, answer) in answers {
             match answer {
                 Some(answer) => by_server.push((server, answer)),
@@ -115,7 +116,8 @@ mod tests {
 
     #[test]
     fn a_server_that_refuses_lacks_or_misunderstands_a_call_is_unreported() {
-        let (mut other_question, mut other_answer) = (Handlers::default(), Handlers::default());
+        let mut other_question = Handlers::default();
+        let mut other_answer = Handlers::default();
         other_question.add(Call::<String, u8>::new("add"), &(), async |(), _| Ok(0));
         other_answer.add(Call::<u8, bool>::new("add"), &(), async |(), _| Ok(true));
         let cluster = Arc::new(Cluster(vec![

@@ -28,7 +28,8 @@ impl Handlers {
         S: Clone + Send + Sync + 'static,
         F: Future<Output = Result<A, String>> + Send + 'static,
     {
-        let (name, state) = (call.name, state.clone());
+        let name = call.name;
+        let state = state.clone();
         let answer = move |question: Bytes| {
             let state = state.clone();
             async move { Call::new(name).answer(&question, |question| handler(state, question)).await }.boxed()

@@ -67,7 +67,8 @@ mod tests {
             (4096, false, true, LINGER_MAX),
             (1 << 20, false, false, Duration::ZERO),
         ] {
-            let ((mut client, mut server), begun) = (duplex(64), Instant::now());
+            let (mut client, mut server) = duplex(64);
+            let begun = Instant::now();
             let send = async {
                 let written = client.write_all(&vec![0; bytes]).await;
                 if closes {

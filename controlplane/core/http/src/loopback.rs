@@ -41,7 +41,9 @@ impl Loopback {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
         let listener =
             listener.map_err(|error| io::Error::other(format!("cannot listen on 127.0.0.1:{port}: {error}")))?;
-        let (address, key, mut task) = (listener.local_addr()?, key.to_owned(), JoinSet::new());
+        let address = listener.local_addr()?;
+        let key = key.to_owned();
+        let mut task = JoinSet::new();
         let router = move |request: Request<Body>, has_sent_key: &AtomicBool| {
             let path = request.uri().path();
             let is_file = request.method() == Method::GET && (path == "/" || path.starts_with("/ui"));
@@ -65,7 +67,9 @@ impl Loopback {
                     let oldest = connections.iter().position(|(_, has_sent_key)| !has_sent_key.load(Ordering::Relaxed));
                     connections.remove(oldest.unwrap_or_default());
                 }
-                let (mut task, has_sent_key, router) = (JoinSet::new(), Arc::<AtomicBool>::default(), router.clone());
+                let mut task = JoinSet::new();
+                let has_sent_key = Arc::<AtomicBool>::default();
+                let router = router.clone();
                 let flag = Arc::clone(&has_sent_key);
                 let handler = Handler::new(move |request| router(request.map(Body::new), &flag).map(Ok));
                 weft_tasks::spawn_in(&mut task, async move {

@@ -97,7 +97,9 @@ impl Server {
     /// Like [`Server::spawn`], for a connection that begins with a handshake.
     pub fn spawn_after(&mut self, handshake: BoxFuture<'static, io::Result<Stream>>, handler: Handler) {
         // Polling a token takes its lock, so each connection has its own.
-        let (builder, stop, grace) = (Arc::clone(&self.builder), self.stop.child_token(), self.grace);
+        let builder = Arc::clone(&self.builder);
+        let stop = self.stop.child_token();
+        let grace = self.grace;
         while self.tasks.try_join_next().is_some() {}
         weft_tasks::spawn_in(&mut self.tasks, async move {
             let stream = match stop.run_until_cancelled(handshake).await {

@@ -101,7 +101,9 @@ impl<'a> Token<'a> {
 /// Parses a JSON object in which no name is repeated: readers would disagree about its value (RFC 7519, 4).
 fn object(text: &[u8]) -> Option<Map<String, Value>> {
     let value: Value = serde_json::from_slice(text).ok()?;
-    let (mut colons, mut is_quoted, mut is_escaped) = (0, false, false);
+    let mut colons = 0;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     for byte in text {
         colons += usize::from(*byte == b':' && !is_quoted);
         is_quoted ^= *byte == b'"' && !is_escaped;

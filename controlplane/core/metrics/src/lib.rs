@@ -117,7 +117,8 @@ impl Metrics {
     }
 
     fn register(&self, name: &'static str, labels: Labels, is_counter: bool) -> Arc<Series> {
-        let (recorder, events) = (Recorder::default(), Arc::clone(&self.events));
+        let recorder = Recorder::default();
+        let events = Arc::clone(&self.events);
         let series = Arc::new(Series { name, labels, is_counter, recorder, events });
         self.series.lock().push(Arc::clone(&series));
         series

@@ -71,7 +71,8 @@ mod tests {
     #[test]
     fn each_name_is_declared_once_and_labels_are_quoted() {
         let metrics = Metrics::default();
-        let (applied, commits) = (metrics.counter("raft.apply", vec![]), metrics.timer("raft.commitTime", vec![]));
+        let applied = metrics.counter("raft.apply", vec![]);
+        let commits = metrics.timer("raft.commitTime", vec![]);
         for took in [3, 5] {
             applied.increment();
             commits.record(Duration::from_millis(took));

@@ -26,7 +26,8 @@ impl Sample {
     /// The sums of a counter, in which each event has the value 1.
     pub(super) fn counted(self) -> Self {
         let ones = |sum: Sum| {
-            let (ones, any) = (count(sum.count), f64::from(u8::from(sum.count > 0)));
+            let ones = count(sum.count);
+            let any = f64::from(u8::from(sum.count > 0));
             Sum { count: sum.count, sum: ones, squares: ones, min: any, max: any }
         };
         Self { sums: Sums { last: ones(self.sums.last), total: ones(self.sums.total) }, ..self }

@@ -73,7 +73,8 @@ mod tests {
 
     #[test]
     fn a_block_wins_over_an_allowance_of_the_same_beginning() {
-        let (allowed, blocked) = (("consul.raft".to_owned(), true), ("consul.raft".to_owned(), false));
+        let allowed = ("consul.raft".to_owned(), true);
+        let blocked = ("consul.raft".to_owned(), false);
         for filters in [vec![allowed.clone(), blocked.clone()], vec![blocked, allowed]] {
             assert!(!Telemetry { filters, ..Telemetry::default() }.shows("consul.raft.apply"));
         }

@@ -19,7 +19,10 @@ impl TraceParent {
     pub fn parse(header: &[u8]) -> Option<Self> {
         let mut fields = header.split(|byte| *byte == b'-');
         let mut number = |digits: usize| hex_id(fields.next().filter(|field| field.len() == digits)?);
-        let (version, trace_id, id, flags) = (number(2)?, number(32)?, u64::try_from(number(16)?).ok()?, number(2)?);
+        let version = number(2)?;
+        let trace_id = number(32)?;
+        let id = u64::try_from(number(16)?).ok()?;
+        let flags = number(2)?;
         // Later versions may have more fields.
         let is_valid = version != 0xff && (version > 0 || fields.next().is_none()) && trace_id != 0 && id != 0;
         is_valid.then_some(Self { trace_id, id, is_sampled: flags & 1 == 1 })

@@ -85,7 +85,9 @@ impl Check {
     /// The check without its output, notes and definition, which can contain secrets and change often.
     #[must_use]
     pub fn status_only(&self) -> Self {
-        let (notes, output, definition) = (String::new(), String::new(), Definition::default());
+        let notes = String::new();
+        let output = String::new();
+        let definition = Definition::default();
         Self { notes, output, definition, definition_public: false, ..self.clone() }
     }
 }

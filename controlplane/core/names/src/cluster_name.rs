@@ -76,7 +76,8 @@ impl FromStr for ClusterName {
 
     fn from_str(text: &str) -> Result<Self, NameError> {
         let (rest, place, trust_domain) = Place::split(text).ok_or(NameError)?;
-        let (mut rest, mut prefixes) = (rest, Vec::new());
+        let mut rest = rest;
+        let mut prefixes = Vec::new();
         // After a dot, `~` belongs to the name of the service.
         while let Some((first, after)) = rest.split_once('~').filter(|(first, _)| !first.contains('.'))
             && let Some(prefix) = Prefix::parse(first)

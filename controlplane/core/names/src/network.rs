@@ -26,7 +26,8 @@ impl Network {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (address, bits) = text.split_once('/')?;
-        let (address, bits) = (address.parse().ok()?, bits.parse().ok()?);
+        let address = address.parse().ok()?;
+        let bits = bits.parse().ok()?;
         Some(Self::around(address, bits)).filter(|network| network.bits == bits)
     }
 

@@ -106,7 +106,8 @@ fn without_nested_escapes(path: &str) -> Cow<'_, str> {
         let is_start = next().is_some_and(|byte| byte.is_ascii_hexdigit() || byte.eq_ignore_ascii_case(&b'u'));
         escaped(&path[*at..]).is_none() && is_start && next().is_some_and(|byte| byte.is_ascii_hexdigit())
     };
-    let (mut safe, mut copied) = (String::new(), 0);
+    let mut safe = String::new();
+    let mut copied = 0;
     for at in path.match_indices('%').map(|(at, _)| at).filter(is_nested) {
         safe.extend([&path[copied..=at], "25"]);
         copied = at + 1;
@@ -208,7 +209,8 @@ mod tests {
         let parts = ["%", "2", "e", "f", "%32", "%65", "%66", "%25", "/", "."];
         for number in 0..100_000 {
             let path: String = (0..5).map(|place| parts[number / 10_usize.pow(place) % 10]).collect();
-            let (path, rules) = (format!("/{path}"), rules(EscapedSlashes::Forward));
+            let path = format!("/{path}");
+            let rules = rules(EscapedSlashes::Forward);
             let Ok(NormalizedPath::Path(once)) = normalize(&path, rules) else { panic!("{path}") };
             assert_eq!(normalize(&once, rules), Ok(NormalizedPath::Path(once.clone())), "{path}");
         }

@@ -64,7 +64,8 @@ impl Labels {
     /// `is_service` accepts, else the name without them.
     #[must_use]
     pub fn resolve(self, is_service: impl Fn(&str) -> bool) -> String {
-        let (text, (namespace, service)) = (self.to_string(), namespace::split(&self.service));
+        let text = self.to_string();
+        let (namespace, service) = namespace::split(&self.service);
         let with_port = without_last_label(&text, namespace).ok().filter(|_| !self.port.is_empty()).map(str::to_owned);
         let with_subset = (!self.subset.is_empty()).then(|| format!("{}.{service}", self.subset));
         let mut longer = with_port.into_iter().chain(with_subset).map(|name| namespace::join(namespace, &name));
@@ -127,7 +128,8 @@ fn without_last_label<'a>(text: &'a str, label: &str) -> Result<&'a str, NameErr
 
 impl fmt::Display for ServerName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (labels, domain) = (&self.labels, self.place.domain(&self.trust_domain));
+        let labels = &self.labels;
+        let domain = self.place.domain(&self.trust_domain);
         match self.place {
             Place::Datacenter(_) => write!(f, "{labels}.{domain}"),
             Place::Peer(_) => write!(f, "{labels}.{PARTITION}.{domain}"),

@@ -21,7 +21,8 @@ pub const SCHEME: &str = "spiffe://";
 
 /// The bytes that Go escapes in the path of a URL.
 const ESCAPED: AsciiSet = {
-    let (mut set, mut kept) = (NON_ALPHANUMERIC.union(AsciiSet::EMPTY), b"-_.~$&+,:;=@".as_slice());
+    let mut set = NON_ALPHANUMERIC.union(AsciiSet::EMPTY);
+    let mut kept = b"-_.~$&+,:;=@".as_slice();
     while let [byte, rest @ ..] = kept {
         (set, kept) = (set.remove(*byte), rest);
     }

@@ -78,7 +78,8 @@ pub fn of_cluster(name: &ClusterName) -> Vec<(&'static str, String)> {
     let (full_target, _) = text.rsplit_once('.').unwrap_or_default();
     let (rest, cluster_id) = full_target.rsplit_once('.').unwrap_or_default();
     let (target, routing) = rest.rsplit_once('.').unwrap_or_default();
-    let (subset, (namespace, service)) = (&name.labels.subset, namespace::split(&name.labels.service));
+    let subset = &name.labels.subset;
+    let (namespace, service) = namespace::split(&name.labels.service);
     let values = [prefixes.as_str(), subset, service, namespace, place, routing, cluster_id, target, full_target];
     let tags = CLUSTER_TAGS.into_iter().zip(values).filter(|(_, value)| !value.is_empty());
     tags.map(|(tag, value)| (tag, value.to_owned())).collect()

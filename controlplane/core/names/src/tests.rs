@@ -37,7 +37,8 @@ fn server_names_keep_their_bytes() {
         (labels("admin", "", true, "v1.api"), dc1(), "_admin._.v1.api.default.dc1.internal"),
         (labels("admin", "", false, "a.b"), east(), "_admin.a.b.default.default.east.external"),
     ] {
-        let (name, text) = (ServerName { labels, place, trust_domain: DOMAIN.into() }, format!("{text}.{DOMAIN}"));
+        let name = ServerName { labels, place, trust_domain: DOMAIN.into() };
+        let text = format!("{text}.{DOMAIN}");
         assert_eq!((name.to_string(), text.parse()), (text.clone(), Ok(name)));
     }
     assert_eq!(server_name::servers("dc1"), "server.dc1.consul");
@@ -61,7 +62,8 @@ fn cluster_names_keep_their_bytes() {
         (all, labels("", "v1", false, "api"), dc1(), "failover-target~3134d57b~_admin~v1.api.default.dc1.internal"),
         (passthrough, labels("admin", "", false, "api"), dc1(), "passthrough~_admin.api.default.dc1.internal"),
     ] {
-        let (name, text) = (cluster(prefixes, labels, place), format!("{text}.{DOMAIN}"));
+        let name = cluster(prefixes, labels, place);
+        let text = format!("{text}.{DOMAIN}");
         assert_eq!((name.to_string(), text.parse()), (text.clone(), Ok(name)));
     }
     for other in ["local_app", "server.dc1.consul", "dc2.internal.1-2.consul", "api.no_label.dc1.internal.1-2.consul"] {

@@ -16,7 +16,8 @@ use weft_state::{State, apply};
 
 fn main() {
     let mut counts = std::env::args().skip(1).map(|text| text.parse::<u64>().expect("a number"));
-    let (instances, keys) = (counts.next().unwrap_or(100_000), counts.next().unwrap_or(100_000));
+    let instances = counts.next().unwrap_or(100_000);
+    let keys = counts.next().unwrap_or(100_000);
 
     let mut log = Log::default();
     let before = resident();

@@ -19,7 +19,8 @@ impl State {
     /// The splitter in effect, or one that sends all calls where the resolver does.
     #[must_use]
     pub fn splits_in_effect(&self, name: &str) -> weft_model::config_entry::ServiceSplitter {
-        let (written, canary) = (self.written_routes(name), StateView::untracked(self).document::<Canary>(name));
+        let written = self.written_routes(name);
+        let canary = StateView::untracked(self).document::<Canary>(name);
         canary.and_then(|canary| canary.splitter(written)).unwrap_or_else(|| written.splits())
     }
 

@@ -41,7 +41,8 @@ impl State {
 
     /// The topics of the ACL tokens, policies and roles that differ from the state `older`.
     pub(crate) fn changed_acl_objects(&self, older: &Self) -> Vec<Topic> {
-        let (old, new) = (&older.acl, &self.acl);
+        let old = &older.acl;
+        let new = &self.acl;
         if old.changed_at == new.changed_at {
             return Vec::new();
         }

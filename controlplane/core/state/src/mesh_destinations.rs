@@ -101,7 +101,8 @@ impl Sidecar {
             redirected: redirected.collect(),
             excluded: listed(EXCLUDED_PORTS_META).into_iter().flatten().chain(exposed).collect(),
         });
-        let (address, ports) = (Self::address(node, service)?, view.sidecar_ports(&node.name, service));
+        let address = Self::address(node, service)?;
+        let ports = view.sidecar_ports(&node.name, service);
         Some(Self {
             address,
             ports,

@@ -81,7 +81,8 @@ mod tests {
     #[test]
     fn the_list_names_machines_until_there_are_too_many() {
         let text = |all: &MeshNetworks| Vec::from_iter(all.listed(true).keys().map(Network::to_string)).join(" ");
-        let (mut all, ip) = (MeshNetworks::default(), |text: &str| text.parse().unwrap());
+        let mut all = MeshNetworks::default();
+        let ip = |text: &str| text.parse().unwrap();
         let few = [Member::Machine(ip("10.0.0.7")), Member::Pod(ip("10.244.1.9")), Member::Machine(ip("fd00::7"))];
         assert_eq!(all.update(&[], &few), [false, true].map(MeshNetworks::topic));
         assert_eq!(all.update(&few[1..2], &[Member::Pod(ip("10.244.1.10"))]), []);

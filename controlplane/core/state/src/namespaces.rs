@@ -68,7 +68,8 @@ impl State {
 
     /// Keeps a namespace apart from the services in `default` whose names begin like its own.
     pub(crate) fn check_namespace(&self, service: &Service) -> Result<(), String> {
-        let (name, namespace) = (&service.name, service.name.namespace());
+        let name = &service.name;
+        let namespace = service.name.namespace();
         match self.first_instance_in(namespace).filter(|first| first.namespace != service.namespace) {
             None => Ok(()),
             Some(_) if service.namespace.is_empty() => {

@@ -51,7 +51,9 @@ impl State {
         if changed.0.contains(&Topic::Everything) {
             return self.derive_narrow_topics();
         }
-        let (old, new, mut found) = (StateView::new(before), StateView::new(self), Vec::new());
+        let old = StateView::new(before);
+        let new = StateView::new(self);
+        let mut found = Vec::new();
         for topic in &changed.0 {
             if matches!(topic, Topic::Ca) && old.trust_domain() != new.trust_domain() {
                 found.push(Topic::TrustDomain);

@@ -26,7 +26,8 @@ impl StateView<'_> {
 
 /// Combines the results of all operations of a transaction, or the errors if any operation failed.
 pub(crate) fn gather(outcomes: impl Iterator<Item = OpOutcome>) -> TxnOutcome {
-    let (mut results, mut errors) = (Vec::new(), Vec::new());
+    let mut results = Vec::new();
+    let mut errors = Vec::new();
     for (op, outcome) in outcomes.enumerate() {
         match outcome {
             Ok(found) => results.extend(found),

@@ -150,7 +150,8 @@ impl State {
         {
             return;
         }
-        let (former, present) = (differing(before, self), differing(self, before));
+        let former = differing(before, self);
+        let present = differing(self, before);
         // Local tokens come back only by a restore, and expired ones do no harm.
         let token = |state: &Self, object: &Object| {
             let Object::Token(accessor) = object else { return None };
@@ -198,7 +199,8 @@ impl State {
             }
             return;
         }
-        let (later, restored) = (differing(before, self), differing(self, before));
+        let later = differing(before, self);
+        let restored = differing(self, before);
         let restricts = |object: &Object| match object {
             Object::Intention { allows, destination, peer, source } => {
                 *allows != Some(true) && intention(self, destination, peer, source).is_none()
@@ -283,7 +285,8 @@ fn differing(state: &State, other: &State) -> BTreeMap<Object, u64> {
         differences(own, other).filter_map(move |(key, row, _)| Some((object(key.clone()), row?.create_index)))
     }
     let entries = differences(&state.config, &other.config).filter_map(|(_, row, _)| row);
-    let (own, theirs) = (&state.acl, &other.acl);
+    let own = &state.acl;
+    let theirs = &other.acl;
     entries
         .flat_map(|row| objects_of(&row.value).into_iter().map(|object| (object, row.create_index)))
         .chain(rows(&own.rules, &theirs.rules, Object::BindingRule))

@@ -56,7 +56,8 @@ impl State {
             let has_further = StateView::untracked(self).document::<ServiceDefaults>(name).is_some_and(|own| {
                 own.mode == ProxyMode::Transparent || own.ext_authz.is_some() || !own.envoy_extensions.is_empty()
             });
-            let (index, name) = (&mut self.derived.references.with_further_calls, ServiceName::from(name));
+            let index = &mut self.derived.references.with_further_calls;
+            let name = ServiceName::from(name);
             if has_further {
                 index.insert(name);
             } else if index.contains(&name) {
@@ -89,7 +90,8 @@ impl State {
 /// These services, and those whose discovery chains lead to one of them over the entries of any of the states.
 #[must_use]
 pub fn leading_to(services: BTreeSet<String>, states: &[&State]) -> BTreeSet<String> {
-    let (mut ahead, mut found) = (Vec::from_iter(services.iter().cloned()), services);
+    let mut ahead = Vec::from_iter(services.iter().cloned());
+    let mut found = services;
     while let Some(to) = ahead.pop() {
         for from in states.iter().flat_map(|state| paired_with(&state.derived.references.by_target, &to)) {
             if found.insert(from.clone()) {

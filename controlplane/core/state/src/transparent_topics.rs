@@ -79,8 +79,11 @@ impl State {
             touched.insert(Topic::Transparent(TransparentTopic::Outside));
             return;
         }
-        let (mut found, mut addresses, mut instances) = (Vec::new(), Vec::new(), BTreeSet::new());
-        let (mut removed, mut added) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut addresses = Vec::new();
+        let mut instances = BTreeSet::new();
+        let mut removed = Vec::new();
+        let mut added = Vec::new();
         let states = [older, &*self];
         for topic in &*touched {
             if let Topic::Instance(node, id) = topic {

@@ -200,7 +200,8 @@ mod tests {
 
     #[test]
     fn an_address_is_derived_from_the_name_unless_it_is_taken() {
-        let (api, web) = (ServiceName::from("api"), ServiceName::from("web"));
+        let api = ServiceName::from("api");
+        let web = ServiceName::from("web");
         let mut ips = VirtualIps::default();
         ips.assign(&api);
         ips.assign(&web);

@@ -70,7 +70,8 @@ impl Waiters {
             index.newest += 1;
             index.newest
         };
-        let (waiter, waiters) = (Arc::default(), Arc::clone(self));
+        let waiter = Arc::default();
+        let waiters = Arc::clone(self);
         let mut subscription = Subscription { number, waiter, waiters, sets: Vec::new() };
         subscription.watch(topics);
         subscription
@@ -182,7 +183,8 @@ impl Subscription {
 
     /// Like [`Self::watch`], for sets of topics that several subscriptions share. A set that stays costs nothing.
     pub fn watch_all(&mut self, sets: Vec<Arc<BTreeSet<Topic>>>) {
-        let (gone, added) = (difference(&self.sets, &sets), difference(&sets, &self.sets));
+        let gone = difference(&self.sets, &sets);
+        let added = difference(&sets, &self.sets);
         let mut index = self.waiters.0.lock();
         for topic in gone {
             index.remove(topic, self.number);

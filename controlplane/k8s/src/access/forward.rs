@@ -78,7 +78,8 @@ async fn forward(access: &Arc<Access>, request: Request<Body>, has_key: bool) ->
         return Ok(Response::from_parts(head, Body::new(body)));
     }
     head.headers.remove(header::CONTENT_LENGTH);
-    let (access, mut unfinished) = (Arc::clone(access), Vec::new());
+    let access = Arc::clone(access);
+    let mut unfinished = Vec::new();
     let pieces = body.into_data_stream().map(Some).chain(futures::stream::iter([None]));
     let lines = pieces.map(move |piece| {
         let is_last = piece.is_none();

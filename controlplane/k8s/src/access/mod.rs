@@ -55,7 +55,8 @@ impl Access {
     /// # Errors
     /// The user may read no token.
     pub async fn open(kubernetes: &Kubernetes, namespace: Option<&str>) -> Result<Self, Error> {
-        let (is_chosen, namespace) = (namespace.is_some(), namespace.unwrap_or_else(|| kubernetes.namespace()));
+        let is_chosen = namespace.is_some();
+        let namespace = namespace.unwrap_or_else(|| kubernetes.namespace());
         let of_all = async {
             let installation = Installation::of(kubernetes, namespace).await?;
             if is_chosen {
@@ -109,8 +110,10 @@ impl Access {
     }
 
     fn new(kubernetes: &Kubernetes, api: String, owner: String, source: Option<(Key, String)>) -> Self {
-        let (kubernetes, token, namespace, mirror) =
-            (kubernetes.clone(), Mutex::default(), String::new(), String::new());
+        let kubernetes = kubernetes.clone();
+        let token = Mutex::default();
+        let namespace = String::new();
+        let mirror = String::new();
         Self { kubernetes, api, owner, source, token, namespace, mirror }
     }
 
@@ -157,7 +160,8 @@ impl Access {
     }
 
     pub(crate) async fn get(&self, path: &str) -> Result<Value, Error> {
-        let (path, token) = (format!("{}{path}", self.api), self.token().await?);
+        let path = format!("{}{path}", self.api);
+        let token = self.token().await?;
         let headers = &[FULL_NAMES, (TOKEN_HEADER, token.reveal())];
         self.kubernetes.http().send(Request { headers, ..Request::new(&Method::GET, &path, b"") }).await
     }
@@ -170,8 +174,8 @@ async fn of_mesh(kubernetes: &Kubernetes, settings: &Settings, namespace: &str) 
 
 /// The path under which the API server forwards requests to the servers; empty for external servers.
 fn api_path(settings: &Settings) -> String {
-    let (Key { namespace, name }, scheme) =
-        (settings.own("api"), if settings.tls.is_some() { "https" } else { "http" });
+    let Key { namespace, name } = settings.own("api");
+    let scheme = if settings.tls.is_some() { "https" } else { "http" };
     let path = format!("/api/v1/namespaces/{namespace}/services/{scheme}:{name}:{}/proxy", settings.servers.http_port);
     if settings.servers.replicas == 0 { String::new() } else { path }
 }

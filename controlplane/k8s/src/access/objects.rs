@@ -109,7 +109,8 @@ impl Access {
             .cloned()
             .chain(callers.iter().map(source))
             .collect();
-        let (name, resource) = (split(service).1, &kind.resource);
+        let name = split(service).1;
+        let resource = &kind.resource;
         let written = match stored {
             Some(stored) => self.kubernetes.merge(resource, stored, json!({"spec": {"sources": sources}})).await?,
             None => {

@@ -34,7 +34,8 @@ pub(crate) async fn run(context: Context, mut cluster: watch::Receiver<Cluster>)
     if !settings.inject.enabled || settings.bootstrap_token.is_none() || settings.servers.replicas == 0 {
         return std::future::pending().await;
     }
-    let (mut retries, mut written) = (context.retries("tokens for users"), BTreeMap::new());
+    let mut retries = context.retries("tokens for users");
+    let mut written = BTreeMap::new();
     loop {
         let seen = cluster.borrow_and_update().clone();
         if let Err(error) = round(&context, &seen, &mut written).await {
@@ -59,8 +60,8 @@ async fn round(context: &Context, cluster: &Cluster, written: &mut BTreeMap<Stri
     };
     let wanted: Vec<_> = cluster.all(&NAMESPACE).filter(is_wanted).collect();
     let names: BTreeSet<_> = wanted.iter().map(|it| it.name()).collect();
-    let (prefix, listed) =
-        (format!("{}_view-", settings.owner()), servers.get::<Vec<Value>>("/v1/acl/policies").await?);
+    let prefix = format!("{}_view-", settings.owner());
+    let listed = servers.get::<Vec<Value>>("/v1/acl/policies").await?;
     let policies = listed.iter().filter_map(|it| Some((text(&it["Name"]).strip_prefix(&prefix)?, text(&it["ID"]))));
     let policies: BTreeMap<_, _> = policies.collect();
     for (namespace, id) in policies.iter().filter(|(namespace, _)| !names.contains(*namespace)) {

@@ -59,8 +59,10 @@ impl Authority {
     pub(super) fn is_due(&self, certificate: &str, names: &[String]) -> bool {
         let is_current = || {
             let [leaf, root] = [certificate, &self.certificate].map(|pem| Some(parse_x509_pem(pem.as_bytes()).ok()?.1));
-            let (leaf, root) = (leaf?, root?);
-            let (leaf, root) = (leaf.parse_x509().ok()?, root.parse_x509().ok()?);
+            let leaf = leaf?;
+            let root = root?;
+            let leaf = leaf.parse_x509().ok()?;
+            let root = root.parse_x509().ok()?;
             leaf.verify_signature(Some(root.public_key())).ok()?;
             let found: BTreeSet<_> =
                 leaf.subject_alternative_name().ok()??.value.general_names.iter().filter_map(name).collect();
@@ -115,7 +117,8 @@ mod tests {
 
     #[test]
     fn a_certificate_is_renewed_for_other_names_another_authority_or_its_age() {
-        let (own, names) = (authority(), ["server.dc1.consul".to_owned(), "0:0::1".to_owned(), "10.0.0.1".to_owned()]);
+        let own = authority();
+        let names = ["server.dc1.consul".to_owned(), "0:0::1".to_owned(), "10.0.0.1".to_owned()];
         let issued = own.issue(&names).unwrap();
         let certificate = text(&issued[CERTIFICATE]);
         assert!(!own.is_due(certificate, &names));

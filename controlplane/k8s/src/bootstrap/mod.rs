@@ -199,7 +199,8 @@ async fn maintain_once(context: &Context) -> Result<(), Error> {
 
 async fn maintain_webhooks(context: &Context) -> Result<(), Error> {
     let Context { settings, kubernetes, .. } = context;
-    let (key, bundle) = (Key::new("", &settings.name), STANDARD.encode(&context.authority.certificate));
+    let key = Key::new("", &settings.name);
+    let bundle = STANDARD.encode(&context.authority.certificate);
     for resource in [MUTATING_WEBHOOKS, VALIDATING_WEBHOOKS].iter().filter(|_| settings.inject.enabled) {
         let configuration: Object = kubernetes.read(&resource.path_of(&key)).await?;
         let stale =

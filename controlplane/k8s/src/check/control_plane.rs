@@ -20,7 +20,8 @@ const EXPIRY_WARNING: Duration = Duration::from_secs(60 * 24 * 60 * 60);
 
 pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
     let settings = &installation.settings;
-    let (namespace, name) = (&settings.namespace, &settings.name);
+    let namespace = &settings.namespace;
+    let name = &settings.name;
     let upgrade = "upgrade the installation with the chart of the image's version";
     let describe =
         |component: &str| format!("kubectl -n {namespace} describe pods -l app.kubernetes.io/component={component}");
@@ -187,8 +188,8 @@ impl Installation<'_> {
 
     /// Tries a resource that only the webhook refuses.
     async fn webhook_fault(&self) -> Result<Vec<String>, Error> {
-        let (splitter, invalid) =
-            (&CUSTOM_KINDS[3].resource, json!({"metadata": {"name": "weft-check"}, "spec": {"splits": []}}));
+        let splitter = &CUSTOM_KINDS[3].resource;
+        let invalid = json!({"metadata": {"name": "weft-check"}, "spec": {"splits": []}});
         match self.kubernetes.try_create(splitter, &self.settings.namespace, invalid).await {
             Err(Error::Status { text, .. }) if text.contains("denied the request") => Ok(Vec::new()),
             Err(error) => Err(error),

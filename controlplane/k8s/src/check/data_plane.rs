@@ -123,8 +123,10 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
 
 impl Installation<'_> {
     async fn examine(&self, namespaces: &[Object]) -> Result<Findings, Error> {
-        let (settings, mut found) = (&self.settings, Findings::default());
-        let (mut members, mut policies) = (Vec::new(), Vec::new());
+        let settings = &self.settings;
+        let mut found = Findings::default();
+        let mut members = Vec::new();
+        let mut policies = Vec::new();
         for namespace in namespaces {
             let services = self.kubernetes.list(&SERVICE, namespace.name(), "").await?;
             policies.extend(self.kubernetes.list(&NETWORK_POLICY, namespace.name(), "").await?);

@@ -84,8 +84,8 @@ pub(super) fn patches(settings: &Settings, own: &Object, members: &[Member], pol
     let of_policy = |policy: &Object| {
         let mut operations = Vec::new();
         for (kind, peers) in [("Ingress", "from"), ("Egress", "to")] {
-            let (field, subjects) =
-                (kind.to_lowercase(), Vec::from_iter(members.iter().filter(|it| it.is_subject(policy, kind))));
+            let field = kind.to_lowercase();
+            let subjects = Vec::from_iter(members.iter().filter(|it| it.is_subject(policy, kind)));
             for (position, rule) in
                 items(&policy.spec[&field]).iter().enumerate().filter(|(_, rule)| rule[peers] != probes)
             {
@@ -132,7 +132,8 @@ pub(super) fn patches(settings: &Settings, own: &Object, members: &[Member], pol
             }
             operations.push(add_rule("egress", rule));
         }
-        let (namespace, name) = (policy.namespace(), policy.name());
+        let namespace = policy.namespace();
+        let name = policy.name();
         (!operations.is_empty()).then(|| {
             format!("kubectl -n {namespace} patch networkpolicy {name} --type json -p '{}'", json!(operations))
         })

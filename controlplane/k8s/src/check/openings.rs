@@ -36,7 +36,8 @@ pub(super) async fn check(installation: &Installation<'_>, namespaces: &[Object]
             );
         }
     }
-    let (callers, edges) = (read("/v1/weft/plain-callers?window=5m").await, read("/v1/weft/edges").await);
+    let callers = read("/v1/weft/plain-callers?window=5m").await;
+    let edges = read("/v1/weft/edges").await;
     let has_callers = !items(&callers["Callers"]).is_empty();
     let pods = if has_callers { kubernetes.list(&POD, "", "").await.unwrap_or_default() } else { Vec::new() };
     let caller = |row: &Value| {

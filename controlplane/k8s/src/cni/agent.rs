@@ -103,7 +103,8 @@ impl Agent {
         let listener = UnixListener::bind(self.own_dir().join(SOCKET))?;
         let (sender, pods) = watch::channel(Table::new());
         let watch = Watch { resource: POD, labels: INJECTED_LABEL, read: |pod| Pod::read(&pod).map(Arc::new) };
-        let (fields, publish) = (format!("spec.nodeName={}", self.node), |table| drop(sender.send_replace(table)));
+        let fields = format!("spec.nodeName={}", self.node);
+        let publish = |table| drop(sender.send_replace(table));
         let proxies = async {
             let Some(proxies) = &self.proxies else { return std::future::pending().await };
             proxies.run(&kubernetes, &fields, self.required_dir(), self.own_config()).await

@@ -26,7 +26,8 @@ impl Agent {
 
     /// Writes the script, and then copies this binary with its loader and its libraries, which the node may lack.
     pub(super) fn copy_files(&self) -> io::Result<()> {
-        let (dir, maps) = (self.own_dir(), fs::read_to_string("/proc/self/maps")?);
+        let dir = self.own_dir();
+        let maps = fs::read_to_string("/proc/self/maps")?;
         let mapped: BTreeSet<_> = maps.lines().filter_map(|line| line.split_whitespace().nth(5)).collect();
         let named = mapped.into_iter().filter_map(|path| Some((path, path.rsplit_once('/')?.1)));
         let libraries: Vec<_> = named.filter(|(_, name)| name.contains(".so")).collect();
@@ -80,7 +81,8 @@ impl Agent {
         }
         let changed = config.with(&self.name);
         changed.iter().try_for_each(|content| rewrite(&path, content))?;
-        let (copy, content) = (self.own_config(), changed.as_ref().unwrap_or(&content));
+        let copy = self.own_config();
+        let content = changed.as_ref().unwrap_or(&content);
         if !self.is_required() {
             return Ok(());
         }
@@ -154,7 +156,8 @@ mod tests {
     fn a_required_plugin_stays_in_the_first_configuration_when_the_original_is_written_again() {
         let dir = tempfile::tempdir().unwrap();
         let [bin_dir, net_dir, netns_dir] = [(); 3].map(|()| dir.path().to_owned());
-        let (name, node) = ("weft-cni".to_owned(), String::new());
+        let name = "weft-cni".to_owned();
+        let node = String::new();
         let agent = Agent { name, node, bin_dir, net_dir, netns_dir, redirect: |_| Ok(()), proxies: None };
         let original = |mtu: u16| {
             let content = json!({"cniVersion": "1.0.0", "plugins": [{"type": "bridge", "mtu": mtu}]}).to_string();

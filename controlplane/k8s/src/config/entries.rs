@@ -88,7 +88,8 @@ impl<'a> Entries<'a> {
 
     /// Checks that no other source has an entry, and that the controller may write it.
     pub(crate) fn check_free(&self, key: &EntryKey) -> Result<(), String> {
-        let (kind, name) = (key.0.as_str(), &key.1);
+        let kind = key.0.as_str();
+        let name = &key.1;
         if let Some(other) = self.wanted.get(key) {
             return Err(format!("the {kind} {name} comes from {}", other.source));
         }

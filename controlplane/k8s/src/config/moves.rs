@@ -153,7 +153,8 @@ fn add_failover(entries: &mut Entries<'_>, from: &str, to: &str) {
 }
 
 fn failover_targets(failover: &Value) -> Vec<Value> {
-    let (service, subset) = (text(&failover["Service"]), text(&failover["ServiceSubset"]));
+    let service = text(&failover["Service"]);
+    let subset = text(&failover["ServiceSubset"]);
     let target = |datacenter: &str| json!({"Service": service, "ServiceSubset": subset, "Datacenter": datacenter});
     match (items(&failover["Targets"]), items(&failover["Datacenters"])) {
         ([], []) => vec![target("")],

@@ -55,7 +55,10 @@ fn next(former: &Cluster, label: &str, pods: &[bool], resources: &str) -> Cluste
 
 /// The wanted entries, which the servers must accept together.
 fn entries(cluster: &Cluster) -> BTreeMap<EntryKey, Value> {
-    let (settings, mut pods, stored, none) = (new(), Pods::default(), Stored::new(), BTreeMap::new());
+    let settings = new();
+    let mut pods = Pods::default();
+    let stored = Stored::new();
+    let none = BTreeMap::new();
     pods.update(&settings, cluster.clone(), |_, _| {});
     let plan = Plan::new(&settings, cluster, &pods.groups, &Certificates::new(), Entries::new(&stored, &none));
     let all: BTreeMap<_, _> = plan.entries.wanted.into_iter().map(|(key, entry)| (key, entry.fields)).collect();
@@ -146,8 +149,9 @@ fn no_resource_writes_an_entry_outside_its_namespace() {
 
 /// The reasons of all faults beside the mirrored `shop`, and the names of the `stored` entries that stay because of one.
 fn faults(resources: &str, stored: &Stored) -> Vec<String> {
-    let (cluster, mut pods, none) =
-        (next(&Cluster::default(), "mirror", &[true], resources), Pods::default(), BTreeMap::new());
+    let cluster = next(&Cluster::default(), "mirror", &[true], resources);
+    let mut pods = Pods::default();
+    let none = BTreeMap::new();
     pods.update(&new(), cluster.clone(), |_, _| {});
     let plan = Plan::new(&new(), &cluster, &pods.groups, &Certificates::new(), Entries::new(stored, &none));
     let updates = plan.updates(&Outcome { refused: &none, deployed: &BTreeMap::new(), now: "now" });

@@ -40,9 +40,12 @@ impl Objects {
         self.next_status = plan.resources.iter().any(Planned::is_progressing).then(|| Instant::now() + CANARY_PAUSE);
         let (deployed, unknown) = self.deployed();
         let now = format!("{:.0}", jiff::Timestamp::now());
-        let (mut problems, mut changed, mut writes) = (Vec::new(), Vec::new(), Vec::new());
+        let mut problems = Vec::new();
+        let mut changed = Vec::new();
+        let mut writes = Vec::new();
         for update in plan.updates(&Outcome { refused, deployed: &deployed, now: &now }) {
-            let (resource, key) = (update.resource, update.object.key());
+            let resource = update.resource;
+            let key = update.object.key();
             problems.extend(update.faults.iter().map(|fault| Problem::of(resource, &update.object, &fault.message)));
             if resource == GATEWAY && unknown.contains(&key) {
                 problems.extend(self.deployments.error(&key).map(|error| Problem::of(resource, &update.object, error)));
@@ -61,7 +64,8 @@ impl Objects {
 
     /// The faults of Gateways, and the Gateways that keep their status, because the API server has not answered.
     fn deployed(&self) -> (Deployed, BTreeSet<Key>) {
-        let (mut faults, mut unknown) = (Deployed::new(), BTreeSet::new());
+        let mut faults = Deployed::new();
+        let mut unknown = BTreeSet::new();
         for (key, outcome) in self.deployments.outcomes() {
             match outcome {
                 Some(Ok(fault)) => faults.extend(fault.clone().map(|fault| (key.clone(), fault))),

@@ -28,7 +28,8 @@ struct References {
 }
 
 pub(super) fn lines(settings: &Settings, cluster: &Cluster, stored: &Stored) -> Vec<String> {
-    let (owners, mut lines) = (&cluster.owners, Vec::new());
+    let owners = &cluster.owners;
+    let mut lines = Vec::new();
     let all = if owners.moving.is_empty() { Vec::new() } else { references(settings, cluster) };
     let written: BTreeSet<_> = all.iter().filter_map(|it| it.entry.clone()).collect();
     for namespace in &owners.moving {
@@ -87,7 +88,8 @@ fn pods(cluster: &Cluster, namespace: &str, is_forward: bool) -> String {
 }
 
 fn references(settings: &Settings, cluster: &Cluster) -> Vec<References> {
-    let (owners, mut all) = (&cluster.owners, Vec::new());
+    let owners = &cluster.owners;
+    let mut all = Vec::new();
     for (kind, object) in CUSTOM_KINDS.iter().flat_map(|kind| cluster.all(&kind.resource).map(move |it| (kind, it))) {
         let Some(own) = cluster.mesh_namespace(settings, object.namespace()).map(|it| mirror(settings, it)) else {
             continue;

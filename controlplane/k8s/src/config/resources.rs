@@ -63,7 +63,8 @@ pub(super) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
                 continue;
             }
             let valid = entry.as_ref().and_then(|entry| entry.as_ref().ok());
-            let (notices, is_permissive) = (valid.map(notices).unwrap_or_default(), valid.is_some_and(is_permissive));
+            let notices = valid.map(notices).unwrap_or_default();
+            let is_permissive = valid.is_some_and(is_permissive);
             let canary = (kind.entry == Kind::Canary)
                 .then(|| valid.and_then(ConfigEntry::document).map(|it| entries.canary_status(it)).unwrap_or_default());
             if let Some((entry, former)) = valid.and_then(|it| Some((it, former_name(settings, cluster, object, it)?)))

@@ -73,7 +73,8 @@ fn a_manual_slice_leads_to_no_other_namespace() {
 
 #[test]
 fn readiness_and_nodes_count_as_the_service_says() {
-    let (mut unready, mut far) = (api("shop", 1, "v1", &[8080]), api("shop", 2, "v1", &[8080]));
+    let mut unready = api("shop", 1, "v1", &[8080]);
+    let mut far = api("shop", 2, "v1", &[8080]);
     (unready["status"]["conditions"], far["spec"]["nodeName"]) = (json!([]), json!("n2"));
     let with = |field: &str, value: Value| {
         let mut all = service("shop", "api", &json!({"app": "api"}));

@@ -45,7 +45,8 @@ pub(crate) fn namespace(name: &str) -> Value {
 }
 
 fn registered(instance: &crate::catalog::Instance, is_ready: bool) -> [TxnOp; 3] {
-    let (verb, (node, id)) = (CatalogVerb::Set, &instance.slot);
+    let verb = CatalogVerb::Set;
+    let (node, id) = &instance.slot;
     let mut service: Box<Service> = serde_json::from_str(&instance.service).unwrap();
     settle_ports(&mut service.port, &mut service.ports, true, &mut weft_model::Faults::default());
     let status = if is_ready { "passing" } else { "critical" };
@@ -70,7 +71,9 @@ fn mesh() -> Mesh {
 impl Planned {
     /// `foreign` are entries that somebody else has written.
     pub(crate) fn of(objects: Vec<Value>, foreign: &[Value], certificates: &Certificates) -> Self {
-        let (settings, cluster, mut pods) = (settings(), cluster_of(objects), Pods::default());
+        let settings = settings();
+        let cluster = cluster_of(objects);
+        let mut pods = Pods::default();
         let mut catalog = Vec::new();
         pods.update(&settings, cluster.clone(), |key, own| {
             catalog.extend(own.instances.iter().flat_map(|instance| registered(instance, cluster.pods[key].is_ready)));
@@ -114,7 +117,8 @@ impl Planned {
     pub(crate) fn virtual_hosts(&self, listener: &ApiGatewayListener) -> Option<Vec<SharedHost>> {
         let service =
             Service { id: "edge".into(), name: "edge".into(), kind: ServiceKind::ApiGateway, ..Service::default() };
-        let (verb, proxy) = (CatalogVerb::Set, ProxyId { node: "gateways".into(), id: service.id.clone() });
+        let verb = CatalogVerb::Set;
+        let proxy = ProxyId { node: "gateways".into(), id: service.id.clone() };
         let node = Node { name: proxy.node.clone(), address: "10.0.0.1".into(), ..Node::default() }.into();
         let operations =
             [TxnOp::Node { verb, node }, TxnOp::Service { verb, node: proxy.node.clone(), service: service.into() }];
@@ -148,7 +152,9 @@ impl Planned {
 
     /// The endpoints that a sidecar on the node `n1` calls for a port of a Service in `shop`.
     pub(super) fn endpoints(&self, service: &str, port: u16) -> String {
-        let (mesh, view, mut found) = (mesh(), StateView::new(&self.state), std::collections::BTreeSet::new());
+        let mesh = mesh();
+        let view = StateView::new(&self.state);
+        let mut found = std::collections::BTreeSet::new();
         let chain = mesh.port_chain(&view, &format!("k8s_dc1_shop_{service}").into(), port, Protocol::Tcp);
         for mut target in chain.value.connections.as_ref().unwrap().all_targets().cloned() {
             let client = Client { node: "k8s-node-n1".into(), address: "".into() };
@@ -167,7 +173,8 @@ impl Planned {
 
 /// What happens to a request, such as `api/v1 90%, 500 10%`. A subset has the name of its Service.
 pub(crate) fn outcomes(routes: Vec<Route>, request: &Request) -> String {
-    let (routing, mut counts) = (Routing { routes, ..Routing::default() }, BTreeMap::<String, u32>::new());
+    let routing = Routing { routes, ..Routing::default() };
+    let mut counts = BTreeMap::<String, u32>::new();
     // The share of a route depends on the first digits of the random number, and that of a backend on the last ones. A
     // decision compiles regular expressions, so only a request that has several outcomes is decided for many numbers.
     let first = decide(&routing, request, 0).unwrap().route;

@@ -52,8 +52,8 @@ impl VirtualIps {
             None => self.servers.value(&self.key).await?.unwrap_or_default(),
         };
         self.confirmed.retain(|service, addresses| wanted.get(service) == Some(addresses));
-        let (none, all): (_, BTreeSet<_>) =
-            (Addresses::default(), wanted.values().flat_map(|addresses| &addresses.ips).collect());
+        let none = Addresses::default();
+        let all: BTreeSet<_> = wanted.values().flat_map(|addresses| &addresses.ips).collect();
         // The servers take an address from its former service when the new one gets it. Until then, it stays there.
         let unwanted = |service: &String| -> Vec<_> {
             own.get(service).into_iter().flatten().filter(|ip| !all.contains(ip)).cloned().collect()

@@ -96,7 +96,8 @@ impl Writer {
         stored: &Stored,
     ) -> Result<BTreeMap<String, String>, Error> {
         self.written.retain(|key, _| entries.wanted.contains_key(key));
-        let (changes, mut refused) = (self.changes(entries, stored), BTreeMap::new());
+        let changes = self.changes(entries, stored);
+        let mut refused = BTreeMap::new();
         let mut outcome = Ok(());
         for related in related(&changes, stored) {
             let mut left = BTreeMap::<&str, Vec<&Change>>::new();
@@ -144,12 +145,14 @@ impl Writer {
             for (name, value) in [(CLUSTER_META, self.owner.as_str()), (SOURCE_META, &wanted.source), EXTERNAL_SOURCE] {
                 entry["Meta"][name] = json!(value);
             }
-            let (digest, former) = (names::digest(&entry.to_string(), 32), stored.get(key));
+            let digest = names::digest(&entry.to_string(), 32);
+            let former = stored.get(key);
             let index = former.map_or(0, |former| former.modify_index);
             if self.written.get(key).is_none_or(|written| written.0 != digest || written.1 != index) {
                 let mentions =
                     mentions(&entry).into_iter().chain(former.into_iter().flat_map(|it| it.mentions.clone())).collect();
-                let (key, source) = (key.clone(), wanted.source.clone());
+                let key = key.clone();
+                let source = wanted.source.clone();
                 changes.push(Change {
                     key,
                     source,

@@ -67,7 +67,9 @@ impl<'a> Validation<'a> {
 
     /// The certificates of all valid references, or the fault that there are none; and the first invalid reference.
     pub(super) fn resolve(&self, cluster: &Cluster, known: &Certificates) -> (Result<String, Fault>, Option<Fault>) {
-        let (mut pem, mut unresolved, invalid) = (String::new(), None, Fault::with("InvalidCACertificateRef"));
+        let mut pem = String::new();
+        let mut unresolved = None;
+        let invalid = Fault::with("InvalidCACertificateRef");
         for key in self.config_maps(cluster) {
             let found = key.and_then(|key| match known.get(&(CONFIG_MAP, key.clone())) {
                 Some(found) => found.as_ref().map_err(|why| invalid(format!("the ConfigMap {key}: {why}"))),

@@ -107,7 +107,8 @@ impl Compiler<'_, '_, '_, '_> {
         let failure = if self.route.is_grpc() { 503 } else { 500 };
         let of_all = |routes: &dyn Fn(&Value) -> Vec<Value>, protocol: Option<String>| -> Vec<_> {
             let of_match = |one: &Match| {
-                let (precedence, protocol) = (one.precedence, protocol.clone());
+                let precedence = one.precedence;
+                let protocol = protocol.clone();
                 routes(&one.criteria).into_iter().map(move |route| Compiled {
                     precedence,
                     route,
@@ -153,10 +154,12 @@ impl Compiler<'_, '_, '_, '_> {
     /// The fields of a destination that lead to the backends of a rule, and the percentage of the requests whose backends
     /// are invalid. `None` if no valid backend gets requests.
     fn backends(&mut self, position: usize, protocol: &mut Option<String>) -> Option<(Map<String, Value>, f64)> {
-        let (route, mut shares, mut invalid) = (self.route, Vec::new(), 0.0);
+        let route = self.route;
+        let mut shares = Vec::new();
+        let mut invalid = 0.0;
         for backend in items(&route.object.spec["rules"][position]["backendRefs"]) {
-            let (weight, fields) =
-                (backend["weight"].as_f64().unwrap_or(1.0), split_fields(backend).unwrap_or_default());
+            let weight = backend["weight"].as_f64().unwrap_or(1.0);
+            let fields = split_fields(backend).unwrap_or_default();
             let Some(target) = self.resolve(backend, protocol) else {
                 invalid += weight;
                 continue;
@@ -271,7 +274,8 @@ pub(super) fn service<'a>(
     parent: Parent<'_>,
     backend: &Value,
 ) -> Result<(&'a Object, u16), Fault> {
-    let (cluster, reference) = (planner.cluster, Reference::read(backend, &route.object, ("", SERVICE.kind)));
+    let cluster = planner.cluster;
+    let reference = Reference::read(backend, &route.object, ("", SERVICE.kind));
     let key = &reference.key;
     if !reference.is(&SERVICE) {
         return Err(Fault::new(
@@ -311,7 +315,8 @@ pub(super) fn service<'a>(
     if parent.protocol.is_none() && parent.namespace != key.namespace {
         for name in planner.destinations.foreign_targets(planner.entries, service, port) {
             let (namespace, local) = split(&name);
-            let (from, to) = ((route.resource.kind, key.namespace.as_str()), Key::new(namespace, local));
+            let from = (route.resource.kind, key.namespace.as_str());
+            let to = Key::new(namespace, local);
             if namespace == key.namespace || !may_refer(cluster, from, (SERVICE.kind, &to)) {
                 let why =
                     format!("the Service {key} leads to {name}, and no ReferenceGrant in {namespace} allows that");
@@ -352,7 +357,8 @@ pub(super) fn splitter(shares: impl Iterator<Item = (String, f64, Value)>) -> Va
     }
     let total: f64 = merged.iter().map(|share| share.1).sum();
     // Rounding the running sum makes the hundredths of a percent add up to 100 %.
-    let (mut sum, mut given) = (0.0, 0.0);
+    let mut sum = 0.0;
+    let mut given = 0.0;
     let split = |(target, weight, mut split): (String, f64, Value)| {
         sum += weight;
         let until_here = (sum / total * 10_000.0).round();

@@ -56,7 +56,8 @@ pub(super) fn refusal(class: &Object) -> Option<Fault> {
 
 pub(super) fn update(object: &Arc<Object>, is_used: bool, outcome: &Outcome<'_>) -> Update {
     let conditions = Conditions { object, former: &object.status["conditions"], now: outcome.now };
-    let (refusal, features) = (refusal(object), FEATURES.split(' ').map(|name| json!({"name": name})));
+    let refusal = refusal(object);
+    let features = FEATURES.split(' ').map(|name| json!({"name": name}));
     let status = json!({
         "conditions": [conditions.unless("Accepted", refusal.as_ref())],
         "supportedFeatures": features.collect::<Vec<_>>(),
@@ -66,6 +67,7 @@ pub(super) fn update(object: &Arc<Object>, is_used: bool, outcome: &Outcome<'_>)
     if is_used && !object.is_being_deleted() && finalizers.iter().all(|name| name != FINALIZER) {
         finalizers.push(FINALIZER.to_owned());
     }
-    let (object, faults) = (Arc::clone(object), refusal.into_iter().collect());
+    let object = Arc::clone(object);
+    let faults = refusal.into_iter().collect();
     Update { resource: GATEWAY_CLASS, object, status, finalizers: Some(finalizers), faults }
 }

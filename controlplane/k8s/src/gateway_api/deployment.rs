@@ -75,7 +75,8 @@ async fn deploy(
 }
 
 fn objects(settings: &Settings, gateway: &PlannedGateway, program: Program) -> [(Resource, Value); 3] {
-    let (object, name) = (&gateway.object, gateway.object.name());
+    let object = &gateway.object;
+    let name = gateway.object.name();
     let infrastructure = |field: &str| object.spec["infrastructure"][field].as_object().cloned().unwrap_or_default();
     let selector = json!({"gateway.networking.k8s.io/gateway-name": name, GATEWAY_LABEL: "api"});
     let labels: Value =

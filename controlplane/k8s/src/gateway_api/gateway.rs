@@ -76,7 +76,8 @@ fn check(
     class: Option<&Object>,
     listeners: &[Listener],
 ) -> Result<(), Fault> {
-    let (name, invalid) = (gateway.name(), Fault::with("Invalid"));
+    let name = gateway.name();
+    let invalid = Fault::with("Invalid");
     let namespace = planner.cluster.mesh_namespace(planner.settings, gateway.namespace());
     let namespace = namespace
         .ok_or_else(|| invalid(format!("the namespace {} is not in the mesh: label it", gateway.namespace())))?;
@@ -239,7 +240,9 @@ impl PlannedGateway {
         certificates: &Certificates,
         by_listener: &[ListenerRoutes],
     ) -> Result<(), String> {
-        let (name, source, owner) = (self.object.name(), source(&GATEWAY, &self.object), planner.settings.owner());
+        let name = self.object.name();
+        let source = source(&GATEWAY, &self.object);
+        let owner = planner.settings.owner();
         let name = &planner.cluster.service_name(planner.settings, self.object.namespace(), name);
         let mut by_port = BTreeMap::<u16, Vec<(&Listener, &ListenerRoutes)>>::new();
         for (listener, routes) in
@@ -261,7 +264,8 @@ impl PlannedGateway {
             };
             ports.extend(port.add(listeners)?);
         }
-        let (mut fields, backends) = (json!({"Listeners": ports}), planner.policies.of_gateway(&source));
+        let mut fields = json!({"Listeners": ports});
+        let backends = planner.policies.of_gateway(&source);
         if !backends.is_empty() {
             fields["TLSBackends"] = backends.into();
         }

@@ -77,7 +77,8 @@ pub(crate) async fn read_certificates(
     settings: &Settings,
     cluster: &Cluster,
 ) -> Result<Certificates, Error> {
-    let (mut certificates, mut counts) = (Certificates::new(), BTreeMap::<String, usize>::new());
+    let mut certificates = Certificates::new();
+    let mut counts = BTreeMap::<String, usize>::new();
     for (resource, key) in referenced(settings, cluster) {
         if resource == CONFIG_MAP
             && *counts.entry(key.namespace.clone()).and_modify(|it| *it += 1).or_insert(1) > CONFIG_MAPS_MAX
@@ -165,7 +166,8 @@ impl Listener {
 
     fn read(cluster: &Cluster, gateway: &Object, certificates: &Certificates, given: &Value) -> Self {
         let port = given["port"].as_u64().and_then(|port| u16::try_from(port).ok()).unwrap_or_default();
-        let (protocol, allowed) = (text(&given["protocol"]), items(&given["allowedRoutes"]["kinds"]));
+        let protocol = text(&given["protocol"]);
+        let allowed = items(&given["allowedRoutes"]["kinds"]);
         let refusal = if route_kinds(protocol).is_empty() {
             Some(Fault::new(
                 "UnsupportedProtocol",

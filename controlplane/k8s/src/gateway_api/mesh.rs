@@ -138,7 +138,8 @@ fn add_router(
 ) -> Result<Vec<(Position, Attachment)>, Fault> {
     let is_producer = |route: &Route| route.object.namespace() == service.namespace();
     let of_producer = || attached.iter().map(|((index, _), _)| &routes[*index]).filter(|route| is_producer(route));
-    let (is_grpc, has_producer) = (of_producer().any(Route::is_grpc), of_producer().next().is_some());
+    let is_grpc = of_producer().any(Route::is_grpc);
+    let has_producer = of_producer().next().is_some();
     if !has_producer {
         planner.destinations.check_no_router(planner.entries, service, port).map_err(Fault::with("Conflicted"))?;
     }

@@ -60,7 +60,8 @@ impl Port<'_, '_> {
             return Ok(Vec::new());
         }
         let hosts = || all.iter().map(|(listener, _)| listener.hostname.as_str());
-        let (mut listeners, mut of_all) = (Vec::new(), Vec::new());
+        let mut listeners = Vec::new();
+        let mut of_all = Vec::new();
         for (listener, routes) in own.iter().copied() {
             let name = &listener.hostname;
             let narrower: Vec<_> = hosts().filter(|host| host != name && covers(name, host)).collect();
@@ -155,7 +156,8 @@ impl Port<'_, '_> {
                 references.push(reference);
             }
         }
-        let (mut tls, roots) = (json!({"Certificates": references}), of.first().map_or("", |it| &it.client_roots));
+        let mut tls = json!({"Certificates": references});
+        let roots = of.first().map_or("", |it| &it.client_roots);
         // Older servers refuse these fields even if they are empty.
         for (field, value) in [("ServerName", server_name), ("ClientCACertificates", roots)] {
             if !value.is_empty() {

@@ -39,8 +39,8 @@ fn http_match(given: &Value) -> Result<Match, String> {
         "PathPrefix" => (2, prefix.len(), json!({"PathSegments": prefix})),
         other => return Err(format!("path.type: {other} is not supported")),
     };
-    let (headers, parameters) =
-        (conditions(&given["headers"], str::to_lowercase)?, conditions(&given["queryParams"], str::to_owned)?);
+    let headers = conditions(&given["headers"], str::to_lowercase)?;
+    let parameters = conditions(&given["queryParams"], str::to_owned)?;
     let methods: Vec<_> = given["method"].as_str().into_iter().collect();
     let precedence = (class, Reverse([length, methods.len(), headers.len(), parameters.len()]));
     (criteria["Methods"], criteria["Header"], criteria["QueryParam"]) =
@@ -49,7 +49,8 @@ fn http_match(given: &Value) -> Result<Match, String> {
 }
 
 fn grpc_match(given: &Value) -> Result<Match, String> {
-    let (service, method) = (text(&given["method"]["service"]), text(&given["method"]["method"]));
+    let service = text(&given["method"]["service"]);
+    let method = text(&given["method"]["method"]);
     let or_any = |pattern: &str| if pattern.is_empty() { "[^/]+".to_owned() } else { format!("(?:{pattern})") };
     let mut criteria = match (given["method"]["type"].as_str().unwrap_or("Exact"), service, method) {
         (_, "", "") => json!({"PathPrefix": "/"}),
@@ -119,7 +120,8 @@ impl Filters {
             this.destination.extend((!value.is_null()).then(|| (field.to_owned(), value.clone())))
         };
         let is_zero = |duration: &Value| !text(duration).contains(|digit: char| digit.is_ascii_digit() && digit != '0');
-        let (timeouts, retry) = (&rule["timeouts"], &rule["retry"]);
+        let timeouts = &rule["timeouts"];
+        let retry = &rule["retry"];
         match timeouts["request"].is_string() && is_zero(&timeouts["request"]) {
             true => set("NoTimeout", &json!(true)),
             false => set("RequestTimeout", &timeouts["request"]),
@@ -236,7 +238,8 @@ fn with_usual_port(route: Value) -> Vec<Value> {
     let redirect = &route["Redirect"];
     let scheme = redirect["Scheme"].as_str().filter(|_| redirect["Host"].is_null() && redirect["Port"].is_null());
     let Some(scheme) = scheme else { return vec![route] };
-    let (mut replacing, has_port) = (route.clone(), json!({"Name": ":authority", "Regex": ".*:[0-9]+"}));
+    let mut replacing = route.clone();
+    let has_port = json!({"Name": ":authority", "Regex": ".*:[0-9]+"});
     replacing["Redirect"]["Port"] = json!(usual_port(scheme));
     replacing["Match"]["HTTP"]["Header"] =
         items(&route["Match"]["HTTP"]["Header"]).iter().cloned().chain([has_port]).collect();

@@ -71,8 +71,8 @@ fn certificates() -> Certificates {
             .map(|pem| base64::Engine::encode(&base64::engine::general_purpose::STANDARD, pem));
         super::listeners::certificate(&object(&json!({"data": {"tls.crt": chain, "tls.key": key}}).to_string()))
     };
-    let (valid, other_key) =
-        (secret(&signing_key.serialize_pem()), secret(&rcgen::KeyPair::generate().unwrap().serialize_pem()));
+    let valid = secret(&signing_key.serialize_pem());
+    let other_key = secret(&rcgen::KeyPair::generate().unwrap().serialize_pem());
     let saved = format!("\u{feff}{}", cert.pem().replace('\n', "\r\n"));
     let authority = crate::kubernetes::Object { data: json!({"ca.crt": saved}), ..Default::default() };
     [
@@ -111,7 +111,8 @@ fn summary(update: &Update) -> String {
 
 /// The answer of the Gateway `edge`, or the services and weights for a connection.
 fn of_gateway(planned: &Planned, request: &Request, server_name: &str) -> Option<String> {
-    let (view, port) = (StateView::new(&planned.state), request.authority.split_once(':').map_or("80", |it| it.1));
+    let view = StateView::new(&planned.state);
+    let port = request.authority.split_once(':').map_or("80", |it| it.1);
     let gateway = view.config_entry(Kind::ApiGateway, "edge")?.value;
     let listeners = gateway.document::<ApiGateway>()?.listeners.iter();
     let listeners = listeners.filter(|it| it.port.to_string() == port && covers(&it.tls.server_name, server_name));
@@ -124,7 +125,8 @@ fn of_gateway(planned: &Planned, request: &Request, server_name: &str) -> Option
         });
         return Some(services.collect::<Vec<_>>().join(" "));
     }
-    let (hosts, host) = (planned.virtual_hosts(listener)?, request.authority.split(':').next()?);
+    let hosts = planned.virtual_hosts(listener)?;
+    let host = request.authority.split(':').next()?;
     let domains = hosts.iter().flat_map(|it| it.domains.iter().map(move |domain| (domain, it)));
     let (_, found) =
         domains.filter(|(domain, _)| covers(domain, host)).min_by_key(|(domain, _)| specificity(domain))?;

@@ -54,13 +54,15 @@ pub(super) fn backend(
     source: &str,
 ) -> Result<Option<String>, Fault> {
     let Some(mut fields) = planner.policies.choose(service, port, source).transpose()? else { return Ok(None) };
-    let (owner, digest) = (planner.settings.owner(), names::digest(&format!("{source} {protocol}"), 12));
+    let owner = planner.settings.owner();
+    let digest = names::digest(&format!("{source} {protocol}"), 12);
     let name = format!("{owner}_{}_{}_tls-{port}_{digest}", service.namespace(), service.name());
     (fields["Name"], fields["Services"]) =
         (json!(name), json!([{"Name": connections::backend(planner, service, port)?}]));
     let backends = planner.policies.backends.entry(source.to_owned()).or_default();
     if backends.iter().all(|(known, _)| known["Name"] != name) {
-        let (bytes, unsupported) = (fields.to_string().len(), Fault::with("UnsupportedValue"));
+        let bytes = fields.to_string().len();
+        let unsupported = Fault::with("UnsupportedValue");
         if backends.iter().map(|(_, bytes)| bytes).sum::<usize>() + bytes > BYTES_MAX {
             return Err(unsupported(format!("the CA certificates of a Gateway's backends may take {BYTES_MAX} bytes")));
         }
@@ -89,9 +91,11 @@ impl TlsPolicies {
     fn choose(&mut self, service: &Object, port: u16, source: &str) -> Option<Result<Value, Fault>> {
         let mut winners = BTreeMap::<Option<&str>, (&str, &Result<Value, Fault>)>::new();
         for Policy { object, fields, ancestors, .. } in &mut self.all {
-            let (object, fields) = (&**object, &*fields);
+            let object = &**object;
+            let fields = &*fields;
             for target in items(&object.spec["targetRefs"]) {
-                let (reference, section) = (Reference::read(target, object, ("", "")), target["sectionName"].as_str());
+                let reference = Reference::read(target, object, ("", ""));
+                let section = target["sectionName"].as_str();
                 if !reference.is(&SERVICE)
                     || object.namespace() != service.namespace()
                     || reference.key != service.key()
@@ -146,7 +150,8 @@ fn fields(spec: &Value, pem: Result<String, Fault>) -> Result<Value, Fault> {
 
 impl Policy {
     fn update(&self, gateways: &[PlannedGateway], outcome: &Outcome<'_>) -> Update {
-        let (object, mut faults) = (&*self.object, Vec::new());
+        let object = &*self.object;
+        let mut faults = Vec::new();
         let (own, mut ancestors): (Vec<_>, Vec<_>) = items(&object.status["ancestors"])
             .iter()
             .cloned()
@@ -159,7 +164,8 @@ impl Policy {
             let former =
                 own.iter().find(|it| it["ancestorRef"] == reference).map_or(&Value::Null, |it| &it["conditions"]);
             let conditions = Conditions { object, former, now: outcome.now };
-            let (refusal, unresolved) = (fault.as_ref().or(self.fields.as_ref().err()), self.unresolved.as_ref());
+            let refusal = fault.as_ref().or(self.fields.as_ref().err());
+            let unresolved = self.unresolved.as_ref();
             faults.extend(refusal.or(unresolved).cloned());
             ancestors.push(json!({
                 "ancestorRef": reference, "controllerName": GATEWAY_CONTROLLER,

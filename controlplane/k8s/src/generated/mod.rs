@@ -23,7 +23,8 @@ fn chart() -> PathBuf {
 }
 
 fn definition(kind: &CustomKind) -> Value {
-    let (resource, string) = (kind.resource, json!({"type": "string"}));
+    let resource = kind.resource;
+    let string = json!({"type": "string"});
     let mut spec = schema::of(kind.entry);
     spec["description"] = json!(format!("The fields of the config entry {}.", kind.entry.as_str()));
     let condition = json!({"type": "object", "properties": {

@@ -53,7 +53,8 @@ impl<T: PartialEq> Watch<T> {
             watcher::Config::default().labels(self.labels).fields(fields).page_size(PAGE).timeout(WATCH_SECONDS);
         let mut events = watcher::watcher(api.clone(), config.clone()).boxed();
         let mut retries = Retries::new(reporter, format!("watch of {}", self.resource.plural));
-        let (mut table, mut listed) = (Table::new(), Table::new());
+        let mut table = Table::new();
+        let mut listed = Table::new();
         let mut failed_at = None;
         loop {
             // A watch that begins again sends no event if nothing has changed.

@@ -45,7 +45,9 @@ impl<K, T> Default for Writes<K, T> {
 impl<K: Ord, T: Send + 'static> Writes<K, T> {
     /// Starts the write of each object, unless its last one still runs or has just failed. Forgets all other objects.
     pub(crate) async fn run(&mut self, wanted: Vec<(K, impl Future<Output = Result<T, Error>> + Send + 'static)>) {
-        let (mut former, mut awaited, now) = (std::mem::take(&mut self.objects), Vec::new(), Instant::now());
+        let mut former = std::mem::take(&mut self.objects);
+        let mut awaited = Vec::new();
+        let now = Instant::now();
         for (key, work) in wanted {
             let mut write =
                 former.remove(&key).unwrap_or(Write { running: None, outcome: None, failures: 0, retry_at: None });

@@ -65,7 +65,8 @@ fn claimed_name(service: &str) -> String {
 impl Owners {
     fn new<'a>(settings: &Settings, claims: Claims, namespaces: impl Iterator<Item = &'a Object>) -> Self {
         let is_synced = |name: &str| settings.sync.to_catalog && settings.sync.namespaces.contains(name);
-        let (mut lists, mut mirrored) = (Vec::new(), BTreeMap::new());
+        let mut lists = Vec::new();
+        let mut mirrored = BTreeMap::new();
         for namespace in namespaces.filter(|it| settings.watches(it.name()) || is_synced(it.name())) {
             if mirror(settings, namespace) != DEFAULT {
                 mirrored.insert(namespace.name().to_owned(), Mirroring::of(settings, namespace));
@@ -135,7 +136,8 @@ impl Owners {
         let state = match &self.of(&name)[..] {
             owners if owners.contains(&namespace) && !has_left => return Ok(()),
             _ if !is_in_default(&name) || self.mirrored.contains_key(namespace) => {
-                let (other, own) = (split(&name).0, &settings.namespace);
+                let other = split(&name).0;
+                let own = &settings.namespace;
                 return Err(format!(
                     "the name {service:?} belongs to the namespace {other} of the mesh, not to {namespace}: put a resource \
                      into its namespace or into {own}, and recreate a pod"

@@ -56,9 +56,11 @@ pub(crate) async fn watch(
     tasks: &mut JoinSet<()>,
 ) -> watch::Receiver<Cluster> {
     let owners = Arc::new(Owners { adopts: !context.settings.default_of(&ENFORCE_NAME_OWNERS), ..Owners::default() });
-    let ((sender, mut receiver), context) = (watch::channel(Cluster { owners, ..Cluster::default() }), context.clone());
+    let (sender, mut receiver) = watch::channel(Cluster { owners, ..Cluster::default() });
+    let context = context.clone();
     weft_tasks::spawn_in(tasks, async move {
-        let (mut retries, mut next_audit) = (context.retries("claiming of names"), Instant::now());
+        let mut retries = context.retries("claiming of names");
+        let mut next_audit = Instant::now();
         loop {
             let former = sender.borrow().clone();
             let mut cluster = Cluster { owners: Arc::clone(&former.owners), ..watched.borrow_and_update().clone() };
@@ -203,7 +205,8 @@ pub(crate) async fn read(context: &Context, namespace: &Object, subjects: &[Subj
 
 /// Like [`read`], with the claims that the leader will record for a new object.
 pub(crate) async fn foresee(context: &Context, namespace: &Object, subjects: &[Subject]) -> Result<Owners, Error> {
-    let (mut owners, namespace) = (read(context, namespace, subjects).await?, namespace.name());
+    let mut owners = read(context, namespace, subjects).await?;
+    let namespace = namespace.name();
     for name in subjects.iter().filter_map(Subject::claimed_name) {
         if owners.of(&name).is_empty() && owners.lacks(&context.settings, namespace, &name, false) {
             let first = if runs_outside(context, namespace, &name).await? { "" } else { namespace };

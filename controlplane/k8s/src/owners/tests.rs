@@ -40,7 +40,8 @@ fn users(cluster: &Cluster, name: &str) -> String {
 
 #[test]
 fn a_name_stays_with_its_first_namespace_until_that_is_deleted() {
-    let (settings, orders) = (enforcing(), |namespace| pod(namespace, "one", "orders", &json!({})));
+    let settings = enforcing();
+    let orders = |namespace| pod(namespace, "one", "orders", &json!({}));
     let first = claimed(&settings, &Cluster::default(), vec![namespace("a"), namespace("b"), orders("b")]);
     let second = claimed(&settings, &first, vec![namespace("a"), namespace("b"), orders("a")]);
     assert_eq!(["orders", "ORDERS", "orders-sidecar-proxy", "db"].map(|it| users(&second, it)), ["b", "b", "b", ""]);
@@ -51,7 +52,8 @@ fn a_name_stays_with_its_first_namespace_until_that_is_deleted() {
 
 #[test]
 fn the_most_specific_list_wins_over_claims() {
-    let (settings, running) = (enforcing(), pod("c", "one", "shop-web", &json!({})));
+    let settings = enforcing();
+    let running = pod("c", "one", "shop-web", &json!({}));
     let first = claimed(&settings, &Cluster::default(), vec![namespace("c"), running.clone()]);
     let objects = vec![listing("a", "shop-*, db"), listing("b", "Shop-API,\ndb"), listing("c", "*"), running];
     let second = claimed(&settings, &first, objects);

@@ -79,7 +79,8 @@ impl Use {
     }
 
     pub(super) fn of_pod(settings: &Settings, cluster: &Cluster, key: &Key, pod: &Pod) -> Option<Self> {
-        let (namespace, workload) = (cluster.mesh_namespace(settings, &key.namespace)?, pod.workload.as_ref().ok()?);
+        let namespace = cluster.mesh_namespace(settings, &key.namespace)?;
+        let workload = pod.workload.as_ref().ok()?;
         let account = cluster.get(&SERVICE_ACCOUNT, &Key::new(&key.namespace, &workload.account));
         let subject = Subject::Service(workload.service(settings, namespace, account).ok()?);
         // A rollout replaces the pods of a service, but not their account.

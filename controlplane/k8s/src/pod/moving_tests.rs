@@ -33,7 +33,8 @@ fn sidecar(settings: &Settings, namespace: &Value, mut pod: Object) -> Option<Va
     let addresses = json!([{"ip": "10.1.0.1"}, {"ip": "fd00::1"}]);
     (pod.spec["nodeName"], pod.status) =
         (json!("n1"), json!({"hostIP": "10.0.0.1", "podIP": "10.1.0.1", "podIPs": addresses}));
-    let (cluster, key) = (cluster_of(vec![namespace.clone()]), Key::new("shop", "a"));
+    let cluster = cluster_of(vec![namespace.clone()]);
+    let key = Key::new("shop", "a");
     let registration = register(settings, &cluster, [&ServiceIndex::default(); 2], &key, &Pod::read(&pod)).unwrap();
     registration.instances.last().map(|instance| serde_json::from_str(&instance.service).unwrap())
 }
@@ -47,7 +48,8 @@ fn only_the_installation_and_the_namespace_allow_plain_text() {
         (Release::V0_2, None, false),
         (Release::V0_2, Some("permissive"), true),
     ] {
-        let (settings, mut shop) = (since(began), namespace("shop"));
+        let settings = since(began);
+        let mut shop = namespace("shop");
         shop["metadata"]["annotations"] =
             annotation.into_iter().map(|it| (Opening::PLAIN_TEXT.annotation, it)).collect();
         let forged = json!({format!("{}{PERMISSIVE_META}", keys::META_PREFIX): "true", Opening::PLAIN_TEXT.annotation: "permissive"});
@@ -87,7 +89,9 @@ fn prometheus_is_sent_to_the_merged_metrics_in_new_installations() {
 
 #[test]
 fn a_running_pod_joins_with_an_unchanged_spec_and_a_new_one_waits_for_its_proxy() {
-    let (settings, mut shop, given) = (since(Release::V0_3), namespace("shop"), annotated(&json!({})));
+    let settings = since(Release::V0_3);
+    let mut shop = namespace("shop");
+    let given = annotated(&json!({}));
     shop["metadata"]["labels"]["weft.internal/inject"] = json!("node");
     let new = admitted(&settings, &shop, given.clone(), false).unwrap();
     let added: Vec<_> = items(&new.spec["initContainers"]).iter().map(|it| text(&it["name"])).collect();

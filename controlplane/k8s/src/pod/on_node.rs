@@ -73,15 +73,16 @@ pub(crate) struct NodeProxy {
 
 impl NodeProxy {
     pub(crate) fn of(settings: &Settings, pod: &Object) -> Result<Self, String> {
-        let (workload, annotations) = (Workload::read(pod)?, Annotations(pod.annotations()));
+        let workload = Workload::read(pod)?;
+        let annotations = Annotations(pod.annotations());
         let containers = Containers { settings, annotations, program: Program::Weft };
         let mut variables = containers.variables([pod.namespace(), pod.name(), text(&pod.spec["nodeName"])], ".");
         variables
             .extend(workload.merged_metrics.iter().map(|it| (prober::VARIABLE.to_owned(), json!([it]).to_string())));
         let excluded = containers::ports(annotations, annotations::EXCLUDE_INBOUND_PORTS, &workload)?;
         let threads = containers.threads()?.map_or(THREADS, |wanted| wanted.get().min(THREADS_MAX));
-        let (arguments, rules) =
-            (Containers::own_proxy(".", &format!("--concurrency {threads}")), containers.rules(&workload, &excluded)?);
+        let arguments = Containers::own_proxy(".", &format!("--concurrency {threads}"));
+        let rules = containers.rules(&workload, &excluded)?;
         Ok(Self { arguments, variables, rules, probed_ports: probes::ports(&pod.spec) })
     }
 }

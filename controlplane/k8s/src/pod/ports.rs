@@ -37,7 +37,8 @@ impl Ports {
         let declared = workload.ports.iter().cloned().zip(workload.public_ports());
         let all = declared.map(|((name, number), public)| Port { name, number, public }).collect();
         let all_spare = workload.spare_ports();
-        let (mut this, mut spare) = (Self { all, default: 0 }, all_spare.clone());
+        let mut this = Self { all, default: 0 };
+        let mut spare = all_spare.clone();
         // The kernel redirects undeclared ports to the first listener. A new Service must not give it another meaning.
         let main = if spare.is_empty() { default } else { services.iter().flat_map(targets).next() };
         if let Some(number) = main.filter(|number| workload.ports.len() <= 1 && !this.has(*number)) {

@@ -92,6 +92,7 @@ fn http(handler: &Value, listener_port: u16, port: u16) -> Probe {
 }
 
 fn grpc(listener_port: u16, local_path_port: u16) -> ExposePath {
-    let (path, protocol) = ("/grpc.health.v1.Health/Check".to_owned(), "http2".to_owned());
+    let path = "/grpc.health.v1.Health/Check".to_owned();
+    let protocol = "http2".to_owned();
     ExposePath { listener_port, path, local_path_port, protocol, parsed_from_check: false }
 }

@@ -78,7 +78,8 @@ pub(crate) fn register(
     let own = [("k8s-namespace", &key.namespace), ("pod-name", &key.name), (POD_UID_META, &pod.uid)];
     meta.extend(own.map(|(key, value)| (key.to_owned(), value.clone())));
     let common = json!({"Service": name, "Address": place.address, "Tags": workload.tags, "Meta": meta});
-    let (common, (mirror, name_there)) = (in_namespace_of(&name, common), split(&name));
+    let common = in_namespace_of(&name, common);
+    let (mirror, name_there) = split(&name);
     let node = names::node(&settings.cluster, &place.node);
     let instance = |id, service| Instance::new((&node, &place.node_address), id, service, pod.is_ready);
     let proxy_id = names::proxy(&key.namespace, &key.name);

@@ -40,7 +40,8 @@ fn a_mesh_gateway_needs_the_namespace_of_the_installation_or_an_annotation() {
     // The controller decides again, because a pod can get its label after the webhook has seen it.
     let mut pod = admit(gateway, &with_gateways()).unwrap().pod.unwrap();
     (pod.spec["nodeName"], pod.status) = (json!("n1"), json!({"hostIP": "10.0.0.1", "podIP": "10.1.0.1"}));
-    let (cluster, key) = (cluster_of(vec![namespace("shop")]), Key::new("shop", "a"));
+    let cluster = cluster_of(vec![namespace("shop")]);
+    let key = Key::new("shop", "a");
     assert!(register(&settings(), &cluster, [&ServiceIndex::default(); 2], &key, &Pod::read(&pod)).is_err());
 }
 
@@ -56,7 +57,8 @@ fn pods_get_their_containers_and_instances() {
         let mut result = json!({"warnings": warnings, "metadata": injected.metadata, "spec": injected.spec});
         (injected.spec["nodeName"], injected.status) =
             (json!("n1"), json!({"hostIP": "10.0.0.1", "podIP": "10.1.0.1"}));
-        let (cluster, key) = (cluster_of(vec![with_gateways()]), Key::new("shop", "a"));
+        let cluster = cluster_of(vec![with_gateways()]);
+        let key = Key::new("shop", "a");
         let instances = register(&settings(), &cluster, [&ServiceIndex::default(); 2], &key, &Pod::read(&injected))
             .unwrap()
             .instances;
@@ -126,7 +128,8 @@ fn a_pod_that_would_bypass_its_proxy_is_refused() {
 #[test]
 fn the_namespace_and_the_pod_decide_whether_it_gets_a_proxy() {
     let has_proxy = |pod: Object, namespace: &Value| admit(pod, namespace).unwrap().pod.is_some();
-    let (mut leaving, unlabelled) = (namespace("shop"), json!({"metadata": {"name": "shop"}}));
+    let mut leaving = namespace("shop");
+    let unlabelled = json!({"metadata": {"name": "shop"}});
     leaving["metadata"]["annotations"] = json!({keys::INJECT: "false"});
     let wants = |value: &str| annotated(&json!({keys::INJECT: value}));
     assert!(has_proxy(wants(""), &namespace("shop")) && has_proxy(wants(" True "), &leaving));
@@ -146,13 +149,16 @@ fn the_namespace_and_the_pod_decide_whether_it_gets_a_proxy() {
 #[test]
 fn the_name_of_a_service_comes_from_the_account() {
     let name = |account: &str, of_account: Value, of_pod: Value, has_acls: bool| {
-        let (mut pod, mut settings) = (annotated(&of_pod), settings());
+        let mut pod = annotated(&of_pod);
+        let mut settings = settings();
         pod.spec["serviceAccountName"] = json!(account);
         settings.bootstrap_token = settings.bootstrap_token.filter(|_| has_acls);
         let account = serde_json::from_value(json!({"metadata": {"annotations": of_account}})).unwrap();
         Workload::read(&pod).unwrap().service(&settings, &Object::default(), Some(&account)).ok()
     };
-    let (none, renamed, requested) = (json!({}), json!({keys::SERVICE_NAME: "shop"}), json!({keys::SERVICE: "shop"}));
+    let none = json!({});
+    let renamed = json!({keys::SERVICE_NAME: "shop"});
+    let requested = json!({keys::SERVICE: "shop"});
     assert_eq!(name("web", none.clone(), none.clone(), true).unwrap(), "web");
     assert_eq!(name("web", renamed.clone(), requested.clone(), true).unwrap(), "shop");
     assert_eq!(name("default", renamed, none.clone(), true).unwrap(), "shop");
@@ -170,7 +176,8 @@ fn the_name_of_a_service_comes_from_the_account() {
 fn the_result_does_not_depend_on_the_way_to_a_cluster() {
     use rand::{RngExt as _, SeedableRng as _};
     let seed = std::env::var("WEFT_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
-    let (settings, mut random) = (settings(), rand::rngs::StdRng::seed_from_u64(seed));
+    let settings = settings();
+    let mut random = rand::rngs::StdRng::seed_from_u64(seed);
     let follow =
         |pods: &mut Pods, instances: &mut BTreeMap<_, Vec<crate::catalog::Instance>>, objects: &BTreeMap<_, Value>| {
             let readiness = pods.update(
@@ -188,7 +195,9 @@ fn the_result_does_not_depend_on_the_way_to_a_cluster() {
                 instances.get_mut(&key).into_iter().flatten().for_each(|instance| instance.set_ready(is_ready));
             }
         };
-    let (mut objects, mut pods, mut instances) = (BTreeMap::new(), Pods::default(), BTreeMap::new());
+    let mut objects = BTreeMap::new();
+    let mut pods = Pods::default();
+    let mut instances = BTreeMap::new();
     for _ in 0..300 {
         let [space, name, app] = [["a", "b"], ["x", "y"], ["x", "y"]].map(|choices| choices[random.random_range(0..2)]);
         let object = match random.random_range(0..6) {
@@ -215,7 +224,8 @@ fn the_result_does_not_depend_on_the_way_to_a_cluster() {
             follow(&mut pods, &mut instances, &objects);
             pods.expire();
         }
-        let (mut fresh, mut expected) = (Pods::default(), BTreeMap::new());
+        let mut fresh = Pods::default();
+        let mut expected = BTreeMap::new();
         follow(&mut fresh, &mut expected, &objects);
         assert!(instances == expected && pods.groups.pods.keys().eq(fresh.groups.pods.keys()), "WEFT_SEED={seed}");
     }

@@ -51,7 +51,8 @@ fn labelled(text: &str) -> Option<Upstream> {
 
 /// The service of an upstream, with its namespace if the annotation has one; `None` for a prepared query.
 pub(crate) fn reference(upstream: &Upstream) -> Option<String> {
-    let (namespace, name) = (&upstream.destination_namespace, &upstream.destination_name);
+    let namespace = &upstream.destination_namespace;
+    let name = &upstream.destination_name;
     (upstream.destination_type == DestinationType::Service)
         .then(|| if namespace.is_empty() { name.to_string() } else { format!("{namespace}/{name}") })
 }

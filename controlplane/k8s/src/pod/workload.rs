@@ -133,7 +133,9 @@ impl Workload {
         let chosen = chosen.collect::<Result<Vec<_>, _>>()?;
         let numbers =
             if chosen.is_empty() { declared_ports.0.iter().map(|port| port.1).collect() } else { chosen.clone() };
-        let (mut names, mut seen, mut ports) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        let mut names = BTreeSet::new();
+        let mut seen = BTreeSet::new();
+        let mut ports = Vec::new();
         for number in numbers.into_iter().filter(|number| seen.insert(*number)) {
             // Two containers can give their ports the same name.
             let name = Some(declared_ports.name(number)).filter(|name| names.insert(name.clone()));

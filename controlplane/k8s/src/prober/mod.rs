@@ -65,7 +65,8 @@ pub(crate) enum Scheme {
 /// # Errors
 /// The value is invalid, or a port cannot be opened.
 pub fn start(probes: &str) -> io::Result<JoinSet<()>> {
-    let (probes, mut tasks) = (weft_codec::json::from_str::<Vec<Probe>>(probes)?, JoinSet::new());
+    let probes = weft_codec::json::from_str::<Vec<Probe>>(probes)?;
+    let mut tasks = JoinSet::new();
     for port in probes.iter().map(|probe| probe.listener_port).collect::<BTreeSet<_>>() {
         let own = probes.iter().filter(|probe| probe.listener_port == port).cloned().collect();
         weft_tasks::spawn_in(&mut tasks, serve(crate::http::listen((Ipv4Addr::UNSPECIFIED, port).into(), true)?, own));
@@ -75,7 +76,8 @@ pub fn start(probes: &str) -> io::Result<JoinSet<()>> {
 
 async fn serve(listener: TcpListener, probes: Arc<[Probe]>) {
     // Each connection holds a reference to the value of its client.
-    let (mut connections, mut clients) = (JoinSet::new(), BTreeMap::<IpAddr, Arc<()>>::new());
+    let mut connections = JoinSet::new();
+    let mut clients = BTreeMap::<IpAddr, Arc<()>>::new();
     loop {
         let Ok((stream, address)) = listener.accept().await else {
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -161,8 +163,8 @@ mod tests {
             (hook(closed()), "/random", ""),
         ] {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let (mut client, mut response) =
-                (TcpStream::connect(listener.local_addr().unwrap()).await.unwrap(), String::new());
+            let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            let mut response = String::new();
             client.write_all(format!("GET {path} HTTP/1.1\r\nhost: pod\r\n\r\n").as_bytes()).await.unwrap();
             tokio::spawn(serve(listener, [probe.clone()].into()));
             client.read_to_string(&mut response).await.unwrap();

@@ -36,7 +36,9 @@ struct Endpoint<'a> {
 
 /// The full name of a Service in the catalog; `None` if it is not copied.
 pub(crate) fn synced_name(settings: &Settings, cluster: &Cluster, service: &Object) -> Result<Option<String>, String> {
-    let (sync, annotations, namespace) = (&settings.sync, Annotations(service.annotations()), service.namespace());
+    let sync = &settings.sync;
+    let annotations = Annotations(service.annotations());
+    let namespace = service.namespace();
     let is_copy = service.label(SYNCED_LABEL).is_some();
     let is_own = namespace == settings.namespace && service.label("app.kubernetes.io/name") == Some("weft");
     if !sync.to_catalog
@@ -65,7 +67,9 @@ fn instances(
     service: &Object,
     slices: &[&Object],
 ) -> Result<Vec<Instance>, String> {
-    let (sync, annotations, namespace) = (&settings.sync, Annotations(service.annotations()), service.namespace());
+    let sync = &settings.sync;
+    let annotations = Annotations(service.annotations());
+    let namespace = service.namespace();
     let Some(name) = synced_name(settings, cluster, service)? else { return Ok(Vec::new()) };
     cluster.may_configure(settings, namespace, &name)?;
     let weight = annotations.number::<std::num::NonZero<u16>>(WEIGHT, "a weight from 1 to 65535")?.map_or(1, u16::from);
@@ -104,7 +108,8 @@ fn endpoints<'a>(
     service: &'a Object,
     slices: &[&'a Object],
 ) -> Result<Vec<Endpoint<'a>>, String> {
-    let (ports, chosen) = (items(&service.spec["ports"]), Annotations(service.annotations()).text(PORT));
+    let ports = items(&service.spec["ports"]);
+    let chosen = Annotations(service.annotations()).text(PORT);
     let number = chosen.and_then(|chosen| chosen.parse::<u16>().ok()).map(u64::from);
     let port = match chosen {
         Some(chosen) => ports.iter().find(|port| port["name"] == chosen || port["port"].as_u64() == number),
@@ -188,7 +193,9 @@ impl Services {
 
     fn affected(&mut self, cluster: &Cluster) -> BTreeSet<Key> {
         let tables = |kind| (self.cluster.table(kind), cluster.table(kind));
-        let (services, slices, namespaces) = (tables(&SERVICE), tables(&ENDPOINT_SLICE), tables(&NAMESPACE));
+        let services = tables(&SERVICE);
+        let slices = tables(&ENDPOINT_SLICE);
+        let namespaces = tables(&NAMESPACE);
         let mut keys: BTreeSet<_> = changes(&services.0, &services.1).map(|(key, ..)| key.clone()).collect();
         let service_of = |slice: &Object| Some(Key::new(slice.namespace(), slice.label(SLICE_OF)?));
         for (key, old, new) in changes(&slices.0, &slices.1) {
@@ -225,7 +232,8 @@ pub(crate) async fn run(
 ) {
     let mut catalog = Catalog::new(context.servers.clone(), &context.settings.cluster, "sync");
     let mut retries = context.retries("sync to the catalog");
-    let (mut services, mut next_audit) = (Services::default(), Instant::now() + AUDIT_PAUSE);
+    let mut services = Services::default();
+    let mut next_audit = Instant::now() + AUDIT_PAUSE;
     let mut has_new_groups = groups.wait_for(Option::is_some).await.is_ok();
     loop {
         let meshed = std::mem::take(&mut has_new_groups).then(|| {

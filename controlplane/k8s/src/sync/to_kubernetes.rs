@@ -70,7 +70,8 @@ fn is_current(stored: &Object, wanted: &Value) -> bool {
 
 /// Copies the services. With the sync turned off, the loop removes the copies that it has made before. Never returns.
 pub(crate) async fn run(context: Context, cluster: watch::Receiver<Cluster>) {
-    let (mut retries, mut writes) = (context.retries("sync to Kubernetes"), Writes::default());
+    let mut retries = context.retries("sync to Kubernetes");
+    let mut writes = Writes::default();
     loop {
         let start = Instant::now();
         while let Err(error) = round(&context, &cluster, &mut writes).await {
@@ -96,7 +97,8 @@ async fn round(
         summaries = context.servers.get(&format!("/v1/internal/ui/services?filter={}", encode(&filter))).await?;
     }
     let (cluster, namespace) = (cluster.borrow().clone(), &settings.sync.write_namespace);
-    let (mut wanted, mut problems) = (BTreeMap::new(), Vec::new());
+    let mut wanted = BTreeMap::new();
+    let mut problems = Vec::new();
     // A service of `default` keeps its copy if that of another one would have the same name.
     summaries.sort_by_key(|summary| split(&summary.name).0 != DEFAULT);
     for summary in summaries.iter().filter(|summary| summary.kind.is_empty() && summary.name != "consul") {
@@ -113,7 +115,8 @@ async fn round(
             wanted.entry(key).or_insert_with(|| copy(settings, summary));
         }
     }
-    let (count, services) = (wanted.len(), cluster.table(&SERVICE));
+    let count = wanted.len();
+    let services = cluster.table(&SERVICE);
     let mut changes = Vec::new();
     for (key, stored) in
         in_namespace(&services, namespace).filter(|(_, it)| it.label(SYNCED_LABEL) == Some(&settings.owner()))

@@ -41,7 +41,8 @@ struct ReviewRequest {
 pub(super) async fn mutate(context: &Context, Review { request }: Review) -> Value {
     let pod = request.object.unwrap_or_default();
     // kubectl's copy of the pod is in the annotations of the request, but not in these.
-    let (annotations, labels) = (pod.metadata.annotations.clone(), pod.metadata.labels.clone());
+    let annotations = pod.metadata.annotations.clone();
+    let labels = pod.metadata.labels.clone();
     let response = injection(context, &request.namespace, pod).await.map(|Injection { pod, warnings }| {
         let Some(pod) = pod else { return json!({"warnings": warnings}) };
         let fields = ["initContainers", "containers", "volumes", "securityContext"].into_iter();
@@ -84,7 +85,8 @@ async fn injection(context: &Context, namespace: &str, pod: Object) -> Result<In
     let (found, account) = read.map_err(|error| error.to_string())?;
     let namespace = found.ok_or_else(|| format!("the namespace {namespace} does not exist"))?;
     let controller_ca = &context.authority.certificate;
-    let (settings, account) = (&*context.settings, account.as_ref());
+    let settings = &*context.settings;
+    let account = account.as_ref();
     let mut injection = inject(pod, Surroundings { settings, namespace: &namespace, account, controller_ca })?;
     let service = injection.pod.as_ref().map(|pod| Workload::read(pod)?.service(settings, &namespace, account));
     if let Some(Ok(service)) = service {
@@ -121,7 +123,8 @@ async fn check_owners(
     let owners = timeout(OWNERS_TIMEOUT, store::foresee(context, namespace, &subjects)).await.ok().and_then(Result::ok);
     subjects.retain(|subject| owners.is_some() || matches!(subject, Subject::Mesh(_)));
     let owners = owners.unwrap_or_default();
-    let (settings, namespace) = (&context.settings, namespace.name());
+    let settings = &context.settings;
+    let namespace = namespace.name();
     subjects.iter().try_for_each(|subject| owners.check(settings, namespace, subject))?;
     Ok(subjects
         .iter()

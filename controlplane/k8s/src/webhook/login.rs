@@ -156,10 +156,8 @@ async fn identities(context: &Context, key: &Key, uid: &str) -> Result<Result<Ve
         Ok(service) => service,
         Err(why) => return Ok(Err(why)),
     };
-    let (node, filter) = (
-        names::node(&settings.cluster, &place.node),
-        format!("ID == {}", json!(join(split(&service).0, &names::proxy(&key.namespace, &key.name)))),
-    );
+    let node = names::node(&settings.cluster, &place.node);
+    let filter = format!("ID == {}", json!(join(split(&service).0, &names::proxy(&key.namespace, &key.name))));
     let found: Value =
         servers.get(&format!("/v1/catalog/node-services/{}?filter={}", encode(&node), encode(&filter))).await?;
     if found["Services"][0]["Meta"][POD_UID_META] != uid {

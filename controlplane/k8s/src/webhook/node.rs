@@ -43,7 +43,8 @@ pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Value, Refu
     // The error of the decoder could quote the token.
     let Question { bearer_token, namespace, name, uid, wish } = weft_codec::json::from_slice(body)
         .map_err(|_| (StatusCode::BAD_REQUEST, "expected bearerToken, namespace, name, uid and wish".to_owned()))?;
-    let (agent, key) = (identify(context, &bearer_token).await?, Key::new(&namespace, &name));
+    let agent = identify(context, &bearer_token).await?;
+    let key = Key::new(&namespace, &name);
     let is_agent = settings.inject.node_proxies
         && settings.inject.cni_namespace.as_ref() == Some(&agent.pod.namespace)
         && agent.account == settings.own("cni").name;

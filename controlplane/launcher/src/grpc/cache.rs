@@ -62,7 +62,8 @@ impl Cache {
     fn request(&mut self, of: ResourceType) -> Option<DeltaDiscoveryRequest> {
         let wanted = self.wanted(of);
         let former = self.subscribed[of].replace(wanted.clone());
-        let (is_first, former) = (former.is_none(), former.unwrap_or_default());
+        let is_first = former.is_none();
+        let former = former.unwrap_or_default();
         for name in former.difference(&wanted) {
             self.set.remove(of, name);
         }

@@ -93,7 +93,8 @@ impl Files {
         for resource in set.iter(ResourceType::Secret) {
             let secret = Secret::from_slice(resource.body())?.r#type;
             if let Some(secret::Type::TlsCertificate(leaf)) = secret {
-                let (chain, key) = (pem(leaf.certificate_chain)?, pem(leaf.private_key)?);
+                let chain = pem(leaf.certificate_chain)?;
+                let key = pem(leaf.private_key)?;
                 self.update(LEAF, &format!("{chain}{key}"))?;
                 let key = CaKey::from_pem(&PrivateKeyPem(key)).and_then(|key| key.pkcs8_pem());
                 (new.chain, new.key) = (chain, key.map_err(io::Error::other)?.0);

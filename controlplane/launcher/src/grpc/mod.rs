@@ -29,7 +29,8 @@ use relay::Relay;
 pub async fn run(path: &Path, node: Node, control_plane: &ControlPlane) -> CommandResult {
     let unusable = format!("cannot use the directory {} (--state-dir chooses another one)", path.display());
     let files = Files::open(path).context(&unusable)?;
-    let (socket, programs) = (files.listen().context(&unusable)?, Programs::new(files.former_streams()));
+    let socket = files.listen().context(&unusable)?;
+    let programs = Programs::new(files.former_streams());
     let dir = files.dir().to_owned();
     let relay = Relay::new(node, files, programs.clone());
     tokio::select! {

@@ -35,7 +35,9 @@ impl Failing {
 
 /// Probes the programs forever. `dir` is the state directory.
 pub(super) async fn run(programs: &Programs, dir: &Path) -> Infallible {
-    let (mut streams, mut handshakes, mut verified) = (Failing::default(), Failing::default(), Verified::default());
+    let mut streams = Failing::default();
+    let mut handshakes = Failing::default();
+    let mut verified = Verified::default();
     let mut logged = None;
     loop {
         sleep(PAUSE).await;

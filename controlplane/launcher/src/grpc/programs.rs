@@ -240,7 +240,8 @@ impl Programs {
     }
 
     fn instance_address(&self, port: u16) -> Option<SocketAddr> {
-        let (offer, prefix) = (self.offer.borrow(), server_name(""));
+        let offer = self.offer.borrow();
+        let prefix = server_name("");
         let listeners = offer.set.iter(ResourceType::Listener);
         let mut addresses = listeners.filter_map(|it| it.name().strip_prefix(&prefix)?.parse::<SocketAddr>().ok());
         addresses.find(|address| address.port() == port && !address.ip().is_unspecified())

@@ -83,7 +83,8 @@ impl Relay {
         }
         let opened = control_plane.open_ads(address, first).await;
         let (sender, mut responses) = opened.map_err(|error| Failure::new(format!("{error:#}")))?;
-        let (mut answers, mut reviews) = (FuturesUnordered::new(), interval(REVIEW));
+        let mut answers = FuturesUnordered::new();
+        let mut reviews = interval(REVIEW);
         loop {
             let requests = tokio::select! {
                 response = responses.message() => {
@@ -167,7 +168,8 @@ impl Relay {
         response_nonce: String,
         is_uncut: bool,
     ) -> impl Future<Output = DeltaDiscoveryRequest> + use<> {
-        let (programs, roots_read_at) = (self.programs.clone(), self.files.roots_read_at);
+        let programs = self.programs.clone();
+        let roots_read_at = self.files.roots_read_at;
         let summary = Summary::of(&self.cache.set).unwrap_or_default();
         async move {
             if of == ResourceType::Runtime {

@@ -58,7 +58,8 @@ pub(super) async fn outside(
             let clients = client.clone().with_service_tokens().await?.for_each_namespace()?;
             let of_services =
                 clients.iter().map(|client| (client, "/v1/config/service-defaults", Some(r#"Outside == "deny""#)));
-            let (mut found, mut waits) = (BTreeSet::new(), Vec::new());
+            let mut found = BTreeSet::new();
+            let mut waits = Vec::new();
             for (client, path, filter) in of_services.chain([(&clients[0], "/v1/config/mesh", None)]) {
                 let request = || client.get(path).param_if("filter", filter).param("stale", "");
                 let answer = request().send().await.context(path)?;
@@ -88,7 +89,8 @@ async fn round(
     wanted: &Report,
 ) -> Result<(), Failure> {
     let client = client.clone().with_service_tokens().await?;
-    let (mut registered, mut outdated) = (Registered::read(&client, former).await?, Vec::new());
+    let mut registered = Registered::read(&client, former).await?;
+    let mut outdated = Vec::new();
     if registered.sidecars.len() < former.sidecars.len() && client.awaits_restore().await {
         return Err(Failure::new("the sidecars stay as they are, because the cluster waits for its snapshot"));
     }
@@ -98,7 +100,8 @@ async fn round(
         }
     }
     found.send_replace(Some(registered));
-    let (key, mut outcome) = (format!("/Meta/{RULES_META}"), Ok(()));
+    let key = format!("/Meta/{RULES_META}");
+    let mut outcome = Ok(());
     for (id, service) in outdated {
         let patch = wanted.get(&id).map_or_else(|| json!({"Remove": [key]}), |value| json!({"Set": [[key, value]]}));
         let reporting = async {

@@ -98,9 +98,11 @@ impl Machine {
             tracing::warn!("cannot read the saved state: {error}");
             None
         });
-        let (names, mut tasks) = (Names::default(), JoinSet::new());
+        let names = Names::default();
+        let mut tasks = JoinSet::new();
         names.restore(&std::fs::read(options.state_dir.join(NAMES)).unwrap_or_default());
-        let ((found, of_agent), (report, to_report)) = (watch::channel(None), watch::channel(Report::new()));
+        let (found, of_agent) = watch::channel(None);
+        let (report, to_report) = watch::channel(Report::new());
         let former = saved.as_ref().map(|saved| saved.registered.clone()).unwrap_or_default();
         let http_port = if let Address::Tcp { port, .. } = client.address() { Some(*port) } else { None };
         let (denied, outside_denied) = watch::channel(None);
@@ -260,8 +262,8 @@ impl Machine {
         // The unit that creates a namespace may start only after this one.
         let is_absent = |it: &&Sidecar| self.state.netns(it).is_some_and(|path| !self.namespaces.contains_key(path));
         let absent = Vec::from_iter(self.state.registered.sidecars.iter().filter(is_absent).map(|it| it.id.clone()));
-        let (is_starting, State { registered, redirected, closing, users, .. }) =
-            (self.starts_until.is_some(), &mut self.state);
+        let is_starting = self.starts_until.is_some();
+        let State { registered, redirected, closing, users, .. } = &mut self.state;
         let transparent = || registered.sidecars.iter().filter(|it| it.outbound_port.is_some());
         redirected.retain(|id| transparent().any(|it| it.id == *id));
         closing.retain(|id| redirected.contains(id));
@@ -283,7 +285,8 @@ impl Machine {
     /// Returns whether the rules of all namespaces are in force.
     fn write_rules(&mut self, faults: &mut Vec<String>) -> bool {
         let is_disabled = self.is_disabled();
-        let (last, mut is_fine) = (self.options.state_dir.join(RULES), !is_disabled);
+        let last = self.options.state_dir.join(RULES);
+        let mut is_fine = !is_disabled;
         let named = Vec::from_iter(self.state.settings.service.values().filter_map(|owner| owner.slice.as_ref()));
         self.slices.retain(|name| named.contains(&name));
         let slices = named.iter().filter_map(|name| {

@@ -91,7 +91,8 @@ impl Names {
     }
 
     pub(super) async fn serve(self, socket: Arc<UdpSocket>) {
-        let (mut waiting, mut buffer) = (JoinSet::new(), [0; MESSAGE_MAX]);
+        let mut waiting = JoinSet::new();
+        let mut buffer = [0; MESSAGE_MAX];
         while socket.readable().await.is_ok() {
             let unanswered = Arc::clone(&self.1).read_owned().await;
             let Ok((length, client)) = socket.try_recv_from(&mut buffer) else { continue };
@@ -238,8 +239,10 @@ mod tests {
 
     #[test]
     fn a_saved_answer_serves_the_same_question_in_any_spelling() {
-        let (first, again) = (query(1, b"\x02db\x06consul\0", 1), query(2, b"\x02dB\x06CONSUL\0", 1));
-        let (names, record) = (Names::default(), [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 10, 0, 0, 41]);
+        let first = query(1, b"\x02db\x06consul\0", 1);
+        let again = query(2, b"\x02dB\x06CONSUL\0", 1);
+        let names = Names::default();
+        let record = [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 10, 0, 0, 41];
         names.cache().keep(&[&empty(&first, NO_ERROR)[..], &record].concat(), false);
         let restored = Names::default();
         restored.restore(&names.to_save(Change::Names).unwrap());

@@ -162,7 +162,8 @@ impl Namespace {
 }
 
 async fn relay(listener: TcpListener, port: u16) {
-    let (places, mut connections) = (Arc::new(Semaphore::new(RELAYED_MAX)), JoinSet::new());
+    let places = Arc::new(Semaphore::new(RELAYED_MAX));
+    let mut connections = JoinSet::new();
     while let Ok(place) = Arc::clone(&places).acquire_owned().await {
         let Ok((mut proxy, _)) = listener.accept().await else {
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;

@@ -78,7 +78,8 @@ impl Sidecar {
     /// The sidecar with this ID among the services of `/v1/agent/services`.
     pub fn of(id: &str, services: &Value) -> Option<Self> {
         let own = Some(&services[id]).filter(|own| own["Kind"] == "connect-proxy")?;
-        let (proxy, config) = (&own["Proxy"], &own["Proxy"]["Config"]);
+        let proxy = &own["Proxy"];
+        let config = &own["Proxy"]["Config"];
         let application = &services[proxy["DestinationServiceID"].as_str().unwrap_or_default()];
         let bind_port = config.as_object().and_then(|config| ConfigKey::BindPort.port(config));
         let public_port = bind_port.filter(|port| *port != 0).or_else(|| port(&own["Port"])).unwrap_or_default();

@@ -266,7 +266,8 @@ impl Rules<'_> {
 
     /// The rules against a user who listens in the place of a proxy, of the cache of names or of the agent while it does not run.
     fn impostors(&self) -> Vec<String> {
-        let (proxy, agent) = (self.proxy_user, format!("meta skuid != {{ 0, {} }} drop", self.agent.user));
+        let proxy = self.proxy_user;
+        let agent = format!("meta skuid != {{ 0, {} }} drop", self.agent.user);
         let owned = self.workloads.iter().filter(|one| one.is_redirected && !one.owners.is_empty());
         let listeners = owned.flat_map(|one| one.sidecar.listeners()).filter(|port| !self.is_reserved(*port));
         let at = |socket| to_socket(socket).replace("daddr", "saddr").replace("dport", "sport");

@@ -124,7 +124,8 @@ impl Settings {
     /// The numbers of the users. It fails for an unknown user, and for one who would be two services.
     pub fn users(&self) -> Result<Users, String> {
         let (proxy, proxy_group) = user(&self.proxy_user).map_err(|why| format!("proxy_user: {why}"))?;
-        let (mut ids, mut known) = (BTreeMap::new(), BTreeMap::from([(proxy, "the proxies")]));
+        let mut ids = BTreeMap::new();
+        let mut known = BTreeMap::from([(proxy, "the proxies")]);
         for (service, owner) in &self.service {
             for name in &owner.users {
                 let (id, _) = user(name).map_err(|why| format!("service {service:?}: users: {why}"))?;

@@ -20,7 +20,8 @@ pub(super) struct Slices(BTreeMap<String, (u64, ChildStdin)>);
 impl Slices {
     /// The processes of a slice. Its cgroup is created if the slice has not started yet.
     pub(super) fn processes(&mut self, name: &str) -> io::Result<Processes> {
-        let (root, own) = (Path::new("/sys/fs/cgroup"), settings::cgroup(name).ok_or(io::ErrorKind::InvalidInput)?);
+        let root = Path::new("/sys/fs/cgroup");
+        let own = settings::cgroup(name).ok_or(io::ErrorKind::InvalidInput)?;
         let place = ["", "unified/"].into_iter().find(|place| root.join(place).join("cgroup.controllers").exists());
         let place = place.ok_or_else(|| io::Error::other("the machine has no cgroups of version 2"))?;
         let path = format!("{place}{own}");

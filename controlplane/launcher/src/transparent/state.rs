@@ -204,7 +204,8 @@ mod tests {
         let with = |upstream| [sidecar("shop", 80, upstream), sidecar("blog", 81, "")];
         assert!(script(&with("127.0.0.2:81")).contains("tcp dport 81 ip daddr 127.0.0.2 goto upstreams"));
         for upstream in ["127.0.0.1:81", "0.0.0.0:81"] {
-            let (both, state) = (with(upstream), state(&with(upstream)));
+            let both = with(upstream);
+            let state = state(&with(upstream));
             assert!(state.proxies().eq(&both[1..]) && state.unprotected().next().is_none());
             assert!(state.fault(&both[0]).unwrap().contains("has the port of blog"));
         }

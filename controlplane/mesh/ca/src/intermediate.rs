@@ -139,7 +139,8 @@ pub fn sign(
 /// # Errors
 /// The certificate does not belong to `key`, or does not come from the primary's active root.
 pub fn install(own: &CaState, primary: &CaState, key: &CaKey, certificate: &str) -> Result<CaState, CaError> {
-    let (info, wanted) = (parse(certificate)?, primary.active_root().ok_or(CaError::NoActiveRoot)?);
+    let info = parse(certificate)?;
+    let wanted = primary.active_root().ok_or(CaError::NoActiveRoot)?;
     if info.public_key != key.public_key() || !info.is_issued_by(&parse(&wanted.root_cert)?) {
         return Err(CaError::internal("the intermediate does not come from the active root of the primary"));
     }

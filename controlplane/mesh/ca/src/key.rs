@@ -103,10 +103,12 @@ impl CaKey {
     /// # Errors
     /// When the cryptographic library fails.
     pub fn pkcs8_pem(&self) -> Result<PrivateKeyPem, String> {
-        let (keys, spki) = (pem::decode_all(&self.pem.0)?, self.public_key());
+        let keys = pem::decode_all(&self.pem.0)?;
+        let spki = self.public_key();
         let ((_, inner), (algorithm, _)) =
             keys.first().zip(der::read_public_key(&spki)).ok_or("not a usable private key")?;
-        let (version, key) = (der::element(INTEGER, &[0]), der::element(OCTET_STRING, inner));
+        let version = der::element(INTEGER, &[0]);
+        let key = der::element(OCTET_STRING, inner);
         Ok(PrivateKeyPem(pem::encode(
             "PRIVATE KEY",
             &der::sequence(&[&version, &der::element(SEQUENCE, algorithm), &key]),

@@ -36,7 +36,8 @@ pub fn signs_until(active: &CaRoot) -> Timestamp {
 pub fn with_cross_certs(state: &CaState, certificates: Vec<String>) -> Result<CaState, CaError> {
     let parse = |pem: &String| CertificateInfo::from_pem(pem).map_err(CaError::Internal);
     let staged = rotation::staged(state).ok_or_else(|| CaError::internal("no root is staged"))?;
-    let (own, chain) = (parse(&staged.root_cert)?, certificates.iter().map(parse).collect::<Result<Vec<_>, _>>()?);
+    let own = parse(&staged.root_cert)?;
+    let chain = certificates.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
     let mut issuers = state.roots.iter().filter_map(|root| parse(&root.root_cert).ok());
     let copy = chain.first().filter(|copy| copy.public_key == own.public_key && chain.len() <= CROSS_CERTS_MAX);
     if !copy.is_some_and(|copy| issuers.any(|issuer| copy.is_issued_by(&issuer))) {
@@ -59,7 +60,8 @@ pub fn public_roots(state: &CaState) -> Vec<CaRoot> {
 /// has made them, and valid leaves may depend on them. An older root was removed on purpose. `None` if there is none.
 #[must_use]
 pub fn with_later_roots(state: &CaState, theirs: &[CaRoot], now: Timestamp) -> Option<CaState> {
-    let (active, mut next) = (state.active_root()?, state.clone());
+    let active = state.active_root()?;
+    let mut next = state.clone();
     for root in theirs.iter().filter_map(|root| intermediate::inactive(root).ok()) {
         let is_later = |info: CertificateInfo| info.is_ca && info.id == root.id && info.not_before >= active.not_before;
         if next.roots.len() < ROOTS_MAX

@@ -63,7 +63,8 @@ pub fn due_at(state: &CaState) -> Result<Option<Timestamp>, CaError> {
         Some(active) if intermediate::of_root(active).is_some() => None,
         Some(active) if outside::has_signed(active) => {
             // During the last 2 x `LeafCertTTL`, a rotation no longer waits for proxies.
-            let (start, end) = (active.not_before.plus(BACK_DATE), active.not_after.minus(rotation::retention(state)?));
+            let start = active.not_before.plus(BACK_DATE);
+            let end = active.not_after.minus(rotation::retention(state)?);
             Some(start.plus(end.since(start) / 2))
         }
         Some(_) | None => Some(Timestamp::default()),
@@ -119,7 +120,8 @@ pub fn renew(state: &CaState, signed: &Signed, inputs: &PlanInputs) -> Result<Ca
 fn install(state: &CaState, checked: CheckedConfig, signed: &Signed, inputs: &PlanInputs) -> Result<CaState, CaError> {
     let root = outside::root_of(&state.trust_domain.parse()?, &signed.chain, &signed.key, inputs)?;
     // A shorter life would make renewals so frequent that former roots pile up.
-    let (life, life_min) = (root.not_after.since(inputs.now), checked.settings.leaf_cert_ttl.0 * 5 / 2);
+    let life = root.not_after.since(inputs.now);
+    let life_min = checked.settings.leaf_cert_ttl.0 * 5 / 2;
     if life < life_min {
         return Err(CaError::Chain(format!(
             "Vault's certificate lasts {}, less than 2.5 times LeafCertTTL ({}): raise max_lease_ttl of the mount at \

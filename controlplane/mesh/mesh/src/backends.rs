@@ -24,7 +24,8 @@ pub(crate) fn of_port(
     protocol: Protocol,
 ) -> Result<Routing, String> {
     // Clusters of another protocol get other names, so that the former ones serve until the listener has changed.
-    let (pool, is_http) = (format!("{}:{} {}", resolver.name, port.port, port.protocol), protocol.is_http());
+    let pool = format!("{}:{} {}", resolver.name, port.port, port.protocol);
+    let is_http = protocol.is_http();
     let routing = Pool { view, datacenter, resolver, name: pool, backends: &port.backends, is_http }.routing()?;
     let mut routing = expanded(view, routing, is_http);
     for forward in routing.forwards() {
@@ -40,7 +41,9 @@ pub(crate) fn expanded(view: &StateView<'_>, mut routing: Routing, is_http: bool
     for target in routing.all_targets().filter(|target| target.peer.is_empty() && target.selection.is_none()) {
         let resolver = view.document::<ServiceResolver>(target.service.as_str());
         let Some(resolver) = resolver.filter(|resolver| !resolver.backends.is_empty()) else { continue };
-        let (datacenter, name, backends) = (&target.datacenter, resolver.name.clone(), &resolver.backends[..]);
+        let datacenter = &target.datacenter;
+        let name = resolver.name.clone();
+        let backends = &resolver.backends[..];
         // Routes of several owners share a routing, so only those to this target fail: it has no instances of its own.
         let Ok(mut own) = (Pool { view, datacenter, resolver, name, backends, is_http }).routing() else { continue };
         let Some(forward) = own.forwards().last().cloned() else { continue };
@@ -59,7 +62,8 @@ fn limit_legs(routing: &mut Routing, replacements: &mut BTreeMap<Target, Replace
             *counts.entry(target).or_default() += replacement.legs.len();
         }
     }
-    let (mut counts, mut sum) = (Vec::from_iter(counts), 0);
+    let mut counts = Vec::from_iter(counts);
+    let mut sum = 0;
     counts.sort_by_key(|(_, count)| *count);
     for (target, count) in counts {
         sum += count;
@@ -82,9 +86,11 @@ fn replaced(mut routing: Routing, replacements: &BTreeMap<Target, Replacement>) 
         return routing;
     }
     for forward in routing.forwards() {
-        let (mut legs, mut weights) = (Vec::new(), Vec::new());
+        let mut legs = Vec::new();
+        let mut weights = Vec::new();
         for outer in std::mem::take(&mut forward.legs) {
-            let (replacement, same) = (replacements.get(&outer.target), [leg(outer.target.clone(), routing::SHARES)]);
+            let replacement = replacements.get(&outer.target);
+            let same = [leg(outer.target.clone(), routing::SHARES)];
             for inner in replacement.map_or(&same[..], |replacement| &replacement.legs) {
                 weights.push(f64::from(outer.share) * f64::from(inner.share));
                 let request_headers = outer.request_headers.with(&inner.request_headers);
@@ -140,7 +146,8 @@ impl Pool<'_> {
     fn routing(&self) -> Result<Routing, String> {
         let none = Backend::default();
         let (first, others) = self.backends.split_first().unwrap_or((&none, &[]));
-        let (routing, mut replacements) = (self.compile(first, "", self.is_http)?, BTreeMap::new());
+        let routing = self.compile(first, "", self.is_http)?;
+        let mut replacements = BTreeMap::new();
         let is_own = |target: &Target| target.selection.as_ref().is_some_and(|it| it.backend == *first);
         for (target, destination) in routing.targets.iter().filter(|(target, _)| !others.is_empty() && is_own(target)) {
             let mut members = BTreeMap::from([(target.clone(), destination.clone())]);

@@ -103,7 +103,8 @@ impl Endpoints {
         for (instance, weight) in instances {
             notices.extend(refused_address(&instance));
             let Some(weight) = weight else { continue };
-            let (service, node) = (&instance.service.value, &instance.node.value);
+            let service = &instance.service.value;
+            let node = &instance.node.value;
             match place_in(network, service, node, port) {
                 Ok(Place::Ip(ip, port)) => {
                     by_address.entry((ip, port)).or_insert((weight, locality(service, node)));
@@ -135,7 +136,8 @@ pub fn count(view: &StateView<'_>, local: &Datacenter, target: &Target) -> Insta
         return InstanceCount { healthy: list.len(), all: list.len() };
     }
     let origin = origin(target, local);
-    let (instances, network) = (instances(view, origin.as_ref(), target), Network::to(origin.as_ref()));
+    let instances = instances(view, origin.as_ref(), target);
+    let network = Network::to(origin.as_ref());
     if origin.is_none() && instances.is_empty() && view.is_direct_destination(&target.service) {
         return count_outside_mesh(view, target);
     }
@@ -327,7 +329,8 @@ fn admit(
     (origin, port): (Option<&Origin>, &str),
     instance: &mut Instance,
 ) -> bool {
-    let (service, node) = (&instance.service.value, &instance.node.value);
+    let service = &instance.service.value;
+    let node = &instance.node.value;
     if !is_near(selection, node.name.as_str()) {
         return false;
     }

@@ -28,7 +28,8 @@ pub struct ExposedCheck {
 #[must_use]
 pub fn of_node(view: &StateView<'_>, node: &NodeName) -> Vec<ExposedCheck> {
     let services = view.node_services(node);
-    let (mut sidecars, mut taken) = (BTreeMap::new(), BTreeSet::new());
+    let mut sidecars = BTreeMap::new();
+    let mut taken = BTreeSet::new();
     for service in services.iter().map(|service| &*service.value) {
         taken.insert(service.port);
         if service.kind == ServiceKind::ConnectProxy {

@@ -58,7 +58,8 @@ pub(crate) fn upstream(about: &str, upstream: &Upstream, notices: &mut Vec<Notic
     if upstream.config.is_empty() {
         return;
     }
-    let (config, keys) = (Opaque::new(about, [&upstream.config]), |block| fields::keys(&[UPSTREAM_CONFIG], block));
+    let config = Opaque::new(about, [&upstream.config]);
+    let keys = |block| fields::keys(&[UPSTREAM_CONFIG], block);
     config.report_unknown(&keys(""), notices);
     config.check_blocks(&BLOCKS, notices);
     // Drop the notice about a protocol that is not a string, because `plan` reports it.

@@ -167,7 +167,8 @@ pub(crate) fn notices(
     entry: &ConfigEntry,
     may_see: &dyn Fn(&ServiceName) -> bool,
 ) -> Vec<Notice> {
-    let (mut reasons, defaults) = (Vec::new(), entry.document::<ServiceDefaults>());
+    let mut reasons = Vec::new();
+    let defaults = entry.document::<ServiceDefaults>();
     let outside = defaults.and_then(|it| it.outside).or_else(|| entry.document::<Mesh>()?.outside);
     if outside == Some(DefaultPolicy::Deny) {
         if let Some(own) = defaults.filter(|it| view.connect_instances(&it.name.as_str().into()).is_empty()) {

@@ -61,7 +61,8 @@ impl<'a> Replica<'a> {
 
     /// `None` if the plan depends on the checks, the address or the port numbers of this very proxy.
     fn surroundings(&self, view: &StateView<'_>, central: &CentralListeners) -> Option<Surroundings<'a>> {
-        let (own, proxy) = (self.registration, self.sidecar()?);
+        let own = self.registration;
+        let proxy = self.sidecar()?;
         let named = own.ports.iter().filter(|port| !port.default).map(|port| port.port);
         let of_upstreams = proxy.upstreams.iter().map(|upstream| upstream.local_bind_port).filter(|port| *port != 0);
         let mut ports: Vec<_> = named.chain([own.port]).chain(of_upstreams).collect();

@@ -40,7 +40,8 @@ impl Text {
             return matches_whole(&self.value, bytes);
         }
         let fold = |bytes: &[u8]| if self.ignore_case { bytes.to_ascii_lowercase() } else { bytes.to_vec() };
-        let (wanted, bytes) = (fold(self.value.as_bytes()), fold(bytes));
+        let wanted = fold(self.value.as_bytes());
+        let bytes = fold(bytes);
         match self.form {
             Form::Exact => bytes == wanted,
             Form::Prefix => bytes.starts_with(&wanted),

@@ -71,7 +71,8 @@ pub fn review_on_client(
 ) -> Vec<Notice> {
     let mut notices = review(mesh, view, written, may_see);
     let Written::Instance { node, id } = written else { return notices };
-    let (service, proxy) = (view.own_service(node, id), ProxyId { node: node.clone(), id: id.clone() });
+    let service = view.own_service(node, id);
+    let proxy = ProxyId { node: node.clone(), id: id.clone() };
     let omitted = plan(mesh, view, &proxy, ListenerForm::default()).map(|plan| plan.omitted).unwrap_or_default();
     for upstream in service.iter().flat_map(|service| &service.value.proxy).flat_map(|proxy| &proxy.upstreams) {
         let is_far = !upstream.datacenter.is_empty() && upstream.datacenter != mesh.scope().datacenter;
@@ -146,7 +147,8 @@ impl<'a> Neighbours<'a> {
 
     /// Only the sidecars of a node that [`Self::clashes`] names for this one.
     fn of(view: &StateView<'a>, node: &NodeName, service: &Service, may_see: &dyn Fn(&ServiceName) -> bool) -> Self {
-        let (mut seen, mut named) = (BTreeMap::new(), BTreeMap::new());
+        let mut seen = BTreeMap::new();
+        let mut named = BTreeMap::new();
         for own in listeners::of_sidecar(service) {
             // The index has the listeners on sockets under the port 0.
             let others = view.users_of_port(node, own.place.port().unwrap_or(0));

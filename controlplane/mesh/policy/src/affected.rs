@@ -223,13 +223,16 @@ impl<'a> Affected<'a> {
 
     /// Joins the groups of those transparent sidecars that call the services with equal settings, and that no rule names.
     fn joined(&self, groups: Vec<Vec<Replica<'a>>>) -> Vec<Vec<Replica<'a>>> {
-        let (view, any, mut named) = (&self.views[0], ServiceName::from(WILDCARD), BTreeSet::<ServiceName>::new());
+        let view = &self.views[0];
+        let any = ServiceName::from(WILDCARD);
+        let mut named = BTreeSet::<ServiceName>::new();
         for view in &self.views {
             let router = Router::new(view);
             let names: BTreeSet<_> = self.services.iter().chain([&any]).flat_map(ServiceName::with_wildcards).collect();
             named.extend(names.iter().flat_map(|name| named_callers(view, &router, name)));
         }
-        let (mut single, mut joined) = (Vec::new(), Vec::<((Option<Locality>, _), &Proxy, Vec<Replica<'a>>)>::new());
+        let mut single = Vec::new();
+        let mut joined = Vec::<((Option<Locality>, _), &Proxy, Vec<Replica<'a>>)>::new();
         for group in groups.into_iter().filter(|group| effective::is_transparent(view, group[0].registration)) {
             let first = group[0];
             let Some(sidecar) = first.sidecar().filter(|it| it.upstreams.is_empty() && !named.contains(first.service))

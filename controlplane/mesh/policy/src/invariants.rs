@@ -118,7 +118,8 @@ fn reads_chains(view: &StateView<'_>, assertion: Assertion<'_>, reads: &dyn Fn(&
     let sources = sources.chain(view.documents::<Grant>().map(|it| &it.from));
     let known: BTreeSet<&ServiceName> =
         registered.chain(named).filter(|name| !name.is_wildcard()).chain(sources).collect();
-    let (mut ahead, mut seen) = (Vec::from_iter(prove::services_of(view, assertion.calls)), BTreeSet::new());
+    let mut ahead = Vec::from_iter(prove::services_of(view, assertion.calls));
+    let mut seen = BTreeSet::new();
     while let Some(service) = ahead.pop() {
         if !reads(service.as_str()) {
             return false;

@@ -55,7 +55,8 @@ impl Patch {
         if self.set.len() + self.insert.len() + self.remove.len() > EDITS_MAX {
             return Err(format!("expected at most {EDITS_MAX} edits"));
         }
-        let (found, mut document) = (digest(original), original.clone());
+        let found = digest(original);
+        let mut document = original.clone();
         if let Some(wanted) = self.if_match.as_ref().filter(|wanted| **wanted != found) {
             return Err(format!("it has changed: expected the digest {wanted}, found {found}"));
         }

@@ -24,7 +24,8 @@ pub fn need(calls: &CallView<'_>, from: &ServiceName, to: &ServiceName) -> Need 
     if from.as_str().contains('*') || to.as_str().contains('*') {
         return Need::Review("a wildcard would allow more than the observed calls".to_owned());
     }
-    let (caller, guard) = (Caller::own(from), calls.guard(to));
+    let caller = Caller::own(from);
+    let guard = calls.guard(to);
     let lasting = Guard::clone(&guard).without_grants();
     if let Some(Intention { source, destination, rule, jwt, .. }) = lasting.deciding(&caller) {
         let review = |what| Need::Review(format!("the intention {source} => {destination} {what}"));

@@ -110,7 +110,8 @@ pub fn pairs(mesh: &Mesh, calls: &CallView<'_>) -> BTreeMap<Pair, Calls> {
 /// The calls that intentions allow to cluster peers, at least in part: the caller, and the exported service.
 #[must_use]
 pub fn of_peers(mesh: &Mesh, calls: &CallView<'_>) -> BTreeSet<(Caller, ServiceName)> {
-    let (view, mut all) = (calls.router.view, BTreeSet::new());
+    let view = calls.router.view;
+    let mut all = BTreeSet::new();
     for peer in view.peers().into_keys() {
         for RoutedTarget { service, .. } in peers::served_targets(view, &mesh.scope().datacenter, &peer) {
             let guard = calls.guard(&service);
@@ -166,7 +167,8 @@ impl Topology<'_> {
         let caller = Caller::own(from);
         for port in self.calls.guard(to).ports.names() {
             let call = caller.calling(to, port);
-            let (named, ends) = (named_target(&call), self.follow(&call).unwrap_or_default());
+            let named = named_target(&call);
+            let ends = self.follow(&call).unwrap_or_default();
             let mut taken: Vec<_> = ends.iter().flat_map(|end| self.taken(&call, end)).collect();
             taken.extend(taken.is_empty().then_some(&named));
             taken.into_iter().for_each(|target| self.add(&caller, &named, self.at(&caller, target, Reason::Intention)));
@@ -184,7 +186,8 @@ impl Topology<'_> {
     /// The targets that can get the calls of an end's leg now.
     fn taken<'e>(&self, call: &Call, end: &'e End) -> Vec<&'e Target> {
         let Outcome::Target { leg, .. } = end.outcome() else { return Vec::new() };
-        let (view, local) = (self.calls.router.view, &self.mesh.scope().datacenter);
+        let view = self.calls.router.view;
+        let local = &self.mesh.scope().datacenter;
         let is_up = |target: &Target| {
             let mode = GatewayMode::of(view, local, target, self.calls.gateway_mode(call));
             endpoints::count(view, local, target).healthy > 0 && Outage::on_way(self.mesh, view, target, mode).is_none()

@@ -98,7 +98,8 @@ const fn least(bucket: usize) -> u64 {
     if bucket < EXACT {
         return bucket;
     }
-    let (power, quarter) = ((bucket - EXACT) / 4 + 3, (bucket - EXACT) % 4);
+    let power = (bucket - EXACT) / 4 + 3;
+    let quarter = (bucket - EXACT) % 4;
     (4 + quarter) << (power - 2)
 }
 
@@ -157,7 +158,8 @@ mod tests {
     fn every_value_lies_between_the_ends_of_its_bucket() {
         assert_eq!(bucket(u64::MAX), BUCKETS - 1);
         for index in 0..BUCKETS - 1 {
-            let (first, next) = (least(index), least(index + 1));
+            let first = least(index);
+            let next = least(index + 1);
             assert!(first < next && bucket(first) == index && bucket(next - 1) == index, "{index}");
         }
     }

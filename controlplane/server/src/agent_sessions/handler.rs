@@ -348,7 +348,8 @@ mod tests {
         };
         let alive = Check { status: CheckStatus::Passing, ..node::alive(&node("a", "1")) };
         let known = Registration { checks: vec![alive], node: node("a", "1"), ..Registration::default() };
-        let (mut state, mut index) = (State::default(), 0);
+        let mut state = State::default();
+        let mut index = 0;
         let mut run = |command| {
             index += 1;
             let envelope = Envelope::new(RequestId { origin: 1, sequence: index }, index, Timestamp(1), command);

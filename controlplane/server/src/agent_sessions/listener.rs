@@ -104,8 +104,11 @@ impl OtherAgents for AgentListener {
         let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let machine = leaf.map(|leaf| MachineIdentity::verify(leaf, &inside.handler.store.current()));
         let Some(Ok(machine)) = machine else { return std::future::ready(()).boxed() };
-        let (ip, stop, machine) = (remote.ip(), inside.stop.clone(), machine.map(Arc::new));
-        let (handler, caller) = (inside.handler.clone(), machine.clone());
+        let ip = remote.ip();
+        let stop = inside.stop.clone();
+        let machine = machine.map(Arc::new);
+        let handler = inside.handler.clone();
+        let caller = machine.clone();
         let answer = move |request| inside.clone().answer(request, ip, caller.clone());
         async move {
             tokio::select! {
@@ -130,8 +133,9 @@ impl OtherAgents for AgentListener {
         let ip = remote.ip();
         let stop = inside.stop.clone();
         let answer = move |request: Request<Incoming>| {
-            let (Services { datacenters, rest, names, .. }, caller, chain) =
-                (inside.clone(), caller.clone(), Arc::clone(&chain));
+            let Services { datacenters, rest, names, .. } = inside.clone();
+            let caller = caller.clone();
+            let chain = Arc::clone(&chain);
             async move { datacenters.answer(request.map(Body::new), Inside { rest, names }, (&caller, &chain), ip).await }
         };
         converse(stream, (ip, STREAMS_MAX), (stop, cut), answer).boxed()
@@ -144,10 +148,12 @@ impl OtherAgents for AgentListener {
         cut: CancellationToken,
     ) -> BoxFuture<'static, ()> {
         let Some(inside) = self.0.get().cloned() else { return std::future::ready(()).boxed() };
-        let (stop, is_admitted) = (inside.stop.clone(), Arc::new(AtomicBool::new(false)));
+        let stop = inside.stop.clone();
+        let is_admitted = Arc::new(AtomicBool::new(false));
         let admitted = Arc::clone(&is_admitted);
         let answer = move |request: Request<Incoming>| {
-            let (inside, admitted) = (inside.clone(), Arc::clone(&admitted));
+            let inside = inside.clone();
+            let admitted = Arc::clone(&admitted);
             async move {
                 if request.uri().path() == JOIN.name {
                     return inside.join(request.into_body(), remote.ip()).await.unwrap_or_else(refusal);
@@ -256,7 +262,8 @@ impl Services {
         let (head, body) = request.into_parts();
         let token = Secret::from(header(&head.headers, TOKEN).unwrap_or_default());
         let body = Limited::new(body, MESSAGE_MAX).collect().await.map_err(|error| error.to_string())?.to_bytes();
-        let (path, handler) = (head.uri.path(), &self.handler);
+        let path = head.uri.path();
+        let handler = &self.handler;
         let own = |node: &NodeName| match machine.filter(|machine| machine.node != *node) {
             Some(machine) => Err(AgentError(
                 StatusCode::FORBIDDEN,

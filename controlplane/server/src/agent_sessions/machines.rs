@@ -31,7 +31,8 @@ impl AgentHandler {
         let secret = secret_hash(&secret);
         let grant = StateView::new(&self.store.current()).check_machine_join(&secret, &request, weft_host::now());
         if grant.map_err(forbidden)?.is_some() {
-            let (node, datacenter) = (request.node.clone(), self.datacenter.clone());
+            let node = request.node.clone();
+            let datacenter = self.datacenter.clone();
             self.propose(MachineOp::Join { secret, request, accessor: Uuid::new_v4(), datacenter }).await?;
             tracing::info!(target: "weft::audit", %node, %remote, "a machine has joined with a token");
         }
@@ -66,7 +67,8 @@ impl AgentHandler {
     /// For each service of a machine, whether the machine holds its valid token.
     fn valid_tokens(&self, caller: &MachineIdentity, held: &HeldTokens) -> Result<BTreeMap<String, bool>, AgentError> {
         let state = self.store.current();
-        let (view, node) = (StateView::new(&state), &caller.node);
+        let view = StateView::new(&state);
+        let node = &caller.node;
         let machine = view.machines().get(node).filter(|_| caller.is_current(&state));
         let machine = machine.ok_or_else(|| forbidden(format!("the machine {node} was removed")))?;
         let is_valid = |name: &str| held.get(name).and_then(|secret| view.service_token(node, name, secret)).is_some();

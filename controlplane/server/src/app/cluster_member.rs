@@ -54,7 +54,8 @@ impl ClusterMember {
         tasks: &mut Tasks,
     ) -> anyhow::Result<Self> {
         let is_alone = is_alone(config);
-        let (dir, datacenter) = (config.data_dir.clone(), config.node.datacenter.clone());
+        let dir = config.data_dir.clone();
+        let datacenter = config.node.datacenter.clone();
         let rejoin = rejoin(config);
         let opened = spawn_blocking(move || formation::open(dir.as_deref(), datacenter.as_str(), rejoin)).await??;
         let raft_id = opened.identity.raft_id;
@@ -68,7 +69,8 @@ impl ClusterMember {
         let bootstrap = Bootstrap::new(&opened.identity);
         let agents = Arc::new(AgentListener::default());
         let peers = server_listener.map(|listener| {
-            let (inbound, identity) = (Arc::clone(&bootstrap.inbound), Arc::clone(&peer_identity));
+            let inbound = Arc::clone(&bootstrap.inbound);
+            let identity = Arc::clone(&peer_identity);
             let clients: Arc<dyn peer::OtherAgents> = agents.clone();
             let serving = peer::serve(listener, link.tls(), inbound, Some(clients), identity, stop_peers.clone());
             AbortOnDropHandle::new(weft_tasks::spawn(serving))
@@ -85,7 +87,8 @@ impl ClusterMember {
             address: addresses.server.clone(),
             read_replica: config.cluster.read_replica,
         };
-        let (to_peers, own) = ((transport, peer_identity), (server, VERSION.to_owned()));
+        let to_peers = (transport, peer_identity);
+        let own = (server, VERSION.to_owned());
         let (formation, driver) = bootstrap.start(Arc::clone(&raft), to_peers, opened, own, &config.cluster);
         tasks.adopt(driver);
 
@@ -98,7 +101,8 @@ impl ClusterMember {
         last_seen.serve(&mut leader);
         rate_limits::grant_tokens(&mut leader, Arc::clone(&store));
         raft.serve_as_leader(leader);
-        let (expect, departure) = (config.cluster.expect, Departure::default());
+        let expect = config.cluster.expect;
+        let departure = Departure::default();
         // The keys that encrypt snapshots are derived from the join secrets, so a join secret also decrypts a snapshot.
         let seal_keys = snapshot_keys(config.security.encrypt.as_ref().map_or("", |secrets| secrets.reveal()));
         let cluster = LocalCluster { raft, raft_id, store, node, formation, expect, departure, seal_keys, tls };

@@ -58,9 +58,11 @@ impl Components {
     ) -> anyhow::Result<Self> {
         let cluster = &member.cluster;
         let LocalCluster { raft, store, node, .. } = cluster.clone();
-        let (ledger, runtime) = (Ledger::default(), ProxyRuntime::start()?);
+        let ledger = Ledger::default();
+        let runtime = ProxyRuntime::start()?;
         let datacenter = node.datacenter.clone();
-        let (data_dir, seal_keys) = (config.data_dir.clone(), config.ca_seal_keys.clone());
+        let data_dir = config.data_dir.clone();
+        let seal_keys = config.ca_seal_keys.clone();
         let acl = Acl::new(config)?;
         let mesh = common::mesh(config, &node);
         let all = AllServers::new(&raft);

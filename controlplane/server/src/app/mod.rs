@@ -149,7 +149,8 @@ impl Server {
     async fn start(config: &Config, listeners: Listeners, log: Logging) -> anyhow::Result<(Serving, Self)> {
         let (server_listener, server_port) = servers_port(config)?;
         let addresses = listeners.addresses(SocketAddr::new(config.node.address, server_port).to_string())?;
-        let (stop_peers, mut tasks) = (CancellationToken::new(), Tasks::default());
+        let stop_peers = CancellationToken::new();
+        let mut tasks = Tasks::default();
         let member = ClusterMember::start(config, &addresses, server_listener, &stop_peers, &mut tasks).await?;
         let components = Components::new(config, &member, &addresses, &listeners, log)?;
         member.agents.open(components.for_agents(&member));
@@ -171,7 +172,9 @@ impl Server {
         let registration = if is_registered { registration.keep().boxed() } else { registration.run().boxed() };
         tasks.start(tasks::after_registration(config, &member, &host, registration, runner, reloader));
 
-        let (stop, handle, backlog) = (common.stop.clone(), runtime.handle.clone(), ads.backlog());
+        let stop = common.stop.clone();
+        let handle = runtime.handle.clone();
+        let backlog = ads.backlog();
         let grpc: ServeGrpc = Box::new(move |listener, tls| {
             grpc::serve_on(handle.clone(), listener, tls, (routes.clone(), backlog.clone()), stop.clone()).boxed()
         });

@@ -41,8 +41,10 @@ pub(super) fn after_registration(
     runner: Runner,
     reloader: Reloader,
 ) -> Vec<Task> {
-    let (store, raft) = (|| Arc::clone(&member.cluster.store), || Arc::clone(&member.cluster.raft));
-    let (keys, policy) = (|| config.ca_seal_keys.clone(), config.default_policy);
+    let store = || Arc::clone(&member.cluster.store);
+    let raft = || Arc::clone(&member.cluster.raft);
+    let keys = || config.ca_seal_keys.clone();
+    let policy = config.default_policy;
     let autopilot = Autopilot {
         store: store(),
         raft: raft(),
@@ -50,7 +52,8 @@ pub(super) fn after_registration(
         expect: config.cluster.expect,
         health: member.health.clone(),
     };
-    let (entries, management) = (config.entries.clone(), config.acl.initial_management.clone());
+    let entries = config.entries.clone();
+    let management = config.acl.initial_management.clone();
     let sealed_dir = config.data_dir.clone().filter(|_| !config.ca_seal_keys.is_empty());
     vec![
         always("self registration", registration),

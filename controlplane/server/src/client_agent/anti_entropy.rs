@@ -113,7 +113,8 @@ impl Plan {
                 self.write(Some(Key::of(check)), register(&local.node, vec![], vec![(**check).clone()]));
                 continue;
             };
-            let (same_output, same_status) = (known.output == check.output, known.status == check.status);
+            let same_output = known.output == check.output;
+            let same_status = known.status == check.status;
             // The catalog copies the tags of a check from its service.
             let service_tags = known.service_tags.clone();
             let result =
@@ -121,7 +122,8 @@ impl Plan {
             if result != **known {
                 self.write(Some(Key::of(check)), register(&local.node, vec![], vec![(**check).clone()]));
             } else if !same_status || (!same_output && due.contains(id)) {
-                let (status, output) = (check.status, check.output.clone());
+                let status = check.status;
+                let output = check.output.clone();
                 let command = Command::UpdateCheck { node: local.node.name.clone(), check: id.clone(), status, output };
                 self.write(Some(Key::of(check)), command);
             } else if !same_output {

@@ -54,9 +54,11 @@ impl ClientAgent {
     pub(crate) async fn start(config: &Config, listeners: Listeners, log: Logging) -> anyhow::Result<(Serving, Self)> {
         let addresses = listeners.addresses(config.node.address.to_string())?;
         let tokens = Tokens::default();
-        let (for_disk, saved_tokens) = (config.clone(), tokens.clone());
+        let for_disk = config.clone();
+        let saved_tokens = tokens.clone();
         let loaded = weft_tasks::spawn_blocking(move || {
-            let (dir, own) = (for_disk.data_dir.as_deref(), &for_disk.node);
+            let dir = for_disk.data_dir.as_deref();
+            let own = &for_disk.node;
             let lock = dir.map(|dir| data_dir::acquire(dir, own.datacenter.as_str())).transpose()?;
             let node = node::describe(&for_disk, node::id(own, dir)?, crate::full_version());
             let (local, writer) = LocalStateWriter::open(&node, RegistrationFiles::open(dir)?, saved_tokens)?;
@@ -101,11 +103,14 @@ impl ClientAgent {
 
         let way = Arc::new(Forwarder { servers, acl, to: Destination::OwnServers });
         let rest = waiter.wrap(weft_api::client_router(host.clone(), way.clone()));
-        let (checks, stop) = (common.checks.clone(), common.stop.clone());
+        let checks = common.checks.clone();
+        let stop = common.stop.clone();
         let router = weft_http::Router::from(xds::router(way, move || checks.probe_sidecars_soon()));
         let streams = Limits { shutdown_grace: GRACE, http1: false, ..Limits::default() };
         let grpc: ServeGrpc = Box::new(move |listener, tls| {
-            let (router, streams, stop) = (router.clone(), streams.clone(), stop.clone());
+            let router = router.clone();
+            let streams = streams.clone();
+            let stop = stop.clone();
             match tls {
                 Some(tls) => listeners::http(listener, Https(tls), router, streams, stop).boxed(),
                 None => listeners::http(listener, PlainText, router, streams, stop).boxed(),

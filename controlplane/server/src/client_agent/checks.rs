@@ -55,7 +55,8 @@ pub(super) struct RemoteNodeHealth {
 
 impl RemoteHealth for RemoteNodeHealth {
     fn exposed_at(&self, check: Arc<Check>) -> BoxFuture<'static, Result<Option<String>, RemoteHealthError>> {
-        let (servers, token) = (self.servers.clone(), self.tokens.token_for(&Key::of(&check), &self.acl));
+        let servers = self.servers.clone();
+        let token = self.tokens.token_for(&Key::of(&check), &self.acl);
         async move {
             let answer = servers.ask(EXPOSED_CHECK, &(check.node.clone(), check.id.clone()), &token, LOOKUP_MAX).await;
             answer.map_err(|error| RemoteHealthError::Unavailable(error.to_string()))

@@ -66,7 +66,8 @@ mod tests {
 
     #[test]
     fn data_directories_of_the_other_kind_are_refused() {
-        let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let ours = tempfile::tempdir().unwrap();
+        let theirs = tempfile::tempdir().unwrap();
         drop(open(Some(theirs.path()), "dc1", Rejoin::No).unwrap());
         assert!(acquire(theirs.path(), "dc1").unwrap_err().to_string().contains("belongs to a server"));
         let held = acquire(ours.path(), "dc1").unwrap();

@@ -320,7 +320,8 @@ impl LocalStateWriter {
         for key in changes.keys() {
             self.results.remove(key);
         }
-        let (folder, keys): (_, Vec<Key>) = (self.folder.clone(), changes.keys().cloned().collect());
+        let folder = self.folder.clone();
+        let keys: Vec<Key> = changes.keys().cloned().collect();
         let written = spawn_blocking(move || folder.save(&changes, durability).map(|()| changes)).await;
         let changes = written.map_err(io::Error::other).flatten().map_err(|error| self.retry_later(keys, &error))?;
         self.has_failed = false;

@@ -181,7 +181,8 @@ mod tests {
             token: "secret".into(),
             ..SavedRegistration::default()
         };
-        let (one, two) = (kept("../../etc/passwd"), kept("web/2"));
+        let one = kept("../../etc/passwd");
+        let two = kept("web/2");
         let changes = [&one, &two].map(|kept| (kept.key().unwrap(), Some(kept.clone())));
         folder.save(&changes.into(), Durability::Synced).unwrap();
         assert_eq!(RegistrationFiles::open(Some(dir.path())).unwrap().load().unwrap(), [one.clone(), two.clone()]);

@@ -20,7 +20,8 @@ use weft_xds::ads::Ads;
 /// proxies, and rejects everything else, as a server does. Calls `opened` for each xDS stream.
 pub(super) fn router(way: Arc<Forwarder>, opened: impl Fn() + Clone + Send + Sync + 'static) -> Router {
     let path = |service: &str| format!("/{service}/{{method}}");
-    let (of_xds, of_certificates) = (Arc::clone(&way), Arc::clone(&way));
+    let of_xds = Arc::clone(&way);
+    let of_certificates = Arc::clone(&way);
     let xds = move |request: Request<Body>| {
         opened();
         of_xds.pass_on(request)

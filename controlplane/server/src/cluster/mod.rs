@@ -198,7 +198,8 @@ impl ServerCluster for LocalCluster {
                         keygen` and start it with --encrypt-file"
                 .to_owned());
         }
-        let (datacenter, servers) = (self.node.datacenter.clone(), self.peers().into_iter().collect());
+        let datacenter = self.node.datacenter.clone();
+        let servers = self.peers().into_iter().collect();
         let membership = Membership { datacenter, node, servers, roots: self.tls.roots() };
         Ok(MachineToken { membership, secret }.encode())
     }

@@ -90,7 +90,8 @@ async fn commit(
     if let Some(error) = state.with(&ops, weft_host::now()).err().and_then(|errors| errors.into_iter().next()) {
         return Err(error.what);
     }
-    let (name, note) = (&canary.name, change.note(canary));
+    let name = &canary.name;
+    let note = change.note(canary);
     let author = Some(Author { accessor: String::new(), name: cut(&format!("canary {name}")) });
     // Each reader of the service sees the reason, so it must not have the details of an invariant.
     let write =

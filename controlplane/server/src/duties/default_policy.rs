@@ -30,7 +30,8 @@ pub(crate) async fn log_difference(store: Arc<Store>, configured: DefaultPolicy)
     loop {
         let policy = StateView::new(&store.current()).default_policy();
         if let Some(policy) = policy.filter(|policy| *policy != configured && last != Some(*policy)) {
-            let (ours, theirs) = (configured.as_str(), policy.as_str());
+            let ours = configured.as_str();
+            let theirs = policy.as_str();
             tracing::warn!(
                 "the cluster's default intention policy, {theirs:?}, replaces {ours:?} of this server's configuration: \
                  set default_intention_policy = {theirs:?} in the configuration, or change the cluster's policy with \

@@ -79,7 +79,8 @@ pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>) {
                 (Ok(_), duration) => duration,
             };
             let is_saved = save(&store, &name, found).await;
-            let (last, pause) = (Instant::now(), if is_saved { pause } else { TRY_AGAIN });
+            let last = Instant::now();
+            let pause = if is_saved { pause } else { TRY_AGAIN };
             schedules.insert(name, Schedule { remote, last, next: last + pause });
         }
     }

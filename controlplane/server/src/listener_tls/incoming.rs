@@ -67,7 +67,10 @@ async fn accept(
                 continue;
             }
         };
-        let (tls, queue, backlog, sender) = (Arc::clone(&tls), Arc::clone(&queue), backlog.clone(), sender.clone());
+        let tls = Arc::clone(&tls);
+        let queue = Arc::clone(&queue);
+        let backlog = backlog.clone();
+        let sender = sender.clone();
         weft_tasks::spawn_in(&mut handshakes, async move {
             let admitted = async {
                 let slot = queue.acquire(from).await;

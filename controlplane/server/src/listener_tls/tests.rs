@@ -47,7 +47,8 @@ async fn the_rest_api_is_the_same_over_https() {
 
 #[tokio::test]
 async fn verify_incoming_accepts_only_clients_of_the_ca() {
-    let (operator, other) = (Operator::new(), Operator::new());
+    let operator = Operator::new();
+    let other = Operator::new();
     let agent = operator.agent(INCOMING).await;
     let ours = operator.client("client");
     let not_for_clients = operator.issue("server", ExtendedKeyUsagePurpose::ServerAuth, |_| {});
@@ -239,7 +240,8 @@ async fn an_agent_does_not_start_with_unusable_files() {
         let refused = format!("{:#}", Agent::start(config).await.err().unwrap());
         assert!(refused.contains("the HTTPS port") && refused.contains(file) && refused.contains(why), "{refused}");
     }
-    let (operator, other) = (Operator::new(), Operator::new());
+    let operator = Operator::new();
+    let other = Operator::new();
     let config = operator.config("");
     fs::copy(other.path("agent-key.pem"), operator.path("agent-key.pem")).unwrap();
     let refused = format!("{:#}", Agent::start(config).await.err().unwrap());

@@ -125,7 +125,8 @@ fn create(directory: &Path, name: &(String, String)) -> io::Result<Open> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_nanos();
     // After the clock was set back, the new file must still be the last one that is deleted.
     let newest = list(directory, name).unwrap_or_default().pop();
-    let (time, (before, behind)) = (newest.map_or(now, |(time, _)| now.max(time.saturating_add(1))), name);
+    let time = newest.map_or(now, |(time, _)| now.max(time.saturating_add(1)));
+    let (before, behind) = name;
     let path = directory.join(format!("{before}-{time}{behind}"));
     let file = OpenOptions::new().append(true).create(true).mode(0o640).open(path)?;
     Ok(Open { written: file.metadata()?.len(), file, since: Instant::now() })

@@ -72,7 +72,8 @@ impl Reloader {
 
     /// Applies the configuration files. Returns the ports that only a restart closes to clients without a certificate.
     async fn reload(&mut self) -> anyhow::Result<Vec<&'static str>> {
-        let (common, started) = (&self.common, &self.common.config);
+        let common = &self.common;
+        let started = &self.common.config;
         let source = started.source.clone();
         let config =
             spawn_blocking(move || weft_settings::load(&source)).await?.map_err(|faults| anyhow!("{faults}"))?;

@@ -56,7 +56,9 @@ impl Watches {
 }
 
 async fn run(router: Router, watch: Watch) {
-    let (mut index, mut known, mut backoff) = (0, None, RETRY);
+    let mut index = 0;
+    let mut known = None;
+    let mut backoff = RETRY;
     loop {
         match query::run(&watch.query, &router, index).await {
             Ok((seen, found)) => {

@@ -20,7 +20,8 @@ pub(super) async fn run(query: &Query, router: &Router, index: u64) -> Result<(u
     }
     let request = request.body(Body::empty()).map_err(|error| plain(&error))?;
     let answer = router.clone().oneshot(request).await.map_err(|never: Infallible| plain(&never))?;
-    let (status, headers) = (answer.status(), answer.headers());
+    let status = answer.status();
+    let headers = answer.headers();
     let seen = headers.get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
     let body = answer.into_body().collect().await.map_err(|error| plain(&error))?.to_bytes();
     match (status, seen) {

@@ -19,7 +19,8 @@ use crate::app::Agent;
 #[tokio::test]
 async fn a_command_handles_each_change_and_a_reload_replaces_the_watches() {
     let dir = TempDir::new().unwrap();
-    let (file, out) = (dir.path().join("weft.json"), dir.path().join("out"));
+    let file = dir.path().join("weft.json");
+    let out = dir.path().join("out");
     let watch = |name: &str| {
         let line = format!("echo {name} $CONSUL_INDEX \"$(cat)\" >> {}", out.display());
         json!({"watches": [{"type": "key", "key": "a", "args": ["sh", "-c", line]}]}).to_string()

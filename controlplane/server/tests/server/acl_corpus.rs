@@ -80,7 +80,8 @@ async fn send(client: &Client, request: &Value, known: &BTreeMap<String, String>
     let filled =
         known.iter().fold(request.to_string(), |text, (name, value)| text.replace(&format!("{{{name}}}"), value));
     let request: Value = serde_json::from_str(&filled).unwrap();
-    let (method, path) = (request["method"].as_str().unwrap(), request["path"].as_str().unwrap());
+    let method = request["method"].as_str().unwrap();
+    let path = request["path"].as_str().unwrap();
     let mark = if path.contains('?') { '&' } else { '?' };
     let path = match request["token"].as_str() {
         Some(token) => format!("{path}{mark}token={}", known.get(token).map_or(token, String::as_str)),

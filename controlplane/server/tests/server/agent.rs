@@ -51,7 +51,8 @@ async fn every_endpoint_with_a_version_returns_the_compatible_consul_version() {
         let answer = client.get(path).await.json();
         assert_eq!(answer.pointer(place).unwrap(), "1.21.0", "{path} {place}: {answer:#}");
     }
-    let (itself, members) = (client.get("/v1/agent/self").await.json(), client.get("/v1/agent/members").await.json());
+    let itself = client.get("/v1/agent/self").await.json();
+    let members = client.get("/v1/agent/members").await.json();
     for member in [&itself["Member"], &members[0]] {
         let (version, _hash) = member["Tags"]["build"].as_str().unwrap().split_once(':').unwrap();
         assert_eq!((version, &member["Tags"]["weft_version"]), ("1.21.0", &json!(weft_server::VERSION)));

@@ -75,7 +75,8 @@ fn crates_that_must_not_know_each_other_stay_apart() {
     let manifests = manifests();
     let imports = |name: &str| manifests.get(name).map(|it| dependencies(it, "dependencies")).unwrap_or_default();
     for (name, banned) in APART {
-        let (mut found, mut left) = (BTreeSet::new(), Vec::from_iter(imports(name)));
+        let mut found = BTreeSet::new();
+        let mut left = Vec::from_iter(imports(name));
         while let Some(next) = left.pop() {
             left.extend(imports(&next).into_iter().filter(|import| !found.contains(import)));
             found.insert(next);
@@ -244,7 +245,8 @@ fn no_module_is_included_by_its_path() {
 
 #[test]
 fn the_command_line_reads_answers_into_types() {
-    let (folder, mut found) = (root().join("controlplane/cli/src"), Vec::new());
+    let folder = root().join("controlplane/cli/src");
+    let mut found = Vec::new();
     for file in sources(&folder).iter().filter(|file| !file.ends_with("tests.rs")) {
         let allowed = UNTYPED_JSON.iter().find(|(name, _)| *file == folder.join(name)).map(|(_, names)| *names);
         let is_allowed = |name: &&str| allowed.is_some_and(|names| names.is_empty() || names.contains(name));
@@ -267,7 +269,8 @@ fn indexes_of_json_are_told_from_lists_and_variables() {
 /// The capitalised names by which a line of code indexes a value.
 fn indexed_fields(line: &str) -> impl Iterator<Item = &str> {
     line.match_indices('"').filter_map(|(at, _)| {
-        let (before, name) = (&line[..at], line[at + 1..].split('"').next()?.trim_start_matches('/'));
+        let before = &line[..at];
+        let name = line[at + 1..].split('"').next()?.trim_start_matches('/');
         let is_value = |code: &str| code.ends_with(|last: char| last.is_alphanumeric() || "_)]?".contains(last));
         let is_call = [".get(", ".get_mut(", ".pointer(", ".pointer_mut("].iter().any(|call| before.ends_with(call));
         let indexes = before.strip_suffix('[').is_some_and(is_value) || (is_call && !before.ends_with("env.get("));
@@ -316,7 +319,8 @@ fn module_imports(directory: &Path) -> BTreeMap<String, BTreeSet<String>> {
         if own.contains(&"tests") {
             continue;
         }
-        let (text, found) = (fs::read_to_string(&file).unwrap(), imports.entry(unit(&own)).or_default());
+        let text = fs::read_to_string(&file).unwrap();
+        let found = imports.entry(unit(&own)).or_default();
         for path in paths.captures_iter(&tests.replace_all(&text, "")) {
             let kept = if &path[1] == "crate::" { 0 } else { own.len() - path[1].matches("super").count() };
             for last in path.get(3).or(path.get(4)).unwrap().as_str().split(',') {

@@ -42,10 +42,12 @@ async fn heartbeats(binary: &AgentBinary, length: Duration) -> anyhow::Result<()
     beat(agent.http, CHECKS, Duration::from_secs(1)).await?;
     sleep(Duration::from_secs(2)).await;
     let written = index(agent.http).await?;
-    let (busy, start) = (stats::cpu(agent.pid()), Instant::now());
+    let busy = stats::cpu(agent.pid());
+    let start = Instant::now();
     let count = HEARTBEATS * usize::try_from(length.as_secs())?;
     beat(agent.http, count, length).await?;
-    let (busy, took) = (stats::cpu(agent.pid()) - busy, start.elapsed());
+    let busy = stats::cpu(agent.pid()) - busy;
+    let took = start.elapsed();
     println!(
         "checks {:7} {CHECKS} TTL checks  {:6.0} heartbeats/s  {:5.1} % of a core  {} writes",
         binary.name(),
@@ -64,9 +66,11 @@ async fn probes(binary: &AgentBinary, name: &str, how: &Value, length: Duration)
     // Wait until each check has its first result.
     sleep(Duration::from_secs(20)).await;
     let written = index(agent.http).await?;
-    let (busy, start) = (stats::cpu(agent.pid()), Instant::now());
+    let busy = stats::cpu(agent.pid());
+    let start = Instant::now();
     sleep(length).await;
-    let (busy, took) = (stats::cpu(agent.pid()) - busy, start.elapsed());
+    let busy = stats::cpu(agent.pid()) - busy;
+    let took = start.elapsed();
     println!(
         "checks {:7} {CHECKS} {name} checks every {INTERVAL}  {:5.1} % of a core  {} writes  {:.0} MiB",
         binary.name(),

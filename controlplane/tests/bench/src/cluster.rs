@@ -47,8 +47,10 @@ impl Product {
     /// The command that starts server `number` of `servers`.
     fn command(&self, subnet: &Subnet, number: u8, servers: u8, home: &Path) -> anyhow::Result<Command> {
         let ip = |number: u8| subnet.address(number);
-        let (me, data) = (ip(number), home.join(format!("n{number}")));
-        let (data, others) = (data.display(), 1..=servers);
+        let me = ip(number);
+        let data = home.join(format!("n{number}"));
+        let data = data.display();
+        let others = 1..=servers;
         let settings = home.join(SETTINGS);
         let settings = settings.display();
         let (program, text) = match self {
@@ -202,7 +204,8 @@ impl Cluster {
 
     /// Restarts a killed server on its data, and returns the time until it accepts writes.
     pub(crate) async fn restart(&mut self, place: usize) -> anyhow::Result<Duration> {
-        let (number, start) = (u8::try_from(place)? + 1, Instant::now());
+        let number = u8::try_from(place)? + 1;
+        let start = Instant::now();
         let server = self.spawn(number)?;
         *self.servers.get_mut(place).context("no such server")? = server;
         self.wait_ready(number, Duration::from_secs(120)).await?;

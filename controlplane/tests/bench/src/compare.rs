@@ -65,7 +65,8 @@ impl Losses {
             round.rotate_left(first);
             rounds.push(round);
         }
-        let (ratios, own) = (ratios(&rounds), typical(rounds.iter().map(|[own, _]| *own)));
+        let ratios = ratios(&rounds);
+        let own = typical(rounds.iter().map(|[own, _]| *own));
         println!(
             "{case:36} {:7.0}/s {:7.1} us CPU per request  this / former: {:.2} requests, {:.2} CPU in {} rounds{}",
             own.per_second,
@@ -112,7 +113,8 @@ mod tests {
     /// Judges a build whose CPU time in each round is that of the former one times `factor(round)`. The machine gets
     /// slower from round to round.
     async fn judged(factor: impl Fn(usize) -> f64) -> (bool, usize) {
-        let (mut losses, mut calls) = (Losses { rounds: ROUNDS, judged: 0, cases: Vec::new() }, 0);
+        let mut losses = Losses { rounds: ROUNDS, judged: 0, cases: Vec::new() };
+        let mut calls = 0;
         let measure = async |build| {
             let round = calls / 2;
             calls += 1;

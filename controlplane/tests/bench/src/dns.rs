@@ -30,18 +30,21 @@ pub(crate) async fn run(binary: &AgentBinary, short: bool) -> anyhow::Result<()>
     let length = Duration::from_secs(if short { 2 } else { 6 });
     for (name, labels, of_type) in CASES {
         for clients in [1, 64, 256] {
-            let (busy, start) = (stats::cpu(agent.pid()), Instant::now());
+            let busy = stats::cpu(agent.pid());
+            let start = Instant::now();
             let loops: Vec<_> = (0..clients)
                 .map(|_| tokio::spawn(client_loop(agent.dns, question(labels, of_type), start + length)))
                 .collect();
-            let (mut times, mut lost) = (Vec::new(), 0);
+            let mut times = Vec::new();
+            let mut lost = 0;
             for client in loops {
                 let (own, missed) = client.await??;
                 times.extend(own);
                 lost += missed;
             }
             let count = u32::try_from(times.len().max(1))?;
-            let (rate, times) = (f64::from(count) / start.elapsed().as_secs_f64(), Times::new(times));
+            let rate = f64::from(count) / start.elapsed().as_secs_f64();
+            let times = Times::new(times);
             println!(
                 "dns    {:7} {name:8} {clients:4} clients {rate:9.0}/s  p50 {:7.3} ms  p99 {:7.3} ms  {:5.1} us CPU per query  {lost} lost",
                 binary.name(),
@@ -83,7 +86,10 @@ fn question(labels: &[&str], of_type: u16) -> Vec<u8> {
 async fn client_loop(at: SocketAddr, mut request: Vec<u8>, until: Instant) -> anyhow::Result<(Vec<Duration>, usize)> {
     let socket = UdpSocket::bind((at.ip(), 0)).await?;
     socket.connect(at).await?;
-    let (mut times, mut lost, mut id, mut answer) = (Vec::new(), 0, 0_u16, [0; 4096]);
+    let mut times = Vec::new();
+    let mut lost = 0;
+    let mut id = 0_u16;
+    let mut answer = [0; 4096];
     while Instant::now() < until {
         id = id.wrapping_add(1);
         request[..2].copy_from_slice(&id.to_be_bytes());

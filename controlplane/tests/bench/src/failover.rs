@@ -43,7 +43,8 @@ async fn one(cluster: &mut Cluster, leader: usize) -> anyhow::Result<Duration> {
     let (report, mut done) = mpsc::channel(WRITERS * 64);
     let writers: Vec<_> = (0..WRITERS)
         .map(|place| {
-            let (product, addresses) = (cluster.product.clone(), cluster.addresses());
+            let product = cluster.product.clone();
+            let addresses = cluster.addresses();
             tokio::spawn(writer(product, addresses, place, Arc::clone(&stop), report.clone()))
         })
         .collect();

@@ -142,7 +142,8 @@ pub(crate) async fn run(cluster: &Cluster, case: Case, clients: u64, length: Dur
     for _ in 0..clients {
         open.push(Client::open(&cluster.product, address).await?);
     }
-    let (busy, start) = (cluster.cpu(), Instant::now());
+    let busy = cluster.cpu();
+    let start = Instant::now();
     let until = start + length;
     let loops: Vec<_> = open
         .into_iter()
@@ -176,7 +177,8 @@ async fn client_loop(
     clients: u64,
     until: Instant,
 ) -> anyhow::Result<Vec<(Instant, Instant)>> {
-    let (mut spans, mut number) = (Vec::new(), place);
+    let mut spans = Vec::new();
+    let mut number = place;
     while Instant::now() < until {
         let start = Instant::now();
         case.send(&mut client, number).await?;

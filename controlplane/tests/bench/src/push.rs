@@ -87,7 +87,9 @@ async fn push(agent: &Agent, writer: &mut Connection, clients: usize, rounds: us
         barrier.wait().await?;
     }
     let busy = cpu(agent.pid()) - busy;
-    let (mut all, mut whole, mut last) = (Vec::new(), Vec::new(), vec![Duration::ZERO; rounds]);
+    let mut all = Vec::new();
+    let mut whole = Vec::new();
+    let mut last = vec![Duration::ZERO; rounds];
     for task in tasks {
         for ((at, (start, answered)), last) in task.await??.into_iter().zip(&writes).zip(&mut last) {
             let time = at.saturating_duration_since(*answered);

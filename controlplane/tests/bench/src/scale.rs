@@ -80,8 +80,10 @@ async fn one_change(agent: &Agent, services: usize, rounds: usize) -> anyhow::Re
     writer.put("/v1/agent/service/register", &caller).await?;
     let mut client = Client::open(agent.grpc, "caller-sidecar-proxy").await;
     client.settle(Duration::from_secs(3)).await?;
-    let (first_resources, first_bytes) = (client.resources, client.bytes);
-    let (mut times, busy) = (Vec::new(), cpu(agent.pid()));
+    let first_resources = client.resources;
+    let first_bytes = client.bytes;
+    let mut times = Vec::new();
+    let busy = cpu(agent.pid());
     for round in 1..=rounds {
         let service = round * 31 % services;
         let change = body(service, 0, round);

@@ -21,7 +21,8 @@ pub(crate) async fn run(binary: &AgentBinary, short: bool) -> anyhow::Result<()>
             writer.put("/v1/agent/service/register", &instance_body(instance, 1)).await?;
         }
         let before = resident_mib(agent.pid());
-        let (busy, (all, last)) = (cpu(agent.pid()), wake(&agent, &mut writer, waiters, rounds).await?);
+        let busy = cpu(agent.pid());
+        let (all, last) = wake(&agent, &mut writer, waiters, rounds).await?;
         println!(
             "wake   {:7} {waiters:4} waiters  p50 {:8.2} ms  p99 {:8.2} ms  last {:8.2} ms  {:6.0} us CPU per waiter  {:6.1} KiB per waiter",
             binary.name(),
@@ -46,7 +47,8 @@ async fn wake(agent: &Agent, writer: &mut Connection, waiters: usize, rounds: us
     let tasks: Vec<_> = (0..waiters)
         .map(|_| tokio::spawn(waiter(agent.http, rounds, Arc::clone(&barrier), Arc::clone(&woken))))
         .collect();
-    let (mut all, mut slowest) = (Vec::new(), Vec::new());
+    let mut all = Vec::new();
+    let mut slowest = Vec::new();
     for round in 0..rounds {
         barrier.wait().await?;
         // Give the server time to receive all blocking queries.

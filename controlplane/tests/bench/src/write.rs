@@ -12,7 +12,8 @@ pub(crate) async fn run(binary: &AgentBinary, short: bool) -> anyhow::Result<()>
     let agent = Agent::start(binary).await?;
     let length = Duration::from_secs(if short { 2 } else { 8 });
     for clients in [1, 16, 64, 256] {
-        let (busy, start) = (cpu(agent.pid()), Instant::now());
+        let busy = cpu(agent.pid());
+        let start = Instant::now();
         let tasks: Vec<_> =
             (0..clients).map(|client| tokio::spawn(client_loop(agent.http, client, start + length))).collect();
         let mut times = Vec::new();

@@ -33,7 +33,8 @@ async fn a_token_lets_one_datacenter_join_once() {
     let token = async |cluster: &Cluster, more: &str| {
         weft(&cluster.servers[0], &format!("datacenter token --for {more}")).await
     };
-    let (for_dc2, for_dc3) = (token(&cluster, "dc2").await.unwrap(), token(&cluster, "dc3").await.unwrap());
+    let for_dc2 = token(&cluster, "dc2").await.unwrap();
+    let for_dc3 = token(&cluster, "dc3").await.unwrap();
     let outdated = token(&cluster, "dc4 --ttl 1ms").await.unwrap();
     assert!(token(&cluster, "dc1").await.unwrap_err().contains("each datacenter needs its own"));
     assert!(token(&cluster, "a.b").await.unwrap_err().contains("Datacenter: \"a.b\" is invalid"));
@@ -165,7 +166,8 @@ async fn an_import_is_planned_and_opens_nothing_unless_it_joins() {
         "{refusal}"
     );
     // This token may read all entries, and may not join.
-    let (address, token) = (format!("{}:8500", dc2.setup.address), operator["SecretID"].as_str().unwrap());
+    let address = format!("{}:8500", dc2.setup.address);
+    let token = operator["SecretID"].as_str().unwrap();
     let denied = run(&["datacenter", "join", "--import", "--discard", "--http-addr", &address, "--token", token]).await;
     assert!(denied.code == 1 && denied.stderr.contains("acl:write"), "{}", denied.stderr);
     assert_eq!(dc1.get("/v1/weft/revisions").await, revisions);
@@ -181,7 +183,8 @@ async fn an_import_is_planned_and_opens_nothing_unless_it_joins() {
 async fn a_wrong_primary_can_be_corrected() {
     let mut cluster = Cluster::start(0);
     cluster.add(cluster.alone(1));
-    let (server, more) = (&mut cluster.servers[0], |hcl: &str| ["--hcl".to_owned(), hcl.to_owned()]);
+    let server = &mut cluster.servers[0];
+    let more = |hcl: &str| ["--hcl".to_owned(), hcl.to_owned()];
     server.put("/v1/kv/a", "b").await;
     for (flags, role) in [(more("primary_datacenter = \"dc11\""), "secondary"), (more(""), "primary")] {
         server.terminate().await;

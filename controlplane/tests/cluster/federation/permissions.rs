@@ -50,7 +50,8 @@ fn client_agent(cluster: &Cluster, number: u8, token: &str, more: &[&str]) -> Se
     let mut setup = cluster.setup(100 + number);
     let hcl = format!(r#"acl {{ enabled = true  default_policy = "deny"  tokens {{ agent = "{token}" }} }}"#);
     setup.more.extend(["--hcl", &hcl].iter().chain(more).map(|word| (*word).to_owned()));
-    let (name, retry_join) = (format!("c{number}"), vec![cluster.setup(1).address]);
+    let name = format!("c{number}");
+    let retry_join = vec![cluster.setup(1).address];
     Server::start(Setup { name, is_server: false, retry_join, ..setup }, cluster.path())
 }
 
@@ -70,11 +71,13 @@ impl World {
 
     /// Registers an instance, which must succeed or else fail because the token `lacks` this permission.
     async fn register(&self, way: Way, token: &str, service: &Value, lacks: Option<&str>) {
-        let (server, id) = (self.server(), service["ID"].as_str().unwrap());
+        let server = self.server();
+        let id = service["ID"].as_str().unwrap();
         let mut row = service.clone();
         row["Service"] = row.as_object_mut().unwrap().remove("Name").unwrap();
         let catalog = json!({"Datacenter": "dc1", "Node": "outside", "SkipNodeUpdate": true, "Service": row});
-        let (register, own) = ("/v1/catalog/register?", "/v1/agent/service/register?");
+        let register = "/v1/catalog/register?";
+        let own = "/v1/agent/service/register?";
         let mut with_token = service.clone();
         with_token["Token"] = json!(token);
         let (to, path, body, node) = match way {
@@ -91,7 +94,8 @@ impl World {
             Way::ClientAgent => (&self.agent, own, service.clone(), "c1"),
             Way::AntiEntropy => (&self.agent, own, with_token, "c1"),
         };
-        let (syncs, logged) = (matches!(way, Way::AntiEntropy), self.agent.log().len());
+        let syncs = matches!(way, Way::AntiEntropy);
+        let logged = self.agent.log().len();
         let (status, text) = send(to, "PUT", &format!("{path}token={}", if syncs { ROOT } else { token }), &body).await;
         let is_written = |found: &Value| found["Service"] == service["Name"] && found["Kind"] == service["Kind"];
         let Some(lacks) = lacks else {
@@ -132,7 +136,8 @@ async fn every_way_into_the_catalog_checks_the_same_permissions() {
         };
         let mut sidecar = instance("sidecar", "db", Some("connect-proxy"));
         sidecar["Proxy"] = json!({"DestinationServiceName": "web"});
-        let (gateway, mesh_write) = (Some("mesh-gateway"), Some("'mesh:write'"));
+        let gateway = Some("mesh-gateway");
+        let mesh_write = Some("'mesh:write'");
         for (token, service, lacks) in [
             (&of_db, instance("a", "db", None), None),
             (&of_db, instance("b", "db", gateway), mesh_write),
@@ -174,10 +179,8 @@ async fn no_way_replaces_another_node(world: &World) {
     let other = json!({"Node": "other", "ID": OTHER_ID, "Address": "127.0.0.9", "Service": {"Service": "kept"}});
     ok(server, "PUT", "/v1/catalog/register", &other).await;
     let own = token(server, "nodes", &(writes("node", "c2") + &writes("node", "OTHER"))).await;
-    let (by_id, by_case) = (
-        json!({"Datacenter": "dc1", "Node": "c2", "ID": OTHER_ID, "Address": "127.0.0.8"}),
-        json!({"Datacenter": "dc1", "Node": "OTHER", "Address": "127.0.0.8"}),
-    );
+    let by_id = json!({"Datacenter": "dc1", "Node": "c2", "ID": OTHER_ID, "Address": "127.0.0.8"});
+    let by_case = json!({"Datacenter": "dc1", "Node": "OTHER", "Address": "127.0.0.8"});
     for (path, body) in [
         ("/v1/catalog/register", by_id.clone()),
         ("/v1/txn", json!([{"Node": {"Verb": "set", "Node": by_id}}])),

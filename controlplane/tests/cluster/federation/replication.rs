@@ -72,7 +72,8 @@ async fn a_write_through_a_secondary_can_be_read_there_at_once() {
 
     ok(dc2, "PUT", "/v1/acl/policy", &json!({ "Name": "keys", "Rules": "key_prefix \"\" { policy = \"write\" }" }))
         .await;
-    let ((accessor, global), (_, local)) = (new_token(dc2, false).await, new_token(dc2, true).await);
+    let (accessor, global) = new_token(dc2, false).await;
+    let (_, local) = new_token(dc2, true).await;
     for (server, datacenter, token, wanted) in
         [(dc2, "dc2", &global, 404), (dc1, "dc1", &global, 404), (dc1, "dc1", &local, 403), (dc1, "dc2", &local, 404)]
     {
@@ -172,10 +173,12 @@ async fn until_leader(cluster: &Cluster, asked: usize) -> usize {
 
 /// The times from the answers of the primary to writes until a blocking query in the secondary has returned them.
 async fn lags(dc1: &Server, dc2: &Server, count: u32, interval: Duration) -> Vec<Duration> {
-    let (api, run) = (dc2.api(), format!("{:?}", Instant::now()));
+    let api = dc2.api();
+    let run = format!("{:?}", Instant::now());
     let wanted = run.clone();
     let reading = tokio::spawn(async move {
-        let (mut seen, mut index) = (Vec::new(), "0".to_owned());
+        let mut seen = Vec::new();
+        let mut index = "0".to_owned();
         while seen.len() < count as usize {
             let reply = api.send("GET", &format!("{DEFAULTS}/lag?index={index}&wait=5s"), "").await.unwrap();
             reply.header("x-consul-index").unwrap().clone_into(&mut index);
@@ -186,7 +189,8 @@ async fn lags(dc1: &Server, dc2: &Server, count: u32, interval: Duration) -> Vec
         }
         seen
     });
-    let (mut ticks, mut answered) = (tokio::time::interval(interval), Vec::new());
+    let mut ticks = tokio::time::interval(interval);
+    let mut answered = Vec::new();
     for number in 1..=count {
         ticks.tick().await;
         let entry =
@@ -221,7 +225,8 @@ mod alone {
             ok(dc2, "PUT", "/v1/config", &defaults("last", "tcp")).await;
             for (rate, count, limit) in [(10, 50, 50), (100, 500, 250)] {
                 let lags = lags(dc1, dc2, count, SECOND / rate).await;
-                let (median, longest) = (lags[lags.len() / 2], lags[lags.len() - 1]);
+                let median = lags[lags.len() / 2];
+                let longest = lags[lags.len() - 1];
                 eprintln!("{entries} entries, {rate} changes a second: median lag {median:?}, longest {longest:?}");
                 assert!(median < Duration::from_millis(10 * limit));
             }

@@ -11,7 +11,8 @@ use crate::sealing::{files, key_file, ring, sealed_by};
 
 fn certificate(name: &str) -> Value {
     let made = rcgen::generate_simple_self_signed(vec![format!("{name}.test")]).unwrap();
-    let (chain, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+    let chain = made.cert.pem();
+    let key = made.signing_key.serialize_pem();
     json!({"Kind": "inline-certificate", "Name": name, "Certificate": chain, "PrivateKey": key})
 }
 
@@ -38,7 +39,8 @@ async fn the_keys_of_certificates_are_sealed_in_all_datacenters_and_open_only_wi
     for server in &cluster.servers {
         until(server, "/v1/agent/connect/ca/roots", |roots| roots["Roots"][0].is_object()).await;
     }
-    let (old, new) = (certificate("old"), certificate("new"));
+    let old = certificate("old");
+    let new = certificate("new");
     ok(&cluster.servers[1], "PUT", "/v1/config", &old).await;
     for server in &cluster.servers {
         until(server, "/v1/config/inline-certificate/old", Value::is_object).await;
@@ -53,7 +55,8 @@ async fn the_keys_of_certificates_are_sealed_in_all_datacenters_and_open_only_wi
         server.setup = sealed_by(server.setup.clone(), &file);
         restart(server).await;
     }
-    let (primary, secondary) = (&cluster.servers[0], &cluster.servers[1]);
+    let primary = &cluster.servers[0];
+    let secondary = &cluster.servers[1];
     let set = |entry: &Value| json!([{"Config": {"Verb": "set", "Entry": entry}}]);
     ok(primary, "PUT", "/v1/txn", &set(&new)).await;
     assert_eq!(files_with_key(primary, &new), Vec::<PathBuf>::new());
@@ -74,7 +77,8 @@ async fn the_keys_of_certificates_are_sealed_in_all_datacenters_and_open_only_wi
         assert_eq!(ok(primary, "GET", &path, &Value::Null).await, stored);
     }
 
-    let (port, tls) = (free_port(), json!({"Certificates": [{"Name": "old"}, {"Name": "new"}]}));
+    let port = free_port();
+    let tls = json!({"Certificates": [{"Name": "old"}, {"Name": "new"}]});
     let listener = json!({"Name": "https", "Port": port, "Protocol": "http", "TLS": tls});
     ok(secondary, "PUT", "/v1/config", &json!({"Kind": "api-gateway", "Name": "edge", "Listeners": [listener]})).await;
     let gateway = json!({"Kind": "api-gateway", "Name": "edge", "Address": "127.0.0.1"});

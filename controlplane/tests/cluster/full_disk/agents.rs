@@ -14,13 +14,16 @@ async fn a_client_agent_and_a_proxy_restart_and_report_health_on_a_full_disk() {
     cluster.add(Setup { expect: 1, retry_join: vec![cluster.address(1)], ..cluster.setup(1) });
     let mut setup = Setup { is_server: false, ..cluster.setup(2) };
     let disk = Disk::for_agent(&mut setup, "size=4m,nr_inodes=100");
-    let (server, mut agent) = (&cluster.servers[0], Server::start(setup, cluster.path()));
-    let (backend, port) = (Backend::http("api").await, free_port());
+    let server = &cluster.servers[0];
+    let mut agent = Server::start(setup, cluster.path());
+    let backend = Backend::http("api").await;
+    let port = free_port();
     for service in pair(backend.port, port) {
         agent.put("/v1/agent/service/register", &service).await;
     }
     agent.put("/v1/agent/service/register", r#"{"Name": "db", "Check": {"TTL": "1h"}}"#).await;
-    let (address, state) = (agent.setup.http_address(), disk.0.join("proxy").display().to_string());
+    let address = agent.setup.http_address();
+    let state = disk.0.join("proxy").display().to_string();
     let flags = ["--sidecar-for", "web", "--http-addr", &address, "--state-dir", &state];
     let _api = Sidecar::start_own(cluster.path(), "api", &agent.setup.address).await;
     let web = Sidecar::own(cluster.path(), "web", free_port(), &flags);

@@ -32,7 +32,8 @@ async fn a_full_leader_hands_over_and_stays_current_and_reads_go_on_when_all_are
     let (mut cluster, disks) = servers(3, "size=32m", "").await;
     cluster.servers[0].voters("three voters", |voters| voters.len() == 3).await;
     let first = cluster.leader(0).await;
-    let (full, other) = (&cluster.servers[first], &cluster.servers[(first + 1) % 3]);
+    let full = &cluster.servers[first];
+    let other = &cluster.servers[(first + 1) % 3];
     let mut writes = Writes::default();
     writes.put(full).await;
 
@@ -81,7 +82,8 @@ async fn servers_with_full_disks_keep_their_membership_services_and_sessions() {
     let follower = (leader + 1) % 3;
     disks[follower].fill();
     restart_full(&mut cluster.servers[follower], &disks[follower]).await;
-    let (full, mut writes) = (&cluster.servers[follower], Writes::default());
+    let full = &cluster.servers[follower];
+    let mut writes = Writes::default();
 
     // The other servers store the registration, and the serial number of the certificate.
     full.put("/v1/agent/service/register", &pair(free_port(), free_port())[0]).await;
@@ -194,7 +196,8 @@ async fn nothing_acknowledged_is_lost_while_another_program_takes_the_last_byte(
     let is_over = Arc::new(AtomicBool::new(false));
     #[allow(clippy::disallowed_methods, reason = "each rival has a thread of its own")]
     let rival = |disk: &super::Disk| {
-        let (ballast, is_over) = (disk.ballast(), Arc::clone(&is_over));
+        let ballast = disk.ballast();
+        let is_over = Arc::clone(&is_over);
         std::thread::spawn(move || {
             let pause = || Duration::from_millis(rand::random_range(0..2000));
             while !is_over.load(Ordering::Relaxed) {
@@ -210,11 +213,13 @@ async fn nothing_acknowledged_is_lost_while_another_program_takes_the_last_byte(
         })
     };
     let rivals: Vec<_> = disks.iter().map(rival).collect();
-    let (mut writes, started) = (Writes::default(), Instant::now());
+    let mut writes = Writes::default();
+    let started = Instant::now();
     for round in 0..6 {
         while writes.acknowledged.len() < 40 * (round + 1) || writes.refused.len() <= round {
             assert!(started.elapsed() < Duration::from_secs(400), "{} acknowledged", writes.acknowledged.len());
-            let (writer, reader) = (&cluster.servers[writes.count % 3], &cluster.servers[(writes.count + 1) % 3]);
+            let writer = &cluster.servers[writes.count % 3];
+            let reader = &cluster.servers[(writes.count + 1) % 3];
             if writes.try_put(writer, 100 << 10).await.is_ok() {
                 let read = reader.try_send("GET", &format!("/v1/kv/k{}?consistent", writes.count), "").await;
                 assert_ne!(read.unwrap().status, 404, "a consistent read has missed an acknowledged write");

@@ -68,7 +68,8 @@ async fn a_server_that_fills_its_disk_itself_goes_on_when_the_disk_has_grown() {
         return;
     }
     let (mut cluster, disks) = servers(1, "size=24m", "raft_snapshot_threshold = 20").await;
-    let (server, mut writes) = (&mut cluster.servers[0], Writes::default());
+    let server = &mut cluster.servers[0];
+    let mut writes = Writes::default();
     for size in ["48m", "200m"] {
         let filled = async || match writes.try_put(server, 200 << 10).await {
             Err(error) if error.contains("is full") => Ok(()),
@@ -91,8 +92,11 @@ async fn envoys_start_and_sessions_are_renewed_on_a_full_disk() {
         return;
     }
     let (mut cluster, disks) = servers(1, "size=32m", "").await;
-    let (dir, server) = (cluster.path().to_owned(), &mut cluster.servers[0]);
-    let (backend, port, address) = (Backend::http("api").await, free_port(), [server.setup.address.clone()]);
+    let dir = cluster.path().to_owned();
+    let server = &mut cluster.servers[0];
+    let backend = Backend::http("api").await;
+    let port = free_port();
+    let address = [server.setup.address.clone()];
     for service in pair(backend.port, port) {
         server.put("/v1/agent/service/register", &service).await;
     }
@@ -118,7 +122,8 @@ async fn envoys_start_and_sessions_are_renewed_on_a_full_disk() {
 #[ignore = "slow"]
 async fn neither_a_failed_write_nor_a_failed_sync_is_acknowledged_over_quota() {
     let mut cluster = Cluster::start(0);
-    let (dir, mut setup) = (cluster.path().to_owned(), cluster.alone(1));
+    let dir = cluster.path().to_owned();
+    let mut setup = cluster.alone(1);
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/cluster/full_disk/quota.c");
     let library = dir.join("quota.so");
     assert!(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).status().unwrap().success());
@@ -128,7 +133,8 @@ async fn neither_a_failed_write_nor_a_failed_sync_is_acknowledged_over_quota() {
     }
     cluster.add(setup);
     cluster.wait_formed().await;
-    let (server, mut writes) = (&mut cluster.servers[0], Writes::default());
+    let server = &mut cluster.servers[0];
+    let mut writes = Writes::default();
     for (switch, restarts) in [("WRITES_FAIL", false), ("SYNCS_FAIL", false), ("WRITES_FAIL", true)] {
         writes.put(server).await;
         fs::write(dir.join(switch), "").unwrap();

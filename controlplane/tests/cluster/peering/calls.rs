@@ -48,7 +48,8 @@ async fn trust_domain(server: &Server) -> String {
 
 /// Gives a cluster a root that no former one has signed. Returns the root, with which the test can sign too.
 async fn rotate(server: &Server) -> Issuer<'static, KeyPair> {
-    let (mut root, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    let mut root = CertificateParams::default();
+    let key = KeyPair::generate().unwrap();
     root.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     root.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
     root.not_after = rcgen::date_time_ymd(2200, 1, 1);
@@ -66,7 +67,8 @@ fn uri(text: &str) -> SanType {
 
 /// Whether a client with these names from this CA gets an answer of the application behind a public port.
 async fn gets_in(dir: &Path, port: u16, issuer: &Issuer<'_, KeyPair>, names: &[SanType]) -> bool {
-    let (mut leaf, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    let mut leaf = CertificateParams::default();
+    let key = KeyPair::generate().unwrap();
     leaf.subject_alt_names = names.to_vec();
     leaf.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     let file = dir.join("client.pem");
@@ -181,7 +183,8 @@ async fn forged_identities_are_refused(policy: &str) {
     configure(east, "service-intentions", "*", json!({"Sources": sources})).await;
     export(east, "customer", &["api", "db", "own"]).await;
     peer(east, west).await;
-    let (our_ca, their_ca) = (rotate(east).await, rotate(west).await);
+    let our_ca = rotate(east).await;
+    let their_ca = rotate(west).await;
     until(east, "/v1/peering/customer", |peering| peering["PeerCAPems"][1].is_string()).await;
     let _sidecars = tokio::join!(
         envoy(dir, east, "api"),
@@ -190,9 +193,12 @@ async fn forged_identities_are_refused(policy: &str) {
         envoy(dir, east, "private"),
     );
 
-    let (ours, theirs) = (trust_domain(east).await, trust_domain(west).await);
+    let ours = trust_domain(east).await;
+    let theirs = trust_domain(west).await;
     let id = |domain: &str, name: &str| format!("spiffe://{domain}/ns/default/dc/dc1/svc/{name}");
-    let (our_web, their_web, guest) = (uri(&id(&ours, "web")), uri(&id(&theirs, "web")), uri(&id(&theirs, "guest")));
+    let our_web = uri(&id(&ours, "web"));
+    let their_web = uri(&id(&theirs, "web"));
+    let guest = uri(&id(&theirs, "guest"));
     let as_host_name = SanType::DnsName(id(&ours, "web").try_into().unwrap());
     let cases = [
         ("our web", &our_ca, vec![our_web.clone()], true),
@@ -216,7 +222,8 @@ async fn forged_identities_are_refused(policy: &str) {
 async fn a_namespace_is_exported_and_admitted_by_its_wildcard() {
     let clusters = two_clusters("default_intention_policy = \"deny\"").await;
     let ([east, west], dir) = (&clusters.servers[..], clusters.path()) else { unreachable!() };
-    let (backend, port) = (Backend::http("east").await, free_port());
+    let backend = Backend::http("east").await;
+    let port = free_port();
     let upstream = json!({"DestinationName": "shop/api", "DestinationPeer": "supplier", "LocalBindPort": port});
     register(west, "bank/web", 9, json!([upstream])).await;
     for name in ["shop/api", "other/api"] {

@@ -194,7 +194,8 @@ async fn every_server_knows_the_state_and_the_stream_survives_their_failures() {
 async fn both_sides_refuse_gateways_outside_the_allowed_networks() {
     let cluster = two_clusters(r#"peering { allowed_networks = ["SUBNET.0/24"] }"#).await;
     let allowed = cluster.address(9);
-    let (acceptor, dialer) = (&cluster.servers[0], &cluster.servers[1]);
+    let acceptor = &cluster.servers[0];
+    let dialer = &cluster.servers[1];
     peer(acceptor, dialer).await;
     for (exporter, importer, consumer, name) in
         [(acceptor, dialer, "customer", "supplier"), (dialer, acceptor, "supplier", "customer")]

@@ -26,16 +26,20 @@ async fn virtual_addresses_lead_across_borders() {
     for line in network.into_iter().chain(["route add default via 10.77.0.2"]) {
         output(&format!("ip {line}")).await.unwrap();
     }
-    let (federation, mut cluster) = (Federation::new().await, Cluster::start(0));
+    let federation = Federation::new().await;
+    let mut cluster = Cluster::start(0);
     cluster.add(independent(cluster.alone(1), "default_intention_policy = \"allow\"").await);
     let [mut dc1, mut dc2] = federation.start().await;
     for datacenter in [&mut dc1, &mut dc2] {
         let answer = datacenter.address.clone();
         datacenter.start_service_with("api", Protocol::Http, ProxyKind::Own, &answer).await;
     }
-    let (here, east, dir) = (&dc1.server, &cluster.servers[0], cluster.path());
+    let here = &dc1.server;
+    let east = &cluster.servers[0];
+    let dir = cluster.path();
     until_ready(east).await;
-    let (of_peer, linked) = (Backend::http("peer").await, Backend::http("linked").await);
+    let of_peer = Backend::http("peer").await;
+    let linked = Backend::http("linked").await;
     register(east, "api", of_peer.port, json!([])).await;
     export(east, "customer", &["api"]).await;
     peer(east, here).await;

@@ -56,12 +56,14 @@ async fn the_laws_hold_for_any_seed() {
 
 /// Runs all actions and some more, in a random order.
 async fn run(mut random: SmallRng, more: usize) {
-    let (mut mesh, mut past) = (Mesh::start().await, Past::default());
+    let mut mesh = Mesh::start().await;
+    let mut past = Past::default();
     let mut actions = Vec::from_iter((0..more).map(|_| *ALL.choose(&mut random).unwrap()).chain(ALL));
     actions.shuffle(&mut random);
     mesh.save(&mut past).await;
     for action in actions {
-        let (team, [one, two]) = (random.random_range(0..2), random.random::<[bool; 2]>());
+        let team = random.random_range(0..2);
+        let [one, two] = random.random::<[bool; 2]>();
         println!("{action:?} by {} with {one}, {two}, after {:?}", NAMESPACES[team], mesh.rules[team]);
         let others = mesh.entries(1 - team).await;
         let drawn = Folder { admits_other: one, default_subset: two.into(), has_router: random.random() };
@@ -98,7 +100,8 @@ impl Rules {
 
 impl Mesh {
     async fn merge(&mut self, team: usize, folder: Folder, past: &mut Past) {
-        let (former, former_index) = (self.rules[team], self.canary_index(team).await);
+        let former = self.rules[team];
+        let former_index = self.canary_index(team).await;
         let Some(rules) = self.rules[team].with(folder) else {
             let refusal = self.apply(team, folder, "").await.unwrap_err();
             return assert!(refusal.contains("weft canary promote"), "{refusal}");
@@ -142,7 +145,8 @@ impl Mesh {
     }
 
     async fn toggle_grant(&mut self, team: usize) {
-        let (rules, pair) = (self.rules[team], format!("{}/web api --wait --timeout 60s", NAMESPACES[1 - team]));
+        let rules = self.rules[team];
+        let pair = format!("{}/web api --wait --timeout 60s", NAMESPACES[1 - team]);
         let verb = if rules.has_grant { "grant revoke" } else { "intention create --for 1h --reason test" };
         self.change(team, Rules { has_grant: !rules.has_grant, ..rules }, &format!("{verb} {pair}")).await;
     }
@@ -158,7 +162,8 @@ impl Mesh {
 
     pub(super) async fn start_canary(&mut self, team: usize, number: usize) {
         let rules = self.rules[team];
-        let (from, to) = (SUBSETS[rules.serving], SUBSETS[1 - rules.serving]);
+        let from = SUBSETS[rules.serving];
+        let to = SUBSETS[1 - rules.serving];
         let bounds = "--steps 50,100 --interval 1h --max-latency 30s --max-error-rate 50";
         let line = format!("canary start api --from {from} --to {to} --release {number} {bounds}");
         self.change(team, Rules { canary: Some(true), ..rules }, &line).await;

@@ -33,7 +33,8 @@ impl Judge {
         let record = Arc::new(Mutex::new(Record { since_start: permitted.clone(), permitted, ..Record::default() }));
         let shared = Arc::clone(&record);
         let task = tokio::spawn(async move {
-            let (mut kept, mut pace) = (Http1::to(port), tokio::time::interval(Duration::from_millis(25)));
+            let mut kept = Http1::to(port);
+            let mut pace = tokio::time::interval(Duration::from_millis(25));
             pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
             for is_new in [false, true].into_iter().cycle() {
                 pace.tick().await;

@@ -75,7 +75,10 @@ impl Mesh {
     async fn start() -> Self {
         let dc = Datacenter::start().await;
         let secondary = dc.secondary(2).await;
-        let (mut tokens, mut proxies, mut backends, mut agents) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut tokens = Vec::new();
+        let mut proxies = Vec::new();
+        let mut backends = Vec::new();
+        let mut agents = Vec::new();
         for server in [&dc.cluster.servers[0], &secondary] {
             proxies.push(dc.mesh_gateway(server).await);
         }
@@ -92,7 +95,8 @@ impl Mesh {
                 }));
                 backends.push(backend);
             }
-            let (node, datacenter) = (format!("api-{team}"), DATACENTERS[team]);
+            let node = format!("api-{team}");
+            let datacenter = DATACENTERS[team];
             let token =
                 dc.token(&format!("{node} --namespace {namespace} --service api --datacenter {datacenter}")).await;
             let agent = dc.join(dc.machine(3 + u8::try_from(team).unwrap(), &node, &token, json!(services))).await;
@@ -116,7 +120,9 @@ impl Mesh {
     /// Joins a machine with the `web` of a team, and begins its calls.
     async fn join(&mut self, team: usize, kind: ProxyKind) {
         self.machines += 1;
-        let (node, namespace, ports) = (format!("web-{}", self.machines), NAMESPACES[team], [free_port(), free_port()]);
+        let node = format!("web-{}", self.machines);
+        let namespace = NAMESPACES[team];
+        let ports = [free_port(), free_port()];
         let upstreams = [0, 1].map(|called| {
             json!({
                 "destination_name": "api", "destination_namespace": NAMESPACES[called],

@@ -26,7 +26,8 @@ struct Site {
 
 #[tokio::test]
 async fn applying_an_export_changes_nothing() {
-    let (site, certificate) = (Site::start().await, certificate());
+    let site = Site::start().await;
+    let certificate = certificate();
     site.save("all/kinds.yaml", &fs::read_to_string("../tests/commands/folder/kinds.yaml").unwrap());
     site.save("all/certificate.json", &certificate);
     site.save("all/kustomization.yaml", &"resources: [kinds.yaml]");
@@ -74,7 +75,10 @@ async fn applying_an_export_changes_nothing() {
 /// Random folders are applied one after the other. Before each write, all checks must foretell whether it is refused.
 #[tokio::test]
 async fn lint_refuses_exactly_what_apply_refuses_with_and_without_a_cluster() {
-    let (site, mut random, choices, mut seen) = (Site::start().await, seeded(), choices(), BTreeSet::new());
+    let site = Site::start().await;
+    let mut random = seeded();
+    let choices = choices();
+    let mut seen = BTreeSet::new();
     site.expect("config export base", 0, &[]);
     for round in 0.. {
         let mut entries: Vec<_> = choices.iter().map(|versions| versions.choose(&mut random).unwrap()).collect();
@@ -157,7 +161,8 @@ fn choices() -> Vec<Vec<Value>> {
         entry[key] = value;
         entry
     };
-    let (one, other) = (certificate(), certificate());
+    let one = certificate();
+    let other = certificate();
     let keys = [one["PrivateKey"].clone(), other["PrivateKey"].clone(), json!("hidden")];
     vec![
         protocols("api"),

@@ -159,7 +159,8 @@ fn grant(draw: &mut StdRng, name: &str) -> Value {
         end.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
     });
     let permissions = draw.random_bool(0.5).then(|| json!({"Action": "allow", "HTTP": conditions(draw)}));
-    let (from, to) = (CALLERS.choose(draw), name.split('.').next());
+    let from = CALLERS.choose(draw);
+    let to = name.split('.').next();
     json!({"From": from, "To": to, "Until": *UNTIL, "Permissions": Vec::from_iter(permissions)})
 }
 

@@ -52,7 +52,8 @@ impl Reports {
         if from == GATEWAY || policy.reroutes(to) {
             return;
         }
-        let (arrow, edge) = (row(&self.topology["Calls"], from, to), row(&self.edges["Edges"], from, to));
+        let arrow = row(&self.topology["Calls"], from, to);
+        let edge = row(&self.edges["Edges"], from, to);
         match arrow["Decision"].as_str() {
             Some("allow") => assert!(!seen.refused, "{probe:?} is refused, but {arrow}"),
             Some("deny") => {

@@ -46,7 +46,8 @@ impl World {
         let scratch = Scratch::new();
         let agent = Agent::dev(&scratch).await;
         agent.write_config(&json!({"Kind": "proxy-defaults", "Config": {"report_interval_ms": 1000}})).await;
-        let (mut backends, mut probes) = (Vec::new(), Vec::new());
+        let mut backends = Vec::new();
+        let mut probes = Vec::new();
         for name in HTTP.into_iter().chain(TCP).chain([VIRTUAL]) {
             let [main, side] = if TCP.contains(&name) { ["tcp", "http"] } else { ["http", "tcp"] };
             let defaults =
@@ -133,7 +134,9 @@ impl Probe {
     /// an answer of a service nor a refusal. `may_be_hidden`: a split or a failover can lead to a service whose endpoints the
     /// caller's proxy does not get.
     pub(super) async fn call(&self, times: usize, may_be_hidden: bool) -> Result<(Seen, BTreeSet<String>), String> {
-        let (mut seen, mut services, mut client) = (Seen::default(), BTreeSet::new(), Http1::to(self.local));
+        let mut seen = Seen::default();
+        let mut services = BTreeSet::new();
+        let mut client = Http1::to(self.local);
         for _ in 0..times {
             let answer = match self.request {
                 Some((method, path)) => {

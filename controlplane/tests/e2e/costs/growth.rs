@@ -31,7 +31,8 @@ async fn registrations_writes_of_policy_and_diagnoses_cost_the_same_in_a_larger_
 /// Adds services on the agent's node. Each has a sidecar, routes and intentions, and calls the next one.
 async fn add_services(agent: &Agent, numbers: std::ops::Range<usize>) {
     for numbers in Vec::from_iter(numbers).chunks(20) {
-        let (mut instances, mut entries) = (Vec::new(), Vec::new());
+        let mut instances = Vec::new();
+        let mut entries = Vec::new();
         for number in numbers {
             let [name, next] = [*number, number + 1].map(|number| format!("s{number}"));
             let upstreams = json!([{"DestinationName": next, "LocalBindPort": 30_000 + number}]);

@@ -39,7 +39,9 @@ impl Meter {
         assert!(Command::new("cc").args(flags).arg(source).current_dir(&folder).status().unwrap().success());
         let weft = std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("examples/counted");
         assert!(weft.exists(), "{} is missing: `make test` builds it", weft.display());
-        let (binary, weft, own) = (folder.join("weft"), weft.display(), folder.display());
+        let binary = folder.join("weft");
+        let weft = weft.display();
+        let own = folder.display();
         let tracer = format!("strace -D -f -qq --seccomp-bpf -A -o '{own}/calls' -e raw=all -e 'trace=!{UNCOUNTED}'");
         let tracer = if counts_system_calls { tracer.as_str() } else { "" };
         let variables = format!("LD_PRELOAD='{own}/counters.so' WEFT_COUNTERS='{own}/counters'");

@@ -50,7 +50,9 @@ async fn send(connection: &mut HttpConnection, path: &str) -> usize {
 #[tokio::test]
 async fn a_request_through_two_sidecars_stays_within_its_budget() {
     let scratch = Scratch::new();
-    let (meter, agent, upstream) = (Meter::new(&scratch, "sidecars", true), Agent::dev(&scratch).await, free_port());
+    let meter = Meter::new(&scratch, "sidecars", true);
+    let agent = Agent::dev(&scratch).await;
+    let upstream = free_port();
     let port = serve_http(async |request| {
         Ok(Response::new(one_chunk(Bytes::from(vec![b'x'; request.uri().path()[1..].parse().unwrap()]))))
     })

@@ -58,7 +58,8 @@ async fn the_rollback_of_deleted_routes_brings_their_traffic_back(proxy: ProxyKi
             until(kind, 20 * SECOND, async || call().await == is_served).await;
         };
         until_served(true).await;
-        let (before, delete) = (newest(&agent).await, format!("config delete --kind {kind} --name old"));
+        let before = newest(&agent).await;
+        let delete = format!("config delete --kind {kind} --name old");
         expect(&agent, &delete, 0, &[]).await;
         until_served(false).await;
         expect(&agent, &format!("rollback {}", newest(&agent).await), 0, &["Rolled back"]).await;
@@ -155,8 +156,10 @@ async fn an_api_gateway_chooses_and_renews_certificates(proxy: ProxyKind, sideca
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let _web = Service::behind(sidecars, &scratch, &agent, "web", "http").await;
-    let (first, second) = (Authority::new(), Authority::new());
-    let (pem, missing) = (scratch.path().join("c.pem"), scratch.path().join("missing.pem"));
+    let first = Authority::new();
+    let second = Authority::new();
+    let pem = scratch.path().join("c.pem");
+    let missing = scratch.path().join("missing.pem");
     let install = |identity: Identity| {
         let new = scratch.path().join("new.pem");
         fs::write(&new, identity.chain + &identity.key).unwrap();
@@ -209,7 +212,8 @@ async fn claims_of_override_default_and_route_all_hold(proxy: ProxyKind, sidecar
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let _web = Service::behind(sidecars, &scratch, &agent, "web", "http").await;
-    let (port, signer) = (free_port(), Signer::new("one"));
+    let port = free_port();
+    let signer = Signer::new("one");
     let keys = base64::engine::general_purpose::STANDARD.encode(signer.key_set().to_string());
     let provider = json!({ "Kind": "jwt-provider", "Name": "users", "JSONWebKeySet": { "Local": { "JWKS": keys } } });
     agent.write_config(&provider).await;

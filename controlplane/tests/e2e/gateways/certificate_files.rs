@@ -107,7 +107,8 @@ pub(super) async fn until_reported(agent: &Agent, wanted: &[(&str, &str)]) {
 }
 
 pub(super) fn issue_with(authority: &Authority, host: &str, change: impl Fn(&mut CertificateParams)) -> Identity {
-    let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::new([host.to_owned()]).unwrap());
+    let key = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::new([host.to_owned()]).unwrap();
     change(&mut params);
     Identity { chain: params.signed_by(&key, &authority.issuer).unwrap().pem(), key: key.serialize_pem() }
 }
@@ -118,8 +119,10 @@ pub(super) fn expire(params: &mut CertificateParams) {
 
 with_both_proxies!(only_the_sites_of_unusable_certificates_fail_and_are_named);
 async fn only_the_sites_of_unusable_certificates_fail_and_are_named(proxy: ProxyKind, _: ProxyKind) {
-    let (scratch, authority) = (Scratch::new(), Authority::new());
-    let (agent, usable) = (Agent::dev(&scratch).await, ["good", "trusted", "old-label", "compressed"]);
+    let scratch = Scratch::new();
+    let authority = Authority::new();
+    let agent = Agent::dev(&scratch).await;
+    let usable = ["good", "trusted", "old-label", "compressed"];
     let mut certificates = Vec::new();
     for name in UNUSABLE.iter().map(|(name, _)| name).chain(&usable) {
         certificates.push(site(&scratch, &agent, &authority, name).await);
@@ -177,14 +180,17 @@ async fn only_the_sites_of_unusable_certificates_fail_and_are_named(proxy: Proxy
 
 #[tokio::test]
 async fn an_envoy_with_a_printed_bootstrap_loses_only_the_site_of_a_wrong_key() {
-    let (scratch, authority) = (Scratch::new(), Authority::new());
-    let (agent, mut certificates) = (Agent::dev(&scratch).await, Vec::new());
+    let scratch = Scratch::new();
+    let authority = Authority::new();
+    let agent = Agent::dev(&scratch).await;
+    let mut certificates = Vec::new();
     for name in ["a", "b", "c", "d"] {
         certificates.push(site(&scratch, &agent, &authority, name).await);
     }
     shell(&scratch, "cp a.key b.key; rm c.pem").await.unwrap();
     let ports = listeners(&agent, &certificates).await;
-    let (address, admin) = (agent.address(), format!("127.0.0.1:{}", free_port()));
+    let address = agent.address();
+    let admin = format!("127.0.0.1:{}", free_port());
     let flags =
         ["--gateway", "api", "--register", "--service", "edge", "--http-addr", &address, "--admin-bind", &admin];
     let bootstrap = scratch.path().join("bootstrap.json");

@@ -36,7 +36,9 @@ impl World {
 
     async fn behind(sidecar: ProxyKind, flags: &str, has_proxy_protocol: bool) -> Self {
         let scratch = Scratch::new();
-        let (agent, plain, tls) = (Agent::dev(&scratch).await, free_port(), free_port());
+        let agent = Agent::dev(&scratch).await;
+        let plain = free_port();
+        let tls = free_port();
         let large = Bytes::from(vec![0; 8 << 20]);
         let answer = move |head: http::request::Parts, _| {
             Response::new(Full::new(if head.uri.path() == "/large" { large.clone() } else { "served".into() }))

@@ -41,7 +41,8 @@ async fn requests_move_to_the_new_address_of_a_name_although_connections_stay_op
     let hosts = scratch.path().join("hosts");
     fs::write(&hosts, "127.0.0.2 bank.test\n").unwrap();
     assert!(Command::new("mount").arg("--bind").arg(&hosts).arg("/etc/hosts").status().unwrap().success());
-    let (agent, port) = (Agent::dev(&scratch).await, free_port());
+    let agent = Agent::dev(&scratch).await;
+    let port = free_port();
     let service = json!({ "Service": "bank", "Port": telling_its_address().await });
     agent.put("/v1/catalog/register", &json!({ "Node": "outside", "Address": "bank.test", "Service": service })).await;
     agent.write_config(&json!({ "Kind": "service-defaults", "Name": "bank", "Protocol": "http" })).await;

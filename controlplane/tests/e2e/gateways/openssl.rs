@@ -20,7 +20,9 @@ const CERTIFICATES: &str = "
 async fn the_own_gateway_takes_their_client_certificates_and_reports_unusable_files() {
     let scratch = Scratch::new();
     let shell = async |script: &str| shell(&scratch, script).await;
-    let (agent, port, trusted) = (Agent::dev(&scratch).await, free_port(), shell(CERTIFICATES).await.unwrap());
+    let agent = Agent::dev(&scratch).await;
+    let port = free_port();
+    let trusted = shell(CERTIFICATES).await.unwrap();
     let _web = Service::start(&scratch, &agent, "web", "http").await;
     let file = |name: &str, kind: &str| scratch.path().join(format!("{name}.{kind}"));
     let certificates = ["site", "later"].map(|name| json!({ "Kind": "file-system-certificate", "Name": name }));
@@ -30,10 +32,8 @@ async fn the_own_gateway_takes_their_client_certificates_and_reports_unusable_fi
         agent.write_config(&entry).await;
     }
     let tls = json!({ "Certificates": certificates, "ClientCACertificates": trusted });
-    let (listeners, rules) = (
-        json!([{ "Name": "a", "Port": port, "Protocol": "http", "TLS": tls }]),
-        json!([{ "Services": [{ "Name": "web" }] }]),
-    );
+    let listeners = json!([{ "Name": "a", "Port": port, "Protocol": "http", "TLS": tls }]);
+    let rules = json!([{ "Services": [{ "Name": "web" }] }]);
     agent.write_config(&json!({ "Kind": "api-gateway", "Name": "edge", "Listeners": listeners })).await;
     agent
         .write_config(&json!({ "Kind": "http-route", "Name": "web", "Parents": [{ "Name": "edge" }], "Rules": rules }))

@@ -24,13 +24,14 @@ struct Chain {
 
 impl Chain {
     async fn configure(agent: &Agent) -> Self {
-        let (web, db) = (Backend::http("web").await, Backend::tcp("db").await);
+        let web = Backend::http("web").await;
+        let db = Backend::tcp("db").await;
         let [http, https, stream, edge, out] = std::array::from_fn(|_| free_port());
         for (name, backend) in [("web", &web), ("db", &db)] {
             agent.register(&json!({ "Name": name, "Port": backend.port })).await;
         }
-        let (parents, tls) =
-            (json!([{ "Name": "edge" }]), json!({ "Certificates": [{ "Kind": "builtin-ca", "Name": "a.test" }] }));
+        let parents = json!([{ "Name": "edge" }]);
+        let tls = json!({ "Certificates": [{ "Kind": "builtin-ca", "Name": "a.test" }] });
         for entry in [
             json!({ "Kind": "service-defaults", "Name": "web", "Protocol": "http" }),
             json!({ "Kind": "terminating-gateway", "Name": "out", "Services": [{ "Name": "web" }, { "Name": "db" }] }),
@@ -86,9 +87,10 @@ async fn new_processes_take_over_without_a_failed_call() {
 async fn gateways_start_without_the_agent_and_register_later() {
     let scratch = Scratch::new();
     let mut agent = Agent::start(&scratch, Storage::Disk, "allow").await;
-    let (chain, root) = (Chain::configure(&agent).await, mesh_root(&agent).await);
-    let (gateways, client) =
-        (chain.start(&scratch, &agent, &[]).await, Client { port: chain.https, host: "a.test", ca: Some(&root) });
+    let chain = Chain::configure(&agent).await;
+    let root = mesh_root(&agent).await;
+    let gateways = chain.start(&scratch, &agent, &[]).await;
+    let client = Client { port: chain.https, host: "a.test", ca: Some(&root) };
     client.expect("/", "", "web GET /").await;
     agent.kill();
     for mut gateway in gateways {
@@ -141,7 +143,8 @@ async fn a_registered_gateway_exposes_its_metrics() {
     agent
         .register(&json!({ "Kind": "ingress-gateway", "Name": "front", "Address": "127.0.0.1", "Proxy": proxy }))
         .await;
-    let (address, state) = (agent.address(), state_dir(&scratch, "front"));
+    let address = agent.address();
+    let state = state_dir(&scratch, "front");
     let flags = ["--proxy-id", "front", "--http-addr", &address, "--state-dir", state.to_str().unwrap()];
     let gateway = Sidecar::own(scratch.path(), "front", admin, &flags);
     gateway.wait_live().await;

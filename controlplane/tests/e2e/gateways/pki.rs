@@ -69,7 +69,8 @@ impl Case {
 
     /// Writes the extensions, and returns the script that makes the chain.
     fn script(&self, scratch: &Scratch) -> String {
-        let (name, dir) = (self.name, scratch.path().join(self.name));
+        let name = self.name;
+        let dir = scratch.path().join(self.name);
         fs::create_dir(&dir).unwrap();
         let subject = self.values("subject").next().unwrap_or("/O=Acme Corp/CN=app");
         let mut script = format!("cd {name}\n");
@@ -120,7 +121,8 @@ impl Case {
 async fn server(identity: Arc<SingleCertAndKey>) -> (u16, watch::Receiver<Option<bool>>) {
     let config = ServerConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions();
     let acceptor = TlsAcceptor::from(Arc::new(config.unwrap().with_no_client_auth().with_cert_resolver(identity)));
-    let (listener, (sender, outcome)) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), watch::channel(None));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (sender, outcome) = watch::channel(None);
     let port = listener.local_addr().unwrap().port();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
@@ -143,7 +145,8 @@ async fn get_as(port: u16, case: &Case, dir: &Path) -> Result<String, String> {
 
 #[tokio::test]
 async fn both_proxies_accept_the_same_chains_of_servers_and_clients() {
-    let (scratch, cases) = (Scratch::new(), Case::all());
+    let scratch = Scratch::new();
+    let cases = Case::all();
     let script: String = cases.iter().map(|case| case.script(&scratch)).collect();
     shell(&scratch, &format!("{TOOLS}{script}")).await.unwrap();
     let (own, envoy) = tokio::join!(
@@ -154,11 +157,17 @@ async fn both_proxies_accept_the_same_chains_of_servers_and_clients() {
 }
 
 async fn wrong_verdicts(proxy: ProxyKind, dir: &Path, cases: &[Case]) -> Vec<String> {
-    let (scratch, port) = (Scratch::new(), free_port());
+    let scratch = Scratch::new();
+    let port = free_port();
     let agent = Agent::dev(&scratch).await;
-    let (mut linked, mut listeners, mut upstreams, mut servers) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut linked = Vec::new();
+    let mut listeners = Vec::new();
+    let mut upstreams = Vec::new();
+    let mut servers = Vec::new();
     for case in cases {
-        let (name, trusted, local) = (case.name, dir.join(case.name).join("trusted.pem"), free_port());
+        let name = case.name;
+        let trusted = dir.join(case.name).join("trusted.pem");
+        let local = free_port();
         let (address, outcome) = server(case.identity(dir)).await;
         external(&agent, name, ("127.0.0.1", address), "1").await;
         linked.push(json!({ "Name": name, "SNI": "app.test", "CAFile": trusted }));
@@ -202,8 +211,11 @@ async fn wrong_verdicts(proxy: ProxyKind, dir: &Path, cases: &[Case]) -> Vec<Str
 
 with_both_proxies!(server_names_with_a_port_and_unknown_protocols_get_a_handshake);
 async fn server_names_with_a_port_and_unknown_protocols_get_a_handshake(proxy: ProxyKind, _: ProxyKind) {
-    let (scratch, authority, [open, staff]) = (Scratch::new(), Authority::new(), [free_port(), free_port()]);
-    let (agent, site) = (Agent::dev(&scratch).await, json!([{ "Name": "site" }]));
+    let scratch = Scratch::new();
+    let authority = Authority::new();
+    let [open, staff] = [free_port(), free_port()];
+    let agent = Agent::dev(&scratch).await;
+    let site = json!([{ "Name": "site" }]);
     agent.write_config(&inline("site", &authority.issue("shop.test"))).await;
     write(&scratch, "ann", &authority.issue("ann"));
     let listeners = json!([
@@ -218,7 +230,8 @@ async fn server_names_with_a_port_and_unknown_protocols_get_a_handshake(proxy: P
         containing(shell(&scratch, &format!("{request} | {client} 2>&1 || true")).await?, SERVED)
     };
     until_ok("the gateway answers", 5 * SECOND, async || get(open, "").await).await;
-    let (with_port, long) = ("-servername shop.test:8443", "x".repeat(250));
+    let with_port = "-servername shop.test:8443";
+    let long = "x".repeat(250);
     let clients = [
         (open, "-alpn spdy/3,acme".to_owned()),
         (open, "-alpn http/1.0 -tls1_2".to_owned()),

@@ -36,8 +36,10 @@ const WAYS: [(&str, [&str; 2], &str); 5] = [
 
 with_both_proxies!(renewals_arrive_and_half_done_ones_keep_the_former_certificate);
 async fn renewals_arrive_and_half_done_ones_keep_the_former_certificate(proxy: ProxyKind, _: ProxyKind) {
-    let (scratch, [first, second, third]) = (Scratch::new(), [(); 3].map(|()| Authority::new()));
-    let (mut agent, mut certificates) = (Agent::dev(&scratch).await, Vec::new());
+    let scratch = Scratch::new();
+    let [first, second, third] = [(); 3].map(|()| Authority::new());
+    let mut agent = Agent::dev(&scratch).await;
+    let mut certificates = Vec::new();
     let install = async |version: u8, authority: &Authority| {
         for (name, _, script) in WAYS {
             write(&scratch, "new", &authority.issue(&format!("{name}.test")));
@@ -69,8 +71,8 @@ async fn renewals_arrive_and_half_done_ones_keep_the_former_certificate(proxy: P
     let must_staple = CustomExtension::from_oid_content(&[1, 3, 6, 1, 5, 5, 7, 1, 24], vec![0x30, 3, 2, 1, 5]);
     let demand = |it: &mut CertificateParams| it.custom_extensions.push(must_staple.clone());
     write(&scratch, "stapled", &issue_with(&second, "stapled.test", demand));
-    let (reports, is_envoy) =
-        ([("half", "does not belong"), ("stale", "has expired"), ("stapled", "OCSP")], proxy == ProxyKind::Envoy);
+    let reports = [("half", "does not belong"), ("stale", "has expired"), ("stapled", "OCSP")];
+    let is_envoy = proxy == ProxyKind::Envoy;
     until_reported(&agent, &reports[..2 + usize::from(is_envoy)]).await;
     until_served(ports, "stapled", if is_envoy { &first } else { &second }).await;
     for (name, authority) in WAYS.map(|way| (way.0, &second)).into_iter().chain([("half", &first), ("stale", &first)]) {
@@ -92,7 +94,9 @@ async fn renewals_arrive_and_half_done_ones_keep_the_former_certificate(proxy: P
 #[tokio::test]
 #[ignore = "needs certbot and pebble: make nightly"]
 async fn the_renewals_of_certbot_arrive() {
-    let (scratch, authority, [acme, management]) = (Scratch::new(), Authority::new(), [free_port(), free_port()]);
+    let scratch = Scratch::new();
+    let authority = Authority::new();
+    let [acme, management] = [free_port(), free_port()];
     write(&scratch, "acme", &authority.issue("127.0.0.1"));
     let settings = json!({ "pebble": {
         "listenAddress": format!("127.0.0.1:{acme}"), "managementListenAddress": format!("127.0.0.1:{management}"),

@@ -50,7 +50,8 @@ async fn until_answer(port: u16, wanted: &str) {
 /// A server that ends mutual TLS for `host` and passes the connections on to `backend`.
 async fn tls_in_front_of(backend: u16, authority: &Authority, host: &str) -> u16 {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let (identity, mut roots) = (authority.issue(host), RootCertStore::empty());
+    let identity = authority.issue(host);
+    let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(authority.pem.as_bytes()).unwrap()).unwrap();
     let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider)).build().unwrap();
     let chain = vec![CertificateDer::from_pem_slice(identity.chain.as_bytes()).unwrap()];
@@ -94,7 +95,9 @@ async fn a_terminating_gateway_enforces_intentions_for_the_services_of_its_token
         agent.put(if exists { &path } else { "/v1/acl/token" }, &token).await;
     };
     identities(&["out", "db", "billing"]).await;
-    let (old, new, vault) = (Backend::tcp("db-1").await, Backend::tcp("db-2").await, Backend::tcp("vault").await);
+    let old = Backend::tcp("db-1").await;
+    let new = Backend::tcp("db-2").await;
+    let vault = Backend::tcp("vault").await;
     let billing =
         Backend::answering(|head, _| Response::new(Full::new(Bytes::from(format!("host {:?}", head.headers["host"])))))
             .await;
@@ -168,7 +171,8 @@ with_both_proxies!(a_terminating_gateway_originates_tls_and_demands_the_name);
 async fn a_terminating_gateway_originates_tls_and_demands_the_name(proxy: ProxyKind, sidecars: ProxyKind) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
-    let (authority, backend) = (Authority::new(), Backend::tcp("bank").await);
+    let authority = Authority::new();
+    let backend = Backend::tcp("bank").await;
     let server = tls_in_front_of(backend.port, &authority, "localhost").await;
     let own = authority.issue("gateway.test");
     let [ca, certificate, key] =
@@ -222,7 +226,8 @@ async fn a_terminating_gateway_originates_tls_and_demands_the_name(proxy: ProxyK
 
 with_both_proxies!(the_own_proxy_calls_a_linked_service_whose_name_dns_does_not_allow);
 async fn the_own_proxy_calls_a_linked_service_whose_name_dns_does_not_allow(proxy: ProxyKind, _: ProxyKind) {
-    let (scratch, backend) = (Scratch::new(), Backend::tcp("db").await);
+    let scratch = Scratch::new();
+    let backend = Backend::tcp("db").await;
     let agent = Agent::dev(&scratch).await;
     external(&agent, "db-", ("127.0.0.1", backend.port), "1").await;
     agent.write_config(&json!({ "Kind": "terminating-gateway", "Name": "out", "Services": [{ "Name": "*" }] })).await;

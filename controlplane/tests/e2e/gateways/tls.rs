@@ -30,7 +30,8 @@ async fn services(
     agent: &Agent,
     authority: &Authority,
 ) -> (Value, (Service, Sidecar)) {
-    let (web, port) = (Service::behind(sidecars, scratch, agent, "web", "http").await, free_port());
+    let web = Service::behind(sidecars, scratch, agent, "web", "http").await;
+    let port = free_port();
     agent.register(&callee("secure", "secure", port, free_port())).await;
     agent.write_config(&inline("app", &authority.issue("app.a.test"))).await;
     route(agent, "app", json!({ "Rules": [rule("prefix", "/", "web")] })).await;
@@ -47,14 +48,18 @@ async fn get_as(port: u16, name: &'static str, identity: Option<&Identity>) -> R
 
 with_both_proxies!(listeners_share_a_port_by_server_name);
 async fn listeners_share_a_port_by_server_name(proxy: ProxyKind, sidecars: ProxyKind) {
-    let (scratch, inner, outer) = (Scratch::new(), Authority::new(), Authority::new());
+    let scratch = Scratch::new();
+    let inner = Authority::new();
+    let outer = Authority::new();
     let agent = Agent::dev(&scratch).await;
     let (app, _services) = services(sidecars, &scratch, &agent, &inner).await;
     let _tcp = [
         Service::behind(sidecars, &scratch, &agent, "one", "tcp").await,
         Service::behind(sidecars, &scratch, &agent, "two", "tcp").await,
     ];
-    let (port, split, site) = (free_port(), free_port(), json!([{ "Name": "site" }]));
+    let port = free_port();
+    let split = free_port();
+    let site = json!([{ "Name": "site" }]);
     agent.write_config(&inline("site", &outer.issue("*.a.test"))).await;
     let listeners = [
         app,
@@ -93,9 +98,12 @@ async fn listeners_share_a_port_by_server_name(proxy: ProxyKind, sidecars: Proxy
 
 with_both_proxies!(a_gateway_verifies_backends_with_tls);
 async fn a_gateway_verifies_backends_with_tls(proxy: ProxyKind, sidecars: ProxyKind) {
-    let (scratch, authority, other) = (Scratch::new(), Authority::new(), Authority::new());
+    let scratch = Scratch::new();
+    let authority = Authority::new();
+    let other = Authority::new();
     let agent = Agent::dev(&scratch).await;
-    let ((app, _services), port) = (services(sidecars, &scratch, &agent, &authority).await, free_port());
+    let (app, _services) = services(sidecars, &scratch, &agent, &authority).await;
+    let port = free_port();
     let cases = [
         ("valid", "app.a.test", &authority, json!([]), "web GET"),
         ("named", "app.a.test", &authority, json!(["spiffe://a.test/x", "app.a.test"]), "web GET"),
@@ -103,7 +111,8 @@ async fn a_gateway_verifies_backends_with_tls(proxy: ProxyKind, sidecars: ProxyK
         ("other-name", "app.a.test", &authority, json!(["b.test"]), "503"),
         ("other-sni", "b.test", &authority, json!(["app.a.test"]), "503"),
     ];
-    let (mut backends, mut rules) = (Vec::new(), Vec::new());
+    let mut backends = Vec::new();
+    let mut rules = Vec::new();
     for (name, sni, ca, names, _) in &cases {
         agent.write_config(&json!({ "Kind": "service-defaults", "Name": name, "Protocol": "http" })).await;
         rules.push(rule("exact", &format!("/{name}"), name));

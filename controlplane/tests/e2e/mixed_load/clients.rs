@@ -126,7 +126,8 @@ pub(super) async fn exchange(line: &mut Line) -> Result<(), AnyError> {
 
 /// Sends bytes, and reads them back at the same time.
 async fn echo(stream: &mut TcpStream, content: &[u8]) -> Result<(), AnyError> {
-    let ((mut read, mut write), mut answer) = (stream.split(), vec![0; content.len()]);
+    let (mut read, mut write) = stream.split();
+    let mut answer = vec![0; content.len()];
     tokio::try_join!(write.write_all(content), read.read_exact(&mut answer))?;
     if answer == content { Ok(()) } else { Err("the answer has other bytes".into()) }
 }

@@ -90,7 +90,8 @@ async fn a_cut_is_refused_until_the_server_ends(agent: &Agent, mut server: Serve
 
 #[tokio::test]
 async fn a_change_is_enforced_only_when_the_grpc_server_has_it() {
-    let (scratch, port) = (Scratch::new(), free_port());
+    let scratch = Scratch::new();
+    let port = free_port();
     let agent = agent_with_api(&scratch, port).await;
     let (mut command, dir) = connect_grpc(&scratch, &agent, "api", ROOT).await;
     assert!(fs::read_to_string(dir.join("leaf.pem")).unwrap().contains("PRIVATE KEY"));
@@ -146,7 +147,8 @@ async fn request_like_java(connection: &mut UnixStream, path: &str) -> u8 {
 
 #[tokio::test]
 async fn an_instance_is_not_in_step_while_its_program_cannot_use_the_socket_or_the_certificate() {
-    let (scratch, port) = (Scratch::new(), free_port());
+    let scratch = Scratch::new();
+    let port = free_port();
     let agent = agent_with_api(&scratch, port).await;
     let (_command, dir) = connect_grpc(&scratch, &agent, "api", ROOT).await;
     let bootstrap: Value = serde_json::from_slice(&fs::read(dir.join("bootstrap.json")).unwrap()).unwrap();

@@ -70,7 +70,8 @@ async fn start_with(mesh: &Mesh, web: &mut Program, mut check: Value) -> Duratio
 async fn none_is_ejected(web: &Program, interval: Duration) {
     let mut busy_intervals = 0;
     until("the client has judged all instances", WAIT_MAX, async || {
-        let (started, mut calls) = (Instant::now(), 0);
+        let started = Instant::now();
+        let mut calls = 0;
         while started.elapsed() < interval {
             assert_eq!(answering(web).await, INSTANCES.into());
             calls += 25;
@@ -103,7 +104,8 @@ async fn a_grpc_client_keeps_calling_while_all_instances_fail() {
     if !in_own_network() {
         return;
     }
-    let (mesh, mut servers) = (Mesh::start().await, Vec::new());
+    let mesh = Mesh::start().await;
+    let mut servers = Vec::new();
     for (service, id) in INSTANCES.map(|id| ("api", id)).into_iter().chain([("standby", "standby")]) {
         servers.push(mesh.add(Kind::Go, (service, id), &[]).await);
     }
@@ -135,12 +137,14 @@ async fn a_grpc_client_obeys_weights_in_a_ring() {
     if !in_own_network() {
         return;
     }
-    let (mesh, mut servers) = (Mesh::start().await, Vec::new());
+    let mesh = Mesh::start().await;
+    let mut servers = Vec::new();
     for (id, weight) in INSTANCES.into_iter().zip([4, 1, 1, 1, 1]) {
         servers.push(mesh.add_weighted(Kind::Go, ("api", id), &[], weight).await);
     }
     let hash = json!({"Policy": "ring_hash", "HashPolicies": [{"Field": "header", "FieldValue": "x-user"}]});
-    let (none, standby) = (json!({}), json!({"*": {"Service": "standby"}}));
+    let none = json!({});
+    let standby = json!({"*": {"Service": "standby"}});
     for (kind, failover) in [
         (Kind::JavaBeforeA113, &none),
         (Kind::Java, &standby),
@@ -150,7 +154,8 @@ async fn a_grpc_client_obeys_weights_in_a_ring() {
     ] {
         let resolver = json!({"Kind": "service-resolver", "Name": "api", "LoadBalancer": hash, "Failover": failover});
         mesh.put("/v1/config", resolver).await;
-        let (web, mut count) = (mesh.add(kind, ("web", "web"), &["api"]).await, 0);
+        let web = mesh.add(kind, ("web", "web"), &["api"]).await;
+        let mut count = 0;
         for user in 0..400 {
             let call = format!("Who x-user={user}");
             let answer = web.call("kept", "api", &call).await;

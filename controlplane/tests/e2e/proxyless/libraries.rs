@@ -64,7 +64,9 @@ async fn libraries_and_sidecars_call_each_other_through_a_root_rotation() {
     if !in_own_network() {
         return;
     }
-    let (mesh, names, mut all) = (Mesh::start().await, ["go", "python", "java_1", "envoy", "own"], Vec::new());
+    let mesh = Mesh::start().await;
+    let names = ["go", "python", "java_1", "envoy", "own"];
+    let mut all = Vec::new();
     for (kind, name) in [Kind::Go, Kind::Python, Kind::Java, Kind::Envoy, Kind::Own].into_iter().zip(names) {
         all.push(mesh.add(kind, (name, name), &names).await);
     }
@@ -192,7 +194,8 @@ async fn grpc_clients_obey_routes_timeouts_retries_and_failover() {
 
         let _standby = mesh.add(Kind::Own, ("standby", "standby"), &[]).await;
         let failover = async {
-            let (standby, v2) = (json!({"Service": "standby"}), json!({"ServiceSubset": "v2"}));
+            let standby = json!({"Service": "standby"});
+            let v2 = json!({"ServiceSubset": "v2"});
             for failover in [json!({"v1": v2}), json!({}), json!({"v1": {"Targets": [v2, standby]}}), json!({"v1": standby})] {
                 mesh.write(resolver(json!({"Failover": failover}))).await;
             }

@@ -16,7 +16,8 @@ const ROOT: &str = "root";
 
 /// Starts `weft connect grpc`, and returns it with its directory once that has the bootstrap file.
 async fn connect_grpc(scratch: &Scratch, agent: &Agent, id: &str, token: &str) -> (Process, PathBuf) {
-    let (mut command, dir) = (Command::new(binary()), scratch.path().join(id));
+    let mut command = Command::new(binary());
+    let dir = scratch.path().join(id);
     command.args(["connect", "grpc", "--service", id, "--token", token, "--http-addr", &agent.address()]);
     let process = Process::start(&format!("grpc-{id}"), command.arg("--state-dir").arg(&dir), scratch.path());
     until("the bootstrap file exists", 5 * SECOND, async || dir.join("bootstrap.json").exists()).await;

@@ -94,18 +94,24 @@ impl Mesh {
         upstreams: &[&str],
         weight: u32,
     ) -> Program {
-        let (public, control, has_sidecar) = (free_port(), free_port(), matches!(kind, Kind::Envoy | Kind::Own));
-        let (port, binds): (_, Vec<_>) = (free_port(), upstreams.iter().map(|it| (*it, free_port())).collect());
+        let public = free_port();
+        let control = free_port();
+        let has_sidecar = matches!(kind, Kind::Envoy | Kind::Own);
+        let port = free_port();
+        let binds: Vec<_> = upstreams.iter().map(|it| (*it, free_port())).collect();
         let listed: Value =
             binds.iter().map(|(name, port)| json!({"DestinationName": name, "LocalBindPort": port})).collect();
-        let (check, weights) = (json!({"TTL": "1h", "Status": "passing"}), json!({"Passing": weight, "Warning": 1}));
+        let check = json!({"TTL": "1h", "Status": "passing"});
+        let weights = json!({"Passing": weight, "Warning": 1});
         let sidecar = json!({"Port": public, "Proxy": {"Upstreams": listed}, "Check": check, "Weights": weights});
         let instance =
             json!({"Name": service, "ID": id, "Port": port, "Tags": [id], "Connect": {"SidecarService": sidecar}});
         self.put("/v1/agent/service/register", instance).await;
         let identity = json!({"ServiceIdentities": [{"ServiceName": service}]}).to_string();
         let token = self.agent.send("PUT", &format!("/v1/acl/token?token={ROOT}"), identity).await.json();
-        let (token, address, dir) = (token["SecretID"].as_str().unwrap(), self.agent.address(), self.scratch.path());
+        let token = token["SecretID"].as_str().unwrap();
+        let address = self.agent.address();
+        let dir = self.scratch.path();
         let flags = ["--sidecar-for", id, "--token", token, "--http-addr", &address];
         let mut command = command(kind);
         let companion = match kind {
@@ -124,7 +130,8 @@ impl Mesh {
         let target = |(name, port): (&str, u16)| {
             (name.to_owned(), if has_sidecar { format!("127.0.0.1:{port}") } else { format!("xds:///{name}") })
         };
-        let (process, targets) = (Process::start(id, &mut command, dir), binds.into_iter().map(target).collect());
+        let process = Process::start(id, &mut command, dir);
+        let targets = binds.into_iter().map(target).collect();
         for port in [port, public] {
             until("the server listens", 5 * SECOND, async || TcpStream::connect(("127.0.0.1", port)).await.is_ok())
                 .await;
@@ -143,7 +150,8 @@ fn command(kind: Kind) -> Command {
             python
         }
         Kind::Java | Kind::JavaBeforeA113 => {
-            let (mut java, classes) = (Command::new("java"), programs.join("java"));
+            let mut java = Command::new("java");
+            let classes = programs.join("java");
             java.envs((kind == Kind::JavaBeforeA113).then_some(("GRPC_EXPERIMENTAL_PF_WEIGHTED_SHUFFLING", "false")));
             java.args(["-XX:TieredStopAtLevel=1", "-classpath", &format!("{0}:{0}/*", classes.display()), "Main"]);
             java
@@ -156,7 +164,8 @@ impl Program {
     /// answered, or the status code with a message.
     pub(super) async fn call(&self, channel: &str, upstream: &str, call: &str) -> String {
         let connect = async || TcpStream::connect(("127.0.0.1", self.control)).await.map_err(|error| error.to_string());
-        let (mut control, mut answer) = (until_ok("the program listens", 5 * SECOND, connect).await.0, String::new());
+        let mut control = until_ok("the program listens", 5 * SECOND, connect).await.0;
+        let mut answer = String::new();
         control
             .write_all(format!("{channel} {} /test.Test/{call}\n", self.targets[upstream]).as_bytes())
             .await

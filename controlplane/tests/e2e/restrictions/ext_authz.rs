@@ -18,7 +18,8 @@ pub(super) fn decide(head: Parts, body: Bytes) -> Response<Body> {
     let row = head.headers.get("x-row").map_or("", |row| row.to_str().unwrap());
     if head.headers.get("content-type").is_some_and(|kind| kind == "application/grpc") {
         let check = CheckRequest::decode(&body[5..]).unwrap().attributes.unwrap();
-        let (source, destination) = (check.source.unwrap(), check.destination.unwrap());
+        let source = check.source.unwrap();
+        let destination = check.destination.unwrap();
         let request = check.request.and_then(|request| request.http).unwrap_or_default();
         let is_open = row == "open" && source.principal.ends_with("/svc/web");
         let mut response = verdict(request.headers.get("x-key").or(is_open.then_some(&source.principal)));
@@ -65,8 +66,9 @@ fn with(mut extension: Value, path: &str, value: Value) -> Value {
 async fn the_extension_decides(own: OwnProxy) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
-    let (app, database, guard) =
-        (Backend::of_heads().await, Backend::tcp("db").await, Backend::answering(decide).await);
+    let app = Backend::of_heads().await;
+    let database = Backend::tcp("db").await;
+    let guard = Backend::answering(decide).await;
     let extend = async |service: &str, items: Value| {
         let protocol = if service == "db" { "tcp" } else { "http" };
         agent.write_config(&defaults(service, json!({ "Protocol": protocol, "EnvoyExtensions": items }))).await;
@@ -81,8 +83,8 @@ async fn the_extension_decides(own: OwnProxy) {
     let (all, [api, db]) = upstreams(["api", "db"]);
     agent.register(&caller("web", free_port(), &all)).await;
     let _proxies = join_all(["web", "api", "db", "guard"].map(|id| own.sidecar_for(&scratch, &agent, id))).await;
-    let (local, service) =
-        (json!({ "URI": format!("localhost:{}", guard.port) }), json!({ "Service": { "Name": "guard" } }));
+    let local = json!({ "URI": format!("localhost:{}", guard.port) });
+    let service = json!({ "Service": { "Name": "guard" } });
     let refused =
         async |text: &str| expect_text(api, "/a?b", &[("x-private", "1"), ("x-shown", "1")], (401, text)).await;
     let allowed = async || expect(api, "/a?b", &[("x-key", "ann"), ("x-user", "root")], 200).await;

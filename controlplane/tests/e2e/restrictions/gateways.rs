@@ -37,8 +37,9 @@ with_both_proxies!(gateways_enforce_the_settings_of_their_services);
 async fn gateways_enforce_the_settings_of_their_services(proxy: ProxyKind, sidecars: ProxyKind) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
-    let (app, database, guard) =
-        (Backend::of_heads().await, Backend::tcp("db").await, Backend::answering(decide).await);
+    let app = Backend::of_heads().await;
+    let database = Backend::tcp("db").await;
+    let guard = Backend::answering(decide).await;
     let one = json!({ "InstanceLevel": { "RequestsPerSecond": 1 } });
     let local = json!({ "URI": format!("127.0.0.1:{}", guard.port) });
     // The authorization service is behind the same gateway.
@@ -102,8 +103,9 @@ with_both_proxies!(gateways_enforce_their_own_settings);
 async fn gateways_enforce_their_own_settings(proxy: ProxyKind, sidecars: ProxyKind) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
-    let (app, database, guard) =
-        (Backend::of_heads().await, Backend::tcp("db").await, Backend::answering(decide).await);
+    let app = Backend::of_heads().await;
+    let database = Backend::tcp("db").await;
+    let guard = Backend::answering(decide).await;
     let (_void, void) = silent_port();
     let general = |more: Value| {
         entry("proxy-defaults", "global", json!({ "Config": { "protocol": "http" }, "EnvoyExtensions": more }))
@@ -148,10 +150,8 @@ async fn gateways_enforce_their_own_settings(proxy: ProxyKind, sidecars: ProxyKi
         secured("suites", with_suites, json!({ "CipherSuites": [RSA] })),
     ]);
     let rule = |path: &str, filters: Value, services: Value| json!({ "Matches": [{ "Path": { "Match": "prefix", "Value": path } }], "Filters": filters, "Services": services });
-    let (request, idle) = (
-        json!({ "TimeoutFilter": { "RequestTimeout": "100ms" } }),
-        json!({ "TimeoutFilter": { "IdleTimeout": "100ms" } }),
-    );
+    let request = json!({ "TimeoutFilter": { "RequestTimeout": "100ms" } });
+    let idle = json!({ "TimeoutFilter": { "IdleTimeout": "100ms" } });
     let one_of_two = |filters: &Value| json!([{ "Name": "api", "Filters": filters }, { "Name": "api" }]);
     let mut matching = rule("/only", json!({}), json!([api]));
     matching["Matches"][0]["Method"] = "GET".into();

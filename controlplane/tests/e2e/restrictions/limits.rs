@@ -13,7 +13,9 @@ use super::*;
 async fn limits_hold(own: OwnProxy) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
-    let (app, database, (_void, void)) = (Backend::of_heads().await, Backend::tcp("db").await, silent_port());
+    let app = Backend::of_heads().await;
+    let database = Backend::tcp("db").await;
+    let (_void, void) = silent_port();
     let route = |path: &str, to: Value| json!({ "Match": { "HTTP": { "PathPrefix": path } }, "Destination": to });
     let routes = [
         route("/request", json!({ "RequestTimeout": "100ms" })),
@@ -58,7 +60,8 @@ async fn limits_hold(own: OwnProxy) {
     let by_socket = json!({ "DestinationName": "local", "LocalBindSocketPath": socket, "LocalBindSocketMode": "0600" });
     all.as_array_mut().unwrap().push(by_socket);
     agent.register(&caller("web", free_port(), &all)).await;
-    let (api_public, db_public) = (free_port(), free_port());
+    let api_public = free_port();
+    let db_public = free_port();
     let register_api = async |port, config: Value| {
         agent.register(&with_proxy("api", "api", (port, api_public), json!({ "Config": config }))).await;
     };
@@ -83,8 +86,8 @@ async fn limits_hold(own: OwnProxy) {
     }
     expect_one_connection("MaxConnections", single).await;
     for port in [bound, api_public] {
-        let (one, other) =
-            (TcpStream::connect(("127.0.0.1", port)).await, TcpStream::connect(("127.0.0.2", port)).await);
+        let one = TcpStream::connect(("127.0.0.1", port)).await;
+        let other = TcpStream::connect(("127.0.0.2", port)).await;
         assert_eq!((one.is_ok(), other.is_ok()), (port == api_public, port == bound));
     }
     assert_eq!(std::fs::metadata(&socket).unwrap().permissions().mode() & 0o777, 0o600);

@@ -25,7 +25,8 @@ async fn tls_in_front_of(backend: u16) -> (u16, String) {
     let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let config = config.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key).unwrap();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (acceptor, port) = (TlsAcceptor::from(Arc::new(config)), listener.local_addr().unwrap().port());
+    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let port = listener.local_addr().unwrap().port();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let accepting = acceptor.accept(stream);
@@ -40,9 +41,11 @@ async fn tls_in_front_of(backend: u16) -> (u16, String) {
 
 async fn providers_decide(own: OwnProxy) {
     let mesh = Plan::of(Protocol::Http).denying().with_own(own).start().await;
-    let (signer, stranger) = (Signer::new("one"), Signer::new("one"));
+    let signer = Signer::new("one");
+    let stranger = Signer::new("one");
     let keys = Bytes::from(signer.key_set().to_string());
-    let (key_file, ca_file) = (mesh.scratch.path().join("keys.json"), mesh.scratch.path().join("other.pem"));
+    let key_file = mesh.scratch.path().join("keys.json");
+    let ca_file = mesh.scratch.path().join("other.pem");
     let other = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap().cert.pem();
     std::fs::write(&key_file, &keys).unwrap();
     std::fs::write(&ca_file, &other).unwrap();
@@ -74,7 +77,8 @@ async fn providers_decide(own: OwnProxy) {
     mesh.agent.write_config(&entry("service-intentions", "api", intentions)).await;
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
     let sign = |signer: &Signer, role: &str, expires: u64| signer.sign(&json!({ "exp": expires, "role": role }));
-    let (valid, forged) = (sign(&signer, "admin", now + 600), sign(&stranger, "admin", now + 600));
+    let valid = sign(&signer, "admin", now + 600);
+    let forged = sign(&stranger, "admin", now + 600);
     expect(mesh.upstream, "/", &[], 403).await;
     expect(mesh.upstream, "/", &[("trusted", &valid)], 200).await;
     until_ok("the leader has tried each issuer", 5 * SECOND, async || {

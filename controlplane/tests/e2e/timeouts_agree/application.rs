@@ -60,7 +60,8 @@ struct Serving {
 impl Application {
     pub(super) async fn start() -> Self {
         let log = Log::default();
-        let (of_http, of_tcp) = (Arc::clone(&log), Arc::clone(&log));
+        let of_http = Arc::clone(&log);
+        let of_tcp = Arc::clone(&log);
         let http = serve_http(move |request| answer(request, Arc::clone(&of_http))).await;
         Self { http, tcp: serve(move |stream| connection(stream, Arc::clone(&of_tcp))).await, log }
     }
@@ -149,7 +150,8 @@ async fn answer(request: Request<Incoming>, log: Log) -> Result<Response<Chunks>
 
 /// The first line of a TCP connection names its case.
 async fn connection(stream: TcpStream, log: Log) -> io::Result<()> {
-    let (mut stream, mut case) = (BufReader::new(stream), String::new());
+    let mut stream = BufReader::new(stream);
+    let mut case = String::new();
     stream.read_line(&mut case).await?;
     echo(stream, Serving::begin(log, case.trim_end())).await;
     Ok(())

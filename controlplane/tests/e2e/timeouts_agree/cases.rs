@@ -46,7 +46,8 @@ impl Case {
         path: &'static str,
         expected: &'static str,
     ) -> Self {
-        let (name, time) = (setting.to_owned(), LIMIT..DEFAULT);
+        let name = setting.to_owned();
+        let time = LIMIT..DEFAULT;
         Self { name, service, call, path, header: None, sends: Sends::AtOnce, expected, time }
     }
 

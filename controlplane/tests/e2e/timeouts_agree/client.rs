@@ -74,7 +74,8 @@ async fn describe(response: Response<Incoming>) -> String {
         String::from_iter(["grpc-status", "grpc-message"].into_iter().filter_map(shown))
     };
     let (head, mut body) = response.into_parts();
-    let (mut text, mut end) = (String::new(), "complete".to_owned());
+    let mut text = String::new();
+    let mut end = "complete".to_owned();
     while let Some(frame) = body.frame().await {
         match frame.map(|frame| frame.into_data()) {
             Ok(Ok(data)) => text += &String::from_utf8_lossy(&data),

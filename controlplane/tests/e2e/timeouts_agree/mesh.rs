@@ -37,7 +37,8 @@ enum Behind {
 /// Each service with its protocol, further fields of its `service-defaults`, and the `Config` of its proxy.
 fn services() -> Vec<(&'static str, &'static str, Behind, Value, Value)> {
     use Behind::{Application, FullQueue, Silence};
-    let (limit, connect) = (LIMIT.as_millis(), CONNECT_LIMIT.as_millis());
+    let limit = LIMIT.as_millis();
+    let connect = CONNECT_LIMIT.as_millis();
     let none = || json!({});
     let authorizer = json!({ "Service": "http", "Timeout": format!("{limit}ms") });
     vec![
@@ -100,12 +101,15 @@ fn entries() -> Vec<Value> {
 
 impl Mesh {
     pub(super) async fn start(own: OwnProxy) -> Self {
-        let (scratch, application) = (Scratch::new(), Application::start().await);
+        let scratch = Scratch::new();
+        let application = Application::start().await;
         let agent = Agent::dev(&scratch).await;
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (full, queued) = full_queue().await;
         let [silent_port, full_port] = [&silent, &full].map(|listener| listener.local_addr().unwrap().port());
-        let (mut ports, mut upstreams, mut with_sidecar) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut ports = BTreeMap::new();
+        let mut upstreams = Vec::new();
+        let mut with_sidecar = Vec::new();
         for (name, protocol, behind, mut defaults, config) in services() {
             for (field, value) in [("Kind", "service-defaults"), ("Name", name), ("Protocol", protocol)] {
                 defaults[field] = value.into();

@@ -80,11 +80,12 @@ impl Draw {
     }
 
     pub(super) fn provider(&mut self, name: &'static str) -> Provider {
-        let (mut keys, mut signers) =
-            (vec![self.of(&[json!(7), json!({}), json!({ "kty": "RSA", "n": "!" })])], Vec::new());
+        let mut keys = vec![self.of(&[json!(7), json!({}), json!({ "kty": "RSA", "n": "!" })])];
+        let mut signers = Vec::new();
         for _ in 0..3 {
             let kind = self.of(&[0, 0, 1, 1, 2, 3, 4, 5]);
-            let (mut key, algorithm) = (self.signers[kind].jwk(), self.of(KINDS[kind]));
+            let mut key = self.signers[kind].jwk();
+            let algorithm = self.of(KINDS[kind]);
             key["alg"] = json!(algorithm);
             self.vary(3, &mut key, "alg", json!([null, "", "RSA-OAEP"]));
             self.vary(4, &mut key, "kid", json!([null, "", "other", 1]));
@@ -128,7 +129,8 @@ impl Draw {
         let mut header = json!({ "alg": algorithm, "kid": KINDS[kind][0] });
         self.vary(8, &mut header, "alg", json!([1, "none", KINDS[kind][0], KINDS[kind].last()]));
         self.vary(8, &mut header, "kid", json!(["", "other", null, 1]));
-        let (mut claims, now) = (claims(provider.fields["Issuer"].as_str().unwrap_or("any")), now());
+        let mut claims = claims(provider.fields["Issuer"].as_str().unwrap_or("any"));
+        let now = now();
         for name in ["exp", "nbf", "iat"] {
             let times = json!([
                 now - 600,
@@ -182,7 +184,8 @@ impl Draw {
 
     /// The target and the header lines of a request.
     pub(super) fn request(&mut self, providers: &[Provider]) -> (String, Vec<String>) {
-        let (mut query, mut lines) = (Vec::new(), Vec::new());
+        let mut query = Vec::new();
+        let mut lines = Vec::new();
         let mut provider = providers.choose(&mut self.random).unwrap();
         let name = provider.name;
         let path = self.of(&["/open".to_owned(), format!("/{name}"), format!("/{name}/role"), format!("/{name}/deep")]);

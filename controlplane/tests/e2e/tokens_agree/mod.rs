@@ -63,7 +63,8 @@ fn provider(name: &str, keys: &[Value], mut more: Value) -> Value {
 impl Pair {
     async fn start() -> Self {
         let scratch = Scratch::new();
-        let (agent, backend) = (Agent::dev(&scratch).await, Backend::answering(echo).await);
+        let agent = Agent::dev(&scratch).await;
+        let backend = Backend::answering(echo).await;
         agent.write_config(&json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http" })).await;
         let allow = |path: String, jwt: Value| json!({ "Action": "allow", "HTTP": { "PathExact": path }, "JWT": { "Providers": [jwt] } });
         let mut permissions = vec![json!({ "Action": "allow", "HTTP": { "PathExact": "/open" } })];
@@ -76,7 +77,8 @@ impl Pair {
         }
         permissions.push(json!({ "Action": "deny", "HTTP": { "PathPrefix": "/" } }));
         agent.permit("web", "api", &json!(permissions)).await;
-        let (first, second) = (free_port(), free_port());
+        let first = free_port();
+        let second = free_port();
         agent.register(&callee("api", "api-1", backend.port, first)).await;
         agent.register(&callee("api", "api-2", backend.port, second)).await;
         let proxies = [
@@ -137,7 +139,8 @@ impl Pair {
 #[tokio::test]
 async fn both_proxies_make_the_right_decisions_about_tokens() {
     let mut pair = Pair::start().await;
-    let (rsa, secret) = (Signer::of_kind("rsa", "RS256"), Signer::of_kind("secret", "HS256"));
+    let rsa = Signer::of_kind("rsa", "RS256");
+    let secret = Signer::of_kind("secret", "HS256");
     let bearer = json!({ "Header": { "Name": "Authorization", "ValuePrefix": "Bearer " } });
     let first = json!({ "Issuer": "a", "Audiences": ["https://api/"], "ClaimHeaders": [{ "Claim": "role", "Header": "x-role" }],
         "Locations": [bearer, { "QueryParam": { "Name": "token" } }] });
@@ -148,7 +151,8 @@ async fn both_proxies_make_the_right_decisions_about_tokens() {
         claims[name] = value;
         rsa.sign(&claims)
     };
-    let (good, symmetric) = (with("role", json!(["admin", "???"])), secret.sign(&claims("b")));
+    let good = with("role", json!(["admin", "???"]));
+    let symmetric = secret.sign(&claims("b"));
     for (path, token, wanted) in [
         ("/a/role", good.clone(), 200),
         ("/a", rsa.sign_as(&json!({ "alg": "RS512", "kid": "rsa" }), &claims("a")), 401),
@@ -175,7 +179,8 @@ async fn both_proxies_make_the_right_decisions_about_tokens() {
 }
 
 async fn agree(rounds: usize, generator: StdRng) {
-    let (mut pair, mut draw) = (Pair::start().await, Draw::new(generator));
+    let mut pair = Pair::start().await;
+    let mut draw = Draw::new(generator);
     let mut statuses = BTreeMap::<u16, usize>::new();
     for _ in 0..rounds {
         let providers = PROVIDERS.map(|name| draw.provider(name));

@@ -15,7 +15,8 @@ async fn log_to(agent: &Agent, service: &str, arguments: Value) {
 async fn access_logs_reach_a_collector_by_its_address_and_as_a_service() {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
-    let (by_address, in_mesh) = (Collector::start().await, Collector::start().await);
+    let by_address = Collector::start().await;
+    let in_mesh = Collector::start().await;
     write_defaults(&agent, "tracing", json!({ "endpoint": by_address.address(), "sampling": 0 })).await;
     agent.write_config(&json!({ "Kind": "service-defaults", "Name": "otel", "Protocol": "grpc" })).await;
     agent.register(&callee("otel", "otel", in_mesh.backend.port, free_port())).await;

@@ -70,7 +70,8 @@ impl Collector {
 
     /// The services of a span and of its ancestors below the span `root`, from the top.
     pub(super) async fn path(&self, root: &str, span: &str) -> Vec<String> {
-        let (mut services, mut id) = (Vec::new(), span.to_owned());
+        let mut services = Vec::new();
+        let mut id = span.to_owned();
         while id != root {
             let found = self.find(|record| record.id == id).await;
             services.insert(0, found.service);

@@ -32,7 +32,9 @@ fn zipkin() -> Value {
 async fn the_collector_receives_only_spans_of_traced_requests() {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
-    let (collector, backend, public) = (Backend::http("collector").await, Backend::http("api").await, free_port());
+    let collector = Backend::http("collector").await;
+    let backend = Backend::http("api").await;
+    let public = free_port();
     let config = json!({
         "protocol": "http",
         "envoy_tracing_json": json!({ "http": zipkin() }).to_string(),
@@ -61,7 +63,8 @@ async fn the_collector_receives_only_spans_of_traced_requests() {
 #[tokio::test]
 async fn the_json_of_listeners_sets_the_tracer_and_invalid_json_gives_a_notice() {
     let scratch = Scratch::new();
-    let (agent, collector) = (Agent::dev(&scratch).await, Collector::start().await);
+    let agent = Agent::dev(&scratch).await;
+    let collector = Collector::start().await;
     let write = async |tracing: Value| {
         let config = json!({
             "protocol": "http",
@@ -82,7 +85,8 @@ async fn the_json_of_listeners_sets_the_tracer_and_invalid_json_gives_a_notice()
     write(json!({ "provder": zipkin() })).await;
     until_ok("calls go on without traces", 10 * SECOND, async || {
         pair.web.close();
-        let (seen, proxies) = (pair.web.get("/").await?, agent.get("/v1/weft/proxies").await);
+        let seen = pair.web.get("/").await?;
+        let proxies = agent.get("/v1/weft/proxies").await;
         let reason = proxies[0]["notices"][0]["reason"].as_str().unwrap_or_default();
         let is_off = seen.status == 200 && !seen.text().contains("x-b3-traceid");
         if is_off && reason.contains("provder") { Ok(()) } else { Err(format!("{} {reason}", seen.text())) }

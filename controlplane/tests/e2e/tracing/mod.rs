@@ -31,7 +31,8 @@ struct Pair {
 
 impl Pair {
     async fn start(scratch: &Scratch, agent: &Agent, own: OwnProxy) -> Self {
-        let (backend, port) = (echo_headers().await, free_port());
+        let backend = echo_headers().await;
+        let port = free_port();
         agent.register(&callee("api", "api", backend.port, free_port())).await;
         agent
             .register(&caller("web", free_port(), &json!([{ "DestinationName": "api", "LocalBindPort": port }])))

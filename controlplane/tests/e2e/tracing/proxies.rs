@@ -26,7 +26,8 @@ async fn with_b3_sidecars_continue_traces_of_both_kinds_of_headers() {
 
 async fn w3c(own: OwnProxy) {
     let scratch = Scratch::new();
-    let (agent, collector) = (Agent::dev(&scratch).await, Collector::start().await);
+    let agent = Agent::dev(&scratch).await;
+    let collector = Collector::start().await;
     write_defaults(&agent, "tracing", json!({ "endpoint": collector.address(), "sampling": 0 })).await;
     let mut pair = Pair::start(&scratch, &agent, own).await;
     call(&mut pair.web, &[]).await;
@@ -55,11 +56,13 @@ async fn w3c(own: OwnProxy) {
 
 async fn b3(own: OwnProxy) {
     let scratch = Scratch::new();
-    let (agent, collector) = (Agent::dev(&scratch).await, Collector::start().await);
+    let agent = Agent::dev(&scratch).await;
+    let collector = Collector::start().await;
     let tracing = json!({ "endpoint": collector.address(), "sampling": 0, "propagation": "b3" });
     write_defaults(&agent, "tracing", tracing).await;
     let mut pair = Pair::start(&scratch, &agent, own).await;
-    let (b3, w3c) = ([("x-b3-traceid", TRACE), ("x-b3-spanid", CALLER), ("x-b3-sampled", "1")], traceparent(CALLER));
+    let b3 = [("x-b3-traceid", TRACE), ("x-b3-spanid", CALLER), ("x-b3-sampled", "1")];
+    let w3c = traceparent(CALLER);
     for headers in [&b3[..], &[("traceparent", &w3c)]] {
         let seen = call(&mut pair.web, headers).await;
         assert_eq!((&seen["x-b3-traceid"], &seen["x-b3-spanid"]), (&json!(TRACE), &json!(parent(&seen))));
@@ -71,8 +74,10 @@ async fn b3(own: OwnProxy) {
 with_both_proxies!(gateways_make_two_spans_and_a_terminating_gateway_writes_no_headers);
 async fn gateways_make_two_spans_and_a_terminating_gateway_writes_no_headers(proxy: ProxyKind, _: ProxyKind) {
     let scratch = Scratch::new();
-    let (agent, collector) = (Agent::dev(&scratch).await, Collector::start().await);
-    let (backend, port) = (echo_headers().await, free_port());
+    let agent = Agent::dev(&scratch).await;
+    let collector = Collector::start().await;
+    let backend = echo_headers().await;
+    let port = free_port();
     write_defaults(&agent, "tracing", json!({ "endpoint": collector.address(), "sampling": 0 })).await;
     let service = json!({ "Service": "legacy", "Port": backend.port });
     agent.put("/v1/catalog/register", &json!({ "Node": "outside", "Address": "127.0.0.1", "Service": service })).await;

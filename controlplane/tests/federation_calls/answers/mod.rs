@@ -160,8 +160,9 @@ async fn refused_calls(world: &World) {
 
 async fn dead_instances_and_gateways(world: &World) {
     let World { dc1, dc2, px, .. } = world;
-    let (api, ext, pay) =
-        (["web api", "edge far-api", "door far-api"], ["web ext", "edge far-ext"], ["web pay", "edge far-pay"]);
+    let api = ["web api", "edge far-api", "door far-api"];
+    let ext = ["web ext", "edge far-ext"];
+    let pay = ["web pay", "edge far-pay"];
     for (site, check, calls, reason) in [
         (dc2, "api", &api[..], "api has no healthy instance in dc2"),
         (dc2, "ext", &ext, "ext has no healthy instance behind its terminating gateway in dc2"),
@@ -216,7 +217,8 @@ async fn silent_clusters(world: &World) {
 impl World {
     /// The call succeeds, and no command finds a fault. `explain` and `troubleshoot` both print the `verdict`.
     async fn works(&self, call: &str, verdict: &str) {
-        let (site, is_known) = (self.site(call), verdict.starts_with("by "));
+        let site = self.site(call);
+        let is_known = verdict.starts_with("by ");
         let (word, code) = if is_known { ("allowed", 0) } else { ("not known", 2) };
         let explained = |found, text: &str| found == code && text.starts_with(word) && text.contains(verdict);
         site.until_printed(&format!("explain {call}"), explained).await;
@@ -244,7 +246,8 @@ impl World {
 
     /// Makes a call with such a status, and waits until `edges` and `stat` count it in one of these figures.
     async fn until_counted(&self, call: &str, figures: &[&str], fits: impl Fn(u16) -> bool) {
-        let (site, from) = (self.site(call), call.split(' ').next().unwrap());
+        let site = self.site(call);
+        let from = call.split(' ').next().unwrap();
         let end = CALLS.iter().find(|(known, _)| *known == call).unwrap().1;
         let to = end.split(' ').next().unwrap();
         let path = format!("/v1/weft/edges?local&window=1h&from={from}&to={to}");

@@ -95,7 +95,8 @@ impl Site {
 
     async fn proxy(&mut self, names: &[&str], flag: &str, proxy: ProxyKind) {
         let identities: Vec<_> = names.iter().map(|name| json!({"ServiceName": name})).collect();
-        let (token, address) = (self.token(json!({"ServiceIdentities": identities})).await, &self.agent.setup.address);
+        let token = self.token(json!({"ServiceIdentities": identities})).await;
+        let address = &self.agent.setup.address;
         self.until(&format!("/v1/catalog/service/{}", names[0]), |found| found[0].is_object()).await;
         let flags =
             format!("{flag} {} --token {token} --http-addr {address}:8500 --grpc-addr {address}:8502", names[0]);

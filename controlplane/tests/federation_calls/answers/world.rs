@@ -43,9 +43,10 @@ impl World {
     pub(super) async fn start() -> Self {
         let cluster = Cluster::start(0);
         let secret = async || format!("encrypt = \"{}\"", run(&["keygen"]).await.stdout.trim());
-        let (ours, theirs) = (secret().await + "\nprimary_datacenter = \"dc1\"", secret().await);
-        let (second, join) =
-            (format!("{ours}\ndatacenter = \"dc2\""), format!("retry_join_wan = [\"{}\"]", cluster.address(1)));
+        let ours = secret().await + "\nprimary_datacenter = \"dc1\"";
+        let theirs = secret().await;
+        let second = format!("{ours}\ndatacenter = \"dc2\"");
+        let join = format!("retry_join_wan = [\"{}\"]", cluster.address(1));
         let (dc1, dc2, px) = tokio::join!(
             Site::start(&cluster, 1, &ours, ""),
             Site::start(&cluster, 2, &second, &join),

@@ -22,7 +22,8 @@ async fn a_name_belongs_to_one_namespace() {
     let redirect = resource("ServiceResolver", "db", "{redirect: {service: bob}}");
     let open =
         resource("ServiceIntentions", "all", "{destination: {name: '*'}, sources: [{name: bob, action: allow}]}");
-    let (of_other, of_mesh) = ("belongs to the namespace owners-apps", "concerns the whole mesh");
+    let of_other = "belongs to the namespace owners-apps";
+    let of_mesh = "concerns the whole mesh";
     for (object, expected) in [
         (&redirect, of_other),
         (&resource("ServiceDefaults", "a", "{name: DB}"), of_other),

@@ -31,7 +31,8 @@ fn processor_time(process: u32) -> Duration {
 
 /// The most memory without mapped files that a process has while `work` runs, in MiB.
 async fn peak_memory(weft: &Installation, work: impl Future<Output = ()>) -> u64 {
-    let (mut work, mut peak) = (std::pin::pin!(work), 0);
+    let mut work = std::pin::pin!(work);
+    let mut peak = 0;
     while tokio::time::timeout(SECOND / 20, &mut work).await.is_err() {
         peak = peak.max(weft.controller.as_ref().unwrap().memory() / 1024);
     }
@@ -58,7 +59,8 @@ async fn connect_proxies(weft: &Installation, responses: &Arc<AtomicUsize>) -> J
         let entry = json!({"Kind": "service-intentions", "Name": format!("app-{number}"), "Sources": sources});
         weft.weft("PUT", "/v1/config", &entry).await.unwrap();
     }
-    let (start, mut streams) = (Instant::now(), JoinSet::new());
+    let start = Instant::now();
+    let mut streams = JoinSet::new();
     for number in (0..PROXIES).map(|number| number * 23 + 1) {
         let mut proxy =
             weft.connect_proxy(&format!("node-{}", number / (PODS / NODES)), &format!("pod-{number}")).await;
@@ -85,7 +87,8 @@ async fn the_change_of_one_pod_among_thousands_costs_one_instance() {
     // The pods are copies of one that has passed the webhook, so that they can be created while no controller runs.
     let model = weft.core("POST", "pods?dryRun=All", &Installation::pod("app-0", "model")).await.unwrap();
     let pod = |number: usize| {
-        let (application, mut spec) = (format!("app-{}", number % SERVICES), model["spec"].clone());
+        let application = format!("app-{}", number % SERVICES);
+        let mut spec = model["spec"].clone();
         (spec["serviceAccountName"], spec["serviceAccount"]) = (json!(application), json!(application));
         spec["nodeName"] = json!(format!("node-{}", number / (PODS / NODES)));
         let mut annotations = model["metadata"]["annotations"].clone();
@@ -122,8 +125,9 @@ async fn the_change_of_one_pod_among_thousands_costs_one_instance() {
     let size = PODS / SERVICES;
     // The number of entries of the Raft log for one change: a deletion also deletes the pod's token.
     for (change, entries) in [("readiness", 1), ("deletion", 2), ("creation", 1)] {
-        let (first, before, mut times) =
-            (index(format!("before {change}")).await, processor_time(controller), Vec::new());
+        let first = index(format!("before {change}")).await;
+        let before = processor_time(controller);
+        let mut times = Vec::new();
         responses.store(0, Ordering::Relaxed);
         let memory = peak_memory(&weft, async {
             for number in (0..CHANGES).map(|number| number * 23 % PODS) {
@@ -153,7 +157,8 @@ async fn the_change_of_one_pod_among_thousands_costs_one_instance() {
             }
         })
         .await;
-        let (used, written) = (processor_time(controller) - before, index(format!("after {change}")).await - first - 1);
+        let used = processor_time(controller) - before;
+        let written = index(format!("after {change}")).await - first - 1;
         let each = used / u32::try_from(CHANGES).unwrap();
         eprintln!(
             "{change} of a pod: {each:?} of processor time, {written} log entries for {CHANGES} changes, at most {memory} MiB"

@@ -11,7 +11,8 @@ use super::{
 #[tokio::test]
 #[ignore = "needs a cluster: make kubernetes"]
 async fn pods_and_a_machine_form_one_mesh() {
-    let (scratch, _diagnosis) = (Scratch::new(), Diagnosis);
+    let scratch = Scratch::new();
+    let _diagnosis = Diagnosis;
     sh(&format!("weft k8s install {VALUES} {CLOSED} --set syncCatalog.enabled=true,client.enabled=true")).await;
     add_to_mesh("shop").await;
     sh("kubectl annotate namespace shop 'weft.internal/services=*, billing, legacy'").await;
@@ -118,7 +119,8 @@ async fn a_route_splits_calls() {
 
 /// Runs a client agent, the service `billing` and its sidecar in a network namespace that has a route to the pods.
 async fn a_machine_calls_and_is_called(scratch: &Scratch) -> Vec<Process> {
-    let (dir, token) = (scratch.path().display(), secret("weft", "weft-bootstrap-acl-token", "token"));
+    let dir = scratch.path().display();
+    let token = secret("weft", "weft-bootstrap-acl-token", "token");
     sh(&format!(
         r#"ip netns add machine
            ip link add machine master eth0 up type veth peer name eth0 netns machine

@@ -48,7 +48,8 @@ async fn pods_call_another_datacenter_and_outlive_an_upgrade() {
     for namespace in ["shop", "far", "weft", "second"] {
         until_available(namespace).await;
     }
-    let (far_call, near_call) = (curl("far", "caller", "http://127.0.0.1:5000/"), curl("shop", "web", "http://api/"));
+    let far_call = curl("far", "caller", "http://127.0.0.1:5000/");
+    let near_call = curl("shop", "web", "http://api/");
     for call in [&far_call, &near_call, &curl("shop", "web", "http://pods:8080/")] {
         until_answers(call, "api").await;
     }

@@ -12,10 +12,12 @@ const PAGE: &str = include_str!("../../../../docs/book/kubernetes-flagger.md");
 #[tokio::test]
 #[ignore = "needs a cluster, and takes minutes: make nightly"]
 async fn metrics_decide_about_a_release() {
-    let (scratch, _diagnosis) = (Scratch::new(), Diagnosis);
+    let scratch = Scratch::new();
+    let _diagnosis = Diagnosis;
     let blocks: Vec<_> = PAGE.split("```yaml shown\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();
     let [scrape, resources] = blocks[..] else { panic!("{blocks:?}") };
-    let (dir, kubeconfig) = (scratch.path().display(), std::env::var("KUBECONFIG").unwrap());
+    let dir = scratch.path().display();
+    let kubeconfig = std::env::var("KUBECONFIG").unwrap();
     // Both programs run outside the cluster, and with shorter intervals.
     let scrape = scrape.replace("role: pod", &format!("role: pod, kubeconfig_file: {kubeconfig}"));
     std::fs::write(format!("{dir}/prometheus.yaml"), format!("global: {{scrape_interval: 2s}}\n{scrape}")).unwrap();

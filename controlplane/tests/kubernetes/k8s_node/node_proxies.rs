@@ -105,7 +105,8 @@ async fn no_neighbour_forges_a_probe() {
 }
 
 async fn upgrades_cut_no_connection() {
-    let (pods, count) = (sh(PODS).await, sh("kubectl -n shop get pods -o name | wc -l").await);
+    let pods = sh(PODS).await;
+    let count = sh("kubectl -n shop get pods -o name | wc -l").await;
     for node in [1, 2] {
         sh(&format!(
             "{NODE} enter {node} ctr --namespace k8s.io images tag docker.io/test/weft:1 docker.io/test/weft:2"

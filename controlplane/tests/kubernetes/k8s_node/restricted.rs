@@ -15,7 +15,8 @@ pub(super) const CONTAINER: &str = "image: test/app:1, securityContext: {runAsNo
 #[tokio::test]
 #[ignore = "needs a cluster, and takes minutes: make nightly"]
 async fn pods_without_privileges_are_redirected() {
-    let (_diagnosis, files) = (Diagnosis, sh(FILES_OF_NODE).await);
+    let _diagnosis = Diagnosis;
+    let files = sh(FILES_OF_NODE).await;
     sh(&format!("weft k8s install {VALUES} {SMALL} {CLOSED} {CNI} --set connectInject.cni.enabled=true")).await;
     until_prints("cat /run/cluster/node-1/cni/*", "weft-cni").await;
     add_to_mesh("shop").await;

@@ -169,7 +169,8 @@ async fn a_namespace_moves_under_calls() {
     }
     sh("kubectl -n shop wait --for condition=Programmed gateway/edge --timeout 90s").await;
     tokio::join!(until_available("shop"), until_available("bank"));
-    let (from_web, from_bank) = ("api,api:9090,127.0.0.1:5000,bank.bank", "api.shop,api.shop:9090,edge.shop");
+    let from_web = "api,api:9090,127.0.0.1:5000,bank.bank";
+    let from_bank = "api.shop,api.shop:9090,edge.shop";
     until_answers(&curl("bank", "bank", "http://edge.shop/"), "api").await;
     until_answers(&curl("shop", "web", "http://bank.bank/"), "bank").await;
 

@@ -131,7 +131,8 @@ async fn start_calls() {
 
 /// Waits until each loop has made more calls, and returns the failures since the last step.
 async fn failures_after(step: &str) -> Vec<String> {
-    let (mut failures, mut count) = (Vec::new(), 0);
+    let mut failures = Vec::new();
+    let mut count = 0;
     for (pod, _) in CALLERS {
         let loops = loops(pod);
         let read = format!(

@@ -76,7 +76,8 @@ impl Nemesis {
             5 => self.isolate_leader(),
             6 => self.heal(),
             _ => {
-                let (id, sync_ms_max) = (self.random_server(), self.rng.random_range(5..300));
+                let id = self.random_server();
+                let sync_ms_max = self.rng.random_range(5..300);
                 self.note(format!("server {id}: disk is slow"));
                 self.cluster.disks[&id].lock().sync_ms_max = sync_ms_max;
             }

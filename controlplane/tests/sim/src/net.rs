@@ -198,13 +198,17 @@ impl Transport for SimTransport {
         body: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let (net, caller) = (self.net.upgrade(), self.caller());
+        let net = self.net.upgrade();
+        let caller = self.caller();
         let exchange = async move {
             let net = net.ok_or_else(gone)?;
-            let (from, to) = (caller.id, to.id);
+            let from = caller.id;
+            let to = to.id;
             net.deliver(from, to).await;
             if net.happens(|conditions| conditions.duplication) {
-                let (net, caller, body) = (Arc::clone(&net), caller.clone(), body.clone());
+                let net = Arc::clone(&net);
+                let caller = caller.clone();
+                let body = body.clone();
                 tokio::spawn(async move {
                     sleep(net.delay()).await;
                     if let Ok((inbound, _)) = net.find(to) {
@@ -234,10 +238,13 @@ impl Transport for SimTransport {
         method: Method,
         frames: BoxStream<'static, Bytes>,
     ) -> BoxFuture<'static, Result<FrameStream, TransportError>> {
-        let (net, caller, ours) = (self.net.upgrade(), self.caller(), self.gone.clone());
+        let net = self.net.upgrade();
+        let caller = self.caller();
+        let ours = self.gone.clone();
         let opening = async move {
             let net = net.ok_or_else(gone)?;
-            let (from, to) = (caller.id, to.id);
+            let from = caller.id;
+            let to = to.id;
             for (one, other) in [(from, to), (to, from)] {
                 let passed = net.deliver_frame(one, other, Instant::now() + net.delay()).await;
                 passed.map_err(|_| TransportError::Unreachable("no connection in time".to_owned()))?;

@@ -51,6 +51,7 @@ impl Server {
 }
 
 pub(crate) fn member(id: u64) -> Member {
-    let (name, address) = (format!("server-{id}"), format!("10.0.0.{id}:8300"));
+    let name = format!("server-{id}");
+    let address = format!("10.0.0.{id}:8300");
     Member { name, address, server_id: format!("id-{id}"), read_replica: false }
 }

@@ -54,9 +54,12 @@ impl Backend {
         let failure = Arc::<Mutex<Option<Failure>>>::default();
         let current = Arc::clone(&failure);
         let mut backend = Self::serve(move |stream, seen| {
-            let (name, current) = (Arc::clone(&name), Arc::clone(&current));
+            let name = Arc::clone(&name);
+            let current = Arc::clone(&current);
             let service = service_fn(move |request| {
-                let (name, seen, failure) = (Arc::clone(&name), Arc::clone(&seen), *current.lock().unwrap());
+                let name = Arc::clone(&name);
+                let seen = Arc::clone(&seen);
+                let failure = *current.lock().unwrap();
                 async move {
                     match failure {
                         None => return Ok(answer(name, seen, request).await.unwrap()),
@@ -86,7 +89,8 @@ impl Backend {
     pub async fn of_heads() -> Self {
         Self::serve(|stream, seen| {
             tokio::spawn(async move {
-                let (mut stream, mut head) = (BufReader::new(stream), Vec::new());
+                let mut stream = BufReader::new(stream);
+                let mut head = Vec::new();
                 while stream.read_until(b'\n', &mut head).await? > 0 {
                     if head.ends_with(b"\r\n\r\n") && !String::from_utf8_lossy(&head).contains("/hang") {
                         seen.fetch_add(1, Ordering::SeqCst);
@@ -185,7 +189,8 @@ async fn answer(
     let line =
         format!("{name} {} {}", request.method(), request.uri().path_and_query().map_or("", |path| path.as_str()));
     if request.headers().contains_key("upgrade") {
-        let (name, response) = (name.to_string(), crate::websocket::response(&request));
+        let name = name.to_string();
+        let response = crate::websocket::response(&request);
         tokio::spawn(async move {
             // A client may close the connection at any time.
             if let Ok(upgraded) = hyper::upgrade::on(request).await {

@@ -139,7 +139,8 @@ pub async fn http2_at_once(port: u16, calls: usize, body: Vec<u8>) -> Result<Vec
             http2::handshake(TokioExecutor::new(), stream).await.map_err(|error| error.to_string())?;
         tokio::spawn(connection);
         let replies = (0..calls).map(|call| {
-            let (mut sender, body) = (sender.clone(), Full::new(body.clone()));
+            let mut sender = sender.clone();
+            let body = Full::new(body.clone());
             async move {
                 let request = Request::post(format!("http://api/{call}")).body(body);
                 let request = request.map_err(|error| error.to_string())?;

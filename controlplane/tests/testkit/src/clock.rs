@@ -22,7 +22,8 @@ impl Clock {
         if let Some(file) = std::env::var_os(FILE) {
             return Some(Self(File::options().write(true).open(file).unwrap()));
         }
-        let (scratch, mut tests) = (Scratch::new(), Command::new(std::env::current_exe().unwrap()));
+        let scratch = Scratch::new();
+        let mut tests = Command::new(std::env::current_exe().unwrap());
         tests.envs(clock_offset(scratch.path(), 0));
         run_again(tests);
         None

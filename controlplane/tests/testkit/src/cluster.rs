@@ -82,7 +82,8 @@ impl Cluster {
     /// Starts a client agent from another `weft` binary; `None` is the current build.
     pub async fn agent_of(&self, number: u8, binary: Option<PathBuf>) -> Server {
         let setup = Setup { address: self.address(100 + number), binary, ..self.setup(number) };
-        let (name, data_dir) = (format!("c{number}"), self.dir.path().join(format!("c{number}")));
+        let name = format!("c{number}");
+        let data_dir = self.dir.path().join(format!("c{number}"));
         let agent = Server::start(Setup { name, data_dir, is_server: false, ..setup }, self.dir.path());
         let path = format!("/v1/health/node/{}", agent.setup.name);
         until_ok("the client agent is in the catalog", FORM, async || {

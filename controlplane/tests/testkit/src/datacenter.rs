@@ -46,8 +46,11 @@ impl Federation {
 
     /// Starts the server of `dc<number>` with more configuration.
     pub fn datacenter(&self, number: usize, more: &str) -> Datacenter {
-        let (name, secret, host) = (format!("dc{number}"), &self.secret, u8::try_from(number).unwrap());
-        let (address, wan_address) = (self.subnet.address(host), self.subnet.address(100 + host));
+        let name = format!("dc{number}");
+        let secret = &self.secret;
+        let host = u8::try_from(number).unwrap();
+        let address = self.subnet.address(host);
+        let wan_address = self.subnet.address(100 + host);
         let dir = self.scratch.path().to_owned();
         let file = dir.join(format!("{name}.hcl"));
         let config = format!("datacenter = \"{name}\"\nprimary_datacenter = \"dc1\"\nencrypt = \"{secret}\"\n{more}\n");
@@ -142,9 +145,11 @@ impl Datacenter {
     }
 
     fn start_proxy(&mut self, id: &str, sidecar: ProxyKind, flags: &str) {
-        let (name, dir) = (format!("{}-{id}", self.name), &self.dir);
+        let name = format!("{}-{id}", self.name);
+        let dir = &self.dir;
         let flags = format!("{flags} --http-addr {0}:8500 --grpc-addr {0}:8502", self.address);
-        let (mut flags, state) = (Vec::from_iter(flags.split_whitespace()), dir.join(&name));
+        let mut flags = Vec::from_iter(flags.split_whitespace());
+        let state = dir.join(&name);
         let proxy = match sidecar {
             ProxyKind::Envoy => Sidecar::envoy(&binary(), dir, &name, &flags),
             ProxyKind::Own => {

@@ -44,7 +44,8 @@ async fn relay(mut client: TcpStream, to: u16, delay: Duration) -> io::Result<()
     let mut server = TcpStream::connect(("127.0.0.1", to)).await?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
-    let ((from_client, to_client), (from_server, to_server)) = (client.split(), server.split());
+    let (from_client, to_client) = client.split();
+    let (from_server, to_server) = server.split();
     // If one direction fails, the other one still delivers its bytes in flight.
     let (there, back) = tokio::join!(carry(from_client, to_server, delay), carry(from_server, to_client, delay));
     there.and(back)

@@ -145,7 +145,8 @@ impl Plan {
         let protocol = self.protocol.name();
         agent.write_config(&json!({ "Kind": "service-defaults", "Name": "api", "Protocol": protocol })).await;
         let api = Instance::start(&scratch, &agent, self, "api-1").await;
-        let (upstream, web_public) = (free_port(), free_port());
+        let upstream = free_port();
+        let web_public = free_port();
         let upstreams = json!([{ "DestinationName": "api", "LocalBindPort": upstream }]);
         agent.register(&caller("web", web_public, &upstreams)).await;
         let web = match self.own {

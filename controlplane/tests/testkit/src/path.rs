@@ -90,7 +90,8 @@ impl Paths {
 
     /// Starts the sidecar of a new caller, and returns it with its port for the service.
     pub async fn caller(&self, service: &str, program: &Program) -> (Sidecar, u16) {
-        let (name, port) = (self.name("web"), free_port());
+        let name = self.name("web");
+        let port = free_port();
         let upstreams = json!([{ "DestinationName": service, "LocalBindPort": port }]);
         self.agent.register(&caller(&name, free_port(), &upstreams)).await;
         (self.sidecar(&name, program).await, port)

@@ -120,13 +120,15 @@ impl Sidecar {
 
     /// Starts the built-in proxy of this weft binary with this number of worker threads, and waits until it is live.
     pub async fn own_with(weft: &Path, scratch: &Scratch, agent: &Agent, id: &str, threads: usize) -> Self {
-        let (address, threads) = (agent.address(), threads.to_string());
+        let address = agent.address();
+        let threads = threads.to_string();
         let flags = ["--sidecar-for", id, "--http-addr", &address, "--state-dir", "", "--concurrency", &threads];
         Self::own_by(weft, scratch.path(), id, free_port(), &flags).live().await
     }
 
     fn launch_own_at(admin: u16, scratch: &Scratch, agent: &Agent, id: &str, more: &[&str]) -> Self {
-        let (address, state) = (agent.address(), state_dir(scratch, id));
+        let address = agent.address();
+        let state = state_dir(scratch, id);
         let flags = ["--http-addr", &address, "--state-dir", state.to_str().unwrap()];
         Self::own(
             scratch.path(),
@@ -149,7 +151,8 @@ impl Sidecar {
     /// Starts Envoy with the output of `connect envoy --bootstrap`, changed to the state-of-the-world variant.
     async fn by_bootstrap(scratch: &Scratch, agent: &Agent, id: &str) -> Self {
         let admin = free_port();
-        let (address, bind) = (agent.address(), format!("127.0.0.1:{admin}"));
+        let address = agent.address();
+        let bind = format!("127.0.0.1:{admin}");
         let flags = ["--sidecar-for", id, "--http-addr", &address, "--admin-bind", &bind, "--bootstrap"];
         let printed = run(&[&["connect", "envoy"], &flags[..]].concat()).await;
         assert_eq!(printed.code, 0, "{}", printed.stderr);
@@ -204,7 +207,8 @@ impl Sidecar {
 impl Sidecar {
     /// Starts `weft connect envoy` with these flags.
     pub fn envoy(weft: &Path, dir: &Path, name: &str, flags: &[&str]) -> Self {
-        let (admin, mut command) = (free_port(), Command::new(weft));
+        let admin = free_port();
+        let mut command = Command::new(weft);
         command.args(["connect", "envoy", "--admin-bind", &format!("127.0.0.1:{admin}")]).args(flags);
         command.arg("--envoy-binary").arg(envoy_binary()).arg("--").args(SMALL_ENVOY);
         Self { process: Process::start(&format!("envoy-{name}"), &mut command, dir), admin: Api::of(admin) }

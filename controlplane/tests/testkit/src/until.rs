@@ -50,6 +50,7 @@ pub async fn until(what: &str, within: Duration, mut probe: impl AsyncFnMut() ->
 /// Prints the times from writes until they took effect on traffic.
 pub fn print_times(what: &str, mut times: Vec<Duration>) {
     times.sort();
-    let (median, longest) = (times[times.len() / 2], times[times.len() - 1]);
+    let median = times[times.len() / 2];
+    let longest = times[times.len() - 1];
     eprintln!("time from a write to its effect, {what}: median {median:?}, max {longest:?}");
 }

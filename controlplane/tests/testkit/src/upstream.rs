@@ -76,7 +76,8 @@ impl Upstream {
         // The beginnings of the calls that the datacenter has answered, by the number of the call.
         let mut answered = vec![None; CALLS_MAX + count];
         // The first and the last second in which a call with another result began, and the number of these calls.
-        let (start, mut others) = (Instant::now(), BTreeMap::new());
+        let start = Instant::now();
+        let mut others = BTreeMap::new();
         while let Some((number, begun, result)) = calls.next().await {
             match result {
                 Ok(found) if found == datacenter => answered[number] = Some(begun),

@@ -40,7 +40,8 @@ fn finding(txns: &[Txn], cycle: &Cycle) -> Finding {
         .edges
         .iter()
         .map(|edge| {
-            let (from, to) = (&txns[edge.from], &txns[edge.to]);
+            let from = &txns[edge.from];
+            let to = &txns[edge.to];
             let because = match edge.kind {
                 EdgeKind::WriteWrite => format!("appended to {} before", edge.key),
                 EdgeKind::WriteRead => format!("appended to {} what was read by", edge.key),

@@ -123,7 +123,8 @@ struct Tarjan<'a> {
 
 impl<'a> Tarjan<'a> {
     fn run(graph: &'a Graph) -> Vec<BTreeSet<usize>> {
-        let (index, low) = (BTreeMap::new(), BTreeMap::new());
+        let index = BTreeMap::new();
+        let low = BTreeMap::new();
         let mut run = Self { graph, index, low, open: Vec::new(), is_open: BTreeSet::new(), components: Vec::new() };
         for node in graph.out.keys() {
             if !run.index.contains_key(node) {

@@ -79,7 +79,8 @@ fn check_route(run: &RunData, route: &str, slow: Slowness) -> Vec<Finding> {
     let versions = versions(run, route, slow);
     let timed = |what| if slow.too_slow() { INCONCLUSIVE } else { what };
     // The oldest version that explains the calls so far.
-    let (mut current, mut findings) = (0, Vec::new());
+    let mut current = 0;
+    let mut findings = Vec::new();
     for call in calls(run).filter(|call| call.key == route) {
         // A sidecar that restarts closes connections, but it must not let a denied call pass.
         if call.ok() != Some(&Value::Bool(true)) && meets_restart(run, call) {
@@ -106,7 +107,8 @@ fn check_route(run: &RunData, route: &str, slow: Slowness) -> Vec<Finding> {
             (None, true) => "passed-without-allow",
             (None, false) => "refused-despite-allow",
         };
-        let (verb, write) = (if passed { "passed" } else { "was refused" }, versions[due].write);
+        let verb = if passed { "passed" } else { "was refused" };
+        let write = versions[due].write;
         let rule = write.map_or("no intention".to_owned(), |write| write.input.to_string());
         let text = format!("the call at {} ns {verb}, but the rule in force was: {rule}", call.invoke_ns);
         findings.push(Finding::new(what, route, text, write.into_iter().chain([call]).map(|op| op.index)));

@@ -39,7 +39,8 @@ fn a_call_passes_only_after_a_write_that_may_have_allowed_it() {
     assert_eq!(verdict(&history(&[(2, "allow")], &[(1, false), (3, false), (4, true)])), Verdict::True);
     assert_eq!(anomalies(&verdict(&history(&[(2, "allow")], &[(1, true)]))), ["passed-without-allow"]);
 
-    let (mut script, allow) = (history(&[], &[(20, false), (21, true)]), json!({"version": 1, "rule": "allow"}));
+    let mut script = history(&[], &[(20, false), (21, true)]);
+    let allow = json!({"version": 1, "rule": "allow"});
     script.fail(1, 2, "authz.write", ROUTE, allow.clone());
     assert_eq!(anomalies(&verdict(&script)), ["passed-without-allow"]);
     script.info(3, "authz.write", ROUTE, allow);

@@ -76,7 +76,8 @@ fn equal_at_end(run: &RunData, table: &str) -> Vec<Finding> {
 /// Checks that each datacenter serves its operations throughout each WAN cut, except around other faults.
 fn available_during_cuts(run: &RunData) -> Vec<Finding> {
     let (cuts, others): (Vec<_>, Vec<_>) = run.nemesis.iter().partition(|fault| fault.what == FaultRecord::WAN_CUT);
-    let (mut findings, mut is_covered) = (Vec::new(), false);
+    let mut findings = Vec::new();
+    let mut is_covered = false;
     for cut in cuts.iter().filter(|cut| cut.state == FaultState::Installed) {
         let end_ns = cut.end_ns.unwrap_or(run.config.heal_ns);
         let periods = calm::periods(cut.start_ns..end_ns, others.iter().copied(), WINDOW_MIN_NS);

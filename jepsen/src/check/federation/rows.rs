@@ -55,7 +55,8 @@ fn written<'a>(run: &'a RunData, table: &str, proof: impl Fn(&'a Op) -> Option<&
     let mut rows: BTreeMap<u64, Row<'_>> = BTreeMap::new();
     for write in run.of("federation").filter(|op| op.key == table && !op.failed()) {
         let Some(number) = write.input.as_u64() else { continue };
-        let (row, proof) = (rows.entry(number).or_default(), write.ok().and_then(|_| proof(write)));
+        let row = rows.entry(number).or_default();
+        let proof = write.ok().and_then(|_| proof(write));
         if write.call() == "create" {
             (row.create, row.created) = (Some(write), proof);
         } else {

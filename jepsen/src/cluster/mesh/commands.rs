@@ -32,7 +32,8 @@ pub(super) async fn weft(cluster: &Cluster, site: Site, args: &[&str]) -> Result
     let mut command = Command::new(cluster.setup.system.program());
     command.args(args).env("WEFT_HTTP_ADDR", address(cluster, site)?.to_string()).kill_on_drop(true);
     let output = command.output().await?;
-    let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     // A rotation exits with 2 if its root is still staged.
     let is_staged = args.ends_with(&["rotate"]) && output.status.code() == Some(2);
     ensure!(output.status.success() || is_staged, "weft {} in {}: {}", args.join(" "), site.name(), stderr.trim());

@@ -80,7 +80,8 @@ impl Mesh {
         let servers = servers(cluster, site).iter().map(|name| cluster.address(name)).collect::<Result<Vec<_>>>()?;
 
         register(agent, &site.gateway_registration()).await?;
-        let (id, admin) = (&site.gateway_id(), site.gateway_admin());
+        let id = &site.gateway_id();
+        let admin = site.gateway_admin();
         let gateway = Proxy { id, admin, agent, control_plane: &[agent], envoy: None };
         self.programs.push(Program::proxy(cluster, &gateway)?);
 

@@ -145,7 +145,8 @@ impl Operator {
                 complete(pending, self.restore(role, snapshot).await)
             }
             Action::Restore(role) => {
-                let (site, snapshot) = (self.site(role), self.draw_snapshot(0, rng)?);
+                let site = self.site(role);
+                let snapshot = self.draw_snapshot(0, rng)?;
                 let pending = self.invoke("restore", site, json!({"snapshot": snapshot}));
                 let restored = async {
                     self.run(site, &["kv", "delete", SNAPSHOT_KEY]).await?;
@@ -203,7 +204,8 @@ impl Operator {
             let root = self.active_root(role).await?;
             ensure!(self.replaced_roots.get(&role) != Some(&root), "the rotation in {name} did not replace {root}");
         }
-        let (root, copy) = (self.active_root(Role::Primary).await?, self.active_root(Role::Secondary).await?);
+        let root = self.active_root(Role::Primary).await?;
+        let copy = self.active_root(Role::Secondary).await?;
         ensure!(root == copy, "the active root is {root} in the primary, and {copy} in the secondary");
         Ok(primary)
     }

@@ -128,7 +128,8 @@ impl Instance {
 
     /// The registrations of the service and of its sidecar.
     pub(super) fn registrations(self) -> [Value; 2] {
-        let (name, port) = (self.service_name(), self.application().port());
+        let name = self.service_name();
+        let port = self.application().port();
         let upstreams = Route::all().filter(|route| route.source == self).map(Route::registration);
         let sidecar = json!({
             "Kind": "connect-proxy",
@@ -181,7 +182,8 @@ impl Route {
             // A busy machine can exceed the default of one second for other datacenters.
             "Config": {"connect_timeout_ms": 10_000},
         });
-        let (from, to) = (self.source.site, self.destination.site);
+        let from = self.source.site;
+        let to = self.destination.site;
         if from != to {
             upstream[if from == Peer || to == Peer { "DestinationPeer" } else { "Datacenter" }] = json!(to.name());
         }

@@ -75,7 +75,8 @@ impl Network for PlainNetwork {
             std::net::TcpListener::bind(listen).with_context(|| format!("bind the relay's address {listen}"))?;
         listener.set_nonblocking(true)?;
         self.relays.try_send(Relay { number, listener, target }).context("pass the relay to its thread")?;
-        let (ip, advertise) = (server_ip(number), relay_ip(number));
+        let ip = server_ip(number);
+        let advertise = relay_ip(number);
         Ok(ServerAddresses { client: ip, bind: ip, advertise, netns: None })
     }
 

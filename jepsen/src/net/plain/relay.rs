@@ -128,7 +128,8 @@ async fn carry(shared: Arc<Shared>, near: TcpStream, from: SocketAddr, number: u
     // A connection from an unknown process was opened by a tool of the harness or by the user. It counts as one of a
     // client, which no partition affects.
     let source = tokio::task::spawn_blocking(move || owner::of(from, here, &pids)).await.ok().flatten().unwrap_or(0);
-    let (out, back) = ((source, number), (number, source));
+    let out = (source, number);
+    let back = (number, source);
     let _ = near.set_zero_linger();
     if shared.open(out).await.is_err() {
         return;

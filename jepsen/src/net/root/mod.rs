@@ -72,7 +72,8 @@ impl Network for RootNetwork {
 
     fn attach(&self, number: u8, _peer_port: u16) -> Result<ServerAddresses> {
         let netns = format!("weftj-s{number}");
-        let (wire, cli) = (format!("wj-w{number}"), format!("wj-c{number}"));
+        let wire = format!("wj-w{number}");
+        let cli = format!("wj-c{number}");
         let within = |line: String| shell::words(&format!("ip -n {netns} {line}"));
         shell::words(&format!("ip netns add {netns}")).context("create a network namespace")?;
         let devices = tun::open(&self.tool, [&wire, &cli])?;

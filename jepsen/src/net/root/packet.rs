@@ -22,7 +22,8 @@ pub(super) fn refusal(packet: &[u8]) -> Option<Vec<u8>> {
     let (source, destination) = ends(packet)?;
     let ip_header = usize::from(packet.first()? & 0x0f) * 4;
     let tcp = packet.get(ip_header..).filter(|_| packet.get(9) == Some(&TCP))?;
-    let (flags, offset) = (*tcp.get(13)?, usize::from(tcp.get(12)? >> 4) * 4);
+    let flags = *tcp.get(13)?;
+    let offset = usize::from(tcp.get(12)? >> 4) * 4;
     if flags & RST != 0 {
         return None;
     }

@@ -125,7 +125,10 @@ mod tests {
     use super::*;
 
     fn send(policy: &Policy, packets: usize) -> (Vec<Vec<Duration>>, Counters) {
-        let (mut rng, now, mut free, mut seen) = (StdRng::seed_from_u64(1), Instant::now(), None, Counters::default());
+        let mut rng = StdRng::seed_from_u64(1);
+        let now = Instant::now();
+        let mut free = None;
+        let mut seen = Counters::default();
         let mut one = || departures(policy, 1000, now, &mut free, &mut rng, &mut seen);
         let all = (0..packets).map(|_| one().into_iter().map(|at| at - now).collect()).collect();
         (all, seen)
@@ -163,7 +166,8 @@ mod tests {
 
     #[test]
     fn packets_leave_in_the_order_of_their_time() {
-        let (mut queue, now) = (Queue::default(), Instant::now());
+        let mut queue = Queue::default();
+        let now = Instant::now();
         assert!(queue.push(now + Duration::from_secs(2), 2));
         assert!(queue.push(now + Duration::from_secs(1), 1));
         assert!(queue.push(now + Duration::from_secs(1), 11));

@@ -98,7 +98,8 @@ impl Tokens {
                 Some(_) => std::slice::from_ref(requirement),
                 None => &[],
             };
-            let (mut providers, mut own_headers) = (Vec::new(), Vec::new());
+            let mut providers = Vec::new();
+            let mut own_headers = Vec::new();
             for choice in choices {
                 let Some(RequiresType::ProviderName(name)) = &choice.requires_type else {
                     return Err("a route can only require a JWT of one of some providers".to_owned());
@@ -122,7 +123,8 @@ impl Tokens {
         for provider in &self.providers {
             let found =
                 provider.locations.iter().flat_map(|at| at.tokens(request).into_iter().map(move |text| (at, text)));
-            let (found, mut valid) = (Vec::from_iter(found), ValidTokens::default());
+            let found = Vec::from_iter(found);
+            let mut valid = ValidTokens::default();
             match valid.take(provider, found.iter().map(|(_, text)| text.as_str()), &[], now) {
                 Ok(()) if !found.is_empty() => {
                     valid

@@ -54,7 +54,8 @@ pub(super) struct Growth {
 
 impl Input {
     pub(super) const fn new() -> Self {
-        let (window, left) = (STREAM_WINDOW, STREAM_WINDOW as i64);
+        let window = STREAM_WINDOW;
+        let left = STREAM_WINDOW as i64;
         Self { pieces: VecDeque::new(), last: Vec::new(), heads: 0, window, left, taken: 0, round: None, rate: 0.0 }
     }
 
@@ -93,7 +94,8 @@ impl Input {
         if *read < self.window {
             return None;
         }
-        let (took, keeps_up) = (now.saturating_duration_since(*begun), *keeps_up);
+        let took = now.saturating_duration_since(*begun);
+        let keeps_up = *keeps_up;
         let rate = f64::from(*read) / took.as_secs_f64();
         self.round = Some((now, 0, false));
         let is_limiting = took < growth.round_trip * ROUND_TRIPS;

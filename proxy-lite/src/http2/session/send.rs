@@ -122,7 +122,8 @@ impl Session {
         (stream.has_sent_head, stream.is_finished) = (true, has_ended);
         encode(&mut self.encoder, &mut self.written);
         buffer::prepare(&mut self.output);
-        let (mut kind, mut flags) = (Kind::Headers, if has_ended { flag::END_STREAM } else { 0 });
+        let mut kind = Kind::Headers;
+        let mut flags = if has_ended { flag::END_STREAM } else { 0 };
         let mut parts = self.written.chunks(frame::SIZE_MAX).peekable();
         while let Some(part) = parts.next() {
             flags |= if parts.peek().is_none() { flag::END_HEADERS } else { 0 };
@@ -178,7 +179,8 @@ impl Session {
             let window = usize::try_from(stream.sends.min(self.sends)).unwrap_or(0);
             let rest = &part[*done..];
             let data = &rest[..rest.len().min(window).min(frame::SIZE_MAX)];
-            let (length, is_all) = (data.len(), data.len() == rest.len());
+            let length = data.len();
+            let is_all = data.len() == rest.len();
             let has_ended = is_all && *is_last;
             if length > 0 {
                 if rest.len() > SMALL && self.output.capacity() - self.output.len() < frame::HEAD + length {

@@ -49,7 +49,8 @@ pub(super) fn enqueue(span: Span) {
 pub(crate) async fn export(node: Node, pools: Rc<Pools>) {
     let (sender, mut queue) = mpsc::channel(QUEUE_MAX);
     QUEUE.with(|queue| drop(queue.set(sender)));
-    let (mut waiting, mut has_failed) = (Vec::new(), false);
+    let mut waiting = Vec::new();
+    let mut has_failed = false;
     while queue.recv_many(&mut waiting, BATCH_MAX).await > 0 {
         let own = [("node_id", node.id.clone()), ("host.name", node_name(&node).to_owned())];
         for span in &mut waiting {

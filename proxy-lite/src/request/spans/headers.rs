@@ -33,7 +33,8 @@ pub(super) fn read<V: AsRef<[u8]>>(protocol: TraceProtocol, header: impl Fn(&str
 }
 
 fn read_b3<V: AsRef<[u8]>>(header: &impl Fn(&str) -> Option<V>) -> CallerTrace {
-    let (single, separate) = (header(SINGLE), [TRACE_ID, SPAN_ID, SAMPLED].map(header));
+    let single = header(SINGLE);
+    let separate = [TRACE_ID, SPAN_ID, SAMPLED].map(header);
     let [trace, span, sampled] = match single.as_ref().map(AsRef::as_ref) {
         Some(decision @ [_]) => [None, None, Some(decision)],
         Some(single) => {

@@ -112,7 +112,8 @@ impl Trace {
             span.attributes.push(("upstream_cluster.name", target.cluster.name.clone()));
             if span.tracer.has_upstream_span {
                 (self.parent_id, self.own.id) = (Some(span.id), rand::random::<NonZeroU64>().get());
-                let (id, name) = (self.own.id, format!("router {} egress", target.cluster.name));
+                let id = self.own.id;
+                let name = format!("router {} egress", target.cluster.name);
                 self.upstream = Some(Span { id, parent_id: self.parent_id, name, is_server: false, ..span.clone() });
             }
         }

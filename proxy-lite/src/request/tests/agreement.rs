@@ -308,7 +308,8 @@ fn comparable(message: &str) -> (String, Vec<String>, String) {
 fn random_route_tables_have_the_same_effect_as_in_envoy() {
     let mut random = Random(weft_testkit::seeded());
     run(async {
-        let (directory, endpoint) = (tempfile::tempdir().unwrap(), Endpoint::with_body("ok").await);
+        let directory = tempfile::tempdir().unwrap();
+        let endpoint = Endpoint::with_body("ok").await;
         let tables: Vec<_> = (0..TABLES).map(|_| random.table()).collect();
         let clusters = vec![cluster("up", &[endpoint.address])];
         let _envoy = start_envoy(&tables, clusters, directory.path()).await;

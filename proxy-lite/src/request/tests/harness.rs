@@ -78,11 +78,15 @@ impl Endpoint {
         respond: impl Fn(usize) -> Option<String> + 'static,
     ) -> Self {
         let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, requests) = (socket.local_addr().unwrap(), Rc::default());
-        let (seen, respond): (Rc<RefCell<Vec<String>>>, _) = (Rc::clone(&requests), Rc::new(respond));
+        let address = socket.local_addr().unwrap();
+        let requests = Rc::default();
+        let seen: Rc<RefCell<Vec<String>>> = Rc::clone(&requests);
+        let respond = Rc::new(respond);
         spawn_local(async move {
             while let Ok((mut stream, _)) = socket.accept().await {
-                let (seen, respond, released) = (Rc::clone(&seen), Rc::clone(&respond), released.clone());
+                let seen = Rc::clone(&seen);
+                let respond = Rc::clone(&respond);
+                let released = released.clone();
                 spawn_local(async move {
                     while let Some(request) = message(&mut stream).await {
                         let before = seen.borrow().len();
@@ -116,7 +120,8 @@ pub(super) fn response(status: u16, body: &str) -> String {
 
 /// Reads a request or a response with its body; `None`: the connection has ended.
 pub(super) async fn message(stream: &mut (impl AsyncRead + Unpin)) -> Option<String> {
-    let (mut text, mut buffer) = (String::new(), [0; 4096]);
+    let mut text = String::new();
+    let mut buffer = [0; 4096];
     loop {
         if let Some((head, body)) = text.split_once("\r\n\r\n") {
             let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
@@ -159,7 +164,8 @@ impl Proxy {
         for cluster in clusters {
             add(Kind::Cluster, &cluster.name, cluster.encode_to_vec());
         }
-        let (before, stats) = (Config::default(), Stats::default());
+        let before = Config::default();
+        let stats = Stats::default();
         let (config, faults) =
             Config::assemble(&resources, &before, None, &mut Default::default(), &stats, &mut Default::default());
         assert!(faults.is_empty(), "{faults:?}");

@@ -12,7 +12,8 @@ use super::harness::{Endpoint, Proxy, route, run, table};
 #[test]
 fn a_client_stays_with_its_cluster_by_the_cookie_that_the_proxy_sets() {
     run(async {
-        let (one, other) = (Endpoint::with_body("one").await, Endpoint::with_body("other").await);
+        let one = Endpoint::with_body("one").await;
+        let other = Endpoint::with_body("other").await;
         let cookie = Cookie { name: "sid".to_owned(), ttl: Some(Duration::default()), ..Cookie::default() };
         let cluster = |name: &str| ClusterWeight {
             name: name.to_owned(),

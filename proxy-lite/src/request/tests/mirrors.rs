@@ -13,7 +13,8 @@ use super::harness::{Endpoint, Proxy, cluster, route, run, table, to, until};
 #[test]
 fn a_mirror_gets_copies_and_does_not_touch_the_client() {
     run(async {
-        let (endpoint, mirror) = (Endpoint::with_body("ok").await, Endpoint::with_body("no").await);
+        let endpoint = Endpoint::with_body("ok").await;
+        let mirror = Endpoint::with_body("no").await;
         let broken = Endpoint::start(|_| None).await;
         let policy = |cluster: &str| RequestMirrorPolicy { cluster: cluster.to_owned(), ..Default::default() };
         let header = HeaderValue { key: "x-mirror".to_owned(), value: "%REQ(:path)%".to_owned(), ..Default::default() };
@@ -52,7 +53,8 @@ fn a_mirror_gets_copies_and_does_not_touch_the_client() {
 fn the_copy_of_a_stream_ends_and_is_no_failure_of_the_mirror() {
     run(async {
         let stream = "HTTP/1.1 200 X\r\ntransfer-encoding: chunked\r\n\r\n1\r\nx\r\n";
-        let (endpoint, mirror) = (Endpoint::with_body("ok").await, Endpoint::start(|_| Some(stream.to_owned())).await);
+        let endpoint = Endpoint::with_body("ok").await;
+        let mirror = Endpoint::start(|_| Some(stream.to_owned())).await;
         let policy = RequestMirrorPolicy { cluster: "mirror".to_owned(), ..Default::default() };
         let action = RouteAction {
             timeout: Some(protobuf::Duration { seconds: 0, nanos: 50_000_000 }),

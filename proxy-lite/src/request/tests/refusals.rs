@@ -22,7 +22,8 @@ async fn endpoint(refusals: usize) -> SocketAddr {
                 continue;
             }
             spawn_local(async move {
-                let (mut body, mut received) = (request.into_body(), Vec::new());
+                let mut body = request.into_body();
+                let mut received = Vec::new();
                 while let Some(data) = body.data().await.transpose().unwrap() {
                     body.flow_control().release_capacity(data.len()).unwrap();
                     received.extend_from_slice(&data);

@@ -169,7 +169,8 @@ fn a_body_that_no_second_endpoint_gets_is_not_taken_for_a_request() {
 #[test]
 fn a_retry_goes_to_the_next_member_of_an_aggregate_cluster() {
     run(async {
-        let (bad, good) = (Endpoint::start(|_| Some(response(503, "bad"))).await, Endpoint::with_body("good").await);
+        let bad = Endpoint::start(|_| Some(response(503, "bad"))).await;
+        let good = Endpoint::with_body("good").await;
         let config = ClusterConfig { clusters: vec!["first".to_owned(), "second".to_owned()] };
         let kind = CustomClusterType { name: "envoy.clusters.aggregate".to_owned(), typed_config: Some(any(&config)) };
         let all = Cluster {
@@ -203,7 +204,8 @@ fn a_closed_idle_connection_does_not_move_a_user_to_another_endpoint() {
     run(async {
         // The endpoints close each connection when its second request comes.
         let endpoint = |body| Endpoint::start(move |before| (before % 2 == 0).then(|| response(200, body)));
-        let (one, other) = (endpoint("one").await, endpoint("other").await);
+        let one = endpoint("one").await;
+        let other = endpoint("other").await;
         let config = retry_host_predicate::ConfigType::TypedConfig(any(&PreviousHostsPredicate {}));
         let other_host = RetryHostPredicate { config_type: Some(config), ..RetryHostPredicate::default() };
         let by_user = Header { header_name: "x-user".to_owned(), ..Header::default() };

@@ -51,7 +51,8 @@ fn timeouts_end_a_request_that_the_endpoint_does_not_read() {
 fn the_reset_of_a_client_ends_a_request_that_the_endpoint_does_not_read() {
     run(async {
         let (proxy, client, frozen) = upload(to("http2"), 1 << 30).await;
-        let (endpoint, mut window) = (frozen.accept().await.unwrap().0, vec![0; 60_000]);
+        let endpoint = frozen.accept().await.unwrap().0;
+        let mut window = vec![0; 60_000];
         until(async || endpoint.peek(&mut window).await.unwrap() == window.len()).await;
         let is_active = || proxy.stats("upstream_rq_active$").trim_end().ends_with('1');
         assert!(is_active());

@@ -41,7 +41,8 @@ impl ExternalClient {
 
     /// `host` is the host name of the endpoint.
     pub(crate) async fn connect(&self, stream: TcpStream, host: Option<&str>) -> Result<TlsStream, HandshakeError> {
-        let (config, settings) = (self.config.clone().map_err(HandshakeError::Other)?, &self.inputs.settings);
+        let config = self.config.clone().map_err(HandshakeError::Other)?;
+        let settings = &self.inputs.settings;
         let name = settings.server_name.as_deref().or(host).unwrap_or_default();
         // rustls sends no server name for an IP address.
         let name = ServerName::try_from(name.to_owned()).unwrap_or_else(|_| Ipv4Addr::UNSPECIFIED.into());
@@ -78,7 +79,8 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, Error> {
         let (_, parsed) = X509Certificate::from_der(end_entity).map_err(|_| CertificateError::BadEncoding)?;
         self.authorities.verify(end_entity, intermediates, Role::Server, now)?;
-        let (wanted, found) = (&self.settings.names, parsed.subject_alternative_name().ok().flatten());
+        let wanted = &self.settings.names;
+        let found = parsed.subject_alternative_name().ok().flatten();
         let mut found = found.iter().flat_map(|names| &names.value.general_names);
         if wanted.is_empty() || found.any(|found| wanted.iter().any(|name| name.is(found))) {
             return Ok(ServerCertVerified::assertion());

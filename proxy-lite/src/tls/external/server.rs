@@ -117,7 +117,8 @@ impl Certificates {
 impl ResolvesServerCert for Certificates {
     /// As in Envoy, the exact name comes before a wildcard, and the first certificate is for all other names.
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let (exact, general) = (hello.server_name(), hello.server_name().and_then(wildcard));
+        let exact = hello.server_name();
+        let general = hello.server_name().and_then(wildcard);
         let named = [exact, general.as_deref()].into_iter().filter_map(|name| self.by_name.get(name?)).flatten();
         named.chain(&self.all).find(|one| one.key.choose_scheme(hello.signature_schemes()).is_some()).cloned()
     }

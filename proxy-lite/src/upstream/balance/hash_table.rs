@@ -35,7 +35,8 @@ impl HashTable {
         let shares = shares(entries);
         let least = shares.iter().copied().fold(1.0, f64::min);
         let size = ((least * size_min as f64).ceil() / least).min(size_max as f64);
-        let (mut ring, mut planned) = (Vec::new(), 0.0);
+        let mut ring = Vec::new();
+        let mut planned = 0.0;
         for (entry, share) in entries.iter().zip(shares) {
             planned += size * share;
             let point = |number| XxHash64::oneshot(0, format!("{}_{number}", entry.address).as_bytes());
@@ -55,7 +56,8 @@ impl HashTable {
         let size = if largest > 0.0 { size } else { 0 };
         let mut table = vec![FREE; size as usize];
         let mut orders: Vec<_> = entries.iter().map(|(entry, _)| Order::new(&entry.address, size.into())).collect();
-        let (mut taken, mut round) = (0, 0.0);
+        let mut taken = 0;
+        let mut round = 0.0;
         while taken < size {
             round += 1.0;
             for ((entry, share), order) in entries.iter().zip(&mut orders) {
@@ -165,7 +167,8 @@ mod tests {
     #[test]
     fn only_the_requests_of_an_ejected_endpoint_move() {
         for table in tables(&[1; 5]) {
-            let (before, after) = (chosen(&table, |_| true), chosen(&table, |endpoint| endpoint != 2));
+            let before = chosen(&table, |_| true);
+            let after = chosen(&table, |endpoint| endpoint != 2);
             assert!(before.iter().zip(&after).all(|(before, after)| before == after || *before == 2));
             for endpoint in [0, 1, 3, 4] {
                 assert!((share(&after, endpoint) - 0.25).abs() < 0.05, "the others share them");
@@ -178,7 +181,8 @@ mod tests {
     fn a_new_endpoint_moves_few_requests() {
         // Each endpoint has fewer points in a ring with more endpoints, as in Envoy.
         for ((before, after), most) in tables(&[1; 4]).iter().zip(&tables(&[1; 5])).zip([0.35, 0.25]) {
-            let (before, after) = (chosen(before, |_| true), chosen(after, |_| true));
+            let before = chosen(before, |_| true);
+            let after = chosen(after, |_| true);
             let moved = before.iter().zip(&after).filter(|(before, after)| before != after).count() as f64;
             assert!(moved / (HASHES as f64) < most, "{moved}");
         }

@@ -61,7 +61,8 @@ impl Candidates {
     /// Draws one endpoint, but not this one.
     fn draw_other(&self, endpoint: usize) -> Option<Weighted> {
         let known = self.list.binary_search_by_key(&endpoint, |one| one.endpoint).ok()?;
-        let (weight, end) = (self.list.get(known)?.weight, self.sums.get(known)?);
+        let weight = self.list.get(known)?.weight;
+        let end = self.sums.get(known)?;
         let point = rand::random::<f64>() * (self.sums.last()? - weight);
         self.at(if point < end - weight { point } else { point + weight })
     }

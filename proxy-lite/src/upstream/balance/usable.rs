@@ -48,7 +48,8 @@ impl Usable {
             all: priority.endpoints.len(),
         };
         let counts: Vec<_> = balance.priorities.iter().map(count).collect();
-        let (overprovisioning, panic) = (balance.endpoints.overprovisioning, balance.cluster.panic_percent);
+        let overprovisioning = balance.endpoints.overprovisioning;
+        let panic = balance.cluster.panic_percent;
         let loads = loads(&counts, overprovisioning as usize, panic as usize);
         let levels =
             balance.priorities.iter().zip(loads).map(|(priority, load)| Level::new(balance, priority, load, now));

@@ -82,8 +82,9 @@ impl JwtConfig {
 }
 
 fn source(config: &MethodConfig<'_>) -> Result<KeySource, String> {
-    let (given, jwks, discovery) =
-        (config.texts("JWTValidationPubKeys")?, config.text("JWKSURL")?, config.text("OIDCDiscoveryURL")?);
+    let given = config.texts("JWTValidationPubKeys")?;
+    let jwks = config.text("JWKSURL")?;
+    let discovery = config.text("OIDCDiscoveryURL")?;
     let source = match (given.is_empty(), jwks.is_empty(), discovery.is_empty()) {
         (false, true, true) => KeySource::Given(given),
         (true, false, true) => KeySource::Jwks { url: jwks, ca: config.text("JWKSCACert")? },
@@ -142,7 +143,9 @@ fn check_claims(settings: &JwtConfig, signers: &Signers, token: &Token<'_>, now:
         return Err(format!("error validating claims: the claim {name} has the wrong type"));
     }
     let time = |name: &str| token.time(name).filter(|time| *time != 0);
-    let (mut issued, mut expires, mut not_before) = (time("iat"), time("exp"), time("nbf"));
+    let mut issued = time("iat");
+    let mut expires = time("exp");
+    let mut not_before = time("nbf");
     if issued.is_none() && expires.is_none() && not_before.is_none() {
         return Err("no issue time, notBefore, or expiration time encoded in token".to_owned());
     }
@@ -340,7 +343,8 @@ mod tests {
 
     #[test]
     fn invalid_tokens_are_refused() {
-        let (key, other) = (Elliptic::new(), Elliptic::new());
+        let key = Elliptic::new();
+        let other = Elliptic::new();
         let settings = settings(&key.pem());
         let with = |field: &str, value: Value| {
             let mut claims = claims();

@@ -31,7 +31,9 @@ impl KubernetesConfig {
                         remove it, and use serviceaccount.namespace in the binding rules"
                 .to_owned());
         }
-        let (host, ca, own) = (config.text("Host")?, config.text("CACert")?, config.text("ServiceAccountJWT")?);
+        let host = config.text("Host")?;
+        let ca = config.text("CACert")?;
+        let own = config.text("ServiceAccountJWT")?;
         if host.is_empty() {
             return Err("Config.Host is required".to_owned());
         }
@@ -87,7 +89,8 @@ pub(super) async fn verify(settings: &KubernetesConfig, bearer: &Secret) -> Resu
 async fn annotated(settings: &KubernetesConfig, account: &Verified) -> Result<Option<String>, LoginError> {
     let failed = |error: String| LoginError::Failed(format!("annotation lookup failed: {error}"));
     let part = |name: &str| account.values.get(name).map(String::as_str).unwrap_or_default();
-    let (namespace, name) = (part("serviceaccount.namespace"), part("serviceaccount.name"));
+    let namespace = part("serviceaccount.namespace");
+    let name = part("serviceaccount.name");
     let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
     if !namespace.chars().chain(name.chars()).all(plain) {
         return Err(failed(format!("{namespace}:{name} is not a valid service account name")));

@@ -71,7 +71,8 @@ where
     tokio::spawn(async move {
         loop {
             let (stream, _) = listener.accept().await.unwrap();
-            let (identity, serve) = (identity.clone(), serve.clone());
+            let identity = identity.clone();
+            let serve = serve.clone();
             tokio::spawn(async move {
                 match identity {
                     None => serve(Box::new(stream)).await,
@@ -98,7 +99,8 @@ async fn http1(mut stream: Box<dyn Stream>) {
     let length = stream.read(&mut request).await.unwrap();
     let request = String::from_utf8_lossy(&request[..length]).into_owned();
     let mut words = request.split(' ');
-    let (method, path) = (words.next().unwrap(), words.next().unwrap());
+    let method = words.next().unwrap();
+    let path = words.next().unwrap();
     let (status, target) = path[1..].split_once("/to/").unwrap_or((&path[1..], ""));
     let body = format!("{method} {path}");
     let answer = format!(
@@ -204,7 +206,8 @@ async fn tls_is_verified_unless_the_check_says_otherwise() {
 #[tokio::test]
 async fn a_grpc_check_reads_the_status_of_a_service() {
     let Identity { acceptor, trust, _file } = identity("h2");
-    let (plain, secure) = (serve(None, grpc).await, serve(Some(acceptor), grpc).await);
+    let plain = serve(None, grpc).await;
+    let secure = serve(Some(acceptor), grpc).await;
     for (address, grpc_use_tls) in [(plain, false), (secure, true)] {
         let ask = async |service: &str| {
             let definition = CheckDefinition {
@@ -230,7 +233,9 @@ async fn a_grpc_check_reads_the_status_of_a_service() {
 #[tokio::test]
 async fn an_http2_server_answers_pings_and_others_do_not() {
     let Identity { acceptor, trust, _file } = identity("h2");
-    let (plain, secure, other) = (serve(None, grpc).await, serve(Some(acceptor), grpc).await, serve(None, http1).await);
+    let plain = serve(None, grpc).await;
+    let secure = serve(Some(acceptor), grpc).await;
+    let other = serve(None, http1).await;
     let ask = async |h2ping: &String, tls: Option<bool>| {
         let definition = CheckDefinition {
             h2ping: h2ping.clone(),

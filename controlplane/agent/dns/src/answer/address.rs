@@ -45,7 +45,8 @@ impl HostAddresses {
 
     /// The IPv4 address, then the IPv6 address, if the node or service instance has them.
     pub(super) fn addresses(&self) -> impl Iterator<Item = IpAddr> + use<> {
-        let (v4, v6) = (self.v4.map(IpAddr::V4), self.v6.map(IpAddr::V6));
+        let v4 = self.v4.map(IpAddr::V4);
+        let v6 = self.v6.map(IpAddr::V6);
         v4.into_iter().chain(v6)
     }
 }

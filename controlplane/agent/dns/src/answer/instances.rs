@@ -112,7 +112,8 @@ impl Question<'_> {
         let mut seen = BTreeSet::new();
         let mut host = None;
         for instance in instances {
-            let (service, node) = (&*instance.service.value, &*instance.node.value);
+            let service = &*instance.service.value;
+            let node = &*instance.node.value;
             let mut addresses = HostAddresses::of_instance(service, node).addresses().peekable();
             if addresses.peek().is_none() {
                 // A DNS name can have only one CNAME record (RFC 1034, 3.6.2), so only the first host name is used.
@@ -137,9 +138,11 @@ impl Question<'_> {
 
     fn srv(&self, instances: &[Instance], ttl: u32) -> Reply {
         let mut reply = Reply::default();
-        let (mut seen, mut glued) = (BTreeSet::new(), BTreeSet::new());
+        let mut seen = BTreeSet::new();
+        let mut glued = BTreeSet::new();
         for instance in instances {
-            let (service, node) = (&*instance.service.value, &*instance.node.value);
+            let service = &*instance.service.value;
+            let node = &*instance.node.value;
             let place = address_of(service, node);
             if !seen.insert((&node.name, place, service.port)) {
                 continue;
@@ -205,7 +208,8 @@ pub(super) fn tagged(mut instances: Vec<Instance>, tag: Option<&str>) -> Vec<Ins
 /// case, or on host names that have to be resolved. An empty answer depends on the list of services.
 fn source(name: &str, instances: &[Instance]) -> Option<(Topic, bool)> {
     let is_own = |instance: &Instance| {
-        let (service, node) = (&*instance.service.value, &*instance.node.value);
+        let service = &*instance.service.value;
+        let node = &*instance.node.value;
         service.name.as_str() == name && address_of(service, node).parse::<IpAddr>().is_ok()
     };
     match instances {

@@ -22,7 +22,8 @@ fn dual_stack() -> Handler {
     rows[0].services[0].service.tagged_addresses = [("lan_ipv6".to_owned(), tagged)].into();
     let mut state = State::default();
     for (index, row) in (1..).zip(rows) {
-        let (id, command) = (RequestId { origin: 1, sequence: index }, Command::Register(Box::new(row)));
+        let id = RequestId { origin: 1, sequence: index };
+        let command = Command::Register(Box::new(row));
         state = apply(&state, index, &Envelope::new(id, index, Timestamp(0), command)).state;
     }
     handler_over(state, settings())

@@ -159,9 +159,13 @@ impl Datacenters {
     }
 
     async fn redeem(&self, JoinRequest { secret, introduction: other }: JoinRequest) -> Result<Introduction, String> {
-        let (registry, described, secret) = (self.registry(), &other.datacenter, secret_hash(&secret));
+        let registry = self.registry();
+        let described = &other.datacenter;
+        let secret = secret_hash(&secret);
         other.check(&described.name)?;
-        let (state, own, others) = (registry.store.current(), registry.own()?, registry.others());
+        let state = registry.store.current();
+        let own = registry.own()?;
+        let others = registry.others();
         let former = others.get(&described.name);
         // A server whose answer was lost asks again.
         if state.token_used_by(described) != Some(secret) {

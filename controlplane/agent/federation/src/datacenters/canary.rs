@@ -33,7 +33,8 @@ impl Datacenters {
 
     /// Answers [`CANARY`].
     pub(super) async fn answer_canary(&self, caller: &Datacenter, step: StepQuestion) -> Result<Observation, String> {
-        let (registry, state) = (self.registry(), self.registry().store.current());
+        let registry = self.registry();
+        let state = self.registry().store.current();
         if state.place().is_none_or(|place| place.primary != *caller) {
             return Err(format!("it does not know {caller} as its primary"));
         }

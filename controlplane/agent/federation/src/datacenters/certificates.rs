@@ -36,16 +36,19 @@ const LATE_ROOT_MAX: Duration = Duration::from_secs(30);
 impl Datacenters {
     /// On the leader: keeps the CA in line with the place of this datacenter. Runs forever.
     pub(super) async fn keep_certificates(&self) {
-        let (store, raft) = (&self.registry().store, &self.registry().raft);
+        let store = &self.registry().store;
+        let raft = &self.registry().raft;
         let mut changes = store.subscribe(BTreeSet::from([Topic::Ca, Topic::Replication, Topic::Datacenters]));
-        let (mut backoff, mut clock) = (Backoff::new(RETRY_MIN, RETRY_MAX), ClockJumps::subscribe());
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
+        let mut clock = ClockJumps::subscribe();
         loop {
             let state = store.current();
             let Some(place) = state.place() else {
                 changes.changed().await;
                 continue;
             };
-            let (view, leads) = (StateView::new(&state), raft.leads());
+            let view = StateView::new(&state);
+            let leads = raft.leads();
             let outcome = match (view.ca(), view.primary_roots()) {
                 _ if !leads => Ok(()),
                 (_, Some(roots)) if place.is_secondary() => self.follow_roots(&state, &place.primary, &roots).await,
@@ -70,9 +73,10 @@ impl Datacenters {
 
     /// Gives the CA of this secondary the roots of the primary, and an intermediate if it needs a new one.
     async fn follow_roots(&self, state: &State, primary: &Datacenter, roots: &CaState) -> anyhow::Result<()> {
-        let (ca, feed) = (StateView::new(state).ca(), Feed::Primary(primary.clone()));
-        let (index, is_awaited) =
-            (ca.as_ref().map_or(0, |ca| ca.modify_index), state.awaited().any(|one| *one == feed));
+        let ca = StateView::new(state).ca();
+        let feed = Feed::Primary(primary.clone());
+        let index = ca.as_ref().map_or(0, |ca| ca.modify_index);
+        let is_awaited = state.awaited().any(|one| *one == feed);
         let first = || CaState { config: self.0.parts.ca.clone(), ..CaState::default() };
         let own = ca.as_ref().map_or_else(|| Arc::new(first()), |ca| Arc::clone(&ca.value));
         let mut next = intermediate::follow(&own, roots)?;
@@ -109,7 +113,8 @@ impl Datacenters {
         let link = link.ok_or_else(|| anyhow::anyhow!("no server can be reached"))?;
         let spec = config::key_spec(&config::settings(&own.config)?)?;
         let key = weft_tasks::spawn_blocking(move || CaKey::generate(spec)).await??;
-        let (public_key, no_token) = (key.public_key(), Secret::default());
+        let public_key = key.public_key();
+        let no_token = Secret::default();
         let signed = link.ask(INTERMEDIATE, &public_key, &no_token, SIGNING_MAX).await;
         let next = intermediate::install(own, roots, &key, &signed.map_err(anyhow::Error::msg)?)?;
         let is_as_early = intermediate::is_early(own, now()) && intermediate::is_early(&next, now());
@@ -133,7 +138,8 @@ impl Datacenters {
             let ca = StateView::new(&state).ca().ok_or(CaError::NoActiveRoot)?.value;
             let root =
                 seal::state::open_root(&self.0.parts.ca_seal_keys, ca.active_root().ok_or(CaError::NoActiveRoot)?)?;
-            let (inputs, ttl) = (PlanInputs::new(now()), config::settings(&ca.config)?.intermediate_cert_ttl.0);
+            let inputs = PlanInputs::new(now());
+            let ttl = config::settings(&ca.config)?.intermediate_cert_ttl.0;
             let params = CrossSignParams { serial_number: inputs.cross_serial, now: inputs.now, ttl };
             intermediate::sign(&root, &ca.trust_domain.parse()?, secondary, public_key, params)
         };

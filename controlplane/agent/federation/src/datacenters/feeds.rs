@@ -54,13 +54,16 @@ impl Stream {
 impl Datacenters {
     /// On the leader: keeps the streams open that the state asks for. Runs forever.
     pub(super) async fn keep_feeds(&self) {
-        let (store, raft) = (&self.registry().store, &self.registry().raft);
+        let store = &self.registry().store;
+        let raft = &self.registry().raft;
         let mut changes = store.subscribe(BTreeSet::new());
         let mut tasks: BTreeMap<Stream, AbortOnDropHandle<()>> = BTreeMap::new();
         loop {
-            let (state, leads) = (store.current(), raft.leads());
+            let state = store.current();
+            let leads = raft.leads();
             let plan = || {
-                let (view, begun) = (StateView::new(&state), Instant::now());
+                let view = StateView::new(&state);
+                let begun = Instant::now();
                 let wanted = if leads { self.streams(&view) } else { BTreeSet::new() };
                 (view.federation().is_some(), wanted, view.reads().topics, begun.elapsed())
             };
@@ -102,7 +105,8 @@ impl Datacenters {
 
     /// Copies the rows of a stream, and opens it again whenever it ends. Runs forever.
     async fn follow(self, stream: Stream) {
-        let (subject, mut backoff) = (stream.subject(), Backoff::new(RETRY_MIN, RETRY_MAX));
+        let subject = stream.subject();
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         let mut worked_at = Instant::now();
         loop {
             let has_worked = AtomicBool::new(false);
@@ -165,7 +169,8 @@ impl Datacenters {
         if services.len() > SERVICES_MAX {
             return Err(format!("a datacenter can copy the instances of at most {SERVICES_MAX} services"));
         }
-        let (registry, selection) = (self.registry(), MeshEndpoints { to, services });
+        let registry = self.registry();
+        let selection = MeshEndpoints { to, services };
         selection.listings(&StateView::new(&registry.store.current()))?;
         Ok(replication::send(Arc::clone(&registry.store), &registry.raft, InstanceExport::new(selection)))
     }

@@ -93,8 +93,10 @@ pub(super) fn judge(
     other: &Introduction,
     may_lead: bool,
 ) -> Result<Option<Federation>, String> {
-    let (here, there) = (&own.datacenter.name, &other.datacenter.name);
-    let (ours, theirs) = (&own.datacenter.primary, &other.datacenter.primary);
+    let here = &own.datacenter.name;
+    let there = &other.datacenter.name;
+    let ours = &own.datacenter.primary;
+    let theirs = &other.datacenter.primary;
     if here == there {
         return Err(format!("{there} is the name of this datacenter, and each datacenter needs its own"));
     }
@@ -240,7 +242,8 @@ mod tests {
 
     #[test]
     fn the_higher_epoch_names_the_primary() {
-        let (old, promoted) = (of("dc1", "dc1", 0, "a"), of("dc2", "dc2", 1, "a"));
+        let old = of("dc1", "dc1", 0, "a");
+        let promoted = of("dc2", "dc2", 1, "a");
         assert_eq!(met(&old, &promoted), Ok(Some(("dc2".into(), 1))));
         assert_eq!(met(&promoted, &old), Ok(None));
         assert_eq!(met(&of("dc3", "dc1", 0, "a"), &promoted), Ok(Some(("dc2".into(), 1))));
@@ -255,8 +258,8 @@ mod tests {
             let independent = OtherDatacenter { primary: Datacenter::default(), ..other.datacenter.clone() };
             judge(own, Some(&Federation::default()), Some(&independent), other, may_lead)
         };
-        let (primary, secondary) =
-            (of("dc1", "dc1", 0, "a"), Introduction { has_copy: true, ..of("dc2", "dc1", 0, "a") });
+        let primary = of("dc1", "dc1", 0, "a");
+        let secondary = Introduction { has_copy: true, ..of("dc2", "dc1", 0, "a") };
         assert!(judged(&primary, &of("dc9", "dc9", 1, "a"), true).is_err());
         let newcomer = of("dc9", "dc1", 0, "");
         assert_eq!(judged(&primary, &newcomer, true), Ok(None));

@@ -64,7 +64,8 @@ impl Datacenters {
             Ok(servers) => servers,
             Err(why) => return self.report(&subject, Err(why)),
         };
-        let (mut met, mut backoff) = (None, Backoff::new(RETRY_MIN, RETRY_MAX));
+        let mut met = None;
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
             let Ok(own) = self.registry().own() else {
                 sleep(LEADER_CHECK).await;

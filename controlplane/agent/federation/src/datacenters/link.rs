@@ -107,13 +107,15 @@ impl Link {
 
     async fn introduce(&self) -> Result<(), RequestError> {
         let connection = self.servers.connection().await?;
-        let (begun, at) = (Instant::now(), weft_host::now());
+        let begun = Instant::now();
+        let at = weft_host::now();
         let other = self.greeting.exchange(&connection).await.inspect_err(|error| {
             if matches!(error, RequestError::Refused(..)) {
                 self.servers.close(&connection);
             }
         })?;
-        let (took, in_step_at) = (begun.elapsed(), self.status().in_step_at);
+        let took = begun.elapsed();
+        let in_step_at = self.status().in_step_at;
         let mut measured = self.measured.lock();
         // A slow answer says more about the load of the servers than about the distance, so the estimate grows slowly.
         let round_trip = measured.round_trip.map_or(took, |former| took.min(former + former / 8));

@@ -75,7 +75,8 @@ impl Datacenters {
         (usual, of_machine): (Call<Q, A>, Call<Q, A>),
         question: &Q,
     ) -> Result<A, String> {
-        let (link, no_token) = (self.link(name).ok_or("the datacenter is not known")?, Secret::default());
+        let link = self.link(name).ok_or("the datacenter is not known")?;
+        let no_token = Secret::default();
         if self.registry().is_member(name) {
             if !self.is_of_machine(token) {
                 return link.ask(usual, question, token, LOOKUP_MAX).await;
@@ -152,7 +153,8 @@ impl Datacenters {
 
     /// Runs a prepared query on the instances that were imported from a cluster peer.
     fn query_peer(&self, query: &ServiceQuery, peer: &str, token: &Secret) -> Vec<Instance> {
-        let (state, acl) = (self.registry().store.current(), &self.0.parts.acl);
+        let state = self.registry().store.current();
+        let acl = &self.0.parts.acl;
         if acl.enabled() && !acl.bearer(token, &state).is_ok_and(|bearer| bearer.authorizer.reads_imported()) {
             return Vec::new();
         }
@@ -161,7 +163,8 @@ impl Datacenters {
 
     /// Runs a prepared query of another datacenter, with the permissions of its caller's token.
     pub(super) fn answer_query(&self, query: &ServiceQuery, token: &Secret) -> Result<Vec<ImportedInstance>, String> {
-        let (state, acl) = (self.registry().store.current(), &self.0.parts.acl);
+        let state = self.registry().store.current();
+        let acl = &self.0.parts.acl;
         let bearer =
             acl.enabled().then(|| acl.bearer(token, &state)).transpose().map_err(|_| ErrorCode::AclNotFound)?;
         Ok(self.readable_instances(query, bearer.map(|bearer| bearer.authorizer).as_deref()))

@@ -118,7 +118,8 @@ impl weft_host::Datacenters for Datacenters {
 impl Datacenters {
     fn check_invitation(&self, secondary: &Datacenter) -> Result<(), String> {
         let registry = self.registry();
-        let (state, own) = (registry.store.current(), registry.name());
+        let state = registry.store.current();
+        let own = registry.name();
         if !registry.tls.is_lasting {
             return Err(
                 "this server has no join secret, so other datacenters could not verify it after a restart: run \
@@ -143,14 +144,15 @@ impl Datacenters {
 
     async fn create_token(&self, secondary: Datacenter, ttl: Duration) -> Result<String, String> {
         let registry = self.registry();
-        let (state, own) = (registry.store.current(), registry.name());
+        let state = registry.store.current();
+        let own = registry.name();
         registry.own()?;
         if state.place().is_none() {
             let place = Federation { own: own.clone(), primary: own.clone(), ..Federation::default() };
             registry.set_place(&state, place).await?;
         }
-        let (secret, described) =
-            (Secret::from(weft_settings::join_secret::generate().as_str()), registry.own()?.datacenter);
+        let secret = Secret::from(weft_settings::join_secret::generate().as_str());
+        let described = registry.own()?.datacenter;
         let grant = JoinGrant { datacenter: secondary.clone(), expires: weft_host::now().plus(ttl), used_by: None };
         registry.propose(FederationOp::Invite { secret: secret_hash(&secret), grant }).await?;
         let addresses = described.addresses();

@@ -82,7 +82,8 @@ impl Datacenters {
 
     /// Waits until the copy of the primary's rows has reached an index of the primary. Returns whether it has.
     pub(super) async fn is_copied(&self, primary: &Datacenter, index: u64, within: Duration) -> bool {
-        let (store, feed) = (&self.registry().store, Feed::Primary(primary.clone()));
+        let store = &self.registry().store;
+        let feed = Feed::Primary(primary.clone());
         let mut changes = store.subscribe(BTreeSet::from([Topic::Replication]));
         let copied = async {
             while store.current().cursor(&feed).source_index < index {

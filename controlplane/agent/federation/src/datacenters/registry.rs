@@ -58,7 +58,8 @@ impl Registry {
     pub(super) fn own(&self) -> Result<Introduction, String> {
         let state = self.store.current();
         let cluster = self.formation.status().cluster.filter(|_| state.level() >= DATACENTERS).ok_or(NOT_READY)?;
-        let (view, place) = (StateView::new(&state), state.place());
+        let view = StateView::new(&state);
+        let place = state.place();
         if self.config.awaits_restore && place.is_none() && view.ca().is_none() {
             return Err(format!("datacenter {} is empty, and waits for `weft snapshot restore`", self.name()));
         }
@@ -143,7 +144,8 @@ impl Registry {
 
     /// Replaces the place that this datacenter has in `state`.
     pub(super) async fn set_place(&self, state: &State, federation: Federation) -> Result<(), String> {
-        let (primary, epoch) = (federation.primary.clone(), federation.epoch);
+        let primary = federation.primary.clone();
+        let epoch = federation.epoch;
         self.propose(FederationOp::Set { federation, expected: state.place().cloned() }).await?;
         tracing::info!(%primary, epoch, "stored the primary datacenter of the federation");
         Ok(())
@@ -173,7 +175,8 @@ pub(super) fn is_unjoined(state: &State) -> bool {
 /// The write that gives a datacenter the primary of its configuration; `None` if none is needed, or if the datacenter would
 /// lose data. Once a secondary has copied its primary, only a promotion changes the primary.
 pub fn follow_configuration(state: &State, own: &Datacenter, configured: Option<&Datacenter>) -> Option<FederationOp> {
-    let (view, primary) = (StateView::new(state), configured.unwrap_or(own));
+    let view = StateView::new(state);
+    let primary = configured.unwrap_or(own);
     let is_new = view.ca().is_none() && view.primary_roots().is_none();
     // A secondary that has never copied anything can go back, for example after a wrong name.
     let is_unjoined = is_unjoined(state);

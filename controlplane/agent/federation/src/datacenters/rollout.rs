@@ -83,7 +83,8 @@ impl Datacenters {
         token: &Secret,
         max_wait: Duration,
     ) -> BTreeMap<Datacenter, Result<VisibleEnforcement, String>> {
-        let (members, deadline) = (self.registry().store.current().other_members(), Instant::now() + max_wait);
+        let members = self.registry().store.current().other_members();
+        let deadline = Instant::now() + max_wait;
         if members.is_empty() {
             return BTreeMap::new();
         }
@@ -103,7 +104,8 @@ impl Datacenters {
         applied.map_err(|_| "the server that should ask it does not have the change yet")?;
         let state = self.registry().store.current();
         let Some(place) = state.place() else { return Ok(None) };
-        let (mut topics, mut primary_index) = (named(&state, change), state.primary_index());
+        let mut topics = named(&state, change);
+        let mut primary_index = state.primary_index();
         if place.is_secondary() {
             primary_index = state.cursor(&Feed::Primary(place.primary.clone())).source_index;
             // No other datacenter copies the CA of a secondary.
@@ -166,7 +168,8 @@ impl Datacenters {
             None => Enforcement::default(),
         };
         if let Some(service) = question.callers_of.as_ref().filter(|_| *caller == question.primary) {
-            let (view, mesh) = (StateView::untracked(&state), &self.0.parts.mesh);
+            let view = StateView::untracked(&state);
+            let mesh = &self.0.parts.mesh;
             return Ok(weft_host::canary::of_callers(enforcement, &view, mesh, service).visible(|_| true));
         }
         let acl = &self.0.parts.acl;
@@ -180,7 +183,8 @@ impl Datacenters {
 
     /// Waits until the state of this server has the change of a question.
     async fn state_with_change(&self, caller: &Datacenter, question: &Question) -> Result<Arc<State>, String> {
-        let (registry, primary) = (self.registry(), &question.primary);
+        let registry = self.registry();
+        let primary = &question.primary;
         let state = registry.store.current();
         if !state.other_members().contains(caller) || state.place().is_none_or(|place| place.primary != *primary) {
             return Err(format!("it does not know {caller} as a datacenter with the primary {primary}"));

@@ -41,7 +41,8 @@ impl Datacenters {
     async fn ask_secondary(&self, datacenter: Datacenter, root_id: String) -> Vec<OpenCluster> {
         let itself = |connected| OpenCluster { datacenter: datacenter.clone(), peer: String::new(), connected };
         let Some(link) = self.link(&datacenter) else { return vec![itself(false)] };
-        let (no_token, within) = (Secret::default(), PROXIES_MAX + 2 * COPY_MAX);
+        let no_token = Secret::default();
+        let within = PROXIES_MAX + 2 * COPY_MAX;
         let (proxies, peers) = tokio::join!(
             link.ask(ROOT_ROLLOUT, &root_id, &no_token, within),
             link.ask(ROOT_PEERS, &root_id, &no_token, within)
@@ -69,7 +70,8 @@ impl Datacenters {
         let copied = async {
             loop {
                 let state = store.current();
-                let (ca, copy) = (StateView::new(&state).ca(), StateView::new(&state).primary_roots());
+                let ca = StateView::new(&state).ca();
+                let copy = StateView::new(&state).primary_roots();
                 // A secondary that waits for its first intermediate has no proxy with a certificate of the federation.
                 let is_new = |copy: &CaState| ca.as_ref().is_none_or(|ca| ca.value.trust_domain != copy.trust_domain);
                 if copy.is_some_and(|copy| has_root(&copy) && is_new(&copy)) {
@@ -98,7 +100,9 @@ impl Datacenters {
 
     /// Waits until the connected peers of this datacenter trust a root. Returns the peers that have not confirmed it.
     async fn open_peers(&self, root_id: &str) -> Vec<OpenCluster> {
-        let (registry, begun, deadline) = (self.registry(), now(), Instant::now() + PEERS_MAX);
+        let registry = self.registry();
+        let begun = now();
+        let deadline = Instant::now() + PEERS_MAX;
         let mut peerings = StateView::new(&registry.store.current()).peerings();
         peerings.retain(|row| row.value.peer().is_some());
         if peerings.is_empty() {
@@ -114,7 +118,8 @@ impl Datacenters {
             let mut streams = weft_host::peering_streams(&AllServers::new(&registry.raft)).await;
             let open = peerings.iter().filter_map(|row| {
                 let stream = streams.remove(&row.value.id).unwrap_or_default();
-                let (datacenter, peer) = (registry.name().clone(), row.value.name.clone());
+                let datacenter = registry.name().clone();
+                let peer = row.value.name.clone();
                 (!trusts(&stream)).then_some(OpenCluster { datacenter, peer, connected: stream.working > 0 })
             });
             let open: Vec<_> = open.collect();

@@ -53,7 +53,8 @@ impl Knowledge {
 impl Datacenters {
     /// In a primary: stores what a secondary knows, and what the first copy would otherwise remove there.
     pub(super) async fn learn(&self, secondary: &Datacenter, theirs: Knowledge) -> anyhow::Result<()> {
-        let (registry, feed) = (self.registry(), Feed::Primary(secondary.clone()));
+        let registry = self.registry();
+        let feed = Feed::Primary(secondary.clone());
         let state = registry.store.current();
         let is_awaited = state.awaited().any(|awaited| *awaited == feed);
         let ca = StateView::new(&state).ca().filter(|ca| ca.value.trust_domain == theirs.trust_domain);
@@ -132,8 +133,8 @@ impl Datacenters {
         let sign = || -> Result<Vec<String>, CaError> {
             let active = ca.value.active_root().ok_or(CaError::NoActiveRoot)?;
             let active = seal::state::open_root(&self.0.parts.ca_seal_keys, active)?;
-            let (successor, settings) =
-                (CaRoot { root_cert, ..CaRoot::default() }, config::settings(&ca.value.config)?);
+            let successor = CaRoot { root_cert, ..CaRoot::default() };
+            let settings = config::settings(&ca.value.config)?;
             rotation::cross_certs(
                 &successor,
                 &active,

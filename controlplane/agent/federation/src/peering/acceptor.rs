@@ -88,7 +88,9 @@ impl Peerings {
         if addresses.is_empty() {
             return Err("PeerThroughMeshGateways is set, but no mesh gateway is registered".to_owned());
         }
-        let (roots, datacenter, trust_domain) = (own.server_roots, own.datacenter, own.trust_domain);
+        let roots = own.server_roots;
+        let datacenter = own.datacenter;
+        let trust_domain = own.trust_domain;
         let secret = secret.clone();
         Ok(PeeringToken { roots, addresses, is_manual, datacenter, trust_domain, peer_id, secret }.encode())
     }
@@ -157,7 +159,9 @@ impl Peerings {
 
     /// The response body of a stream. When one direction ends, the other one does too.
     fn stream(&self, session: Session, incoming: Body, remote: IpAddr) -> Body {
-        let (this, id, outgoing) = (self.clone(), session.id, self.send(&session));
+        let this = self.clone();
+        let id = session.id;
+        let outgoing = self.send(&session);
         let receiving = tokio::spawn(async move { this.receive(&session, incoming, Some(remote)).await });
         self.streams.replace(id, receiving.abort_handle());
         Body::from_stream(outgoing.into_data_stream().take_until(AbortOnDropHandle::new(receiving)))

@@ -40,7 +40,8 @@ async fn run(store: Arc<Store>, rollouts: Arc<dyn LocalRollouts>, peer: String, 
         let roots = row.value.peer().into_iter().flat_map(|cluster| &cluster.roots);
         let revoked = row.value.peer().and_then(|cluster| weft_state::holders::revocations_id(&cluster.revoked));
         let mut stored: BTreeSet<_> = roots.filter_map(|root| Some(CertificateInfo::from_pem(root).ok()?.id)).collect();
-        let (change, known) = (Change::at(row.modify_index), ids.borrow().clone());
+        let change = Change::at(row.modify_index);
+        let known = ids.borrow().clone();
         if stored.iter().chain(&revoked).cloned().collect::<BTreeSet<_>>() == known {
             backoff.reset();
             changes.changed().await;

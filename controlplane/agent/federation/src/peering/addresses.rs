@@ -129,7 +129,8 @@ pub(super) async fn of_servers(
 }
 
 async fn resolve_all<'a>(addresses: impl Iterator<Item = &'a String>) -> Vec<(&'a String, Vec<IpAddr>)> {
-    let (mut lookups, mut names) = (Vec::new(), 0);
+    let mut lookups = Vec::new();
+    let mut names = 0;
     for address in addresses {
         let host = address.rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']']);
         let is_name = literal(host).is_none();
@@ -227,7 +228,8 @@ mod tests {
 
     /// Whether a row with this address stays without a critical check. Nothing connects to the address.
     async fn passes(guard: &AddressGuard, listing: Listing, host: &str, is_of_node: bool) -> bool {
-        let (mut node, mut service) = (Node { address: "192.0.2.1".into(), ..Node::default() }, Service::default());
+        let mut node = Node { address: "192.0.2.1".into(), ..Node::default() };
+        let mut service = Service::default();
         match is_of_node {
             true => drop(node.tagged_addresses.insert("wan".into(), host.into())),
             false => service.address = host.into(),
@@ -253,8 +255,8 @@ mod tests {
         ];
         // The system's resolver reads the numbers without a query.
         let machine = [&machine[..], &["localhost", "LocalHost.", "a.localhost", "127.1", "2130706433"]].concat();
-        let (link, other) =
-            (["169.254.7.7", "fe80::7", "::ffff:169.254.7.7"], ["192.0.2.7", "10.0.0.7", "2001:db8::7"]);
+        let link = ["169.254.7.7", "fe80::7", "::ffff:169.254.7.7"];
+        let other = ["192.0.2.7", "10.0.0.7", "2001:db8::7"];
         let cases: [(&str, &[&str], Vec<&str>); 6] = [
             ("198.51.100.1", &[], other.to_vec()),
             ("127.0.0.2", &[], [&machine[..], &other].concat()),

@@ -68,7 +68,8 @@ impl Peerings {
     /// Presents a token to the acceptor, and returns the write that stores the peering.
     pub(super) async fn present_token(&self, request: PeeringRequest) -> Result<PeeringOp, String> {
         let PeeringRequest { name, meta, token } = request;
-        let (token, state) = (PeeringToken::decode(token.reveal())?, self.registry.store.current());
+        let token = PeeringToken::decode(token.reveal())?;
+        let state = self.registry.store.current();
         // What this cluster would refuse must not use up the token.
         state.check_dialer(&name)?;
         state.check_trust_domain_of(&name, &token.trust_domain)?;
@@ -81,8 +82,8 @@ impl Peerings {
         let expected = PeerCluster { datacenter, trust_domain, server_roots: roots, ..PeerCluster::default() };
         let dialed = timeout(ANSWER_MAX, self.dial(&dialer, &expected)).await;
         let dialed = dialed.map_err(|_| format!("no address in the token has answered within {ANSWER_MAX:?}"))??;
-        let (exchange, credential) =
-            (Exchange { stream: secret_hash(&secret), cluster: own }, credential(peer_id, &establishment));
+        let exchange = Exchange { stream: secret_hash(&secret), cluster: own };
+        let credential = credential(peer_id, &establishment);
         let answer = dialed.connection.ask(EXCHANGE, &exchange, &credential, ANSWER_MAX).await;
         let cluster: PeerCluster = answer.map_err(|error| error.to_string())?;
         description::check(&cluster)?;
@@ -99,7 +100,8 @@ impl Peerings {
         let sni = server_name::peering(peer.datacenter.as_str(), &peer.trust_domain);
         let tls = self.registry.tls.with_token(&peer.datacenter, &peer.server_roots, &sni);
         let tls = tls.map_err(|error| format!("peering token CA value or server name is invalid: {error:#}"))?;
-        let (node, seeds) = (Arc::clone(&self.registry.node), dialer.addresses.clone());
+        let node = Arc::clone(&self.registry.node);
+        let seeds = dialer.addresses.clone();
         let servers = Servers::new(tls, Arc::new(NoGreeting), node, seeds, None);
         if !dialer.is_manual {
             servers
@@ -119,11 +121,13 @@ impl Peerings {
 
     /// On the leader: keeps a stream open for each peering that this cluster dials. Runs forever.
     pub async fn run(self) {
-        let (store, raft) = (&self.registry.store, &self.registry.raft);
+        let store = &self.registry.store;
+        let raft = &self.registry.raft;
         let mut changes = store.subscribe(BTreeSet::from([Topic::Peerings]));
         let mut tasks: Vec<((Session, Phase), AbortOnDropHandle<()>)> = Vec::new();
         loop {
-            let (state, leads) = (store.current(), raft.leads());
+            let state = store.current();
+            let leads = raft.leads();
             self.streams.prune(&state);
             let mut dialed = StateView::new(&state).peerings();
             dialed.retain(|row| self.is_enabled && row.value.dialer().is_some() && row.value.cluster.is_some());
@@ -164,7 +168,8 @@ impl Peerings {
 
     /// Runs a stream until it ends. Returns whether it has worked.
     async fn open_stream(&self, peering: &Peering) -> Result<bool, String> {
-        let (session, (dialed, credential)) = (Session::of(peering), self.redial(peering).await?);
+        let session = Session::of(peering);
+        let (dialed, credential) = self.redial(peering).await?;
         let request = Request::post(format!("https://server{STREAM}")).header(TOKEN, credential.reveal());
         let request = request.header(REBUILT, self.registry.store.current().rebuilt_at().unwrap_or_default().0);
         let request = request.body(self.send(&session)).map_err(|error| error.to_string())?;

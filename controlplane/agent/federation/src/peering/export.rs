@@ -38,7 +38,8 @@ impl PeerExport {
         let exported =
             Exported { peer: session.name.clone(), mesh: Arc::clone(&peerings.mesh), gateways: Memo::with_room(1) };
         let instances = InstanceExport::new(exported);
-        let (store, rollouts) = (Arc::clone(&peerings.registry.store), Arc::clone(&peerings.rollouts));
+        let store = Arc::clone(&peerings.registry.store);
+        let rollouts = Arc::clone(&peerings.rollouts);
         let trusted = TrustedRoots::watch(store, rollouts, session.name.clone());
         Self { peerings: peerings.clone(), session: session.clone(), instances, trusted, sent: None, changed_at: 1 }
     }
@@ -48,7 +49,8 @@ impl Export for PeerExport {
     const PAUSE: Duration = InstanceExport::<Exported>::PAUSE;
 
     fn update(&mut self, state: &Arc<State>) -> Result<Update, String> {
-        let (view, name) = (StateView::new(state), &self.session.name);
+        let view = StateView::new(state);
+        let name = &self.session.name;
         self.session.check(&view)?;
         // The snapshot may lack the root of the leaves in use. The peer keeps that root until it gets a new description.
         if state.is_catching_up(weft_host::now()) && state.awaited().any(|feed| matches!(feed, Feed::Primary(_))) {
@@ -124,7 +126,8 @@ impl Selection for Exported {
 impl Exported {
     /// One endpoint for each mesh gateway. It is critical while the gateway has no instance to which it could forward.
     fn mesh_endpoints(&self, view: &StateView<'_>, name: &ServiceName, gateways: &[Instance]) -> Vec<ImportedInstance> {
-        let (local, peering) = (&self.mesh.scope().datacenter, view.peering(&self.peer));
+        let local = &self.mesh.scope().datacenter;
+        let peering = view.peering(&self.peer);
         let routed = peering.iter().filter_map(|peering| peering.value.routes.get(name)).flat_map(|it| &it.targets);
         let mut targets: BTreeSet<_> = routed.map(|to| local_target(view, local, to, "")).collect();
         targets.insert(exported_target(view, local, name, ""));
@@ -165,14 +168,18 @@ fn instance(found: &Instance) -> ImportedInstance {
 
 /// A mesh gateway: only its name, its WAN address and its locality.
 fn gateway(found: &Instance) -> ImportedInstance {
-    let (own, node) = (&*found.service.value, &*found.node.value);
+    let own = &*found.service.value;
+    let node = &*found.node.value;
     let (address, port) = own.wan_address(node);
     let mut meta = Meta::new();
     if let Some(locality) = Locality::read(&own.meta).or_else(|| Locality::read(&node.meta)) {
         locality.write(&mut meta);
     }
-    let (id, name, address) = (own.id.clone(), own.name.clone(), address.to_owned());
-    let (name_of_node, datacenter) = (node.name.clone(), node.datacenter.clone());
+    let id = own.id.clone();
+    let name = own.name.clone();
+    let address = address.to_owned();
+    let name_of_node = node.name.clone();
+    let datacenter = node.datacenter.clone();
     let node = Node { name: name_of_node, address: address.clone(), datacenter, ..Node::default() };
     let service = Service { kind: own.kind, id, name, address, port, meta, weights: own.weights, ..Service::default() };
     with_check(Arc::new(node), service, status(found))

@@ -56,7 +56,8 @@ pub struct Peerings {
 
 impl Peerings {
     pub fn new(config: &Config, datacenters: &Datacenters, mesh: Arc<Mesh>) -> Self {
-        let (seal_keys, is_enabled) = (config.ca_seal_keys.clone(), config.has_peering);
+        let seal_keys = config.ca_seal_keys.clone();
+        let is_enabled = config.has_peering;
         let allowed_networks = config.peer_networks.as_slice().into();
         Self {
             registry: datacenters.registry().clone(),

@@ -43,7 +43,9 @@ struct Publisher {
 impl Publisher {
     /// The rows to write now, and whether others have to wait for the proxies.
     fn plan(&mut self, stored: &Table, wanted: &Table, now: Instant) -> (Table, bool) {
-        let (mut writes, mut waits, closing) = (Table::new(), false, std::mem::take(&mut self.closing));
+        let mut writes = Table::new();
+        let mut waits = false;
+        let closing = std::mem::take(&mut self.closing);
         for key in stored.keys().chain(wanted.keys()).collect::<BTreeSet<_>>() {
             let [old, mut new, prepared] =
                 [stored, wanted, &self.prepared].map(|it| it.get(key).cloned().unwrap_or_default());
@@ -67,10 +69,14 @@ impl Publisher {
 impl Peerings {
     /// On the leader: keeps the stored routes of all peerings in step with the config entries. Runs forever.
     pub async fn publish_routes(self) {
-        let (store, raft) = (&self.registry.store, &self.registry.raft);
-        let (mut changes, mut publisher, mut read_at) = (store.subscribe(BTreeSet::new()), Publisher::default(), 0);
+        let store = &self.registry.store;
+        let raft = &self.registry.raft;
+        let mut changes = store.subscribe(BTreeSet::new());
+        let mut publisher = Publisher::default();
+        let mut read_at = 0;
         loop {
-            let (state, leads) = (store.current(), raft.leads());
+            let state = store.current();
+            let leads = raft.leads();
             let view = StateView::new(&state);
             let has_peers = !view.peers().is_empty() && state.level() >= PEER_ROUTES;
             let (stored, wanted) = if has_peers && leads { self.routes(&view) } else { Default::default() };
@@ -109,7 +115,8 @@ impl Peerings {
 
     /// The stored routes of the established peerings, and those that the config entries ask for.
     fn routes(&self, view: &StateView<'_>) -> (Table, Table) {
-        let (mut stored, mut wanted) = (Table::new(), Table::new());
+        let mut stored = Table::new();
+        let mut wanted = Table::new();
         for peering in view.peerings().iter().map(|row| &row.value).filter(|peering| peering.peer().is_some()) {
             let row = |(service, routes)| ((peering.id, service), routes);
             stored.extend(peering.routes.clone().into_iter().map(row));
@@ -131,8 +138,11 @@ mod tests {
             let routes = PublishedRoutes { routes: routes.to_owned(), targets: targets.collect() };
             Table::from([((Uuid::nil(), "api".into()), routes)])
         };
-        let (old, new, both) = (table("old", &["v1"]), table("new", &["v2"]), table("new", &["v1", "v2"]));
-        let (mut publisher, now) = (Publisher::default(), Instant::now());
+        let old = table("old", &["v1"]);
+        let new = table("new", &["v2"]);
+        let both = table("new", &["v1", "v2"]);
+        let mut publisher = Publisher::default();
+        let now = Instant::now();
         assert_eq!(publisher.plan(&old, &new, now), (Table::new(), true));
         publisher.prepared = new.clone();
         assert_eq!(publisher.plan(&old, &new, now), (both.clone(), false));

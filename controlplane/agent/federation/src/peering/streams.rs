@@ -173,7 +173,8 @@ impl Peerings {
     /// Stores the peer's exports until the stream or the session ends. Returns whether the stream has worked. `server`
     /// is the address of the peer's end of the connection.
     pub(super) async fn receive(&self, session: &Session, body: Body, server: Option<IpAddr>) -> bool {
-        let (store, feed) = (&self.registry.store, Feed::Instances(Origin::Peer(session.name.clone())));
+        let store = &self.registry.store;
+        let feed = Feed::Instances(Origin::Peer(session.name.clone()));
         let working = Working { streams: &self.streams, session, has_begun: AtomicBool::new(false) };
         let body = self.streams.timed(session.id, body, |status| status.last_receive = Some(now()));
         // The next stream brings the routes that the cluster could not store at a lower feature level.

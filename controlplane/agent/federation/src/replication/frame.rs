@@ -19,7 +19,9 @@ const FRAME_MAX: usize = 8 << 20;
 
 /// Splits changes into at least one batch, each with `index` if it is the last one.
 pub(super) fn batches(changes: Vec<Change>, index: u64) -> Vec<(Vec<Change>, Option<u64>)> {
-    let (mut batches, mut batch, mut size) = (Vec::new(), Vec::new(), 0);
+    let mut batches = Vec::new();
+    let mut batch = Vec::new();
+    let mut size = 0;
     for change in changes {
         if size >= BATCH {
             batches.push((std::mem::take(&mut batch), None));

@@ -89,7 +89,9 @@ async fn copy(
 /// The next changes with the source's index; `None` after a beat. With `merges`, updates that have arrived meanwhile
 /// become one, so that a receiver with a slower disk than its source keeps up.
 async fn next_update(frames: &mut FrameReader, merges: bool) -> Result<Option<(Vec<Change>, u64)>, String> {
-    let (mut all, mut size, mut complete) = (Vec::new(), 0, None);
+    let mut all = Vec::new();
+    let mut size = 0;
+    let mut complete = None;
     loop {
         let (frame, length) = match complete {
             Some(index) => match merges.then(|| frames.next().now_or_never()).flatten() {

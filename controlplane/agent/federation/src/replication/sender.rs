@@ -43,7 +43,8 @@ pub(crate) struct Update {
 
 /// The body of a stream with the rows of `export`. It ends when this server has no leader or shuts down.
 pub(crate) fn send(store: Arc<Store>, raft: &Arc<Raft>, export: impl Export) -> Body {
-    let (subscription, now) = (store.subscribe(BTreeSet::new()), Instant::now());
+    let subscription = store.subscribe(BTreeSet::new());
+    let now = Instant::now();
     let sender = Sender {
         store,
         raft: Arc::downgrade(raft),

@@ -99,7 +99,8 @@ fn tree(verified: &Verified) -> Value {
 
 /// Replaces each `${NAME}` in a text by the value of the identity's variable `NAME`.
 fn fill_in(text: &str, verified: &Verified) -> Result<String, String> {
-    let (mut filled, mut rest) = (String::new(), text);
+    let mut filled = String::new();
+    let mut rest = text;
     while let Some((before, after)) = rest.split_once("${") {
         let (name, behind) = after.split_once('}').ok_or("parse error: syntax error")?;
         let name = name.trim();
@@ -190,7 +191,8 @@ mod tests {
         let values = [("serviceaccount.name".to_owned(), "web".to_owned())].into();
         let account = Verified { values, ..Verified::default() };
         for (selector, is_valid) in [("serviceaccount.name != db", true), ("value.team != guests", false)] {
-            let (rule, mut token) = (rule("role", "r", selector), Token::default());
+            let rule = rule("role", "r", selector);
+            let mut token = Token::default();
             grant(&rule, &account, "dc1", &mut token);
             assert_eq!((check(&rule, &account).is_ok(), !token.roles.is_empty()), (is_valid, is_valid), "{selector}");
         }

@@ -199,7 +199,8 @@ fn merge(
     question: &StepQuestion,
     service: impl Fn(&Reporter) -> Option<ServiceName>,
 ) -> Observation {
-    let (mut windows, mut reporters) = (Windows::default(), BTreeMap::new());
+    let mut windows = Windows::default();
+    let mut reporters = BTreeMap::new();
     answers.iter().for_each(|answer| windows += &answer.windows);
     for more in answers.iter().flat_map(|answer| &answer.reporters) {
         let add = |known: &mut Reporter| {
@@ -243,7 +244,8 @@ pub async fn unconfirmed(host: &Host, state: &State, service: &str) -> Option<St
 
 /// The same, after whether that is only a proxy of another namespace.
 async fn unconfirmed_by(host: &Host, state: &State, service: &str) -> Option<(bool, String)> {
-    let (server, name) = (host.server.as_ref()?, ServiceName::from(service));
+    let server = host.server.as_ref()?;
+    let name = ServiceName::from(service);
     let written = |kind| state.touched_at(&Topic::ConfigEntry(kind, service.to_owned()));
     let change = Change::at(written(Kind::ServiceSplitter).max(written(Kind::ServiceRouter)));
     let elsewhere = server.datacenters.enforcement(change, RolloutReader::CanaryOf(name.clone()), ANSWER_MAX);

@@ -29,7 +29,8 @@ pub(super) struct Credentials {
 
 impl Credentials {
     pub(super) fn new(leaf: Arc<CertifiedKey>, roots: RootCertStore) -> anyhow::Result<Self> {
-        let (roots, provider) = (Arc::new(roots), Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+        let roots = Arc::new(roots);
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let servers = WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider)).build()?;
         let clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider).build()?;
         Ok(Self { leaf, roots, servers, agents: clients.clone(), clients })
@@ -55,7 +56,8 @@ impl Credentials {
             let verified = self.clients.verify_client_cert(leaf, above, UnixTime::now());
             return verified.map(drop).map_err(|error| error.to_string());
         }
-        let (name, now) = (ServerName::try_from(role.name()).map_err(|error| error.to_string())?, UnixTime::now());
+        let name = ServerName::try_from(role.name()).map_err(|error| error.to_string())?;
+        let now = UnixTime::now();
         let name = role.domain.name_to_verify(&name, leaf);
         let verified = self.servers.verify_server_cert(leaf, above, &name, &[], now);
         let verified = verified.and_then(|_| self.clients.verify_client_cert(leaf, above, now));

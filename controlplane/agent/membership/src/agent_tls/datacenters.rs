@@ -152,7 +152,8 @@ pub(super) fn encode(root: &TrustAnchor<'_>) -> String {
 pub(super) fn decode(roots: &BTreeSet<String>) -> anyhow::Result<RootCertStore> {
     let decode = |text: &String| {
         let mut parts = text.split('.').map(|part| STANDARD.decode(part).ok().map(Der::from));
-        let (subject, subject_public_key_info) = (parts.next()??, parts.next()??);
+        let subject = parts.next()??;
+        let subject_public_key_info = parts.next()??;
         Some(TrustAnchor { subject, subject_public_key_info, name_constraints: parts.next().flatten() })
     };
     let roots = roots.iter().map(decode).collect::<Option<_>>().context("a CA cannot be decoded")?;

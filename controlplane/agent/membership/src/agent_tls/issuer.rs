@@ -74,7 +74,8 @@ impl Issuer {
 
     /// Issues a new leaf for this agent, and returns it with the trusted CAs.
     pub(super) fn credentials(&self) -> anyhow::Result<Credentials> {
-        let (now, changed) = (SystemTime::now(), self.changed());
+        let now = SystemTime::now();
+        let changed = self.changed();
         let leaf = self.leaf(now).context("this agent's certificate")?;
         let mut roots = RootCertStore::empty();
         for root in &self.roots {

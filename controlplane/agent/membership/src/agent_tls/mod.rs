@@ -285,7 +285,8 @@ impl PeerTls {
         let client = client_config(credentials.clone(), &credentials, protocol)?;
         let own = &config.node.datacenter;
         let with_role = |role| Arc::new(CallerVerifier { credentials: Arc::clone(&credentials), role });
-        let (role, agents) = (with_role(role), with_role(Role::client(config)));
+        let role = with_role(role);
+        let agents = with_role(Role::client(config));
         let agents = Arc::new(AgentVerifier { others: agents, store: OnceLock::new() });
         let datacenters = Arc::new(DatacenterVerifier::new(Arc::clone(&credentials), own.clone()));
         let tls = Tls {
@@ -315,7 +316,8 @@ impl PeerTls {
 
     /// Renews this agent's certificate before it expires, or reloads changed files. Open connections stay unchanged.
     pub async fn keep_fresh(self) {
-        let (peer_tls, mut clock) = (Arc::new(self), ClockJumps::subscribe());
+        let peer_tls = Arc::new(self);
+        let mut clock = ClockJumps::subscribe();
         loop {
             clock.sleep(REFRESH).await;
             let refreshing = Arc::clone(&peer_tls);

@@ -164,7 +164,8 @@ fn a_restarting_server_has_a_minute_to_come_back() {
 fn a_catalog_server_outside_the_raft_configuration_is_deregistered() {
     let state = catalog(crate::node::RESTARTING);
     let view = StateView::new(&state);
-    let (member_by_name, other) = (Server { name: "n2".into(), ..Server::default() }, member(3, true).server);
+    let member_by_name = Server { name: "n2".into(), ..Server::default() };
+    let other = member(3, true).server;
     for (second, left) in [(member(2, true).server, 0), (member_by_name, 0), (other, 1)] {
         let members = [member(1, true), Member { server: second, ..member(2, true) }];
         assert_eq!(unknown_servers::nodes(&view, &members).len(), left);

@@ -76,8 +76,8 @@ pub(super) fn current_data(theirs: &Hello, last: Count, view: &RaftView) -> Resu
     }
     let matched = view.members.get(&theirs.raft_id).and_then(|member| member.matched).unwrap_or(0);
     if theirs.last_log < matched {
-        let (known, found) =
-            (format!("it once had log entry {matched}"), format!("its log ends at {}", theirs.last_log));
+        let known = format!("it once had log entry {matched}");
+        let found = format!("its log ends at {}", theirs.last_log);
         return Err(refusal::old_disk(&known, &found));
     }
     Ok(())

@@ -221,7 +221,8 @@ impl Driver {
     /// Saves the identity if it has changed. Returns false if the disk has no space for it.
     async fn try_save(&mut self) -> anyhow::Result<bool> {
         if self.saved != self.machine.identity {
-            let (identity_file, identity) = (self.identity_file.clone(), self.machine.identity.clone());
+            let identity_file = self.identity_file.clone();
+            let identity = self.machine.identity.clone();
             match weft_tasks::spawn_blocking(move || identity_file.save(&identity).map(|()| identity)).await? {
                 Ok(identity) => self.saved = identity,
                 Err(error) if lacks_space(&error) => self.raft.report_full_disk(),

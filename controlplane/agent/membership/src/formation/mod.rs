@@ -191,7 +191,8 @@ impl Formation {
 
     /// Handles a request to join, on the leader: checks the server and adds it to the Raft configuration.
     async fn add_server(&self, raft: &Raft, hello: Hello) -> Result<(Verdict, Outcome), String> {
-        let (id, server) = (hello.raft_id, hello.server.clone());
+        let id = hello.raft_id;
+        let server = hello.server.clone();
         let (reply, answer) = oneshot::channel();
         let asked = Asked { hello, question: Question::Greet };
         let gone = || "the leader is shutting down".to_owned();

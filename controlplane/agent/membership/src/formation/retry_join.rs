@@ -63,7 +63,8 @@ mod tests {
         let silent_max = Duration::from_secs(10);
         let mut schedule = Schedule::new(silent_max);
         let targets = BTreeSet::from(["a:1".to_owned()]);
-        let (mut now, mut asked) = (Duration::ZERO, Vec::new());
+        let mut now = Duration::ZERO;
+        let mut asked = Vec::new();
         while now < Duration::from_secs(120) {
             for address in schedule.due(targets.clone(), now, false, 0.5) {
                 schedule.note(&address, false);

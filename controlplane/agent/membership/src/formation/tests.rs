@@ -174,7 +174,8 @@ fn a_new_server_at_the_address_of_a_dead_one_joins_only_on_request() {
     let mut net = Net::new(5, 3, 3);
     net.run(Duration::from_secs(10));
     net.servers[2].up = false;
-    let (gone, fresh) = (net.servers[2].local.server.address.clone(), net.add(0));
+    let gone = net.servers[2].local.server.address.clone();
+    let fresh = net.add(0);
     net.servers[2].local.server.address = "nowhere:1".to_owned();
     net.servers[fresh].local.server.address = gone.clone();
     net.servers[fresh].local.retry_join.clear();

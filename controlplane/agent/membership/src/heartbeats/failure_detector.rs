@@ -153,13 +153,15 @@ mod tests {
 
     #[test]
     fn an_agent_with_heartbeats_stays_passing() {
-        let (mut catalog, mut watch) = (Catalog::new(), FailureDetector::default());
+        let mut catalog = Catalog::new();
+        let mut watch = FailureDetector::default();
         assert_eq!(catalog.watch(&mut watch, 0..60, |now| Some(now.saturating_sub(2))), []);
     }
 
     #[test]
     fn a_silent_agent_turns_critical_and_passes_again_with_its_next_heartbeat() {
-        let (mut catalog, mut watch) = (Catalog::new(), FailureDetector::default());
+        let mut catalog = Catalog::new();
+        let mut watch = FailureDetector::default();
         let speaks = |now: u64| Some(if now < 40 { now.min(20) } else { now });
         let said = catalog.watch(&mut watch, 0..60, speaks);
         assert_eq!(said, [(26, Some(CheckStatus::Critical)), (40, Some(CheckStatus::Passing))]);
@@ -167,7 +169,8 @@ mod tests {
 
     #[test]
     fn a_restarting_agent_has_a_minute_to_come_back() {
-        let (mut catalog, mut watch) = (Catalog::new(), FailureDetector::default());
+        let mut catalog = Catalog::new();
+        let mut watch = FailureDetector::default();
         let critical = Some(CheckStatus::Critical);
         for (said, seconds) in [(RESTARTING, 6 + 60), (ALIVE, 6)] {
             catalog.apply(serf_health_update(&"a".into(), CheckStatus::Passing, said));
@@ -178,7 +181,8 @@ mod tests {
 
     #[test]
     fn a_new_leader_waits_for_heartbeats_before_it_fails_agents() {
-        let (mut catalog, mut watch) = (Catalog::new(), FailureDetector::default());
+        let mut catalog = Catalog::new();
+        let mut watch = FailureDetector::default();
         assert_eq!(catalog.watch(&mut watch, 0..20, |_| None), [(6, Some(CheckStatus::Critical))]);
         let mut next = FailureDetector::default();
         assert_eq!(catalog.watch(&mut next, 20..26, |_| None), []);
@@ -187,7 +191,8 @@ mod tests {
 
     #[test]
     fn a_suspended_leader_waits_for_heartbeats_again() {
-        let (mut catalog, mut watch) = (Catalog::new(), FailureDetector::default());
+        let mut catalog = Catalog::new();
+        let mut watch = FailureDetector::default();
         catalog.watch(&mut watch, 0..20, Some);
         assert_eq!(catalog.watch(&mut watch, 40..46, |_| Some(20)), []);
         assert_eq!(catalog.watch(&mut watch, 46..47, |_| Some(20)), [(46, Some(CheckStatus::Critical))]);
@@ -195,7 +200,8 @@ mod tests {
 
     #[test]
     fn an_agent_is_deregistered_after_three_days() {
-        let (mut catalog, mut watch) = (Catalog::new(), FailureDetector::default());
+        let mut catalog = Catalog::new();
+        let mut watch = FailureDetector::default();
         let said = catalog.watch(&mut watch, 0..72 * 3600 + 10, |_| None);
         assert_eq!(said, [(6, Some(CheckStatus::Critical)), (72 * 3600 + 6, None)]);
     }

@@ -46,7 +46,8 @@ impl LocalAuthority {
         request: &str,
         current: &str,
     ) -> Result<CsrResponse, AuthorityError> {
-        let (leaves, key) = (&self.leaves, self.key(service.clone(), token));
+        let leaves = &self.leaves;
+        let key = self.key(service.clone(), token);
         let roots = leaves.store.subscribe([Topic::Ca].into());
         let answer = |chain, leaf: &Leaf, schedule| CsrResponse {
             chain,

@@ -77,7 +77,8 @@ impl LocalAuthority {
     /// On the leader, activates each staged root as soon as it may. Runs forever.
     pub async fn activate_staged_roots(self, raft: Arc<Raft>) {
         let mut changes = self.store.subscribe(BTreeSet::from([Topic::Ca]));
-        let (mut warn_at, mut clock) = (Instant::now(), ClockJumps::subscribe());
+        let mut warn_at = Instant::now();
+        let mut clock = ClockJumps::subscribe();
         loop {
             let seen =
                 |ca: Indexed<CaState>| Some(self.first_seen.of(&rotation::staged(&ca.value)?.id, ca.modify_index));
@@ -141,7 +142,8 @@ impl LocalAuthority {
         }
         seen.lacking = lacking;
         let absent_count_until = seen.lacking_at.plus(leaf_life);
-        let (root_id, index) = (root.id.clone(), ca.modify_index);
+        let root_id = root.id.clone();
+        let index = ca.modify_index;
         Ok(Some(RootDistribution { root_id, index, proxies, clusters, absent_count_until }))
     }
 
@@ -168,7 +170,8 @@ impl LocalAuthority {
         if verdict == Verdict::Wait {
             return Ok(());
         }
-        let (root_id, store) = (distribution.root_id.clone(), Arc::clone(&self.store));
+        let root_id = distribution.root_id.clone();
+        let store = Arc::clone(&self.store);
         let activated = self.change(move |ca| {
             // Another root may have been staged meanwhile, and a new secondary follows the rotation of its primary.
             let is_same = rotation::staged(ca).is_some_and(|root| root.id == root_id);
@@ -235,7 +238,8 @@ mod tests {
 
     #[test]
     fn a_root_waits_for_connected_proxies_always_and_for_absent_ones_until_their_leaves_end() {
-        let (start, domain) = (now(), TrustDomain::of_cluster("30976b10-1e07-f80a-d0c2-d985611970e8").unwrap());
+        let start = now();
+        let domain = TrustDomain::of_cluster("30976b10-1e07-f80a-d0c2-d985611970e8").unwrap();
         let inputs = PlanInputs::new(start);
         let ca = rotation::bootstrap(&domain, &config::default_config(), &inputs, &mut CaKey::generate).unwrap();
         let verdict = |standing: Option<UnconfirmedReason>, datacenter: Option<bool>, hours: u32, is_overdue| {

@@ -58,7 +58,8 @@ impl LocalAuthority {
 impl Renewal {
     /// Ends when the last handle on the leaves is dropped.
     async fn run(&self, mut roots: Subscription) -> Option<()> {
-        let (mut backoff, mut clock) = (RETRY, ClockJumps::subscribe());
+        let mut backoff = RETRY;
+        let mut clock = ClockJumps::subscribe();
         loop {
             let issued = self.issue(&*self.leaves.upgrade()?).await;
             match issued {

@@ -43,7 +43,9 @@ pub(super) async fn issue(leaves: &Leaves, key: &LeafKey, holder: KeyHolder) -> 
     let Reply::Serial(serial_number) = reply else {
         return Err(AuthorityError::Unavailable("the servers returned no serial number".to_owned()));
     };
-    let (ready, datacenter, key) = (ready()?, datacenter.clone(), key.clone());
+    let ready = ready()?;
+    let datacenter = datacenter.clone();
+    let key = key.clone();
     let signing = weft_tasks::spawn_blocking(move || sign(&ready, &datacenter, &key, holder, serial_number));
     let leaf = signing.await.map_err(|error| unavailable(&error))?;
     let leaf = leaf.map_err(|error| unavailable(&error))?;
@@ -68,7 +70,8 @@ impl LastSigner {
         if ca.config.is_vault() && !weft_ca::vault::can_sign(&ca) {
             return Err(CaError::Internal("Vault has not signed its certificate yet: see the leader's log".to_owned()));
         }
-        let (active, now) = (ca.active_root().ok_or(CaError::NoActiveRoot)?, now());
+        let active = ca.active_root().ok_or(CaError::NoActiveRoot)?;
+        let now = now();
         let known = self.0.lock().clone().filter(|last| Arc::ptr_eq(&last.ca, &ca) && last.valid.contains(&now));
         if known.is_none() && (intermediate::is_early(&ca, now) || succession::signs_until(active) < now) {
             return Err(CaError::RootNotValid { id: active.id.clone() });
@@ -78,7 +81,8 @@ impl LastSigner {
         if let Some(known) = known {
             return Ok(known);
         }
-        let (signer, settings) = (Signer::new(&root)?, config::settings(&ca.config)?);
+        let signer = Signer::new(&root)?;
+        let settings = config::settings(&ca.config)?;
         let parsed = ParsedCa { signer, settings, valid: now..=succession::signs_until(active), ca };
         Ok(Arc::clone(self.0.lock().insert(Arc::new(parsed))))
     }

@@ -84,6 +84,7 @@ impl LeafFiles {
 /// Whether a leaf's private key matches its certificate.
 fn has_matching_key(leaf: &Leaf) -> bool {
     let first = leaf.cert_pem.split_inclusive(END).next().unwrap_or_default();
-    let (info, key) = (CertificateInfo::from_pem(first), CaKey::from_pem(&leaf.private_key_pem));
+    let info = CertificateInfo::from_pem(first);
+    let key = CaKey::from_pem(&leaf.private_key_pem);
     matches!((info, key), (Ok(info), Ok(key)) if info.public_key == key.public_key())
 }

@@ -100,7 +100,8 @@ impl LeafRenewal {
             self.publish(issued);
             return Some(schedule);
         }
-        let (mut backoff, mut clock) = (RETRY, ClockJumps::subscribe());
+        let mut backoff = RETRY;
+        let mut clock = ClockJumps::subscribe();
         loop {
             if let Some(schedule) = self.renew().await {
                 return Some(schedule);
@@ -117,7 +118,8 @@ impl LeafRenewal {
     async fn load(&self, leaves: &Leaves) -> Option<IssuedLeaf> {
         let disk = leaves.disk.clone()?;
         let ca = StateView::new(&leaves.store.current()).ca()?.value;
-        let (service, datacenter) = (self.key.clone(), leaves.datacenter.clone());
+        let service = self.key.clone();
+        let datacenter = leaves.datacenter.clone();
         weft_tasks::spawn_blocking(move || disk.load(&service, &datacenter, &ca, now())).await.ok()?
     }
 
@@ -160,7 +162,8 @@ impl LeafRenewal {
 
     async fn save(&self, leaves: &Leaves, issued: &IssuedLeaf) {
         let Some(disk) = leaves.disk.clone() else { return };
-        let (issued, key) = (issued.clone(), self.key.clone());
+        let issued = issued.clone();
+        let key = self.key.clone();
         let saved = weft_tasks::spawn_blocking(move || disk.save(&key, &issued)).await;
         if let Err(error) = saved.map_err(std::io::Error::other).flatten() {
             // A leaf that cannot be saved is still served; after a restart a new one is issued.

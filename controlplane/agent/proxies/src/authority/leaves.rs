@@ -84,7 +84,9 @@ impl Leaves {
         keys: Keyring,
     ) -> Arc<Self> {
         let disk = data_dir.map(LeafFiles::new);
-        let (rate_limiter, requested, managed) = (RateLimiter::default(), Arc::default(), Mutex::default());
+        let rate_limiter = RateLimiter::default();
+        let requested = Arc::default();
+        let managed = Mutex::default();
         Arc::new(Self {
             store,
             datacenter,

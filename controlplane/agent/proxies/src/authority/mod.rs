@@ -81,7 +81,8 @@ impl LocalAuthority {
         keys: Keyring,
     ) -> Self {
         let leaves = Leaves::new(Arc::clone(&store), datacenter, data_dir, keys.clone());
-        let (datacenters, first_seen) = (None, FirstSeen::default());
+        let datacenters = None;
+        let first_seen = FirstSeen::default();
         Self {
             store,
             rollouts,

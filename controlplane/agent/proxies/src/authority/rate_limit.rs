@@ -75,7 +75,9 @@ impl RateLimiter {
     /// Waits for a permit to sign a leaf. `allowed` returns the current limit, or `None` to give up. `late` is called
     /// once if the wait exceeds `WAIT_MAX`.
     pub(super) async fn acquire(&self, allowed: impl Fn() -> Option<CsrLimit>, late: impl Fn()) -> Option<Permit> {
-        let (begun, mut place, mut is_late) = (Instant::now(), None, false);
+        let begun = Instant::now();
+        let mut place = None;
+        let mut is_late = false;
         loop {
             let now = Instant::now();
             let (wait, at_once) = match allowed()? {
@@ -186,7 +188,8 @@ mod tests {
 
     #[test]
     fn places_are_evenly_spaced_and_idle_time_is_not_saved_up() {
-        let (mut queue, start) = (Queue::default(), Instant::now());
+        let mut queue = Queue::default();
+        let start = Instant::now();
         let mut places: [Option<QueuePlace>; 3] = Default::default();
         let waits: Vec<_> = places.iter_mut().map(|place| queue.wait(place, 50.0, start)).collect();
         assert_eq!(waits, [Duration::ZERO, 20 * MS, 40 * MS]);
@@ -198,7 +201,8 @@ mod tests {
 
     #[test]
     fn a_new_rate_restarts_the_queue_and_extreme_rates_are_safe() {
-        let (mut queue, start) = (Queue::default(), Instant::now());
+        let mut queue = Queue::default();
+        let start = Instant::now();
         let mut place = None;
         assert_eq!(queue.wait(&mut None, 1e-300, start), Duration::ZERO);
         assert!(queue.wait(&mut place, 1e-300, start) > Duration::from_secs(3600));
@@ -210,7 +214,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn all_get_a_permit_and_only_long_waits_are_late() {
-        let (limit, late, start) = (RateLimiter::default(), AtomicUsize::new(0), Instant::now());
+        let limit = RateLimiter::default();
+        let late = AtomicUsize::new(0);
+        let start = Instant::now();
         let count = || {
             late.fetch_add(1, Ordering::Relaxed);
         };
@@ -225,12 +231,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn concurrency_is_limited_and_long_waits_are_late() {
-        let (limit, late) = (RateLimiter::default(), AtomicUsize::new(0));
+        let limit = RateLimiter::default();
+        let late = AtomicUsize::new(0);
         let count = || {
             late.fetch_add(1, Ordering::Relaxed);
         };
         let permit = || limit.acquire(|| Some(CsrLimit::AtOnce(2)), count);
-        let (first, second) = (permit().await.unwrap(), permit().await.unwrap());
+        let first = permit().await.unwrap();
+        let second = permit().await.unwrap();
         assert!(timeout(400 * MS, permit()).await.is_err());
         assert_eq!(late.load(Ordering::Relaxed), 0);
         let release = async {
@@ -246,7 +254,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn queued_requests_notice_changed_limits_and_shutdown() {
-        let (limit, calls) = (RateLimiter::default(), AtomicUsize::new(0));
+        let limit = RateLimiter::default();
+        let calls = AtomicUsize::new(0);
         let allowed = || match calls.fetch_add(1, Ordering::Relaxed) {
             0..4 => Some(CsrLimit::PerSecond(0.001)),
             _ => Some(CsrLimit::Any),

@@ -27,12 +27,14 @@ impl LocalAuthority {
         if wanted.is_vault() {
             return self.configure_vault(&wanted, by).await;
         }
-        let (keys, store) = (self.keys.clone(), Arc::clone(&self.store));
+        let keys = self.keys.clone();
+        let store = Arc::clone(&self.store);
         self.change_as(by, move |ca| {
             if store.current().is_secondary() {
                 return without_rotation(ca, &wanted).map(Some);
             }
-            let (open, inputs) = (seal::state::open(&keys, ca), PlanInputs::new(now()));
+            let open = seal::state::open(&keys, ca);
+            let inputs = PlanInputs::new(now());
             match rotation::plan(&open, &wanted, Activation::Later, &inputs, &mut CaKey::generate)? {
                 Plan::Unchanged => Ok(None),
                 Plan::Reconfigure(next) | Plan::Rotate(next) => Ok(Some(seal::state::seal(&keys, ca, next)?)),
@@ -53,7 +55,8 @@ impl LocalAuthority {
             if rotation::staged(ca).is_some() {
                 return Ok(None);
             }
-            let (open, inputs) = (seal::state::open(&keys, ca), PlanInputs::new(now()));
+            let open = seal::state::open(&keys, ca);
+            let inputs = PlanInputs::new(now());
             let next = rotation::rotate(&open, Activation::Later, &inputs, &mut CaKey::generate)?;
             Ok(Some(seal::state::seal(&keys, ca, next)?))
         })
@@ -114,7 +117,8 @@ impl LocalAuthority {
     ) -> Result<Option<u64>, AuthorityError> {
         let plan = Arc::new(plan);
         for _ in 0..TRIES {
-            let (Indexed { value, modify_index, .. }, plan) = (current_ca(&self.store)?, Arc::clone(&plan));
+            let Indexed { value, modify_index, .. } = current_ca(&self.store)?;
+            let plan = Arc::clone(&plan);
             let next = weft_tasks::spawn_blocking(move || plan(&value)).await;
             let next = next.map_err(|error| unavailable(&error))?;
             let Some(next) = next.map_err(|error| refused(&error))? else { return Ok(None) };

@@ -148,7 +148,8 @@ async fn an_unused_leaf_is_removed() {
     let dir = TempDir::new().unwrap();
     let rig = Rig::start(State::default(), Some(&dir)).await;
     let files = || std::fs::read_dir(dir.path().join("leaves")).unwrap().count();
-    let (web, api) = (rig.leaf("web").await, rig.leaf("api").await);
+    let web = rig.leaf("web").await;
+    let api = rig.leaf("api").await;
     let _wanted = rig.authority.watch("web".into(), &Default::default()).unwrap();
     // Both leaves were requested since they were issued, so both survive the first rotation.
     rotate(&rig).await;

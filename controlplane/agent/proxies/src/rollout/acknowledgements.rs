@@ -61,7 +61,8 @@ pub(crate) async fn answer(
 ) -> Result<Vec<Reported>, String> {
     let (change, deadline) = applied(raft, &question).await?;
     let state = store.current();
-    let (touches, builds_on) = (concerned::touched_by(&state, change), concerned::builds_on(&state, change));
+    let touches = concerned::touched_by(&state, change);
+    let builds_on = concerned::builds_on(&state, change);
     let change = PolicyChange {
         index: change.index,
         services: question.services.as_ref(),
@@ -76,7 +77,8 @@ pub(crate) async fn answer(
         }
     }
     let running = deregistered.concerned(&touches).into_iter().map(|(proxy, service)| {
-        let (node, proxy) = (proxy.node.to_string(), proxy.id.to_string());
+        let node = proxy.node.to_string();
+        let proxy = proxy.id.to_string();
         Reported { stream: StreamAck { node, proxy, standing: Some(AckStatus::Pending) }, deregistered: Some(service) }
     });
     // The stream of a proxy ends a moment after its deregistration.

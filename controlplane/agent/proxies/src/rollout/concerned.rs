@@ -27,7 +27,8 @@ pub(crate) struct Registered {
 
 /// The sidecars and gateways in the catalog.
 pub(crate) fn registered(state: &State) -> Vec<Registered> {
-    let (view, mut all) = (StateView::new(state), Vec::new());
+    let view = StateView::new(state);
+    let mut all = Vec::new();
     for node in view.nodes() {
         let node = &node.value.name;
         all.extend(view.node_services(node).iter().filter_map(|proxy| Registered::of(node, proxy)));
@@ -63,7 +64,8 @@ impl Registered {
 /// The only services whose sidecars a change can concern; `None`: any. Intentions concern their destination, and the
 /// transparent proxies of the sources that may now call it or not any more. Routes concern the possible callers.
 pub(crate) fn services(state: &State, change: Change) -> Option<BTreeSet<ServiceName>> {
-    let (mut services, mut has_routes) = (BTreeSet::new(), false);
+    let mut services = BTreeSet::new();
+    let mut has_routes = false;
     for subject in change.revision(state)?.subjects() {
         let Subject::Entry(kind, name) = subject else { return None };
         if *kind == Kind::Canary || kind.chains() == Chains::OfService {
@@ -75,7 +77,8 @@ pub(crate) fn services(state: &State, change: Change) -> Option<BTreeSet<Service
     }
     if has_routes {
         // A later change may have undone this one, so the states just before and after it count too.
-        let (before, after) = (state.as_of(change.index - 1)?, state.as_of(change.index)?);
+        let before = state.as_of(change.index - 1)?;
+        let after = state.as_of(change.index)?;
         services.append(&mut Affected::by(&before, &after).sidecar_services()?);
         services.append(&mut Affected::by(&before, state).sidecar_services()?);
     }

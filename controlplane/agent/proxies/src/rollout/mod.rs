@@ -173,7 +173,8 @@ impl Rollouts {
         if absent.is_empty() {
             return Vec::new();
         }
-        let (resources, turn) = (Arc::clone(&self.resources), Arc::clone(&self.compiling).acquire_owned().await);
+        let resources = Arc::clone(&self.resources);
+        let turn = Arc::clone(&self.compiling).acquire_owned().await;
         absent.sort_by(|one, other| one.service.cmp(&other.service));
         let mut last = None;
         let judge = move |proxy: Registered| {
@@ -187,7 +188,9 @@ impl Rollouts {
 /// Separates the streams from the deregistered proxies. A proxy that has a stream again is not among the latter.
 fn split(answers: Answers<Vec<Reported>>) -> (Answers<Vec<StreamAck>>, Vec<UnconfirmedProxy>) {
     let key = |stream: &StreamAck| (stream.node.to_ascii_lowercase(), stream.proxy.clone());
-    let (mut by_server, mut connected, mut deregistered) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
+    let mut by_server = Vec::new();
+    let mut connected = BTreeSet::new();
+    let mut deregistered = BTreeMap::new();
     for (server, reported) in answers.by_server {
         let mut streams = Vec::new();
         for Reported { stream, deregistered: service } in reported {
@@ -196,7 +199,8 @@ fn split(answers: Answers<Vec<Reported>>) -> (Answers<Vec<StreamAck>>, Vec<Uncon
                 streams.push(stream);
                 continue;
             };
-            let (node, proxy) = (stream.node.as_str().into(), stream.proxy.as_str().into());
+            let node = stream.node.as_str().into();
+            let proxy = stream.proxy.as_str().into();
             let why = "the proxy still runs with its former rules: stop it, or register it again".to_owned();
             deregistered.insert(
                 key(&stream),
@@ -222,8 +226,8 @@ fn merge(registered: Vec<Registered>, answers: Answers<Vec<StreamAck>>) -> (Enfo
             }
         }
     }
-    let (mut enforcement, mut absent) =
-        (Enforcement { servers: answers.servers, ..Enforcement::default() }, Vec::new());
+    let mut enforcement = Enforcement { servers: answers.servers, ..Enforcement::default() };
+    let mut absent = Vec::new();
     for proxy in registered {
         match worst.get(&key(proxy.id.node.as_str(), proxy.id.id.as_str())) {
             None => absent.push(proxy),

@@ -41,7 +41,8 @@ mod tests {
 
     #[test]
     fn each_proxy_has_a_burst_and_then_a_steady_rate() {
-        let (mut quota, start) = (Quota::default(), Instant::now());
+        let mut quota = Quota::default();
+        let start = Instant::now();
         let proxy = |id: &str| ProxyId { node: "n1".into(), id: id.into() };
         let mut allowed = |id: &str, now| quota.take(&proxy(id), now);
         assert!((0..BURST).all(|_| allowed("a", start)));

@@ -59,7 +59,8 @@ impl CertificateService for Issuer {
         let IssueRequest { proxy_id, node_name, .. } = request.get_ref();
         let (proxy, service) = Authenticator(self.shared.clone()).authenticate(&request, proxy_id, node_name)?;
         let token = weft_xds::authenticator::token(&request);
-        let (shared, request) = (Arc::clone(&self.shared), request.into_inner());
+        let shared = Arc::clone(&self.shared);
+        let request = request.into_inner();
         if !request.current.is_empty() && shared.lags_behind_proxies() {
             return Err(Status::unavailable("the cluster is being rebuilt, and the proxy keeps its certificate"));
         }

@@ -38,7 +38,8 @@ impl Freshness {
     /// Returns the function with which the ledger of xDS acknowledgements reads the index. It compares the topics with
     /// the state itself, because change notifications arrive later.
     pub(super) fn reader(&self, store: &Arc<Store>) -> source::Freshness {
-        let (read, store) = (Arc::clone(&self.read), Arc::clone(store));
+        let read = Arc::clone(&self.read);
+        let store = Arc::clone(store);
         let index = move |wanted: u64| {
             let state = store.current();
             let mut read = read.lock();

@@ -75,7 +75,8 @@ fn impact(scope: &Scope, before: &State, after: &State, deadline: Instant) -> Op
     let candidates = Affected::by(before, after).proxies();
     let comparison = Comparison::new(scope, &candidates, [before, after]);
     let effect_on = |proxy: &Replica<'_>| (Instant::now() <= deadline).then(|| comparison.effect(&proxy.id()));
-    let (mut services, mut detailed) = (BTreeMap::<&ServiceName, ServiceImpact>::new(), 0);
+    let mut services = BTreeMap::<&ServiceName, ServiceImpact>::new();
+    let mut detailed = 0;
     for group in &candidates.groups {
         let mut effect = effect_on(&group[0])?;
         if !effect.is_changed && effect.notices.is_empty() {
@@ -96,13 +97,15 @@ fn impact(scope: &Scope, before: &State, after: &State, deadline: Instant) -> Op
 
 fn closing(live: &Arc<SharedResources>, ledger: &Ledger, before: &State, after: &State) -> (Vec<ServiceImpact>, bool) {
     let candidates = Affected::by(before, after).enforcing_proxies();
-    let (groups, views) = (&candidates.groups, [before, after].map(StateView::untracked));
+    let groups = &candidates.groups;
+    let views = [before, after].map(StateView::untracked);
     // Both states are committed, so one cache serves them. That of the streams would plan all destinations.
     let cache = match groups.iter().any(|group| views.iter().any(|view| is_transparent(view, group[0].registration))) {
         true => SharedResources::new(Arc::new(candidates.mesh(live.mesh().scope()))),
         false => Arc::clone(live),
     };
-    let (deadline, mut found) = (Instant::now() + SAMPLE_TIME, Vec::new());
+    let deadline = Instant::now() + SAMPLE_TIME;
+    let mut found = Vec::new();
     for (position, proxy) in envoys(before, groups, ledger).enumerate() {
         if position == SAMPLE_MAX || Instant::now() > deadline {
             return (found, true);
@@ -128,7 +131,8 @@ fn envoys<'a>(
     let is_envoy: BTreeMap<_, _> = ledger.identities_of(&services, |it| {
         (ProxyId { node: it.node_name.as_str().into(), id: it.node.as_str().into() }, it.agent.starts_with("envoy"))
     });
-    let (view, mut seen) = (StateView::untracked(state), BTreeSet::new());
+    let view = StateView::untracked(state);
+    let mut seen = BTreeSet::new();
     groups.iter().flatten().filter(move |proxy| {
         // Of a proxy on another server, only the health is known.
         let is_healthy = || {
@@ -155,7 +159,9 @@ impl<'a> Comparison<'a> {
             let _ = compiler.update(state, &BTreeSet::new());
             compiler
         });
-        let (was, is, known) = (old.compiled(), new.compiled(), BTreeSet::from_iter(old.notices()));
+        let was = old.compiled();
+        let is = new.compiled();
+        let known = BTreeSet::from_iter(old.notices());
         let (listeners, asks_otherwise) = closed_listeners(proxy, [(self.0[0].0, was), (self.0[1].0, is)]);
         let notices = new.notices().iter().filter(|notice| !known.contains(notice)).map(ToString::to_string).collect();
         Effect { is_changed: was != is || asks_otherwise, listeners, notices }

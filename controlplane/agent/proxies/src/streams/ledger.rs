@@ -63,7 +63,8 @@ impl LedgerView {
     ) -> (ServersAsked, BTreeMap<Option<ServiceName>, bool>) {
         let (servers, streams) = self.streams(StreamsQuery { services, ..StreamsQuery::default() }).await;
         let state = self.store.current();
-        let (view, mut has_envoy) = (StateView::untracked(&state), BTreeMap::new());
+        let view = StateView::untracked(&state);
+        let mut has_envoy = BTreeMap::new();
         for stream in &streams {
             let service = view.own_service(&stream.node, &stream.id).and_then(|it| it.value.proxy_identity().cloned());
             *has_envoy.entry(service).or_default() |= stream.agent.starts_with("envoy");

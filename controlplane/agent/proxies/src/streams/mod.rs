@@ -119,9 +119,12 @@ impl Proxies {
         raft: &Arc<Raft>,
     ) -> Self {
         let resources = SharedResources::new(mesh);
-        let (logged_notices, node) = (LoggedNotices::default(), node.name.clone());
-        let (deregistered, raft) = (Deregistered::default(), Arc::downgrade(raft));
-        let (pool, own_leaves) = (pool::CompilePool::default(), OwnLeaves::default());
+        let logged_notices = LoggedNotices::default();
+        let node = node.name.clone();
+        let deregistered = Deregistered::default();
+        let raft = Arc::downgrade(raft);
+        let pool = pool::CompilePool::default();
+        let own_leaves = OwnLeaves::default();
         let shared = Shared {
             store,
             authority,

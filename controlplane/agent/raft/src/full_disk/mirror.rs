@@ -70,7 +70,8 @@ pub(crate) async fn run(core: Arc<Core>) {
 
 /// Applies the leader's next committed entries. `None` if that has brought the state no nearer to the current one.
 async fn follow(core: &Core, leader: u64) -> Option<()> {
-    let (asked_at, from) = (Instant::now(), core.progress.published().next_index());
+    let asked_at = Instant::now();
+    let from = core.progress.published().next_index();
     let fetched: Fetched = member_calls::ask_for(core, leader, NAME, &Wanted { from, upto: None }, ANSWER_MAX).await?;
     let has_helped = fetched.is_current || !fetched.entries.is_empty();
     apply(core, fetched.entries).await?;
@@ -109,10 +110,12 @@ async fn apply(core: &Core, entries: Vec<Entry>) -> Option<()> {
     if entries.is_empty() {
         return Some(());
     }
-    let (progress, store) = (Arc::clone(&core.progress), Arc::clone(&core.store));
+    let progress = Arc::clone(&core.progress);
+    let store = Arc::clone(&core.store);
     let applying = move || {
         let (mut published, mut state) = progress.published_with_state(&store);
-        let (from, mut changes) = (published.next_index(), Changes::default());
+        let from = published.next_index();
+        let mut changes = Changes::default();
         for Entry { log_id, payload } in entries.into_iter().skip_while(|entry| entry.log_id.index < from) {
             match payload {
                 EntryPayload::Blank => {}

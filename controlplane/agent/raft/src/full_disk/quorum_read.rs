@@ -51,7 +51,8 @@ pub(crate) async fn read_index(core: &Core) -> Option<u64> {
 
 /// Asks all servers, and returns as soon as their answers suffice.
 async fn find_point(core: &Core, voters: &[BTreeSet<u64>]) -> Option<ReadPoint> {
-    let (mut answers, mut positions) = (survey::ask_all(core), Vec::new());
+    let mut answers = survey::ask_all(core);
+    let mut positions = Vec::new();
     loop {
         positions.push(answers.next().await?);
         if let Some(point) = decide(voters, &positions) {
@@ -105,7 +106,8 @@ mod tests {
 
     /// A server in term 2, whose leader is server 1.
     fn at(id: u64, last: u64, applied: u64) -> Position {
-        let (last, applied) = (Some(log_id(2, last)), Some(log_id(2, applied)));
+        let last = Some(log_id(2, last));
+        let applied = Some(log_id(2, applied));
         Position { id, vote: Some(Vote::new_committed(2, 1)), last, applied, ..Position::default() }
     }
 

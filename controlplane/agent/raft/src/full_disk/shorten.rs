@@ -26,7 +26,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 pub(crate) async fn run(core: Arc<Core>) {
     let space = &core.progress.space;
     // The smallest size of the log since a raft snapshot was last requested, and the state of the disk at that request.
-    let (mut smallest, mut requested_in) = (0, DiskState::Ok);
+    let mut smallest = 0;
+    let mut requested_in = DiskState::Ok;
     let mut purged = 0;
     loop {
         space.wait_for(|state| state != DiskState::Ok).await;

@@ -93,7 +93,8 @@ async fn leads_at(core: &Core) -> Option<LogId> {
     }
     let asked = async {
         // A task asks, because openraft logs an error if its answer finds no receiver. The lock limits such tasks to one.
-        let (raft, only) = (core.raft.clone(), Arc::clone(&core.reports.asking_core).lock_owned().await);
+        let raft = core.raft.clone();
+        let only = Arc::clone(&core.reports.asking_core).lock_owned().await;
         let answer = tokio::spawn(async move {
             let _only = only;
             raft.with_raft_state(|state| {

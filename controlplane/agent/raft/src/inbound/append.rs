@@ -34,12 +34,15 @@ impl Drop for UnansweredFrames {
 pub(super) fn serve(core: Arc<Core>, from: u64, frames: FrameStream) -> BoxStream<'static, Bytes> {
     // Only the leader's frames that openraft accepts count as contact with the leader.
     let open = Arc::new(Mutex::new(VecDeque::new()));
-    let (opening, append_lock) = (Arc::clone(&open), Arc::clone(&core.append_lock));
+    let opening = Arc::clone(&open);
+    let append_lock = Arc::clone(&core.append_lock);
     let leader_watch = LeaderWatch::new(Arc::clone(&core), from);
     let space = Arc::clone(&core.progress.space);
     let frames = frames.take_while(move |_| std::future::ready(!space.is_full()));
     let requests = frames.scan(leader_watch, move |_, frame| {
-        let (opening, append_lock, received_at) = (Arc::clone(&opening), Arc::clone(&append_lock), Instant::now());
+        let opening = Arc::clone(&opening);
+        let append_lock = Arc::clone(&append_lock);
+        let received_at = Instant::now();
         async move {
             let request = wire::decode_append(frame.ok()?);
             let request = request.inspect_err(|error| tracing::error!(%error, "cannot decode log entries")).ok()?;

@@ -40,7 +40,8 @@ impl LogStore {
     /// Repairs the log of the server `id` if it has a gap. Must be called before the first write to the log. Blocks.
     pub(crate) fn repair(&self, id: u64, snapshot: &SnapshotMeta) -> Result<(), StartError> {
         let Some(gap) = self.inner.cache.lock().gap else { return Ok(()) };
-        let (path, index) = (self.inner.records.path(), gap.index);
+        let path = self.inner.records.path();
+        let index = gap.index;
         if let Some(upto) = gap.closed_by_purge(snapshot.last_log_id) {
             self.purge_gap(upto).map_err(StartError::io(path))?;
             tracing::warn!(index, "a purge has deleted a live entry of the raft log; the raft snapshot replaces it");

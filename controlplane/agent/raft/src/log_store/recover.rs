@@ -58,7 +58,8 @@ pub(super) fn read_metadata<T: DeserializeOwned>(records: &dyn Records, name: &s
 fn scan(records: &dyn Records, found: &mut Recovered) -> io::Result<()> {
     let start = found.purged.map_or(0, |purged| purged.index + 1);
     records.entries(start, u64::MAX, &mut |index, value| {
-        let (last, next) = (found.last, codec::decode_log_id(index, value)?);
+        let last = found.last;
+        let next = codec::decode_log_id(index, value)?;
         let mut expected = last.map_or(0, |last| last.index + 1);
         if last.is_some() && expected == start && index == start + 1 {
             found.gap = Some(Gap { index: start, next: Some(next) });

@@ -35,7 +35,8 @@ fn truncate_zeros(path: &Path) -> io::Result<bool> {
     let file = fs::File::options().write(true).open(path)?;
     file.set_len(u64::try_from(length_to_keep).map_err(io::Error::other)?)?;
     file.sync_all()?;
-    let (path, lost) = (path.display(), log.len() - length_to_keep);
+    let path = path.display();
+    let lost = log.len() - length_to_keep;
     tracing::warn!(%path, lost, "removed an incomplete last write, which a power cut left and which was never acknowledged");
     Ok(true)
 }

@@ -84,7 +84,8 @@ impl Writer {
     /// failed sync is never just repeated, because the kernel may have dropped the data and would then report success.
     async fn write_again(&self, group: &WriteGroup, mut error: io::Error) -> bool {
         let space = &self.progress.space;
-        let (mut stall, mut pauses) = (None, 1);
+        let mut stall = None;
+        let mut pauses = 1;
         loop {
             if is_no_space(&error) && space.has_room() {
                 let written = self.records.reopen().and_then(|()| self.records.write(group.batch.clone()));

@@ -64,7 +64,8 @@ async fn accept_all(
     stop: CancellationToken,
 ) {
     let context = Arc::new(ServiceContext { inbound, identity, log_throttle: LogThrottle::default() });
-    let (tls, connection_limit) = (Arc::new(tls), Arc::new(ConnectionLimit::for_servers()));
+    let tls = Arc::new(tls);
+    let connection_limit = Arc::new(ConnectionLimit::for_servers());
     let limits = [
         (ALPN_CLIENT, Arc::new(ConnectionLimit::for_clients())),
         (ALPN_DATACENTER, Arc::new(ConnectionLimit::for_datacenters())),
@@ -89,8 +90,11 @@ async fn accept_all(
             context.log_throttle.warn(remote.ip(), "too many connections");
             continue;
         };
-        let (tls, context, stop) = (Arc::clone(&tls), Arc::clone(&context), stop.clone());
-        let (limits, others) = (limits.clone(), others.clone());
+        let tls = Arc::clone(&tls);
+        let context = Arc::clone(&context);
+        let stop = stop.clone();
+        let limits = limits.clone();
+        let others = others.clone();
         weft_tasks::spawn_in(&mut connections, async move {
             let permit = permit;
             let Some(stream) = accept_tls(socket, remote, &tls, &context.log_throttle).await else { return };
@@ -167,7 +171,8 @@ async fn serve_connection(stream: TlsStream<TcpStream>, service: Service, stop: 
         .max_header_list_size(HEADERS_MAX)
         .keep_alive_interval(KEEPALIVE.0)
         .keep_alive_timeout(KEEPALIVE.1);
-    let (handler, stop) = (Handler::of_service(service, |_| {}), Stop::when(stop.cancelled(), GRACE));
+    let handler = Handler::of_service(service, |_| {});
+    let stop = Stop::when(stop.cancelled(), GRACE);
     if let Err(error) = weft_http::serve_connection(&builder, Box::new(stream), handler, stop).await {
         tracing::debug!(%remote, %error, "a connection from a server has ended");
     }

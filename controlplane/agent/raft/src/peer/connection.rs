@@ -76,7 +76,9 @@ impl Connection {
 
     /// Starts to connect to the peer. The attempt continues when the caller has given up.
     fn start(self: &Arc<Self>) -> Opening {
-        let (connection, address, tls) = (Arc::downgrade(self), self.address.clone(), Arc::clone(&self.tls));
+        let connection = Arc::downgrade(self);
+        let address = self.address.clone();
+        let tls = Arc::clone(&self.tls);
         if active(Mutant::TaskLeakOnReconnect) {
             weft_tasks::spawn(std::future::pending::<()>());
         }

@@ -42,7 +42,8 @@ mod tests {
 
     #[test]
     fn a_repeated_message_is_logged_once_per_interval() {
-        let (log_throttle, now) = (LogThrottle::default(), Instant::now());
+        let log_throttle = LogThrottle::default();
+        let now = Instant::now();
         let address = IpAddr::from([127, 0, 0, 1]);
         assert!(log_throttle.is_due(address, "a", now) && log_throttle.is_due(address, "b", now));
         assert!(!log_throttle.is_due(address, "a", now));

@@ -93,7 +93,8 @@ impl Transport for GrpcTransport {
         body: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let (connection, identity) = (self.connection(&to.address, method), Arc::clone(&self.identity));
+        let connection = self.connection(&to.address, method);
+        let identity = Arc::clone(&self.identity);
         Box::pin(async move {
             let until = TokioInstant::now() + deadline;
             check_size(body.len())?;
@@ -118,7 +119,8 @@ impl Transport for GrpcTransport {
         method: Method,
         frames: BoxStream<'static, Bytes>,
     ) -> BoxFuture<'static, Result<FrameStream, TransportError>> {
-        let (connection, identity) = (self.connection(&to.address, method), Arc::clone(&self.identity));
+        let connection = self.connection(&to.address, method);
+        let identity = Arc::clone(&self.identity);
         Box::pin(async move {
             let until = TokioInstant::now() + STREAM_MAX;
             let headers = RequestHeaders::new(&identity, to.id, method);

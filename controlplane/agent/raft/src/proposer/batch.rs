@@ -66,7 +66,8 @@ impl ProposalBatch {
         let mut writes = Vec::with_capacity(proposals.len());
         let mut bytes = 0;
         for (position, Proposal { command, author, note, proven_on, reply }) in proposals.enumerate() {
-            let (id, settled) = (request_ids.id(position), request_ids.settled);
+            let id = request_ids.id(position);
+            let settled = request_ids.settled;
             match Request::new(Envelope { id, settled, at, command, author, note, proven_on }) {
                 Ok(request) => {
                     bytes += request.encoded().len();

@@ -69,7 +69,9 @@ mod tests {
     #[test]
     fn numbers_are_settled_up_to_the_oldest_open_batch() {
         let sequence = RequestIdAllocator::new();
-        let (first, second, third) = (sequence.take(3), sequence.take(2), sequence.take(1));
+        let first = sequence.take(3);
+        let second = sequence.take(2);
+        let third = sequence.take(1);
         assert_eq!((first.id(2).sequence, second.id(0).sequence, third.id(0).sequence), (3, 4, 6));
         assert_eq!((first.settled, second.settled, third.settled), (1, 1, 1));
         drop(second);

@@ -27,7 +27,8 @@ pub(crate) struct Cluster {
 }
 
 pub(crate) fn member(id: u64) -> Member {
-    let (name, address) = (format!("server-{id}"), format!("10.0.0.{id}:8300"));
+    let name = format!("server-{id}");
+    let address = format!("10.0.0.{id}:8300");
     Member { name, address, server_id: format!("id-{id}"), read_replica: false }
 }
 

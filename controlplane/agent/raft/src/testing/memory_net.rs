@@ -150,7 +150,8 @@ impl MemoryNet {
         frames: BoxStream<'static, T>,
     ) -> BoxStream<'static, Result<T, TransportError>> {
         let crossing = frames.map(move |frame| {
-            let (net, sent) = (Arc::clone(&self), Instant::now());
+            let net = Arc::clone(&self);
+            let sent = Instant::now();
             async move { net.deliver(from, to, sent).await.map(|()| frame) }
         });
         let broken = |broken: &mut bool, frame: Result<T, TransportError>| {
@@ -180,10 +181,12 @@ impl Transport for MemoryTransport {
         body: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let (net, caller) = (self.net(), self.caller());
+        let net = self.net();
+        let caller = self.caller();
         let exchange = async move {
             let net = net?;
-            let (from, to) = (caller.id, to.id);
+            let from = caller.id;
+            let to = to.id;
             reach(net.deliver_call(from, to).await)?;
             let server = net.find(to)?;
             // The server continues the request when the caller gives up.
@@ -208,10 +211,12 @@ impl Transport for MemoryTransport {
         method: Method,
         frames: BoxStream<'static, Bytes>,
     ) -> BoxFuture<'static, Result<FrameStream, TransportError>> {
-        let (net, caller) = (self.net(), self.caller());
+        let net = self.net();
+        let caller = self.caller();
         async move {
             let net = net?;
-            let (from, to) = (caller.id, to.id);
+            let from = caller.id;
+            let to = to.id;
             reach(net.deliver(from, to, Instant::now()).await)?;
             reach(net.deliver(to, from, Instant::now()).await)?;
             let server = net.find(to)?;
@@ -226,7 +231,8 @@ impl Transport for MemoryTransport {
     }
 
     fn refuses_connections(&self, server: PeerAddress) -> BoxFuture<'static, bool> {
-        let (net, from) = (self.net(), self.from);
+        let net = self.net();
+        let from = self.from;
         async move {
             let Ok(net) = net else { return false };
             matches!(net.link(from, server.id), LinkState::Open(_)) && net.find(server.id).is_err()

@@ -64,7 +64,8 @@ pub(super) fn all() -> Result<Vec<Interface>, String> {
                 IfAddr::V4(address) => address.prefixlen,
                 IfAddr::V6(address) => address.prefixlen,
             };
-            let (is_default, flags) = (default.as_ref() == Some(&one.name), flags.get(&one.name).copied());
+            let is_default = default.as_ref() == Some(&one.name);
+            let flags = flags.get(&one.name).copied();
             let address = one.addr.ip();
             let flags = flags.unwrap_or_default();
             (one.index, Interface { name: one.name, address, bits, flags, is_default })

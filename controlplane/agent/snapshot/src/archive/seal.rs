@@ -112,7 +112,8 @@ pub fn open(mut input: impl Read, mut out: impl Write, keys: &[SealKey], bound: 
     }
     let keys: Option<Vec<_>> = keys.iter().map(|key| key.of_archive(salt)).collect();
     let mut keys = keys.ok_or(Damage::Seal("deriving the decryption key failed"))?;
-    let (mut frame, mut this) = (0, read_frame(&mut input)?);
+    let mut frame = 0;
+    let mut this = read_frame(&mut input)?;
     loop {
         let next = if this.len() == FRAME + TAG { read_frame(&mut input)? } else { Vec::new() };
         let last = next.is_empty();

@@ -26,9 +26,12 @@ pub fn unpack(input: impl Read, mut state: impl Write, state_max: u64) -> Result
     let mut input = BufReader::new(input);
     check_magic(&mut input)?;
     let mut tar = GzDecoder::new(input);
-    let (mut meta, mut state_sum, mut listed) = (None, None, None);
+    let mut meta = None;
+    let mut state_sum = None;
+    let mut listed = None;
     while let Some(member) = tar::next(&mut tar)? {
-        let (body, size) = ((&mut tar).take(member.size), member.size);
+        let body = (&mut tar).take(member.size);
+        let size = member.size;
         match member.name.as_str() {
             META if meta.is_none() => meta = Some(small(body, size, META)?),
             SUMS if listed.is_none() => listed = Some(small(body, size, SUMS)?),

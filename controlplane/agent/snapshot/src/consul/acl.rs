@@ -76,7 +76,8 @@ impl Import<'_> {
 
     fn take_policy(&mut self, record: &Packed) -> Result<(), String> {
         let (own, fields) = document::in_namespace(record)?;
-        let (mut policy, mut is_reduced): (Policy, _) = (document::decode(fields)?, false);
+        let mut policy: Policy = document::decode(fields)?;
+        let mut is_reduced = false;
         if own != DEFAULT || Rules::parse(&policy.rules).is_err() {
             let converted = EnterpriseRules::parse(&policy.rules, own).map_err(|why| format!("Rules: {why}"))?;
             (policy.rules, is_reduced) = (converted.rules.to_string(), converted.is_reduced);

@@ -25,7 +25,8 @@ impl Import<'_> {
             rules.entry(owner(&record, "AuthMethod")).or_default().push(record);
         }
         for record in default_first(self.records.take(records::AUTH_METHOD)) {
-            let (key, before) = (owner(&record, "Name"), self.state.clone());
+            let key = owner(&record, "Name");
+            let before = self.state.clone();
             let result = self.add_method(&record, rules.get(&key).map_or(&[], Vec::as_slice), known);
             if self.report(METHOD, &document::full_name(&record, "Name"), result) {
                 self.note_renamed(METHOD, &record);
@@ -94,7 +95,8 @@ impl Import<'_> {
 
     /// The rules that give the default links of a namespace to the logins that a rule selects.
     fn default_rules(&self, rule: &BindingRule, own: &str, known: &Links) -> Result<Vec<BindingRule>, String> {
-        let ([policies, roles], view) = (self.default_links(own, known)?, StateView::new(&self.state));
+        let [policies, roles] = self.default_links(own, known)?;
+        let view = StateView::new(&self.state);
         let policies = policies.iter().filter_map(|link| Some(("policy", view.policy(link.id)?.value.name.clone())));
         let roles = roles.iter().filter_map(|link| Some(("role", view.role(link.id)?.value.name.clone())));
         let bind = |(bind_type, bind_name): (&str, String)| BindingRule {

@@ -15,7 +15,8 @@ use crate::consul::report::Treatment::{LeftOut, Lost};
 impl Import<'_> {
     pub(super) fn catalog(&mut self) {
         let records = self.records.take(records::REGISTRATION);
-        let (mut agents, mut datacenters) = (BTreeSet::new(), BTreeSet::new());
+        let mut agents = BTreeSet::new();
+        let mut datacenters = BTreeSet::new();
         for record in records.clone().filter(is_agents_check) {
             agents.insert(record.text("Node"));
             datacenters.insert(record.text("Datacenter"));
@@ -74,7 +75,9 @@ fn is_agents_check(record: &Packed) -> bool {
 
 /// The kind and the name of what a record registers.
 fn subject(record: &Packed) -> (&'static str, String) {
-    let (node, service, check) = (record.text("Node"), record.get("Service"), record.get("Check"));
+    let node = record.text("Node");
+    let service = record.get("Service");
+    let check = record.get("Check");
     match (service.is_zero(), check.is_zero()) {
         (true, true) => ("node", node),
         (true, false) => ("check", format!("{node}/{}", document::full_name(check, "CheckID"))),

@@ -65,7 +65,8 @@ pub(super) fn of(record: &Packed) -> Result<Document, String> {
 /// The namespace of a record, and its other fields that are set.
 pub(super) fn in_namespace(record: &Packed) -> Result<(&str, Document), String> {
     let Packed::Map(fields) = record else { return Err("the record is not a map".to_owned()) };
-    let (own, mut document) = (namespace(record)?, set_fields(fields)?);
+    let own = namespace(record)?;
+    let mut document = set_fields(fields)?;
     document.shift_remove("Namespace");
     // In another namespace, a reference without this field would inherit that one.
     if own == DEFAULT {
@@ -172,7 +173,8 @@ fn nanoseconds(bytes: &[u8]) -> Result<Option<i64>, String> {
     const FAULT: &str = "expected a time in Go's binary form";
     let [1 | 2, rest @ ..] = bytes else { return Err(FAULT.to_owned()) };
     let (seconds, rest) = rest.split_first_chunk().ok_or(FAULT)?;
-    let (seconds, nanos) = (i64::from_be_bytes(*seconds), u32::from_be_bytes(*rest.first_chunk().ok_or(FAULT)?));
+    let seconds = i64::from_be_bytes(*seconds);
+    let nanos = u32::from_be_bytes(*rest.first_chunk().ok_or(FAULT)?);
     let time = seconds.saturating_sub(YEAR_1970).saturating_mul(1_000_000_000).saturating_add(nanos.into());
     Ok((seconds != 0).then_some(time.max(0)))
 }

@@ -38,16 +38,20 @@ impl Import<'_> {
         let is_plain = |own: &str| namespace::is_default(own) || own == WILDCARD;
         let namespaces = |record: &Packed| [record.text("SourceNS"), record.text("DestinationNS")];
         self.has_namespaces |= records.iter().flat_map(namespaces).any(|own| !is_plain(&own));
-        let (mut sources, mut seen) = (BTreeMap::<String, Vec<_>>::new(), BTreeSet::new());
+        let mut sources = BTreeMap::<String, Vec<_>>::new();
+        let mut seen = BTreeSet::new();
         for record in records {
-            let (from, to, mut own) = (record.text("SourceName"), record.text("DestinationName"), namespaces(&record));
+            let from = record.text("SourceName");
+            let to = record.text("DestinationName");
+            let mut own = namespaces(&record);
             let name = format!("{}/{from} => {}/{to}", own[0], own[1]);
             // Consul's free edition accepts the wildcard too. The cluster shall not begin to use namespaces because of it.
             let is_narrowed = !self.has_namespaces && own.iter().any(|own| own == WILDCARD);
             if is_narrowed {
                 own = Default::default();
             }
-            let (from, to) = (namespace::join(&own[0], &from), namespace::join(&own[1], &to));
+            let from = namespace::join(&own[0], &from);
+            let to = namespace::join(&own[1], &to);
             if let Some(why) = own.iter().filter(|own| !is_plain(own)).find_map(|own| namespace::check(own).err()) {
                 self.note(Lost, INTENTION, &name, &format!("namespace: {why}"));
             } else if seen.insert((from.clone(), to.clone())) {
@@ -111,7 +115,8 @@ impl Import<'_> {
     /// Whether intentions leave some calls to the default policy. Without intentions and ACLs, that is almost always `allow`.
     fn intentions_need_default(&self) -> bool {
         let entries = StateView::new(&self.state).config_entries(Kind::ServiceIntentions);
-        let (mut covers_all, mut has_permissions) = (false, false);
+        let mut covers_all = false;
+        let mut has_permissions = false;
         let all = if self.has_namespaces { ALL } else { WILDCARD };
         for entry in entries.iter().filter_map(|entry| entry.value.document::<ServiceIntentions>()) {
             for source in &entry.sources {

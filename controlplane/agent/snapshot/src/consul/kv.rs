@@ -21,7 +21,8 @@ impl Import<'_> {
             }
         }
         for record in self.records.take(records::KEY) {
-            let (name, session) = (document::full_name(&record, "Key"), record.text("Session"));
+            let name = document::full_name(&record, "Key");
+            let session = record.text("Session");
             if !session.is_empty() && deleting.contains(&session) {
                 self.note(LeftOut, KEY, &name, "the key ends with its session");
                 continue;

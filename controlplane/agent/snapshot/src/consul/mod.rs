@@ -49,7 +49,8 @@ pub fn is_consul(state: &[u8]) -> bool {
 /// # Errors
 /// The state is damaged or exceeds a limit.
 pub fn inspect(state: &[u8]) -> Result<Report, String> {
-    let (present, keys) = (State::default(), Keyring::default());
+    let present = State::default();
+    let keys = Keyring::default();
     Ok(convert(state, &Target::unknown(&present, &keys, weft_host::now()))?.1)
 }
 

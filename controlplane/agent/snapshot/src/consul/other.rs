@@ -49,7 +49,8 @@ impl Import<'_> {
     }
 
     fn add_query(&mut self, record: &Packed) -> Result<Reply, String> {
-        let (mut fields, wanted) = (document::of(record)?, record.get("Service"));
+        let mut fields = document::of(record)?;
+        let wanted = record.get("Service");
         document::namespace(wanted)?;
         if let Some(service) = fields.get_mut("Service").and_then(|service| service.as_object_mut()) {
             service.shift_remove("Namespace");

@@ -4,7 +4,8 @@
 pub(super) fn fields(mut message: &[u8]) -> Option<Vec<(u64, &[u8])>> {
     let mut found = Vec::new();
     while !message.is_empty() {
-        let (tag, value) = (varint(&mut message)?, varint(&mut message)?);
+        let tag = varint(&mut message)?;
+        let value = varint(&mut message)?;
         match tag & 7 {
             0 => {}
             2 => found.push((tag >> 3, message.split_off(..usize::try_from(value).ok()?)?)),

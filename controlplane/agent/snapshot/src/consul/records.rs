@@ -37,7 +37,8 @@ impl<'a> Records<'a> {
         if !matches!(header.get("LastIndex"), Packed::Number(_)) {
             return Err("the header of state.bin has no LastIndex".to_owned());
         }
-        let (mut records, mut count) = (BTreeMap::<u8, Vec<_>>::new(), 0);
+        let mut records = BTreeMap::<u8, Vec<_>>::new();
+        let mut count = 0;
         while let Some((kind, value)) = rest.split_first() {
             count += 1;
             if count > RECORDS_MAX {

@@ -29,7 +29,8 @@ impl Import<'_> {
             self.compare_acl_settings();
         }
         for record in records {
-            let (name, token) = (record.text("AccessorID"), self.token(&record, known));
+            let name = record.text("AccessorID");
+            let token = self.token(&record, known);
             if token.as_ref().is_ok_and(|token| token.is_expired(self.target.now)) {
                 self.note(LeftOut, TOKEN, &name, "the token has expired");
                 continue;
@@ -130,7 +131,8 @@ impl Import<'_> {
 
     /// Replaces the type and the rules of a token from before Consul 1.4 by a policy.
     fn with_legacy_rights(&mut self, mut token: Token, record: &Packed) -> Result<Token, String> {
-        let (rules, is_management) = (record.text("Rules"), record.text("Type") == "management");
+        let rules = record.text("Rules");
+        let is_management = record.text("Type") == "management";
         let has_links = !record.get("Policies").is_zero() || !record.get("Roles").is_zero();
         let reason = if has_links || token.identities != Identities::default() {
             (!rules.is_empty()).then_some("the legacy rules are dropped: the token's links replace them, as in Consul")
@@ -139,7 +141,8 @@ impl Import<'_> {
             Some("the legacy management token gets the policy global-management")
         } else if !rules.is_empty() {
             let rules = Rules::parse(&rules).map_err(|faults| format!("Rules: {faults}"))?.from_legacy().to_string();
-            let (id, name) = (Uuid::new_v4(), format!("legacy-{}", token.accessor));
+            let id = Uuid::new_v4();
+            let name = format!("legacy-{}", token.accessor);
             self.add_policy(Policy { id, name, rules, ..Policy::default() })?;
             token.policies.push(Link::to(id));
             Some("the legacy rules become the policy legacy-<accessor ID>")

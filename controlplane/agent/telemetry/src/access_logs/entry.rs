@@ -117,7 +117,8 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn tapped(&self, entry: &HttpAccessLogEntry) -> Option<TappedRequest> {
-        let (common, response) = (entry.common_properties.as_ref()?, entry.response.as_ref()?);
+        let common = entry.common_properties.as_ref()?;
+        let response = entry.response.as_ref()?;
         let is_inbound = spiffe_id(common).is_some();
         let (from, peer, to) = match (is_inbound, self.caller(common)) {
             (true, Some(caller)) => (Some(caller.service), caller.peer, self.called(common)),

@@ -99,7 +99,8 @@ impl LocalAccessLogs {
     }
 
     fn plain_callers(&self, query: &RefusalQuery) -> PlainCallers {
-        let (now, state) = (weft_host::now(), self.store.current());
+        let now = weft_host::now();
+        let state = self.store.current();
         let selects = |name: &ServiceName| is_permissive(&StateView::new(&state), name);
         let reporting = self.reporting_plain(selects, now.minus(query.window.min(PLAIN_REPORT_DELAY)));
         PlainCallers {
@@ -123,7 +124,8 @@ impl LocalAccessLogs {
         trial.map_or_else(TrialCounts::default, |trial| {
             let reporting = self.taps.tapping(|name| trial.value.services.get(name).is_some_and(|one| one.is_http));
             let is_strict = |name: &ServiceName| trial.value.services.get(name).is_some_and(|one| one.becomes_strict);
-            let (now, since) = (weft_host::now(), trial.value.since);
+            let now = weft_host::now();
+            let since = trial.value.since;
             let reporting_plain = self.reporting_plain(is_strict, since.max(now.minus(PLAIN_REPORT_DELAY)));
             let mut counts = TrialCounts { reporting, reporting_plain, ..self.trial.lock().counts(id, since) };
             // This server may have learnt of the trial late.

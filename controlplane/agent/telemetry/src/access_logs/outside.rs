@@ -38,7 +38,8 @@ struct Row {
 
 impl Row {
     fn count(&mut self, kind: AccessLogType, now: Timestamp) {
-        let (opened, is_open) = (kind == AccessLogType::TcpUpstreamConnected, kind == AccessLogType::TcpPeriodic);
+        let opened = kind == AccessLogType::TcpUpstreamConnected;
+        let is_open = kind == AccessLogType::TcpPeriodic;
         self.counts.retain(|one| now.since(one.last) < KEPT);
         self.counts.push(Counts { last: now, opened: opened.into(), refused: (!opened && !is_open).into(), is_open });
         let period = |one: &Counts| {
@@ -99,7 +100,8 @@ impl OutsideTable {
             self.services.retain(|_, rows| !rows.is_empty());
             (self.size, self.swept) = (self.services.values().map(BTreeMap::len).sum(), now);
         }
-        let (rows, address) = (self.services.entry(from.clone()).or_default(), called.ip().to_canonical());
+        let rows = self.services.entry(from.clone()).or_default();
+        let address = called.ip().to_canonical();
         let key = (name.clone().unwrap_or_else(|| address.to_string()), called.port());
         let has_room = rows.contains_key(&key) || (rows.len() < OF_SERVICE_MAX && self.size < ALL_MAX);
         let (key, name) = if has_room { (key, name) } else { Default::default() };
@@ -125,7 +127,8 @@ mod tests {
 
     #[test]
     fn a_window_has_only_its_own_connections() {
-        let (mut table, from) = (OutsideTable::default(), "web".into());
+        let mut table = OutsideTable::default();
+        let from = "web".into();
         let at = |second: u64| Timestamp::default().plus(KEPT + Duration::from_secs(second));
         let mut add = |kind, second| table.add(&from, (None, ([192, 0, 2, 1], 443).into()), kind, at(second));
         add(AccessLogType::TcpConnectionEnd, 0);
@@ -141,9 +144,11 @@ mod tests {
 
     #[test]
     fn further_hosts_share_a_row_until_old_ones_are_forgotten() {
-        let (mut table, query) = (OutsideTable::default(), RefusalQuery { window: KEPT, ..RefusalQuery::default() });
-        let (from, start, opened) =
-            ("web".into(), Timestamp::default().plus(KEPT), AccessLogType::TcpUpstreamConnected);
+        let mut table = OutsideTable::default();
+        let query = RefusalQuery { window: KEPT, ..RefusalQuery::default() };
+        let from = "web".into();
+        let start = Timestamp::default().plus(KEPT);
+        let opened = AccessLogType::TcpUpstreamConnected;
         for number in 0..=250 {
             let called = SocketAddr::from(([192, 0, 2, number], 443));
             table.add(&from, (Some("many.test".to_owned()), called), opened, start);

@@ -59,7 +59,8 @@ mod tests {
 
     #[test]
     fn strangers_cannot_fill_the_table_or_hide_that_they_call() {
-        let (mut table, start) = (PlainCallerTable::default(), Timestamp(1 << 60));
+        let mut table = PlainCallerTable::default();
+        let start = Timestamp(1 << 60);
         for number in 0..1000_u32 {
             table.add(&"db".into(), std::net::Ipv4Addr::from(number).into(), true, start);
         }

@@ -85,7 +85,8 @@ fn step(time: Timestamp) -> i64 {
 
 impl RefusalTable {
     pub(super) fn new(metrics: Arc<Metrics>) -> Self {
-        let (services, series) = (BTreeMap::new(), BTreeMap::new());
+        let services = BTreeMap::new();
+        let series = BTreeMap::new();
         Self {
             services,
             pairs: 0,

@@ -53,7 +53,8 @@ impl Taps for TapSessions {
     fn tap(&self, query: TapQuery) -> Result<BoxStream<'static, TapEvent>, TooManyTaps> {
         // The permit is released when the stream is dropped, and after `DURATION_MAX` also if the client does not read.
         let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| TooManyTaps)?;
-        let (all, store) = (self.all.clone(), Arc::clone(&self.store));
+        let all = self.all.clone();
+        let store = Arc::clone(&self.store);
         let (client, mut events) = mpsc::channel(1);
         weft_tasks::spawn(async move {
             tokio::select! {
@@ -100,7 +101,8 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn new(query: TapQuery, now: Instant) -> Self {
-        let (tokens, received) = ((u128::from(query.rate_max) * 1000, now), (0, now));
+        let tokens = (u128::from(query.rate_max) * 1000, now);
+        let received = (0, now);
         let poll = Poll { id: Uuid::from_u128(rand::random()), query, percent: 100 };
         Self { poll, begun: now, status: None, omitted: 0, tokens, received }
     }
@@ -116,7 +118,8 @@ impl Session {
         if now - self.begun >= DURATION_MAX {
             return None;
         }
-        let (mut requests, mut tapping) = (Vec::new(), BTreeSet::new());
+        let mut requests = Vec::new();
+        let mut tapping = BTreeSet::new();
         for answer in answers {
             self.omitted += answer.omitted;
             self.received.0 += answer.received;
@@ -139,7 +142,8 @@ impl Session {
 
     /// How many of `wanted` requests the rate limit allows now.
     fn admit(&mut self, wanted: usize, now: Instant) -> usize {
-        let (rate, (tokens, filled)) = (u128::from(self.poll.query.rate_max), self.tokens);
+        let rate = u128::from(self.poll.query.rate_max);
+        let (tokens, filled) = self.tokens;
         let tokens = (tokens + (now - filled).as_millis() * rate).min(rate * 1000);
         let admitted = wanted.min(usize::try_from(tokens / 1000).unwrap_or_default());
         self.tokens = (tokens - admitted as u128 * 1000, now);

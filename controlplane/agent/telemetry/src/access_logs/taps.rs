@@ -69,7 +69,8 @@ impl Taps {
     }
 
     pub(super) fn poll(self: &Arc<Self>, poll: Poll) -> Polled {
-        let (id, tapping) = (poll.id, self.tapping(|service| *service == poll.query.service));
+        let id = poll.id;
+        let tapping = self.tapping(|service| *service == poll.query.service);
         let mut open = self.open.lock();
         let before = open.insert(id, Tap { poll, ends: Instant::now() + LEASE, polled: Polled::default() });
         self.switch(&open);

@@ -82,7 +82,8 @@ fn floods_of_refusals_are_bounded_and_do_not_displace_those_of_other_services() 
 }
 
 fn query() -> TapQuery {
-    let (service, path_prefix) = ("api".into(), "/orders".to_owned());
+    let service = "api".into();
+    let path_prefix = "/orders".to_owned();
     TapQuery { service, from: None, to: None, method: None, path_prefix, statuses: Some(500..=599), rate_max: 10 }
 }
 
@@ -106,7 +107,8 @@ fn tapped(path: &str, status: u16) -> TappedRequest {
 #[tokio::test(start_paused = true)]
 async fn a_tap_selects_requests_and_is_switched_off_when_its_polls_end() {
     let taps = Taps::new(Store::new(State::default()).0, Ledger::default());
-    let (poll, switches) = (Session::new(query(), Instant::now()).poll, taps.switches());
+    let poll = Session::new(query(), Instant::now()).poll;
+    let switches = taps.switches();
     for _ in 0..5 {
         taps.poll(poll.clone());
         sleep(Duration::from_secs(1)).await;

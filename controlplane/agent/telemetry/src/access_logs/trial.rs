@@ -63,7 +63,8 @@ impl TrialTable {
             return;
         }
         let was_allowed = !tapped.details.starts_with("rbac_access_denied");
-        let (refused, allowed) = (was_allowed && !would_allow, !was_allowed && would_allow);
+        let refused = was_allowed && !would_allow;
+        let allowed = !was_allowed && would_allow;
         let examples = refused.then(|| tapped.request.clone()).into_iter().collect();
         let one = JudgedRequests { requests: 1, refused: refused.into(), allowed: allowed.into(), examples };
         counts.pairs.entry(pair).or_default().add(one);

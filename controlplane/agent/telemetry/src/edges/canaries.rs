@@ -208,7 +208,8 @@ mod tests {
     fn report(steps: &mut Steps, proxy: &str, requests: u64, second: u64) {
         let mut cluster = ClusterReport::default();
         cluster.counts.count(Count::Requests, requests);
-        let ([_, new], id) = (question(false).versions, ProxyId { node: "n".into(), id: proxy.into() });
+        let [_, new] = question(false).versions;
+        let id = ProxyId { node: "n".into(), id: proxy.into() };
         steps.record((&id, Duration::from_secs(5)), &[(new, &cluster)], |_| proxy != "denied", at(second));
     }
 

@@ -50,7 +50,8 @@ impl Counts {
 
     /// Removes and returns the share `part` of `whole`, rounded down.
     pub(super) fn take(&mut self, part: u64, whole: u64) -> Self {
-        let (part, whole) = (part.min(whole), whole.max(1));
+        let part = part.min(whole);
+        let whole = whole.max(1);
         let share = |count: u64| count / whole * part + (count % whole).saturating_mul(part) / whole;
         let taken = Self(self.0.map(|count| if count == 0 { 0 } else { share(count) }));
         *self -= &taken;
@@ -96,7 +97,8 @@ impl Counts {
     /// A quantile of the latency in milliseconds, interpolated within its bucket as Prometheus does.
     fn quantile(&self, share: f64) -> Option<f64> {
         let buckets = self.0[BUCKETS..].iter().map(|count| *count as f64);
-        let (mut wanted, mut lower) = (share * buckets.clone().sum::<f64>(), 0.0);
+        let mut wanted = share * buckets.clone().sum::<f64>();
+        let mut lower = 0.0;
         for (position, count) in buckets.enumerate() {
             let upper = BOUNDS_MS.get(position).copied().unwrap_or(lower);
             if count > 0.0 && count >= wanted {

@@ -147,7 +147,8 @@ fn by_callee<'a>(
     edges: &EdgeSums<'_>,
     incoming: impl Iterator<Item = &'a OutgoingEdge>,
 ) -> BTreeMap<Callee, Sum> {
-    let (mut called, mut reported) = (BTreeMap::<Callee, Sum>::new(), BTreeSet::new());
+    let mut called = BTreeMap::<Callee, Sum>::new();
+    let mut reported = BTreeSet::new();
     for edge in incoming {
         called.entry(Callee::local(&edge.to)).or_default().add(&edge.sum);
         reported.extend((!edge.sum.counts.is_empty() || edge.sum.open > 0).then_some(&edge.to));
@@ -173,11 +174,13 @@ pub(super) fn edges<'a>(
     question: &Question,
     answers: &'a [Summary],
 ) -> (EdgeSums<'a>, BTreeMap<&'a ServiceName, Heard>) {
-    let (mut edges, mut heard) = (EdgeSums::new(), BTreeMap::<_, Heard>::new());
+    let mut edges = EdgeSums::new();
+    let mut heard = BTreeMap::<_, Heard>::new();
     let mut reports = Vec::new();
     for answer in answers {
         for edge in &answer.edges {
-            let (subsets, detected) = (edge.subsets.clone(), edge.detected.clone());
+            let subsets = edge.subsets.clone();
+            let detected = edge.detected.clone();
             let sum = Sum { counts: edge.counts, last_call: edge.last_call, subsets, detected, ..Sum::default() };
             edges.entry((&edge.from, &edge.to)).or_default().add(&sum);
         }

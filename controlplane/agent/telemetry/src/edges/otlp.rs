@@ -66,7 +66,8 @@ impl Histogram<'_> {
 }
 
 fn metric(message: &[u8]) -> Option<(&str, Point<'_>)> {
-    let (mut name, mut point) = (None, None);
+    let mut name = None;
+    let mut point = None;
     for (tag, value) in fields(message) {
         let first = || field(value, 1).next();
         let of_delta = || first().filter(|_| field(value, 2).next() == Some(DELTA));

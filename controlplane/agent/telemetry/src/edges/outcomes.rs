@@ -132,7 +132,8 @@ impl OutcomeTable {
         let Some(service) = own.value.proxy_identity() else { return };
         let proxy = self.proxies.entry(id.clone()).or_default();
         let interval = told.unwrap_or_else(|| idle_interval(proxy.interval, now.since(proxy.heard)));
-        let (mut since, until) = (proxy.index.max(own.create_index), view.state().index());
+        let mut since = proxy.index.max(own.create_index);
+        let until = view.state().index();
         if now.since(proxy.heard) > interval * 3 / 2 {
             // This server has not got the report before.
             let earlier = view.state().revisions().find(|revision| revision.at <= now.minus(interval));
@@ -191,7 +192,8 @@ impl OutcomeTable {
                 reached: cluster.reached,
                 detected: super::report::detected(cluster.detected).collect(),
             });
-            let (age, interval) = (now.since(proxy.heard), proxy.interval);
+            let age = now.since(proxy.heard);
+            let interval = proxy.interval;
             Some(ProxyOutcomes { node: id.node, id: id.id, age, interval, clusters: clusters.collect() })
         };
         query.proxies.iter().cloned().filter_map(of_proxy).collect()
@@ -243,8 +245,8 @@ mod tests {
 
     #[test]
     fn edges_get_only_their_own_statistics() {
-        let (mut reported, point) =
-            (Reported::default(), Point::Sum(Number { value: Some(u64::MAX), ..Number::default() }));
+        let mut reported = Reported::default();
+        let point = Point::Sum(Number { value: Some(u64::MAX), ..Number::default() });
         assert!(reported.takes("cluster.local_app.grpc.a.B.C.failure", &point));
         assert!(reported.takes("cluster.api.default.dc1.internal.x.consul.upstream_rq_429", &point));
         assert!(!reported.takes("cluster.api.default.dc1.internal.x.consul.upstream_rq_4xx", &point));

@@ -98,7 +98,9 @@ impl UnaryService<ExportRequest> for Export {
 
 impl Receiver {
     fn export(&self, request: &Request<ExportRequest>) -> Result<Response<ExportMetricsServiceResponse>, Status> {
-        let (mut rejected, mut interval_ms, state) = (0, None, self.store.current());
+        let mut rejected = 0;
+        let mut interval_ms = None;
+        let state = self.store.current();
         let view = StateView::untracked(&state);
         for (position, resource) in request.get_ref().resource_metrics.iter().enumerate() {
             let resource = ResourceMetrics(resource);
@@ -116,7 +118,8 @@ impl Receiver {
             let mut outcomes = outcomes::Reported::default();
             let metrics =
                 resource.metrics().filter(|it| it.as_ref().is_none_or(|(name, point)| !outcomes.takes(name, point)));
-            let (mut report, own) = (Report::read(metrics), view.own_service(&proxy.node, &proxy.id));
+            let mut report = Report::read(metrics);
+            let own = view.own_service(&proxy.node, &proxy.id);
             report.set_stated_interval(resource.attribute(REPORT_INTERVAL_ATTRIBUTE));
             self.edges.outcomes.lock().record(&view, &proxy, (outcomes, report.interval), weft_host::now());
             rejected += report.rejected;
@@ -153,7 +156,8 @@ impl Receiver {
         }
         failover::assign(&mut report.clusters, |used| failover::aggregates(&self.mesh, view, proxy, used));
         let mut callees = BTreeMap::<Callee, (Counts, u64)>::new();
-        let (mut subsets, mut targets) = (BTreeMap::<_, Counts>::new(), Vec::new());
+        let mut subsets = BTreeMap::<_, Counts>::new();
+        let mut targets = Vec::new();
         let mut detected = Vec::new();
         let callee_of = if kind == Some(ServiceKind::MeshGateway) { Callee::of_mesh_gateway } else { Callee::in_state };
         for (name, cluster) in &report.clusters {

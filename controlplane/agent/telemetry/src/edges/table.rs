@@ -376,7 +376,8 @@ impl Table {
                 let detected = edge.detected.iter().filter(|(_, last)| **last >= question.start);
                 let detected = detected.map(|(protocol, _)| protocol.clone()).collect();
                 positions.insert(to, summary.edges.len());
-                let (last_call, subsets) = (edge.last_call, question.subsets(edge));
+                let last_call = edge.last_call;
+                let subsets = question.subsets(edge);
                 summary.edges.push(EdgeSum {
                     from: from.clone(),
                     to: to.clone(),

@@ -150,7 +150,8 @@ fn missed_reports_are_a_gap_and_reports_without_calls_are_zero() {
     assert_eq!(rates(&table, &question), [Some(10.0), None, None, Some(0.0), Some(12.5), Some(10.0)]);
 
     let tables = &mut [table];
-    let (heard, silent) = (summary(tables, last(300), 67), summary(tables, last(10), 90));
+    let heard = summary(tables, last(300), 67);
+    let silent = summary(tables, last(10), 90);
     assert_eq!((heard.services[1].reporting, heard.edges[0].figures.connections), (1, Some(2)));
     let edge = &silent.edges[0];
     assert_eq!((edge.figures.requests_per_second, edge.figures.connections, edge.last_heard), (None, None, at(52)));
@@ -207,10 +208,12 @@ fn a_token_sees_the_edges_with_a_readable_end() {
 #[test]
 fn a_rate_is_right_although_most_proxies_have_not_reported_the_last_seconds() {
     for (callers, window) in [(1, 20), (1, 30), (1, 120), (10, 60), (10, 120), (1, 3600), (10, 3600)] {
-        let (mut table, interval) = (Table::new(at(0)), Duration::from_secs(50));
+        let mut table = Table::new(at(0));
+        let interval = Duration::from_secs(50);
         // Ten proxies report in turns, each with two requests per second.
         for second in (50..=4020).step_by(5) {
-            let (proxy, caller) = (second / 5 % 10, format!("web{}", second / 5 % callers).into());
+            let proxy = second / 5 % 10;
+            let caller = format!("web{}", second / 5 % callers).into();
             table.record(Calls { proxy, caller, interval, ..to_api(100, 1.0) }, at(second));
         }
         let mut all = summary(&mut [table], last(window), 4020);
@@ -224,7 +227,8 @@ fn a_rate_is_right_although_most_proxies_have_not_reported_the_last_seconds() {
 
 #[test]
 fn a_stopped_proxy_does_not_raise_the_rate_of_the_others() {
-    let (mut table, interval) = (Table::new(at(0)), Duration::from_secs(50));
+    let mut table = Table::new(at(0));
+    let interval = Duration::from_secs(50);
     table.record(Calls { proxy: 1, interval, ..to_api(0, 1.0) }, at(280));
     for second in (50..=400).step_by(50) {
         table.record(Calls { proxy: 2, interval, ..to_api(100, 1.0) }, at(second));
@@ -235,7 +239,8 @@ fn a_stopped_proxy_does_not_raise_the_rate_of_the_others() {
 
 #[test]
 fn a_caller_with_a_long_interval_delays_only_the_steps_of_its_callees() {
-    let (mut table, interval) = (Table::new(at(0)), Duration::from_secs(50));
+    let mut table = Table::new(at(0));
+    let interval = Duration::from_secs(50);
     for second in (50..=420).step_by(5) {
         table.record(Calls { proxy: second / 5 % 10, interval, ..to_api(100, 1.0) }, at(second));
         // The last report of this proxy follows failed ones.
@@ -308,7 +313,8 @@ fn calls_keep_their_wire_format() {
 
 #[test]
 fn calls_of_another_datacenter_replace_the_connections_of_the_mesh_gateway() {
-    let (mut there, mut here) = (Table::new(at(0)), Table::new(at(0)));
+    let mut there = Table::new(at(0));
+    let mut here = Table::new(at(0));
     let mut report = to_api(7, 1.0);
     report.callees.extend(to_api(50, 100.0).callees.into_values().map(|it| (callee("api.default.dc2.internal"), it)));
     there.record(report, at(5));
@@ -334,7 +340,8 @@ fn the_calls_to_a_subset_or_port_in_a_namespace_count_for_its_service() {
     let entry = Box::new(ServiceResolver { name: "shop/api".into(), ..ServiceResolver::default() }.into());
     let state = State::default().after(Command::ConfigUpsert { entry, cas: None }, Timestamp(0)).state;
     let scope = Scope { datacenter: "dc1".into(), default_policy: Deny, unsealer: None, dns_domains: Vec::new() };
-    let (mesh, view) = (Mesh::new(scope), StateView::new(&state));
+    let mesh = Mesh::new(scope);
+    let view = StateView::new(&state);
     for labels in ["api", "v1.api", "_admin.api", "3134d57b~_admin~v1.api"] {
         let callee = Callee::in_state(&format!("{labels}.shop.dc1.internal.1-2.consul"), &mesh, &view).unwrap();
         assert_eq!(callee.service, "shop/api", "{labels}");

@@ -86,7 +86,8 @@ impl<T: DeserializeOwned + Default> Kind<T> {
         id: &str,
         change: impl FnOnce(Json<T>) -> Result<Value, Failure>,
     ) -> CommandResult {
-        let (path, doing) = (self.path(id), format!("Error updating {} {id:?}", self.noun));
+        let path = self.path(id);
+        let doing = format!("Error updating {} {id:?}", self.noun);
         let body = change(client.get(&path).read_json().await.context(&doing)?)?;
         flags.print(&client.put(&path).json(body).read_json::<T>().await.context(&doing)?, self.show)
     }
@@ -105,7 +106,8 @@ impl<T: DeserializeOwned + Default> Kind<T> {
     /// Prints all objects: each name, and the other fields indented below it.
     pub(super) async fn list_by_name(&self, client: &Client, flags: &AclFlags) -> CommandResult {
         let paragraph = |object: &T, meta: MetaFields| {
-            let ([_, name], text) = ((self.id_and_name)(object), (self.show)(object, meta));
+            let [_, name] = (self.id_and_name)(object);
+            let text = (self.show)(object, meta);
             let below = text.lines().filter(|line| !line.starts_with("Name:")).map(|line| format!("   {line}\n"));
             format!("{name}:\n{}", below.collect::<String>())
         };

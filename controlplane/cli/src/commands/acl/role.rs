@@ -87,7 +87,8 @@ pub(crate) struct Fields {
 impl Fields {
     /// The role with the given permissions after those of `kept`.
     fn body(&self, (name, namespace): (String, &str), kept: RoleRow) -> Result<Value, Failure> {
-        let (former, given) = (kept.identities, self.grants.identities(namespace)?);
+        let former = kept.identities;
+        let given = self.grants.identities(namespace)?;
         Ok(json!(RoleBody {
             name,
             description: self.description.clone().unwrap_or(kept.description),

@@ -68,7 +68,8 @@ fn grants(policies: &[LinkBody], roles: &[LinkBody], identities: &IdentityRows) 
 }
 
 pub(super) fn token(token: &TokenRow, meta: MetaFields) -> String {
-    let (local, created) = (token.local.to_string(), output::time(&token.create_time));
+    let local = token.local.to_string();
+    let created = output::time(&token.create_time);
     let fields: &Fields<'_> = &[
         ("AccessorID", Some(&token.accessor_id)),
         ("SecretID", token.secret_id.as_deref()),

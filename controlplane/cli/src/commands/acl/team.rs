@@ -31,7 +31,8 @@ fn checked(text: &str) -> Result<String, String> {
 
 impl Team {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let (client, name) = (self.http.client(env)?.without_namespace(), &self.name);
+        let client = self.http.client(env)?.without_namespace();
+        let name = &self.name;
         let rules = format!(
             "namespace \"{name}\" {{\n  service_prefix \"\" {{ policy = \"write\", intentions = \"write\" }}\n}}\n\
              node_prefix \"\" {{ policy = \"read\" }}\n"

@@ -229,11 +229,14 @@ impl Update {
         let client = self.flags.http.client(env)?.without_namespace();
         let path = TOKEN.path(&self.selector.id(&client).await?);
         let former: TokenRow = client.get(&path).read().await.context("Error updating token")?;
-        let (had, given) = (former.identities, self.fields.grants.identities(self.flags.http.namespace(env))?);
-        let (append, merge, fields) = (self.append, &self.merge, &self.fields);
+        let had = former.identities;
+        let given = self.fields.grants.identities(self.flags.http.namespace(env))?;
+        let append = self.append;
+        let merge = &self.merge;
+        let fields = &self.fields;
         let roles = grants::links(&fields.role_id, &fields.role_name);
-        let (adds_services, adds_nodes) =
-            (append || merge.merge_service_identities, append || merge.merge_node_identities);
+        let adds_services = append || merge.merge_service_identities;
+        let adds_nodes = append || merge.merge_node_identities;
         let body = TokenBody {
             description: fields.description.clone().unwrap_or(former.description),
             policies: grants::merged(former.policies, fields.grants.policies(), append || merge.merge_policies),

@@ -137,7 +137,8 @@ impl Apply {
 
     /// Makes and prints the plan for the files.
     async fn plan_files(&self, target: &Target, write: Write) -> Result<(SavedPlan, Plan), Failure> {
-        let (Write { mut steps, omitted }, client) = (write, &target.client);
+        let Write { mut steps, omitted } = write;
+        let client = &target.client;
         let mut plan = target.plan(&steps, self.marks.pruned()).await?;
         let kept = self.keep_marks(&mut steps, &plan.typed);
         if !kept.is_empty() {
@@ -160,8 +161,10 @@ impl Apply {
         self.format.print(&plan, if target.is_offline() { changes::plan_of_policy } else { changes::plan })?;
         self.check_owners(&plan.typed, &kept)?;
         let (steps, unchanged) = transaction::planned(&steps, &plan.typed);
-        let (unchanged, pruned_mark) = ([unchanged, omitted].concat(), self.marks.pruned().map(str::to_owned));
-        let (note, effects) = (self.note.note().map(str::to_owned), Some(saved::effects(&plan)));
+        let unchanged = [unchanged, omitted].concat();
+        let pruned_mark = self.marks.pruned().map(str::to_owned);
+        let note = self.note.note().map(str::to_owned);
+        let effects = Some(saved::effects(&plan));
         Ok((SavedPlan { steps, unchanged, pruned_mark, note, index: plan.typed.index, effects }, plan.typed))
     }
 
@@ -176,7 +179,8 @@ impl Apply {
     /// Lets the entries keep the marks that the plan would remove. Returns the `kind/name` of each.
     fn keep_marks(&self, steps: &mut [Step], plan: &Plan) -> Vec<String> {
         let keep = |PlannedChange { change, .. }: &PlannedChange| {
-            let (object, before) = (changes::object(&change.subject), change.before.as_ref()?);
+            let object = changes::object(&change.subject);
+            let before = change.before.as_ref()?;
             let step = steps.iter_mut().find(|step| step.object == object && change.after.is_some())?;
             self.marks.keep(before, &mut step.config.entry).then_some(object)
         };
@@ -210,7 +214,8 @@ impl Apply {
     /// With `--wait`, waits once for all entries. Proxies may still lack the earlier changes of those that this run has left
     /// as they were, and the earlier deletions of entries with the mark. A dry run without changes names these.
     async fn finish(&self, client: &Client, reviewed: &SavedPlan, plan: &Plan) -> CommandResult {
-        let (unchanged, mark) = (&reviewed.unchanged, reviewed.pruned_mark.as_deref());
+        let unchanged = &reviewed.unchanged;
+        let mark = reviewed.pruned_mark.as_deref();
         if !self.wait.wait || (reviewed.steps.is_empty() && unchanged.is_empty()) {
             return Ok(DONE);
         }
@@ -253,7 +258,8 @@ impl Apply {
 
 /// The transaction of a plan. With `--prune`, it fails if an entry with the mark has changed since the plan.
 fn request<'a>(client: &'a Client, reviewed: &SavedPlan) -> Request<'a> {
-    let (request, mark) = (transaction::request(client, &reviewed.steps), reviewed.pruned_mark.as_deref());
+    let request = transaction::request(client, &reviewed.steps);
+    let mark = reviewed.pruned_mark.as_deref();
     let index = reviewed.index.filter(|_| mark.is_some() && !reviewed.steps.is_empty()).map(|index| index.to_string());
     request.param_if("mark", mark).param_if("mark-index", index.as_deref())
 }

@@ -107,7 +107,8 @@ impl TrialFlags {
         // The last report names the proxies that are still missing then.
         drop(timeout(START_MAX, all_report).await);
         sleep(duration + LAST_REPORTS).await;
-        let (mut last, deadline) = (report().await?, Instant::now() + NEW_PROXIES_MAX);
+        let mut last = report().await?;
+        let deadline = Instant::now() + NEW_PROXIES_MAX;
         let awaits = |report: &Report| report.typed.as_ref().is_some_and(|report| report.awaits_new_proxies);
         if awaits(&last) {
             eprintln!("Waiting for the reports of proxies that have started during the trial.");
@@ -150,7 +151,8 @@ pub(crate) fn listing(report: Option<&TrialReport>) -> String {
             },
         ]
     };
-    let (pairs, reasons) = (output::table(&pairs.iter().map(row).collect::<Vec<_>>()), reasons.join("; "));
+    let pairs = output::table(&pairs.iter().map(row).collect::<Vec<_>>());
+    let reasons = reasons.join("; ");
     let result = match result {
         OpenEnum::Known(TrialResult::Passed) => "The trial has passed.".to_owned(),
         OpenEnum::Known(TrialResult::Exceeded) => format!("Nothing was written: {reasons}."),

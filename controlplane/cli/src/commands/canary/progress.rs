@@ -23,7 +23,9 @@ const ENFORCEMENT_MAX: Duration = Duration::from_secs(10);
 
 /// Prints the events after the revision `shown`, and all further ones. The exit code is 0 if the canary ends in `wanted`.
 pub(super) async fn follow(client: &Client, mut row: CanaryRow, mut shown: u64, wanted: Phase) -> CommandResult {
-    let (mut line, mut printed, mut ended) = (String::new(), Instant::now(), None);
+    let mut line = String::new();
+    let mut printed = Instant::now();
+    let mut ended = None;
     loop {
         if let Some(last) = row.events.last().filter(|last| last.revision != shown) {
             output::print(&events(&row, shown))?;
@@ -51,7 +53,8 @@ pub(super) async fn follow(client: &Client, mut row: CanaryRow, mut shown: u64, 
 
 /// Reads the same run of a canary, also across an election or a restart of the agent.
 async fn read_again(client: &Client, known: &CanaryRow) -> Result<CanaryRow, Failure> {
-    let (begun, name) = (Instant::now(), &known.name);
+    let begun = Instant::now();
+    let name = &known.name;
     let gone =
         |how: &str| Err(Failure::new(printable(&format!("The canary of {name} was {how}"))).with_code(FOUND_FAULT));
     loop {

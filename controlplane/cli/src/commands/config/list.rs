@@ -48,7 +48,8 @@ impl List {
     }
 
     async fn all_kinds(&self, client: &Client) -> CommandResult {
-        let (mut rows, mut entries) = (Vec::new(), Vec::new());
+        let mut rows = Vec::new();
+        let mut entries = Vec::new();
         for kind in KINDS.iter().map(|row| row.name) {
             let Json { typed, raw } = match self.read(client, kind).await {
                 // The server is older than the kind, or the token may read no entry of it.

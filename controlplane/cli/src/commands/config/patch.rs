@@ -34,7 +34,8 @@ pub(crate) struct Patch {
 
 impl Patch {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let (client, title) = (self.write.client(env)?, self.entry.title());
+        let client = self.write.client(env)?;
+        let title = self.entry.title();
         let failed = format!("Error changing config entry {title}");
         let stored = client.get(self.entry.path()).fetch_optional().await.context(&failed)?;
         let empty = self.create.then(|| json!({"Kind": self.entry.kind, "Name": client.qualify(&self.entry.name)}));

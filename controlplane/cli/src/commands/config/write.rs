@@ -40,7 +40,8 @@ pub(crate) struct Write {
 
 impl Write {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let (mut documents, client) = (entries::load(&self.file)?, self.write.client(env)?);
+        let mut documents = entries::load(&self.file)?;
+        let client = self.write.client(env)?;
         match documents.as_mut_slice() {
             [one] if policy_document::default_policy(&one.value).is_none() => self.write_one(&client, one).await?,
             _ => self.write_all(&client, documents).await?,

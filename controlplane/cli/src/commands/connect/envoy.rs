@@ -129,7 +129,8 @@ impl Envoy {
             token: client.token().cloned().unwrap_or_default(),
         };
         let bootstrap = bootstrap::build(proxy, &settings, env).context(format!("proxy {:?}", proxy.id))?;
-        let (pid, grace_period) = (std::process::id(), self.shutdown_grace_period.0);
+        let pid = std::process::id();
+        let grace_period = self.shutdown_grace_period.0;
         Ok((
             output::json_text(&bootstrap, "  "),
             Drain { pid, admin, grace_period, is_sidecar: !resolved.kind.is_gateway() },

@@ -67,7 +67,8 @@ impl Expose {
         let listener = find_or_add(&mut listeners, "Port", new);
         let found = listener["Protocol"].as_str().unwrap_or_default();
         if !found.eq_ignore_ascii_case(&self.protocol) {
-            let (port, wanted) = (self.port, &self.protocol);
+            let port = self.port;
+            let wanted = &self.protocol;
             return Err(Failure::new(format!("--protocol: the listener on port {port} has {found}, not {wanted}")));
         }
         let mut services = list(&listener["Services"]);

@@ -79,7 +79,8 @@ impl GatewayFlags {
         }
         let resolved = proxy.resolve_id(env, client, &id, central).await?;
         if resolved.kind != kind {
-            let (found, expected) = (resolved.kind.as_str(), kind.as_str());
+            let found = resolved.kind.as_str();
+            let expected = kind.as_str();
             return Err(Failure::new(format!("--gateway: {id} is registered as {found}, not as {expected}")));
         }
         Ok(resolved)

@@ -18,7 +18,8 @@ type Services = BTreeMap<String, AgentService<'static>>;
 /// The client and the ID with which to find an instance. An ID may begin with a namespace, also with `default` or another
 /// one than the client's, unless an instance in the client's namespace has exactly that ID.
 pub(super) async fn locate(client: Client, node: Option<&str>, id: &str) -> Result<(Client, String), Failure> {
-    let (literal, full) = (client.full_name(id), client.qualify(id));
+    let literal = client.full_name(id);
+    let full = client.qualify(id);
     if literal == full {
         return Ok((client.for_namespace_of(&full)?, id.to_owned()));
     }

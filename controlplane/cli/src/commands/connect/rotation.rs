@@ -113,7 +113,8 @@ impl Rotate {
     }
 
     async fn distrust(&self, client: &weft_client::Client) -> CommandResult {
-        let (deadline, mut is_forced) = (std::time::Instant::now() + self.timeout.0, self.force);
+        let deadline = std::time::Instant::now() + self.timeout.0;
+        let mut is_forced = self.force;
         loop {
             let request = client.post(ROTATION).param("distrust-old", "").param_if("force", self.force.then_some(""));
             match request.read_json().await {

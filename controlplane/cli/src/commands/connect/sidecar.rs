@@ -116,7 +116,8 @@ impl SidecarFlags {
         let client = self.http.client(env)?.with_token_dir(token_dir)?.for_service(&service)?;
         let control_plane = control_plane::addresses(Some(&addresses), client.address(), &XdsAnswer::default(), false)?;
         let proxy = Proxy { id, service, node, datacenter, config: Map::new() };
-        let (kind, tls_settings) = (gateway.unwrap_or(ServiceKind::ConnectProxy), self.tls_settings(env)?);
+        let kind = gateway.unwrap_or(ServiceKind::ConnectProxy);
+        let tls_settings = self.tls_settings(env)?;
         Ok(ResolvedProxy { client, kind, proxy, control_plane, tls_settings })
     }
 
@@ -150,7 +151,8 @@ impl SidecarFlags {
         central: bool,
     ) -> Result<ResolvedProxy, Failure> {
         let agent = lookup::agent(&client).await?;
-        let (is_hidden, agent) = (agent.is_none(), agent.unwrap_or_default());
+        let is_hidden = agent.is_none();
+        let agent = agent.unwrap_or_default();
         let (kind, proxy) = lookup::proxy(&client, (self.node_name(env), id), &agent, central).await?;
         let client = client.for_service(&proxy.service)?;
         let addresses = non_empty(&self.grpc_addr).or_else(|| env.get("GRPC_ADDR"));

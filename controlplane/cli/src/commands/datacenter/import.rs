@@ -48,7 +48,8 @@ pub(super) async fn config_entries(client: &Client) -> Result<Vec<Entry>, Failur
 impl Import {
     /// Plans the import of the entries that the primary lacks. Those for all services need `with_global`.
     pub(super) async fn plan(primary: &Client, entries: &[Entry], with_global: bool) -> Result<Self, Failure> {
-        let (mut steps, mut left) = (Vec::new(), Vec::new());
+        let mut steps = Vec::new();
+        let mut left = Vec::new();
         for entry in entries {
             let path = format!("/v1/config/{}/{}", entry.typed.kind, encode_segment(name(entry)));
             let there = primary.get(path).fetch_optional().await.context("Error reading from the primary")?;

@@ -50,7 +50,8 @@ impl Join {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
         let overview: Overview = client.get(OVERVIEW).read().await.context("Error reading the datacenters")?;
-        let (own, primary) = (overview.datacenter, overview.configured_primary);
+        let own = overview.datacenter;
+        let primary = overview.configured_primary;
         if overview.role.is(DatacenterRole::Secondary) {
             return output::finish(&format!("Datacenter {own} is a secondary of {} already", overview.primary));
         }

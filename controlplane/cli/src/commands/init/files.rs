@@ -53,8 +53,11 @@ impl Installation {
     fn settings(&self) -> String {
         let quoted = |path: &Path| json!(path.to_string_lossy());
         let path = |name| quoted(&self.config_dir.join(name));
-        let (datacenter, data_dir, count) = (&self.datacenter, quoted(&self.data_dir), self.servers.len().max(1));
-        let (join_secret, sealing_key) = (path(JOIN_SECRET), path(SEALING_KEY));
+        let datacenter = &self.datacenter;
+        let data_dir = quoted(&self.data_dir);
+        let count = self.servers.len().max(1);
+        let join_secret = path(JOIN_SECRET);
+        let sealing_key = path(SEALING_KEY);
         let addresses = match self.bind {
             Some(ip) => format!("bind_addr        = \"{ip}\"\n"),
             None if count > 1 => format!("retry_join       = {}\n", json!(self.servers)),

@@ -150,7 +150,8 @@ fn shown(intention: &Value) -> show::Intention {
 /// support permissions, so an existing intention is looked up before one with permissions is created.
 async fn create(client: &Client, intention: Value, replace: bool) -> Result<(), CreateError> {
     let row = shown(&intention);
-    let (source, destination) = (row.source_name.to_string(), row.destination_name.to_string());
+    let source = row.source_name.to_string();
+    let destination = row.destination_name.to_string();
     let plain = intention["Permissions"].is_null();
     if plain && !replace {
         match client.post("/v1/connect/intentions").json(intention.clone()).send().await {

@@ -46,7 +46,8 @@ fn table(intentions: &[show::Intention]) -> String {
         return "There are no intentions.".to_owned();
     }
     let rows = intentions.iter().map(|intention| {
-        let (destination, precedence) = (intention.destination_name.to_string(), intention.precedence.to_string());
+        let destination = intention.destination_name.to_string();
+        let precedence = intention.precedence.to_string();
         [intention.id.to_string(), show::source(intention), show::action(intention), destination, precedence]
     });
     output::table_with_heading(["ID", "Source", "Action", "Destination", "Precedence"], rows)

@@ -58,7 +58,8 @@ impl Check {
 
 /// Checks an installation until no check fails or the time is over.
 pub(super) async fn until_healthy(kubernetes: &Kubernetes, namespace: Option<&str>, wait: Duration) -> Vec<Line> {
-    let (start, mut awaited) = (Instant::now(), String::new());
+    let start = Instant::now();
+    let mut awaited = String::new();
     loop {
         let lines = check::installation(kubernetes, namespace).await;
         let Some(failed) = lines.iter().find(|line| result(line) == "fail").filter(|_| start.elapsed() < wait) else {

@@ -161,7 +161,8 @@ impl RequireMtls {
 
 impl DefaultDeny {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
-        let (Session { access, client, services, .. }, name) = (&self.flags.open(env).await?, &self.flags.name);
+        let Session { access, client, services, .. } = &self.flags.open(env).await?;
+        let name = &self.flags.name;
         let edges: EdgesAnswer =
             client.get("/v1/weft/edges").param("window", "1h").read().await.context("Error reading the calls")?;
         let mut needed = BTreeMap::<_, BTreeSet<_>>::new();
@@ -174,7 +175,8 @@ impl DefaultDeny {
         }) {
             needed.entry(edge.to.to_string()).or_default().insert(edge.from.to_string());
         }
-        let (intentions, mut entries) = (stored(client, "service-intentions").await?, BTreeMap::new());
+        let intentions = stored(client, "service-intentions").await?;
+        let mut entries = BTreeMap::new();
         for (to, callers) in &needed {
             let mut entry =
                 intentions.get(to).cloned().unwrap_or_else(|| json!({"Kind": "service-intentions", "Name": to}));

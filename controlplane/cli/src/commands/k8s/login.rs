@@ -42,7 +42,9 @@ impl Login {
         let ca = env
             .plain("WEFT_CONTROLLER_CA")
             .ok_or_else(|| Failure::new("the variable WEFT_CONTROLLER_CA is not set"))?;
-        let (start, mut backoff, mut printed) = (Instant::now(), RETRY, String::new());
+        let start = Instant::now();
+        let mut backoff = RETRY;
+        let mut printed = String::new();
         // The command does not give up, because a failed init container would end the pod of a Job.
         let credentials = loop {
             // The kubelet renews the token in the file.

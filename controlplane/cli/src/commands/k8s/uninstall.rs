@@ -46,7 +46,8 @@ impl Uninstall {
                 output::printable(&pods[..pods.len().min(NAMED_MAX)].join(", "))
             ))
         })?;
-        let (release, namespace) = (unused.release.as_str(), unused.namespace());
+        let release = unused.release.as_str();
+        let namespace = unused.namespace();
         if !self.prepare {
             let known =
                 run_helm(self.context.helm(&["status"], namespace).args(["--", release]).stdout(Stdio::null())).await;

@@ -38,7 +38,8 @@ impl Revived {
         let is_federated = !overview.role.is(DatacenterRole::Independent);
         let members =
             overview.others.iter().filter(|other| is_federated && !other.role.is(DatacenterRole::Independent));
-        let (mut seen, mut is_complete) = (BTreeSet::new(), true);
+        let mut seen = BTreeSet::new();
+        let mut is_complete = true;
         for name in [&overview.datacenter].into_iter().chain(members.map(|other| &other.name)) {
             let client = self.http.client(env)?.in_datacenter(name.as_str());
             let mut rows = match client.get(REVIVED).read::<Vec<RevivedRow>>().await {
@@ -83,7 +84,8 @@ impl Revived {
 /// Repeats failed deletions as long as others succeed, because config entries depend on each other.
 async fn delete_all(client: &Client, mut rows: Vec<RevivedRow>) -> Result<(), Failure> {
     while !rows.is_empty() {
-        let (count, mut errors) = (rows.len(), Vec::new());
+        let count = rows.len();
+        let mut errors = Vec::new();
         for row in std::mem::take(&mut rows) {
             let Err(error) = delete(client, &row).await else {
                 output::print(&printable(&format!("Deleted {row}")))?;
@@ -100,7 +102,8 @@ async fn delete_all(client: &Client, mut rows: Vec<RevivedRow>) -> Result<(), Fa
 }
 
 async fn delete(client: &Client, row: &RevivedRow) -> Result<(), Failure> {
-    let (name, failed) = (encode_segment(&row.name), format!("Error deleting {row}"));
+    let name = encode_segment(&row.name);
+    let failed = format!("Error deleting {row}");
     let request = match (row.kind.as_str(), row.kind.strip_prefix("acl-")) {
         (_, Some(kind)) => client.delete(format!("/v1/acl/{kind}/{name}")),
         ("intention", _) if !row.source_peer.is_empty() => return delete_of_peer(client, row, &failed).await,
@@ -122,7 +125,8 @@ async fn delete_of_peer(client: &Client, row: &RevivedRow, failed: &str) -> Resu
     let path = format!("/v1/config/service-intentions/{}", encode_segment(&row.name));
     let answer = client.get(&path).read_json::<EntryRow<'_, Intentions<'_>>>().await;
     let Json { typed, raw: mut entry } = answer.context(failed)?;
-    let (sources, index) = (typed.document.sources, typed.modify_index.to_string());
+    let sources = typed.document.sources;
+    let index = typed.modify_index.to_string();
     let found = sources.iter().position(|source| source.name.as_str() == row.source && source.peer == row.source_peer);
     let Some((position, written)) = found.zip(entry["Sources"].as_array_mut()) else { return Ok(()) };
     written.remove(position);

@@ -83,7 +83,8 @@ impl Config {
         retain_rows(&mut answer.resources, &mut json["Resources"], |resource| {
             self.kind.is_none_or(|kind| resource.r#type == kind.short()) && (!self.diff || differs(resource))
         });
-        let (listed, is_away) = (answer.resources.as_slice(), !answer.connected);
+        let listed = answer.resources.as_slice();
+        let is_away = !answer.connected;
         let text = match listed {
             _ if is_away => format!("The proxy {} is not connected to any server.\n", json!(proxy.id)),
             [] if self.diff => "The proxy holds all that it was sent.\n".to_owned(),

@@ -46,7 +46,8 @@ pub(super) fn is_readable(_: &ServiceDefinition) -> Result<(), Faults> {
 /// same file.
 fn services(document: &Value, validate: Validator<'_>) -> Result<Vec<Definition>, Faults> {
     const KEYS: [&str; 2] = ["service", "services"];
-    let (mut found, mut faults) = (Vec::new(), Faults::default());
+    let mut found = Vec::new();
+    let mut faults = Faults::default();
     for (key, block) in KEYS.into_iter().filter_map(|key| Some((key, document::field(document, key)?))) {
         let items = block.as_array().map_or(std::slice::from_ref(block), Vec::as_slice);
         for (position, item) in items.iter().enumerate() {

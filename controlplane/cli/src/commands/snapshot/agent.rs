@@ -113,7 +113,8 @@ impl Agent {
                 }
             }
             // The time for which the machine is suspended counts too.
-            let (mut due, mut clock) = (Instant::now() + self.interval.0, ClockJumps::subscribe());
+            let mut due = Instant::now() + self.interval.0;
+            let mut clock = ClockJumps::subscribe();
             while let Ok(skipped) = timeout_at(due, clock.next()).await {
                 due = due.checked_sub(skipped).unwrap_or_else(Instant::now);
             }

@@ -50,10 +50,12 @@ impl Tap {
 
 fn request_line(request: &TappedRow) -> String {
     let TappedRow { time, method, path, details, .. } = request;
-    let (from, to) = (labels::caller(request.from.as_ref(), request.peer.as_deref()), called(request));
+    let from = labels::caller(request.from.as_ref(), request.peer.as_deref());
+    let to = called(request);
     let status = request.status.map_or_else(|| "-".to_owned(), |status| status.to_string());
     let refused = request.rule.as_ref().map(|rule| format!("refused by {}", labels::rule(rule, request.revision)));
-    let (took, why) = (figures::latency(request.duration), refused.as_ref().unwrap_or(details));
+    let took = figures::latency(request.duration);
+    let why = refused.as_ref().unwrap_or(details);
     printable(&format!("{}  {from} → {to}  {method} {path}  {status}  {took}  {why}", time_of_day(time)))
 }
 

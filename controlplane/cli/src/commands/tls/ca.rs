@@ -35,7 +35,8 @@ pub(crate) struct Create {
 impl Create {
     pub(crate) fn run(&self) -> CommandResult {
         check_name("--domain", &self.domain)?;
-        let (cert, key) = (format!("{}-agent-ca.pem", self.domain), format!("{}-agent-ca-key.pem", self.domain));
+        let cert = format!("{}-agent-ca.pem", self.domain);
+        let key = format!("{}-agent-ca-key.pem", self.domain);
         // If the file of the certificate or of the key exists, neither is written.
         if let Some(name) = [&cert, &key].into_iter().find(|name| files::exists(name)) {
             return Err(files::already_exists(name));

@@ -173,7 +173,8 @@ fn issuer(ca: &str, key: &str) -> Result<Issuer<'static, KeyPair>, Failure> {
         let bytes = input::bytes(file).context(format!("Error reading {what}: {file}"))?;
         Ok::<_, Failure>(String::from_utf8_lossy(&decode::pem(&bytes)).into_owned())
     };
-    let (certificate, private) = (read("CA", ca)?, read("CA key", key)?);
+    let certificate = read("CA", ca)?;
+    let private = read("CA key", key)?;
     pem_files::certified(Path::new(ca), Path::new(key)).map_err(|error| Failure::new(format!("{error:#}")))?;
     // The error's text is left out, because it could contain the private key.
     let pair = KeyPair::from_pem(&private).map_err(|_| Failure::new(format!("{key}: invalid private key")))?;

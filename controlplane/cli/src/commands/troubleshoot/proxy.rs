@@ -55,7 +55,8 @@ enum Wanted {
 
 impl Proxy {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let (client, wanted) = (self.http.client(env)?, self.wanted(env)?);
+        let client = self.http.client(env)?;
+        let wanted = self.wanted(env)?;
         let read = async || {
             let sidecar = self.sidecar.find(&client, env).await?;
             let answer = resources(&client, &sidecar.row, false).await?.typed;

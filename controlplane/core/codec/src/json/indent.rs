@@ -8,7 +8,8 @@ pub fn indented(compact: &[u8], width: usize) -> Vec<u8> {
         text.push(b'\n');
         text.resize(text.len() + depth * width, b' ');
     };
-    let (mut depth, mut in_string) = (0_usize, false);
+    let mut depth = 0_usize;
+    let mut in_string = false;
     let mut bytes = compact.iter().copied().peekable();
     while let Some(byte) = bytes.next() {
         if !in_string && matches!(byte, b']' | b'}') {

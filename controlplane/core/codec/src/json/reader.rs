@@ -25,7 +25,8 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(super) fn new(text: &'a [u8]) -> Self {
-        let (open, unescaped) = (Vec::new(), String::new());
+        let open = Vec::new();
+        let unescaped = String::new();
         Self { text, at: 0, open, is_empty: false, at_key: false, unescaped, is_located: false }
     }
 
@@ -81,8 +82,10 @@ impl<'a> Reader<'a> {
 
     /// Reads a string, and the colon after it if it is a key.
     fn string(&mut self) -> Result<&str, Error> {
-        let (text, start) = (self.text, self.at);
-        let (mut end, mut is_plain) = (start + 1, true);
+        let text = self.text;
+        let start = self.at;
+        let mut end = start + 1;
+        let mut is_plain = true;
         loop {
             match text.get(end) {
                 Some(b'"') => break,

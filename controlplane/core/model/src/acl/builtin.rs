@@ -109,7 +109,8 @@ pub fn service_identity(service: &str) -> Rules {
 
 /// The rules to write a service with each of these suffixes, and to read the nodes and the services of its namespace.
 fn of_service(service: &str, suffixes: &[&str]) -> Rules {
-    let (mut rules, (namespace, name)) = (prefixes(&[(NamedResource::Node, Read)]), namespace::split(service));
+    let mut rules = prefixes(&[(NamedResource::Node, Read)]);
+    let (namespace, name) = namespace::split(service);
     let block = rules.within(namespace);
     block.set(NamedResource::Service, "", true, rule(Read));
     suffixes

@@ -41,7 +41,8 @@ impl EnterpriseRules {
 
     /// The own rules of `default` take precedence over what a block `namespace_prefix` allows.
     fn add_wider(&mut self) {
-        let (own, wider) = (self.rules.clone(), std::mem::take(&mut self.wider));
+        let own = self.rules.clone();
+        let wider = std::mem::take(&mut self.wider);
         for (rules, for_prefix) in [(&wider.exact, false), (&wider.prefix, true)] {
             for ((resource, name), rule) in rules {
                 let covering = if for_prefix { own.of_prefix(*resource, name) } else { own.of(*resource, name) };
@@ -54,7 +55,8 @@ impl EnterpriseRules {
 
     fn add_partition(&mut self, document: &Block) -> Result<(), String> {
         for (keyword, value) in document {
-            let (key, mut blocks) = (keyword.to_ascii_lowercase(), Vec::new());
+            let key = keyword.to_ascii_lowercase();
+            let mut blocks = Vec::new();
             if !matches!(key.as_str(), "partition" | "namespace" | "namespace_prefix") {
                 self.rules.merge(&read(&Block::from_iter([(keyword.clone(), value.clone())]))?);
                 continue;
@@ -119,7 +121,8 @@ impl EnterpriseRules {
 }
 
 fn read(block: &Block) -> Result<Rules, String> {
-    let (mut rules, mut faults) = (Rules::default(), Faults::default());
+    let mut rules = Rules::default();
+    let mut faults = Faults::default();
     rules.read(block, &mut faults);
     faults.into_result().map(|()| rules).map_err(|faults| faults.to_string())
 }

@@ -24,7 +24,8 @@ pub(super) struct GrantRule {
 
 impl GrantRule {
     fn read(block: &Value) -> Result<Self, String> {
-        let (mut policy, mut max) = (None, None);
+        let mut policy = None;
+        let mut max = None;
         for (key, value) in block.as_object().ok_or("must be a block")? {
             let is_repeated = match key.to_ascii_lowercase().as_str() {
                 "policy" => policy.replace(parse_policy(value, false)?).is_some(),

@@ -24,7 +24,8 @@ impl Rules {
         namespace::check(if is_prefix { label.trim_end_matches('-') } else { label })?;
         // In Consul, `policy` is about the definition of the namespace, and weft has none.
         block.retain(|key, policy| !key.eq_ignore_ascii_case("policy") || *policy == "deny");
-        let (mut inner, mut faults) = (Self::default(), Faults::default());
+        let mut inner = Self::default();
+        let mut faults = Faults::default();
         inner.read(&block, &mut faults);
         if let Some(fault) = faults.0.into_iter().next() {
             return Err(fault.message);

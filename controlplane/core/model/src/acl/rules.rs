@@ -55,7 +55,8 @@ impl Rules {
     /// # Errors
     /// All faults of the text. If it has several lines, each fault includes its line and column.
     pub fn parse(text: &str) -> Result<Self, Faults> {
-        let (mut rules, mut faults) = (Self::default(), Faults::default());
+        let mut rules = Self::default();
+        let mut faults = Faults::default();
         if let Ok(Value::Object(document)) = serde_json::from_str(text) {
             // In JSON, the last of two equal keys wins. The HCL parser refuses equal keys, but stored policies may
             // contain some.
@@ -105,7 +106,8 @@ impl Rules {
                 && !key.starts_with("grant")
         };
         document.is_some_and(|document: Map<String, Value>| {
-            let (mut faults, mut blocks) = (Faults::default(), Vec::new());
+            let mut faults = Faults::default();
+            let mut blocks = Vec::new();
             Self::default().read(&document, &mut faults);
             for value in document.values().filter(|value| !value.is_string()) {
                 // This error is ignored, because `read` has already reported blocks without a label.

@@ -87,7 +87,8 @@ mod tests {
             .iter()
             .map(|(name, port, default)| ServicePort { name: (*name).to_owned(), port: *port, default: *default })
             .collect();
-        let (mut port, mut faults) = (port, Faults::default());
+        let mut port = port;
+        let mut faults = Faults::default();
         settle(&mut port, &mut ports, true, &mut faults);
         faults.into_result().map_err(|faults| faults.to_string())?;
         Ok((port, ports.iter().map(|port| port.default).collect()))

@@ -181,7 +181,8 @@ impl ExtAuthzHttpService {
         if !prefix.is_empty() && !is_path {
             faults.add(format!("{place}.PathPrefix"), "must begin with '/' and be in ASCII, without blanks");
         }
-        let (request, response) = (&self.authorization_request, &self.authorization_response);
+        let request = &self.authorization_request;
+        let response = &self.authorization_response;
         for (position, ExtensionHeader { key, value }) in request.headers_to_add.iter().enumerate() {
             if let Some(reason) = header_fault(key, value) {
                 let field = format!("{place}.AuthorizationRequest.HeadersToAdd[{position}]");

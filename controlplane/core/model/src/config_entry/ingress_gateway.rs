@@ -159,7 +159,8 @@ impl IngressListener {
     }
 
     fn validate(&self, tls: bool, faults: &mut Faults) {
-        let (port, protocol) = (self.port, self.protocol.as_str());
+        let port = self.port;
+        let protocol = self.protocol.as_str();
         if !PROTOCOLS.contains(&protocol) {
             faults.say(format!(
                 "protocol must be 'tcp', 'http', 'http2', or 'grpc'. '{protocol}' is an unsupported protocol"

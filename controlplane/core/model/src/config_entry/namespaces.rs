@@ -178,7 +178,8 @@ pub(super) fn inherited<'a>(own: &'a str, name: &str) -> &'a str {
 
 /// `entry` has the field `Namespace` and the full name of the entry.
 fn qualify(object: &mut Object, Reference(path, key, form): &Reference, entry: (&str, &str)) -> Result<(), String> {
-    let (given, name) = (text(object, NAMESPACE), text(object, key));
+    let given = text(object, NAMESPACE);
+    let name = text(object, key);
     let fault = |reason: String| format!("{}: {reason}", [path, NAMESPACE].join(".").trim_start_matches('.'));
     if given != WILDCARD || name != WILDCARD {
         namespace::check(&given).map_err(fault)?;
@@ -211,7 +212,8 @@ fn qualify(object: &mut Object, Reference(path, key, form): &Reference, entry: (
 }
 
 fn separate(object: &mut Object, Reference(_, key, form): &Reference, own: &str) {
-    let (name, is_default) = (text(object, key), own == namespace::DEFAULT);
+    let name = text(object, key);
+    let is_default = own == namespace::DEFAULT;
     let (theirs, local) = namespace::split(&name);
     match form {
         Plain | Caller | Entry if is_default => {}

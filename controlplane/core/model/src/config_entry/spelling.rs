@@ -36,7 +36,8 @@ impl Spelling {
         let Some(kind) = Kind::parse(&text(object, "Kind")) else { return Self::default() };
         let is_default = namespace::is_default(&text(object, NAMESPACE));
         let flags = map(kind, &mut document, |object, Reference(_, key, form)| {
-            let (given, name) = (text(object, NAMESPACE), text(object, key));
+            let given = text(object, NAMESPACE);
+            let name = text(object, key);
             let flags = [
                 (NAMES_NAMESPACE, is_default && (given == DEFAULT || (*form == Form::Entry && !given.is_empty()))),
                 (INHERITS, keeps_omissions && !is_default && given.is_empty() && !name.is_empty()),
@@ -89,10 +90,12 @@ impl Spelling {
 pub(super) fn restore(kind: Kind, document: &mut Value, own: &str) {
     let Some(digits) = document.as_object_mut().and_then(take_digits) else { return };
     let service = namespace::split(document["Name"].as_str().unwrap_or_default()).1.to_owned();
-    let (mut digits, mut flags) = (digits.chars(), 0);
+    let mut digits = digits.chars();
+    let mut flags = 0;
     map(kind, document, |object, Reference(_, key, _)| {
         flags = digits.next().and_then(|digit| digit.to_digit(16)).unwrap_or(flags);
-        let (given, name) = (text(object, NAMESPACE), text(object, key));
+        let given = text(object, NAMESPACE);
+        let name = text(object, key);
         if flags & NAMES_NAMESPACE != 0 && own == DEFAULT && given.is_empty() {
             let (theirs, local) = namespace::split(&name);
             set(object, NAMESPACE, theirs);

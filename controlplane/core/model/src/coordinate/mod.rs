@@ -83,7 +83,8 @@ mod tests {
 
     #[test]
     fn the_distance_includes_both_heights_and_adjustments() {
-        let (a, b) = (at(0.0, 0.001, 0.0), at(0.01, 0.002, 0.0));
+        let a = at(0.0, 0.001, 0.0);
+        let b = at(0.01, 0.002, 0.0);
         assert_eq!(a.distance(&b).as_micros(), 13_000);
         assert_eq!(a.distance(&at(0.01, 0.002, 0.001)).as_micros(), 14_000);
         let pulled_below_zero = at(0.01, 0.002, -1.0);

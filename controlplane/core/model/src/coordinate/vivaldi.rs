@@ -141,7 +141,8 @@ mod tests {
         let mut nodes: Vec<Vivaldi> = (0..6).map(|_| Vivaldi::default()).collect();
         let names: Vec<NodeName> = (0..6).map(|node| format!("n{node}").into()).collect();
         for round in 0..3_000 {
-            let (a, b) = (round % 6, (round / 6 + round + 1) % 6);
+            let a = round % 6;
+            let b = (round / 6 + round + 1) % 6;
             if a != b {
                 let other = nodes[b].place().clone();
                 let direction = std::array::from_fn(|_| rng.sample() - 0.5);
@@ -150,7 +151,8 @@ mod tests {
         }
         for a in 0..6 {
             for b in (0..6).filter(|b| *b != a) {
-                let (told, real) = (nodes[a].place().distance(nodes[b].place()), rtt(a, b));
+                let told = nodes[a].place().distance(nodes[b].place());
+                let real = rtt(a, b);
                 let off = told.as_secs_f64() - real.as_secs_f64();
                 assert!(off.abs() < 0.004, "from {a} to {b}: estimated {told:?}, expected {real:?}");
             }
@@ -161,7 +163,8 @@ mod tests {
     #[test]
     fn a_single_slow_response_is_ignored() {
         let mut node = Vivaldi::default();
-        let (other, direction) = (Coordinate::default(), [1.0; DIMENSIONS]);
+        let other = Coordinate::default();
+        let direction = [1.0; DIMENSIONS];
         for _ in 0..50 {
             node.measured(&"a".into(), &other, Duration::from_millis(2), &direction);
         }

@@ -57,7 +57,8 @@ fn shares(nodes: &BTreeMap<String, Node>, splits: &[CompiledSplit]) -> Result<Ve
         match nodes.get(&split.next_node).filter(|node| node.kind == NodeKind::Splitter) {
             None => all.push(split.clone()),
             Some(next) => {
-                let (outer, weight) = (&split.definition, split.weight);
+                let outer = &split.definition;
+                let weight = split.weight;
                 all.extend(shares(nodes, &next.splits)?.into_iter().map(|mut inner| {
                     inner.weight = scale(weight, inner.weight);
                     let own = &mut inner.definition;

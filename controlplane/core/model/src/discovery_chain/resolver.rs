@@ -25,7 +25,8 @@ impl Compiler<'_> {
         }
         let mut node = Node::new(NodeKind::Resolver, target.id());
         let compiled = self.compiled_target(&target, resolver)?;
-        let (connect_timeout, id) = (compiled.connect_timeout, compiled.id.clone());
+        let connect_timeout = compiled.connect_timeout;
+        let id = compiled.id.clone();
         self.targets.insert(id.clone(), compiled);
         let by_locality = resolver.and_then(|resolver| resolver.prioritize_by_locality.as_ref());
         node.is_local_first = match by_locality {

@@ -132,7 +132,8 @@ impl Target {
     }
 
     fn labels(&self) -> Labels {
-        let (port, subset) = (self.port.clone(), self.subset.clone());
+        let port = self.port.clone();
+        let subset = self.subset.clone();
         Labels { port, subset, is_escaped: self.is_escaped, service: self.service.to_string() }
     }
 

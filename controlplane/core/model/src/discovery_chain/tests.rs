@@ -59,7 +59,8 @@ fn shop() -> Vec<Value> {
 #[test]
 fn a_service_without_entries_is_its_own_target() {
     let chain = serde_json::to_value(compiled(&[], "web").unwrap()).unwrap();
-    let (id, sni) = ("web.default.default.dc1", "web.default.dc1.internal.td");
+    let id = "web.default.default.dc1";
+    let sni = "web.default.dc1.internal.td";
     let expected = json!({
         "ServiceName": "web", "Namespace": "default", "Partition": "default", "Datacenter": "dc1", "Default": true,
         "Protocol": "tcp", "StartNode": format!("resolver:{id}"),
@@ -187,7 +188,8 @@ fn oversized_chains_are_refused_before_they_are_expanded() {
     }));
     assert_eq!(compiled(&splitters, "s0").unwrap_err(), "discovery chain \"s0\" has more than 64 splitters in a row");
     // Build layers of two services. Each service is split between both services of the next layer.
-    let (left, right) = (|layer| format!("l{layer}"), |layer| format!("r{layer}"));
+    let left = |layer| format!("l{layer}");
+    let right = |layer| format!("r{layer}");
     let mut layers = Vec::new();
     for layer in 0..20 {
         for name in [left(layer), right(layer)] {

@@ -50,7 +50,8 @@ pub(super) struct Tokens {
 
 /// All HCL tokens of `text`.
 pub(super) fn tokens(text: &str) -> Result<Tokens, HclError> {
-    let (chars, place) = (text.chars().peekable(), Place { line: 1, column: 1 });
+    let chars = text.chars().peekable();
+    let place = Place { line: 1, column: 1 };
     let mut lexer = Lexer { chars, place, is_json: false, leading_zeros: Vec::new() };
     lexer.skip_space()?;
     lexer.is_json = matches!(lexer.chars.peek(), Some('{' | '['));

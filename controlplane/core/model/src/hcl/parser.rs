@@ -21,7 +21,8 @@ pub(super) fn document(tokens: Vec<Spot>) -> Result<Document, HclError> {
 
 /// Parses a file with several documents.
 pub(super) fn documents(tokens: Vec<Spot>, openers: &[&str]) -> Result<Vec<Document>, HclError> {
-    let (mut parser, mut found) = (Parser { tokens, position: 0, depth: 0 }, Vec::new());
+    let mut parser = Parser { tokens, position: 0, depth: 0 };
+    let mut found = Vec::new();
     while parser.here().token != Token::End {
         if matches!(parser.here().token, Token::Mark('{' | '[')) {
             found.push(parser.value()?);

@@ -170,7 +170,8 @@ fn corrupted_text_gives_a_document_or_an_error_with_a_valid_place() {
     let chars: Vec<_> = whole.chars().collect();
     parse(whole).unwrap();
     let spoilt = (0..chars.len()).flat_map(|at| {
-        let (before, after) = (&chars[..at], &chars[at + 1..]);
+        let before = &chars[..at];
+        let after = &chars[at + 1..];
         let exchanged = "{}[]\"\\$<#/*-=,0x\n\0é".chars().map(move |other| [before, &[other], after].concat());
         exchanged.chain([before.to_vec(), [before, after].concat()])
     });

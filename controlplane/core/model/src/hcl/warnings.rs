@@ -28,7 +28,8 @@ fn repeated_keys(value: &Value, places: &Places, found: &mut Vec<String>) {
         Value::Object(fields) => {
             let mut seen = BTreeMap::new();
             for (key, value) in fields.iter().filter(|(_, value)| !value.is_null()) {
-                let (folded, places) = (fold(key), places.fields.get(key).unwrap_or(places));
+                let folded = fold(key);
+                let places = places.fields.get(key).unwrap_or(places);
                 // The keys of metadata are the user's own, and case-sensitive.
                 if !folded.ends_with("meta") {
                     repeated_keys(value, places, found);

@@ -41,7 +41,9 @@ pub(super) enum FormatError {
 impl Format {
     /// Parses a string with `${…}` expressions. `$${` is an escaped `${`.
     pub(super) fn parse(text: &str) -> Result<Self, FormatError> {
-        let (mut parts, mut literal, mut rest) = (Vec::new(), String::new(), text);
+        let mut parts = Vec::new();
+        let mut literal = String::new();
+        let mut rest = text;
         while let Some(at) = rest.find("${") {
             let (before, from) = rest.split_at(at);
             if let Some(before) = before.strip_suffix('$') {

@@ -55,7 +55,8 @@ impl Place {
     pub fn meets(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Tcp { ip: one, port }, Self::Tcp { ip: two, port: other }) => {
-                let (one, two) = (one.to_canonical(), two.to_canonical());
+                let one = one.to_canonical();
+                let two = two.to_canonical();
                 port == other && (one == two || one.is_unspecified() || two.is_unspecified())
             }
             (Self::Socket(one), Self::Socket(two)) => one == two,

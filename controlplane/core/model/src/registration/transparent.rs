@@ -100,7 +100,8 @@ mod tests {
         let config = [CALLER_ADDRESS.entry(CallerAddress::Proxy)].into_iter().collect();
         let own = sidecar(Proxy { config, ..Proxy::default() });
         let port = |sidecar: &Service| sidecar.proxy.as_ref().unwrap().transparent_proxy.as_ref().unwrap().port();
-        let (mut first, mut second) = (own.clone(), own.clone());
+        let mut first = own.clone();
+        let mut second = own.clone();
         add_defaults(&mut first, true, &|_| false);
         add_defaults(&mut second, true, &|other| other == port(&first));
         assert!((15001..16000).contains(&port(&first)) && port(&first) != port(&second));

@@ -120,7 +120,8 @@ struct EarlierUpstreams<'a> {
 
 /// Checks that no earlier upstream of the proxy has the same address or the same destination.
 fn validate_unique<'a>(upstream: &'a Upstream, earlier: &mut EarlierUpstreams<'a>, faults: &mut Faults) {
-    let (bind, port) = (upstream.bind_address(), upstream.local_bind_port);
+    let bind = upstream.bind_address();
+    let port = upstream.local_bind_port;
     let names = upstream.server_names();
     // Upstreams with server names share a listener.
     let (is_exclusive, others) = earlier.places.entry((bind, port)).or_default();
@@ -129,7 +130,8 @@ fn validate_unique<'a>(upstream: &'a Upstream, earlier: &mut EarlierUpstreams<'a
     *is_exclusive |= names.is_empty();
     others.extend(names);
     if port != 0 && clashes {
-        let (place, name) = (format!("{bind}:{port}"), repeated.unwrap_or_default());
+        let place = format!("{bind}:{port}");
+        let name = repeated.unwrap_or_default();
         faults.list(format!(
             "upstreams cannot contain duplicates by local bind address and port; {place:?} is specified twice{name}"
         ));

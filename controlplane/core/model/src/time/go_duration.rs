@@ -82,7 +82,8 @@ impl fmt::Display for GoDuration {
                 return write!(f, "{}{unit}", decimal(nanos, scale));
             }
         }
-        let (hours, minutes) = (self.0.as_secs() / 3600, self.0.as_secs() / 60 % 60);
+        let hours = self.0.as_secs() / 3600;
+        let minutes = self.0.as_secs() / 60 % 60;
         if hours > 0 {
             write!(f, "{hours}h")?;
         }
@@ -95,7 +96,8 @@ impl fmt::Display for GoDuration {
 
 /// `value / scale` without trailing zeros in the fraction.
 fn decimal(value: u128, scale: u128) -> String {
-    let (whole, fraction) = (value / scale, value % scale);
+    let whole = value / scale;
+    let fraction = value % scale;
     if fraction == 0 {
         return whole.to_string();
     }

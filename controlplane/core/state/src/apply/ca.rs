@@ -100,7 +100,8 @@ impl Txn {
     /// Finds the services to which the holder of a newly revoked certificate may have open connections. Compares the tables, so that
     /// no kind of command can be missed.
     pub(super) fn record_revoked_callers(&mut self, before: &State) {
-        let (was, is) = (StateView::untracked(before), StateView::untracked(&self.state));
+        let was = StateView::untracked(before);
+        let is = StateView::untracked(&self.state);
         let new = Vec::from_iter(is.revoked().iter().filter(|(key, _)| !was.revoked().contains_key(*key)));
         let callers = Vec::from_iter(new.iter().flat_map(|(_, revocation)| &revocation.services));
         let has_new_of_peer = is.peers().iter().any(|(name, peer)| {

@@ -39,8 +39,8 @@ impl Txn {
             return Ok(());
         }
         self.take_back_written_routes(before, name);
-        let (former, written) =
-            (StateView::untracked(before).document::<Canary>(name), self.state.written_routes(name));
+        let former = StateView::untracked(before).document::<Canary>(name);
+        let written = self.state.written_routes(name);
         let Some(canary) = StateView::untracked(&self.state).document::<Canary>(name) else {
             return former.map_or(Ok(()), |former| self.end_promotions(before, former));
         };
@@ -54,10 +54,10 @@ impl Txn {
 
     /// Deletes a canary that may have moved calls for good. They return only if a folder or a resource says where they belong.
     fn end_promotions(&mut self, before: &State, deleted: &Canary) -> Result<(), ApplyError> {
-        let (name, is_declared) =
-            (&deleted.name, [MARK, KUBERNETES_OWNER].iter().any(|key| deleted.meta.contains_key(*key)));
-        let (rest, written) =
-            (Canary { promotions: deleted.all_promotions(), ..deleted.settings() }, self.state.written_routes(name));
+        let name = &deleted.name;
+        let is_declared = [MARK, KUBERNETES_OWNER].iter().any(|key| deleted.meta.contains_key(*key));
+        let rest = Canary { promotions: deleted.all_promotions(), ..deleted.settings() };
+        let written = self.state.written_routes(name);
         let rest = rest.after_write(before.written_routes(name), written).map_err(ApplyError::Refused)?;
         let Some((why, splitter)) = rest.unwritten(written).zip(rest.splitter(written)).filter(|_| !is_declared) else {
             return Ok(());
@@ -89,7 +89,8 @@ impl Txn {
                 progress.enter(Phase::Paused, "a snapshot was restored");
             }
             if was_rolled_back && let Some(routing) = progress.routing.as_mut().filter(|it| !it.is_derived) {
-                let (name, view) = (canary.name.clone(), StateView::untracked(&self.state));
+                let name = canary.name.clone();
+                let view = StateView::untracked(&self.state);
                 let splitter = routing.split(&name, view.document(&name), Phase::Paused, None);
                 let routing = routing.clone();
                 self.write_routes(&name, splitter, routing.route(&canary, view.document(&name), None));

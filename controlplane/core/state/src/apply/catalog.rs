@@ -161,7 +161,9 @@ impl Txn {
         let renamed = former
             .as_ref()
             .is_some_and(|former| former.value.name != service.name || former.value.tags != service.tags);
-        let (name, tags, id) = (service.name.clone(), service.tags.clone(), service.id.clone());
+        let name = service.name.clone();
+        let tags = service.tags.clone();
+        let id = service.id.clone();
         let create_index = former.as_ref().map_or(self.index, |former| former.create_index);
         let service = Arc::new(service);
         let destinations = former.iter().map(|former| &former.value).chain([&service]);

@@ -37,7 +37,8 @@ impl<'a> Chains<'a> {
         if kind != Kind::ProxyDefaults && self.checked.contains(name) {
             return Ok(());
         }
-        let (before, after) = (self.before, self.after);
+        let before = self.before;
+        let after = self.after;
         // A chain that reaches the entry only over a new link depends on the entry with this link, too.
         let mut affected_services: BTreeSet<String> = match kind.chains() {
             Dependents::None => return Ok(()),
@@ -56,7 +57,8 @@ impl<'a> Chains<'a> {
             if !self.may_block(&service, name) || !self.checked.insert(service.clone()) {
                 continue;
             }
-            let (datacenter, overrides) = (datacenter.clone(), Overrides::default());
+            let datacenter = datacenter.clone();
+            let overrides = Overrides::default();
             let request = Request { service, datacenter, trust_domain: String::new(), overrides };
             if let Err(why) = compile(after, &request)
                 && compile(before, &request).is_ok()
@@ -70,7 +72,8 @@ impl<'a> Chains<'a> {
     /// Whether the chain of `dependent` can keep the entries of `changed` from changing. Anybody can write a chain that
     /// leads into another namespace, so it counts only if an intention there admits the namespace of `dependent`.
     fn may_block(&self, dependent: &str, changed: &str) -> bool {
-        let (from, to) = (namespace::split(dependent).0, namespace::split(changed).0);
+        let from = namespace::split(dependent).0;
+        let to = namespace::split(changed).0;
         let admits = |destination: String| {
             let entry = self.after.config.get(&(Kind::ServiceIntentions, destination));
             let intentions = entry.and_then(|entry| entry.value.document::<ServiceIntentions>());

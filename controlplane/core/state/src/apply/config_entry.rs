@@ -47,7 +47,8 @@ impl Txn {
         };
         match op {
             ConfigOp::Set { entry, cas } | ConfigOp::Restore { entry, cas, .. } => {
-                let (kind, name) = (entry.kind(), entry.name());
+                let kind = entry.kind();
+                let name = entry.name();
                 if !self.cas_holds(kind, name, *cas) {
                     return stale("set", kind, name);
                 }
@@ -151,7 +152,8 @@ impl Txn {
     }
 
     pub(super) fn put_config(&mut self, entry: ConfigEntry) {
-        let (kind, name) = (entry.kind(), entry.name().to_owned());
+        let kind = entry.kind();
+        let name = entry.name().to_owned();
         let former = self.state.config.get(&(kind, name.clone()));
         if former.is_some_and(|former| *former.value == entry) {
             return;
@@ -173,7 +175,8 @@ impl Txn {
             let is_read = matches!(kind, Kind::Canary | Kind::ServiceResolver);
             DERIVED.map(|kind| is_read.then(|| state.derived_entry(kind, name)).flatten().map(|entry| entry.value))
         };
-        let (key, before) = ((kind, name.to_owned()), derived(&self.state));
+        let key = (kind, name.to_owned());
+        let before = derived(&self.state);
         match row {
             Some(row) => self.state.config.insert(key, row),
             None => self.state.config.remove(&key),

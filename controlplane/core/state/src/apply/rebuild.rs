@@ -91,7 +91,8 @@ impl State {
         let ca = Arc::make_mut(&mut restored.value);
         for root in present.value.roots.iter().filter(has_signed) {
             if !has_root(ca, root) {
-                let (signing_key, rotated_out_at) = (PrivateKeyPem::default(), root.rotated_out_at.or(Some(now)));
+                let signing_key = PrivateKeyPem::default();
+                let rotated_out_at = root.rotated_out_at.or(Some(now));
                 ca.roots.push(CaRoot { active: false, signing_key, rotated_out_at, ..root.clone() });
             }
         }

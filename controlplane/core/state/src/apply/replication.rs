@@ -64,7 +64,8 @@ impl Txn {
 
     /// Keeps the row of this datacenter that a change of the first copy replaces or removes.
     fn set_aside(&mut self, change: &Change) {
-        let (key, state) = (change.key(), &self.state);
+        let key = change.key();
+        let state = &self.state;
         let own = match &key {
             RowKey::Entry(kind, name) => state.config.get(&(*kind, name.clone())).cloned().map(Row::Entry),
             RowKey::Policy(id) => state.acl.policies.get(id).cloned().map(Row::Policy),
@@ -133,7 +134,8 @@ impl Txn {
     }
 
     fn copy_config(&mut self, entry: &Indexed<ConfigEntry>) {
-        let (kind, name) = (entry.value.kind(), entry.value.name());
+        let kind = entry.value.kind();
+        let name = entry.value.name();
         self.put_config((*entry.value).clone());
         // Gateways have to learn of a route of which only the age has changed.
         if kind.is_ordered_by_age() && self.state.level >= CONDITIONS {
@@ -159,7 +161,8 @@ impl Txn {
             return;
         }
         let create_index = former.map_or(self.index, |former| former.create_index);
-        let (origin, listing) = (key.0.clone(), key.1.clone());
+        let origin = key.0.clone();
+        let listing = key.1.clone();
         match instance.cloned().map(Arc::new) {
             Some(value) => imported.insert(key, Indexed { value, create_index, modify_index: self.index }),
             None => imported.remove(&key),

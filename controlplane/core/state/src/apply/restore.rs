@@ -64,7 +64,8 @@ impl Txn {
     }
 
     fn replace_with(&mut self, mut restored: State) -> Result<(), ApplyError> {
-        let (index, former) = (self.index, &self.state);
+        let index = self.index;
+        let former = &self.state;
         let recovers = former.level >= RECOVERY;
         let is_own = recovers && former.is_source_of(&restored);
         let takes_place =

@@ -53,7 +53,8 @@ mod tests {
         let other = run(&state, retire([7, 8])).encode();
         state = run(&state, retire([1, 2]));
         state = run(&state, retire([2, 3]));
-        let (id, sha256) = (Uuid::nil(), Sha256::digest(&other).into());
+        let id = Uuid::nil();
+        let sha256 = Sha256::digest(&other).into();
         state = run(&state, Command::RestoreChunk { id, seq: 0, bytes: other.into() });
         state = run(&state, Command::RestoreCommit { id, chunks: 1, sha256 });
         assert_eq!(State::decode(&state.encode()).unwrap().retired().collect::<Vec<_>>(), [1, 2, 3]);

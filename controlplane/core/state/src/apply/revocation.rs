@@ -43,7 +43,8 @@ impl State {
 
 /// Whether a caller that may have been allowed to connect may be denied now.
 fn revokes(before: &State, after: &State, any: &ServiceName, destination: &ServiceName) -> bool {
-    let (old, new) = (Callers::of(before, destination), Callers::of(after, destination));
+    let old = Callers::of(before, destination);
+    let new = Callers::of(after, destination);
     let loses = |was: Option<bool>, is: Option<bool>| was != is && was != Some(false) && is != Some(true);
     let others = [WILDCARD.into(), any.clone()];
     let named = old.named.keys().chain(new.named.keys()).filter(|name| **name != ALL);

@@ -14,7 +14,8 @@ use crate::ops::{OpOutcome, gather, without_value};
 
 impl Txn {
     pub(super) fn transaction(&mut self, ops: &[TxnOp]) -> Reply {
-        let (state, touched) = (self.state.clone(), self.touched.clone());
+        let state = self.state.clone();
+        let touched = self.touched.clone();
         let outcome = self.try_all(ops);
         if outcome.is_err() {
             (self.state, self.touched) = (state, touched);
@@ -139,7 +140,8 @@ impl Txn {
         if check.id.is_empty() {
             check.id = check.name.as_str().into();
         }
-        let (node, id) = (&check.node.clone(), &check.id.clone());
+        let node = &check.node.clone();
+        let id = &check.id.clone();
         let stale = |what: &str| Err(format!("failed to {what} check {id:?} on node {node:?}, {StaleIndex}"));
         let index = self.state.checks.get(&(node.clone(), id.clone())).map(|check| check.modify_index);
         match verb {

@@ -14,7 +14,8 @@ use super::Txn;
 impl Txn {
     /// Assigns and frees the automatic virtual IPs that depend on what the command has changed.
     pub(super) fn update_virtual_ips(&mut self, former_level: u32) {
-        let (has_level, former) = (self.state.level >= MORE_VIRTUAL_IPS, self.state.virtual_ips.by_name.clone());
+        let has_level = self.state.level >= MORE_VIRTUAL_IPS;
+        let former = self.state.virtual_ips.by_name.clone();
         let has_other_links = self.touched.contains(&Topic::ConfigKind(Kind::TerminatingGateway));
         if self.touched.contains(&Topic::Everything)
             || (has_level && (has_other_links || former_level < MORE_VIRTUAL_IPS))

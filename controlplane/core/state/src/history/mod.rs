@@ -165,7 +165,8 @@ impl State {
         if !is_touched && self.config.ptr_eq(&before.config) {
             return;
         }
-        let (mut changed, mut reindexed) = (Vec::new(), Vec::new());
+        let mut changed = Vec::new();
+        let mut reindexed = Vec::new();
         for difference in self.differences_with_indexes(before) {
             let has_effect = difference.changes_value() || (self.level >= CONDITIONS && difference.changes_age());
             let list = if has_effect { &mut changed } else { &mut reindexed };
@@ -174,9 +175,12 @@ impl State {
         if changed.is_empty() && reindexed.is_empty() {
             return;
         }
-        let (author, note) = (envelope.author.clone(), envelope.note.clone());
+        let author = envelope.author.clone();
+        let note = envelope.note.clone();
         let bytes = weft_codec::json::to_value(&(&author, &note, &changed, &reindexed)).map_or(0, |value| size(&value));
-        let (index, at, cause) = (self.index, envelope.at, cause(&envelope.command));
+        let index = self.index;
+        let at = envelope.at;
+        let cause = cause(&envelope.command);
         if let Some(history) = &mut self.history {
             history.add(Revision { index, at, author, note, cause, changed, reindexed, bytes });
         }

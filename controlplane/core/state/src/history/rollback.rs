@@ -53,7 +53,8 @@ impl State {
     /// # Errors
     /// A former value cannot be written, or `later` refuses to overwrite a later change.
     pub fn rollback(&self, changes: &[Difference], later: LaterChanges) -> Result<Vec<TxnOp>, RollbackError> {
-        let (mut ops, mut changed) = (Vec::new(), Vec::new());
+        let mut ops = Vec::new();
+        let mut changed = Vec::new();
         for change @ Difference { subject, before, after } in changes {
             let now = self.setting(subject);
             let has_value = is_same(now.as_ref(), before.as_ref());
@@ -87,7 +88,8 @@ impl State {
     /// The age that a route had before a change, if the rollback of the change has to restore it.
     #[must_use]
     pub fn lost_age(&self, change: &Difference) -> Option<u64> {
-        let (former, now) = (change.before.as_ref()?.age()?, self.setting(&change.subject));
+        let former = change.before.as_ref()?.age()?;
+        let now = self.setting(&change.subject);
         now.is_none_or(|now| change.changes_age() && now.age() != Some(former)).then_some(former)
     }
 

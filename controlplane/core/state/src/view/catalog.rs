@@ -32,7 +32,8 @@ impl<'a> StateView<'a> {
         name: &ServiceName,
     ) -> impl Iterator<Item = (&'a NodeName, &'a Service)> + use<'a> {
         self.note(Topic::Connect(name.clone()));
-        let (state, name) = (self.state, name.clone());
+        let state = self.state;
+        let name = name.clone();
         let keys = state.derived.by_destination.range((name.clone(), NodeName::default(), ServiceId::default())..);
         keys.take_while(move |(found, ..)| *found == name)
             .filter_map(move |(_, node, id)| Some((node, &*state.services.get(&(node.clone(), id.clone()))?.value)))
@@ -133,7 +134,8 @@ impl<'a> StateView<'a> {
     pub fn services(&self, keep: impl Fn(&Node) -> bool) -> BTreeMap<ServiceName, BTreeSet<String>> {
         self.note(Topic::Services);
         let mut tags = BTreeMap::<ServiceName, BTreeSet<String>>::new();
-        let (mut last, mut is_kept) = (None, false);
+        let mut last = None;
+        let mut is_kept = false;
         for ((node, _), service) in &self.state.services {
             if last.replace(node) != Some(node) {
                 is_kept = self.state.nodes.get(node).is_some_and(|node| keep(&node.value));

@@ -56,7 +56,8 @@ impl StateView<'_> {
     /// What this datacenter would lose as a secondary.
     #[must_use]
     pub fn own_data(&self) -> OwnData {
-        let (state, tokens) = (self.state, self.state.acl.tokens.values());
+        let state = self.state;
+        let tokens = self.state.acl.tokens.values();
         let is_global =
             |token: &&Indexed<acl::Token>| !token.value.local && token.value.accessor != acl::Token::ANONYMOUS;
         let roots = state.ca.iter().flat_map(|ca| &ca.value.roots);
@@ -101,11 +102,13 @@ impl Instance {
     /// The instance with the addresses at which other datacenters reach it.
     #[must_use]
     pub fn at_wan_address(mut self) -> Self {
-        let (node, service) = (Arc::clone(&self.node.value), Arc::clone(&self.service.value));
+        let node = Arc::clone(&self.node.value);
+        let service = Arc::clone(&self.service.value);
         let (address, port) = service.wan_address(&node);
         let address = if address == node.wan_address() && service.address.is_empty() { "" } else { address };
         // Readers prefer the tagged addresses of the LAN, so the translated instance has none.
-        let (tagged_addresses, address) = (BTreeMap::new(), address.to_owned());
+        let tagged_addresses = BTreeMap::new();
+        let address = address.to_owned();
         self.service.value = Arc::new(Service { address, port, tagged_addresses, ..Service::clone(&service) });
         self.node.value = Arc::new(node.at_wan_address());
         self

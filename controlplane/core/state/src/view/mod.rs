@@ -109,7 +109,8 @@ impl<'a> StateView<'a> {
     #[must_use]
     pub fn reads(&self) -> Reads {
         let topics = self.topics.borrow().clone();
-        let (mut changed_at, mut reported) = (0, 0);
+        let mut changed_at = 0;
+        let mut reported = 0;
         for topic in &topics {
             let (changed, report) = self.state.indexes_of(topic);
             (changed_at, reported) = (changed_at.max(changed), reported.max(report));

@@ -13,7 +13,8 @@ impl<'a> StateView<'a> {
     /// The instances on a node that have a port, or whose listeners may have it; sorted by ID.
     pub fn users_of_port(&self, node: &NodeName, port: u16) -> impl Iterator<Item = &'a Service> + use<'a> {
         self.note(Topic::Node(node.clone()));
-        let (state, node) = (self.state, node.clone());
+        let state = self.state;
+        let node = node.clone();
         let keys = state.derived.ports.range((node.clone(), port, ServiceId::default())..).map(|(key, _)| key);
         keys.take_while(move |(on, own, _)| *own == port && *on == node)
             .filter_map(move |(node, _, id)| Some(&*state.services.get(&(node.clone(), id.clone()))?.value))

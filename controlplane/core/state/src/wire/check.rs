@@ -80,7 +80,8 @@ impl<'a> From<&'a Check> for CheckRow<'a> {
 
 impl<'a> From<&'a Indexed<Check>> for CheckRow<'a> {
     fn from(check: &'a Indexed<Check>) -> Self {
-        let (create_index, modify_index) = (check.create_index, check.modify_index);
+        let create_index = check.create_index;
+        let modify_index = check.modify_index;
         Self { create_index, modify_index, ..Self::from(&*check.value) }
     }
 }

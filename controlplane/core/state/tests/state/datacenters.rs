@@ -50,7 +50,8 @@ pub(crate) fn all_rows(primary: &State) -> Vec<Row> {
 
 pub(crate) fn restore(world: &mut World, snapshot: &State) {
     let bytes = snapshot.encode();
-    let (id, sha256) = (Uuid::nil(), Sha256::digest(&bytes).into());
+    let id = Uuid::nil();
+    let sha256 = Sha256::digest(&bytes).into();
     world.run(Command::RestoreChunk { id, seq: 0, bytes: bytes.into() }).unwrap();
     world.run(Command::RestoreCommit { id, chunks: 1, sha256 }).unwrap();
 }
@@ -94,7 +95,8 @@ fn the_number_of_datacenters_is_limited() {
 
 #[test]
 fn a_join_token_works_once_and_for_one_datacenter() {
-    let (mut world, secret) = (member("dc1"), SecretHash([7; 32]));
+    let mut world = member("dc1");
+    let secret = SecretHash([7; 32]);
     let grant = JoinGrant { datacenter: "dc2".into(), expires: Timestamp(100), used_by: None };
     world.run(FederationOp::Invite { secret, grant }.into()).unwrap();
     let redeem =
@@ -106,7 +108,8 @@ fn a_join_token_works_once_and_for_one_datacenter() {
 }
 
 pub(crate) fn token(number: u8, local: bool) -> Command {
-    let (accessor, secret) = (Uuid::from_u128(0x1000 + u128::from(number)), SecretHash([number; 32]));
+    let accessor = Uuid::from_u128(0x1000 + u128::from(number));
+    let secret = SecretHash([number; 32]);
     let token = Box::new(Token { accessor, secret, local, ..Token::default() });
     Command::Acl(Box::new(AclOp::TokenSet { token, form: TokenForm::Create }))
 }
@@ -140,9 +143,11 @@ fn a_feed_of_instances_writes_only_instances_and_only_once() {
     let mut source = World { state: State::default() };
     source.run(register("n1", "web", "web")).unwrap();
     source.run(defaults("web")).unwrap();
-    let (origin, listing) = (Origin::Datacenter("dc2".into()), Listing::Service("web".into()));
+    let origin = Origin::Datacenter("dc2".into());
+    let listing = Listing::Service("web".into());
     let instance = Row::Instance(listing.clone(), source.view().instances(&"web".into())[0].exported());
-    let (mut world, feed) = (member("dc1"), Feed::Instances(origin.clone()));
+    let mut world = member("dc1");
+    let feed = Feed::Instances(origin.clone());
     let first = replicate(&world, feed.clone(), vec![Change::Set(instance.clone())]);
     assert_eq!(world.run(first.clone()), Err(ApplyError::Stale), "the datacenter is not known");
     world.run(add("dc2", "a", "10.0.0.1:8300")).unwrap();
@@ -185,7 +190,8 @@ fn acl_write() -> impl Strategy<Value = Command> {
     let id = |number: u8| Uuid::from_u128(0x1000 + u128::from(number));
     let acl = |op| Command::Acl(Box::new(op));
     (1..4u8, pick(&["a", "b", "c"]), any::<bool>(), 0..6).prop_map(move |(number, name, flag, kind)| {
-        let (id, name) = (id(number), name.to_owned());
+        let id = id(number);
+        let name = name.to_owned();
         match kind {
             0 => token(number, flag),
             1 => acl(AclOp::TokenDelete(id)),

@@ -20,7 +20,8 @@ fn at_level(level: u32) -> World {
 }
 
 fn restore(world: &mut World, snapshot: Vec<u8>) {
-    let (id, sha256) = (Uuid::nil(), Sha256::digest(&snapshot).into());
+    let id = Uuid::nil();
+    let sha256 = Sha256::digest(&snapshot).into();
     world.run(Command::RestoreChunk { id, seq: 0, bytes: snapshot.into() }).unwrap();
     world.run(Command::RestoreCommit { id, chunks: 1, sha256 }).unwrap();
 }

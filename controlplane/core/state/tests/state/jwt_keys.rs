@@ -48,7 +48,8 @@ fn keys_exist_as_long_as_their_provider() {
 
     world.run(Command::ConfigDelete { kind: Kind::JwtProvider, name: "okta".to_owned(), cas: None }).unwrap();
     assert_eq!(world.view().jwt_keys("okta"), None);
-    let (id, sha256) = (Uuid::nil(), Sha256::digest(&snapshot).into());
+    let id = Uuid::nil();
+    let sha256 = Sha256::digest(&snapshot).into();
     world.run(Command::RestoreChunk { id, seq: 0, bytes: snapshot.into() }).unwrap();
     world.run(Command::RestoreCommit { id, chunks: 1, sha256 }).unwrap();
     assert_eq!(world.view().jwt_keys("okta").unwrap().keys, "a");

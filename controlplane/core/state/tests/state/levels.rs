@@ -25,7 +25,8 @@ fn the_level_never_decreases_and_a_restore_keeps_it() {
     let low = world.state.encode();
     world.run(Command::Level(LEVEL)).unwrap();
     world.run(Command::Level(0)).unwrap();
-    let (id, sha256) = (Uuid::nil(), Sha256::digest(&low).into());
+    let id = Uuid::nil();
+    let sha256 = Sha256::digest(&low).into();
     world.run(Command::RestoreChunk { id, seq: 0, bytes: low.into() }).unwrap();
     world.run(Command::RestoreCommit { id, chunks: 1, sha256 }).unwrap();
     assert_eq!(world.state.level(), LEVEL);
@@ -73,7 +74,8 @@ fn error_messages_are_not_part_of_the_hash() {
         assert!(world.run(Command::Once { id: Uuid::nil(), command: Box::new(change) }).is_err());
         (world.state.encode(), world.state.hash())
     };
-    let (one, other) = (refused(100), refused(101));
+    let one = refused(100);
+    let other = refused(101);
     assert_ne!(one.0, other.0);
     assert_eq!(one.1, other.1);
 }

@@ -42,7 +42,10 @@ fn set_place(world: &mut World, own: &str, primary: &str) {
 }
 
 fn dc2(cluster: &str, rebuilt: Option<i64>) -> Command {
-    let (name, primary, cluster, rebuilt) = ("dc2".into(), "dc1".into(), cluster.into(), rebuilt.map(Timestamp));
+    let name = "dc2".into();
+    let primary = "dc1".into();
+    let cluster = cluster.into();
+    let rebuilt = rebuilt.map(Timestamp);
     FederationOp::Add(OtherDatacenter { name, primary, cluster, rebuilt, ..OtherDatacenter::default() }).into()
 }
 
@@ -90,8 +93,9 @@ fn an_empty_cluster_takes_the_place_of_the_snapshots_cluster() {
         new.run(FederationOp::CancelRebuild.into()).unwrap();
         assert!(new.view().peerings().is_empty() && !new.state.has_deleted_peering(Uuid::nil()));
     }
-    let (mut copy, mut renamed, mut alone) =
-        (cluster("other.consul", "new"), cluster("other.consul", "new"), primary());
+    let mut copy = cluster("other.consul", "new");
+    let mut renamed = cluster("other.consul", "new");
+    let mut alone = primary();
     restore(&mut copy, &lost.state.clone().isolated());
     set_place(&mut renamed, "test", "test");
     restore(&mut renamed, &lost.state);
@@ -137,7 +141,8 @@ fn a_restored_history_has_the_newest_revisions_that_fit_into_the_log() {
 
 #[test]
 fn a_restore_keeps_the_roots_that_have_signed_since_the_snapshot() {
-    let (first, second) = (|active| ("first".to_owned(), active), |active| ("second".to_owned(), active));
+    let first = |active| ("first".to_owned(), active);
+    let second = |active| ("second".to_owned(), active);
     for (mut world, expected) in
         [(primary(), vec![second(true)]), (cluster("t.consul", "first"), vec![first(true), second(false)])]
     {
@@ -151,7 +156,8 @@ fn a_restore_keeps_the_roots_that_have_signed_since_the_snapshot() {
 
 #[test]
 fn deleted_objects_that_come_back_are_listed_until_they_are_deleted_or_kept() {
-    let (mut world, accessor) = (primary(), Uuid::from_u128(0x1001));
+    let mut world = primary();
+    let accessor = Uuid::from_u128(0x1001);
     world.run(token(1, false)).unwrap();
     allow(&mut world, &["intern", "web"]);
     let mut promoted = World { state: world.state.clone() };
@@ -178,7 +184,8 @@ fn deleted_objects_that_come_back_are_listed_until_they_are_deleted_or_kept() {
 
 #[test]
 fn a_cluster_tells_a_peering_that_it_has_deleted_from_one_that_it_never_had() {
-    let (mut world, id) = (cluster("t.consul", "first"), Uuid::from_u128(7));
+    let mut world = cluster("t.consul", "first");
+    let id = Uuid::from_u128(7);
     assert!(!State::default().has_deleted_peering(id) && !world.state.has_deleted_peering(id));
     world.run(invite(id)).unwrap();
     world.run(PeeringOp::Delete("west".into()).into()).unwrap();
@@ -188,7 +195,8 @@ fn a_cluster_tells_a_peering_that_it_has_deleted_from_one_that_it_never_had() {
 #[test]
 fn a_restore_keeps_the_machines_and_marks_an_intention_that_had_only_changed() {
     let join = |world: &mut World, number: u8| {
-        let (secret, agent_token) = (SecretHash([number; 32]), SecretHash([100 + number; 32]));
+        let secret = SecretHash([number; 32]);
+        let agent_token = SecretHash([100 + number; 32]);
         let grant = MachineGrant { secret, expires: Timestamp(i64::MAX), ..MachineGrant::default() };
         world.run(MachineOp::Invite { node: "n1".into(), grant }.into()).unwrap();
         let request = MachineRequest { node: "n1".into(), root: number.to_string(), agent_token, ..Default::default() };

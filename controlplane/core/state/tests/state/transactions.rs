@@ -50,7 +50,8 @@ fn all_failed_operations_are_reported_and_nothing_is_changed() {
     let held = format!("failed session check for key \"locked\", current session \"{}\" != \"{}\"", sid(1), sid(2));
     let index = world.view().kv("k").unwrap().modify_index;
     let stale = format!("failed index check for key \"k\", current modify index {index} != 7777");
-    let (cas, delete_cas) = (CatalogVerb::Cas { index: 77 }, CatalogVerb::DeleteCas { index: 77 });
+    let cas = CatalogVerb::Cas { index: 77 };
+    let delete_cas = CatalogVerb::DeleteCas { index: 77 };
     let cases: Vec<(TxnOp, &str)> = vec![
         (kv(KvVerb::Get, "nope"), "key \"nope\" doesn't exist"),
         (kv(KvVerb::Cas { index: 7 }, "k"), "failed to set key \"k\", index is stale"),

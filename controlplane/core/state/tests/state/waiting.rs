@@ -136,7 +136,8 @@ async fn the_first_commit_of_a_new_leader_wakes_readers() {
 fn a_token_concerns_only_the_readers_of_its_permissions() {
     let mut world = crate::support::sessions::World { state: State::default() };
     world.run(crate::datacenters::token(1, false)).unwrap();
-    let (before, own) = (world.state.clone(), world.state.grant_topics(&weft_model::acl::SecretHash([1; 32])));
+    let before = world.state.clone();
+    let own = world.state.grant_topics(&weft_model::acl::SecretHash([1; 32]));
     assert!(world.apply(crate::datacenters::token(2, false)).changed.0.is_disjoint(&own));
     let deletion = weft_model::acl::AclOp::TokenDelete(uuid::Uuid::from_u128(0x1001));
     assert!(!world.apply(weft_model::Command::Acl(Box::new(deletion))).changed.0.is_disjoint(&own));

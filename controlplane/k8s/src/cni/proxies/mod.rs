@@ -95,7 +95,8 @@ impl Proxies {
         let supervising = async {
             // Before the first list, all pods would seem to be gone.
             pods.changed().await.map_err(io::Error::other)?;
-            let (mut known, mut tasks) = (BTreeSet::new(), FuturesUnordered::new());
+            let mut known = BTreeSet::new();
+            let mut tasks = FuturesUnordered::new();
             loop {
                 let left = [&self.state_dir, &node.required_dir].into_iter().flat_map(fs::read_dir).flatten().flatten();
                 let left = left.filter_map(|entry| entry.file_name().into_string().ok());

@@ -99,7 +99,8 @@ pub(super) struct Supervised<'a> {
 
 impl<'a> Supervised<'a> {
     pub(super) fn new(node: &'a Node<'a>, uid: String) -> Self {
-        let (dir, group) = (node.settings.state_dir.join(&uid), Group::of(&node.settings.cgroup_dir, &uid));
+        let dir = node.settings.state_dir.join(&uid);
+        let group = Group::of(&node.settings.cgroup_dir, &uid);
         let record = Record::read(&dir).unwrap_or_default();
         Self { node, uid, dir, group, record, network: None, has_rules_for: None, started: None }
     }
@@ -131,7 +132,8 @@ impl<'a> Supervised<'a> {
 
     /// Takes the next step towards a proxy that serves the pod. Returns the time until the next look.
     async fn follow(&mut self, pod: &Pod) -> io::Result<Duration> {
-        let (required, user) = (self.node.required_dir.join(&self.uid), process::user_of(&self.uid));
+        let required = self.node.required_dir.join(&self.uid);
+        let user = process::user_of(&self.uid);
         if !pod.waits && !required.exists() {
             File::create(required)?.sync_all()?;
             File::open(&self.node.required_dir)?.sync_all()?;
@@ -197,7 +199,8 @@ impl<'a> Supervised<'a> {
 
     /// Starts a process, which takes over from the one that `runs`.
     async fn start(&mut self, pod: &Pod, network: File, runs: bool) -> io::Result<()> {
-        let (settings, user) = (self.node.settings, process::user_of(&self.uid));
+        let settings = self.node.settings;
+        let user = process::user_of(&self.uid);
         fs::DirBuilder::new().recursive(true).mode(0o711).create(&self.dir)?;
         fs::DirBuilder::new().recursive(true).mode(0o700).create(self.dir.join(STATE))?;
         chown(self.dir.join(STATE), Some(user), Some(user))?;
@@ -231,7 +234,8 @@ impl<'a> Supervised<'a> {
     }
 
     async fn write_rules(&mut self, pod: &Pod, network: File) -> io::Result<()> {
-        let (settings, user) = (self.node.settings, process::user_of(&self.uid));
+        let settings = self.node.settings;
+        let user = process::user_of(&self.uid);
         let mut flags = self.record.proxy.iter().flat_map(|proxy| proxy.rules.clone()).collect::<Vec<_>>();
         flags.push(format!("--proxy-uid={user}"));
         flags.extend(rules::PROBE_SOURCES.map(|source| format!("--exclude-inbound-address={source}")));
@@ -239,7 +243,8 @@ impl<'a> Supervised<'a> {
         self.save_record()?;
         self.write_rules_of_node().await?;
         // In a closed network, a connection that is being opened will pass the proxy.
-        let (pid, is_open) = (self.record.pid, pod.state == NodeState::Joining);
+        let pid = self.record.pid;
+        let is_open = pod.state == NodeState::Joining;
         let before = process::connections(pid, user, is_open);
         settings.write_rules(network, rules::replacing(&(script + &rules::only_probes(&self.record.probed)))).await?;
         self.record.older.get_or_insert_with(|| &before | &process::connections(pid, user, is_open));
@@ -342,8 +347,8 @@ impl Record {
 /// Whether the proxy in the network of this thread has its configuration. Blocks.
 fn is_ready() -> bool {
     let ask = || {
-        let (mut admin, mut status) =
-            (TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, ADMIN_PORT).into(), PAUSE)?, [0; 12]);
+        let mut admin = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, ADMIN_PORT).into(), PAUSE)?;
+        let mut status = [0; 12];
         admin.set_read_timeout(Some(PAUSE))?;
         admin.write_all(b"GET /ready HTTP/1.1\r\nhost: proxy\r\nconnection: close\r\n\r\n")?;
         admin.read_exact(&mut status).map(|()| status.ends_with(b" 200"))

@@ -27,7 +27,9 @@ pub(super) fn user_of(pod: &str) -> u32 {
 /// Returns only with an error.
 pub fn become_proxy(user: u32, arguments: &[OsString]) -> io::Error {
     let prepare = || -> io::Result<PathBuf> {
-        let (program, uid, gid) = (std::env::current_exe()?, Uid::from_raw(user), Gid::from_raw(user));
+        let program = std::env::current_exe()?;
+        let uid = Uid::from_raw(user);
+        let gid = Gid::from_raw(user);
         thread::move_into_link_name_space(io::stdin().as_fd(), Some(LinkNameSpaceType::Network))?;
         let files = Some(getrlimit(Resource::Nofile).maximum.map_or(FILES_MAX, |most| most.min(FILES_MAX)));
         setrlimit(Resource::Nofile, Rlimit { current: files, maximum: files })?;
@@ -109,7 +111,8 @@ impl Group {
 
     /// Takes a process out of the agent's container, and gives it the limits of its pod.
     pub(super) fn add(&self, pid: u32, settings: &Proxies) -> io::Result<()> {
-        let (quota, bytes) = (u64::from(settings.millicores) * 100, (u64::from(settings.mebibytes) << 20).to_string());
+        let quota = u64::from(settings.millicores) * 100;
+        let bytes = (u64::from(settings.mebibytes) << 20).to_string();
         let limits = [
             ("cpu.max", format!("{quota} 100000")),
             ("cpu.cfs_quota_us", quota.to_string()),

@@ -52,7 +52,8 @@ pub(super) fn of_probes(probed: &[SocketAddr]) -> String {
             .iter()
             .filter(|it| it.is_ipv4() == source.is_ipv4())
             .map(|it| format!("{} . {}", it.ip(), it.port()));
-        let (own, ip) = (own.collect::<Vec<_>>().join(", "), if source.is_ipv4() { "ip" } else { "ip6" });
+        let own = own.collect::<Vec<_>>().join(", ");
+        let ip = if source.is_ipv4() { "ip" } else { "ip6" };
         (!own.is_empty())
             .then(|| format!("    meta skuid 0 {ip} daddr . tcp dport {{ {own} }} snat {ip} to {source}\n"))
     });

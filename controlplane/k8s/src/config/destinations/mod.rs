@@ -68,7 +68,8 @@ struct Member<'a> {
 
 impl<'a> Member<'a> {
     fn of(group: &'a Group, target: u16, is_whole: bool, backend: Backend) -> Self {
-        let (name, is_default) = (group.ports.name(target), group.ports.default == target);
+        let name = group.ports.name(target);
+        let is_default = group.ports.default == target;
         let port_name = name.filter(|_| !is_default).unwrap_or_default().to_owned();
         let backend = Backend { service: group.service.clone(), port: target, port_name, ..backend };
         Self { port: Port { service: &group.service, name, is_default }, is_whole, backend }
@@ -87,7 +88,8 @@ impl<'a> Destinations<'a> {
         all: &'a Groups,
         represented: &'a BTreeMap<Key, String>,
     ) -> Self {
-        let (mut selected, mut groups) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut selected = BTreeMap::<_, Vec<_>>::new();
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
         for (group, generation) in all.pods.iter() {
             groups.entry(group.service.as_str()).or_default().push((&**group, *generation));
             for selection in group.selections.iter().filter(|_| group.has_port) {
@@ -141,7 +143,8 @@ impl<'a> Destinations<'a> {
                 backend,
             }];
         }
-        let (selected, mut members) = (self.selected.get(&service.key()).map_or(&[][..], Vec::as_slice), Vec::new());
+        let selected = self.selected.get(&service.key()).map_or(&[][..], Vec::as_slice);
+        let mut members = Vec::new();
         for (group, selection) in selected {
             let Some((target, tags)) = selection.targets.get(&port) else { continue };
             // The two names of a service that moves fail over to each other.
@@ -284,7 +287,8 @@ impl<'a> Destinations<'a> {
                 ));
             }
             backends.resize_with(backends.len().max(1), Backend::default);
-            let (entry, source) = (json!({"Backends": backends}), format!("the backend {}:{port}", service.key()));
+            let entry = json!({"Backends": backends});
+            let source = format!("the backend {}:{port}", service.key());
             entries.add_virtual((Kind::ServiceResolver, entry), &name, protocol, &source)?;
         }
         Ok(name)
@@ -307,7 +311,8 @@ impl<'a> Destinations<'a> {
     pub(crate) fn foreign_targets(&self, entries: &Entries<'_>, service: &Object, port: u16) -> Vec<String> {
         let mut open: Vec<_> = self.members(service, port).iter().map(|it| it.port.service.to_owned()).collect();
         open.extend(self.without_pods(service, port).map(|backend| backend.service));
-        let (mut seen, mut foreign) = (BTreeSet::new(), Vec::new());
+        let mut seen = BTreeSet::new();
+        let mut foreign = Vec::new();
         while let Some(name) = open.pop().filter(|_| !self.is_copy(service)) {
             if self.cluster.owners.check(self.settings, service.namespace(), &Subject::Service(name.clone())).is_err() {
                 foreign.push(name);
@@ -341,8 +346,8 @@ impl<'a> Destinations<'a> {
 pub(super) fn represented(settings: &Settings, cluster: &Cluster) -> BTreeMap<Key, String> {
     let of_service = |service: &Object| {
         let name = Annotations(service.annotations()).text(annotations::SERVICE)?;
-        let (namespace, is_valid) =
-            (service.namespace(), name.len() <= NAME_MAX && name.contains(char::is_alphanumeric));
+        let namespace = service.namespace();
+        let is_valid = name.len() <= NAME_MAX && name.contains(char::is_alphanumeric);
         let is_for_copies = namespace == settings.sync.write_namespace;
         let is_copy = is_for_copies && service.label(names::SYNCED_LABEL).is_some();
         let name = cluster.owners.resolve(if is_copy { DEFAULT } else { cluster.mirror(settings, namespace) }, name);

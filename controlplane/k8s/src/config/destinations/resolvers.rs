@@ -17,7 +17,8 @@ use crate::report::Problem;
 impl Destinations<'_> {
     /// Adds the resolvers of Services and the protocols. Returns the cluster IPs of each name, and the problems of Services.
     pub(crate) fn addresses(&self, entries: &mut Entries<'_>) -> (BTreeMap<String, Addresses>, Vec<Problem>) {
-        let (mut all, mut problems) = (BTreeMap::<String, Addresses>::new(), Vec::new());
+        let mut all = BTreeMap::<String, Addresses>::new();
+        let mut problems = Vec::new();
         let is_in_mesh = |it: &Object| self.cluster.mesh_namespace(self.settings, it.namespace()).is_some();
         let mut services: Vec<_> =
             self.cluster.all(&SERVICE).filter(|it| is_in_mesh(it) || self.annotated(it).is_some()).collect();
@@ -91,7 +92,9 @@ impl Destinations<'_> {
     }
 
     fn add_resolver(&self, entries: &mut Entries<'_>, service: &Object) -> Result<(), String> {
-        let (alias, source, mut ports) = (self.alias(service), source(&SERVICE, service), Vec::new());
+        let alias = self.alias(service);
+        let source = source(&SERVICE, service);
+        let mut ports = Vec::new();
         for (port, _) in tcp_ports(service) {
             let (protocol, backends) = match self.routed.get(&(service.key(), port)).cloned() {
                 Some((service, protocol)) => {
@@ -128,7 +131,8 @@ impl Destinations<'_> {
         service: &Object,
         ports: &[VirtualPort],
     ) -> Option<(Value, String)> {
-        let (alias, source) = (self.alias(service), source(&SERVICE, service));
+        let alias = self.alias(service);
+        let source = source(&SERVICE, service);
         let had_chain = entries.is_written_by(Some(&(Kind::ServiceDefaults, alias.clone())), &source);
         let number = *had_chain.then(|| self.default_ports(service))?.first()?;
         let VirtualPort { protocol, backends, .. } = ports.iter().find(|it| it.port == number)?;

@@ -52,8 +52,8 @@ pub(super) async fn serve(socket: UnixListener, addresses: &[String], tls: Optio
 
 /// Envoy has one stream at a time.
 async fn relay_all(mut calls: mpsc::Receiver<Call>, addresses: &[String], tls: Option<&TlsSettings>) {
-    let (mut secrets, mut control_plane) =
-        (Secrets::default(), ControlPlane { addresses: Vec::new(), tls: None, token: None });
+    let mut secrets = Secrets::default();
+    let mut control_plane = ControlPlane { addresses: Vec::new(), tls: None, token: None };
     for address in addresses.iter().cycle() {
         let Some((request, responses)) = calls.recv().await else { return };
         control_plane.token = request.metadata().get("x-consul-token").cloned();

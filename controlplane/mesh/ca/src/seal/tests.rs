@@ -123,7 +123,8 @@ fn no_clear_key_is_written_beside_sealed_ones() {
 
 #[test]
 fn clear_keys_and_keys_under_an_older_sealing_key_are_resealed_once() {
-    let (old, both) = (ring(&[1]), ring(&[2, 1]));
+    let old = ring(&[1]);
+    let both = ring(&[2, 1]);
     for start in [ca(&[("a", pem())]), ca(&[("a", old.seal("a", &pem()).unwrap())])] {
         let next = state::reseal(&both, &start).unwrap().unwrap();
         assert_eq!(ring(&[2]).open("a", &next.roots[0].signing_key).unwrap(), pem());
@@ -136,7 +137,8 @@ fn clear_keys_and_keys_under_an_older_sealing_key_are_resealed_once() {
 
 #[test]
 fn the_condition_reports_sealed_keys_that_cannot_be_opened_and_clear_keys() {
-    let (clear, sealed) = (ca(&[("a", pem())]), ca(&[("a", ring(&[1]).seal("a", &pem()).unwrap())]));
+    let clear = ca(&[("a", pem())]);
+    let sealed = ca(&[("a", ring(&[1]).seal("a", &pem()).unwrap())]);
     let none = Keyring::default();
     assert_eq!(state::condition(&none, &clear), Condition::Unencrypted);
     assert_eq!(state::condition(&ring(&[1]), &clear), Condition::Encrypted);

@@ -45,7 +45,8 @@ pub fn resolve(wanted: &CaConfig, stored: &CaConfig, local: &CaConfig) -> Result
     let mut checked = config::check(wanted)?;
     let Some(vault) = &checked.vault else { return Ok(checked) };
     let same_endpoint = |other| config::check(other).ok()?.vault.filter(|other| other.endpoint == vault.endpoint);
-    let (of_stored, of_local) = (same_endpoint(stored), same_endpoint(local));
+    let of_stored = same_endpoint(stored);
+    let of_local = same_endpoint(local);
     let allowed: Vec<_> = of_stored.iter().chain(&of_local).flat_map(files).collect();
     if let Some(file) = files(vault).into_iter().find(|file| !allowed.contains(file)) {
         let reason = format!(

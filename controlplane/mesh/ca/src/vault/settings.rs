@@ -115,7 +115,8 @@ impl Reader<'_> {
     }
 
     fn client_certificate(&mut self) -> Option<(String, String)> {
-        let (certificate, key) = (self.value("CertFile", text), self.value("KeyFile", text));
+        let certificate = self.value("CertFile", text);
+        let key = self.value("KeyFile", text);
         if certificate.is_some() != key.is_some() {
             self.faults.refused.say("CertFile and KeyFile must be set together");
         }

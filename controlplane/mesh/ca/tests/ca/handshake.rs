@@ -16,7 +16,8 @@ fn cross_signed(new: &CaRoot, old: &CaRoot) -> CaRoot {
 #[test]
 fn two_services_of_one_root_see_each_others_identity() {
     let root = new_root(KeySpec::EcP256);
-    let (web, api) = (leaf(&root, "web", now()), leaf(&root, "api", now()));
+    let web = leaf(&root, "web", now());
+    let api = leaf(&root, "api", now());
     let seen = handshake(End { leaf: &web, trusts: &[&root] }, End { leaf: &api, trusts: &[&root] }, now());
     assert_eq!(seen, Ok((service("web").to_string(), service("api").to_string())));
 }
@@ -33,8 +34,10 @@ fn every_kind_of_key_works_in_root_and_leaf() {
 
 #[test]
 fn a_leaf_of_another_authority_is_refused_by_both_ends() {
-    let (ours, theirs) = (new_root(KeySpec::EcP256), new_root(KeySpec::EcP256));
-    let (good, foreign) = (leaf(&ours, "web", now()), leaf(&theirs, "web", now()));
+    let ours = new_root(KeySpec::EcP256);
+    let theirs = new_root(KeySpec::EcP256);
+    let good = leaf(&ours, "web", now());
+    let foreign = leaf(&theirs, "web", now());
     let good = End { leaf: &good, trusts: &[&ours] };
     // The end with the certificate of a foreign CA trusts our root, so only our end can refuse the handshake.
     let foreign = End { leaf: &foreign, trusts: &[&ours] };
@@ -61,7 +64,8 @@ fn a_cross_signed_root_is_trusted_by_peers_that_have_only_the_old_or_the_new_roo
     for (old_spec, new_spec) in [(KeySpec::EcP256, KeySpec::EcP256), (KeySpec::Rsa2048, KeySpec::EcP384)] {
         let old = new_root(old_spec);
         let new = cross_signed(&new_root(new_spec), &old);
-        let (old_leaf, new_leaf) = (leaf(&old, "web", now()), leaf(&new, "api", now()));
+        let old_leaf = leaf(&old, "web", now());
+        let new_leaf = leaf(&new, "api", now());
         for trusts in [&[&old][..], &[&new], &[&old, &new], &[&new, &old]] {
             let both_new = handshake(End { leaf: &new_leaf, trusts }, End { leaf: &new_leaf, trusts }, now());
             assert!(both_new.is_ok(), "{both_new:?}");
@@ -76,8 +80,10 @@ fn a_cross_signed_root_is_trusted_by_peers_that_have_only_the_old_or_the_new_roo
 
 #[test]
 fn without_cross_signing_a_peer_that_trusts_only_the_old_root_refuses() {
-    let (old, new) = (new_root(KeySpec::EcP256), new_root(KeySpec::EcP256));
-    let (old_leaf, new_leaf) = (leaf(&old, "web", now()), leaf(&new, "api", now()));
+    let old = new_root(KeySpec::EcP256);
+    let new = new_root(KeySpec::EcP256);
+    let old_leaf = leaf(&old, "web", now());
+    let new_leaf = leaf(&new, "api", now());
     let behind = End { leaf: &old_leaf, trusts: &[&old] };
     assert!(handshake(End { leaf: &new_leaf, trusts: &[&old, &new] }, behind, now()).is_err());
 }

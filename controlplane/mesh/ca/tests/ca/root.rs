@@ -170,7 +170,8 @@ fn unusable_roots_are_refused_with_the_name_of_the_field() {
 
 #[test]
 fn key_and_certificate_must_belong_together() {
-    let ((key, _), (_, certificate)) = (operators(|_| {}), operators(|_| {}));
+    let (key, _) = operators(|_| {});
+    let (_, certificate) = operators(|_| {});
     let text = import(&key, &certificate).unwrap_err().to_string();
     assert_eq!(text, "error configuring provider: PrivateKey: does not belong to RootCert");
     for (bad_key, bad_certificate, field) in
@@ -187,7 +188,8 @@ fn key_and_certificate_must_belong_together() {
 
 #[test]
 fn a_certificate_signed_by_another_ca_is_refused_as_root() {
-    let (key, subject) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+    let key = KeyPair::generate().unwrap();
+    let subject = KeyPair::generate().unwrap();
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let issuer = rcgen::Issuer::from_params(&params, &key);

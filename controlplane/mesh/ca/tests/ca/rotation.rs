@@ -116,7 +116,8 @@ fn an_operators_root_becomes_the_active_root() {
     assert_eq!(next.active_root().unwrap().id, operators.id);
     assert_eq!(next.trust_domain, state.trust_domain);
 
-    let (old, new) = (&next.roots[0], &next.roots[1]);
+    let old = &next.roots[0];
+    let new = &next.roots[1];
     assert_eq!((old.active, old.rotated_out_at), (false, Some(now())));
     assert_eq!(old.signing_key.0, "", "the private key of a retired root is deleted");
     assert_eq!(new.intermediate_certs.len(), 1);
@@ -129,12 +130,15 @@ fn an_operators_root_becomes_the_active_root() {
 fn leaves_verify_all_through_a_rotation() {
     let before = started();
     let after = after_rotation(&before, now());
-    let (old, new) = (before.active_root().unwrap(), after.active_root().unwrap());
-    let (old_leaf, new_leaf) = (leaf(old, "web", now()), leaf(new, "api", now()));
+    let old = before.active_root().unwrap();
+    let new = after.active_root().unwrap();
+    let old_leaf = leaf(old, "web", now());
+    let new_leaf = leaf(new, "api", now());
     for web_trusts in [&[old][..], &[old, new]] {
         for api_trusts in [&[old][..], &[old, new]] {
             for (web, api) in [(&old_leaf, &old_leaf), (&old_leaf, &new_leaf), (&new_leaf, &new_leaf)] {
-                let (web, api) = (End { leaf: web, trusts: web_trusts }, End { leaf: api, trusts: api_trusts });
+                let web = End { leaf: web, trusts: web_trusts };
+                let api = End { leaf: api, trusts: api_trusts };
                 assert!(handshake(web, api, now()).is_ok() && handshake(api, web, now()).is_ok());
             }
         }
@@ -222,7 +226,8 @@ fn removing_the_operators_root_from_the_configuration_generates_a_new_one() {
 
 #[test]
 fn a_root_that_is_imported_again_is_listed_once() {
-    let ((first, first_values), (second, second_values)) = (operator_root(), operator_root());
+    let (first, first_values) = operator_root();
+    let (second, second_values) = operator_root();
     let mut state = started();
     for values in [&first_values, &second_values, &first_values] {
         state = rotated(plan(&state, &config(values.clone())));
@@ -317,7 +322,8 @@ fn no_plan_shows_a_key_when_printed() {
 
 #[test]
 fn random_values_differ_and_are_valid() {
-    let (one, two) = (inputs(now()), inputs(now()));
+    let one = inputs(now());
+    let two = inputs(now());
     assert_ne!(one, two);
     assert!(one.tag.len() == 8 && one.tag.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit()));
     assert!(one.root_serial > 0 && one.cross_serial > 0);
@@ -325,7 +331,8 @@ fn random_values_differ_and_are_valid() {
 
 /// The CA of a secondary after it has got an intermediate from the active root of `primary`.
 fn with_intermediate(own: &CaState, primary: &CaState) -> CaState {
-    let (key, params) = (common::p256(), CrossSignParams { serial_number: 5, now: now(), ttl: 365 * DAY });
+    let key = common::p256();
+    let params = CrossSignParams { serial_number: 5, now: now(), ttl: 365 * DAY };
     let root = primary.active_root().unwrap();
     let certificate = intermediate::sign(root, &domain(), &"dc2".into(), &key.public_key(), params).unwrap();
     assert!(intermediate::install(own, primary, &common::p256(), &certificate).is_err(), "it is for another key");
@@ -386,7 +393,8 @@ fn the_chain_of_an_outside_ca_outlasts_that_cas_root_and_ends_with_its_own() {
     let imported = config(json!({"PrivateKey": company.serialize_pem(), "RootCert": company_root}));
     let state = rotation::bootstrap(&domain(), &imported, &inputs(now()), &mut CaKey::generate).unwrap();
 
-    let (key, mut requested) = (rcgen::KeyPair::generate().unwrap(), params.clone());
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut requested = params.clone();
     requested.distinguished_name.push(rcgen::DnType::CommonName, "mesh");
     let signed = requested.signed_by(&key, &rcgen::Issuer::new(params, company)).unwrap().pem();
     let state = CaState { request_key: Some(weft_model::ca::PrivateKeyPem(key.serialize_pem())), ..state };

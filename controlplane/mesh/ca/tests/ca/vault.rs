@@ -54,7 +54,8 @@ fn a_faulty_setting_is_refused_by_name() {
 
 #[test]
 fn stored_secrets_and_files_go_only_to_their_endpoint() {
-    let (stored, none) = (with(json!({})), config::default_config());
+    let stored = with(json!({}));
+    let none = config::default_config();
     let resolve = |values| secrets::resolve(&with(values), &stored, &none).map(|checked| checked.config);
     assert_eq!(resolve(json!({"Token": "hidden"})).unwrap(), stored);
     for values in [
@@ -90,7 +91,8 @@ fn secrets_are_sealed_and_follow_the_sealing_key() {
 
 #[test]
 fn only_another_provider_or_another_ca_in_vault_stages_a_root() {
-    let (mount, built_in) = (new_root(KeySpec::EcP256), config::default_config());
+    let mount = new_root(KeySpec::EcP256);
+    let built_in = config::default_config();
     let configure = |state: &CaState, values, mount: Option<&CaRoot>| {
         let signed = mount.map(|mount| signed(mount, now(), DAY * 365));
         vault::configure(state, config::check(&with(values)).unwrap(), signed.as_ref(), &inputs(now()))
@@ -130,7 +132,8 @@ fn a_certificate_is_renewed_while_a_rotation_can_still_wait_and_after_its_end() 
 
 #[test]
 fn consuls_root_stays_trusted_until_an_operator_rotates() {
-    let (company, year) = (new_root(KeySpec::EcP256), DAY * 365);
+    let company = new_root(KeySpec::EcP256);
+    let year = DAY * 365;
     let mount = below(&company, &p256(), "mount", now(), year * 5);
     let bundle = mount.root_cert.clone() + &company.root_cert;
     let restored = waiting(vec![CaRoot {
@@ -146,7 +149,8 @@ fn consuls_root_stays_trusted_until_an_operator_rotates() {
             && accepts(&[&company], state.active_root().unwrap(), now())
     );
 
-    let (at, later) = (now().plus(DAY * 180), now().plus(DAY * 187));
+    let at = now().plus(DAY * 180);
+    let later = now().plus(DAY * 187);
     let next = signed(&mount, at, year);
     for (staged, is_trusted) in
         [(vault::renew(&state, &next, &inputs(at)), true), (vault::rotate(&state, &next, &inputs(at)), false)]
@@ -159,7 +163,9 @@ fn consuls_root_stays_trusted_until_an_operator_rotates() {
 
 #[test]
 fn a_certificate_for_another_key_or_from_another_ca_is_refused() {
-    let (mount, other, key) = (new_root(KeySpec::EcP256), new_root(KeySpec::EcP256), p256());
+    let mount = new_root(KeySpec::EcP256);
+    let other = new_root(KeySpec::EcP256);
+    let key = p256();
     let foreign = below(&other, &key, "weft", now(), DAY).root_cert;
     for (key, answer, expected) in [
         (key, foreign, "is not signed by the next"),

@@ -55,7 +55,9 @@ pub(super) fn compile_for(
         revoked: Vec::new(),
         notices: Vec::new(),
     };
-    let (mut decided, mut refused, mut wildcards) = (BTreeSet::new(), BTreeSet::new(), Vec::<&ServiceName>::new());
+    let mut decided = BTreeSet::new();
+    let mut refused = BTreeSet::new();
+    let mut wildcards = Vec::<&ServiceName>::new();
     for intention in
         intentions.iter().filter(|one| one.grant.is_none() && (!one.is_implied() || any.covers(&one.source)))
     {

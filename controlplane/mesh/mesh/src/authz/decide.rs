@@ -142,7 +142,8 @@ fn elements(line: &[u8]) -> impl Iterator<Item = &[u8]> {
 /// not support.
 fn fits(form: Form, wanted: &str, ignore_case: bool, text: &[u8]) -> Option<bool> {
     let fold = |text: &[u8]| if ignore_case { text.to_ascii_lowercase() } else { text.to_vec() };
-    let (wanted_bytes, folded) = (fold(wanted.as_bytes()), fold(text));
+    let wanted_bytes = fold(wanted.as_bytes());
+    let folded = fold(text);
     Some(match form {
         Form::Exact => folded == wanted_bytes,
         Form::Prefix => folded.starts_with(&wanted_bytes),

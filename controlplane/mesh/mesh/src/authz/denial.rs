@@ -73,7 +73,8 @@ fn of_permissions(intention: &Intention, permissions: &[Permission], terms: Term
 /// The position of each permission that denies, with those of the earlier permissions that its condition excludes. Denials
 /// whose names are first anyway are not among them: otherwise the conditions would grow with the square of their number.
 pub(super) fn exclusions(permissions: &[Permission], has_jwt: bool) -> impl Iterator<Item = (usize, Vec<usize>)> {
-    let (count, denies) = (permissions.len(), move |at: usize| condition::action(&permissions[at]) == Action::Deny);
+    let count = permissions.len();
+    let denies = move |at: usize| condition::action(&permissions[at]) == Action::Deny;
     let denying = (0..count).filter(|at| denies(*at)).count();
     // A request that a permission allows can still be refused for its token.
     let excludes_allowed = has_jwt || denying * (count - denying) <= EXCLUSIONS_MAX;

@@ -12,7 +12,8 @@ const IDENTITY_BYTES: usize = 100;
 
 /// The size of all conditions in the rules as JSON, with the default policy that makes them larger.
 pub(crate) fn compiled_bytes(entry: &ServiceIntentions) -> usize {
-    let (token, mut total) = (entry.jwt.as_ref().map_or(0, json_bytes), 0);
+    let token = entry.jwt.as_ref().map_or(0, json_bytes);
+    let mut total = 0;
     let all_callers: usize = entry.sources.iter().map(|source| source.name.as_str().len() + IDENTITY_BYTES).sum();
     let destination = denial::escaped(entry.name.as_str()).len();
     for source in &entry.sources {
@@ -39,7 +40,8 @@ pub(crate) fn compiled_bytes(entry: &ServiceIntentions) -> usize {
 /// The size of the result of [`compile::rules`].
 fn of_rules(permissions: &[Permission], sizes: &[usize], listed: Action) -> usize {
     let halves = compile::halves(permissions, listed);
-    let (mut flat, mut excluded) = (0, 0);
+    let mut flat = 0;
+    let mut excluded = 0;
     for (permission, size) in
         halves.map_or(permissions, |(first, _)| first).iter().zip(sizes).filter(|(one, _)| !one.audit)
     {

@@ -110,7 +110,8 @@ impl End {
     /// The calls that take the route, as text: `path /v2*`. Empty for all calls of a sidecar.
     #[must_use]
     pub fn conditions(&self) -> String {
-        let (criteria, any) = (&self.route().criteria, Criteria::any());
+        let criteria = &self.route().criteria;
+        let any = Criteria::any();
         let listener = self.table.listener.iter().map(|listener| match listener.host.as_str() {
             WILDCARD if listener.named_hosts.is_empty() => format!("port {}", listener.port),
             WILDCARD => format!("port {}, host {}", listener.port, listener.named_hosts.join(" or ")),

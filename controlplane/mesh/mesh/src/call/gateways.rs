@@ -151,7 +151,8 @@ fn of_http_listeners(router: &Router<'_>, listeners: &[BoundListener<'_>]) -> Ve
     let mut tables = Vec::new();
     for (((port, server_name), host), mut matches) in by_host {
         matches.sort_by(|one, other| Ord::cmp(&one.0, &other.0));
-        let (mut all, mut rules) = (Routing::default(), Vec::new());
+        let mut all = Routing::default();
+        let mut rules = Vec::new();
         for (_, routing, origin) in matches {
             rules.extend(std::iter::repeat_n(origin, routing.routes.len()));
             all.routes.extend(routing.routes);

@@ -81,8 +81,11 @@ impl<'a> Router<'a> {
     /// The table of the upstream, and then those of transparent proxies for the `Ports` of a resolver. These count as
     /// calls for the default port.
     fn of_sidecar(&self, call: &Call) -> Result<Vec<Table>, String> {
-        let (Call { to, .. }, view, local) = (call, self.view, &self.mesh.scope().datacenter);
-        let (is_http, upstream) = (self.protocol(call).is_http(), upstream(call));
+        let Call { to, .. } = call;
+        let view = self.view;
+        let local = &self.mesh.scope().datacenter;
+        let is_http = self.protocol(call).is_http();
+        let upstream = upstream(call);
         let routing = match call.upstream.as_ref().map(|settings| &settings.lookup) {
             Some(Lookup::Peer(_)) => peers::chain(view, local, &upstream).requests?,
             Some(Lookup::Query(_)) => {
@@ -116,7 +119,9 @@ impl<'a> Router<'a> {
     /// The routes that this cluster exports to the caller's peer. The peer's own routes, which apply before, are not
     /// known. The peer chooses the protocol of its upstreams, so a redirect that only connections follow has a table too.
     fn of_peer(&self, call: &Call) -> Result<Vec<Table>, String> {
-        let (Call { from, to, .. }, view, local) = (call, self.view, &self.mesh.scope().datacenter);
+        let Call { from, to, .. } = call;
+        let view = self.view;
+        let local = &self.mesh.scope().datacenter;
         let table = |is_http| {
             let routing = peers::exported_routing(view, local, &from.peer, to, is_http)?;
             Some(Table::of_sidecar(is_http, Arc::new(routing)))

@@ -109,7 +109,8 @@ impl<'a> CallView<'a> {
     /// all ports count that the caller's upstreams lead to.
     #[must_use]
     pub fn ruling(&self, from: &ServiceName, to: &ServiceName) -> Ruling {
-        let (caller, guard) = (Caller::own(from), self.guard(to));
+        let caller = Caller::own(from);
+        let guard = self.guard(to);
         let at_any_port = self.ruling_at_any_port(&caller, to);
         if at_any_port.action.is_some() || !guard.ports.has_http() || !guard.ports.has_tcp() {
             return at_any_port;
@@ -128,7 +129,8 @@ impl<'a> CallView<'a> {
         if self.router.is_gateway(from) {
             return self.router.gateway_calls().into_iter().filter(|it| it.from.service == *from).collect();
         }
-        let (mut calls, mut last) = (BTreeSet::new(), None::<&Proxy>);
+        let mut calls = BTreeSet::new();
+        let mut last = None::<&Proxy>;
         for (_, sidecar) in view.mesh_registrations(from).filter(|(_, own)| own.kind == ServiceKind::ConnectProxy) {
             let Some(proxy) = sidecar.proxy.as_deref() else { continue };
             if last.replace(proxy).is_some_and(|it| it.mode == proxy.mode && replicas::has_same_upstreams(it, proxy)) {

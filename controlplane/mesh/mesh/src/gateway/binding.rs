@@ -117,7 +117,8 @@ pub(super) fn selects(parent: &ResourceReference, listener: &ApiGatewayListener)
 
 /// Checks that a route has the protocol and a host name of a listener.
 pub(super) fn fit(listener: &ApiGatewayListener, route: &ConfigEntry) -> Result<(), String> {
-    let (name, http) = (&listener.name, route.document::<HttpRoute>());
+    let name = &listener.name;
+    let http = route.document::<HttpRoute>();
     if http.is_some() != (listener.protocol == "http") {
         return Err(format!("the listener {name} has the protocol {}", listener.protocol));
     }
@@ -171,7 +172,8 @@ pub(crate) fn check_protocol(view: &StateView<'_>, service: &ServiceName, is_htt
     if found.is_http() == is_http {
         return Ok(());
     }
-    let (found, expected) = (found.as_str(), if is_http { "http, http2 or grpc" } else { "tcp" });
+    let found = found.as_str();
+    let expected = if is_http { "http, http2 or grpc" } else { "tcp" };
     Err(format!(
         "the service {service} has the protocol {found} instead of {expected}: set Protocol in its service-defaults"
     ))

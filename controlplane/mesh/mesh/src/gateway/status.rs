@@ -101,7 +101,8 @@ fn of_gateway(mesh: &Mesh, view: &StateView<'_>, gateway: &ApiGateway) -> Vec<Co
 }
 
 fn conflict(gateway: &ApiGateway, bound: &BoundListener<'_>) -> Condition {
-    let (name, holds) = (&bound.listener.name, !bound.displaced.is_empty());
+    let name = &bound.listener.name;
+    let holds = !bound.displaced.is_empty();
     let (reason, message) = if holds {
         let displaced = bound.displaced.join(", ");
         ("RouteConflict", format!("the listener {name} takes one tcp-route, the oldest; it does not use {displaced}"))
@@ -134,7 +135,8 @@ fn bind_to(
     route: &ConfigEntry,
     parent: &ResourceReference,
 ) -> Result<(), (&'static str, String)> {
-    let (name, entry) = (&parent.name, view.config_entry(Kind::ApiGateway, &parent.name));
+    let name = &parent.name;
+    let entry = view.config_entry(Kind::ApiGateway, &parent.name);
     let gateway = entry.as_ref().and_then(|entry| entry.value.document::<ApiGateway>());
     let gateway = gateway.ok_or_else(|| ("GatewayNotFound", format!("the api-gateway {name} does not exist")))?;
     let is_tcp = route.kind() == Kind::TcpRoute;

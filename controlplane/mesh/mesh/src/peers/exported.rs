@@ -29,7 +29,8 @@ pub fn local_target(view: &StateView<'_>, local: &Datacenter, to: &RoutedTarget,
     let entry = view.config_entry(Kind::ServiceResolver, to.service.as_str());
     let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
     let subset = resolver.map(|it| if it.subsets.contains_key(&to.subset) { &to.subset } else { &it.default_subset });
-    let (service, subset) = (to.service.clone(), subset.cloned().unwrap_or_default());
+    let service = to.service.clone();
+    let subset = subset.cloned().unwrap_or_default();
     Target { service, subset, datacenter: local.clone(), port: port.to_owned(), ..Target::default() }
 }
 
@@ -141,8 +142,8 @@ pub fn notices(view: &StateView<'_>, local: &Datacenter, shows: &dyn Fn(&Service
     let mut notices = Vec::new();
     for service in view.has_exports().then(|| routed_names(view)).into_iter().flatten().filter(shows) {
         for peer in view.consumers_of(&service) {
-            let (about, reasons) =
-                (format!("calls of peer {peer} for {service}"), flatten(view, local, &peer, &service).1);
+            let about = format!("calls of peer {peer} for {service}");
+            let reasons = flatten(view, local, &peer, &service).1;
             notices.extend(reasons.into_iter().map(|reason| Notice::new(&about, reason)));
         }
     }

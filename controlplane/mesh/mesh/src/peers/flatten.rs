@@ -97,7 +97,8 @@ impl Flattener<'_> {
             None => vec![(next, 100.0, Split::default())],
         };
         let shares = routing::shares(&parts.iter().map(|(_, weight, _)| *weight).collect::<Vec<_>>());
-        let (mut splits, mut has_target) = (Vec::new(), false);
+        let mut splits = Vec::new();
+        let mut has_target = false;
         for ((node, _, definition), share) in parts.into_iter().zip(shares) {
             let target = self.target(chain, node);
             has_target |= target.is_some();
@@ -119,7 +120,8 @@ impl Flattener<'_> {
     /// The target of a resolver, if the peer may reach it.
     fn target(&mut self, chain: &CompiledChain, node: &str) -> Option<RoutedTarget> {
         let resolver = chain.nodes.get(node).and_then(|node| node.resolver.as_ref())?;
-        let (target, peer) = (chain.targets.get(&resolver.target)?, self.peer);
+        let target = chain.targets.get(&resolver.target)?;
+        let peer = self.peer;
         let resolver = self.view.document::<ServiceResolver>(target.service.as_str());
         let backends = resolver.map_or(&[][..], |resolver| &resolver.backends);
         let backend = backends.iter().find(|backend| backend.is_known_to_gateways() && backend.port_name.is_empty());

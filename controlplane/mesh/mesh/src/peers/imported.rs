@@ -56,7 +56,8 @@ pub(crate) fn with_imported_routes(
     is_http: bool,
     reasons: &mut Vec<String>,
 ) -> Arc<Routing> {
-    let (mut redirects, mut inner) = (BTreeMap::new(), BTreeMap::new());
+    let mut redirects = BTreeMap::new();
+    let mut inner = BTreeMap::new();
     let about = |called: &Target| format!("the routes of {} at peer {}", called.service, called.peer);
     for called in routing.all_targets().filter(|target| !target.peer.is_empty()) {
         match &mesh.imported_routes(view, &called.peer, &called.service).value {

@@ -37,7 +37,8 @@ pub fn protocol(view: &StateView<'_>, upstream: &Upstream) -> Option<String> {
 /// they are about another service of the same name.
 pub fn chain(view: &StateView<'_>, local: &Datacenter, upstream: &Upstream) -> Chain {
     let entries = AtPeer { peer: &upstream.destination_peer, protocol: protocol(view, upstream).unwrap_or_default() };
-    let (service, datacenter) = (upstream.destination_name.to_string(), local.clone());
+    let service = upstream.destination_name.to_string();
+    let datacenter = local.clone();
     let compiled = compile(
         &entries,
         &Request { service, datacenter, trust_domain: String::new(), overrides: Overrides::default() },

@@ -82,7 +82,8 @@ impl Routes {
 
     /// The routes that send all calls to one target.
     pub(super) fn to(target: RoutedTarget) -> Self {
-        let (service, service_subset) = (target.service.to_string(), target.subset.clone());
+        let service = target.service.to_string();
+        let service_subset = target.subset.clone();
         let splits = vec![Split { weight: 100.0, service, service_subset, ..Split::default() }];
         Self {
             connections: target,
@@ -121,7 +122,8 @@ impl Routes {
         if !routes.is_empty() {
             entries.add(ServiceRouter { name: service.to_string(), routes, ..ServiceRouter::default() }.into())?;
         }
-        let (service, datacenter) = (service.to_string(), Datacenter::default());
+        let service = service.to_string();
+        let datacenter = Datacenter::default();
         let request = Request { service, datacenter, trust_domain: String::new(), overrides: Overrides::default() };
         let defaults = if self.has_consul_defaults { Defaults::Consul } else { Defaults::Weft };
         let routing = routing::compile(&compile(&entries, &request)?, defaults, &mut Vec::new());
@@ -172,14 +174,16 @@ impl FlatEntries<'_> {
     }
 
     fn add_splitter(&mut self, name: &str, flat: &FlatRoute) -> Result<(), String> {
-        let (mut splits, mut counts) = (Vec::new(), BTreeMap::new());
+        let mut splits = Vec::new();
+        let mut counts = BTreeMap::new();
         for split in &flat.splits {
             let count = counts.entry((&split.service, &split.service_subset)).or_default();
             *count += 1;
             let service = self.name(*count, &split.service, &split.service_subset);
             splits.push(Split { service, service_subset: String::new(), ..split.clone() });
         }
-        let (name, sticky) = (name.to_owned(), flat.sticky.clone());
+        let name = name.to_owned();
+        let sticky = flat.sticky.clone();
         self.add(ServiceSplitter { name, splits, sticky, ..ServiceSplitter::default() }.into())
     }
 

@@ -82,7 +82,8 @@ impl LocalAuthorizer {
     /// The name of the service's cluster. It has no dot, because dots separate the parts of the names of statistics.
     #[must_use]
     pub fn cluster(&self) -> String {
-        let (protocol, ip) = (if self.is_grpc { "grpc" } else { "http" }, self.address.ip().to_string());
+        let protocol = if self.is_grpc { "grpc" } else { "http" };
+        let ip = self.address.ip().to_string();
         format!("authorizer~{protocol}~{}~{}", ip.replace(['.', ':'], "~"), self.address.port())
     }
 }
@@ -121,14 +122,16 @@ impl AuthorizationService {
         (proxy, about): (&Service, &str),
         (config, is_required): (ExtAuthzConfig, bool),
     ) -> Self {
-        let (target, is_grpc) = (config.target().cloned().unwrap_or_default(), config.grpc_service.is_some());
+        let target = config.target().cloned().unwrap_or_default();
+        let is_grpc = config.grpc_service.is_some();
         let error_status = config.status_on_error.unwrap_or(EXTENSION_ERROR_STATUS);
         let (cluster, host) = if let Some(address) = target.loopback() {
             let local = LocalAuthorizer { address, is_grpc };
             plan.parts.insert(Part::LocalAuthorizer(local));
             (local.cluster(), address.to_string())
         } else {
-            let (effect, name) = (effect(!is_required, error_status), &target.service.name);
+            let effect = effect(!is_required, error_status);
+            let name = &target.service.name;
             let protocol = if is_grpc { OwnProtocol::Grpc } else { OwnProtocol::Any };
             let call = outbound::call_or_failure(plan, mesh, view, (about, &effect), (proxy, name, protocol));
             if is_grpc && call.is_planned && !call.is_grpc {
@@ -136,8 +139,10 @@ impl AuthorizationService {
             }
             (call.cluster_name(view), if is_grpc { String::new() } else { name.clone() })
         };
-        let (grpc, http) = (config.grpc_service.unwrap_or_default(), config.http_service.unwrap_or_default());
-        let (request, response) = (http.authorization_request, http.authorization_response);
+        let grpc = config.grpc_service.unwrap_or_default();
+        let http = config.http_service.unwrap_or_default();
+        let request = http.authorization_request;
+        let response = http.authorization_response;
         Self {
             cluster,
             host: if grpc.authority.is_empty() { host } else { grpc.authority },

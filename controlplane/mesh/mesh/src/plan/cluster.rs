@@ -210,8 +210,8 @@ impl UpstreamPolicy {
                 known.id.target == cluster.id.target && known.id.without_place() == cluster.id.without_place()
             };
             // Clusters are sorted by their names first, and patched parts come last.
-            let (before, after) =
-                (plan.parts.range(..part.inner()).rev().take(1), plan.parts.range(part.inner()..).take(2));
+            let before = plan.parts.range(..part.inner()).rev().take(1);
+            let after = plan.parts.range(part.inner()..).take(2);
             let patched = plan.parts.iter().rev().take_while(|known| matches!(known, Part::Patched(_)));
             before.chain(after).chain(patched).any(|known| known != part && known.cluster().is_some_and(has_name))
         };

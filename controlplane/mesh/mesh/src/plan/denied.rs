@@ -17,7 +17,8 @@ use crate::names::DENIED_CHAIN;
 impl TransparentListener {
     /// Refuses the calls to all addresses of a service.
     pub(super) fn deny_service(&mut self, access: &Access<'_>, destination: &MeshDestination) {
-        let (view, name) = (access.view, destination.name.as_str());
+        let view = access.view;
+        let name = destination.name.as_str();
         let of_port = |port: &str| {
             let own =
                 view.service_defaults(name).and_then(|defaults| defaults.port_protocol(port).map(Protocol::parse));

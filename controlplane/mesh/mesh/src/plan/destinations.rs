@@ -51,7 +51,8 @@ pub(super) fn add(
     let (intercepted, direct) = addresses(mesh, view, &plan.service);
     for (service, address, port, subset) in intercepted {
         let about = format!("calls of {} to {address}:{port}", plan.proxy.id);
-        let (ip, host) = (address.parse::<IpAddr>().ok(), destinations::host(&address));
+        let ip = address.parse::<IpAddr>().ok();
+        let host = destinations::host(&address);
         let known = ip.and_then(|ip| listener.addresses.get(&ip));
         if known.is_some_and(|known| known.others.is_some() || known.by_port.contains_key(&port)) {
             plan.notice(about, format!("Destination of {service} has no effect: another service has this address"));
@@ -60,11 +61,11 @@ pub(super) fn add(
         // The chain of a single port keeps its name, and thus its connections.
         let is_single =
             view.service_defaults(service.as_str()).and_then(|it| it.destination).is_none_or(|it| it.ports.is_empty());
-        let (suffix, datacenter) =
-            (if is_single { String::new() } else { format!("&port={port}") }, mesh.scope().datacenter.clone());
+        let suffix = if is_single { String::new() } else { format!("&port={port}") };
+        let datacenter = mesh.scope().datacenter.clone();
         let target = Target { service: service.clone(), subset, datacenter, ..Target::default() };
-        let (name, chain) =
-            (format!("{service}?address={address}{suffix}"), mesh.chain(view, &service).value.to(target, Vec::new()));
+        let name = format!("{service}?address={address}{suffix}");
+        let chain = mesh.chain(view, &service).value.to(target, Vec::new());
         let upstream = effective::unregistered_upstream(view, sidecar, &service, "");
         let called = (&upstream, name.clone(), &chain);
         let prepared = outbound::prepare_chain(plan, mesh, view, &about, listeners, called, listener.bind.clone());
@@ -222,7 +223,8 @@ impl TransparentListener {
     ) {
         let services: BTreeSet<_> = self.outside.list.iter().filter_map(|rule| rule.via.clone()).collect();
         for name in services {
-            let (service, datacenter) = (ServiceName::from(&name), mesh.scope().datacenter.clone());
+            let service = ServiceName::from(&name);
+            let datacenter = mesh.scope().datacenter.clone();
             let about = format!("calls of {} to the wildcards and networks of {service}", plan.proxy.id);
             let subset = destinations::RANGES.to_owned();
             let target = Target { service: service.clone(), subset, datacenter, ..Target::default() };
@@ -256,7 +258,8 @@ impl TransparentListener {
         for (.., name, is_allowed) in self.networks() {
             self.chains.insert(name, TransparentChain::Outside { is_allowed });
         }
-        let (rules, mut told) = (&self.outside, BTreeSet::new());
+        let rules = &self.outside;
+        let mut told = BTreeSet::new();
         for Rule { pattern, port, is_allowed, .. } in &rules.list {
             let is_restricted = rules.denies_others || rules.denies_name(*port);
             let reason = if *is_allowed && self.hosts.get(port).is_some_and(|hosts| hosts.http.is_some()) {

@@ -123,7 +123,8 @@ fn add_paths(
     let source = if plan.registration.kind.is_gateway() { Source::Localhost } else { Source::of_exposed(view, proxy) };
     for (path, sources) in paths {
         let added = exposed(&path, proxy).and_then(|first| {
-            let (bind, default_timeout) = (Bind::Tcp { ip, port: path.listener_port }, DefaultTimeout::of(view));
+            let bind = Bind::Tcp { ip, port: path.listener_port };
+            let default_timeout = DefaultTimeout::of(view);
             plan.check_bind(&bind)?;
             let port = ExposedPort { bind, first, others: Vec::new(), form, default_timeout, sources, source };
             match ports.entry(path.listener_port) {

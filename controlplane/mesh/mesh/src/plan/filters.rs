@@ -120,7 +120,8 @@ pub(super) fn of_gateway(
     let service = plan.service.clone();
     let found = Extensions::default();
     let mut planner = Planner { plan, mesh, view, proxy: gateway, form, service, suffix: String::new(), found };
-    let (defaults, registered) = (planner.add_defaults(), gateway.proxy.as_deref().cloned().unwrap_or_default());
+    let defaults = planner.add_defaults();
+    let registered = gateway.proxy.as_deref().cloned().unwrap_or_default();
     let mut items = view.proxy_defaults().map(|defaults| defaults.envoy_extensions).unwrap_or_default();
     items.retain(|item| gateway.kind == ServiceKind::ApiGateway && restrictions::names_api_gateways(item));
     for item in defaults.envoy_extensions.iter().chain(&registered.envoy_extensions) {
@@ -250,7 +251,8 @@ impl Planner<'_> {
                     let is_general = self.view.proxy_defaults().is_some_and(|all| all.envoy_extensions.contains(item));
                     return if is_general { Ok(()) } else { Err(format!("{name} names the service itself")) };
                 }
-                let (place, settings) = ((self.proxy, about.as_str()), (*config, is_required));
+                let place = (self.proxy, about.as_str());
+                let settings = (*config, is_required);
                 let service = AuthorizationService::of_extension(self.plan, self.mesh, self.view, place, settings);
                 if let Some(argument) = service.needs_envoy().filter(|_| self.form == ListenerForm::OwnProxy) {
                     return Err(format!("the built-in proxy does not support {argument} of {name}: use Envoy"));
@@ -319,7 +321,8 @@ impl Planner<'_> {
     fn add_tcp(&mut self, is_outbound: bool, name: &str, settings: ExtensionSettings, is_required: bool) {
         const OWN: &str = "the built-in proxy does not support builtin/wasm: use Envoy";
         if self.form != ListenerForm::OwnProxy {
-            let (name, kind) = (format!("tcp-{name}{}", self.suffix), settings.kind());
+            let name = format!("tcp-{name}{}", self.suffix);
+            let kind = settings.kind();
             let filter = ConnectionFilter::Wasm(ExtensionFilterRef { name: name.clone(), kind, is_required });
             self.filters(is_outbound).connections.push(filter);
             self.plan.parts.insert(Part::Extension(Arc::new(Extension { name, settings })));
@@ -331,7 +334,8 @@ impl Planner<'_> {
     }
 
     fn add_http(&mut self, is_outbound: bool, name: &str, settings: ExtensionSettings, is_required: bool) {
-        let (name, kind) = (format!("{name}{}", self.suffix), settings.kind());
+        let name = format!("{name}{}", self.suffix);
+        let kind = settings.kind();
         self.filters(is_outbound).http.push(ExtensionFilterRef { name: name.clone(), kind, is_required });
         self.plan.parts.insert(Part::Extension(Arc::new(Extension { name, settings })));
     }

@@ -43,7 +43,8 @@ impl HealthCheck {
             HealthRequest::Connect
         };
         let mut time = |key, default| check.duration_ms(key, notices).filter(|ms| *ms > 0).unwrap_or(default);
-        let (interval_ms, timeout_ms) = (time("interval", INTERVAL_MS), time("timeout", TIMEOUT_MS));
+        let interval_ms = time("interval", INTERVAL_MS);
+        let timeout_ms = time("timeout", TIMEOUT_MS);
         Some(Self { request, interval_ms, timeout_ms, failures: FAILURES })
     }
 }

@@ -169,7 +169,8 @@ fn add_listener(
             );
             // The user's JSON replaces only the listener and the cluster of the default port, not those of named ports.
             let mut custom = |key| if port.is_empty() { config.text(key, &mut plan.notices) } else { None };
-            let (listener, cluster) = (custom("envoy_public_listener_json"), custom("envoy_local_cluster_json"));
+            let listener = custom("envoy_public_listener_json");
+            let cluster = custom("envoy_local_cluster_json");
             // The name of a filter chain of the user would not change with a revocation.
             let is_own = listener.is_none() && listeners.extensions.patches.is_empty();
             let app = app.of_sidecar(view, (service, proxy), (inbound.form, listener.is_none()));

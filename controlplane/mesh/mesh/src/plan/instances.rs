@@ -185,18 +185,16 @@ impl TransparentListener {
         let datacenter = mesh.scope().datacenter.clone();
         let target = Target { service: service.clone(), datacenter, ..Target::default() }.named_in(view);
         for (port, public) in &instance.ports {
-            let (called, listener) =
-                (SocketAddr::new(instance.address, *port), SocketAddr::new(instance.address, *public));
+            let called = SocketAddr::new(instance.address, *port);
+            let listener = SocketAddr::new(instance.address, *public);
             let named = instance.registration.ports.iter().find(|named| named.port == *public && !named.default);
-            let (port_name, name) =
-                (named.map(|named| named.name.clone()).unwrap_or_default(), format!("{service}?instance={called}"));
+            let port_name = named.map(|named| named.name.clone()).unwrap_or_default();
+            let name = format!("{service}?instance={called}");
             let prepared = known.entry((service.clone(), port_name.clone())).or_insert_with(|| {
                 let wanted =
                     Upstream { destination_name: service.clone(), destination_port: port_name, ..Upstream::default() };
-                let (upstream, about) = (
-                    upstream(view, sidecar, proxy, wanted),
-                    format!("calls of {} to instances of {service}", plan.proxy.id),
-                );
+                let upstream = upstream(view, sidecar, proxy, wanted);
+                let about = format!("calls of {} to instances of {service}", plan.proxy.id);
                 let to = (&upstream, name.clone(), &mesh.chain(view, service).value.to(target.clone(), Vec::new()));
                 let prepared = outbound::prepare_chain(plan, mesh, view, &about, listeners, to, self.bind.clone());
                 prepared
@@ -236,7 +234,8 @@ impl TransparentListener {
         instance: &Sidecar,
     ) {
         let Sidecar { address, redirection, .. } = instance;
-        let (view, datacenter) = (access.view, access.mesh.scope().datacenter.clone());
+        let view = access.view;
+        let datacenter = access.mesh.scope().datacenter.clone();
         let target = Target { service: service.clone(), datacenter, ..Target::default() }.named_in(view);
         // Direct calls would bypass the filters of the upstream.
         let may_bypass =

@@ -83,7 +83,8 @@ pub(crate) fn owners(view: &StateView<'_>) -> Owners {
 
 /// The services and instances that have these addresses, without their other addresses.
 pub(super) fn services_at(mesh: &Mesh, view: &StateView<'_>, addresses: &Asked) -> Services {
-    let (mut found, mut local) = (Services::default(), BTreeSet::new());
+    let mut found = Services::default();
+    let mut local = BTreeSet::new();
     for address in addresses {
         view.note(Topic::Transparent(TransparentTopic::Address(*address)));
         found.instances.extend(view.sidecars_at(*address));

@@ -238,7 +238,8 @@ pub(super) fn prepare_chain(
     let has_routes = policy.protocol.is_http() && policy.cluster_json.is_none();
     let routing = routing.map(|routing| peers::routed(mesh, view, (routing, has_routes), about, &mut notices));
     plan.notices.append(&mut notices);
-    let (mut routing, filters) = (routing?, &listeners.extensions.outbound);
+    let mut routing = routing?;
+    let filters = &listeners.extensions.outbound;
     limits::UPSTREAM.check(&upstream.config, policy.protocol)?;
     filters.check(policy.protocol)?;
     let denial;
@@ -351,7 +352,8 @@ pub(super) fn call_or_failure(
     let call = own_call(plan, mesh, view, about, (proxy.kind, &upstream, protocol)).unwrap_or_else(|reason| {
         plan.notice(about, format!("{reason}; all requests are {effect}"));
         // Proxies do not have this cluster, which counts as a failure of the service.
-        let (service, datacenter) = (upstream.destination_name.clone(), mesh.scope().datacenter.clone());
+        let service = upstream.destination_name.clone();
+        let datacenter = mesh.scope().datacenter.clone();
         let target = Target { service, datacenter, ..Target::default() }.named_in(view);
         OwnCall { cluster: ClusterId::plain(target), is_grpc: false, has_endpoints: true, is_planned: false }
     });

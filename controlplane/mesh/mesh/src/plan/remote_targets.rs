@@ -66,7 +66,8 @@ pub(super) fn targets(
             let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
             let has_connect_timeout =
                 target.peer.is_empty() && resolver.is_some_and(|resolver| !resolver.connect_timeout.is_zero());
-            let (gateway, peer) = (GatewayMode::of(view, local, target, chosen), PeerService::of(view, target));
+            let gateway = GatewayMode::of(view, local, target, chosen);
+            let peer = PeerService::of(view, target);
             (target.clone(), RemoteTarget { gateway, peer, has_connect_timeout })
         })
         .collect()

@@ -154,7 +154,8 @@ pub(super) fn add_log(
             (collector.cluster(), collector.address.to_string())
         }
         Err(_) => {
-            let (about, service) = (format!("builtin/otel-access-logging of {}", plan.service), &target.service.name);
+            let about = format!("builtin/otel-access-logging of {}", plan.service);
+            let service = &target.service.name;
             let call = outbound::call_or_failure(
                 plan,
                 mesh,

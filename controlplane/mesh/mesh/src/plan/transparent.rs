@@ -268,7 +268,8 @@ pub(super) struct Access<'a> {
 
 impl<'a> Access<'a> {
     fn resolver_with_ports(&self, destination: &MeshDestination) -> Option<&'a ServiceResolver> {
-        let (kind, name) = (Kind::ServiceResolver, destination.name.as_str());
+        let kind = Kind::ServiceResolver;
+        let name = destination.name.as_str();
         let resolver = StateView::untracked(self.view.state()).document::<ServiceResolver>(name);
         if !self.has_all_chains.get() && (resolver.is_some() || !destination.chosen_ips.is_empty()) {
             self.view.note(Topic::ConfigEntry(kind, name.to_owned()));

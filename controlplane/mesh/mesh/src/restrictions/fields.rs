@@ -11,7 +11,9 @@ pub(crate) const UPSTREAM_CONFIG: &str = "Config of an upstream";
 
 /// The fields by their sections, each with its path and its treatment: the text before the colon of its row.
 pub(super) static TABLE: LazyLock<BTreeMap<&str, Vec<(String, &str)>>> = LazyLock::new(|| {
-    let (mut table, mut section, mut treatment) = (BTreeMap::<_, Vec<_>>::new(), "", "");
+    let mut table = BTreeMap::<_, Vec<_>>::new();
+    let mut section = "";
+    let mut treatment = "";
     for line in include_str!("fields.table").lines().filter(|line| !line.starts_with('#')) {
         if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
             section = name;

@@ -88,7 +88,8 @@ fn add_earlier_shares(routes: &mut [Route]) {
                 && Criteria { share, ..earlier.criteria.clone() } == route.criteria
         };
         if let Some(earlier) = before.iter().rev().find(is_same) {
-            let (taken, share) = (u64::from(earlier.criteria.share), u64::from(route.criteria.share));
+            let taken = u64::from(earlier.criteria.share);
+            let share = u64::from(route.criteria.share);
             let end = taken + (u64::from(MILLION) - taken) * share / u64::from(MILLION);
             route.criteria.share = u32::try_from(end).unwrap_or(MILLION);
         }

@@ -17,7 +17,8 @@ struct Inexpressible;
 /// Continues the routes of `outer` with the `inner` routings of their targets. Also returns the targets of which some
 /// requests get only the last route.
 pub(crate) fn compose(outer: &Routing, inner: &BTreeMap<Target, Routing>) -> (Routing, BTreeSet<Target>) {
-    let (mut all, mut partial) = (Routing { routes: Vec::new(), targets: outer.targets.clone() }, BTreeSet::new());
+    let mut all = Routing { routes: Vec::new(), targets: outer.targets.clone() };
+    let mut partial = BTreeSet::new();
     for (target, destination) in &outer.targets {
         let further = inner.get(target).into_iter().flat_map(|routing| routing.targets.keys());
         all.targets.extend(further.map(|target| (target.clone(), destination.clone())));
@@ -118,7 +119,8 @@ fn narrower_path<'a>(outer: &'a Criteria, inner: &'a Criteria) -> Result<Option<
 
 /// The time limits and retries of the outer route take precedence.
 fn followed_by(outer: &Forward, leg: &Leg, inner: &Forward) -> Forward {
-    let (own, other) = (outer.timeouts, inner.timeouts);
+    let own = outer.timeouts;
+    let other = inner.timeouts;
     Forward {
         legs: continued(outer, leg, inner).collect(),
         rewrite: inner.rewrite.clone(),

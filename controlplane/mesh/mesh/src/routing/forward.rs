@@ -127,7 +127,8 @@ impl HeaderEdits {
             let valid = map.iter().filter(|(name, value)| is_valid(name, value));
             valid.map(|(name, value)| (name.clone(), value.clone())).collect()
         };
-        let (add, set) = (pairs(&modifiers.add), pairs(&modifiers.set));
+        let add = pairs(&modifiers.add);
+        let set = pairs(&modifiers.set);
         let mut remove: Vec<_> = modifiers.remove.iter().filter(|name| is_valid(name, "")).cloned().collect();
         // A value that cannot be set must not leave that of the caller in its place.
         let is_skipped = |name: &&String| header_fault(name, "").is_none() && !set.iter().any(|(own, _)| own == *name);

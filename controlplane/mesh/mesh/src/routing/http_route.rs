@@ -72,7 +72,8 @@ pub(crate) fn routes(
         several => {
             let parts =
                 several.iter().filter_map(|(service, routing)| Some((*service, default_routes(routing).last()?.1)));
-            let (parts, mut routes) = (Vec::from_iter(parts), Vec::new());
+            let parts = Vec::from_iter(parts);
+            let mut routes = Vec::new();
             for (service, routing) in several {
                 for (own, to) in canary_routes(routing).filter(|(own, _)| !own.headers.is_empty()) {
                     let replaced =
@@ -121,7 +122,8 @@ fn forward(
     ignored: &mut Vec<String>,
 ) -> Forward {
     let filters = filters(rule, parts, ignored);
-    let (retry, timeout) = (filters.retry_filter.unwrap_or_default(), filters.timeout_filter.unwrap_or_default());
+    let retry = filters.retry_filter.unwrap_or_default();
+    let timeout = filters.timeout_filter.unwrap_or_default();
     let to = RouteDestination {
         num_retries: retry.num_retries,
         retry_on: retry.retry_on,
@@ -193,13 +195,14 @@ fn filters(
 
 #[allow(clippy::cast_precision_loss)]
 fn legs(parts: &[(&HttpRouteService, &Forward)], ignored: &mut Vec<String>) -> Vec<Leg> {
-    let (mut legs, mut weights) = (Vec::new(), Vec::new());
+    let mut legs = Vec::new();
+    let mut weights = Vec::new();
     for (service, forward) in parts {
         let request = header_edits(&service.filters.headers, ignored);
         let response = header_edits(&service.response_filters.headers, ignored);
         for leg in &forward.legs {
-            let (request_headers, response_headers) =
-                (request.with(&leg.request_headers), response.with(&leg.response_headers));
+            let request_headers = request.with(&leg.request_headers);
+            let response_headers = response.with(&leg.response_headers);
             legs.push(Leg { request_headers, response_headers, ..leg.clone() });
             weights.push(service.weight as f64 * f64::from(leg.share));
         }

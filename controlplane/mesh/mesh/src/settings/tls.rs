@@ -57,7 +57,8 @@ impl TlsRules {
 
     /// The rules for handshakes that satisfy both. If these contradict each other, only TLS 1.3 is allowed.
     pub(crate) fn and(self, other: Self) -> Self {
-        let (min, max) = (self.min.max(other.min), self.max.min(other.max));
+        let min = self.min.max(other.min);
+        let max = self.max.min(other.max);
         if self.ciphers.is_empty() || other.ciphers.is_empty() {
             return Self { min, max: max.max(min), ciphers: [self.ciphers, other.ciphers].concat() };
         }
@@ -148,7 +149,8 @@ mod tests {
 
     #[test]
     fn a_lower_maximum_shares_no_version_with_the_default() {
-        let (old, both) = (read("", "TLSv1_2", &[]).0, read("TLSv1_2", "", &[]).0);
+        let old = read("", "TLSv1_2", &[]).0;
+        let both = read("TLSv1_2", "", &[]).0;
         assert!(!old.shares_version(&TlsRules::default()) && !TlsRules::default().shares_version(&old));
         assert!(old.shares_version(&both) && both.shares_version(&TlsRules::default()));
     }

@@ -102,8 +102,8 @@ fn state(entries: impl IntoIterator<Item = Value>) -> State {
     for (index, document) in (1..).zip([gateway, web].into_iter().chain(entries)) {
         let entry = ConfigEntry::decode(document).unwrap();
         entry.validate().unwrap();
-        let (id, command) =
-            (RequestId { origin: 1, sequence: index }, Command::ConfigUpsert { entry: entry.into(), cas: None });
+        let id = RequestId { origin: 1, sequence: index };
+        let command = Command::ConfigUpsert { entry: entry.into(), cas: None };
         state = apply(&state, index, &Envelope::new(id, index, Timestamp(0), command)).state;
     }
     state

@@ -39,7 +39,8 @@ fn peered() -> State {
     let mut state = State::default();
     run(&mut state, Command::CaUpdate { expected_modify_index: 0, ca: Box::new(ca) }).unwrap();
     for (number, name) in [(1, "east"), (2, "west")] {
-        let (id, secret) = (format!("{number:032}").parse().unwrap(), SecretHash([1; 32]));
+        let id = format!("{number:032}").parse().unwrap();
+        let secret = SecretHash([1; 32]);
         run(&mut state, PeeringOp::Invite { id, name: name.to_owned(), meta: Meta::new(), secret }).unwrap();
         let accept = PeeringOp::Accept { id, secret, stream: secret, cluster: described(&format!("{name}.consul")) };
         run(&mut state, accept.clone()).unwrap();
@@ -57,7 +58,8 @@ fn a_peer_cannot_take_another_trust_domain_or_write_after_its_deletion() {
     let mut state = peered();
     let describe = |state: &mut State, trust_domain: &str| {
         let feed = Feed::Instances(Origin::Peer("west".to_owned()));
-        let (after, changes) = (state.cursor(&feed).written_at, vec![Change::Set(Row::Peer(described(trust_domain)))]);
+        let after = state.cursor(&feed).written_at;
+        let changes = vec![Change::Set(Row::Peer(described(trust_domain)))];
         run(state, FederationOp::Replicate(Replication { feed, after, source_index: Some(1), changes }))
     };
     for other in ["own.consul", "east.consul", "new.consul"] {
@@ -108,7 +110,8 @@ fn each_peer_has_intentions_of_its_own() {
         let has_peer = sources.iter().any(|source| source["Peer"] != "");
         assert_eq!(feature::missing(&write, feature::DATACENTERS - 1).is_some(), has_peer);
         run(&mut state, write).unwrap();
-        let (view, terms) = (StateView::new(&state), Terms { default, protocol: Protocol::Tcp, guard_paths: true });
+        let view = StateView::new(&state);
+        let terms = Terms { default, protocol: Protocol::Tcp, guard_paths: true };
         let compiled = authz(&view, &"api".into(), terms, "own.consul");
         let is_allowed = |mesh: &&str| {
             let id = service_id("web", "dc1", &format!("{mesh}.consul"));
@@ -157,7 +160,8 @@ fn a_route_alone_gives_a_peer_no_service_and_no_secret() {
         (with_headers, true, true),
     ] {
         let state = with_http([exports(&["api"]), route.clone(), entry.clone()]);
-        let (sent, peers) = (routes_for_east(&state).routes, consumers(&StateView::new(&state), &"next".into()));
+        let sent = routes_for_east(&state).routes;
+        let peers = consumers(&StateView::new(&state), &"next".into());
         assert_eq!(
             [!peers.is_empty(), sent.contains("next"), sent.contains("secret")],
             [is_open, is_open, has_secret],
@@ -167,7 +171,8 @@ fn a_route_alone_gives_a_peer_no_service_and_no_secret() {
 
     // A published target outlasts its route, but neither the export nor the intention.
     let mut state = with_http([exports(&["api"]), route, intention("next", "east", "allow")]);
-    let (id, routes) = (format!("{:032}", 1).parse().unwrap(), routes_for_east(&state));
+    let id = format!("{:032}", 1).parse().unwrap();
+    let routes = routes_for_east(&state);
     run(&mut state, PeeringOp::Publish { id, service: "api".into(), routes }).unwrap();
     run(&mut state, upsert(router("api", "/", &json!({})))).unwrap();
     assert_eq!(consumers(&StateView::new(&state), &"next".into()), ["east"]);
@@ -187,7 +192,8 @@ fn imported(routes: &str, of_shop: &Value, level: u32) -> (String, String) {
     cluster.services.insert("api".into(), ServiceProtocols::default());
     cluster.routes.insert("api".into(), routes.to_owned());
     let feed = Feed::Instances(Origin::Peer("west".to_owned()));
-    let (after, changes) = (state.cursor(&feed).written_at, vec![Change::Set(Row::Peer(cluster.into()))]);
+    let after = state.cursor(&feed).written_at;
+    let changes = vec![Change::Set(Row::Peer(cluster.into()))];
     run(&mut state, FederationOp::Replicate(Replication { feed, after, source_index: Some(1), changes })).unwrap();
     let proxy = json!({"DestinationServiceName": "web", "LocalServicePort": 80, "Upstreams": [{"DestinationName": "shop", "LocalBindPort": 81}]});
     let sidecar = json!({"Kind": "connect-proxy", "Name": "proxy", "Port": 82, "Proxy": proxy});

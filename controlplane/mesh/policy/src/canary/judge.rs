@@ -84,7 +84,9 @@ impl<'a> Judge<'a> {
     /// Why the step cannot pass yet.
     pub(super) fn doubt(&self) -> Option<String> {
         let Situation { canary, observed, .. } = self.situation;
-        let (samples, (old, new)) = (&observed.windows.enforced, (&canary.from, &canary.to));
+        let samples = &observed.windows.enforced;
+        let old = &canary.from;
+        let new = &canary.to;
         if observed.gap.is_some() {
             return observed.gap.clone();
         }
@@ -141,14 +143,17 @@ impl<'a> Judge<'a> {
     }
 
     fn excesses(&self, samples: &Samples) -> Vec<Excess> {
-        let (mut found, old) = (self.above_fixed_bounds(&samples.new), self.reference(samples));
+        let mut found = self.above_fixed_bounds(&samples.new);
+        let old = self.reference(samples);
         found.extend(old.iter().flat_map(|old| self.above_old_version(old, &samples.new)));
         found
     }
 
     fn above_fixed_bounds(&self, sample: &Sample) -> Vec<Excess> {
-        let (canary, summary) = (self.situation.canary, self.summary(sample));
-        let (name, percentile) = (&canary.to, canary.percentile());
+        let canary = self.situation.canary;
+        let summary = self.summary(sample);
+        let name = &canary.to;
+        let percentile = canary.percentile();
         let errors = canary.max_error_rate.map(|bound| {
             let errors = proportion(summary.errors, summary.requests);
             let text = format!("{name} has {} errors, and the bound is {bound}%", percent(errors));
@@ -164,8 +169,10 @@ impl<'a> Judge<'a> {
     }
 
     fn above_old_version(&self, old: &Sample, new: &Sample) -> Vec<Excess> {
-        let (canary, summaries) = (self.situation.canary, [old, new].map(|sample| self.summary(sample)));
-        let (from, to) = (&canary.from, &canary.to);
+        let canary = self.situation.canary;
+        let summaries = [old, new].map(|sample| self.summary(sample));
+        let from = &canary.from;
+        let to = &canary.to;
         let compare = |what: &str, points: f64, bad: fn(Summary) -> u64| {
             let [old, new] = summaries.map(|summary| proportion(bad(summary), summary.requests));
             let text = format!("{to} has {} {what}, and {from} has {}", percent(new), percent(old));
@@ -185,7 +192,8 @@ impl<'a> Judge<'a> {
         });
         let latency = |percentile: f64| {
             let (ratio, slack) = canary.max_latency_ratio.map(|ratio| (ratio, SLACK)).or(default)?;
-            let (was, is) = (old.quantile(percentile / 100.0)?, new.quantile(percentile / 100.0)?);
+            let was = old.quantile(percentile / 100.0)?;
+            let is = new.quantile(percentile / 100.0)?;
             let [old, new] = [old, new].map(|sample| slower(sample, (was * ratio).max(was + slack)));
             Some(Excess {
                 text: format!("{to} has a latency of {is:.1}ms at p{percentile}, and {from} has {was:.1}ms"),
@@ -219,7 +227,8 @@ impl<'a> Judge<'a> {
     fn unanswered(&self, (samples, span): (&Samples, Duration), millis: f64, evidence: f64) -> Option<String> {
         let missing =
             |it: &Sample| proportion(it.attempts.saturating_sub(it.responses).saturating_sub(it.retries), it.attempts);
-        let (old, new) = (missing(&self.reference(samples).unwrap_or_default()), missing(&samples.new));
+        let old = missing(&self.reference(samples).unwrap_or_default());
+        let new = missing(&samples.new);
         let margin = self.situation.canary.max_error_rate.unwrap_or(ERROR_INCREASE).max(ERROR_INCREASE) / 100.0;
         // The requests that were on their way at the end of the window are missing, too.
         let in_flight = millis / 1000.0 / span.as_secs_f64();

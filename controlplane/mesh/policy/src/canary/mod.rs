@@ -215,7 +215,8 @@ impl Situation<'_> {
 
     /// Says who has changed the routes of the step.
     fn foreign_change(&self, progress: &Progress, routing: &Routing) -> Option<String> {
-        let (name, router) = (&self.canary.name, self.view.document(&self.canary.name));
+        let name = &self.canary.name;
+        let router = self.view.document(&self.canary.name);
         let kind = if self.view.document(name).is_none_or(|splitter| !routing.has_written(splitter)) {
             Kind::ServiceSplitter
         } else if routing.route(self.canary, router, progress.step).as_ref() != router {

@@ -19,7 +19,8 @@ pub fn versions(view: &StateView<'_>, canary: &Canary) -> [Version; 2] {
     if let Some(routing) = canary.progress.as_ref().and_then(|progress| progress.routing.as_ref()) {
         return [routing.old.clone(), routing.new.clone()];
     }
-    let (own, resolver) = (ServiceName::from(canary.name.as_str()), view.document::<ServiceResolver>(&canary.name));
+    let own = ServiceName::from(canary.name.as_str());
+    let resolver = view.document::<ServiceResolver>(&canary.name);
     [&canary.from, &canary.to].map(|name| match resolver.is_some_and(|resolver| resolver.subsets.contains_key(name)) {
         true => Version { service: own.clone(), subset: Some(name.clone()) },
         false => Version { service: ServiceName::new(own.namespace(), name), subset: None },
@@ -29,7 +30,8 @@ pub fn versions(view: &StateView<'_>, canary: &Canary) -> [Version; 2] {
 /// Returns what the checks have found, as the reason of the first step.
 pub(super) fn check(situation: &Situation<'_>) -> Result<String, String> {
     let Situation { view, canary, observed, default, now } = *situation;
-    let (name, [old, new]) = (&canary.name, versions(view, canary));
+    let name = &canary.name;
+    let [old, new] = versions(view, canary);
     observed.gap.clone().map_or(Ok(()), Err)?;
     for (position, version) in [&old, &new].into_iter().enumerate() {
         if observed.healthy.values().all(|counts| counts[position] == 0) {

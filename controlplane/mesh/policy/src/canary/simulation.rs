@@ -22,7 +22,9 @@ const GOOD: Quality = (0.01, 40.0);
 fn run(mut world: World, per_second: u64, new: Quality, seed: u8) -> Option<u64> {
     let mut generator = TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]);
     let mut random = move || (f64::from(generator.next_u32()) + 0.5) / 2f64.powi(32);
-    let (mut unreported, mut reports, mut step_start) = ([Samples::default(); 2], Vec::new(), 0);
+    let mut unreported = [Samples::default(); 2];
+    let mut reports = Vec::new();
+    let mut step_start = 0;
     for second in 1..600 {
         let weight = world.canary().progress.as_ref()?.status().weight / 100.0;
         for _ in 0..per_second {
@@ -34,7 +36,8 @@ fn run(mut world: World, per_second: u64, new: Quality, seed: u8) -> Option<u64>
         for (samples, _) in
             unreported.iter_mut().zip([seed, seed / 5]).filter(|(_, at)| (second + u64::from(*at)) % 5 == 0)
         {
-            let (report, observed) = (std::mem::take(samples), &mut world.observed);
+            let report = std::mem::take(samples);
+            let observed = &mut world.observed;
             reports.push(report);
             observed.windows.all += &report;
             observed.windows.recent = Samples::default();

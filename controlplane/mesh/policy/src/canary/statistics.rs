@@ -20,7 +20,8 @@ impl Proportion {
 
     /// The evidence that the true share is more than `margin` above that of `other`.
     pub(super) fn above_other(self, other: Self, margin: f64) -> f64 {
-        let (mut low, mut high) = (other.share(), self.share() - margin);
+        let mut low = other.share();
+        let mut high = self.share() - margin;
         if high <= low {
             return 0.0;
         }

@@ -56,7 +56,8 @@ impl World {
     }
 
     fn change(&mut self, decide: impl FnOnce(&Situation<'_>) -> Decision) -> String {
-        let (view, canary) = (&StateView::untracked(&self.state), self.canary());
+        let view = &StateView::untracked(&self.state);
+        let canary = self.canary();
         let situation =
             Situation { view, default: DefaultPolicy::Deny, canary, observed: &self.observed, now: self.now };
         match decide(&situation) {
@@ -170,7 +171,8 @@ fn each_step_is_a_revision_and_the_same_file_changes_nothing() {
 
 #[test]
 fn figures_pass_fail_or_delay_a_step() {
-    let (fixed, good) = (json!({"MaxErrorRate": 5}), calls(400, 4, 3.0));
+    let fixed = json!({"MaxErrorRate": 5});
+    let good = calls(400, 4, 3.0);
     let mut with_outliers = calls(980, 0, 240.0);
     with_outliers += &calls(20, 0, 5100.0);
     for (bounds, old, new, wanted) in [
@@ -299,7 +301,8 @@ fn a_deleted_or_replaced_canary_is_taken_back() {
 
 #[test]
 fn mirror_and_header_steps_keep_the_routes_of_the_service() {
-    let (mut world, header) = (World::new(), json!([{"Name": "x-canary", "Exact": "yes"}]));
+    let mut world = World::new();
+    let header = json!([{"Name": "x-canary", "Exact": "yes"}]);
     let path = |prefix: &str| json!({"HTTP": {"PathPrefix": prefix}});
     let own = json!([
         {"Match": path("/admin"), "Respond": {"Status": 403}},
@@ -481,7 +484,8 @@ fn a_paused_canary_notices_calls_that_have_begun_to_hang() {
     let mut world = World::derived(json!({"MaxLatency": "200ms"}));
     world.act(Action::Pause);
     world.now = world.now.plus(Duration::from_secs(3600));
-    let (good, hanging) = (calls(90_000, 0, 3.0), Sample { attempts: 200, ..Sample::default() });
+    let good = calls(90_000, 0, 3.0);
+    let hanging = Sample { attempts: 200, ..Sample::default() };
     let all = Samples { old: good, new: good };
     world.observed.windows = Windows { all, enforced: all, recent: Samples { old: calls(800, 0, 3.0), new: hanging } };
     begins(&world.round(), "rolled back: in the last seconds, v2 has not answered");

@@ -44,7 +44,8 @@ impl Situation<'_> {
     /// # Errors
     /// The splitter does not lead to the versions.
     pub fn operations(&self, change: &Transition) -> Result<Vec<TxnOp>, String> {
-        let (mut progress, mut ops) = (self.canary.progress.clone().unwrap_or_default(), Vec::new());
+        let mut progress = self.canary.progress.clone().unwrap_or_default();
+        let mut ops = Vec::new();
         let mut promotions = self.canary.promotions.clone();
         if self.canary.progress.is_none() {
             (progress.started, progress.since) = (self.now, self.now);
@@ -74,7 +75,8 @@ impl Situation<'_> {
 
     /// A service without a splitter may send its calls to all instances. They then stay with the old version after a rollback.
     fn first_routing(&self, promotions: &mut Vec<Promotion>) -> Routing {
-        let (name, state) = (&self.canary.name, self.view.state());
+        let name = &self.canary.name;
+        let state = self.view.state();
         let routing =
             Routing::new(versions(self.view, self.canary), self.view.document(name), state.level() >= DERIVED_CANARIES);
         let written = state.written_routes(name);

@@ -50,8 +50,8 @@ impl<'a> Delivery<'a> {
 
     /// `the application of api at 127.0.0.1:8080 on n1`.
     fn name(&self, sidecar: &Instance) -> String {
-        let (Target { service, port, .. }, own) =
-            (self.target, sidecar.service.value.proxy.clone().unwrap_or_default());
+        let Target { service, port, .. } = self.target;
+        let own = sidecar.service.value.proxy.clone().unwrap_or_default();
         let named =
             self.application(sidecar).filter(|_| !port.is_empty()).and_then(|one| one.service.value.port_named(port));
         let address = match named {
@@ -65,9 +65,10 @@ impl<'a> Delivery<'a> {
     pub(super) fn unreachable(&self) -> Option<Step> {
         let (Series { proxy: sidecar, cluster }, share) = self.find(|counts| counts.connect_failures)?;
         let message = format!("The sidecar cannot connect to the {} ({share})", self.name(sidecar));
-        let (own, application) = (sidecar.service.value.proxy.as_ref()?, self.application(sidecar));
-        let (checked, registered) =
-            (application.as_ref().and_then(checked_port), application.as_ref().map(|one| one.service.value.port));
+        let own = sidecar.service.value.proxy.as_ref()?;
+        let application = self.application(sidecar);
+        let checked = application.as_ref().and_then(checked_port);
+        let registered = application.as_ref().map(|one| one.service.value.port);
         // The port of a check may be one for administrators.
         let is_misled = checked != Some(own.local_service_port) && registered != Some(own.local_service_port);
         let ports = [
@@ -113,7 +114,8 @@ impl<'a> Delivery<'a> {
             return Some(limits::local_timeout(self.case, self.target, &one.proxy, message));
         }
         let (one, share) = self.find(|counts| counts.resets.min(counts.server_errors))?;
-        let (name, protocol) = (self.name(&one.proxy), protocols::of_sidecar(self.case, self.target, Some(&one.proxy)));
+        let name = self.name(&one.proxy);
+        let protocol = protocols::of_sidecar(self.case, self.target, Some(&one.proxy));
         // The first answers after a change can still have had the former settings.
         let is_settled = one.cluster.samples.get(1).is_none_or(|former| former.since >= self.changed);
         let has_answers = is_settled && self.has(|counts| counts.requests.saturating_sub(counts.server_errors));

@@ -35,7 +35,8 @@ pub fn called_name(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, to: &S
 }
 
 pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
-    let (Question { from, to, peer, .. }, proxies) = (case.question, case.callers());
+    let Question { from, to, peer, .. } = case.question;
+    let proxies = case.callers();
     if !peer.is_empty() {
         return Vec::new();
     }
@@ -79,7 +80,8 @@ fn upstreams(sidecar: &Instance) -> &[Upstream] {
 }
 
 fn without_upstream(case: &Case<'_>, sidecar: &Instance, replicas: &[Instance]) -> Step {
-    let (Question { to, port, place, .. }, document) = (case.question, Document::Registration(sidecar));
+    let Question { to, port, place, .. } = case.question;
+    let document = Document::Registration(sidecar);
     let with_port =
         port.filter(|port| !port.is_empty()).map(|port| format!(" with the port {port}")).unwrap_or_default();
     let lacks = format!("{} has no upstream {to}{with_port}", placed(sidecar));
@@ -154,7 +156,8 @@ pub(super) fn resources(case: &Case<'_>) -> Option<Step> {
 impl<'a> Case<'a> {
     /// The registered upstream of the call, and its position.
     pub(super) fn upstream<'b>(&self, sidecar: &'b Instance) -> Option<(usize, &'b Upstream)> {
-        let (Question { to, port, place, .. }, local) = (self.question, &self.mesh.scope().datacenter);
+        let Question { to, port, place, .. } = self.question;
+        let local = &self.mesh.scope().datacenter;
         let place_of = |upstream: &Upstream| match upstream.destination_peer.as_str() {
             "" if upstream.datacenter.is_empty() => Origin::Datacenter(local.clone()),
             "" => Origin::Datacenter(upstream.datacenter.clone()),

@@ -80,7 +80,8 @@ impl Case<'_> {
 
     /// The field at a pointer whose keys may have any spelling.
     pub(super) fn field<'a>(&self, document: Document<'a>, pointer: &str) -> Option<Field<'a>> {
-        let (whole, mut spelt) = (self.read(document), String::new());
+        let whole = self.read(document);
+        let mut spelt = String::new();
         let mut value = &whole;
         for key in pointer.split('/').skip(1) {
             let (key, inner) = match value.as_object() {
@@ -140,7 +141,8 @@ impl Case<'_> {
         let edits = format!("{} --if-match {}", edits(patch), digest(&current));
         match document {
             Document::Registration(Instance { node, service, .. }) => {
-                let (node, id) = (&node.value.name, self.argument("id", service.value.id.as_str()));
+                let node = &node.value.name;
+                let id = self.argument("id", service.value.id.as_str());
                 let command = format!("weft services patch --node {} {id} {edits}", quoted(node.as_str()));
                 step.advising("If the service comes from a file, change that too.").run(Some(node), command)
             }
@@ -149,7 +151,9 @@ impl Case<'_> {
                     return step.advising(&format!("But the servers would refuse that: {why}"));
                 }
                 let create = if current["ModifyIndex"].is_null() { " --create" } else { "" };
-                let (kind, name, primary) = (kind.as_str(), self.argument("name", name.as_str()), self.in_primary());
+                let kind = kind.as_str();
+                let name = self.argument("name", name.as_str());
+                let primary = self.in_primary();
                 let step =
                     step.run(None, format!("weft config patch --kind {kind} {name}{create} {edits}{primary} --wait"));
                 let is_marked = current["Meta"][MARK].is_string();
@@ -195,7 +199,8 @@ impl Case<'_> {
 impl Case<'_> {
     /// Turns a change of `UpstreamConfig.Defaults`, which all upstreams have, into an override for the called service.
     fn for_this_upstream(&self, current: &Value, patch: &Patch) -> Option<Patch> {
-        let (config, to) = (&current["UpstreamConfig"], self.question.to);
+        let config = &current["UpstreamConfig"];
+        let to = self.question.to;
         let position =
             config["Overrides"].as_array().and_then(|all| all.iter().position(|one| one["Name"] == to.as_str()));
         let named = || serde_json::json!({ "Name": super::caller::reference(self, to) });

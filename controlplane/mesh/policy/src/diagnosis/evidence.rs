@@ -81,8 +81,8 @@ impl ClusterOutcomes {
 impl Sample {
     /// `3 of 5 requests, reported 2 s ago`.
     pub(super) fn share(&self, count: u32) -> String {
-        let (all, unit) =
-            (self.counts.calls().max(1), if self.counts.requests > 0 { "requests" } else { "connections" });
+        let all = self.counts.calls().max(1);
+        let unit = if self.counts.requests > 0 { "requests" } else { "connections" };
         format!("{} of {all} {unit}, reported {} s ago", count.min(all), self.age.as_secs())
     }
 }

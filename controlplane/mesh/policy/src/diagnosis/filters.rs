@@ -13,7 +13,8 @@ use crate::diagnosis::report::{Outcome, Step};
 use crate::explain::{Leg, Question, answer};
 
 pub(super) fn check(case: &Case<'_>, leg: &Leg) -> Option<Step> {
-    let (from, target) = (case.question.from, &leg.call.target);
+    let from = case.question.from;
+    let target = &leg.call.target;
     let obstacle = leg.obstacle.as_ref().filter(|_| leg.outage.is_none())?;
     if let Some(step) = authorizer_fault(case, target) {
         return Some(step);

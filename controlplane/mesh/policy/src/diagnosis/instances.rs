@@ -20,7 +20,8 @@ const OUTPUT_MAX: usize = 400;
 const NAMED_MAX: usize = 3;
 
 pub(super) fn of_leg(case: &Case<'_>, leg: &Leg) -> Vec<Step> {
-    let (target, name) = (&leg.call.target, case.name(&leg.call.target));
+    let target = &leg.call.target;
+    let name = case.name(&leg.call.target);
     let skipped = leg.targets.first().filter(|(first, _)| first != target && case.shows(first));
     let failover = skipped.map(|(first, _)| Step::note(format!("Calls fail over from {} to {name}", case.name(first))));
     let mut steps = Vec::from_iter(failover);
@@ -61,7 +62,8 @@ fn is_known_place(case: &Case<'_>, target: &Target) -> bool {
 
 /// Checks a target in this datacenter.
 pub(super) fn check(case: &Case<'_>, target: &Target) -> Vec<Step> {
-    let (name, all) = (case.name(target), endpoints::instances(case.view, None, target));
+    let name = case.name(target);
+    let all = endpoints::instances(case.view, None, target);
     if all.is_empty() {
         return vec![without_instance(case, target)];
     }
@@ -200,7 +202,8 @@ fn stream(case: &Case<'_>, proxy: &Instance, is_needed: &dyn Fn(&str) -> bool) -
 
 /// Why an instance gets no calls. The checks of the application come before the alias check of its sidecar.
 fn unhealthy(case: &Case<'_>, sidecar: &Instance) -> Step {
-    let (node, own) = (&sidecar.node.value.name, &sidecar.service.value);
+    let node = &sidecar.node.value.name;
+    let own = &sidecar.service.value;
     let of_application =
         own.proxy.iter().flat_map(|proxy| case.view.instance_checks(node, &proxy.destination_service_id));
     let checks: Vec<_> = of_application.chain(sidecar.checks.iter().cloned()).map(|check| check.value).collect();

@@ -28,7 +28,8 @@ const VERSIONS_MAX: usize = 8;
 const WHOLE_PATH_MAX: usize = 252;
 
 pub(super) fn of_leg(case: &Case<'_>, leg: &Leg) -> Option<Step> {
-    let (from, target) = (case.question.from, &leg.call.target);
+    let from = case.question.from;
+    let target = &leg.call.target;
     let service = &target.service;
     let Some(decision) = &leg.decision else {
         let depends = || Step::note(format!("Whether {from} may call {service} depends on the request"));
@@ -50,7 +51,8 @@ fn rule(case: &Case<'_>, service: &ServiceName, verdict: &Verdict) -> String {
 
 /// The cause, if the intentions still refuse a request that a sidecar has refused.
 pub(super) fn of_refusal(case: &Case<'_>, target: &Target, refusal: &Refusal) -> Option<Step> {
-    let (from, line) = (case.question.from, refusal.request.clone()?);
+    let from = case.question.from;
+    let line = refusal.request.clone()?;
     let request = Request { method: line.method, path: line.path, ..Request::default() };
     let verdict = case.guard(&target.service).written(&case.caller(), Protocol::Http).verdict(Some(&request));
     let is_known = request.method != "OTHER" && request.path.len() <= WHOLE_PATH_MAX;
@@ -97,7 +99,8 @@ pub(super) fn last_refusal(case: &Case<'_>) -> Option<Step> {
 }
 
 fn refused(case: &Case<'_>, target: &Target, verdict: &Verdict, request: Option<&Request>) -> Step {
-    let (Question { from, to, .. }, service) = (case.question, &target.service);
+    let Question { from, to, .. } = case.question;
+    let service = &target.service;
     let is_http = protocols::of_target(case, target).is_http();
     let request = request.filter(|_| is_http);
     let line = request.map(|one| format!(" with {} {}", one.method, one.bare_path())).unwrap_or_default();
@@ -131,9 +134,11 @@ fn matching(case: &Case<'_>, view: &StateView<'_>, service: &ServiceName) -> Vec
 
 /// The rule that refuses a request only for its JWT or headers, or that would allow it with others.
 fn credentials(case: &Case<'_>, (service, deciding): (&ServiceName, &Intention), request: &Request) -> Option<String> {
-    let (guard, caller) = (case.guard(service), case.caller());
+    let guard = case.guard(service);
+    let caller = case.caller();
     let own = Policy { intentions: std::slice::from_ref(deciding), ..guard.written(&caller, Protocol::Http) };
-    let (rules, now) = (own.rules(), own.verdict(Some(request)));
+    let rules = own.rules();
+    let now = own.verdict(Some(request));
     let text = |verdict: &Verdict| rules.iter().find(|rule| rule.verdict == *verdict).map(|rule| rule.text.clone());
     let position = now.by.as_ref().map(|rule| rule.permission);
     let (Rule::Permissions(permissions), None | Some(Some(_))) = (&deciding.rule, position) else { return text(&now) };
@@ -265,7 +270,8 @@ fn allowed(
 
 /// The last grant that has allowed the caller anything, if no intention for the service was written since its start.
 fn ended_grant(case: &Case<'_>, service: &ServiceName) -> Option<Grant> {
-    let (state, now) = (case.view.state(), case.question.now?);
+    let state = case.view.state();
+    let now = case.question.now?;
     let concerns = |subject: &&Subject| matches!(subject, Subject::Entry(kind, name) if kind.destination(name).is_some_and(|it| it == *service));
     let changes =
         state.revisions().filter_map(|revision| Some((revision.index, revision.subjects().find(concerns)?.clone())));

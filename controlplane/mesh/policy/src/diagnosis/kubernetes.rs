@@ -60,7 +60,8 @@ fn of_entry(step: Step, (kind, name): (Kind, &str), namespace: Option<String>, c
     if kind == Kind::ServiceIntentions {
         spec["destination"] = json!({"name": name});
     }
-    let (version, metadata) = (format!("{GROUP}/v1alpha1"), json!({"name": name}));
+    let version = format!("{GROUP}/v1alpha1");
+    let metadata = json!({"name": name});
     let object = json!({"apiVersion": version, "kind": resource, "metadata": metadata, "spec": spec}).to_string();
     let command = format!("printf %s {} | kubectl -n {} create -f -", quoted(&object), quoted(&namespace));
     step.advising("Keep the new resource with your manifests.").run(None, command)
@@ -84,7 +85,8 @@ fn fields(current: &Value, patch: &Patch) -> Option<Value> {
 /// The edits of a patch in words. An element of a list is named by its `Name` if it has one.
 fn described(current: &Value, patch: &Patch, prefix: &str, key: fn(&str) -> String) -> String {
     let path = |pointer: &str| {
-        let (mut text, mut place) = (String::new(), current);
+        let mut text = String::new();
+        let mut place = current;
         for step in pointer.split('/').skip(1).filter(|step| *step != "-") {
             let position = step.parse::<usize>().ok();
             place = position.map_or(&place[step], |at| &place[at]);

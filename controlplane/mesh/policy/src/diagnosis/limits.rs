@@ -27,7 +27,8 @@ fn lowest<'a>(fields: impl IntoIterator<Item = Option<Field<'a>>>) -> Option<Fie
 /// Adds the command that gives a limit its former higher value, or else at least `least`.
 fn raised(case: &Case<'_>, step: Step, field: Option<Field<'_>>, least: u64) -> Step {
     let Some(field) = field else { return step };
-    let (now, step) = (amount(&field.value), step.advising(&format!("Or raise {field}.")));
+    let now = amount(&field.value);
+    let step = step.advising(&format!("Or raise {field}."));
     let higher = now.unwrap_or_default().saturating_mul(2).max(least);
     let higher = if field.value.is_string() { json!(format!("{}s", higher.div_ceil(1000))) } else { json!(higher) };
     case.changed(step, &field, case.former(&field).filter(|former| amount(former) > now).unwrap_or(higher))
@@ -126,7 +127,8 @@ pub(super) fn circuit_breaker(case: &Case<'_>, caller: &Instance, share: &str) -
 /// The lowest rate limit that can apply to the caller, which has made so many calls in a report; `None` without one.
 pub(super) fn rate(case: &Case<'_>, target: &Target, calls: u32, share: &str) -> Option<Step> {
     let limits = case.view.service_defaults(target.service.as_str())?.rate_limits.filter(|_| target.peer.is_empty())?;
-    let (from, document) = (case.question.from, Document::Entry(Kind::ServiceDefaults, &target.service));
+    let from = case.question.from;
+    let document = Document::Entry(Kind::ServiceDefaults, &target.service);
     let own = [from.as_str(), "*"].into_iter().find_map(|name| limits.callers.iter().position(|one| one.name == name));
     let path = case.question.request.map(|request| request.bare_path());
     let of_paths = limits.instance_level.iter().flat_map(|all| all.routes.iter().enumerate()).filter(|(_, one)| {

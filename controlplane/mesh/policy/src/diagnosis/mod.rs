@@ -129,7 +129,8 @@ pub fn diagnose(case: &Case<'_>) -> (Diagnosis, bool) {
 
 /// The steps for the team of the caller, which may not read the called service.
 fn of_caller_alone(case: &Case<'_>) -> Vec<Step> {
-    let (Question { from, to, .. }, mut steps) = (case.question, caller::check(case));
+    let Question { from, to, .. } = case.question;
+    let mut steps = caller::check(case);
     let state = case.view.state();
     let changed = state.revision(state.touched_at(&weft_model::Topic::Intentions(to.clone()))).map(|it| it.at);
     let is_asked = |one: &Refusal| {

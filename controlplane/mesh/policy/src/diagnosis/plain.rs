@@ -35,7 +35,9 @@ fn by_address(case: &Case<'_>, target: &Target) -> Option<Step> {
 
 /// A connection without an identity from the address of the caller. Another process there may have made it.
 fn observed(case: &Case<'_>, to: &ServiceName) -> Option<Step> {
-    let (seen, callers, from) = (case.seen, case.callers(), case.question.from);
+    let seen = case.seen;
+    let callers = case.callers();
+    let from = case.question.from;
     let is_of_caller = |(address, time): &(IpAddr, Timestamp)| {
         let has_address = |one: &Instance| {
             let own = Some(&one.service.value.address).filter(|own| !own.is_empty());

@@ -80,7 +80,8 @@ pub(super) fn to_http(case: &Case<'_>, step: Step, target: &Target) -> Step {
 
 /// Adds the command for an application that does not speak the protocol of its sidecar.
 pub(super) fn corrected(case: &Case<'_>, step: Step, target: &Target, sidecar: &Instance) -> Step {
-    let (own, field) = (of_sidecar(case, target, Some(sidecar)), source(case, target, Some(sidecar)));
+    let own = of_sidecar(case, target, Some(sidecar));
+    let field = source(case, target, Some(sidecar));
     let former = field.as_ref().and_then(|field| former(case, target, field));
     let wanted = match (own, former) {
         (Protocol::Http, Some(wanted @ (Protocol::Http2 | Protocol::Grpc))) => wanted,
@@ -118,7 +119,8 @@ fn needs_http(case: &Case<'_>, Target { service, .. }: &Target) -> bool {
 
 /// Two sidecars with different protocols. Some pairs carry calls nevertheless.
 pub(super) fn mismatch(case: &Case<'_>, target: &Target) -> Option<Step> {
-    let (callers, sidecars) = (case.callers(), case.sidecars(target));
+    let callers = case.callers();
+    let sidecars = case.sidecars(target);
     let theirs: std::collections::BTreeMap<_, _> =
         sidecars.iter().map(|one| (of_sidecar(case, target, Some(one)), one)).collect();
     callers.iter().filter(|one| case.sees(one)).find_map(|caller| {
@@ -160,7 +162,8 @@ pub(super) fn detected(case: &Case<'_>, target: &Target) -> Option<Step> {
 
 /// The failures of requests that only the caller's proxy sees, because the called sidecar passes bytes.
 pub(super) fn detected_errors(case: &Case<'_>, target: &Target, sample: &Sample) -> Option<Step> {
-    let (counts, name) = (&sample.counts, case.name(target));
+    let counts = &sample.counts;
+    let name = case.name(target);
     let of_mesh = counts.connect_failures | counts.without_endpoint | counts.overflows;
     (counts.requests > 0 && of_mesh == 0 && case.is_local(target) && !of_target(case, target).is_http())
         .then_some(())?;

@@ -11,7 +11,8 @@ use crate::observed::proxies::{ProxyRow, ResourceRow, SyncState, UpstreamRow};
 /// Whether the proxy has an xDS stream, and has accepted its resources.
 #[must_use]
 pub fn connection(proxy: &ProxyRow) -> Vec<Step> {
-    let (id, server) = (&proxy.id, proxy.server.as_deref().unwrap_or_default());
+    let id = &proxy.id;
+    let server = proxy.server.as_deref().unwrap_or_default();
     if proxy.state.is(SyncState::Away) {
         let advice = "Start the proxy. If it runs, its log says why it cannot reach the gRPC port of its agent.";
         return vec![Step::failed(
@@ -63,7 +64,8 @@ pub fn certificates(resources: &[ResourceRow], served: &Value, now: &str) -> Ste
     let has_expired = leaves.any(|leaf| !is_valid(leaf["valid_from"].as_str(), leaf["expiration_time"].as_str()));
     let mut expired = has_expired.then_some("leaf");
     for secret in resources.iter().filter(|resource| resource.r#type == "sds") {
-        let (name, all) = (secret.name.as_str(), secret.certificates.as_slice());
+        let name = secret.name.as_str();
+        let all = secret.certificates.as_slice();
         if secret.held.is_none() {
             let advice = "The log of the proxy's server says why it cannot issue or send the certificate.";
             return Step::failed("certificate", format!("Proxy lacks the certificate {name:?}"), advice);
@@ -123,8 +125,8 @@ pub fn resources(upstream: &UpstreamRow, resources: &[ResourceRow]) -> Vec<Step>
             "\"weft proxies\" shows rejections and notices.",
         )
     };
-    let (mut checks, mut clusters) =
-        (Vec::new(), BTreeSet::from_iter(upstream.cluster.iter().chain(&upstream.clusters).map(String::as_str)));
+    let mut checks = Vec::new();
+    let mut clusters = BTreeSet::from_iter(upstream.cluster.iter().chain(&upstream.clusters).map(String::as_str));
     for (what, of, name) in [("Listener", "lds", Some(&upstream.listener)), ("Route", "rds", upstream.routes.as_ref())]
     {
         let Some(name) = name else { continue };

@@ -43,7 +43,8 @@ pub(super) fn legs(explanation: &Explanation) -> impl Iterator<Item = &Leg> {
 }
 
 pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
-    let (to, explanation) = (case.question.to, case.explanation);
+    let to = case.question.to;
+    let explanation = case.explanation;
     if case.hides_routes {
         return Vec::new();
     }
@@ -104,7 +105,8 @@ fn reply(case: &Case<'_>, route: &Route) -> Option<Step> {
     if *status < 300 || (*status < 400 && !is_for_all(route)) {
         return Some(Step::note(message));
     }
-    let (step, own) = (Step::failed("route-responds", message, ""), field(case, route, ""));
+    let step = Step::failed("route-responds", message, "");
+    let own = field(case, route, "");
     Some(match (own, request) {
         (Some(own), _) if is_for_all(route) => case.changed(step.advising("Remove the route."), &own, Value::Null),
         (Some(own), Some(request)) => {

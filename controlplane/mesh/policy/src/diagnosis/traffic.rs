@@ -35,8 +35,10 @@ struct Traffic<'a> {
 }
 
 pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
-    let (Question { from, to, .. }, targets) = (case.question, case.targets());
-    let (mut steps, mut idle) = (Vec::new(), Vec::new());
+    let Question { from, to, .. } = case.question;
+    let targets = case.targets();
+    let mut steps = Vec::new();
+    let mut idle = Vec::new();
     for target in &targets {
         let found = Traffic::to(case, target).judge();
         let works = found.as_ref().is_some_and(|step| step.outcome == Outcome::Passed);
@@ -95,7 +97,8 @@ fn call_again(case: &Case<'_>) -> String {
 
 impl<'a> Traffic<'a> {
     fn to(case: &'a Case<'a>, target: &'a Target) -> Self {
-        let (Question { from, to, .. }, delivery) = (case.question, Delivery::to(case, target));
+        let Question { from, to, .. } = case.question;
+        let delivery = Delivery::to(case, target);
         let routed = case.entries_changed(to, &ROUTING).max(case.entries_changed(&target.service, &ROUTING));
         let changed = delivery.changed.max(case.settings_changed(from, &case.callers()));
         let is_shaped = limits::request_timeout(case, target).or_else(|| routes::rewrite(case, target)).is_some();
@@ -232,9 +235,11 @@ impl<'a> Traffic<'a> {
 
     /// Requests that a filter of the called sidecar has answered.
     fn denied(&self, sample: &Sample, share: &dyn Fn(Symptom) -> Option<String>) -> Option<Step> {
-        let (Self { case, target, .. }, name) = (self, self.case.name(self.target));
+        let Self { case, target, .. } = self;
+        let name = self.case.name(self.target);
         if !target.peer.is_empty() {
-            let (share, from) = (share(|it| it.client_errors)?, case.question.from);
+            let share = share(|it| it.client_errors)?;
+            let from = case.question.from;
             let advice = format!(
                 "Its intentions refuse with 403. Its operators can run \"weft troubleshoot PEER/{from} {}\", with their name for this cluster.",
                 target.service
@@ -278,8 +283,11 @@ impl<'a> Traffic<'a> {
 
     /// Calls that fail without a trace at the application.
     fn lost(&self, one: &Series<'_>, sample: &Sample) -> Option<Step> {
-        let (Self { case, target, .. }, counts) = (self, &sample.counts);
-        let (name, own, share) = (case.name(target), placed(&one.proxy), sample.share(self.failed(one, sample)));
+        let Self { case, target, .. } = self;
+        let counts = &sample.counts;
+        let name = case.name(target);
+        let own = placed(&one.proxy);
+        let share = sample.share(self.failed(one, sample));
         // Proxies apply a change a moment after its log entry.
         let is_settled = one.cluster.samples.get(1).is_none_or(|former| former.since >= self.cured);
         if !is_settled && self.failed(one, sample) < counts.calls() {
@@ -351,7 +359,8 @@ impl<'a> Traffic<'a> {
     }
 
     fn unclear(&self, one: &Series<'_>, sample: &Sample) -> Step {
-        let (name, share) = (self.case.name(self.target), sample.share(self.failed(one, sample)));
+        let name = self.case.name(self.target);
+        let share = sample.share(self.failed(one, sample));
         Step::unknown(
             format!("Calls to {name} have failed ({share}), but perhaps only before a change or a recovery"),
             call_again(self.case),
@@ -359,7 +368,8 @@ impl<'a> Traffic<'a> {
     }
 
     fn success(&self) -> Option<Step> {
-        let (name, all) = (self.case.name(self.target), || self.sent.iter().chain(&self.delivery.series));
+        let name = self.case.name(self.target);
+        let all = || self.sent.iter().chain(&self.delivery.series);
         // A sidecar closes a TCP connection that its application refuses, and its caller sees no error in that.
         // Only an answer ends that: a later attempt can be reported before its failure.
         let is_refusing = |one: &Series<'_>| {

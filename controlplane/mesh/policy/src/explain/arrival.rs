@@ -35,12 +35,13 @@ pub struct Arrival {
 /// Explains a call whose target is in this datacenter. No route applies to it again.
 #[must_use]
 pub fn arrival(mesh: &Mesh, calls: &CallView<'_>, from: &ServiceName, call: &RoutedCall) -> Arrival {
-    let (view, target) = (calls.router.view, &call.target);
+    let view = calls.router.view;
+    let target = &call.target;
     let guard = calls.guard(&target.service);
     let filters = Filters::of(mesh, view, &guard, &target.port);
     let (request, obstacle) = filters.receive(call.request.as_ref());
-    let (count, terminated) =
-        (endpoints::count(view, &mesh.scope().datacenter, target), endpoints::terminated(view, target));
+    let count = endpoints::count(view, &mesh.scope().datacenter, target);
+    let terminated = endpoints::terminated(view, target);
     Arrival {
         count,
         terminated,

@@ -183,7 +183,9 @@ pub fn answer(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> Expl
         "" => upstream(mesh, view, question),
         _ => (UpstreamCount::default(), Asked::of_peer(&calls, question)),
     };
-    let (call, guard, tables) = (&asked.call, calls.guard(to), tables(&calls, &asked.call, request));
+    let call = &asked.call;
+    let guard = calls.guard(to);
+    let tables = tables(&calls, &asked.call, request);
     let explainers = tables.iter().flatten().map(|table| Explainer::new(mesh, &calls, question, table, &asked));
     let (routes, obstacles): (Vec<_>, Vec<_>) = explainers.map(|explainer| explainer.routes()).unzip();
     let no_route =
@@ -284,7 +286,9 @@ fn upstream(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> (Upstr
         }
         upstream
     };
-    let (mut count, mut chosen, mut ports) = (UpstreamCount::default(), None, BTreeSet::new());
+    let mut count = UpstreamCount::default();
+    let mut chosen = None;
+    let mut ports = BTreeSet::new();
     for gateway in view.instances(from).into_iter().map(|instance| instance.service.value) {
         if matches!(gateway.kind, ServiceKind::ApiGateway | ServiceKind::IngressGateway) {
             (count.sidecars, count.configured) = (count.sidecars + 1, count.configured + 1);
@@ -371,7 +375,8 @@ struct Explainer<'a> {
 impl<'a> Explainer<'a> {
     fn new(mesh: &Mesh, calls: &CallView<'_>, question: Question<'a>, table: &'a Table, asked: &'a Asked) -> Self {
         let Question { from, peer, to, request, arrivals, .. } = question;
-        let (view, local) = (calls.router.view, &mesh.scope().datacenter);
+        let view = calls.router.view;
+        let local = &mesh.scope().datacenter;
         let targets: BTreeSet<&Target> = table.routing.all_targets().collect();
         let services: BTreeSet<_> = targets.iter().map(|target| (&target.service, &target.port)).collect();
         // A gateway has the routes of many services, of which only those for the called one are explained.
@@ -436,7 +441,9 @@ impl<'a> Explainer<'a> {
 
     /// The routes, and the first obstacle that the caller's own proxy has for their requests.
     fn routes(&self) -> (Vec<Route>, Option<Obstacle>) {
-        let (mut routes, mut obstacle, from) = (Vec::new(), self.before_routes.clone(), &self.call.from.service);
+        let mut routes = Vec::new();
+        let mut obstacle = self.before_routes.clone();
+        let from = &self.call.from.service;
         if obstacle.as_ref().is_some_and(|obstacle| obstacle.is_certain) {
             return (routes, obstacle);
         }
@@ -474,7 +481,8 @@ impl<'a> Explainer<'a> {
 
     /// What a route does to requests besides forwarding them.
     fn obstacle(&self, position: usize, route: &routing::Route) -> Option<Obstacle> {
-        let (from, name) = (&self.call.from.service, &route.name);
+        let from = &self.call.from.service;
+        let name = &route.name;
         let error = match &route.action {
             routing::Action::Respond(_) | routing::Action::Redirect(_) if self.is_closed(Hidden::FromAll) => {
                 Some((REFUSED, MILLION))
@@ -558,7 +566,8 @@ impl<'a> Explainer<'a> {
         let Taken { targets: all, depends_on_proxy } = call::taken(&Vec::from_iter(self.table.targets_of(leg)), states);
         let taken = targets.iter().position(|(target, _)| all.first() == Some(&target)).unwrap_or(0);
         let ejection = all.last().is_some_and(|last| all.len() > 1 && !refuses(last)).then(|| {
-            let (service, from) = (&targets[taken].0.service, &self.call.from.service);
+            let service = &targets[taken].0.service;
+            let from = &self.call.from.service;
             let text = format!(
                 "{service} refuses the connections of {from}, whose proxy may then eject its instances and fail over"
             );
@@ -590,7 +599,8 @@ impl<'a> Explainer<'a> {
     /// The end of a call: as its datacenter has told it, else as far as this state shows it.
     fn arrival(&self, call: &RoutedCall, count: InstanceCount) -> Arrival {
         let target @ Target { service, datacenter, peer, .. } = &call.target;
-        let (terminated, is_remote) = (self.terminated.get(target).copied(), self.remote.contains_key(target));
+        let terminated = self.terminated.get(target).copied();
+        let is_remote = self.remote.contains_key(target);
         let mut own =
             Arrival { count, terminated, outage: Outage::at_end(target, count, terminated), ..Arrival::default() };
         if !peer.is_empty() {
@@ -606,7 +616,8 @@ impl<'a> Explainer<'a> {
         own.outage = own.outage.filter(|_| is_judged);
         if let Some((guard, filters)) = self.guards.get(&(service.clone(), target.port.clone())) {
             let (received, obstacle) = filters.receive(call.request.as_ref());
-            let (from, port) = (&self.call.from, &target.port);
+            let from = &self.call.from;
+            let port = &target.port;
             let is_refused = |one: &Decision| one.rule.verdict.action == intention::Action::Deny;
             own.decision = guard.decision(from, port, received.as_ref());
             let closed = (!guard.accepts(from) && !own.decision.as_ref().is_some_and(is_refused))

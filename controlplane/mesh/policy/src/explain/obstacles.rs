@@ -27,7 +27,9 @@ pub(super) struct Filters {
 
 impl Filters {
     pub(super) fn of(mesh: &Mesh, view: &StateView<'_>, guard: &Guard, port: &str) -> Self {
-        let (service, rules, protocol) = (&guard.service, mesh.settings(view).value.http, guard.ports.strictest(port));
+        let service = &guard.service;
+        let rules = mesh.settings(view).value.http;
+        let protocol = guard.ports.strictest(port);
         let refuses = || guard.compiled(view, protocol).refuse_underscores;
         let underscores =
             rules.underscores.unwrap_or_else(|| if refuses() { Underscores::Reject } else { Underscores::Allow });
@@ -40,7 +42,8 @@ impl Filters {
 
     /// The request as the intentions see it, and its obstacle.
     pub(super) fn receive(&self, request: Option<&Request>) -> (Option<Request>, Option<Obstacle>) {
-        let (service, mut request) = (&self.service, request.cloned());
+        let service = &self.service;
+        let mut request = request.cloned();
         let own = request.as_mut().zip(self.paths).and_then(|(request, paths)| {
             request.headers.retain(|(name, _)| self.underscores != Underscores::Drop || !name.contains('_'));
             let of_path = read(request, service, paths, "http");
@@ -118,7 +121,8 @@ fn general(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName, port: &str)
 
 /// Whether the plan of a sidecar has a public listener for a port. It has none if the sidecar cannot enforce a setting.
 fn listens(mesh: &Mesh, view: &StateView<'_>, sidecar: &Instance, port: &str) -> bool {
-    let (node, service) = (&sidecar.node.value, &sidecar.service.value);
+    let node = &sidecar.node.value;
+    let service = &sidecar.service.value;
     let is_default = service.ports.iter().any(|own| own.default && own.name.eq_ignore_ascii_case(port));
     let port = if is_default { "" } else { port };
     let is_wanted = |part: &Part| matches!(part.inner(), Part::Inbound(own) if own.port.eq_ignore_ascii_case(port));

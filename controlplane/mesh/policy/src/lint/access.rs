@@ -17,7 +17,8 @@ use crate::openings::{self, Opening};
 use crate::prove;
 
 pub(super) fn findings(context: &Context<'_>) -> Vec<Finding> {
-    let (view, mut findings) = (context.view, Vec::new());
+    let view = context.view;
+    let mut findings = Vec::new();
     let shows = |name: &ServiceName| {
         context.may_see(name) && (context.allows)(&Permission::Intention(name.to_string(), AccessLevel::Read))
     };
@@ -50,12 +51,15 @@ fn in_first<'a>(
 /// Callers with an upstream to a TCP port, whose intention needs requests. If the service itself has the protocol TCP, a
 /// notice says so already.
 fn on_tcp_ports(context: &Context<'_>, shows: &dyn Fn(&ServiceName) -> bool) -> Vec<Finding> {
-    let (view, mut findings) = (context.view, Vec::new());
+    let view = context.view;
+    let mut findings = Vec::new();
     let mut seen = BTreeSet::new();
     for end in context.calls.declared_ends().iter().filter(|end| context.may_see(&end.from.service)) {
         let Some(guard) = end.guard.as_ref().filter(|guard| shows(&guard.service)) else { continue };
         let Some(intention) = guard.deciding(&end.from) else { continue };
-        let (from, to, port) = (&end.from.service, &guard.service, end.port());
+        let from = &end.from.service;
+        let to = &guard.service;
+        let port = end.port();
         if intention.needs_http()
             && (guard.ports.strictest("").is_http() || Protocol::parse(&protocol(view, to.as_str())).is_http())
             && guard.ports.protocols(port).contains(&Protocol::Tcp)
@@ -84,7 +88,8 @@ fn is_guarded(context: &Context<'_>, service: &ServiceName) -> bool {
 }
 
 fn open(context: &Context<'_>, service: &ServiceName) -> Vec<Finding> {
-    let (view, mut findings) = (context.view, Vec::new());
+    let view = context.view;
+    let mut findings = Vec::new();
     let of_entries = openings::of(view, service, Basis::Entries);
     for opening in openings::of(view, service, Basis::Registrations) {
         let message = format!("clients without a certificate pass the intentions of {service} with {opening}");

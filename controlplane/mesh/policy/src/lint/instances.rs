@@ -17,7 +17,8 @@ const NAMED_REPLICAS_MAX: usize = 3;
 
 /// The findings about the addresses of the instances on a node that the reader may see, and about Connect-native ones.
 pub(super) fn on_node(context: &Context<'_>, node: &Node) -> Vec<Finding> {
-    let (mut findings, mut ports) = (Vec::new(), BTreeMap::new());
+    let mut findings = Vec::new();
+    let mut ports = BTreeMap::new();
     let services = context.view.node_services(&node.name);
     let services: Vec<_> =
         services.iter().map(|it| &*it.value).filter(|service| context.may_see(&service.name)).collect();
@@ -33,8 +34,8 @@ pub(super) fn on_node(context: &Context<'_>, node: &Node) -> Vec<Finding> {
         // One application can be registered under several names, but no application shares the port of a proxy.
         let address = if service.address.is_empty() { &node.address } else { &service.address };
         let first: &Service = ports.entry((address, service.port)).or_insert(service);
-        let (port, has_one_proxy) =
-            (service.port, first.proxy_identity().is_some() != service.proxy_identity().is_some());
+        let port = service.port;
+        let has_one_proxy = first.proxy_identity().is_some() != service.proxy_identity().is_some();
         if port != 0 && has_one_proxy {
             let message = format!("{} and {} on {} both have the port {port}", first.id, service.id, node.name);
             found.push((Code::PortClash, message));
@@ -46,12 +47,14 @@ pub(super) fn on_node(context: &Context<'_>, node: &Node) -> Vec<Finding> {
 
 /// The findings about the settings of a group of replicas.
 pub(super) fn of_replicas(context: &Context<'_>, group: &[Replica<'_>]) -> BTreeSet<Finding> {
-    let (shared, mut has_notices) = (of_calls(context, group[0].node, group[0].registration), true);
+    let shared = of_calls(context, group[0].node, group[0].registration);
+    let mut has_notices = true;
     let mut findings = BTreeSet::new();
     for (position, proxy) in group.iter().enumerate() {
         // Notices name their proxy.
         let own = if has_notices { ignored(context, proxy.node, proxy.registration) } else { Vec::new() };
-        let (is_empty, own) = (own.is_empty(), about(context, proxy.registration, own));
+        let is_empty = own.is_empty();
+        let own = about(context, proxy.registration, own);
         has_notices = !is_empty && (own.is_empty() || position + 1 < NAMED_REPLICAS_MAX);
         findings.extend(own.into_iter().chain(about(context, proxy.registration, shared.clone())));
     }
@@ -101,7 +104,8 @@ pub(super) fn of_upstreams(context: &Context<'_>, proxy: &Service) -> Vec<(Code,
 
 /// Compares the protocol of an upstream with those of the called service's sidecars. Named ports have their own.
 fn protocols(context: &Context<'_>, upstream: &Upstream) -> Vec<(Code, String)> {
-    let (callee, own) = (&upstream.destination_name, protocol_in(&upstream.config));
+    let callee = &upstream.destination_name;
+    let own = protocol_in(&upstream.config);
     let mut known = context.protocols.borrow_mut();
     let theirs = known.entry(callee.clone()).or_insert_with(|| {
         let sidecars = context.view.mesh_registrations(callee).filter_map(|one| Replica::of(one)?.sidecar());

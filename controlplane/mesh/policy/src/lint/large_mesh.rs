@@ -14,7 +14,9 @@ use super::{Code, Context, Finding};
 const SERVICES_MIN: usize = 50;
 
 pub(super) fn findings(context: &Context<'_>, groups: &[Vec<Replica<'_>>]) -> Vec<Finding> {
-    let (view, kind, mut found) = (context.view, Kind::ProxyDefaults, Vec::new());
+    let view = context.view;
+    let kind = Kind::ProxyDefaults;
+    let mut found = Vec::new();
     // Earlier servers do not know the values that the findings recommend.
     if view.state().level() < CHOSEN_REPORT_INTERVAL {
         return Vec::new();

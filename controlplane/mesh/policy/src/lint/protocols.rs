@@ -10,12 +10,14 @@ use crate::verdicts::protocol::{common, detected};
 /// The findings about the ports of a service that get only one kind of HTTP.
 #[must_use]
 pub fn undeclared_protocol(view: &StateView<'_>, service: &ObservedService) -> Vec<Finding> {
-    let (name, sidecars) = (service.name.as_str(), view.connect_instances(&service.name));
+    let name = service.name.as_str();
+    let sidecars = view.connect_instances(&service.name);
     let ports = sidecars.iter().map(|one| &one.service.value.ports).find(|ports| ports.len() > 1);
     let default = ports.and_then(|ports| ports.iter().find(|port| port.default)).map_or("", |port| &port.name);
     let defaults = view.service_defaults(name);
     let finding = |(port, protocol): (&str, Protocol)| {
-        let (port, protocol) = (if port.is_empty() { default } else { port }, protocol.as_str());
+        let port = if port.is_empty() { default } else { port };
+        let protocol = protocol.as_str();
         let field = match port {
             "" => format!("Protocol = {protocol:?}"),
             port => format!("PortProtocols = {{ {port:?} = {protocol:?} }}"),

@@ -73,16 +73,19 @@ pub(super) fn not_checked(context: &Context<'_>) -> Vec<Finding> {
 
 /// The findings about the targets that a proxy cannot reach. A transparent proxy has targets that it never calls.
 pub(super) fn of_proxy(context: &Context<'_>, node: &NodeName, proxy: &Service) -> Vec<(Code, String)> {
-    let (mesh, view) = (context.mesh, context.view);
+    let mesh = context.mesh;
+    let view = context.view;
     if view.datacenters().is_empty() && view.peerings().is_empty() {
         return Vec::new();
     }
-    let (id, effective) = (ProxyId { node: node.clone(), id: proxy.id.clone() }, effective::proxy(view, proxy));
+    let id = ProxyId { node: node.clone(), id: proxy.id.clone() };
+    let effective = effective::proxy(view, proxy);
     let parts = plan(mesh, view, &id, ListenerForm::default()).map(|plan| plan.parts).unwrap_or_default();
     let mut found = Vec::new();
     for part in &parts {
         let Part::Cluster(cluster) = part.inner() else { continue };
-        let (target, service) = (&cluster.id.target, &cluster.id.target.service);
+        let target = &cluster.id.target;
+        let service = &cluster.id.target.service;
         let is_named = effective.upstreams.iter().any(|upstream| upstream.destination_name == *service);
         let is_shown = match view.peer(&target.peer) {
             // A service that is not exported has a notice.
@@ -106,10 +109,13 @@ pub(super) fn of_proxy(context: &Context<'_>, node: &NodeName, proxy: &Service) 
 
 /// The findings about the peers that intentions and exports name.
 pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code, String)> {
-    let (view, mut found, mut named) = (context.view, Vec::new(), BTreeSet::new());
+    let view = context.view;
+    let mut found = Vec::new();
+    let mut named = BTreeSet::new();
     let intentions = entry.document::<ServiceIntentions>().into_iter().flat_map(|entry| entry.intentions(0, 0));
     for intention in intentions.filter(|one| !one.source_peer.is_empty() && context.reads_peerings()) {
-        let (peer, service) = (intention.source_peer, &intention.destination);
+        let peer = intention.source_peer;
+        let service = &intention.destination;
         let is_idle = intention.rule != Rule::Action(Action::Deny)
             && !service.is_wildcard()
             && view.peer(&peer).is_some()

@@ -235,7 +235,8 @@ fn tests_presence(selector: &str) -> bool {
 
 /// What has changed for a binding rule of this type of auth method.
 fn of_binding_rule(rule: &BindingRule, kind: &str) -> Option<String> {
-    let (selector, is_jwt) = (&rule.selector, kind == "jwt");
+    let selector = &rule.selector;
+    let is_jwt = kind == "jwt";
     let joins_claim = |name: &String| name.contains("${value.") && (name.rfind("${") > Some(0) || !name.ends_with('}'));
     if !selector.is_empty() && Filter::parse(selector, if is_jwt { &CLAIMS } else { &SERVICE_ACCOUNT }).is_err() {
         Some(format!("the selector {selector:?} never matches: a {kind} method does not have its variables"))
@@ -249,7 +250,8 @@ fn of_binding_rule(rule: &BindingRule, kind: &str) -> Option<String> {
 
 /// The binding rules and auth methods that grant less or more than before, and the tokens of these methods.
 fn binding_rules(context: &Context<'_>) -> Vec<Found> {
-    let (mut found, mut methods) = (Vec::new(), BTreeSet::new());
+    let mut found = Vec::new();
+    let mut methods = BTreeSet::new();
     for rule in context.view.binding_rules().into_iter().map(|rule| rule.value) {
         let method = context.view.auth_method(&rule.auth_method);
         if let Some(message) = method.and_then(|method| of_binding_rule(&rule, &method.value.kind)) {
@@ -267,7 +269,8 @@ fn binding_rules(context: &Context<'_>) -> Vec<Found> {
         let mut of_method: Vec<_> = tokens.iter().filter(|token| token.value.auth_method == method).collect();
         of_method.sort_by_key(|token| token.value.created);
         if let Some(oldest) = of_method.first() {
-            let (count, oldest) = (of_method.len(), oldest.value.accessor);
+            let count = of_method.len();
+            let oldest = oldest.value.accessor;
             let message = format!(
                 "tokens from logins with version 0.1.0 may have rights for claims that their JWTs lacked; the method \
                  has {count} tokens, and the oldest is {oldest}"

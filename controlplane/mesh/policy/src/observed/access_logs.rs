@@ -31,7 +31,8 @@ impl Refusals {
     /// Adds up the refusals of several servers. The pair that was refused last is first.
     #[must_use]
     pub fn merge(all: Vec<Self>) -> Self {
-        let (mut merged, mut pairs) = (Self::default(), BTreeMap::<RefusedPair, RefusalCount>::new());
+        let mut merged = Self::default();
+        let mut pairs = BTreeMap::<RefusedPair, RefusalCount>::new();
         for refusals in all {
             merged.omitted += refusals.omitted;
             merged.recent.extend(refusals.recent);

@@ -45,7 +45,8 @@ struct Search<'a> {
 impl<'a> Prover<'a> {
     /// The shortest chain from `caller` to a service that may make one of the assertion's calls.
     pub(super) fn chain(&mut self, caller: &Caller) -> Result<Option<Counterexample>, Unknown> {
-        let (any, entries) = (ServiceName::from(WILDCARD), self.state.view.documents::<ServiceIntentions>());
+        let any = ServiceName::from(WILDCARD);
+        let entries = self.state.view.documents::<ServiceIntentions>();
         let mut search = Search {
             entries: Vec::from_iter(entries).into_iter().map(|entry| (entry.name.clone(), entry)).collect(),
             closed: once(&caller.service).chain(&self.assertion.calls.except).map(|name| (name.clone(), ())).collect(),
@@ -59,7 +60,9 @@ impl<'a> Prover<'a> {
             return self.across_namespaces(caller, search);
         }
         self.add_last_links(&mut search)?;
-        let (for_all, mut position, mut rules) = (search.entries.get(&any).copied(), 0, Vec::<Stored<'a>>::new());
+        let for_all = search.entries.get(&any).copied();
+        let mut position = 0;
+        let mut rules = Vec::<Stored<'a>>::new();
         self.links.clear();
         while let Some((to, _)) = search.links.get(position).cloned() {
             self.links.push(to.clone());
@@ -98,7 +101,8 @@ impl<'a> Prover<'a> {
             open.entry(name.namespace().to_owned()).or_default().insert(name);
         }
         self.links.clear();
-        let (mut to, mut next) = (self.assertion.calls.to.clone(), None::<usize>);
+        let mut to = self.assertion.calls.to.clone();
+        let mut next = None::<usize>;
         loop {
             if let Some(position) = next
                 && self.is_link(&caller.service, &to, false)?
@@ -135,7 +139,8 @@ impl<'a> Prover<'a> {
 
     /// Whether a service may make any call to another one, or as the last link one of the assertion's calls.
     fn is_link(&mut self, from: &ServiceName, to: &ServiceName, is_last: bool) -> Result<bool, Unknown> {
-        let (caller, guard) = (Caller::own(from), self.state.calls.guard(to));
+        let caller = Caller::own(from);
+        let guard = self.state.calls.guard(to);
         let is_allowed = match guard.applying(&caller).first().map(|one| (&one.rule, &one.jwt)) {
             _ if is_last => self.at_sidecars(&caller)?.is_some(),
             None => guard.default == DefaultPolicy::Allow,
@@ -195,7 +200,8 @@ impl<'a> Prover<'a> {
 
     /// The services that intentions name, and `*` for all others. An open service matters as a link even without an intention.
     fn known_services(&self) -> BTreeSet<ServiceName> {
-        let (view, may_be_open) = (self.state.view, self.may_be_open());
+        let view = self.state.view;
+        let may_be_open = self.may_be_open();
         let with_entry = view.documents::<ServiceDefaults>().filter(|own| may_be_open(&own.name));
         let open = with_entry.map(|own| (&own.name).into()).filter(|name| !self.state.openings(name).is_empty());
         let mut seen = ByName::new();

@@ -89,7 +89,8 @@ pub fn access_changes(
     shows: impl Fn(&ServiceName) -> bool,
     count_max: usize,
 ) -> Vec<AccessChange> {
-    let (views, mut all) = ([before, after].map(StateView::untracked), Vec::<AccessChange>::new());
+    let views = [before, after].map(StateView::untracked);
+    let mut all = Vec::<AccessChange>::new();
     let variants = grants::variants(&views);
     let mut after_grants = None;
     for (position, ignored) in variants.iter().enumerate() {
@@ -110,7 +111,8 @@ pub fn access_changes(
 }
 
 fn compare(mut comparison: Comparison<'_>, count_max: usize) -> Vec<AccessChange> {
-    let (views, shows) = (comparison.states.each_ref().map(|state| state.view), comparison.shows);
+    let views = comparison.states.each_ref().map(|state| state.view);
+    let shows = comparison.shows;
     let kinds = [Kind::ServiceIntentions, Kind::ServiceDefaults];
     let granted: BTreeSet<_> = views.iter().flat_map(|view| view.documents::<Grant>()).map(|it| &it.to).collect();
     let is_guarded = |name: &ServiceName| {
@@ -118,7 +120,8 @@ fn compare(mut comparison: Comparison<'_>, count_max: usize) -> Vec<AccessChange
             || granted.contains(name)
             || views.iter().any(|view| kinds.iter().any(|kind| view.config_entry(*kind, name.as_str()).is_some()))
     };
-    let (routed, affected) = (comparison.routed_names(), Affected::by(views[0].state(), views[1].state()));
+    let routed = comparison.routed_names();
+    let affected = Affected::by(views[0].state(), views[1].state());
     let mut names = affected.services;
     names.extend(comparison.states.iter().flat_map(|state| state.calls.router.gateway_calls()).map(|call| call.to));
     if affected.is_general {
@@ -251,7 +254,8 @@ impl<'a> Comparison<'a> {
         }
         let [was, is] = [0, 1].map(|at| self.states[at].access(call, &tables[at], self.shows, &mut self.budget));
         let is_same = was == is;
-        let (was, is) = (was.to_string(), is.to_string());
+        let was = was.to_string();
+        let is = is.to_string();
         if (is_same && direct.is_empty()) || direct.iter().any(|change| change.was == was && change.is == is) {
             return None;
         }
@@ -264,7 +268,8 @@ impl<'a> Comparison<'a> {
     /// Tries the examples of the ends of both states in both states. Unlike the search between two intentions, this
     /// can miss an example.
     fn examples(&mut self, call: &Call, tables: &[Vec<Rc<Table>>; 2]) -> Examples {
-        let (mut candidates, mut answered) = (Vec::new(), Vec::new());
+        let mut candidates = Vec::new();
+        let mut answered = Vec::new();
         for (state, tables) in self.states.iter().zip(tables) {
             let readable =
                 state.calls.ends(call, tables).into_iter().filter(|end| end.service().is_none_or(self.shows));

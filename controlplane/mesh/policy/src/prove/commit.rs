@@ -36,7 +36,8 @@ pub fn breaches(before: &State, after: &State, default: DefaultPolicy) -> Vec<Br
         let is_foreign = |subject: &Subject, own| matches!(subject, Subject::Entry(_, name) if ![own, namespace::DEFAULT, "*"].contains(&namespace::split(name).0));
         invariant.namespace().is_none_or(|own| !differences.iter().all(|one| is_foreign(&one.subject, own)))
     };
-    let (before, after) = (StateView::untracked(before), StateView::untracked(after));
+    let before = StateView::untracked(before);
+    let after = StateView::untracked(after);
     let first_breach = |invariant: &Invariant, is_removed: bool| {
         let other = if is_removed { &after } else { &before }.config_entry(Kind::Invariant, &invariant.name);
         let other = other.as_ref().and_then(|other| other.value.document::<Invariant>());
@@ -71,7 +72,8 @@ pub fn breaches(before: &State, after: &State, default: DefaultPolicy) -> Vec<Br
 /// The names of the invariants that the grants of a write pass only because of `ExceptGrants`.
 #[must_use]
 pub fn exceptions(before: &State, after: &State, default: DefaultPolicy) -> Vec<String> {
-    let (before, after) = (StateView::untracked(before), StateView::untracked(after));
+    let before = StateView::untracked(before);
+    let after = StateView::untracked(after);
     let is_passed = |one: Assertion<'_>| {
         breach(Some(&before), &after, default, Assertion { except_grants: false, ..one }).is_some()
     };

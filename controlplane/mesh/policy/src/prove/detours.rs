@@ -32,13 +32,15 @@ pub(crate) fn refused_routes(
     default: DefaultPolicy,
     shows: &dyn Fn(&ServiceName) -> bool,
 ) -> BTreeSet<RefusedRoute> {
-    let (state, mut found) = (Routed::new(view, default, Basis::Registrations, BTreeSet::new()), BTreeSet::new());
+    let state = Routed::new(view, default, Basis::Registrations, BTreeSet::new());
+    let mut found = BTreeSet::new();
     let mut declared = BTreeMap::<_, BTreeSet<_>>::new();
     for call in state.calls.router.declared().into_iter().filter(Call::uses_chain) {
         declared.entry(call.to.clone()).or_default().insert(call);
     }
     for to in state.calls.router.routed_names().into_iter().filter(|name| shows(name)) {
-        let (own, mut budget) = (state.calls.guard(&to), Budget::default());
+        let own = state.calls.guard(&to);
+        let mut budget = Budget::default();
         let mut calls = declared.remove(&to).unwrap_or_default();
         for caller in state.inputs(&WILDCARD.into(), &to).all_callers() {
             if own.policies(&caller, "").any(|policy| Access::of(policy, &mut budget) != Access::Nothing) {
@@ -54,15 +56,19 @@ pub(crate) fn refused_routes(
 }
 
 fn refusals(state: &Routed<'_>, call: &Call, shows: &dyn Fn(&ServiceName) -> bool, budget: &mut Budget) -> Vec<String> {
-    let (caller, direct, mut texts) = (&call.from, state.calls.guard(&call.to), Vec::new());
+    let caller = &call.from;
+    let direct = state.calls.guard(&call.to);
+    let mut texts = Vec::new();
     let mut access = |guard: &Guard, port: &str| -> Vec<Access> {
         guard.policies(caller, port).map(|policy| Access::of(policy, budget)).collect()
     };
-    let (own, ends) = (access(&direct, &call.port), state.calls.follow(call).unwrap_or_default());
+    let own = access(&direct, &call.port);
+    let ends = state.calls.follow(call).unwrap_or_default();
     let mut suspects = Vec::new();
     for end in &ends {
         let Some(guard) = end.guard.as_ref().filter(|guard| shows(&guard.service)) else { continue };
-        let (target, theirs) = (&guard.service, access(guard, end.port()));
+        let target = &guard.service;
+        let theirs = access(guard, end.port());
         let refuses_all = theirs.contains(&Access::Nothing);
         let is_detour = *target != call.to || (refuses_all && end.table.listener.is_some());
         if is_detour && (refuses_all || (theirs != own && theirs != [Access::Everything])) {
@@ -131,7 +137,8 @@ impl Comparison<'_> {
         if former == tables {
             return None;
         }
-        let ([before, after], budget) = (&self.states, &mut self.budget);
+        let [before, after] = &self.states;
+        let budget = &mut self.budget;
         let is = after.access(call, &tables, self.shows, budget);
         let was = before.access(call, &former, self.shows, budget);
         // The sidecars judge the new intentions for the calls that take the former routes.
@@ -143,7 +150,8 @@ impl Comparison<'_> {
             true => is.may_refuse() || is.lacks_route_of(&was),
             false => (is.may_refuse() || closes) && was.may_allow(),
         };
-        let (from, to) = (call.from.clone(), &call.to);
+        let from = call.from.clone();
+        let to = &call.to;
         (is_worse && is != tried).then(|| match shows_caller && (self.shows)(to) {
             true => format!("a trial cannot judge the new routes of {from} for {to}, which allow {is}"),
             false => "a trial cannot judge the new routes for a service that the token may not read".to_owned(),

@@ -201,7 +201,8 @@ impl<'a> Prover<'a> {
             }
         }
         let unknown = unknown.or_else(|| {
-            let (all, widest) = (self.openings(), Opening::Permissive.to_string());
+            let all = self.openings();
+            let widest = Opening::Permissive.to_string();
             all.iter().find(|text| text.ends_with(&widest)).or(all.first()).map(|opening| Unknown::new(opening))
         });
         unknown.map_or(Proof::Holds { rests_on: self.rests_on }, Proof::Unknown)
@@ -277,7 +278,9 @@ impl<'a> Prover<'a> {
 
     /// A call for the destination that gets `action` where its routes let it end.
     fn routed(&mut self, caller: &Caller, action: Action) -> Result<Option<Counterexample>, Unknown> {
-        let (calls, mut doubts, mut has_call) = (self.assertion.calls, Vec::new(), false);
+        let calls = self.assertion.calls;
+        let mut doubts = Vec::new();
+        let mut has_call = false;
         for port in self.ports(action) {
             let call = caller.calling(&calls.to, &port);
             for end in self.state.calls.follow(&call).map_err(|why| Unknown::new(&why))? {
@@ -316,7 +319,8 @@ impl<'a> Prover<'a> {
     /// The ports that the assertion is about. An `always` with conditions for requests says nothing about TCP ports, unless
     /// there are no others.
     fn ports(&self, action: Action) -> Vec<String> {
-        let (calls, ports) = (self.assertion.calls, &self.guard.ports);
+        let calls = self.assertion.calls;
+        let ports = &self.guard.ports;
         let has_conditions = calls.http() != Calls::default().http() || calls.jwt.is_some();
         let needs_http = action == Action::Deny && has_conditions && ports.has_http();
         let counts = |port: &&String| !needs_http || ports.protocols(port).iter().any(|protocol| protocol.is_http());

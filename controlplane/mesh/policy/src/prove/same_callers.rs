@@ -38,7 +38,8 @@ fn compare(
     if let Some(port) = was.ports.names().find(|port| is.ports.names().all(|other| other != *port)) {
         return Err(format!("{new} lacks the port {port} of {old}"));
     }
-    let (known, mut budget) = (BTreeSet::from_iter(was.callers()), Budget::default());
+    let known = BTreeSet::from_iter(was.callers());
+    let mut budget = Budget::default();
     for caller in &known | &is.callers().collect() {
         let [of_old, of_new] = [was, is].map(|guard| guard.policy(&caller, Protocol::Http));
         let mut difference = |allowing, denying| {

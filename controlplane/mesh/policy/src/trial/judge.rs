@@ -70,7 +70,8 @@ pub fn judge(
     budget: &Budget,
     reports: Reports,
 ) -> Judgement {
-    let (view, mut observed) = (calls.router.view, Observed::default());
+    let view = calls.router.view;
+    let mut observed = Observed::default();
     observed.add_requests(reports.counts);
     if let Some(summary) = &reports.edges {
         if summary.omitted > 0 || !summary.servers.unreported.is_empty() {
@@ -186,7 +187,8 @@ impl Observed {
             self.gaps.push(format!("a mesh gateway does not report whose connections it forwards to {name}"));
         }
         for edge in direct {
-            let (from, [was_allowed, would_allow]) = (&edge.from, decisions(&edge.from));
+            let from = &edge.from;
+            let [was_allowed, would_allow] = decisions(&edge.from);
             let uses_http = service.is_http && (edge.figures.requests > 0 || coverage.http_callers.contains(from));
             if uses_http && !coverage.tcp_callers.contains(from) && !trial::is_transparent(view, from) {
                 continue;
@@ -200,7 +202,8 @@ impl Observed {
             }
             let requests = edge.figures.connections_opened.max(edge.figures.connections.unwrap_or(0));
             let count = |applies: bool| if applies { requests } else { 0 };
-            let (refused, allowed) = (count(was_allowed && !would_allow), count(!was_allowed && would_allow));
+            let refused = count(was_allowed && !would_allow);
+            let allowed = count(!was_allowed && would_allow);
             let pair = TrialPair { to: name.clone(), from: Some(from.clone()), peer: None };
             let judged = JudgedRequests { requests, refused, allowed, examples: Vec::new() };
             self.connections.entry(pair).or_default().add(judged);

@@ -30,13 +30,15 @@ pub use outside::outside_callers;
 /// # Errors
 /// The candidate changes something else that decides about calls, and that sidecars cannot try beside their rules.
 pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, TrialService>, String> {
-    let (before, after) = (StateView::new(before), StateView::new(after));
+    let before = StateView::new(before);
+    let after = StateView::new(after);
     let registered = before.registered_services();
     let names: BTreeSet<_> = registered.flat_map(|one| one.proxy_identity().into_iter().chain([&one.name])).collect();
     let has_other_default = before.default_policy() != after.default_policy();
     let mut services = BTreeMap::new();
     for name in names {
-        let (was, intentions) = (enforced(&before, name), enforced(&after, name));
+        let was = enforced(&before, name);
+        let intentions = enforced(&after, name);
         let is_permissive = |view| plan::is_permissive(view, name);
         let becomes_strict = is_permissive(&before) && !is_permissive(&after) && sidecars(&before, name) > 0;
         let is_same = was.is_empty() && intentions.is_empty() && !has_other_default && !becomes_strict;
@@ -176,7 +178,8 @@ pub struct Coverage {
 /// The coverage of each service of a trial.
 #[must_use]
 pub fn coverage(calls: &CallView<'_>, trial: &Trial) -> BTreeMap<ServiceName, Coverage> {
-    let (view, ends) = (calls.router.view, OnceCell::new());
+    let view = calls.router.view;
+    let ends = OnceCell::new();
     let ends_at = |name: &ServiceName| {
         let by_service = ends.get_or_init(|| {
             let mut all = BTreeMap::<_, Vec<_>>::new();
@@ -189,7 +192,8 @@ pub fn coverage(calls: &CallView<'_>, trial: &Trial) -> BTreeMap<ServiceName, Co
     };
     let of_service = |name: &ServiceName| {
         let [was, tried] = guards(calls, trial, name);
-        let (ports, lasting) = (&was.ports, [&was, &tried].map(|guard| guard.clone().without_grants()));
+        let ports = &was.ports;
+        let lasting = [&was, &tried].map(|guard| guard.clone().without_grants());
         let peers = || was.peers.iter().map(String::as_str);
         let all = lasting.iter().flat_map(|guard| peers().chain([""]).flat_map(|peer| guard.intentions(peer)));
         let sources: BTreeSet<ServiceName> = all
@@ -225,7 +229,8 @@ pub fn coverage(calls: &CallView<'_>, trial: &Trial) -> BTreeMap<ServiceName, Co
 /// The rules that a service enforces, and those that it would enforce.
 #[must_use]
 pub fn guards(calls: &CallView<'_>, trial: &Trial, service: &ServiceName) -> [Guard; 2] {
-    let (guard, was) = (calls.guard(service), enforced(calls.router.view, service));
+    let guard = calls.guard(service);
+    let was = enforced(calls.router.view, service);
     let listed = trial.services.get(service).filter(|tried| !tried.keeps_intentions);
     let tried = listed.map_or(&was, |tried| &tried.intentions);
     [guard.with(&was, guard.default), guard.with(tried, trial.default_policy.unwrap_or(guard.default))]

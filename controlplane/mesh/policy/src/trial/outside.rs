@@ -27,7 +27,8 @@ pub fn outside_callers(before: &State, after: &State, default: DefaultPolicy) ->
 
 /// Whether all connections of a row would pass.
 fn passes(rules: &Rules, call: &OutsideCall) -> bool {
-    let (name, port) = (call.name.as_deref(), call.port);
+    let name = call.name.as_deref();
+    let port = call.port;
     let passes = |address| match name {
         Some(_) => rules.allows(Called { name, address: Some(address), port }),
         None => rules.allows_address(address, port),
@@ -42,10 +43,13 @@ pub(super) fn judge(
     answers: &[OutsideCalls],
     now: Timestamp,
 ) -> (BTreeMap<TrialPair, JudgedRequests>, Vec<String>) {
-    let (mut pairs, mut gaps) = (BTreeMap::new(), Vec::new());
-    let (destinations, calls) = (Destinations::of(view), OutsideCall::merge(answers));
+    let mut pairs = BTreeMap::new();
+    let mut gaps = Vec::new();
+    let destinations = Destinations::of(view);
+    let calls = OutsideCall::merge(answers);
     for (from, tried) in &trial.outside {
-        let (was, tried) = (destinations.rules(view, default, from), Rules::parse(tried).unwrap_or_default());
+        let was = destinations.rules(view, default, from);
+        let tried = Rules::parse(tried).unwrap_or_default();
         if OutsideCalls::lacks_proxy(answers, view, from) {
             gaps.push(format!("not all proxies of {from} report their connections to hosts outside the mesh"));
         }
@@ -69,8 +73,8 @@ pub(super) fn judge(
             if by_name.is_none() && has_networks && call.addresses.len() >= OutsideCall::ADDRESSES_MAX {
                 gaps.push(format!("{host} has more addresses than a server keeps, and no destination has its name"));
             }
-            let (would_pass, is_open) =
-                (passes(&tried, call), call.connections > 0 && (may_be_named || passes(&was, call)));
+            let would_pass = passes(&tried, call);
+            let is_open = call.connections > 0 && (may_be_named || passes(&was, call));
             let refused = if is_open && !would_pass { call.connections } else { 0 };
             let allowed = if would_pass && !passes(&was, call) { call.refused } else { 0 };
             let to = host

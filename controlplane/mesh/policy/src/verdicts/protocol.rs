@@ -25,7 +25,8 @@ pub fn detected<'a>(view: &StateView<'_>, service: &'a ObservedService) -> BTree
 /// Whether a service may get requests, and no figure shows them. A cluster without detection knows that only from the built-in proxy.
 #[must_use]
 pub fn is_unobserved(view: &StateView<'_>, service: &ObservedService) -> bool {
-    let (ports, figures) = (detected(view, service), &service.figures);
+    let ports = detected(view, service);
+    let figures = &service.figures;
     let is_unknown =
         ports.is_empty() && declared_protocol(view, &service.name, "").is_none() && detects_protocols(view);
     figures.requests == 0 && is_used(figures) && (is_unknown || ports.values().flatten().any(|one| one.is_http()))

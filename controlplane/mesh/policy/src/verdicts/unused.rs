@@ -46,7 +46,8 @@ pub fn intentions(
     }
     let reporting = summary.services.iter().filter_map(|one| Some((&one.name, one.reporting_since?)));
     let reporting: BTreeMap<_, _> = reporting.filter(|(_, since)| is_whole(*since)).collect();
-    let (mut used, mut last_calls) = (BTreeSet::new(), BTreeMap::new());
+    let mut used = BTreeSet::new();
+    let mut last_calls = BTreeMap::new();
     for edge in &summary.edges {
         let last_call: &mut Option<Timestamp> = last_calls.entry((&edge.from, &edge.to)).or_default();
         *last_call = edge.last_call.max(*last_call);
@@ -71,7 +72,8 @@ pub fn intentions(
             let is_judged = one.source_peer.is_empty() && allows(&permission::service(&one.source, Read));
             if is_judged && allows_calls(&one.rule) && !used.contains(&pair) {
                 let last_call = last_calls.get(&pair).copied().flatten().map(rfc3339);
-                let (from, to) = (one.source.clone(), one.destination.clone());
+                let from = one.source.clone();
+                let to = one.destination.clone();
                 unused.push(UnusedRow { from, to, last_call, reporting_since: rfc3339(*since) });
             }
         }

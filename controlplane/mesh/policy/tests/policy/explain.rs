@@ -89,7 +89,8 @@ fn a_verdict_names_the_first_permission_that_matches() {
     let by = |source: &str, permission: Option<usize>| {
         Some(RuleId { source: source.into(), destination: "payments".into(), permission, grant: None })
     };
-    let (allow, deny) = (intention::Action::Allow, intention::Action::Deny);
+    let allow = intention::Action::Allow;
+    let deny = intention::Action::Deny;
     for (protocol, source, request, wanted) in [
         (Protocol::Http, "web", Some(request("POST", "/admin/x")), Verdict { action: deny, by: by("web", Some(0)) }),
         (Protocol::Http, "web", Some(request("GET", "/admin/x")), Verdict { action: allow, by: by("web", Some(1)) }),

@@ -88,7 +88,8 @@ fn a_grant_excuses_no_later_write() {
 fn a_grant_does_not_replace_the_jwt_of_its_destination() {
     let keys = json!({"Remote": {"URI": "https://127.0.0.1/keys"}});
     let state = after(&shop(), entry(json!({"Kind": "jwt-provider", "Name": "sso", "JSONWebKeySet": keys})));
-    let (jwt, sources) = (json!({"Providers": [{"Name": "sso"}]}), json!([{"Name": "cart", "Action": "allow"}]));
+    let jwt = json!({"Providers": [{"Name": "sso"}]});
+    let sources = json!([{"Name": "cart", "Action": "allow"}]);
     let state =
         after(&state, entry(json!({"Kind": "service-intentions", "Name": "payments", "JWT": jwt, "Sources": sources})));
     let state = after(&state, grant(&json!({})));

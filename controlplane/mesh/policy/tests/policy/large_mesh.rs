@@ -45,7 +45,8 @@ pub(crate) fn sidecars(calls: impl IntoIterator<Item = (String, String)>) -> Com
         let upstreams =
             vec![Upstream { destination_name: to.into(), local_bind_port: 10_000 + number, ..Upstream::default() }];
         let proxy = Proxy { destination_service_name: from.as_str().into(), upstreams, ..Proxy::default() };
-        let (id, name) = (format!("{from}-{number}").into(), format!("{from}-proxy").into());
+        let id = format!("{from}-{number}").into();
+        let name = format!("{from}-proxy").into();
         let service = Service {
             kind: ServiceKind::ConnectProxy,
             id,
@@ -65,7 +66,8 @@ pub(crate) fn sidecars(calls: impl IntoIterator<Item = (String, String)>) -> Com
 }
 
 pub(crate) fn mesh() -> Mesh {
-    let (datacenter, default_policy) = ("dc1".into(), DefaultPolicy::Allow);
+    let datacenter = "dc1".into();
+    let default_policy = DefaultPolicy::Allow;
     Mesh::new(Scope { datacenter, default_policy, unsealer: None, dns_domains: Vec::new() })
 }
 
@@ -96,7 +98,8 @@ fn the_servers_of_a_new_cluster_choose_the_interval_of_reports_by_the_number_of_
         report_interval::of_proxy(&view, view.registrations().next().unwrap().1, || is_judged)
     };
     assert_eq!(interval(&mesh_of(LEVEL, 2000), false), None);
-    let (new, upgraded) = (mesh_of(LEVEL, 2001), mesh_of(11, 2001));
+    let new = mesh_of(LEVEL, 2001);
+    let upgraded = mesh_of(11, 2001);
     assert_eq!([interval(&new, false), interval(&new, true), interval(&upgraded, false)], [Some(10_000), None, None]);
     assert_eq!(interval(&after(&upgraded, [defaults(&json!({"report_interval_ms": "auto"}))]), false), Some(10_000));
     assert_eq!(interval(&after(&new, [defaults(&json!({"report_interval_ms": 7000}))]), true), Some(7000));

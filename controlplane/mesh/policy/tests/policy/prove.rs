@@ -142,7 +142,9 @@ fn an_open_chain_excuses_no_direct_call() {
 fn of_two_writes_that_are_harmless_alone_the_second_needs_a_new_proof() {
     let state = after(&shop(), invariant(json!({"Never": [{"From": "a", "To": "c"}], "Through": true})));
     let allow = |from: &str, to: &str| intentions(to, &json!([{"Name": from, "Action": "allow"}]));
-    let (first, second, proven_on) = (allow("a", "b"), allow("b", "c"), Some(state.index()));
+    let first = allow("a", "b");
+    let second = allow("b", "c");
+    let proven_on = Some(state.index());
     assert!(!breaks(&state, first.clone()) && !breaks(&state, second.clone()));
     assert_eq!(applied(&state, first.clone(), None).reply, Err(ApplyError::Unproven));
     // Other writes need no proof, and leave a proof valid.
@@ -162,7 +164,8 @@ fn a_plan_lists_only_the_callers_whose_access_changes() {
         {"Name": "monitor", "Action": "allow"},
         {"Name": "web", "Permissions": [allow(json!({"PathExact": "/prices"}))]},
     ]);
-    let (before, after) = (shop(), after(&shop(), intentions("payments", &sources)));
+    let before = shop();
+    let after = after(&shop(), intentions("payments", &sources));
     let changes = access_changes((&before, &after), Deny, |_| true, 10).into_iter();
     let lines: Vec<_> =
         changes.map(|one| format!("{}: {} => {}, {:?}", one.from, one.was, one.is, one.examples.unwrap())).collect();
@@ -238,7 +241,8 @@ fn a_proof_follows_virtual_ports_and_backends_with_tls() {
 
 /// The result for the first assertion of an invariant, as text. Also checks that apply watches all that the proof reads.
 pub(super) fn proven(state: &State, default: DefaultPolicy, document: Value) -> String {
-    let (entry, view) = (decoded(named(document)), StateView::new(state));
+    let entry = decoded(named(document));
+    let view = StateView::new(state);
     let proof = prove(&view, default, entry.document::<Invariant>().unwrap().assertions().next().unwrap());
     for topic in view.reads().topics {
         let is_intentions = matches!(topic, Topic::Intentions(_) | Topic::AllIntentions);

@@ -52,7 +52,8 @@ fn a_plan_tells_that_an_isolated_proxy_refuses_what_a_route_answers() {
         assert_eq!(routed.matches("status 200").count(), 2, "{routed}");
         routed
     };
-    let (foreign, own) = (after_denial("b/db", None), after_denial("db", None));
+    let foreign = after_denial("b/db", None);
+    let own = after_denial("db", None);
     let (was, is) = foreign.split_once(" => ").unwrap();
     assert!(!was.contains("403") && is.contains("status 200, or 403 from an isolated proxy"), "{foreign}");
     let of_other = json!({"Match": {"HTTP": {"Callers": ["x"]}}, "Destination": {"Service": "v2"}});
@@ -67,7 +68,8 @@ fn a_plan_has_an_example_of_each_answer_that_becomes_a_refusal() {
         let unreached = json!({"Match": {"HTTP": {"Callers": ["x"]}}, "Destination": {"Service": "b/v2"}});
         json!({"Kind": "service-router", "Name": "b/db", "Routes": [answer, unreached]})
     };
-    let (plain, both) = ("status 200", "status 200, or 403 from an isolated proxy");
+    let plain = "status 200";
+    let both = "status 200, or 403 from an isolated proxy";
     let open = with(&shop(), [answering(200), allow("b/v2", "default/web")]);
     let denial =
         json!({"Kind": "service-intentions", "Name": "b/v2", "Sources": [{"Name": "default/web", "Action": "deny"}]});
@@ -450,7 +452,8 @@ fn findings(state: &State) -> Vec<String> {
 fn explained(state: &State, from: &str, port: Option<&str>, headers: &[&str]) -> String {
     let headers = headers.iter().map(|name| ((*name).to_owned(), b"1".to_vec())).collect();
     let request = Request { method: "GET".into(), path: "/x".into(), headers, ..Request::default() };
-    let (from, to) = (from.into(), "api".into());
+    let from = from.into();
+    let to = "api".into();
     let question = Question { port, request: Some(&request), ..Question::new(&from, &to) };
     let found = answer(&mesh(), &StateView::new(state), question);
     match (found.decision, found.obstacle) {

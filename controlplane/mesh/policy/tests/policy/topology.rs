@@ -163,7 +163,8 @@ fn pairs(state: &State) -> Vec<String> {
 }
 
 fn mesh() -> Mesh {
-    let (datacenter, default_policy) = ("dc1".into(), DefaultPolicy::Deny);
+    let datacenter = "dc1".into();
+    let default_policy = DefaultPolicy::Deny;
     Mesh::new(Scope { datacenter, default_policy, unsealer: None, dns_domains: Vec::new() })
 }
 

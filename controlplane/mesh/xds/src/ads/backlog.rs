@@ -67,11 +67,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn handshakes_wait_for_a_full_backlog_but_not_for_streams_that_are_stuck() {
-        let (short, long) = (Duration::from_millis(200), Duration::from_secs(60));
+        let short = Duration::from_millis(200);
+        let long = Duration::from_secs(60);
         for (streams, work, wanted) in
             [(STREAMS_MAX - 1, long, Duration::ZERO), (STREAMS_MAX, short, short), (STREAMS_MAX, long, COUNTED_MAX)]
         {
-            let (backlog, start) = (Backlog::default(), Instant::now());
+            let backlog = Backlog::default();
+            let start = Instant::now();
             let handshake = async {
                 tokio::task::yield_now().await;
                 backlog.wait_until_short().await;

@@ -60,7 +60,8 @@ impl<M: Message + Default> Requests<M> {
         if prefix.get_u8() != 0 {
             return Err(Status::unimplemented("compressed xDS requests are not supported"));
         }
-        let (length, limit) = (prefix.get_u32() as usize, self.bytes_max);
+        let length = prefix.get_u32() as usize;
+        let limit = self.bytes_max;
         if length > limit {
             return Err(Status::out_of_range(format!("the request has {length} bytes, and the limit is {limit}")));
         }

@@ -45,7 +45,8 @@ pub(super) fn agent(node: &Node) -> String {
         Some(UserAgentVersionType::UserAgentVersion(text)) => text.clone(),
         Some(UserAgentVersionType::UserAgentBuildVersion(build)) => {
             let version = build.version.unwrap_or_default();
-            let (major, minor) = (version.major_number, version.minor_number);
+            let major = version.major_number;
+            let minor = version.minor_number;
             format!("{major}.{minor}.{}", version.patch)
         }
         None => String::new(),

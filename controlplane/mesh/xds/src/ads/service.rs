@@ -49,7 +49,8 @@ fn answer<S: ResourceSource, V: Variant>(
     request: http::Request<Body>,
 ) -> http::Response<Body> {
     let request = Request::from_http(request);
-    let (caller, (sender, body)) = (Caller::of(&request), framing::responses());
+    let caller = Caller::of(&request);
+    let (sender, body) = framing::responses();
     let requests = Requests::new(request.into_inner(), shared.config.request_bytes);
     shared.tasks.spawn(task::run::<S, V>(Arc::clone(shared), caller, requests, sender));
     let mut response = http::Response::new(body);

@@ -206,8 +206,11 @@ impl<'a> Stream<'a> {
 
     fn record_nack(&mut self, nack: &Nack) {
         let kind = nack.of.kind().short;
-        let (node, nonce, code) = (&self.node, &nack.nonce, nack.error_detail.code);
-        let (names, reason) = (&nack.names, &nack.error_detail.message);
+        let node = &self.node;
+        let nonce = &nack.nonce;
+        let code = nack.error_detail.code;
+        let names = &nack.names;
+        let reason = &nack.error_detail.message;
         tracing::warn!(node, kind, nonce, code, ?names, reason, "proxy rejected xDS resources (NACK)");
         self.entry.nacked(nack);
         self.substitutes.note(nack, &self.session);
@@ -257,7 +260,8 @@ impl<'a> Stream<'a> {
 
     fn log_oversized(&mut self) {
         for oversized in self.session.take_oversized() {
-            let (kind, names) = (oversized.of.kind().short, oversized.names);
+            let kind = oversized.of.kind().short;
+            let names = oversized.names;
             tracing::error!(node = self.node, kind, ?names, "xDS resources are too large to send");
         }
     }

@@ -59,7 +59,9 @@ async fn open<'a, S: ResourceSource, V: Variant>(
     let (node, first) = first_request::<V>(requests, &shared.config).await?;
     let resumes = first.request.as_ref().is_some_and(Request::resumes);
     let peer = caller.peer.map(|peer| peer.to_string()).unwrap_or_default();
-    let (agent, id, cluster) = (node::agent(&node), node.id.clone(), node.cluster.clone());
+    let agent = node::agent(&node);
+    let id = node.id.clone();
+    let cluster = node.cluster.clone();
     let asked = AskedAddresses::new(&node, V::PROTOCOL);
     let mut subscription = match Box::pin(shared.source.open(caller.open::<V>(node, resumes))).await {
         Ok(subscription) => subscription,
@@ -69,7 +71,8 @@ async fn open<'a, S: ResourceSource, V: Variant>(
         Ok(offer) => offer,
         Err(refusal) => return Break(Some(refused(&id, refusal))),
     };
-    let (node_name, reports_plain_callers) = (subscription.node_name(), subscription.reports_plain_callers());
+    let node_name = subscription.node_name();
+    let reports_plain_callers = subscription.reports_plain_callers();
     let identity = Identity { agent, node: id, node_name, cluster, peer, protocol: V::PROTOCOL, reports_plain_callers };
     let mut opened = Box::new((Stream::new(shared, identity, asked, &subscription), subscription));
     let (stream, subscription) = &mut *opened;

@@ -152,7 +152,8 @@ impl Ledger {
         self.shared.by_id.write().insert((identity.node.clone(), stream));
         let record = Mutex::new(ProxyRecord::new(stream, identity));
         let moved = freshness.as_ref().map(|freshness| Arc::clone(&freshness.moved)).unwrap_or_default();
-        let (inspections, inspected) = (Mutex::new(Some(Vec::new())), Notify::new());
+        let inspections = Mutex::new(Some(Vec::new()));
+        let inspected = Notify::new();
         let certificate_fault = OnceLock::new();
         let proxy = Arc::new(Proxy { record, freshness, notices, certificate_fault, moved, inspections, inspected });
         self.shared.counts.streams.fetch_add(1, Ordering::Relaxed);
@@ -276,7 +277,8 @@ impl Ledger {
 
     /// The streams of gateways and of the sidecars of these services; with `None`, all streams.
     fn streams(&self, services: Option<&BTreeSet<ServiceName>>) -> Vec<(u64, Arc<Proxy>)> {
-        let (proxies, owned) = (self.shared.proxies.read(), |(stream, proxy): (&u64, _)| (*stream, Arc::clone(proxy)));
+        let proxies = self.shared.proxies.read();
+        let owned = |(stream, proxy): (&u64, _)| (*stream, Arc::clone(proxy));
         let Some(services) = services else { return proxies.iter().map(owned).collect() };
         let by_service = self.shared.by_service.read();
         let keys = services.iter().cloned().map(Some).chain([None]);
@@ -351,7 +353,8 @@ impl Entry {
 
     /// Records the Raft index of the session's latest resource set, and the changes that the client does not have yet.
     pub fn update(&self, session: &Session) {
-        let (index, unsettled) = (session.offered_index().unwrap_or_default(), session.unsettled());
+        let index = session.offered_index().unwrap_or_default();
+        let unsettled = session.unsettled();
         let mut record = self.proxy.record.lock();
         for (short, of_type) in record.types.iter_mut().filter(|(_, of_type)| of_type.nacks > 0) {
             of_type.has_rejections =
@@ -420,7 +423,8 @@ mod tests {
 
     #[tokio::test]
     async fn wait_decided_returns_when_only_the_freshness_of_a_proxy_moves() {
-        let (index, moved) = (Arc::new(AtomicU64::new(1)), Arc::new(Notify::new()));
+        let index = Arc::new(AtomicU64::new(1));
+        let moved = Arc::new(Notify::new());
         let reader = Arc::clone(&index);
         let read = Arc::new(move |_| reader.load(Ordering::Relaxed));
         let freshness = Freshness { index: read, topics: Arc::new(|| None), moved: Arc::clone(&moved) };

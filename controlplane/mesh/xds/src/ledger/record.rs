@@ -209,7 +209,8 @@ impl ProxyRecord {
     pub(super) fn rejects_secrets<'a>(&mut self, rejected: impl Iterator<Item = (&'a Name, &'a Arc<str>)>) {
         let of_type = self.types.get_mut(ResourceType::Secret.kind().short);
         let Some(nack) = of_type.and_then(|of_type| of_type.last_nack.as_mut()) else { return };
-        let (mut names, mut messages) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut messages = Vec::new();
         for (name, message) in rejected.take(REJECTED_SECRETS_MAX) {
             let message = if message.contains(&**name) { message.to_string() } else { format!("{name}: {message}") };
             if !messages.contains(&message) {

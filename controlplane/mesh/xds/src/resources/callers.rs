@@ -33,7 +33,8 @@ pub(super) fn separate(
     let (Some(trust), Some(revoked)) = (&trust.value, view.last_revocation(&inbound.service)) else {
         return Vec::new();
     };
-    let (name, rules) = (format!("callers:{key}"), rbac::network(authorization, inbound.form));
+    let name = format!("callers:{key}");
+    let rules = rbac::network(authorization, inbound.form);
     let type_urls = vec![rules.type_url.clone()];
     let source = ExtensionConfigSource { config_source: Some(ads()), type_urls, ..ExtensionConfigSource::default() };
     if let Some(filter) = chain.filters.iter_mut().find(|filter| filter.name == rbac::NETWORK) {

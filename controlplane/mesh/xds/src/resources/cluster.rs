@@ -197,7 +197,8 @@ pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str
             return Resource::of(&Cluster { load_assignment: Some(assignment), ..cluster });
         }
     };
-    let (mut protocol, pool) = (Protocol::Tcp, ConnectionPool::default());
+    let mut protocol = Protocol::Tcp;
+    let pool = ConnectionPool::default();
     let cluster = if let Passthrough::Sidecar(_, address) = to {
         Cluster { load_assignment: Some(endpoint::single(&name, *address)), ..cluster }
     } else if let Passthrough::Requests(to) = to {
@@ -275,7 +276,8 @@ pub(super) fn aggregate_of(clusters: Vec<String>) -> ClusterDiscoveryType {
 }
 
 fn verified(spec: &Spec, rules: &TlsRules, trust_domain: &str) -> Cluster {
-    let (name, target) = (spec.id.name(trust_domain), &spec.id.target);
+    let name = spec.id.name(trust_domain);
+    let target = &spec.id.target;
     let identity = spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), trust_domain);
     let (lb_policy, lb_config) = balancer(spec.balance);
     let only_connects = spec.health_check.as_ref().is_some_and(|check| check.request == HealthRequest::Connect);

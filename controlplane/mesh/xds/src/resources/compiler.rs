@@ -128,7 +128,8 @@ impl ProxyCompiler {
     /// Compiles those parts of the proxy's configuration from `state` that depend on `fired`, the topics that have
     /// changed since the last update.
     pub fn update(&mut self, state: &State, fired: &BTreeSet<Topic>) -> Update {
-        let (former, was_sharing) = (Arc::clone(&self.of_group), self.is_sharing);
+        let former = Arc::clone(&self.of_group);
+        let was_sharing = self.is_sharing;
         let needs_plan = std::mem::take(&mut self.needs_plan);
         self.update_group(state, fired, needs_plan);
         let template = |resources: &GroupResources| resources.template.as_ref().map(Arc::as_ptr);
@@ -183,7 +184,8 @@ impl ProxyCompiler {
     /// The first resource set waits for the leaves of all other services, because a running gateway that changes servers
     /// must not lose any. Later sets leave a service out until it has a leaf, so that no other change waits for the CA.
     pub fn settle_leaves(&mut self, state: &State, refused: BTreeSet<ServiceName>) -> Update {
-        let (mut needed, mut withheld) = (BTreeSet::new(), refused);
+        let mut needed = BTreeSet::new();
+        let mut withheld = refused;
         for request in self.leaf_requests() {
             if let LeafRequest::Linked(service) = &request {
                 if self.offered.is_some() && !self.requested_leaves.contains_key(&request.secret()) {
@@ -264,7 +266,8 @@ impl ProxyCompiler {
 
     /// Finds the proxy's group if its registration has changed, and takes the group's resources for `state`.
     fn update_group(&mut self, state: &State, fired: &BTreeSet<Topic>, is_new: bool) {
-        let (ProxyId { node, id }, former) = (&self.proxy, self.group.clone());
+        let ProxyId { node, id } = &self.proxy;
+        let former = self.group.clone();
         let is_new = is_new || fired.contains(&Topic::Instance(node.clone(), id.clone()));
         if is_new || (self.asked.is_some() && self.of_group.parts.is_plan_stale(fired)) {
             let view = StateView::untracked(state);
@@ -296,7 +299,8 @@ impl ProxyCompiler {
 
     /// Plans the parts that the group does not have.
     fn plan(&mut self, state: &State) -> Planned {
-        let (mesh, view) = (self.shared.mesh(), StateView::new(state));
+        let mesh = self.shared.mesh();
+        let view = StateView::new(state);
         let half = self.of_group.template.as_ref().and_then(|template| template.instance(mesh, &view, &self.proxy));
         self.is_sharing = half.is_some();
         self.plan = half.or_else(|| {

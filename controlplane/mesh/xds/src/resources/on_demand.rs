@@ -50,7 +50,8 @@ const STATS: &str = "on-demand";
 
 /// The listener of a transparent proxy, with all that it needs to ask.
 pub(super) fn resources(spec: &TransparentListener, trust_domain: &str, settings: &Settings) -> Vec<Resource> {
-    let (mut listener, mut found) = (transparent::listener(spec, trust_domain, settings), Vec::new());
+    let mut listener = transparent::listener(spec, trust_domain, settings);
+    let mut found = Vec::new();
     for (chain, planned) in listener.filter_chains.iter_mut().zip(spec.chains.values()) {
         let has_backends = matches!(planned, TransparentChain::Upstream(to) if !to.split.is_empty());
         if has_backends && spec.form != ListenerForm::OwnProxy {

@@ -38,7 +38,8 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
         }
         Part::LocalApp(app) => Built::of([application::cluster(app)]),
         Part::Exposed(exposed) => {
-            let (name, settings) = (exposed.name(), mesh.listener_settings(view, exposed.form));
+            let name = exposed.name();
+            let settings = mesh.listener_settings(view, exposed.form);
             let clusters = exposed.clusters().map(|(name, path)| application::exposed(&name, exposed, path));
             Built::of(clusters.chain([listener::exposed(&name, exposed, &settings), route::exposed(&name, exposed)]))
         }
@@ -119,7 +120,8 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
 #[must_use]
 pub fn build_by_name(mesh: &Mesh, view: &StateView<'_>, spec: &Cluster) -> Built {
     let Some(domain) = view.trust_domain() else { return Built::default() };
-    let (settings, endpoints) = (mesh.settings(view), mesh.endpoints_through(view, &spec.id.target, spec.id.gateway));
+    let settings = mesh.settings(view);
+    let endpoints = mesh.endpoints_through(view, &spec.id.target, spec.id.gateway);
     Built::of([cluster::target_by_name(spec, &settings.value.outgoing, domain, &endpoints.value)])
 }
 

@@ -75,7 +75,8 @@ pub(super) fn apply(built: &Built, part: &PatchedPart) -> Built {
 /// The resources of a part that serves no calls. Its clusters and route tables stay, because other resources name them.
 fn closed(built: Built) -> Built {
     let close = |resource: &Arc<Resource>| {
-        let (kind, body) = (resource.resource_type(), resource.body());
+        let kind = resource.resource_type();
+        let body = resource.body();
         if kind == ResourceType::Cluster {
             let Cluster { name, connect_timeout, transport_socket, typed_extension_protocol_options, .. } =
                 Cluster::from_slice(body).ok()?;

@@ -39,7 +39,8 @@ impl SharedResources {
     /// Creates an empty cache of xDS resources.
     #[must_use]
     pub fn new(mesh: Arc<Mesh>) -> Arc<Self> {
-        let (parts, clusters_by_name) = (Memo::with_room(ROOM), Memo::with_room(ROOM));
+        let parts = Memo::with_room(ROOM);
+        let clusters_by_name = Memo::with_room(ROOM);
         Arc::new(Self {
             mesh,
             parts,

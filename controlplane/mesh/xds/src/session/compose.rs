@@ -84,8 +84,10 @@ impl Composer<'_> {
     fn parts(&self, mut remove: impl FnMut(&mut Message, &Name)) -> (Composed, bool) {
         let mut composed = Composed::default();
         let mut message = Message::default();
-        let (mut bytes, mut soon) = (0, false);
-        let (dirty, isolated) = (self.state.dirty(), self.state.isolated());
+        let mut bytes = 0;
+        let mut soon = false;
+        let dirty = self.state.dirty();
+        let isolated = self.state.isolated();
         let names = dirty.map(|name| (name, false));
         for (name, is_isolated) in names.chain(isolated.map(|name| (name, true))) {
             let is_alone = |name: &Name| self.state.is_sent_alone(name);
@@ -120,7 +122,8 @@ impl Composer<'_> {
     /// A resource whose change has to wait is repeated in the version that the client has.
     pub(super) fn whole(&self) -> Composed {
         let mut composed = Composed::default();
-        let (mut due, mut soon) = (self.state.response_due(), false);
+        let mut due = self.state.response_due();
+        let mut soon = false;
         let mut message = Message::default();
         for name in self.state.dirty() {
             match self.due(name) {

@@ -41,7 +41,8 @@ impl Session {
             let subscribed = offer.set.iter(of).map(|offered| offered.name());
             let subscribed = subscribed.filter(|name| state.subscription.covers(name));
             for name in subscribed.chain(state.held_names()).collect::<BTreeSet<_>>() {
-                let (offered, held) = (offer.set.get(of, name).cloned(), state.held_version(name));
+                let offered = offer.set.get(of, name).cloned();
+                let held = state.held_version(name);
                 let acked = state.last(name).filter(|_| held.is_some()).cloned();
                 let is_rejected = offered.as_ref().is_some_and(|offered| state.has_rejected(offered));
                 holdings.push(Holding { of, name: name.clone(), offered, held, acked, is_rejected });

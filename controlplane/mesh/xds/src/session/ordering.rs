@@ -99,7 +99,8 @@ impl<'a> PushOrder<'a> {
     /// Whether the client may have an outdated version of an aggregate cluster. That version needs its members until the
     /// new one is warm, which is when Envoy acknowledges it.
     fn replaces_aggregate(&self) -> bool {
-        let (of, state) = (self.kind.of, &self.types[self.kind.of]);
+        let of = self.kind.of;
+        let state = &self.types[self.kind.of];
         let has_members = |held: &Arc<Resource>| held.refs().iter().any(|pointer| pointer.of == of);
         let mut due = state.dirty().chain(state.isolated()).filter_map(|name| self.set.get(of, name));
         of == ResourceType::Cluster

@@ -325,7 +325,8 @@ mod tests {
 
     #[test]
     fn an_ack_settles_only_the_changes_in_the_response() {
-        let (mut names, name) = (UnsettledNames::default(), Name::from("a"));
+        let mut names = UnsettledNames::default();
+        let name = Name::from("a");
         names.change(&name, Span { first: 3, last: 3 });
         names.send(&name);
         names.change(&name, Span { first: 5, last: 6 });
@@ -339,7 +340,8 @@ mod tests {
 
     #[test]
     fn a_refused_change_is_pending_again_when_it_is_sent_again() {
-        let (mut names, name) = (UnsettledNames::default(), Name::from("a"));
+        let mut names = UnsettledNames::default();
+        let name = Name::from("a");
         names.change(&name, Span { first: 3, last: 3 });
         names.send(&name);
         names.refuse(&name, &"bad port".into());

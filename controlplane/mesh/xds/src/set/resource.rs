@@ -118,7 +118,8 @@ impl Resource {
 
     fn decode_as<M: Body>(body: &[u8]) -> Result<Self, prost::DecodeError> {
         let message = M::from_slice(body)?;
-        let (name, refs) = (message.resource_name(), message.references());
+        let name = message.resource_name();
+        let refs = message.references();
         Ok(Self::assemble(M::TYPE, name, body, refs))
     }
 

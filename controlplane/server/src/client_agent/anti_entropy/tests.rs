@@ -55,7 +55,8 @@ impl Catalog {
     }
 
     fn rows(&self) -> Rows {
-        let (view, name) = (StateView::new(&self.0), NodeName::from("n1"));
+        let view = StateView::new(&self.0);
+        let name = NodeName::from("n1");
         Rows {
             index: self.1,
             node: view.node(&name).map(|node| (*node.value).clone()),
@@ -133,7 +134,8 @@ fn entries_registered_by_others_are_deregistered() {
 fn a_serf_health_status_set_by_the_leader_is_kept() {
     let mut catalog = Catalog::new();
     catalog.sync(&local());
-    let (node, check) = (NodeName::from("n1"), CheckId::from(SERF_HEALTH));
+    let node = NodeName::from("n1");
+    let check = CheckId::from(SERF_HEALTH);
     catalog.apply(Command::UpdateCheck { node, check, status: CheckStatus::Critical, output: "gone".into() });
     assert_eq!(catalog.sync(&local()), 0);
 }

@@ -45,7 +45,8 @@ pub(super) async fn credentials(config: &Config, machine: &MachineConfig) -> any
 }
 
 async fn join(config: &Config, machine: &MachineConfig, token: &MachineToken) -> anyhow::Result<Credentials> {
-    let (pending, join_token) = (machine.data_dir.join(PENDING_FILE), secret_hash(&token.secret));
+    let pending = machine.data_dir.join(PENDING_FILE);
+    let join_token = secret_hash(&token.secret);
     let begun = Credentials::read(&pending).with_context(|| pending.display().to_string())?;
     let (key, agent_token) = match begun.filter(|begun| begun.join_token == join_token) {
         Some(begun) => (begun.key, begun.agent_token),

@@ -52,7 +52,8 @@ impl Machine {
         acl: &Acl,
         tokens: Tokens,
     ) -> anyhow::Result<Self> {
-        let (file, token_dir) = (machine.data_dir.join(CREDENTIALS_FILE), machine.service_token_dir.clone());
+        let file = machine.data_dir.join(CREDENTIALS_FILE);
+        let token_dir = machine.service_token_dir.clone();
         let saved = machine.saved.as_ref().map(|saved| saved.service_tokens.clone()).unwrap_or_default();
         files::publish(&token_dir, &saved)?;
         tokens.issued(saved.into_values());
@@ -80,7 +81,8 @@ impl Machine {
 
     /// Runs forever.
     pub(super) async fn keep_fresh(mut self, servers: Servers) {
-        let (mut connection, mut clock) = (servers.connection_state(), ClockJumps::subscribe());
+        let mut connection = servers.connection_state();
+        let mut clock = ClockJumps::subscribe();
         loop {
             if let Err(error) = self.tls.renew() {
                 tracing::error!("cannot renew this agent's certificate: {error:#}");
@@ -116,7 +118,8 @@ impl Machine {
         }
         self.tokens.issued(new.service_tokens.values().cloned());
         if new != self.credentials {
-            let (file, saved) = (self.file.clone(), new.clone());
+            let file = self.file.clone();
+            let saved = new.clone();
             spawn_blocking(move || files::save(&file, &saved)).await??;
             self.credentials = new.clone();
         }

@@ -57,7 +57,8 @@ fn due(session_timers: &mut SessionTimers, now: Instant) -> Vec<Command> {
 
 #[test]
 fn a_session_expires_after_twice_its_ttl_unless_renewed() {
-    let (start, keeper) = (Instant::now(), Uuid::new_v4());
+    let start = Instant::now();
+    let keeper = Uuid::new_v4();
     let state = after(&with_node(), [session(1, Some(10)), session(2, None)]);
     let mut session_timers = SessionTimers::start(keeper, &state, start);
     assert_eq!(due(&mut session_timers, start + 19 * SECOND), []);
@@ -70,7 +71,8 @@ fn a_session_expires_after_twice_its_ttl_unless_renewed() {
 
 #[test]
 fn timers_follow_created_and_destroyed_sessions() {
-    let (start, keeper) = (Instant::now(), Uuid::new_v4());
+    let start = Instant::now();
+    let keeper = Uuid::new_v4();
     let empty = with_node();
     let mut session_timers = SessionTimers::start(keeper, &empty, start);
     let state = after(&empty, [session(1, Some(10)), session(2, Some(10))]);

@@ -29,7 +29,8 @@ fn requests() -> Vec<(&'static str, String, String)> {
     lines
         .map(|line| {
             let mut words = line.splitn(3, ' ');
-            let (verb, path) = (words.next().unwrap(), words.next().unwrap());
+            let verb = words.next().unwrap();
+            let path = words.next().unwrap();
             (verb, path.to_owned(), words.next().unwrap_or_default().to_owned())
         })
         .collect()
@@ -169,7 +170,8 @@ async fn every_operation_has_a_request() {
 
 /// Whether a path matches a path template.
 fn is_of(path: &str, template: &str) -> bool {
-    let (path, template): (Vec<_>, Vec<_>) = (path.split('/').collect(), template.split('/').collect());
+    let path: Vec<_> = path.split('/').collect();
+    let template: Vec<_> = template.split('/').collect();
     path.len() == template.len()
         && path.iter().zip(template).all(|(part, wanted)| *part == wanted || wanted.starts_with('{'))
 }
@@ -357,7 +359,8 @@ async fn virtual_ips_need_write_permission_for_the_mesh() {
 async fn a_secret_is_shown_once_and_a_deleted_token_is_unknown() {
     let (agent, client, _dir) = start().await;
     let made = as_root(&client, "PUT", "/v1/acl/token", &json!({"Policies": [{"Name": "global-management"}]})).await;
-    let (accessor, secret) = (made["AccessorID"].as_str().unwrap(), made["SecretID"].as_str().unwrap());
+    let accessor = made["AccessorID"].as_str().unwrap();
+    let secret = made["SecretID"].as_str().unwrap();
     let shown = as_root(&client, "GET", &format!("/v1/acl/token/{accessor}"), &Value::Null).await;
     assert_eq!(shown["SecretID"], "<hidden>");
     let own = client.get(&format!("/v1/acl/token/self?token={secret}")).await.json();

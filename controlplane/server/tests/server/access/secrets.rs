@@ -13,7 +13,8 @@ async fn only_writers_of_acls_read_the_secrets_of_tokens() {
     writeln!(key, "{}", weft_settings::join_secret::generate()).unwrap();
     let flags = Flags { ca_seal_key_file: Some(key.path().into()), ..flags };
     let agent = Agent::start(weft_settings::load(&flags).unwrap()).await.unwrap();
-    let (client, path) = (Client::of(&agent), format!("/v1/acl/token/{ACCESSOR}"));
+    let client = Client::of(&agent);
+    let path = format!("/v1/acl/token/{ACCESSOR}");
 
     let secret = token(&client, json!({"AccessorID": ACCESSOR})).await;
     let reader = token(&client, json!({"Policies": [{"Name": "builtin/global-read-only"}]})).await;

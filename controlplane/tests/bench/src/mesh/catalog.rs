@@ -50,7 +50,8 @@ impl Catalog {
 
     /// The 5 to 10 services that a service calls.
     pub(super) fn upstreams(self, service: usize) -> Vec<usize> {
-        let (mut called, mut hasher) = (Vec::new(), DefaultHasher::new());
+        let mut called = Vec::new();
+        let mut hasher = DefaultHasher::new();
         while called.len() < (5 + service % 6).min(self.services - 1) {
             service.hash(&mut hasher);
             let other = hasher.finish() as usize % self.services;

@@ -27,7 +27,8 @@ struct Times {
 
 impl Probe {
     pub(super) fn start(addresses: Vec<SocketAddr>, faults: Faults) -> Self {
-        let (times, mut task) = (Arc::default(), JoinSet::new());
+        let times = Arc::default();
+        let mut task = JoinSet::new();
         task.spawn(run(addresses, Arc::clone(&times), faults));
         Self { times, _task: task }
     }

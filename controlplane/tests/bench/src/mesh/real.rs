@@ -39,8 +39,10 @@ impl RealProxies {
         envoy: Option<&Path>,
         faults: &Faults,
     ) -> anyhow::Result<Self> {
-        let (mut ring, mut entries) = (Self::default(), Vec::new());
-        let (application, mut api) = (backend::start(Protocol::Http1).await?, servers.leader().await?);
+        let mut ring = Self::default();
+        let mut entries = Vec::new();
+        let application = backend::start(Protocol::Http1).await?;
+        let mut api = servers.leader().await?;
         for number in 0..count {
             entries.push(register(&mut api, number, (number + 1) % count, application).await?);
         }
@@ -86,7 +88,9 @@ async fn register(
     next: usize,
     application: SocketAddr,
 ) -> anyhow::Result<SocketAddr> {
-    let (service, next, entry) = (name(number), name(next), free_port());
+    let service = name(number);
+    let next = name(next);
+    let entry = free_port();
     // Each call to a TCP service needs a TLS handshake, which tests the current certificates.
     let protocol = if number.is_multiple_of(3) { "tcp" } else { "http" };
     api.put("/v1/config", &json!({"Kind": "service-defaults", "Name": service, "Protocol": protocol})).await?;
@@ -104,7 +108,8 @@ async fn start_proxy(servers: &Servers, number: usize, envoy: Option<&Path>) -> 
     let mut addresses: Vec<_> = servers.xds_addresses().iter().map(|address| format!("https://{address}")).collect();
     let first = number % addresses.len();
     addresses.rotate_left(first);
-    let (service, program) = (name(number), if envoy.is_some() { "envoy" } else { "proxy" });
+    let service = name(number);
+    let program = if envoy.is_some() { "envoy" } else { "proxy" };
     let files = servers.cluster.home().join(&service);
     let mut command = servers.command(&["connect", program], &secret(number));
     command.args(["--proxy-id", &format!("{service}-sidecar-proxy"), "--node-name", &service]);

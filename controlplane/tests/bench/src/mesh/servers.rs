@@ -32,7 +32,8 @@ impl Servers {
     pub(super) async fn start(weft: &Path, count: u8, catalog: Catalog) -> anyhow::Result<Self> {
         // A bare name is looked up on PATH.
         let weft = if weft.components().count() > 1 { std::path::absolute(weft)? } else { weft.to_owned() };
-        let (certificates, subnet) = (TempDir::new()?, Subnet::new());
+        let certificates = TempDir::new()?;
+        let subnet = Subnet::new();
         let run = |line: &str| {
             let mut command = Command::new(&weft);
             command.args(line.split(' ')).current_dir(certificates.path());
@@ -82,7 +83,8 @@ impl Servers {
         bodies: impl Iterator<Item = Value> + Send + 'static,
     ) -> anyhow::Result<()> {
         let address = self.cluster.addresses()[self.cluster.leader().await?];
-        let (bodies, mut writers) = (Arc::new(Mutex::new(bodies)), JoinSet::new());
+        let bodies = Arc::new(Mutex::new(bodies));
+        let mut writers = JoinSet::new();
         for _ in 0..connections {
             let bodies = Arc::clone(&bodies);
             writers.spawn(async move {
@@ -114,7 +116,8 @@ impl Servers {
 
     /// The virtual IP address of each service.
     pub(super) async fn virtual_addresses(&self, services: usize) -> anyhow::Result<Vec<String>> {
-        let (mut api, mut addresses) = (self.leader().await?, Vec::new());
+        let mut api = self.leader().await?;
+        let mut addresses = Vec::new();
         for service in (0..services).map(name) {
             let (_, sidecars) = api.get(&format!("/v1/health/connect/{service}")).await?;
             let address = sidecars[0]["Service"]["TaggedAddresses"]["consul-virtual"]["Address"].as_str();

@@ -101,7 +101,8 @@ impl Run {
         catalog: Catalog,
         connected: usize,
     ) -> anyhow::Result<Self> {
-        let (start, faults) = (Instant::now(), Faults::default());
+        let start = Instant::now();
+        let faults = Faults::default();
         let servers = Servers::start(&arguments.weft, arguments.servers.unwrap_or(1), catalog).await?;
         print_servers(&servers);
         servers.put_all("/v1/txn", 2, catalog.config_transactions().into_iter()).await?;
@@ -163,7 +164,8 @@ impl Run {
 
     async fn perform(&mut self, step: Step) -> anyhow::Result<Cost> {
         self.serial += 1;
-        let (catalog, mut api) = (self.catalog, self.servers.leader().await?);
+        let catalog = self.catalog;
+        let mut api = self.servers.leader().await?;
         let start = self.start();
         match step {
             Step::Health => return self.repeat(changes::health).await,
@@ -208,7 +210,8 @@ impl Run {
     /// Makes a small change several times. Its wall time ends with the answer, its CPU time when the servers are quiet.
     async fn repeat(&mut self, change: fn(Catalog, usize) -> (String, Value)) -> anyhow::Result<Cost> {
         let mut api = self.servers.leader().await?;
-        let (mut rounds, mut idle) = (Vec::new(), Vec::new());
+        let mut rounds = Vec::new();
+        let mut idle = Vec::new();
         for _ in 0..self.rounds {
             idle.push(self.settle().await);
             self.serial += 1;

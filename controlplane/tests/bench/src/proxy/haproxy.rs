@@ -13,11 +13,13 @@ pub(super) fn is_installed() -> bool {
 /// Writes the configuration into `file`, and returns the command that starts HAProxy with it.
 pub(super) fn command(protocol: Protocol, side: &Side, file: &Path) -> anyhow::Result<Command> {
     let between = if protocol == Protocol::Tcp { "" } else { "alpn h2" };
-    let (certificate, authority) = (side.certificate.display(), side.authority.display());
+    let certificate = side.certificate.display();
+    let authority = side.authority.display();
     let tls = format!("ssl crt {certificate} ca-file {authority} verify required {between}");
     let plain = if protocol == Protocol::Http2 { "proto h2" } else { "" };
     let (bind, server) = if side.is_caller { (plain, tls.as_str()) } else { (tls.as_str(), plain) };
-    let (bind, server) = (format!("{} {bind}", side.listen_port), format!("{} {server}", side.upstream_port));
+    let bind = format!("{} {bind}", side.listen_port);
+    let server = format!("{} {server}", side.upstream_port);
     let sections = format!(
         "frontend f
   bind 127.0.0.1:{bind}

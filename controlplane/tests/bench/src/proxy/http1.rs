@@ -37,7 +37,9 @@ impl Caller {
             Load::Connections => (Some(LAST_REQUEST), ANSWER),
             Load::Bulk => (Some(BULK_REQUEST), BULK_ANSWER),
         };
-        let (mut times, mut buffer, mut start) = (Vec::new(), vec![0; length + ROOM], Instant::now());
+        let mut times = Vec::new();
+        let mut buffer = vec![0; length + ROOM];
+        let mut start = Instant::now();
         let mut pace = tokio::time::interval(PACE);
         loop {
             match load {
@@ -82,7 +84,8 @@ async fn send(stream: &mut Stream, message: &[u8]) -> std::io::Result<()> {
 }
 
 async fn read_answer(stream: &mut Stream, buffer: &mut [u8], length: usize) -> anyhow::Result<()> {
-    let (mut filled, mut whole) = (0, None);
+    let mut filled = 0;
+    let mut whole = None;
     while whole != Some(filled) {
         let read = stream.read(&mut buffer[filled..]).await?;
         ensure!(read > 0, "the connection was closed before the response");
@@ -105,7 +108,8 @@ pub(super) async fn serve(mut stream: Stream) -> anyhow::Result<()> {
         let head = |length| format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\n\r\n").into_bytes();
         [ANSWER, BULK_ANSWER].map(|length| [head(length), vec![b'a'; length]].concat())
     });
-    let (mut buffer, mut filled) = ([0; ROOM], 0);
+    let mut buffer = [0; ROOM];
+    let mut filled = 0;
     loop {
         let read = stream.read(&mut buffer[filled..]).await?;
         if read == 0 {

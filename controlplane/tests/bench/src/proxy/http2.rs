@@ -131,7 +131,8 @@ impl Caller {
     pub(super) async fn call(&mut self, until: Instant) -> anyhow::Result<Vec<Duration>> {
         let start = Instant::now();
         let mut open: HashMap<_, _> = (0..STREAMS).map(|_| (self.send_request(), start)).collect();
-        let (mut times, mut bytes) = (Vec::new(), 0);
+        let mut times = Vec::new();
+        let mut bytes = 0;
         while !open.is_empty() {
             ensure!(self.connection.exchange().await?, "the connection was closed before all responses");
             let now = Instant::now();
@@ -163,7 +164,8 @@ impl Caller {
 /// The header block of a `GET` for the first URL of an entry, with the indexes of HPACK's static table.
 fn request(entry: &Entry) -> Vec<u8> {
     let literal = |name: u8, value: &str| [&[name, value.len() as u8], value.as_bytes()].concat();
-    let ((host, path), scheme) = (&entry.urls[0], if entry.server_name.is_some() { 0x87 } else { 0x86 });
+    let (host, path) = &entry.urls[0];
+    let scheme = if entry.server_name.is_some() { 0x87 } else { 0x86 };
     [vec![0x82, scheme], if path == "/" { vec![0x84] } else { literal(4, path) }, literal(1, host)].concat()
 }
 
@@ -177,7 +179,8 @@ pub(super) async fn serve(stream: Stream) -> anyhow::Result<()> {
     connection.put(SETTINGS, 0, 0, &[]);
     let mut preface = [0; PREFACE.len()];
     connection.stream.read_exact(&mut preface).await?;
-    let (mut window, mut asked) = (WINDOW, Vec::new());
+    let mut window = WINDOW;
+    let mut asked = Vec::new();
     while connection.exchange().await? {
         while let Some(frame) = connection.next() {
             if frame.ends_stream() {

@@ -142,7 +142,8 @@ pub(super) async fn measure(
     pair: &Pair,
     length: Duration,
 ) -> anyhow::Result<ProxyResults> {
-    let (busy, start) = (pair.cpu(), Instant::now());
+    let busy = pair.cpu();
+    let start = Instant::now();
     let calls: Vec<_> =
         callers.into_iter().map(|mut caller| generator.spawn(async move { caller.call(load, length).await })).collect();
     let mut times = Vec::new();
@@ -150,7 +151,9 @@ pub(super) async fn measure(
         times.extend(call.await??);
     }
     let count = times.len().max(1) as f64;
-    let (took, busy, times) = (start.elapsed(), pair.cpu() - busy, Times::new(times));
+    let took = start.elapsed();
+    let busy = pair.cpu() - busy;
+    let times = Times::new(times);
     Ok(ProxyResults {
         per_second: count / took.as_secs_f64(),
         p50: times.at(0.5),

@@ -151,7 +151,8 @@ pub(crate) async fn compare_builds(builds: [&Path; 2], cases: &str, losses: &mut
             let mut running = Vec::new();
             for &(case, load) in protocol.cases().iter().filter(|(name, _)| name.starts_with(cases)) {
                 for &weft in &builds[running.len()..] {
-                    let (agent, home) = (Agent::start(&AgentBinary::Weft(weft.to_owned())).await?, TempDir::new()?);
+                    let agent = Agent::start(&AgentBinary::Weft(weft.to_owned())).await?;
+                    let home = TempDir::new()?;
                     let setup = BenchSetup { weft, agent, cores };
                     let pair = Pair::start(&setup, &ProxyKind::Weft, protocol, backend, home.path()).await?;
                     load::run(generator.handle(), (protocol, load), &pair, WARM_UP).await?;

@@ -165,7 +165,8 @@ pub(super) fn command(
     home: &Path,
 ) -> anyhow::Result<Command> {
     let admin = free_port();
-    let (agent, admin) = (setup.agent.http.to_string(), loopback(admin).to_string());
+    let agent = setup.agent.http.to_string();
+    let admin = loopback(admin).to_string();
     let of = [flags, &["--http-addr", &agent, "--admin-bind", &admin]].concat();
     let mut weft = Command::new(setup.weft);
     let (ProxyKind::Envoy(binary) | ProxyKind::SilentEnvoy(binary) | ProxyKind::NamingEnvoy(binary)) = kind else {

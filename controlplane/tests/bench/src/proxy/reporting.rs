@@ -21,7 +21,8 @@ pub(super) async fn compare(
 ) -> anyhow::Result<()> {
     // Envoy reports every five seconds, so most runs of the long form contain a report.
     let length = Duration::from_secs(if short { 1 } else { 4 });
-    let (home, protocol) = (TempDir::new()?, Protocol::Http1);
+    let home = TempDir::new()?;
+    let protocol = Protocol::Http1;
     let backend = generator.spawn(backend::start(protocol)).await??;
     let mut pairs = Vec::new();
     let name = kind.name();

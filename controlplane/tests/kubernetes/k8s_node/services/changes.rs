@@ -22,7 +22,8 @@ async fn under_calls(expected: &[(&str, &str)], change: impl Future<Output = ()>
         run_in((MESHED, proxy), &start).await;
     }
     change.await;
-    let (mut counts, mut is_right) = (BTreeMap::<_, usize>::new(), true);
+    let mut counts = BTreeMap::<_, usize>::new();
+    let mut is_right = true;
     for proxy in PROXIES {
         for line in run_in((MESHED, proxy), "cd /tmp/calls; kill $(cat .pids); grep . *").await.lines() {
             let (to, rest) = line.split_once(',').unwrap();

@@ -94,7 +94,8 @@ pub(super) async fn etcd_forms_its_cluster() {
     let url = |member: &str, port: u16| format!("http://{member}.etcd.{MESHED}.svc.cluster.local:{port}");
     let members = ["weft-0", "weft-1", "envoy-0"];
     let cluster = members.map(|member| format!("{member}={}", url(member, 2380))).join(",");
-    let (peers, clients) = (url("$HOSTNAME", 2380), url("$HOSTNAME", 2379));
+    let peers = url("$HOSTNAME", 2380);
+    let clients = url("$HOSTNAME", 2379);
     let set = |proxy: &str, replicas: u8| {
         format!(
             "---

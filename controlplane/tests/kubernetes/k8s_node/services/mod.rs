@@ -150,7 +150,8 @@ async fn until_answered(caller: (&str, &str), expected: &[(impl AsRef<str>, impl
             format!("echo $(curl {options} 'http://{to}/?[1-{}]' || echo closed)\n", 10 * answers.len())
         });
         let output = run_in(caller, &calls.collect::<String>()).await;
-        let (mut lines, mut found) = (output.lines().map(words), Vec::new());
+        let mut lines = output.lines().map(words);
+        let mut found = Vec::new();
         open.retain(|(_, answers)| {
             let line = lines.next().unwrap_or_default();
             (line != *answers).then(|| found.push(line)).is_some()

@@ -26,7 +26,8 @@ pub(super) async fn the_same_pods_and_ports_answer() {
             let changed = random.random_range(0..apps.len());
             apps[changed] = app(random, NAMES[changed]);
         }
-        let (mut objects, mut expected) = (apps.iter().map(App::yaml).collect::<String>(), Vec::new());
+        let mut objects = apps.iter().map(App::yaml).collect::<String>();
+        let mut expected = Vec::new();
         for name in ["one", "s1", "s2"] {
             let (key, values) = if random.random_bool(0.3) { ("app", &NAMES[..]) } else { ("tier", &TIERS[..]) };
             let value = *values.choose(random).unwrap();

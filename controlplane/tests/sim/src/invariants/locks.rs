@@ -7,7 +7,8 @@ pub(crate) fn check(cluster: &Cluster, holds: &[Hold]) {
     let mut holds: Vec<&Hold> = holds.iter().collect();
     holds.sort_by_key(|hold| hold.index);
     for pair in holds.windows(2) {
-        let (first, second) = (pair[0], pair[1]);
+        let first = pair[0];
+        let second = pair[1];
         if first.release > second.got.answered {
             let what = format!(
                 "client {} got the lock at index {} while client {}, which got it at {}, had not released it",

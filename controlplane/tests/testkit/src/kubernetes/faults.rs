@@ -30,7 +30,8 @@ pub enum Fault {
 /// Starts a proxy for the API server at this local port. Returns its own port, and the switch for its fault.
 pub(super) async fn start(server: u16) -> (u16, watch::Sender<Fault>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (port, (switch, faults)) = (listener.local_addr().unwrap().port(), watch::channel(Fault::None));
+    let port = listener.local_addr().unwrap().port();
+    let (switch, faults) = watch::channel(Fault::None);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let mut faults = faults.clone();

@@ -36,7 +36,8 @@ impl Installation {
     /// `values` are flags of Helm. Unless they mirror namespaces, all services are in `default`.
     pub async fn start(name: &str, values: &str) -> Self {
         let scratch = Scratch::new();
-        let (dir, namespace) = (scratch.path().display().to_string(), format!("{name}-apps"));
+        let dir = scratch.path().display().to_string();
+        let namespace = format!("{name}-apps");
         let [as_administrator, as_controller] = [(); 2].map(|()| free_port());
         let start =
             |name: &str, script: String| Process::start(name, &mut bash(&format!("exec {script}")), scratch.path());
@@ -44,7 +45,8 @@ impl Installation {
             r#"acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{MANAGEMENT}" }} }}"#
         );
         let weft = Agent::standalone(&["--log-level", "info", "--hcl", &acl]).await;
-        let (http, grpc) = (weft.http_port, weft.grpc_port);
+        let http = weft.http_port;
+        let grpc = weft.grpc_port;
         let mut processes = vec![start("administrator", format!("kubectl proxy --port {as_administrator}"))];
         let definitions =
             "kubectl apply -f deploy/helm/weft/generated/crds.yaml; kubectl wait --for condition=Established crd --all";

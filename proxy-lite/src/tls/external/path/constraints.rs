@@ -48,7 +48,8 @@ fn has_host_only_in_subject(leaf: &Certificate<'_>) -> bool {
 }
 
 fn names<'a>(certificate: &'a Certificate<'_>) -> Option<Vec<GeneralName<'a>>> {
-    let (subject, alternative) = (certificate.x509.subject(), certificate.x509.subject_alternative_name().ok()?);
+    let subject = certificate.x509.subject();
+    let alternative = certificate.x509.subject_alternative_name().ok()?;
     let mut names: Vec<GeneralName<'a>> = alternative.map(|it| it.value.general_names.clone()).unwrap_or_default();
     if !certificate.subject.is_empty() {
         names.push(GeneralName::DirectoryName(subject.clone()));
@@ -87,7 +88,8 @@ impl<'a> Constraints<'a> {
             return Err("a certificate has too many names for the constraints of its CA");
         }
         for name in names {
-            let (permitted, excluded) = (compare(name, &self.permitted)?, compare(name, &self.excluded)?);
+            let permitted = compare(name, &self.permitted)?;
+            let excluded = compare(name, &self.excluded)?;
             if !permitted.is_empty() && !permitted.contains(&true) {
                 return Err("a name is outside the name constraints of a CA");
             }
@@ -112,7 +114,8 @@ fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Option<bool> {
             Some(Name::of(name).is_within(&Name::of(base)))
         }
         (GeneralName::DNSName(name), GeneralName::DNSName(base)) => {
-            let (name, base) = (name.trim_end_matches('.'), base.trim_end_matches('.'));
+            let name = name.trim_end_matches('.');
+            let base = base.trim_end_matches('.');
             Some(base.is_empty() || is_host_within(name, base) || is_host_within(name, &format!(".{base}")))
         }
         (GeneralName::RFC822Name(name), GeneralName::RFC822Name(base)) => {
@@ -139,7 +142,8 @@ fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Option<bool> {
 
 /// A base with a leading dot stands for the hosts below it, and another one for itself.
 fn is_host_within(host: &str, base: &str) -> bool {
-    let (host, base) = (host.to_ascii_lowercase(), base.to_ascii_lowercase());
+    let host = host.to_ascii_lowercase();
+    let base = base.to_ascii_lowercase();
     if base.starts_with('.') { host.len() > base.len() && host.ends_with(&base) } else { host == base }
 }
 

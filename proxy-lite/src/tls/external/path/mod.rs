@@ -97,7 +97,8 @@ impl Authorities {
 impl<'a> Search<'a> {
     /// Extends a path, which begins with the leaf, until it is valid.
     fn complete(&mut self, path: &mut Vec<Certificate<'a>>) -> Result<(), CertificateError> {
-        let (authorities, last) = (self.authorities, path.last().ok_or(UnknownIssuer)?.clone());
+        let authorities = self.authorities;
+        let last = path.last().ok_or(UnknownIssuer)?.clone();
         let is_trusted = authorities.has(&last);
         let mut issuers = authorities.named(&last.issuer);
         issuers.extend(self.sent.iter().filter(|sent| !is_trusted && sent.subject == last.issuer).cloned());

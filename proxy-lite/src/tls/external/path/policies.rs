@@ -22,10 +22,13 @@ struct Policies<'a> {
 
 /// Checks the policies of a path, which begins with the leaf. Those of the trusted certificate do not count.
 pub(super) fn check(path: &[Certificate<'_>]) -> Result<(), &'static str> {
-    let (mut explicit, mut mapping, mut any) = (u32::MAX, u32::MAX, u32::MAX);
+    let mut explicit = u32::MAX;
+    let mut mapping = u32::MAX;
+    let mut any = u32::MAX;
     let mut expected = BTreeSet::from([ANY]);
     for (at, certificate) in path.iter().enumerate().rev().skip(1) {
-        let (policies, counts) = (Policies::of(certificate), at == 0 || !certificate.is_self_issued());
+        let policies = Policies::of(certificate);
+        let counts = at == 0 || !certificate.is_self_issued();
         let is_expected = |policy: &&[u8]| *policy != ANY && (expected.contains(policy) || expected.contains(ANY));
         let mut valid: BTreeSet<&[u8]> = policies.own.iter().copied().filter(is_expected).collect();
         if policies.own.contains(ANY) && (any > 0 || !counts) {

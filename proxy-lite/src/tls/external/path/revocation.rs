@@ -27,7 +27,8 @@ impl Crl {
     /// `None`: the CRL cannot be used.
     pub(super) fn parse(der: &[u8]) -> Option<Self> {
         let (_, list) = CertificateRevocationList::from_der(der).ok()?;
-        let (mut only_cas, mut only_points) = (None, None);
+        let mut only_cas = None;
+        let mut only_points = None;
         for extension in list.extensions() {
             if let ParsedExtension::IssuingDistributionPoint(scope) = extension.parsed_extension() {
                 if scope.indirect_crl || scope.only_contains_attribute_certs || scope.only_some_reasons.is_some() {

@@ -44,7 +44,8 @@ impl Endpoint {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
         let config = config.with_no_client_auth().with_single_cert(vec![made.cert.der().clone()], key).unwrap();
-        let (acceptor, choose): (_, Arc<Choose>) = (TlsAcceptor::from(Arc::new(config)), Arc::new(choose));
+        let acceptor = TlsAcceptor::from(Arc::new(config));
+        let choose: Arc<Choose> = Arc::new(choose);
         let serving = tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();

@@ -57,7 +57,8 @@ async fn refusal(method: &AuthMethod, bearer: &str) -> String {
 
 #[tokio::test]
 async fn jwks_keys_are_fetched_at_each_login() {
-    let (first, second) = (Signer::new("one"), Signer::new("two"));
+    let first = Signer::new("one");
+    let second = Signer::new("two");
     let keys = Arc::new(Mutex::new(vec![first.jwk()]));
     let shown = Arc::clone(&keys);
     let endpoint = Endpoint::start(move |_, _| Answer::Json(json!({"keys": shown.lock().clone()}))).await;
@@ -91,7 +92,8 @@ async fn jwks_keys_are_fetched_at_each_login() {
 
 #[tokio::test]
 async fn only_public_keys_for_the_algorithm_of_the_token_verify_logins() {
-    let (signer, secret) = (Signer::new("one"), Signer::of_kind("two", "HS256"));
+    let signer = Signer::new("one");
+    let secret = Signer::of_kind("two", "HS256");
     let keys = Arc::new(Mutex::new(Value::Null));
     let shown = Arc::clone(&keys);
     let endpoint = Endpoint::start(move |_, _| Answer::Json(json!({"keys": shown.lock().clone()}))).await;
@@ -118,7 +120,8 @@ fn a_setting_cannot_have_two_values() {
 #[tokio::test]
 async fn oidc_discovery_finds_the_keys() {
     let signer = Signer::new("one");
-    let (jwk, said) = (signer.jwk(), Arc::new(Mutex::new(Value::Null)));
+    let jwk = signer.jwk();
+    let said = Arc::new(Mutex::new(Value::Null));
     let document = Arc::clone(&said);
     let endpoint = Endpoint::start(move |path, _| match path {
         "/.well-known/openid-configuration" => Answer::Json(document.lock().clone()),

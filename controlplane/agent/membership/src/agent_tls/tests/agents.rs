@@ -43,7 +43,8 @@ impl OtherAgents for Counter {
 async fn connect(agent: &PeerTls, server: &PeerTls) -> (Result<(), TransportError>, usize) {
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let (counter, identity) = (Arc::new(Counter::default()), Arc::new(PeerIdentity::new(2, "dc1")));
+    let counter = Arc::new(Counter::default());
+    let identity = Arc::new(PeerIdentity::new(2, "dc1"));
     let clients: Arc<dyn OtherAgents> = counter.clone();
     let serving = serve(listener, server.tls(), Arc::new(Yes), Some(clients), identity, CancellationToken::new());
     let _serving = AbortOnDropHandle::new(tokio::spawn(serving));
@@ -72,7 +73,8 @@ async fn an_agent_with_the_join_secret_is_accepted() {
 /// secret, but other servers must not.
 #[tokio::test]
 async fn with_auto_encrypt_the_join_secret_is_enough_for_agents_but_not_for_servers() {
-    let (operator, secret) = (Operator::new(), generate());
+    let operator = Operator::new();
+    let secret = generate();
     let server = |allows: bool| {
         let mut server = operator.server("server");
         server.security.encrypt = Some(secret.as_str().into());
@@ -112,7 +114,8 @@ async fn another_secret_and_another_datacenter_are_named_as_the_reason() {
 #[tokio::test]
 async fn certificates_of_servers_and_agents_are_not_interchangeable() {
     let config = config("dc1", &generate());
-    let (server, agent) = (peer_tls(&config, 1), agent(&config));
+    let server = peer_tls(&config, 1);
+    let agent = agent(&config);
     // Each agent uses its own certificate with the ALPN protocol of the other's role, which must be refused.
     for (from, client) in [(&server, &agent), (&agent, &server)] {
         let mut tls = from.tls();
@@ -121,7 +124,8 @@ async fn certificates_of_servers_and_agents_are_not_interchangeable() {
         tls.client = Arc::new(odd);
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let (counter, identity) = (Arc::new(Counter::default()), Arc::new(PeerIdentity::new(2, "dc1")));
+        let counter = Arc::new(Counter::default());
+        let identity = Arc::new(PeerIdentity::new(2, "dc1"));
         let clients: Arc<dyn OtherAgents> = counter.clone();
         let there = peer_tls(&config, 2).tls();
         let serving = serve(listener, there, Arc::new(Yes), Some(clients), identity, CancellationToken::new());

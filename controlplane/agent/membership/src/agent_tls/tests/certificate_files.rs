@@ -59,13 +59,15 @@ fn refusal(config: &Config) -> String {
 #[tokio::test]
 async fn servers_with_certificates_of_one_ca_connect() {
     let operator = Operator::new();
-    let (one, two) = (operator.server("one"), operator.server("two"));
+    let one = operator.server("one");
+    let two = operator.server("two");
     assert_eq!(meet(peer_tls(&one, 1).tls(), peer_tls(&two, 2).tls()).await.0.unwrap(), "yes");
 }
 
 #[tokio::test]
 async fn a_certificate_of_another_ca_and_a_join_secret_do_not_mix() {
-    let (ours, theirs) = (Operator::new(), Operator::new());
+    let ours = Operator::new();
+    let theirs = Operator::new();
     let met = meet(peer_tls(&ours.server("a"), 1).tls(), peer_tls(&theirs.server("a"), 2).tls()).await;
     assert_refused(&met, "the CA of ca_file", "the CA of ca_file");
     let met = meet(
@@ -102,7 +104,8 @@ fn a_server_does_not_start_with_a_certificate_that_others_would_refuse() {
 #[test]
 fn errors_name_the_wrong_file_without_its_key() {
     let operator = Operator::new();
-    let (mut one, two) = (operator.server("one"), operator.server("two"));
+    let mut one = operator.server("one");
+    let two = operator.server("two");
     let foreign = two.security.certificates.unwrap().key;
     one.security.certificates.as_mut().unwrap().key = foreign.clone();
     assert!(refusal(&one).contains("does not belong to cert_file"), "{}", refusal(&one));

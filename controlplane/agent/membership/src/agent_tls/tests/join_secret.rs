@@ -16,7 +16,8 @@ use super::support::{assert_refused, config, meet, meet_as, peer_tls};
 async fn servers_with_the_same_secret_connect() {
     let secret = generate();
     for datacenter in ["dc1", "my-dc_2"] {
-        let (one, two) = (config(datacenter, &secret), config(datacenter, &secret));
+        let one = config(datacenter, &secret);
+        let two = config(datacenter, &secret);
         let (answer, log) = meet(peer_tls(&one, 1).tls(), peer_tls(&two, 2).tls()).await;
         assert_eq!(answer.unwrap(), "yes");
         assert_eq!(log, "");
@@ -25,9 +26,11 @@ async fn servers_with_the_same_secret_connect() {
 
 #[tokio::test]
 async fn the_first_secret_is_used_and_each_is_accepted() {
-    let (old, new) = (generate(), generate());
+    let old = generate();
+    let new = generate();
     let talk = async |one: &str, two: &str| {
-        let (one, two) = (config("dc1", one), config("dc1", two));
+        let one = config("dc1", one);
+        let two = config("dc1", two);
         meet(peer_tls(&one, 1).tls(), peer_tls(&two, 2).tls()).await.0.is_ok()
     };
     let steps = [old.clone(), format!("{old}\n{new}"), format!("{new}\n{old}"), new.clone()];
@@ -39,7 +42,8 @@ async fn the_first_secret_is_used_and_each_is_accepted() {
 
 #[tokio::test]
 async fn both_ends_report_a_different_secret() {
-    let (one, two) = (config("dc1", &generate()), config("dc1", &generate()));
+    let one = config("dc1", &generate());
+    let two = config("dc1", &generate());
     let met = meet(peer_tls(&one, 1).tls(), peer_tls(&two, 2).tls()).await;
     assert_refused(&met, "the join secret (encrypt)", "the join secret (encrypt)");
 }
@@ -47,7 +51,8 @@ async fn both_ends_report_a_different_secret() {
 #[tokio::test]
 async fn another_datacenter_is_refused_by_both_ends() {
     let secret = generate();
-    let (one, two) = (config("dc1", &secret), config("dc2", &secret));
+    let one = config("dc1", &secret);
+    let two = config("dc2", &secret);
     let met = meet(peer_tls(&one, 1).tls(), peer_tls(&two, 2).tls()).await;
     assert_refused(&met, "must name server.dc1.consul, but names server.dc2.consul", "--datacenter");
 }
@@ -55,7 +60,8 @@ async fn another_datacenter_is_refused_by_both_ends() {
 #[tokio::test]
 async fn a_certificate_is_valid_only_for_its_own_server() {
     let secret = generate();
-    let (one, two) = (config("dc1", &secret), config("dc1", &secret));
+    let one = config("dc1", &secret);
+    let two = config("dc1", &secret);
     let met = meet_as(peer_tls(&one, 1).tls(), 7, peer_tls(&two, 2).tls()).await;
     assert_refused(&met, "the certificate belongs to server 1", "claims to be server 7's");
     let met = meet(peer_tls(&one, 1).tls(), peer_tls(&two, 3).tls()).await;
@@ -89,7 +95,8 @@ fn roots(issuer: &Issuer) -> Vec<rustls::pki_types::TrustAnchor<'static>> {
 async fn a_renewed_leaf_is_accepted_at_once() {
     let secret = generate();
     let config = config("dc1", &secret);
-    let (one, two) = (peer_tls(&config, 1), peer_tls(&config, 2));
+    let one = peer_tls(&config, 1);
+    let two = peer_tls(&config, 2);
     let first = leaf(&two.credentials);
     two.credentials.replace(two.source.credentials().unwrap());
     assert_ne!(first, leaf(&two.credentials));
@@ -118,7 +125,8 @@ fn the_error_for_a_missing_secret_says_how_to_create_one() {
 #[tokio::test]
 async fn a_single_server_trusts_no_other_server() {
     let config = config("dc1", "");
-    let (alone, development) = (server_tls(&config, 2, true).unwrap(), peer_tls(&config, 1));
+    let alone = server_tls(&config, 2, true).unwrap();
+    let development = peer_tls(&config, 1);
     let met = meet(development.tls(), alone.tls()).await;
     assert_refused(&met, "join secret", "join secret");
     let again = peer_tls(&config, 2);

@@ -49,7 +49,8 @@ impl Machine {
         let members: BTreeMap<_, _> = members.into_iter().take(expect).collect();
         self.identity.attempt += 1;
         let cluster = uuid::Builder::from_random_bytes(now.random.to_be_bytes()).into_uuid().to_string();
-        let (founder, attempt) = (self.identity.raft_id, self.identity.attempt);
+        let founder = self.identity.raft_id;
+        let attempt = self.identity.attempt;
         self.identity.pledge = Some(Pledge { cluster, founder, attempt, members });
         self.pledged.clear();
         self.since = now.monotonic;

@@ -123,7 +123,8 @@ impl Client<'_> {
 
     /// The files for TLS are read for each connection, so that they can be replaced at any time.
     fn options(&self) -> Options<'_> {
-        let (endpoint, own) = (self.settings.endpoint.clone(), self.settings.client_certificate.clone());
+        let endpoint = self.settings.endpoint.clone();
+        let own = self.settings.client_certificate.clone();
         let read = move || {
             let ca = (!endpoint.ca.is_empty()).then(|| Path::new(&endpoint.ca));
             let trust = if endpoint.skip_verify { Trust::Anyone } else { Trust::of(ca) };

@@ -31,7 +31,8 @@ impl LocalAuthority {
             true => Some(sign(&wanted, &open, Purpose::Setup).await?),
             false => None,
         };
-        let (keys, store) = (self.keys.clone(), Arc::clone(&self.store));
+        let keys = self.keys.clone();
+        let store = Arc::clone(&self.store);
         self.change_as(by, move |ca| {
             let open = seal::state::open(&keys, ca);
             let next = match store.current().is_secondary() {
@@ -84,7 +85,9 @@ impl LocalAuthority {
         by: Authorship,
         plan: impl Fn(&CaState, &PlanInputs) -> Result<CaState, CaError> + Send + Sync + 'static,
     ) -> Result<(), AuthorityError> {
-        let (asked_for, keys, store) = (asked_for.clone(), self.keys.clone(), Arc::clone(&self.store));
+        let asked_for = asked_for.clone();
+        let keys = self.keys.clone();
+        let store = Arc::clone(&self.store);
         let written = self.change_as(by, move |ca| {
             if *ca != asked_for || store.current().is_secondary() {
                 return Ok(None);

@@ -40,7 +40,8 @@ impl LocalAuthority {
 
     async fn keep_renewed(&self, subject: Subject, raft: &Raft) {
         let mut changes = self.store.subscribe(BTreeSet::from([Topic::Ca]));
-        let (mut backoff, mut warn_at) = (Backoff::new(PAUSE_MIN, PAUSE_MAX), Instant::now());
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+        let mut warn_at = Instant::now();
         let mut clock = ClockJumps::subscribe();
         loop {
             let Some(ca) = current_ca(&self.store).ok().map(|ca| ca.value).filter(|ca| ca.config.is_vault()) else {

@@ -128,7 +128,8 @@ async fn zeros_at_the_end_of_the_manifest_are_tolerated() {
     // The header of a MANIFEST record (checksum, length 600, type "full") and the part of its body that lies in the
     // same sector. The rest of the body is zeros.
     bytes.extend([1, 2, 3, 4, 88, 2, 1]);
-    let (begun, ends) = (sector_after(bytes.len() + 1), bytes.len() + 600);
+    let begun = sector_after(bytes.len() + 1);
+    let ends = bytes.len() + 600;
     bytes.resize(begun, 7);
     bytes.resize(ends, 0);
     fs::write(&list, bytes).unwrap();
@@ -139,8 +140,10 @@ async fn zeros_at_the_end_of_the_manifest_are_tolerated() {
 #[tokio::test]
 async fn zeros_elsewhere_are_damage() {
     let (_, ends) = crashed_in_records().await;
-    let (early, last) = (sector_after(ends[3]), sector_after(ends[8]));
-    let (within, at_the_end) = (early..early + 512, last..last + 512);
+    let early = sector_after(ends[3]);
+    let last = sector_after(ends[8]);
+    let within = early..early + 512;
+    let at_the_end = last..last + 512;
     let both = [within.clone(), last..ends[9]];
     for places in [[within.clone(), within], [at_the_end.clone(), at_the_end], both] {
         let (dir, _) = crashed_in_records().await;

@@ -123,7 +123,9 @@ async fn compare_reads(log: &mut LogStore, model: &Model, rng: &mut StdRng, what
 
 /// Runs random operations. The size of a value is from one byte to `size_max`, with each power of two equally likely.
 async fn run(seed: u64, steps: usize, size_max: usize) {
-    let (dir, mut rng, mut model) = (tempfile::tempdir().unwrap(), StdRng::seed_from_u64(seed), Model::default());
+    let dir = tempfile::tempdir().unwrap();
+    let mut rng = StdRng::seed_from_u64(seed);
+    let mut model = Model::default();
     // Random bytes, which RocksDB cannot compress. Beyond the window of LZ4 they may repeat.
     let mut noise = vec![0; 128 << 10];
     rng.fill_bytes(&mut noise);

@@ -59,7 +59,8 @@ async fn one_address_cannot_take_all_connections() {
 
 #[tokio::test]
 async fn a_server_of_another_ca_is_refused_by_both_ends() {
-    let (ours, theirs) = (Authority::new(), Authority::new());
+    let ours = Authority::new();
+    let theirs = Authority::new();
     let echo = Arc::new(Echo::default());
     let server = Server::start(&theirs.tls_trusting(&theirs), echo.clone()).await;
     let refused = |answer: Result<Bytes, TransportError>, text: &str| {

@@ -14,7 +14,8 @@ async fn a_peer_that_restarts_is_found_again() {
     let tls = tls();
     let transport = transport(&tls);
     let mut server = Server::start(&tls, Arc::new(Echo::default())).await;
-    let (peer, address) = (server.peer(), server.address);
+    let peer = server.peer();
+    let address = server.address;
     assert_eq!(ask(&transport, peer.clone(), b"a", SOON).await.unwrap(), "a");
     for _ in 0..3 {
         server.stop().await;
@@ -34,7 +35,8 @@ async fn reconnecting_leaves_no_task_behind() {
     let tls = tls();
     let transport = transport(&tls);
     let mut server = Server::start(&tls, Arc::new(Echo::default())).await;
-    let (peer, address) = (server.peer(), server.address);
+    let peer = server.peer();
+    let address = server.address;
     let mut before = None;
     for round in 0..6 {
         let opened = Instant::now();
@@ -47,7 +49,8 @@ async fn reconnecting_leaves_no_task_behind() {
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         };
-        let (mut answers, frames) = (answers, frames);
+        let mut answers = answers;
+        let frames = frames;
         frames.send("x".into()).await.unwrap();
         assert_eq!(answers.next().await.unwrap().unwrap(), "x");
         server.stop().await;

@@ -107,7 +107,9 @@ impl Server {
 
     pub(super) async fn start_at(tls: &Tls, inbound: Arc<dyn Inbound>, address: SocketAddr) -> Self {
         let listener = TcpListener::bind(address).await.unwrap();
-        let (address, stop, identity) = (listener.local_addr().unwrap(), CancellationToken::new(), identity(2));
+        let address = listener.local_addr().unwrap();
+        let stop = CancellationToken::new();
+        let identity = identity(2);
         let task = tokio::spawn(serve(listener, tls.clone(), inbound, None, Arc::clone(&identity), stop.clone()));
         Self { address, identity, stop, task }
     }
@@ -199,7 +201,8 @@ pub(super) struct Relay {
 impl Relay {
     pub(super) async fn start(server: SocketAddr) -> Self {
         let listener = TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await.unwrap();
-        let (address, frozen) = (listener.local_addr().unwrap(), CancellationToken::new());
+        let address = listener.local_addr().unwrap();
+        let frozen = CancellationToken::new();
         let freeze = frozen.clone();
         let task = tokio::spawn(async move {
             let mut kept = Vec::new();

@@ -57,10 +57,11 @@ async fn a_leader_that_is_cut_off_acknowledges_nothing() {
     cluster.net.cut(&[leader], &others);
     let since = Instant::now();
     let cut_off = cluster.node(leader);
-    let (first, second) = (cut_off.write("first"), async {
+    let first = cut_off.write("first");
+    let second = async {
         tokio::time::sleep(Duration::from_secs(2)).await;
         cut_off.write("second").await
-    });
+    };
     let (first, second) = tokio::join!(first, second);
     assert!(first.is_err() && second.is_err(), "{first:?} {second:?}");
     assert!(since.elapsed() < PATIENCE, "{:?}", since.elapsed());

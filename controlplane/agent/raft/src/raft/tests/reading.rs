@@ -13,7 +13,8 @@ use crate::testing::{Cluster, Node, PATIENCE, impatient};
 async fn a_read_on_any_server_shows_all_writes_acknowledged_before() {
     let cluster = Cluster::start(3).await;
     for i in 0..60 {
-        let (by, at) = (i % 3 + 1, (i / 3) % 3 + 1);
+        let by = i % 3 + 1;
+        let at = (i / 3) % 3 + 1;
         let name = format!("node-{i:02}");
         cluster.node(by).write(&name).await.unwrap();
         cluster.node(at).raft.read_index().await.unwrap();
@@ -83,7 +84,8 @@ async fn check(node: Arc<Node>, acknowledged: Arc<AtomicU64>, stop: Arc<AtomicBo
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn reads_stay_linearizable_while_leaders_change() {
     let cluster = Cluster::start(3).await;
-    let (acknowledged, stop) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
+    let acknowledged = Arc::new(AtomicU64::new(0));
+    let stop = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn(count(cluster.node(1), Arc::clone(&acknowledged), Arc::clone(&stop)));
     let readers: Vec<_> =
         (1..=3).map(|id| tokio::spawn(check(cluster.node(id), Arc::clone(&acknowledged), Arc::clone(&stop)))).collect();

@@ -19,7 +19,8 @@ pub(crate) fn shortest(row: &Value) -> Result<Value, DecodeError> {
 
 /// Like [`shortest`], for the `entry` that was decoded from `row`.
 pub(super) fn of_entry(entry: &ConfigEntry, row: &Value) -> Value {
-    let (mut document, mut tried) = (complete(entry), BTreeSet::new());
+    let mut document = complete(entry);
+    let mut tried = BTreeSet::new();
     // Only the decoder knows which empty values have a meaning. A field is tried in all items of a list at once.
     while let Some(path) = next_default(&document, &[], &tried) {
         let mut shorter = document.clone();

@@ -89,8 +89,11 @@ fn kinds() -> PossibleValuesParser {
 
 impl Export {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let (client, earlier) = (self.http.client(env)?, self.earlier_files()?);
-        let (stored, mut notices, mut contents) = (self.read(&client).await?, Notices::new(), BTreeMap::new());
+        let client = self.http.client(env)?;
+        let earlier = self.earlier_files()?;
+        let stored = self.read(&client).await?;
+        let mut notices = Notices::new();
+        let mut contents = BTreeMap::new();
         let is_wanted = |object: &str| self.has_kind(kind_and_name(object).0) && is_chosen(&client, object);
         for (object, row) in stored.entries.iter().filter(|(object, _)| is_wanted(object)) {
             let doing = format!("Cannot export {}", printable(object));
@@ -148,7 +151,8 @@ impl Export {
         }
         let exported = |file: &str| {
             let [document] = <[_; 1]>::try_from(entries::load(file).ok()?).ok()?;
-            let (object, path) = (files::object(&document.value).ok()?, PathBuf::from(file));
+            let object = files::object(&document.value).ok()?;
+            let path = PathBuf::from(file);
             (folder.join(layout::path(&object, path.extension()?.to_str()?)) == path).then_some((path, object))
         };
         let check = |file: String| match exported(&file) {
@@ -232,7 +236,8 @@ impl Export {
         if files::object(&document).is_err() {
             notice("these entries are not valid in this version, and apply refuses them until they are corrected");
         }
-        let (text, has_secret) = (self.format.render(&document), entry.as_ref().is_some_and(document::has_secret));
+        let text = self.format.render(&document);
+        let has_secret = entry.as_ref().is_some_and(document::has_secret);
         if has_secret {
             notice("the files of these entries contain secret keys, and do not belong in git");
         }

@@ -184,7 +184,8 @@ async fn registered(client: &Client, id: &str) -> Result<Rules, Failure> {
             "--proxy-id: {id} does not have mode = \"transparent\" in its proxy settings"
         )));
     }
-    let (settings, config) = (own.transparent_proxy.unwrap_or_default(), own.config.unwrap_or_default());
+    let settings = own.transparent_proxy.unwrap_or_default();
+    let config = own.config.unwrap_or_default();
     // A port of the application that has a listener of its own in the proxy.
     let application = service(own.destination_service_id.unwrap_or_default().as_str()).await.unwrap_or_default();
     let named = |service: &AgentService<'_>| {

@@ -39,7 +39,9 @@ pub(super) fn of(
     callers.retain(|_, own| own.iter().any(|proxy| !matches!(&*proxy.kind, "mesh-gateway" | "terminating-gateway")));
 
     let reports: BTreeMap<_, _> = edges.services.iter().map(|service| (&service.name, service)).collect();
-    let (mut seen, mut reporting, mut longest) = (Vec::new(), 0, GoDuration::default());
+    let mut seen = Vec::new();
+    let mut reporting = 0;
+    let mut longest = GoDuration::default();
     for (name, own) in &callers {
         let count = reports.get(name).map_or(0, |report| report.reporting.min(own.len()));
         // The answers count the proxies that report. They are known by name if they are all the connected ones.

@@ -24,7 +24,8 @@ struct Existing {
 
 /// With `force`, an entry replaces the file that defines it and nothing else.
 pub(super) fn write(folder: &Path, suggested: &[Value], rules: &Rules, format: Syntax, force: bool) -> CommandResult {
-    let (mut existing, mut texts) = (read(folder, rules)?, Vec::new());
+    let mut existing = read(folder, rules)?;
+    let mut texts = Vec::new();
     for entry in suggested {
         let name = document::text(entry, "Name").unwrap_or_default();
         let kind = document::text(entry, "Kind").unwrap_or_default();

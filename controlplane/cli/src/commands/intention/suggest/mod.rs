@@ -186,14 +186,16 @@ impl Suggest {
         };
         let is_selected =
             |from, to: &ServiceName| is(&self.from, from) && is(&self.to, to) && client.includes(to.as_str());
-        let (mut traffic, mut left_out) = (BTreeMap::<_, [u64; 2]>::new(), Pairs::new());
+        let mut traffic = BTreeMap::<_, [u64; 2]>::new();
+        let mut left_out = Pairs::new();
         let used = edges
             .edges
             .iter()
             .chain(&edges.incoming)
             .filter(|edge| edge.calls.is_used() && edge.peer.is_empty() && !edge.forwarded);
         for edge in used.filter(|edge| is_selected(&edge.from, &edge.to)) {
-            let (pair, figures) = ((&edge.from, &edge.to), &edge.calls.figures);
+            let pair = (&edge.from, &edge.to);
+            let figures = &edge.calls.figures;
             let reason = match (&edge.need, edge.allowed) {
                 (None, _) | (_, None) => "no intention applies, or the token may not read the intentions".to_owned(),
                 (Some(Need::Nothing), _) => continue,

@@ -22,7 +22,8 @@ pub(super) struct Suggestion {
 
 /// A destination for each host and port, which only its observed callers may reach. `stored` are the stored intentions.
 pub(super) fn suggest(rows: &[OutsideRow], stored: &[Value], with_refused: bool) -> Suggestion {
-    let (mut wanted, mut left_out) = (Vec::new(), Vec::new());
+    let mut wanted = Vec::new();
+    let mut left_out = Vec::new();
     for row in rows {
         let is_named = row.destination.is_some() && row.rule.starts_with(&format!("{} =>", row.from));
         let reason = match &row.host {

@@ -54,7 +54,8 @@ impl Raft {
 
 fn table(answer: &RaftAnswer) -> String {
     let rows = answer.servers.iter().map(|server| {
-        let (state, voter) = (if server.leader { "leader" } else { "follower" }, server.voter.to_string());
+        let state = if server.leader { "leader" } else { "follower" };
+        let voter = server.voter.to_string();
         [server.node.as_str(), &server.id, &server.address, state, &voter, &server.protocol_version].map(str::to_owned)
     });
     output::table_with_heading(["Node", "ID", "Address", "State", "Voter", "RaftProtocol"], rows)

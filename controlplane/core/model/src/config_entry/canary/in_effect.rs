@@ -99,7 +99,8 @@ impl Canary {
         if self.promotions.is_empty() && self.weighted().is_none() {
             return None;
         }
-        let (base, step) = (self.base(written), self.progress.as_ref().and_then(|progress| progress.step));
+        let base = self.base(written);
+        let step = self.progress.as_ref().and_then(|progress| progress.step);
         let own = self.weighted().and_then(|it| it.clone().split(written.name, Some(&base), self.phase(), step));
         own.or_else(|| (!self.promotions.is_empty()).then_some(base))
     }
@@ -130,7 +131,8 @@ impl Canary {
     /// # Errors
     /// The write would have no effect, because the canary is running.
     pub fn after_write(&self, was: Written<'_>, is: Written<'_>) -> Result<Self, String> {
-        let (mut next, [before, after]) = (self.clone(), [was, is].map(|written| written.splits()));
+        let mut next = self.clone();
+        let [before, after] = [was, is].map(|written| written.splits());
         next.promotions.retain(|Promotion { from, to }| {
             from.weight(&after) > 0 && is.has(to) && share(&before, from, to) == share(&after, from, to)
         });
@@ -139,7 +141,8 @@ impl Canary {
             return Ok(next);
         }
         if self.phase().is_active() {
-            let (name, Routing { old, new, .. }) = (&self.name, routing);
+            let name = &self.name;
+            let Routing { old, new, .. } = routing;
             return Err(format!(
                 "the canary of {name} divides the calls between {old} and {new}, so this change would have no effect: \
                  first run \"weft canary promote {name}\" or \"weft canary abort {name}\""

@@ -38,7 +38,8 @@ impl Txn {
         accessor: Uuid,
         datacenter: &Datacenter,
     ) -> Changed {
-        let (node, view) = (&request.node, StateView::new(&self.state));
+        let node = &request.node;
+        let view = StateView::new(&self.state);
         let Some(grant) = view.check_machine_join(&secret, request, self.at)? else { return Ok(()) };
         let kept = request.service_tokens.iter().filter(|(name, _)| grant.services.contains_key(*name));
         let kept = kept.filter_map(|(name, hash)| Some((name.clone(), (view.service_token(node, name, hash)?, *hash))));

@@ -136,13 +136,15 @@ fn the_oldest_revisions_go_first() {
         upsert(json!({ "Kind": "service-defaults", "Name": "web", "Meta": meta, "ExternalSNI": number.to_string() }))
     };
     for (writes, pairs) in [(REVISIONS_MAX + 50, 0), (600, 64)] {
-        let (mut world, mut sampled) = (started(), Vec::new());
+        let mut world = started();
+        let mut sampled = Vec::new();
         for number in 0..writes {
             world.run(entry(number, pairs)).unwrap();
             sampled.push((world.index(), world.view().config_entry(Kind::ServiceDefaults, "web")));
         }
         let state = State::decode(&world.state.encode()).unwrap();
-        let (floor, kept) = (state.history_floor().unwrap(), state.revisions().count());
+        let floor = state.history_floor().unwrap();
+        let kept = state.revisions().count();
         assert_eq!(floor.index, state.index() - kept as u64);
         let fitting = usize::try_from(BYTES_MAX).unwrap() / (64 * 500);
         assert!(if pairs == 0 { kept == REVISIONS_MAX } else { (fitting * 9 / 10..fitting).contains(&kept) }, "{kept}");
@@ -161,7 +163,8 @@ fn a_rollback_names_a_later_change_unless_that_was_undone() {
     let mut world = started();
     world.run(upsert(defaults("web", "http"))).unwrap();
     let first = world.state.changes_of(world.index()).unwrap();
-    let (index, command) = (world.index() + 1, upsert(defaults("web", "grpc")));
+    let index = world.index() + 1;
+    let command = upsert(defaults("web", "grpc"));
     let envelope = Envelope {
         author: Some(Author { accessor: "3f0c".into(), name: "dana".into() }),
         note: "INC-4711".into(),
@@ -216,12 +219,14 @@ fn a_rollback_restores_the_age_of_a_route_in_all_datacenters() {
         let route =
             |name: &str| upsert(json!({ "Kind": kind.as_str(), "Name": name, "Parents": [{ "Name": "edge" }] }));
         let age = |state: &State| StateView::new(state).config_entry(kind, "old").unwrap().create_index;
-        let (mut world, mut secondary) = (started(), started());
+        let mut world = started();
+        let mut secondary = started();
         let federation = Federation { own: "dc2".into(), primary: "dc1".into(), ..Federation::default() };
         secondary.run(FederationOp::Set { federation, expected: None }.into()).unwrap();
         let mut sent = State::default();
         let mut copy = |primary: &State| {
-            let (feed, changes) = (Feed::Primary("dc1".into()), primary.primary_changes(&sent));
+            let feed = Feed::Primary("dc1".into());
+            let changes = primary.primary_changes(&sent);
             let after = secondary.state.cursor(&feed).written_at;
             sent = primary.clone();
             secondary.run(Command::Level(CONDITIONS)).unwrap();
@@ -300,7 +305,8 @@ fn run(steps: Vec<Step>) -> Vec<State> {
             }
             Step::Restore(which) => {
                 let bytes = which.get(&states).encode();
-                let (id, sha256) = (Uuid::nil(), Sha256::digest(&bytes).into());
+                let id = Uuid::nil();
+                let sha256 = Sha256::digest(&bytes).into();
                 world.run(Command::RestoreChunk { id, seq: 0, bytes: bytes.into() }).unwrap();
                 world.run(Command::RestoreCommit { id, chunks: 1, sha256 }).unwrap();
             }
@@ -320,7 +326,8 @@ fn policy(state: &State, with_indexes: bool) -> String {
 
 fn compiles(state: &State, service: &str) -> bool {
     use weft_model::discovery_chain::{Overrides, Request, compile};
-    let (service, datacenter) = (service.to_owned(), "dc1".into());
+    let service = service.to_owned();
+    let datacenter = "dc1".into();
     compile(state, &Request { service, datacenter, trust_domain: String::new(), overrides: Overrides::default() })
         .is_ok()
 }

@@ -215,7 +215,8 @@ impl<'a> Atoms<'a> {
 
     /// Lines that are more readable than the shortest one, and need no search.
     fn guesses(&self, literal: Literal) -> Vec<Vec<u8>> {
-        let (dimension, text) = (&self.dimensions[literal.dimension], &self.matchers[literal.atom].text);
+        let dimension = &self.dimensions[literal.dimension];
+        let text = &self.matchers[literal.atom].text;
         let is_line = !text.value.is_empty() && text.value.bytes().all(|byte| dimension.can_contain(byte));
         let own = (is_line && !literal.is_negated && text.form != Form::Regex).then_some(text.value.as_str());
         own.into_iter().chain(dimension.usual().iter().copied()).map(Vec::from).collect()

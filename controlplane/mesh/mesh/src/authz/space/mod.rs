@@ -250,7 +250,8 @@ fn cases_of_intention(atoms: &mut Atoms<'_>, policy: Policy<'_>, action: Action)
         Rule::Action(own) => for_all(rule(None), *own),
         Rule::Permissions(_) if !protocol.is_http() => for_all(rule(None), Action::Deny),
         Rule::Permissions(permissions) => {
-            let (mut cases, mut unmatched) = (Vec::new(), Vec::new());
+            let mut cases = Vec::new();
+            let mut unmatched = Vec::new();
             for (position, permission) in permissions.iter().enumerate().filter(|(_, permission)| !permission.audit) {
                 let matches = condition::permission(permission, guard_paths);
                 if condition::action(permission) == action {

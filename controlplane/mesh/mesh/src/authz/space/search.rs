@@ -49,7 +49,8 @@ impl Search<'_, '_> {
         mut values: Vec<Lines>,
         depth: usize,
     ) -> Result<Outcome, Unknown> {
-        let (literals, open) = (self.literals.len(), self.open.len());
+        let literals = self.literals.len();
+        let open = self.open.len();
         self.add(formula, because);
         self.atoms.budget.spend(values.len() + self.literals.len() + self.open.len())?;
         let outcome = match self.satisfy_literals(literals, &mut values)? {

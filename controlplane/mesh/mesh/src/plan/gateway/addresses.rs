@@ -93,7 +93,8 @@ pub(super) fn distinct(mut addresses: Vec<GatewayAddress>) -> Vec<GatewayAddress
 
 /// The key of a setting: `envoy_gateway_<name>`, or its older form if only that is set.
 fn key(config: &Opaque<'_>, name: &str) -> String {
-    let (current, older) = (format!("envoy_gateway_{name}"), format!("envoy_mesh_gateway_{name}"));
+    let current = format!("envoy_gateway_{name}");
+    let older = format!("envoy_mesh_gateway_{name}");
     if config.find(&current).is_none() && config.find(&older).is_some() { older } else { current }
 }
 
@@ -124,7 +125,8 @@ mod tests {
         let at = |address: &str, port: u16| json!({"Address": address, "Port": port});
         let tagged = json!({"lan": at("10.0.0.1", 8443), "lan_ipv4": at("10.0.0.1", 8443), "wan": at("a.test", 443)});
         let service = json!({"Address": "10.0.0.1", "Port": 8443, "TaggedAddresses": tagged});
-        let (config, mut notices) = (Opaque::new("gateway", config.as_object()), Vec::new());
+        let config = Opaque::new("gateway", config.as_object());
+        let mut notices = Vec::new();
         let found = read(&serde_json::from_value(service).unwrap(), &config, "gateway", &mut notices);
         (found.iter().map(GatewayAddress::listener_name).collect(), notices.into_iter().map(|it| it.reason).collect())
     }

@@ -36,13 +36,15 @@ fn add_with(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &Gatewa
         let (port, server_name) = bound.listener.connections();
         by_port.entry(port).or_default().entry(server_name).or_default().push(bound);
     }
-    let (mut edge, mut choices) = (Edge::new(plan, mesh, view, gateway), Choices::new());
+    let mut edge = Edge::new(plan, mesh, view, gateway);
+    let mut choices = Choices::new();
     edge.tls_backends = &entry.tls_backends;
     routes.update(&edge, &entry);
     for (port, by_name) in &by_port {
         let about = format!("listener on port {port} of {}", gateway.service.id);
         let is_shared = by_name.values().flatten().any(|bound| !bound.listener.tls.server_name.is_empty());
-        let (mut prefix, mut chains) = ("http".to_owned(), Vec::new());
+        let mut prefix = "http".to_owned();
+        let mut chains = Vec::new();
         for (name, listeners) in by_name {
             let server_names = Vec::from_iter((*name != hosts::ANY).then(|| (*name).to_owned()));
             // The name of a route table is a part of the names of statistics, which dots would divide.

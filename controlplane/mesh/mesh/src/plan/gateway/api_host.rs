@@ -32,7 +32,8 @@ pub(super) fn plan<'r>(
     domain: &str,
     routes: impl Iterator<Item = (&'r ApiGatewayListener, &'r HttpRoute)>,
 ) -> PlannedHost {
-    let (mut groups, mut notices) = (Vec::new(), Vec::new());
+    let mut groups = Vec::new();
+    let mut notices = Vec::new();
     for (listener, route) in routes {
         for (position, rule) in route.rules.iter().enumerate() {
             for found in rule.effective_matches() {
@@ -80,7 +81,8 @@ fn group(
     (rule, found): (&HttpRouteRule, &HttpRouteMatch),
     notices: &mut Vec<Notice>,
 ) -> RouteGroup {
-    let (mut upstreams, mut ignored) = (Vec::new(), Vec::new());
+    let mut upstreams = Vec::new();
+    let mut ignored = Vec::new();
     for service in &rule.services {
         match edge.upstream(&service.name.as_str().into(), true, Map::new()) {
             Ok(upstream) => upstreams.push((service, upstream)),
@@ -93,7 +95,8 @@ fn group(
     let is_grpc = upstreams.iter().all(|(_, upstream)| upstream.is_grpc());
     let routings =
         upstreams.iter().filter_map(|(service, upstream)| Some((*service, &*upstream.table.as_ref()?.routing)));
-    let (name, routings) = (format!("{route}[{position}]"), routings.collect::<Vec<_>>());
+    let name = format!("{route}[{position}]");
+    let routings = routings.collect::<Vec<_>>();
     let routes = http_route::routes(&name, (rule, found), &routings, is_grpc, Defaults::of(edge.view), &mut ignored);
     for why in ignored {
         notices.push(Notice::new(format!("http-route {route}"), format!("Rules[{position}]: {why}")));

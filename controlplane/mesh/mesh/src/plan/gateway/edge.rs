@@ -315,6 +315,7 @@ pub(super) fn respond(path: PathCriterion, status: u32, body: &str, headers: Vec
 
 /// The virtual host for all hosts without one of their own.
 pub(super) fn any_host(name: &str, route: Route) -> VirtualHost {
-    let (domains, groups) = (vec![hosts::ANY.to_owned()], vec![RouteGroup::without_clusters(vec![route])]);
+    let domains = vec![hosts::ANY.to_owned()];
+    let groups = vec![RouteGroup::without_clusters(vec![route])];
     VirtualHost { name: name.to_owned(), domains, groups, ..VirtualHost::default() }
 }

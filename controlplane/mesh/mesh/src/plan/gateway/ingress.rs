@@ -77,7 +77,8 @@ impl Listener<'_> {
 
     fn add_http(&mut self, edge: &mut Edge<'_>) {
         let spec = self.spec;
-        let (mut chains, mut hosts) = (Vec::new(), Vec::new());
+        let mut chains = Vec::new();
+        let mut hosts = Vec::new();
         for name in edge.view.ingress_services(spec).into_keys() {
             if !has_protocol(edge, &name, true) {
                 continue;

@@ -20,7 +20,8 @@ pub(super) struct DnsNames {
 impl DnsNames {
     pub(super) fn of(edge: &Edge<'_>) -> Self {
         let scope = edge.mesh.scope();
-        let (datacenter, others) = (scope.datacenter.as_str().to_ascii_lowercase(), edge.view.datacenters());
+        let datacenter = scope.datacenter.as_str().to_ascii_lowercase();
+        let others = edge.view.datacenters();
         let datacenters = others.keys().map(|name| name.as_str().to_ascii_lowercase()).chain([datacenter.clone()]);
         let domains = scope.dns_domains.iter().map(String::as_str).chain(["consul"]).map(str::to_ascii_lowercase);
         Self { datacenters: datacenters.collect(), domains: domains.collect(), datacenter }
@@ -33,7 +34,8 @@ impl DnsNames {
         if own == DEFAULT {
             ends.push("*".to_owned());
         } else {
-            let (dc, partition) = (&self.datacenter, "default.ap.");
+            let dc = &self.datacenter;
+            let partition = "default.ap.";
             let before =
                 ["", &format!("{dc}.dc."), partition, &format!("{partition}{dc}.dc."), &format!("{dc}.dc.{partition}")];
             ends.extend(before.map(|before| format!("{before}{own}.ns.*")));
@@ -51,7 +53,8 @@ impl DnsNames {
     /// them out, because it stands for any number of labels.
     pub(super) fn outside_default(&self) -> Criteria {
         let any = |names: &BTreeSet<String>| Vec::from_iter(names.iter().map(|it| patterns::literal(it))).join("|");
-        let (datacenters, domains) = (any(&self.datacenters), any(&self.domains));
+        let datacenters = any(&self.datacenters);
+        let domains = any(&self.domains);
         let in_domain = format!(r"\.(?:{domains})\.?(?::.*)?");
         let host = |rest: String, invert| HeaderCriterion {
             name: ":authority".to_owned(),

@@ -108,7 +108,8 @@ impl<'a> Site<'a> {
     /// it. Load balancers send all hosts over one connection, and do not open another one after status 421.
     fn serves(&self, host: &str, owner: &Self) -> bool {
         let is_named = host != ANY && (self.routed.contains(host) || self.domains.contains_key(host));
-        let (own, other) = (best(&self.domains, host), best(&owner.domains, host));
+        let own = best(&self.domains, host);
+        let other = best(&owner.domains, host);
         is_named || own.zip(other).is_some_and(|(own, other)| own.groups == other.groups)
     }
 }

@@ -109,7 +109,8 @@ impl Gateway<'_> {
 
     /// The gateway's config entry, or an empty one. Adds the notices about the entry to the plan.
     fn entry<T: Document + Clone + Default>(&self, plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>) -> T {
-        let (kind, name) = (T::KIND.as_str(), &self.service.name);
+        let kind = T::KIND.as_str();
+        let name = &self.service.name;
         let Some(entry) = view.config_entry(T::KIND, name.as_str()) else {
             let reason = format!("the config entry {kind} {name} does not exist, so the gateway has no services");
             plan.of_entries.push(crate::Notice::new(&self.about, reason));

@@ -102,7 +102,8 @@ pub(super) fn add(
 
 /// The server names by which peers call the targets of this datacenter.
 fn names_for_peers(mesh: &Mesh, view: &StateView<'_>, trust_domain: &str) -> BTreeMap<RoutedTarget, Vec<String>> {
-    let (local, mut names) = (&mesh.scope().datacenter, BTreeMap::<_, Vec<_>>::new());
+    let local = &mesh.scope().datacenter;
+    let mut names = BTreeMap::<_, Vec<_>>::new();
     for (peer, _) in view.peers().iter().filter(|(_, peer)| peer.trust_domain != trust_domain) {
         for called in peers::served_targets(view, local, peer) {
             let target = RoutedTarget::of(&peers::local_target(view, local, &called, ""));
@@ -154,7 +155,8 @@ impl Planner<'_> {
             }
             let has_ranges = target.subset == destinations::RANGES;
             let outside = has_ranges.then(|| self.ranges(service, linked, inbound.protocol)).flatten();
-            let (id, rewrites_host) = (ClusterId::plain(target), !linked.disable_auto_host_rewrite);
+            let id = ClusterId::plain(target);
+            let rewrites_host = !linked.disable_auto_host_rewrite;
             let linked = Linked {
                 cluster: id.name(self.trust_domain),
                 server_name,

@@ -37,12 +37,14 @@ pub(super) fn plan(
     upstream: &Upstream,
     listeners: &Listeners,
 ) -> Vec<Part> {
-    let (name, about) = (names::upstream(upstream), about_upstream(&plan.proxy.id, upstream));
+    let name = names::upstream(upstream);
+    let about = about_upstream(&plan.proxy.id, upstream);
     let of_sidecar = of_sidecar(plan, mesh, view, (upstream, &about), listeners).unwrap_or_else(|notice| {
         plan.notices.push(notice);
         Vec::new()
     });
-    let (mut parts, mut customization) = (Vec::new(), String::new());
+    let mut parts = Vec::new();
+    let mut customization = String::new();
     let mut routing = Routing { routes: vec![routes::refusing(String::new(), Criteria::any())], ..Routing::default() };
     for part in &of_sidecar {
         if let Part::Routes(table) = part {
@@ -133,7 +135,8 @@ fn cluster(spec: &Arc<Cluster>, about: &str, notices: &mut Vec<Notice>) -> [Prox
     ];
     // For targets in other datacenters, weft sets these itself.
     notices.extend(without_effect(about, ignored).filter(|_| spec.pings.is_none()));
-    let (id, is_ring) = (spec.id.clone(), matches!(spec.balance, Balance::RingHash { .. } | Balance::Maglev));
+    let id = spec.id.clone();
+    let is_ring = matches!(spec.balance, Balance::RingHash { .. } | Balance::Maglev);
     let endpoints = if is_at_peer { ProxylessPart::NoEndpoints(id) } else { ProxylessPart::Endpoints { id, is_ring } };
     let most = if spec.has_failover() { 100 } else { EJECTION_PERCENT_MAX };
     let max_ejection_percent = Some(spec.outliers.max_ejection_percent.unwrap_or(most).min(most));

@@ -71,7 +71,8 @@ fn criteria(spec: &Criteria, authority: &str) -> Option<(Criteria, bool)> {
     if !spec.query.is_empty() || !(spec.methods.is_empty() || spec.methods.iter().any(|method| method == POST)) {
         return None;
     }
-    let (mut headers, mut is_wider) = (Vec::new(), !spec.cookies.is_empty());
+    let mut headers = Vec::new();
+    let mut is_wider = !spec.cookies.is_empty();
     if is_wider {
         headers.push(HeaderCriterion { name: "cookie".to_owned(), matcher: Matcher::Present, invert: false });
     }

@@ -103,7 +103,8 @@ fn server(
         ips.extend([IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)]);
         ips.extend(outbound::own_address(view, &plan.proxy).parse::<IpAddr>());
     }
-    let (service, trusted_headers) = (plan.service.clone(), trusted_headers(view, &plan.service));
+    let service = plan.service.clone();
+    let trusted_headers = trusted_headers(view, &plan.service);
     Some(GrpcServer { service, address: SocketAddr::new(ip, port), ips, refuses_all, trusted_headers })
 }
 

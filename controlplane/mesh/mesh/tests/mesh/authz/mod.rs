@@ -114,7 +114,8 @@ fn the_first_of_many_permissions_that_deny_is_named() {
     let paths: Vec<String> = (0..24).map(|length| format!("/{}", "a".repeat(24 - length))).collect();
     let intentions = permissions(&paths.iter().map(|path| (Action::Deny, path.as_str())).collect::<Vec<_>>());
     let terms = Terms { default: DefaultPolicy::Allow, protocol: Protocol::Http, guard_paths: true };
-    let (compiled, web) = (compile(&intentions, terms, DOMAIN), service_id("web", "dc1", DOMAIN));
+    let compiled = compile(&intentions, terms, DOMAIN);
+    let web = service_id("web", "dc1", DOMAIN);
     for (position, path) in paths.iter().enumerate() {
         let request = Request { method: "GET".into(), path: path.clone(), ..Request::default() };
         let expected = format!("web~{DESTINATION}#{position}@1");

@@ -73,7 +73,8 @@ fn long_lists(cases: u32) {
     let drawn = (list, default, any::<[Index; 2]>(), prop::collection::vec(draw::request(), 2));
     let config = ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() };
     let result = TestRunner::new(config).run(&drawn, |(permissions, default, picks, mut requests)| {
-        let (intentions, terms) = (intentions(&permissions), http(default));
+        let intentions = intentions(&permissions);
+        let terms = http(default);
         let policy = Policy { intentions: &intentions, terms, source: &"web".into() };
         for calls in [Calls::default()].into_iter().chain(picks.map(|pick| calls(pick.get(&permissions)))) {
             for action in [Action::Allow, Action::Deny] {

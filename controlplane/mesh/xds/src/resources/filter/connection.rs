@@ -27,7 +27,8 @@ fn filter(spec: &ConnectionFilter) -> Filter {
             network("envoy.filters.network.connection_limit", any(&limit))
         }
         ConnectionFilter::Rate { per_second, burst } => {
-            let (tokens_per_fill, fill_interval) = (Some(uint(*per_second)), Some(millis(1000)));
+            let tokens_per_fill = Some(uint(*per_second));
+            let fill_interval = Some(millis(1000));
             let token_bucket = Some(TokenBucket { max_tokens: *burst, tokens_per_fill, fill_interval });
             let limit = LocalRateLimit { stat_prefix, token_bucket, ..LocalRateLimit::default() };
             network("envoy.filters.network.local_ratelimit", any(&limit))

@@ -50,7 +50,8 @@ pub(in crate::resources) fn settings(tokens: &Tokens) -> Resource {
     let shared = if is_plain { BTreeMap::new() } else { shared_locations(tokens) };
     let units = units(tokens, &shared);
     let chains = if is_plain { BTreeMap::new() } else { shared_headers(&units) };
-    let (mut providers, mut requirements) = (HashMap::new(), Vec::new());
+    let mut providers = HashMap::new();
+    let mut requirements = Vec::new();
     let mut require = |choices: Vec<(String, JwtProvider)>, otherwise: fn(Empty) -> RequiresType| {
         requirements.push(one_of(choices.iter().map(|(name, _)| name.clone()), otherwise(Empty {})));
         providers.extend(choices);

@@ -106,14 +106,16 @@ fn descriptor(
 ) -> (String, String, Action) {
     let (key, value, action) = match limited {
         Limited::Path { path, others } => {
-            let (key, value) = ("path".to_owned(), position.to_string());
+            let key = "path".to_owned();
+            let value = position.to_string();
             let headers: Vec<_> = path
                 .iter()
                 .map(|path| matcher(path, false))
                 .chain(others.iter().map(|other| matcher(other, true)))
                 .collect();
             let action = if headers.is_empty() {
-                let (descriptor_key, descriptor_value) = (key.clone(), value.clone());
+                let descriptor_key = key.clone();
+                let descriptor_value = value.clone();
                 ActionSpecifier::GenericKey(GenericKey { descriptor_key, descriptor_value, ..GenericKey::default() })
             } else {
                 ActionSpecifier::HeaderValueMatch(HeaderValueMatch {

@@ -211,7 +211,8 @@ fn http_filters(listener: &Listener<'_>) -> Vec<HttpFilter> {
         let disabled = matches!(listener, Listener::Edge(_)) && *name == jwt_authn::NAME;
         Some(HttpFilter { name: (*name).to_owned(), config_type: Some(config_type), disabled, ..HttpFilter::default() })
     };
-    let (first, last) = (BEFORE_EXTENSIONS.iter(), AFTER_EXTENSIONS.iter());
+    let first = BEFORE_EXTENSIONS.iter();
+    let last = AFTER_EXTENSIONS.iter();
     let extensions = listener.extensions().iter().map(extension::filter);
     first.filter_map(configured).chain(extensions).chain(last.filter_map(configured)).collect()
 }

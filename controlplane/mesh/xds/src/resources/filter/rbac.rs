@@ -179,7 +179,8 @@ fn revoked((domain, holders): &(String, Vec<String>)) -> Principal {
 fn deny(policies: &mut HashMap<String, Policy>, (name, listed): (&str, intention::Action), callers: Principal) {
     match listed {
         intention::Action::Deny => {
-            let (principals, permissions) = (vec![callers], vec![rule(permission::Rule::Any(true))]);
+            let principals = vec![callers];
+            let permissions = vec![rule(permission::Rule::Any(true))];
             policies.insert(name.to_owned(), Policy { principals, permissions, ..Policy::default() });
         }
         intention::Action::Allow => {

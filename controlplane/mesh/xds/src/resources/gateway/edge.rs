@@ -22,7 +22,8 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
         ..FilterChain::default()
     };
     let has_server_names = spec.chains.iter().any(|chain| !chain.server_names.is_empty());
-    let (mut filter_chains, mut resources) = (spec.chains.iter().map(chain).collect::<Vec<_>>(), Vec::new());
+    let mut filter_chains = spec.chains.iter().map(chain).collect::<Vec<_>>();
+    let mut resources = Vec::new();
     for (built, chain) in filter_chains.iter_mut().zip(&spec.chains) {
         let has_weights = match &chain.traffic {
             EdgeTraffic::Tcp(outbound) => !outbound.split.is_empty(),

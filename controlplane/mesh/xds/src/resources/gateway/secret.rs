@@ -36,7 +36,8 @@ pub(super) fn build(mesh: &Mesh, view: &StateView<'_>, spec: &GatewaySecret) -> 
 }
 
 fn certificate(chain: Specifier, key: Specifier) -> secret::Type {
-    let (certificate_chain, private_key) = (Some(source(chain)), Some(source(key)));
+    let certificate_chain = Some(source(chain));
+    let private_key = Some(source(key));
     secret::Type::TlsCertificate(TlsCertificate { certificate_chain, private_key, ..TlsCertificate::default() })
 }
 

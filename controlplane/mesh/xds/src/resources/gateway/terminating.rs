@@ -23,7 +23,9 @@ pub(super) const IDLE_MS: u64 = 4000;
 
 pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingListener) -> Built {
     let settings = mesh.listener_settings(view, spec.form);
-    let (mut chains, mut resources, mut notices) = (Vec::new(), Vec::new(), settings.notices.clone());
+    let mut chains = Vec::new();
+    let mut resources = Vec::new();
+    let mut notices = settings.notices.clone();
     for inbound in &spec.chains {
         let authorization = mesh.authorization(view, &inbound.service, inbound.protocol);
         let (Some(authorization), Some(linked)) = (&authorization.value, &inbound.linked) else { continue };
@@ -68,7 +70,8 @@ pub(super) fn routes(mesh: &Mesh, view: &StateView<'_>, inbound: &Inbound) -> Bu
 
 /// The cluster of a linked service, with its endpoints. Envoy resolves host names itself, all of them.
 pub(super) fn cluster(view: &StateView<'_>, spec: &LinkedCluster, trust_domain: &str) -> Built {
-    let (name, endpoints) = (spec.id.name(trust_domain), endpoints::outside_mesh(view, &spec.id.target));
+    let name = spec.id.name(trust_domain);
+    let endpoints = endpoints::outside_mesh(view, &spec.id.target);
     let (lb_policy, lb_config) = balancer(spec.balance);
     let limits = Limits { max_connections: spec.max_connections, ..Limits::default() };
     let pool = ConnectionPool { idle_ms: Some(IDLE_MS), ..ConnectionPool::default() };

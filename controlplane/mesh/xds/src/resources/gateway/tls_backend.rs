@@ -19,7 +19,8 @@ use crate::resources::{on_demand, tls};
 use crate::set::Resource;
 
 pub(super) fn resources(spec: &TlsBackendCluster, trust_domain: &str, settings: &Settings) -> [Resource; 2] {
-    let (of_requests, name) = (&spec.cluster, spec.cluster.id.name(trust_domain));
+    let of_requests = &spec.cluster;
+    let name = spec.cluster.id.name(trust_domain);
     let listener = Listener {
         name: format!("tls_backend:{name}"),
         listener_specifier: Some(ListenerSpecifier::InternalListener(InternalListenerConfig {})),

@@ -167,7 +167,8 @@ pub fn only_endpoint(name: &str, address: SocketAddr) -> Resource {
 
 /// gRPC's round robin obeys only the weights of localities. So the endpoints with equal weights form a locality.
 pub(super) fn by_weight(group: LocalityLbEndpoints) -> Vec<LocalityLbEndpoints> {
-    let (mut localities, priority) = (BTreeMap::<u32, (u32, Vec<_>)>::new(), group.priority);
+    let mut localities = BTreeMap::<u32, (u32, Vec<_>)>::new();
+    let priority = group.priority;
     for mut endpoint in group.lb_endpoints {
         let weight = endpoint.load_balancing_weight.take().map_or(1, |weight| weight.value);
         let (sum, members) = localities.entry(weight).or_default();

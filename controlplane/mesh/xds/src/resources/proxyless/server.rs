@@ -32,7 +32,9 @@ pub fn server_name(address: impl Display) -> String {
 }
 
 pub(super) fn build(mesh: &Mesh, view: &StateView<'_>, servers: &[GrpcServer], cut: u64) -> Built {
-    let (mut resources, mut notices, mut summary) = (Vec::new(), Vec::new(), Summary { cut, ..Summary::default() });
+    let mut resources = Vec::new();
+    let mut notices = Vec::new();
+    let mut summary = Summary { cut, ..Summary::default() };
     for server in servers {
         let of_sidecars = mesh.authorization(view, &server.service, Protocol::Grpc);
         let Some(authorization) = of_sidecars.value.as_ref().map(|all| all.for_grpc(&server.service)) else { continue };

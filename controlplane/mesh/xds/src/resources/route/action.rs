@@ -67,7 +67,8 @@ pub(in crate::resources) fn routes(spec: &Spec, to: &Clusters<'_>) -> Vec<Route>
         retriable_request_headers: Vec::new(),
         ..policy.clone()
     });
-    let (mut repeatable, mut rest) = (all.clone(), all.clone());
+    let mut repeatable = all.clone();
+    let mut rest = all.clone();
     repeatable.r#match.iter_mut().for_each(|matched| matched.headers.extend(policy.retriable_request_headers.clone()));
     rest.action = Some(Action::Route(RouteAction { hedge_policy: None, retry_policy, ..action.clone() }));
     vec![repeatable, rest]

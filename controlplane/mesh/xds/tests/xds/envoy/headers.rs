@@ -18,7 +18,9 @@ use crate::resources::world::Single;
 async fn the_application_receives_only_the_verified_identity_of_the_client() {
     let ca = authority::real();
     let backend = Backend::of_heads().await;
-    let (envoy, app, port) = (Envoy::start(), backend.port, free_port());
+    let envoy = Envoy::start();
+    let app = backend.port;
+    let port = free_port();
     let single = Single { default: DefaultPolicy::Allow, protocol: Protocol::Http, entries: vec![], port, app };
     envoy.take(single.resources(&ca)).await.unwrap();
     let mut connection = Caller::new(&authority::real_leaf(&ca, "web")).connect(port).await;
@@ -45,7 +47,8 @@ async fn the_application_receives_only_the_verified_identity_of_the_client() {
 async fn a_header_with_an_underscore_cannot_replace_one_with_a_hyphen() {
     let ca = authority::real();
     let backend = Backend::of_heads().await;
-    let (envoy, app) = (Envoy::start(), backend.port);
+    let envoy = Envoy::start();
+    let app = backend.port;
     let header = |name: &str| HttpPermission {
         header: vec![HeaderPermission { name: name.into(), present: true, ..HeaderPermission::default() }],
         ..HttpPermission::default()
@@ -66,7 +69,8 @@ async fn a_header_with_an_underscore_cannot_replace_one_with_a_hyphen() {
 #[tokio::test]
 async fn a_denied_client_receives_nothing_from_a_server_that_sends_first() {
     let ca = authority::real();
-    let (envoy, port) = (Envoy::start(), free_port());
+    let envoy = Envoy::start();
+    let port = free_port();
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
     let app = listener.local_addr().unwrap().port();
     tokio::spawn(async move {

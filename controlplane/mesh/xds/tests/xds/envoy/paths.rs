@@ -88,7 +88,8 @@ const SPELLINGS: &[&str] = &[
 async fn no_spelling_of_a_path_bypasses_a_permission() {
     let ca = authority::real();
     let backend = Backend::of_heads().await;
-    let (envoy, app) = (Envoy::start(), backend.port);
+    let envoy = Envoy::start();
+    let app = backend.port;
     let caller = Caller::new(&authority::real_leaf(&ca, "web"));
     let mut set = ResourceSet::default();
     let mut listeners = Vec::new();

@@ -21,7 +21,8 @@ pub(crate) struct Envoy {
 impl Envoy {
     /// Starts an Envoy that has no resources yet.
     pub(crate) fn start() -> Self {
-        let (source, ledger) = (StaticSource::default(), Ledger::default());
+        let source = StaticSource::default();
+        let ledger = Ledger::default();
         let ads = Ads::new(source.clone(), ledger.clone(), Config::default());
         let port = free_port();
         let incoming = TcpIncoming::bind(([127, 0, 0, 1], port).into()).unwrap().with_nodelay(Some(true));

@@ -31,12 +31,14 @@ async fn envoy_routes_requests_as_decided() {
     println!("set WEFT_SEED={seed} to repeat this run");
     let mut runner = TestRunner::new_with_rng(Config::default(), rng(seed));
     let backend = Backend::of_heads().await;
-    let (ca, app) = (authority::real(), backend.port);
+    let ca = authority::real();
+    let app = backend.port;
     let ports: Vec<u16> = (0..ROUTERS).map(|_| free_port()).collect();
     let routers: Vec<Value> =
         (0..ROUTERS).map(|_| draw_one(&mut runner, prop::collection::vec(route(), 1..5)).into()).collect();
     let case = case(&ports, &routers, app);
-    let (shared, state) = (case.shared(), case.state(ca.clone()));
+    let shared = case.shared();
+    let state = case.state(ca.clone());
     let resources = |proxy: &str| {
         let id = case.proxy_ids().into_iter().find(|id| id.id.as_str() == format!("{proxy}-sidecar-proxy")).unwrap();
         let mut compiler = ProxyCompiler::new(shared.clone(), id);
@@ -45,7 +47,8 @@ async fn envoy_routes_requests_as_decided() {
         assert_eq!(compiler.notices().iter().map(ToString::to_string).collect::<Vec<_>>(), [""; 0]);
         compiler.resources().unwrap().clone()
     };
-    let (caller, callee) = (Envoy::start(), Envoy::start());
+    let caller = Envoy::start();
+    let callee = Envoy::start();
     let sets: [(&Envoy, ResourceSet); 2] = [(&callee, resources("api")), (&caller, resources("web"))];
     for (envoy, set) in sets {
         envoy.take(set).await.unwrap();

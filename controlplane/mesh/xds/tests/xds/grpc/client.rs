@@ -94,7 +94,8 @@ impl Client {
     pub async fn take(&mut self) -> Result<Got, Status> {
         let response = self.ads.response().await?;
         let of = ResourceType::from_type_url(&response.type_url).unwrap();
-        let (mut shown, mut versions) = (vec![of.kind().short.to_owned()], HashMap::new());
+        let mut shown = vec![of.kind().short.to_owned()];
+        let mut versions = HashMap::new();
         for resource in &response.resources {
             let any = resource.resource.as_ref().unwrap();
             assert_eq!(any.type_url, response.type_url);
@@ -106,7 +107,8 @@ impl Client {
             shown.push(text);
         }
         shown.extend(response.removed_resources.iter().map(|name| format!("-{name}")));
-        let (nonce, version) = (response.nonce.clone(), response.system_version_info.clone());
+        let nonce = response.nonce.clone();
+        let version = response.system_version_info.clone();
         Ok(Got { response, nonce, version, versions, shown: shown.join(" ") })
     }
 

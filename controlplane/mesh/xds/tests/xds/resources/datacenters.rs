@@ -58,7 +58,8 @@ fn clusters((case, state): &(Case, State)) -> Vec<Arc<Cluster>> {
 /// The endpoints of `web`'s clusters and the notices about them, separated by spaces.
 fn endpoints(changes: &[(&str, Value)]) -> String {
     let world = world(changes);
-    let (shared, view) = (world.0.shared(), StateView::new(&world.1));
+    let shared = world.0.shared();
+    let view = StateView::new(&world.1);
     let mut found = Vec::new();
     for cluster in clusters(&world) {
         let endpoints = &shared.mesh().endpoints_through(&view, &cluster.id.target, cluster.id.gateway).value;
@@ -192,7 +193,10 @@ fn an_explanation_follows_the_upstream_to_its_datacenter() {
 #[test]
 fn the_answer_of_the_called_datacenter_replaces_the_local_decision() {
     let (case, state) = world(&[]);
-    let (shared, view, from, to) = (case.shared(), StateView::new(&state), "web".into(), "api".into());
+    let shared = case.shared();
+    let view = StateView::new(&state);
+    let from = "web".into();
+    let to = "api".into();
     let local = answer(shared.mesh(), &view, Question::new(&from, &to));
     let with = |told| {
         let arrivals = &[(local.legs().next().unwrap().call.clone(), told)];
@@ -215,7 +219,8 @@ fn a_client_agent_does_not_report_what_only_servers_know() {
     ];
     let (case, state) = world(&upstreams.map(|upstream| (list, upstream)));
     let written = Written::Instance { node: "n1".into(), id: "web-sidecar-proxy".into() };
-    let (shared, view) = (case.shared(), StateView::new(&state));
+    let shared = case.shared();
+    let view = StateView::new(&state);
     assert_eq!(review(shared.mesh(), &view, &written, &|_| true).len(), 4);
     let found = review_on_client(shared.mesh(), &view, &written, &|_| true);
     assert!(matches!(found.as_slice(), [only] if only.reason.contains("retries")), "{found:?}");

@@ -23,7 +23,8 @@ use super::world::{Case, shared};
 fn ring(services: usize, replicas: usize, mode: &str) -> State {
     let name = |number: usize| format!("s{}", number % services);
     let node = |at: usize| {
-        let (number, replica) = (at / replicas, at % replicas);
+        let number = at / replicas;
+        let replica = at % replicas;
         let next = [1, 2].into_iter().filter(|_| mode == "direct");
         let upstreams: Value = next
             .map(|by| json!({"DestinationName": name(number + by), "LocalBindPort": 5000 + 10 * replica + by}))
@@ -67,7 +68,9 @@ fn compiled(shared: &Arc<SharedResources>, state: &State, proxy: &ProxyId) -> Pr
 
 /// Whether the resources differ, a listener is replaced, and there is a new notice; `None` if nothing of this holds.
 fn effect(old: &ProxyCompiler, new: &ProxyCompiler) -> Option<[bool; 3]> {
-    let (was, is, known) = (old.compiled(), new.compiled(), old.notices());
+    let was = old.compiled();
+    let is = new.compiled();
+    let known = old.notices();
     let found =
         [was != is, !replaced_listeners(was, is).is_empty(), new.notices().iter().any(|it| !known.contains(it))];
     found.contains(&true).then_some(found)
@@ -91,14 +94,15 @@ fn check(default: DefaultPolicy, mut state: State, entries: &[Value], is_checked
         let proxies = StateView::new(state)
             .registrations()
             .filter(|(_, it)| it.proxy_identity().is_some_and(|it| is_checked(it.as_str())));
-        let (shared, ids) =
-            (shared(default), proxies.map(|(node, it)| ProxyId { node: node.clone(), id: it.id.clone() }));
+        let shared = shared(default);
+        let ids = proxies.map(|(node, it)| ProxyId { node: node.clone(), id: it.id.clone() });
         ids.map(|id| (id.clone(), compiled(&shared, state, &id))).collect()
     };
     let mut old = all(&state);
     for entry in entries {
         let after = with(&state, entry);
-        let (new, (predicted, _)) = (all(&after), predicted(default, [&state, &after]));
+        let new = all(&after);
+        let (predicted, _) = predicted(default, [&state, &after]);
         for (id, proxy) in &new {
             assert_eq!(predicted.get(id).copied(), effect(&old[id], proxy), "{id} with {default:?}: {entry}");
         }
@@ -140,7 +144,8 @@ fn the_prediction_is_exact_for_replicas_and_transparent_sidecars() {
 fn the_work_for_one_write_is_equal_in_a_mesh_of_ten_times_the_size() {
     for (mode, default) in [("direct", Deny), ("transparent", Deny), ("transparent", Allow)] {
         let [small, large] = [10, 100].map(|services| {
-            let (state, mut counts) = (ring(services, 2, mode), Vec::new());
+            let state = ring(services, 2, mode);
+            let mut counts = Vec::new();
             for after in [intentions("s3", &[("s1", "deny")]), resolver("s3")].map(|entry| with(&state, &entry)) {
                 counts.push(predicted(default, [&state, &after]).1);
                 counts.push(count_queries(|| prove::access_changes((&state, &after), default, |_| true, 9)).1);
@@ -158,8 +163,10 @@ fn the_work_for_one_write_is_equal_in_a_mesh_of_ten_times_the_size() {
 fn lint_grows_with_the_services_and_plans_no_replica() {
     for mode in ["direct", "transparent"] {
         let [small, replicated, large] = [(34, 1), (34, 10), (340, 1)].map(|(services, replicas)| {
-            let (state, shared) = (ring(services, replicas, mode), shared(Allow));
-            let (view, others) = (StateView::new(&state), lint::OtherCatalogs::new());
+            let state = ring(services, replicas, mode);
+            let shared = shared(Allow);
+            let view = StateView::new(&state);
+            let others = lint::OtherCatalogs::new();
             let (findings, of_lint) = count_queries(|| lint::lint(shared.mesh(), &view, &others, &|_| true));
             // The ring has the defaults of the first release.
             assert_eq!(Vec::from_iter(findings.iter().map(|finding| finding.code)), ["protection-off"; 4]);

@@ -24,7 +24,8 @@ use super::{authority, golden};
 fn the_own_proxy_takes_the_route_tables_of_all_cases() {
     for folder in golden::cases() {
         let case = Case::parse(&std::fs::read_to_string(folder.join("case.json")).unwrap());
-        let (state, of) = (case.state(authority::fixed()), ResourceType::RouteConfiguration);
+        let state = case.state(authority::fixed());
+        let of = ResourceType::RouteConfiguration;
         for proxy in case.proxy_ids() {
             let mut stream = ProxyCompiler::new(case.shared(), proxy).with_listeners(ListenerForm::OwnProxy);
             let _ = stream.update(&state, &BTreeSet::new());
@@ -75,7 +76,8 @@ proptest! {
 }
 
 fn change(kind: i32, number: usize, host: usize, service: usize) -> Command {
-    let (name, mut route) = (format!("s{service}"), route(number, host, service));
+    let name = format!("s{service}");
+    let mut route = route(number, host, service);
     match kind {
         0 => return delete(Kind::HttpRoute, &format!("r{number}")),
         1 => return delete(Kind::ServiceRouter, &name),
@@ -112,7 +114,8 @@ impl Gateway {
         let services = json!([{ "Kind": "api-gateway", "Name": "edge", "Port": 8080 }]);
         let nodes = json!([{ "name": "n1", "address": "10.0.0.1", "services": services }]);
         let case = Case::parse(&json!({ "nodes": nodes, "config": config, "proxies": [] }).to_string());
-        let (state, cache) = (case.state(authority::fixed()), shared(DefaultPolicy::Deny));
+        let state = case.state(authority::fixed());
+        let cache = shared(DefaultPolicy::Deny);
         Self { stream: compile(&cache, &state), state, cache }
     }
 

@@ -72,7 +72,8 @@ impl Ring {
     }
 
     fn register(&self, service: usize, instance: usize, status: &str) -> Command {
-        let (name, address) = (format!("n{service}-{instance}").as_str().into(), format!("10.0.{service}.{instance}"));
+        let name = format!("n{service}-{instance}").as_str().into();
+        let address = format!("10.0.{service}.{instance}");
         let node = Node { name, address: address.clone(), datacenter: "dc1".into(), ..Node::default() };
         let upstream = |(name, port)| json!({ "DestinationName": name, "LocalBindPort": port });
         let upstreams: Vec<_> = self.callees(service).into_iter().zip(5000..).map(upstream).collect();
@@ -98,12 +99,10 @@ impl Ring {
     }
 
     fn cost(&mut self, command: Command) -> Cost {
-        let (plans, builds, mut cost, changes) = (
-            self.cache.plans(),
-            self.cache.builds(),
-            Cost::default(),
-            step(&self.state, self.state.index() + 1, command),
-        );
+        let plans = self.cache.plans();
+        let builds = self.cache.builds();
+        let mut cost = Cost::default();
+        let changes = step(&self.state, self.state.index() + 1, command);
         self.state = changes.0;
         for stream in self.streams.iter_mut().filter(|stream| !stream.topics().is_disjoint(&changes.1.0)) {
             let before = stream.compiled().clone();

@@ -51,7 +51,8 @@ fn a_change_wakes_a_proxy_only_if_it_concerns_an_asked_address() {
         (true, assign("new", "172.16.0.1")),
     ];
     for form in FORMS {
-        let (mut state, live) = (mesh(4, true), shared(Allow));
+        let mut state = mesh(4, true);
+        let live = shared(Allow);
         let asked = Asked::from([virtual_ip(&state, "s1"), [10, 96, 0, 1].into(), [10, 5, 0, 5].into()]);
         let mut compiler = compiled(&live, &state, ("s0", form), &asked);
         for (row, (wakes, command)) in changes.iter().enumerate() {
@@ -88,10 +89,13 @@ fn the_resources_and_topics_of_a_proxy_do_not_grow_with_the_mesh() {
 
 #[test]
 fn a_destination_of_the_own_proxy_is_shared_and_sent_alone() {
-    let (state, live) = (mesh(4, true), shared(Allow));
+    let state = mesh(4, true);
+    let live = shared(Allow);
     let [first, second] = ["s2", "s3"].map(|name| virtual_ip(&state, name));
     let set = |name, asked: Asked| compiled(&live, &state, (name, ListenerForm::OwnProxy), &asked).compiled().clone();
-    let (one, two, other) = (set("s0", [first].into()), set("s0", [first, second].into()), set("s1", [second].into()));
+    let one = set("s0", [first].into());
+    let two = set("s0", [first, second].into());
+    let other = set("s1", [second].into());
     let mut sizes = Vec::new();
     for of in ResourceType::all() {
         for name in one.changed(&two, of) {
@@ -124,8 +128,8 @@ fn a_registration_neither_opens_nor_closes_the_address_of_another_service() {
     for address in ["10.96.0.1", "10.5.0.5"] {
         let meta = json!({ "weft-redirected-ports": "", "weft-excluded-ports": "81" });
         let fields = json!({ "Address": address, "Connect": { "SidecarService": { "Meta": meta } } });
-        let (taken, asked) =
-            (run(state.clone(), register("a", "10.0.0.2", &fields)), [address.parse().unwrap()].into());
+        let taken = run(state.clone(), register("a", "10.0.0.2", &fields));
+        let asked = [address.parse().unwrap()].into();
         assert_eq!(chains(&taken, FORMS[0], Some(&asked)), chains(&state, FORMS[0], Some(&asked)), "{address}");
     }
     let closed = entry("mesh", "mesh", json!({ "TransparentProxy": { "MeshDestinationsOnly": true } }));
@@ -187,7 +191,8 @@ fn compiled(shared: &Arc<SharedResources>, state: &State, of: (&str, ListenerFor
 
 /// The filter chains of the sidecar of `s0`, by the called address and port.
 fn chains(state: &State, form: ListenerForm, asked: Option<&Asked>) -> BTreeMap<(IpAddr, u16), TransparentChain> {
-    let (view, mut found) = (StateView::new(state), BTreeMap::new());
+    let view = StateView::new(state);
+    let mut found = BTreeMap::new();
     for part in plan_without(shared(Allow).mesh(), &view, &sidecar("s0"), form, &BTreeSet::new(), asked).unwrap().parts
     {
         let Part::Transparent(listener) = part else { continue };

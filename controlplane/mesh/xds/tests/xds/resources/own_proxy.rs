@@ -19,10 +19,12 @@ const REJECTED: [&str; 3] = ["comes from an SDS server", "the filter lua-", "the
 
 #[test]
 fn the_own_proxy_knows_every_field_in_the_resources_of_sidecars_and_gateways() {
-    let (mut checked, mut faults) = (0, Vec::new());
+    let mut checked = 0;
+    let mut faults = Vec::new();
     for folder in golden::cases() {
         let case = Case::parse(&fs::read_to_string(folder.join("case.json")).unwrap());
-        let (state, shared) = (case.state(authority::fixed()), case.shared());
+        let state = case.state(authority::fixed());
+        let shared = case.shared();
         for proxy in case.proxy_ids() {
             let mut compiler = ProxyCompiler::new(shared.clone(), proxy).with_listeners(ListenerForm::OwnProxy);
             let _ = compiler.update(&state, &BTreeSet::new());

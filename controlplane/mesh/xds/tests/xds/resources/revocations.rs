@@ -44,8 +44,9 @@ fn effects(commands: Vec<Command>) -> Vec<(bool, bool)> {
     let mut compiler = ProxyCompiler::new(shared(Deny), proxy).with_listeners(ListenerForm::LATEST);
     let _ = compiler.update(&state, &BTreeSet::new());
     let effect = |command| {
-        let (callers, resources, changed) =
-            (allowed(&state), compiler.compiled().clone(), step(&state, state.index() + 1, command));
+        let callers = allowed(&state);
+        let resources = compiler.compiled().clone();
+        let changed = step(&state, state.index() + 1, command);
         state = changed.0;
         let _ = compiler.update(&state, &changed.1.0);
         (!callers.is_subset(&allowed(&state)), !replaced_listeners(&resources, compiler.compiled()).is_empty())

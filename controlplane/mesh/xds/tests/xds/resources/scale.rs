@@ -59,7 +59,8 @@ fn a_changed_entry_is_compiled_once_in_a_mesh_of_1000_services() {
     let services = (0..SERVICES)
         .flat_map(|number| std::iter::once(register(number)).chain(entries(number, "x-beta").into_iter().map(write)));
     let ca = Command::CaUpdate { expected_modify_index: 0, ca: Box::new(authority::fixed()) };
-    let (mut state, mut index) = (State::default(), 0);
+    let mut state = State::default();
+    let mut index = 0;
     for command in [ca, write(defaults)].into_iter().chain(services) {
         index += 1;
         state = step(&state, index, command).0;
@@ -78,7 +79,8 @@ fn a_changed_entry_is_compiled_once_in_a_mesh_of_1000_services() {
     let before = shared.builds();
     let [_, _, router] = entries(5, "x-gamma");
     let (state, changes) = step(&state, index + 1, write(router));
-    let (begun, mut changed) = (Instant::now(), 0);
+    let begun = Instant::now();
+    let mut changed = 0;
     for compiler in &mut compilers {
         let fired: BTreeSet<_> = compiler.topics().intersection(&changes.0).cloned().collect();
         if !fired.is_empty() {
@@ -107,7 +109,8 @@ fn an_intention_plans_only_its_ends_again_among_transparent_proxies() {
             let _ = compiler.update(state, &BTreeSet::new());
             compiler
         };
-        let (live, fresh) = (shared(DefaultPolicy::Deny), shared(DefaultPolicy::Deny));
+        let live = shared(DefaultPolicy::Deny);
+        let fresh = shared(DefaultPolicy::Deny);
         let mut compilers: Vec<_> = (0..services).map(|number| compiled(&live, &state, number)).collect();
         for (source, action, plans_max) in [("s0", "allow", 2), ("s0", "deny", 2), ("*", "allow", services as u64)] {
             let entry = json!({ "Kind": "service-intentions", "Name": "s3", "Sources": [{ "Name": source, "Action": action }] });

@@ -112,8 +112,8 @@ async fn the_topology_has_each_declared_call_with_its_decision_for_those_who_may
     write(&client, &entries).await;
     let of_web = token_with(&client, "web", &format!("service \"web\" {{ policy = \"read\" }} {NODES}")).await;
     let get = async |path: &str, secret: &str| client.get(&format!("/v1/weft/{path}token={secret}")).await.json();
-    let (services, calls) =
-        (["Name", "Group", "Status", "Passing", "Mesh", "Protocol"], ["From", "To", "Upstream", "Decision", "Rule"]);
+    let services = ["Name", "Group", "Status", "Passing", "Mesh", "Protocol"];
+    let calls = ["From", "To", "Upstream", "Decision", "Rule"];
 
     let all = get("topology?", ROOT).await;
     let wanted = ["api api passing 1 true http", "db data warning 1 true tcp", "web web passing 1 true tcp"];

@@ -95,7 +95,8 @@ impl Sidecars {
         tls.resumption = Resumption::disabled();
         let mut request = CertificateParams::default();
         request.distinguished_name = DistinguishedName::new();
-        let (trust_domain, services) = (servers.trust_domain().await?, 0..count.div_ceil(catalog.instances));
+        let trust_domain = servers.trust_domain().await?;
+        let services = 0..count.div_ceil(catalog.instances);
         let report_interval = match options.report_interval {
             Some(seconds) => Duration::from_secs(seconds),
             None => servers.report_interval().await?,

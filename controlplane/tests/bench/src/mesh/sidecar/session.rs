@@ -86,7 +86,8 @@ impl Session {
         let (kind, _) = TYPE_URLS.into_iter().find(|(_, known)| *known == type_url).context("unknown type URL")?;
         let acknowledgement = DeltaDiscoveryRequest { response_nonce: nonce.to_owned(), ..kind.request() };
         let mut received = Received { requests: vec![acknowledgement], resources: 0, event: None };
-        let (versions, mut wanted) = (self.versions.entry(kind).or_default(), Vec::new());
+        let versions = self.versions.entry(kind).or_default();
+        let mut wanted = Vec::new();
         for resource in all(response, 2) {
             let [version, name] = [1, 3].map(|field| text(resource, &[field]).unwrap_or_default());
             let body = at(resource, &[2, 2]).unwrap_or_default();
@@ -149,7 +150,8 @@ fn endpoints_of<'a>(name: &'a str, cluster: &'a [u8]) -> Option<&'a str> {
 
 /// The routes and the filter settings that the HTTP connection managers of a listener refer to.
 fn references_of(listener: &[u8]) -> impl Iterator<Item = (Kind, &str)> {
-    let (filter_chains, default_filter_chain) = (all(listener, 3), all(listener, 25));
+    let filter_chains = all(listener, 3);
+    let default_filter_chain = all(listener, 25);
     let filters = filter_chains.chain(default_filter_chain).flat_map(|chain| all(chain, 3));
     let is_http = |filter: &&[u8]| text(filter, &[4, 1]).is_some_and(|url| url.ends_with(".HttpConnectionManager"));
     filters.filter(is_http).filter_map(|filter| at(filter, &[4, 2])).flat_map(|manager| {

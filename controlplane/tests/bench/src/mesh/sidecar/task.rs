@@ -53,7 +53,8 @@ pub(super) async fn run(shared: Arc<Shared>, number: usize, instance: Instance) 
         ProxyKind::Envoy => Backoff::new(Duration::from_millis(500), Duration::from_secs(5)).with_jitter(0.0, 1.0),
         ProxyKind::Own => Backoff::new(Duration::from_millis(100), Duration::from_secs(5)).with_jitter(0.5, 1.0),
     };
-    let (mut session, mut certificate) = (Session::new(shared.kind), String::new());
+    let mut session = Session::new(shared.kind);
+    let mut certificate = String::new();
     let sidecar = Sidecar {
         shared: Arc::clone(&shared),
         number,

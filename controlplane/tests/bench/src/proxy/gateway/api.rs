@@ -62,8 +62,10 @@ pub(super) async fn run(bench: &Bench<'_>, options: &Options) -> anyhow::Result<
 
 /// Writes the certificate for clients, and the files with which HAProxy calls the services.
 async fn write_certificates(bench: &Bench<'_>) -> anyhow::Result<()> {
-    let (mut api, made) = (bench.api().await?, rcgen::generate_simple_self_signed(["*.shop.test".to_owned()])?);
-    let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+    let mut api = bench.api().await?;
+    let made = rcgen::generate_simple_self_signed(["*.shop.test".to_owned()])?;
+    let certificate = made.cert.pem();
+    let key = made.signing_key.serialize_pem();
     let entry = json!({"Kind": "inline-certificate", "Name": "shop", "Certificate": certificate, "PrivateKey": key});
     api.put("/v1/config", &entry).await?;
     std::fs::write(bench.home().join("shop.pem"), certificate + &key)?;
@@ -79,7 +81,8 @@ impl Table<'_> {
     /// Each route with the number of its service.
     fn routes(&self) -> impl Iterator<Item = (Url, usize)> {
         (0..self.hosts * self.routes_each).map(|number| {
-            let (host, route) = (number / self.routes_each, number % self.routes_each);
+            let host = number / self.routes_each;
+            let route = number % self.routes_each;
             (url(host, route), if route == self.called(host) { 0 } else { host % self.services.len() })
         })
     }
@@ -98,8 +101,8 @@ impl Table<'_> {
     }
 
     async fn write(&self, bench: &Bench<'_>) -> anyhow::Result<()> {
-        let (mut api, tls) =
-            (bench.api().await?, json!({"Certificates": [{"Kind": "inline-certificate", "Name": "shop"}]}));
+        let mut api = bench.api().await?;
+        let tls = json!({"Certificates": [{"Kind": "inline-certificate", "Name": "shop"}]});
         let listener = json!({"Name": "https", "Port": self.port, "Protocol": "http", "TLS": tls});
         api.put("/v1/config", &json!({"Kind": "api-gateway", "Name": self.name, "Listeners": [listener]})).await?;
         for (number, (url, service)) in self.routes().enumerate() {
@@ -130,7 +133,9 @@ impl Table<'_> {
         let [file, map, socket] = self.haproxy_files(bench);
         let lines: Vec<_> = self.routes().map(|((host, path), service)| format!("{host}{path} s{service}\n")).collect();
         std::fs::write(&map, lines.concat())?;
-        let (home, map, socket) = (bench.home().display(), map.display(), socket.display());
+        let home = bench.home().display();
+        let map = map.display();
+        let socket = socket.display();
         let mut sections = format!(
             "global
   stats socket {socket} level admin

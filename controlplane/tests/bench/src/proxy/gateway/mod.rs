@@ -44,7 +44,9 @@ struct Bench<'a> {
 }
 
 pub(crate) async fn run(arguments: &Arguments, options: &Options) -> anyhow::Result<()> {
-    let (weft, cores, home) = (&arguments.weft, Cores::split()?, TempDir::new()?);
+    let weft = &arguments.weft;
+    let cores = Cores::split()?;
+    let home = TempDir::new()?;
     let setup = BenchSetup { weft, agent: Agent::start(&AgentBinary::Weft(weft.clone())).await?, cores };
     let mut kinds = ProxyKind::all(arguments.envoy.as_deref());
     kinds.retain(|kind| !matches!(kind, ProxyKind::MinimalEnvoy(_)));
@@ -91,7 +93,8 @@ impl Bench<'_> {
 
     /// The command that starts a gateway of this kind and service, as the built-in proxy or as Envoy.
     fn command(&self, proxy: &ProxyKind, [kind, service]: [&str; 2], address: SocketAddr) -> anyhow::Result<Command> {
-        let (id, address) = (id(service, proxy), address.to_string());
+        let id = id(service, proxy);
+        let address = address.to_string();
         let flags = ["--gateway", kind, "--register", "--service", service, "--proxy-id", &id, "--address", &address];
         pair::command(&self.setup, proxy, (&id, &flags), self.home())
     }

@@ -51,7 +51,8 @@ pub(super) async fn run(bench: &Bench<'_>, table: &Table<'_>) -> anyhow::Result<
         bench.service(&format!("s{number}"), Protocol::Http2).await?;
     }
     for kind in &bench.kinds {
-        let (gateway, is_haproxy) = (table.start(bench, kind).await?, matches!(kind, ProxyKind::HaProxy));
+        let gateway = table.start(bench, kind).await?;
+        let is_haproxy = matches!(kind, ProxyKind::HaProxy);
         let mut writer = Writer { bench, table, is_haproxy, api: bench.api().await?, written: 0 };
         // The first route is not measured: the server pauses after it has planned all hosts for a new gateway.
         writer.measure(&gateway, New::Route, PAUSE * 3).await?;
@@ -88,7 +89,8 @@ fn writes_max(length: Duration) -> usize {
 impl Writer<'_> {
     /// Adds routes until `length` has passed, and returns the time that each has taken.
     async fn measure(&mut self, gateway: &Pair, new: New, length: Duration) -> anyhow::Result<Times> {
-        let (until, mut times) = (Instant::now() + length, Vec::new());
+        let until = Instant::now() + length;
+        let mut times = Vec::new();
         let mut stream = gateway.entry.connect(Protocol::Http1).await?;
         for number in (0..writes_max(length)).take_while(|_| Instant::now() + PAUSE * 2 < until) {
             let (host, service) = match new {
@@ -112,7 +114,8 @@ impl Writer<'_> {
         if !self.is_haproxy {
             return self.api.put("/v1/config", &self.table.route_entry(&name, url, service)).await;
         }
-        let ([_, map, socket], (host, path)) = (self.table.haproxy_files(self.bench), url);
+        let [_, map, socket] = self.table.haproxy_files(self.bench);
+        let (host, path) = url;
         let mut socket = UnixStream::connect(socket).await?;
         socket.write_all(format!("add map {} {host}{path} s{service}\n", map.display()).as_bytes()).await?;
         Ok(tokio::io::copy(&mut socket, &mut tokio::io::sink()).await.map(drop)?)
