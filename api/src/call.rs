@@ -145,19 +145,19 @@ impl Call {
             return Ok(());
         }
         let error = ApiError::no_path_to_datacenter();
-        Err(match self.status_of_mistake().is_client_error() {
-            true => {
-                ApiError::bad_request(format!("{error} {wanted:?}: `weft catalog datacenters` lists the known ones"))
-            }
-            false => error,
+        Err(if self.status_of_mistake().is_client_error() {
+            ApiError::bad_request(format!("{error} {wanted:?}: `weft catalog datacenters` lists the known ones"))
+        } else {
+            error
         })
     }
 
     /// The status for a request that the cluster refuses. Consul's endpoints answer 500, as Consul does.
     pub(crate) fn status_of_mistake(&self) -> http::StatusCode {
-        match self.path.starts_with("/v1/weft/") {
-            true => http::StatusCode::BAD_REQUEST,
-            false => http::StatusCode::INTERNAL_SERVER_ERROR,
+        if self.path.starts_with("/v1/weft/") {
+            http::StatusCode::BAD_REQUEST
+        } else {
+            http::StatusCode::INTERNAL_SERVER_ERROR
         }
     }
 

@@ -102,9 +102,12 @@ pub(crate) fn of_body(call: &Call) -> Result<Result<Vec<TxnOp>, Vec<TxnError>>, 
     }
     let is_operation = |item: &Value| item.as_object().is_some_and(|one| one.len() == 1 && one.contains_key("Config"));
     let is_transaction = items.iter().all(is_operation);
-    let request = |mut item: Value| match is_transaction {
-        true => body::decode_value(item["Config"].take(), DECODE_FAILED),
-        false => Ok(ConfigRequest { verb: "set".to_owned(), index: 0, entry: item }),
+    let request = |mut item: Value| {
+        if is_transaction {
+            body::decode_value(item["Config"].take(), DECODE_FAILED)
+        } else {
+            Ok(ConfigRequest { verb: "set".to_owned(), index: 0, entry: item })
+        }
     };
     let requests = items.into_iter().map(request).collect::<Result<Vec<_>, _>>()?;
     let target = Target::of(call);

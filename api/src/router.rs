@@ -63,9 +63,12 @@ pub fn router(host: Host) -> Router {
     let bare = Router::new(move |request| serve_request(Arc::clone(&paths), Arc::clone(&host), request).boxed());
     let compressing =
         Compression::new(bare.clone()).quality(CompressionLevel::Fastest).compress_when(worth_compressing());
-    Router::new(move |request| match request.headers().contains_key(ACCEPT_ENCODING) {
-        true => compressing.clone().call(request).map(|Ok(response)| response.map(Body::new)).boxed(),
-        false => bare.answer(request),
+    Router::new(move |request| {
+        if request.headers().contains_key(ACCEPT_ENCODING) {
+            compressing.clone().call(request).map(|Ok(response)| response.map(Body::new)).boxed()
+        } else {
+            bare.answer(request)
+        }
     })
 }
 

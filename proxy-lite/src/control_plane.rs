@@ -24,9 +24,10 @@ pub struct ControlPlane {
 /// Describes why a gRPC request to the control plane has failed.
 pub(crate) fn describe(status: &Status) -> String {
     let text = status.message();
-    match ["response with status: 404", "HTTP status code 404"].iter().any(|sign| text.contains(sign)) {
-        true => "the port serves HTTP and not gRPC: set --grpc-addr to the port for gRPC, 8502 by default".to_owned(),
-        false => text.to_owned(),
+    if ["response with status: 404", "HTTP status code 404"].iter().any(|sign| text.contains(sign)) {
+        "the port serves HTTP and not gRPC: set --grpc-addr to the port for gRPC, 8502 by default".to_owned()
+    } else {
+        text.to_owned()
     }
 }
 

@@ -32,9 +32,12 @@ impl<'a> AclFilter<'a> {
 
     /// Whether the request's token has a permission; always true if ACLs are disabled.
     pub(crate) fn allows(&self, need: &Permission) -> bool {
-        self.bearer.as_ref().is_none_or(|(bearer, state)| match self.is_imported {
-            true => bearer.authorizer.reads_imported(),
-            false => bearer.authorizer.allows(state.literal_permission(need).as_ref().unwrap_or(need)),
+        self.bearer.as_ref().is_none_or(|(bearer, state)| {
+            if self.is_imported {
+                bearer.authorizer.reads_imported()
+            } else {
+                bearer.authorizer.allows(state.literal_permission(need).as_ref().unwrap_or(need))
+            }
         })
     }
 

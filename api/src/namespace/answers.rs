@@ -66,9 +66,10 @@ impl Conversion {
     /// Converts a whole response.
     pub(crate) fn response(&self, value: &mut Value) {
         self.rows(value);
-        let keyed = match self.namespaces == Namespaces::NodeServices {
-            true => value.get_mut("Services"),
-            false => Some(value).filter(|_| self.namespaces == Namespaces::Keyed),
+        let keyed = if self.namespaces == Namespaces::NodeServices {
+            value.get_mut("Services")
+        } else {
+            Some(value).filter(|_| self.namespaces == Namespaces::Keyed)
         };
         if let Some(Value::Object(rows)) = keyed {
             *rows = std::mem::take(rows).into_iter().map(|(key, row)| (local(&self.own, &key).into(), row)).collect();

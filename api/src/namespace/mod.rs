@@ -103,9 +103,10 @@ impl Scope {
             )
         };
         let given = read("ns", "X-Consul-Namespace", &|name| {
-            match namespaces.apply() {
-                false => Err("Namespaces are a Consul Enterprise feature for keys, sessions and ACL objects: only services have them in weft".to_owned()),
-                true => namespace::check(name),
+            if namespaces.apply() {
+                namespace::check(name)
+            } else {
+                Err("Namespaces are a Consul Enterprise feature for keys, sessions and ACL objects: only services have them in weft".to_owned())
             }
         })?;
         let refuse = |_: &str| Err("Partitions are a Consul Enterprise feature".to_owned());
@@ -135,9 +136,10 @@ impl Scope {
 
     /// Refuses a write with the namespace `*`, unless it is one of the entry for all services.
     pub(crate) fn check_written(&self, name: &str) -> Result<(), ApiError> {
-        match self.given == WILDCARD && name != namespace::ALL {
-            true => Err(ApiError::bad_request("Invalid namespace: only the config entry \"*\" can be in \"*\"")),
-            false => Ok(()),
+        if self.given == WILDCARD && name != namespace::ALL {
+            Err(ApiError::bad_request("Invalid namespace: only the config entry \"*\" can be in \"*\""))
+        } else {
+            Ok(())
         }
     }
 

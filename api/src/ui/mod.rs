@@ -111,9 +111,10 @@ impl Pages {
 /// The file, or status 304 if the browser has it. The ETag is weak, because it also stands for the compressed file.
 fn unless_unchanged(head: &Parts, content_type: &'static str, content: Bytes) -> Answer {
     let digest: String = Sha256::digest(&content).iter().take(16).map(|byte| format!("{byte:02x}")).collect();
-    let answer = match header(head, &IF_NONE_MATCH).contains(&digest) {
-        true => Answer::empty().status(StatusCode::NOT_MODIFIED),
-        false => Answer::bytes(content_type, content),
+    let answer = if header(head, &IF_NONE_MATCH).contains(&digest) {
+        Answer::empty().status(StatusCode::NOT_MODIFIED)
+    } else {
+        Answer::bytes(content_type, content)
     };
     answer.header(ETAG, &format!("W/\"{digest}\""))
 }

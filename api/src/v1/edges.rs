@@ -224,9 +224,10 @@ impl Judge<'_> {
         {
             return None;
         }
-        Some(match is_from_here {
-            true => self.calls.ruling(&edge.from, &edge.to),
-            false => self.calls.ruling_at_any_port(&Caller::own(&edge.from), &edge.to),
+        Some(if is_from_here {
+            self.calls.ruling(&edge.from, &edge.to)
+        } else {
+            self.calls.ruling_at_any_port(&Caller::own(&edge.from), &edge.to)
         })
     }
 }

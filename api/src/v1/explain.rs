@@ -278,9 +278,10 @@ impl<'a> Reader<'a> {
         let Explanation { decision, obstacle, rules, upstream, routes, has_imports: _ } = explanation;
         let Question { from, peer, to, .. } = question;
         let obstacle = obstacle.map(|Obstacle { service, text, is_certain }| {
-            match service.map_or_else(|| self.may_read_imported(), |service| self.may_read(&service)) {
-                true => (is_certain, text),
-                false => (is_certain, "the reason is a setting of a service that the token may not read".to_owned()),
+            if service.map_or_else(|| self.may_read_imported(), |service| self.may_read(&service)) {
+                (is_certain, text)
+            } else {
+                (is_certain, "the reason is a setting of a service that the token may not read".to_owned())
             }
         });
         let text_if = |wanted| obstacle.clone().filter(|(is_certain, _)| *is_certain == wanted).map(|(_, text)| text);

@@ -96,9 +96,10 @@ pub(crate) async fn delete(call: Call) -> Outcome {
 }
 
 fn require_enabled(call: &Call) -> Result<(), ApiError> {
-    match call.host.server()?.peerings.is_enabled() {
-        true => Ok(()),
-        false => Err(ApiError::bad_request("peering must be enabled to use this endpoint")),
+    if call.host.server()?.peerings.is_enabled() {
+        Ok(())
+    } else {
+        Err(ApiError::bad_request("peering must be enabled to use this endpoint"))
     }
 }
 

@@ -60,12 +60,15 @@ pub(crate) async fn rollback(mut call: Call) -> Outcome {
     };
     let younger = changes.iter().filter(|change| after.lost_age(change).is_some());
     let younger: Vec<_> = younger.take(NAMED_MAX).map(|change| change.subject.to_string()).collect();
-    let with_notice = |answer: Answer| match younger.is_empty() {
-        true => answer,
-        false => answer.notice(&format!(
-            "until all servers are upgraded, a restored route is the newest one, and older routes win over it: {}",
-            younger.join(", ").escape_default()
-        )),
+    let with_notice = |answer: Answer| {
+        if younger.is_empty() {
+            answer
+        } else {
+            answer.notice(&format!(
+                "until all servers are upgraded, a restored route is the newest one, and older routes win over it: {}",
+                younger.join(", ").escape_default()
+            ))
+        }
     };
     if call.flag("dry-run")? {
         return plan::answer(&call, state, after).await.map(with_notice);

@@ -55,10 +55,7 @@ async fn replay(steps: &mut [Value]) -> Vec<String> {
         }
         let differs = step.get("weft").is_some() && step.get("consul").is_some();
         if let (true, None | Some("" | "?")) = (differs, step["why"].as_str()) {
-            match updating() {
-                true => step["why"] = "?".into(),
-                false => faults.push("the step has no `why`".into()),
-            }
+            if updating() { step["why"] = "?".into() } else { faults.push("the step has no `why`".into()) }
         }
         let is_json =
             answered.header("content-type") == "application/json" && answered.header("content-encoding").is_empty();

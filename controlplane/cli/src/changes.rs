@@ -139,15 +139,15 @@ pub(crate) fn plan_of_policy(plan: &Plan) -> String {
 
 /// The calls that a change of access is about.
 pub(crate) fn calls(row: &AccessRow) -> String {
-    let from = match row.without_tls {
-        true => "clients without a certificate".to_owned(),
-        false => labels::caller(Some(&row.from), Some(row.peer.as_str()).filter(|peer| !peer.is_empty())),
+    let from = if row.without_tls {
+        "clients without a certificate".to_owned()
+    } else {
+        labels::caller(Some(&row.from), Some(row.peer.as_str()).filter(|peer| !peer.is_empty()))
     };
     let port =
         row.port.as_ref().map(|port| if port.is_empty() { ", default port".into() } else { format!(", port {port}") });
-    let routed = row.routed_to.as_ref().map(|all| match all.is_empty() {
-        true => ", by its routes".to_owned(),
-        false => format!(", routed to {}", joined(all, ", ")),
+    let routed = row.routed_to.as_ref().map(|all| {
+        if all.is_empty() { ", by its routes".to_owned() } else { format!(", routed to {}", joined(all, ", ")) }
     });
     let time = row.while_granted.then(|| ", while a grant lasts".to_owned());
     let to = [Some(row.to.to_string()), port, routed, time].into_iter().flatten().collect::<String>();

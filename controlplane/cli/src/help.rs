@@ -83,9 +83,8 @@ fn without(flags: &Command, command: Command) -> Command {
         return command;
     }
     let examples = crate::output::or_empty(command.get_after_help());
-    let hidden = command.mut_args(|flag| match flags.get_arguments().any(|it| it.get_id() == flag.get_id()) {
-        true => flag.hide(true),
-        false => flag,
+    let hidden = command.mut_args(|flag| {
+        if flags.get_arguments().any(|it| it.get_id() == flag.get_id()) { flag.hide(true) } else { flag }
     });
     hidden.after_help(format!("{examples}\n\n{CONNECTION}"))
 }

@@ -24,9 +24,10 @@ pub fn bytes(path: impl AsRef<Path>) -> Result<Vec<u8>, String> {
 
 fn read(path: &Path, bytes_max: u64) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
-    let read = match path == Path::new(STDIN) {
-        true => std::io::stdin().take(bytes_max).read_to_end(&mut bytes),
-        false => std::fs::File::open(path).and_then(|file| file.take(bytes_max).read_to_end(&mut bytes)),
+    let read = if path == Path::new(STDIN) {
+        std::io::stdin().take(bytes_max).read_to_end(&mut bytes)
+    } else {
+        std::fs::File::open(path).and_then(|file| file.take(bytes_max).read_to_end(&mut bytes))
     };
     read.map(|_| bytes).map_err(|error| plain_io(&error))
 }

@@ -71,8 +71,5 @@ async fn receive_settings(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io
     stream.flush().await?;
     let mut head = [0; FRAME_HEAD];
     stream.read_exact(&mut head).await?;
-    match head[3] == SETTINGS {
-        true => Ok(()),
-        false => Err(io::Error::other("another protocol")),
-    }
+    if head[3] == SETTINGS { Ok(()) } else { Err(io::Error::other("another protocol")) }
 }

@@ -237,10 +237,7 @@ impl Settings {
 
     fn url(&self, host: &str, port: u16) -> String {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
-        match host.contains(':') {
-            true => format!("{scheme}://[{host}]:{port}"),
-            false => format!("{scheme}://{host}:{port}"),
-        }
+        if host.contains(':') { format!("{scheme}://[{host}]:{port}") } else { format!("{scheme}://{host}:{port}") }
     }
 
     /// Whether the controller looks at the objects of a namespace at all.

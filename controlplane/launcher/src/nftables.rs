@@ -222,9 +222,10 @@ pub fn run(command: &mut Command, input: &str) -> Result<String, Failure> {
     // A program that has ended early says why.
     let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes()));
     let ended = child.wait_with_output().context(&program)?;
-    match ended.status.success() {
-        true => Ok(String::from_utf8_lossy(&ended.stdout).into_owned()),
-        false => Err(Failure::new(format!("{program}: {}", String::from_utf8_lossy(&ended.stderr).trim_end()))),
+    if ended.status.success() {
+        Ok(String::from_utf8_lossy(&ended.stdout).into_owned())
+    } else {
+        Err(Failure::new(format!("{program}: {}", String::from_utf8_lossy(&ended.stderr).trim_end())))
     }
 }
 

@@ -21,10 +21,8 @@ fn text(config: &Config, node: &Node, addresses: &Addresses) -> String {
         Some(path) => path.display().to_string(),
         None => "in memory".to_owned(),
     };
-    let server = match config.server {
-        true => format!("true (Bootstrap: {})", config.cluster.expect == 1),
-        false => "false".to_owned(),
-    };
+    let server =
+        if config.server { format!("true (Bootstrap: {})", config.cluster.expect == 1) } else { "false".to_owned() };
     let rows = [
         ("Version", format!("'{VERSION}'")),
         ("Revision", format!("'{REVISION}'")),

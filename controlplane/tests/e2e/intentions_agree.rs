@@ -134,9 +134,12 @@ async fn agree_for_http(plan: Plan) {
     let compiled = Compiler::of(&mesh).await;
     let mut before = initial(&mesh);
     for _ in 0..ROUNDS {
-        let rules = draw_rules(&mut draw, |draw, destination| match draw.random_bool(0.6) && destination != "*" {
-            true => Verdict::ByRequest(rules::Permission::draw_some(draw)),
-            false => allow_or_deny(draw),
+        let rules = draw_rules(&mut draw, |draw, destination| {
+            if draw.random_bool(0.6) && destination != "*" {
+                Verdict::ByRequest(rules::Permission::draw_some(draw))
+            } else {
+                allow_or_deny(draw)
+            }
         });
         write(&mesh, &before, &rules).await;
         let authorization = compiled.compile(&mesh).await;

@@ -248,9 +248,10 @@ async fn a_reset_reaches_the_other_end_of_a_full_connection() {
         // Unread input makes the kernel reset the connection.
         drop(gone);
         let end = async {
-            match is_full_both_ways {
-                true => tokio::io::copy(&mut tokio::io::repeat(0), &mut other).await,
-                false => tokio::io::copy(&mut other, &mut tokio::io::sink()).await,
+            if is_full_both_ways {
+                tokio::io::copy(&mut tokio::io::repeat(0), &mut other).await
+            } else {
+                tokio::io::copy(&mut other, &mut tokio::io::sink()).await
             }
         };
         let case = format!("{client_resets}, {is_full_both_ways}");

@@ -147,9 +147,12 @@ impl AuthorizationService {
 }
 
 fn constants(headers: &[HeaderValue]) -> Result<Vec<(String, String)>, Fault> {
-    let read = |header: &HeaderValue| match header.value.contains(['%', '\r', '\n']) {
-        true => Err(format!("the header {} has no constant value", header.key)),
-        false => Ok((header.key.clone(), header.value.clone())),
+    let read = |header: &HeaderValue| {
+        if header.value.contains(['%', '\r', '\n']) {
+            Err(format!("the header {} has no constant value", header.key))
+        } else {
+            Ok((header.key.clone(), header.value.clone()))
+        }
     };
     headers.iter().map(read).collect()
 }

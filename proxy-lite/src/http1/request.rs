@@ -324,10 +324,7 @@ impl RequestAttributes for ForwardedRequest<'_> {
     fn each_value(&self, name: &str, see: &mut dyn FnMut(&[u8])) {
         // A header that the proxy writes itself has one value.
         let is_own = name.starts_with(':') || name == "x-forwarded-client-cert" || self.lines(name).next().is_none();
-        match is_own {
-            true => self.header(name).iter().for_each(|value| see(value)),
-            false => self.lines(name).for_each(see),
-        }
+        if is_own { self.header(name).iter().for_each(|value| see(value)) } else { self.lines(name).for_each(see) }
     }
 
     fn claim(&self, path: &[String]) -> Option<&Value> {

@@ -440,9 +440,12 @@ impl Assembler<'_> {
     fn target(&mut self, name: &str, is_http: bool) -> Result<Option<Arc<Target>>, AssembleError> {
         // The bytes of a TCP connection can also go to the application behind this proxy if that is an HTTP server.
         let is_local = self.resources.clusters.get(name).is_some_and(|cluster| cluster.transport.is_none());
-        let check = |protocol: Protocol| match (protocol != Protocol::Tcp) == is_http || (!is_http && is_local) {
-            true => Ok(()),
-            false => Err(AssembleError::Invalid(format!("cluster {name} has another protocol than the listener"))),
+        let check = |protocol: Protocol| {
+            if (protocol != Protocol::Tcp) == is_http || (!is_http && is_local) {
+                Ok(())
+            } else {
+                Err(AssembleError::Invalid(format!("cluster {name} has another protocol than the listener")))
+            }
         };
         if let Some(known) = self.targets.get(name) {
             return check(known.speaks()).map(|()| Some(Arc::clone(known)));

@@ -56,9 +56,8 @@ impl TextMatcher {
     }
 
     pub(crate) fn matches(&self, text: &[u8]) -> bool {
-        let is = |part: &[u8], wanted: &[u8]| match self.ignore_case {
-            true => part.eq_ignore_ascii_case(wanted),
-            false => part == wanted,
+        let is = |part: &[u8], wanted: &[u8]| {
+            if self.ignore_case { part.eq_ignore_ascii_case(wanted) } else { part == wanted }
         };
         match &self.form {
             Form::Exact(wanted) => is(text, wanted),

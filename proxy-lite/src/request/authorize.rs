@@ -146,14 +146,14 @@ impl Check {
 
     /// Asks about a request with this head.
     async fn ask(&self, head: &[u8], pools: &Rc<Pools>) -> Result<Allowed, Failure> {
-        let request = match self.service.is_grpc {
-            true => self.grpc_request(Some(self.attributes(head))),
-            false => (self.http_request(head), Vec::new()),
+        let request = if self.service.is_grpc {
+            self.grpc_request(Some(self.attributes(head)))
+        } else {
+            (self.http_request(head), Vec::new())
         };
         let response = self.send(request, pools).await;
-        let decision = response.and_then(|(done, body)| match self.service.is_grpc {
-            true => grpc_decision(&done, &body),
-            false => self.http_decision(&done, &body),
+        let decision = response.and_then(|(done, body)| {
+            if self.service.is_grpc { grpc_decision(&done, &body) } else { self.http_decision(&done, &body) }
         });
         match decision {
             Some(decision) => decision.map_err(|reply| Failure::Unauthorized(Box::new(reply))),

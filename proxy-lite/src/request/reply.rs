@@ -65,14 +65,15 @@ impl LocalReply {
         let reason = http::StatusCode::from_u16(*status).ok().and_then(|status| status.canonical_reason());
         let mut head = Vec::with_capacity(256);
         // Writing to a vector cannot fail.
-        let _ = match self.is_grpc {
-            true => write!(
+        let _ = if self.is_grpc {
+            write!(
                 head,
                 "HTTP/1.1 200 OK\r\ngrpc-status: {}\r\ngrpc-message: {}\r\n",
                 self.grpc_status.unwrap_or_else(|| grpc(*status)),
                 percent_encoded(text)
-            ),
-            false => write!(head, "HTTP/1.1 {status} {}\r\n", reason.unwrap_or("")),
+            )
+        } else {
+            write!(head, "HTTP/1.1 {status} {}\r\n", reason.unwrap_or(""))
         };
         if self.is_grpc || !is_bodiless(*status) {
             let _ = write!(head, "content-length: {}\r\n", if self.is_grpc { 0 } else { text.len() });

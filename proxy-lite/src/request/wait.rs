@@ -35,8 +35,5 @@ pub(super) async fn unless_gone<T>(
 
 /// Waits as long as an injected fault demands.
 pub(super) async fn delayed(client: &mut Conn, delay: Duration) -> Result<(), Failure> {
-    match delay.is_zero() {
-        true => Ok(()),
-        false => unless_gone(client, Box::pin(sleep(delay))).await,
-    }
+    if delay.is_zero() { Ok(()) } else { unless_gone(client, Box::pin(sleep(delay))).await }
 }

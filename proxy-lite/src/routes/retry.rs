@@ -145,9 +145,10 @@ fn pauses(wire: Option<&RetryBackOff>) -> Result<(Duration, Duration), Fault> {
         |of: fn(&RetryBackOff) -> Option<weft_proto::google::protobuf::Duration>| wire.and_then(of).map(duration);
     let first = given(|wire| wire.base_interval).unwrap_or(PAUSE);
     let most = given(|wire| wire.max_interval).unwrap_or(first * 10);
-    match first.is_zero() || most < first {
-        true => Err("the base_interval of retry_back_off has to be above 0, and at most max_interval".to_owned()),
-        false => Ok((first, most)),
+    if first.is_zero() || most < first {
+        Err("the base_interval of retry_back_off has to be above 0, and at most max_interval".to_owned())
+    } else {
+        Ok((first, most))
     }
 }
 

@@ -209,9 +209,10 @@ impl Identity {
         if self.roots.has_domains() && !self.believes(&peer) {
             return Err(HandshakeError::Identity(format!("a CA of another trust domain has signed {}", peer.id)));
         }
-        match wanted.iter().any(|id| id.matches(peer.id.as_bytes())) {
-            true => Ok(peer),
-            false => Err(HandshakeError::Unwanted(peer.id.clone())),
+        if wanted.iter().any(|id| id.matches(peer.id.as_bytes())) {
+            Ok(peer)
+        } else {
+            Err(HandshakeError::Unwanted(peer.id.clone()))
         }
     }
 }

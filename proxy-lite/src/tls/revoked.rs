@@ -41,9 +41,10 @@ impl Revocable {
     }
 
     pub(super) fn check(&self) -> io::Result<()> {
-        match self.0.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed)) {
-            true => Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the certificate of the endpoint is revoked")),
-            false => Ok(()),
+        if self.0.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed)) {
+            Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the certificate of the endpoint is revoked"))
+        } else {
+            Ok(())
         }
     }
 }

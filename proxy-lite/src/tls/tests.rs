@@ -102,9 +102,10 @@ async fn rustls_gets_its_data_back_with_each_suite_and_with_new_keys() {
             std::future::poll_fn(|cx| own.poll_shutdown(cx)).await
         };
         let theirs = async {
-            let mut other: tokio_rustls::TlsStream<_> = match is_client {
-                true => TlsAcceptor::from(Arc::clone(&server)).accept(other).await?.into(),
-                false => TlsConnector::from(Arc::clone(&client)).connect(name(), other).await?.into(),
+            let mut other: tokio_rustls::TlsStream<_> = if is_client {
+                TlsAcceptor::from(Arc::clone(&server)).accept(other).await?.into()
+            } else {
+                TlsConnector::from(Arc::clone(&client)).connect(name(), other).await?.into()
             };
             for part in &parts {
                 other.write_all(part).await?;

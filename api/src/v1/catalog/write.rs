@@ -44,9 +44,12 @@ pub(crate) async fn register(call: Call) -> Outcome {
     authorize::write(&call, &command)?;
     refuse_reserved(&call, &registration)?;
     let outcome = call.propose(command).await;
-    outcome.map_err(|refusal| match refusal.code() == Some(ErrorCode::MissingService) {
-        true => ApiError::failed(format!("failed inserting check: {refusal}")),
-        false => refusal,
+    outcome.map_err(|refusal| {
+        if refusal.code() == Some(ErrorCode::MissingService) {
+            ApiError::failed(format!("failed inserting check: {refusal}"))
+        } else {
+            refusal
+        }
     })?;
     Ok(Answer::json(true))
 }

@@ -63,9 +63,10 @@ pub(crate) async fn forget(call: Call) -> Outcome {
         format!("the proxies of {name} keep their last endpoints, and are trusted until the CA root is replaced");
     Ok(Answer::json(KnownCalls::everywhere(&call).await?.judge(vec![note], |one| {
         let has = |datacenter: &Datacenter| one.ends().any(|end| end.datacenter == *datacenter);
-        let reason = match one.to.datacenter == name {
-            true => format!("upstreams in {name} lose their listeners"),
-            false => format!("{name} learns no more endpoints, and fails when they change"),
+        let reason = if one.to.datacenter == name {
+            format!("upstreams in {name} lose their listeners")
+        } else {
+            format!("{name} learns no more endpoints, and fails when they change")
         };
         (one.from.datacenter != one.to.datacenter && has(&name) && (is_for_all || has(own))).then_some(reason)
     })))
@@ -131,9 +132,10 @@ async fn allows(
 }
 
 fn other_trust_domain(call: &KnownCall) -> &'static str {
-    match call.has_peer() {
-        true => "the trust domain changes, so the peering needs a new token",
-        false => "the trust domain changes: calls fail until both proxies have new certificates",
+    if call.has_peer() {
+        "the trust domain changes, so the peering needs a new token"
+    } else {
+        "the trust domain changes: calls fail until both proxies have new certificates"
     }
 }
 
@@ -147,11 +149,10 @@ pub(crate) async fn force_rotation(call: Call) -> Outcome {
     let known = KnownCalls::everywhere(&call).await?;
     let own = &call.host.agent.node.datacenter;
     let retention = rotation::retention(&ca).map_err(|error| ApiError::failed(error.to_string()))?;
-    let when = match succession::is_cross_signed(root) {
-        true => {
-            format!("from {} on, when the cross-signing root is removed", rfc3339(weft_host::now().plus(retention)))
-        }
-        false => "at once".to_owned(),
+    let when = if succession::is_cross_signed(root) {
+        format!("from {} on, when the cross-signing root is removed", rfc3339(weft_host::now().plus(retention)))
+    } else {
+        "at once".to_owned()
     };
     let cluster =
         |end: &CallEnd| open.clusters.iter().find(|one| one.datacenter == end.datacenter && one.peer == end.peer);

@@ -38,9 +38,12 @@ pub(crate) fn judge(known: KnownCalls, mesh: &Mesh, before: &State, after: &Stat
         let is_gone = is_declared.lacks(&was_declared, &ends) && !is_declared.contains(&of_all);
         let caller = Caller { peer: from.peer.clone(), service: from.service.clone() };
         let is_ruled = to.peer.is_empty() && !topology::is_unguarded(&new, &to.service);
-        let [was, is] = [&old_calls, &new_calls].map(|calls| match is_here(from) {
-            true => calls.ruling(&from.service, &to.service).action,
-            false => calls.ruling_at_any_port(&caller, &to.service).action,
+        let [was, is] = [&old_calls, &new_calls].map(|calls| {
+            if is_here(from) {
+                calls.ruling(&from.service, &to.service).action
+            } else {
+                calls.ruling_at_any_port(&caller, &to.service).action
+            }
         });
         // The health in the snapshot does not last, so no failover counts. If the service denies a known call already, that
         // call works through a failover target, and the restore does not change it.

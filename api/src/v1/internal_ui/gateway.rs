@@ -28,9 +28,12 @@ pub(crate) fn behind(call: &Call, view: &StateView<'_>) -> Outcome {
         }
         let mut short = summary(service.as_str(), datacenter, &instances);
         let address = |(host, port): (Option<String>, u16)| {
-            let host = host.unwrap_or_else(|| match service.is_in_default() {
-                true => format!("{service}.ingress.{datacenter}.{domain}"),
-                false => format!("{}.ingress.{}.ns.{datacenter}.dc.{domain}", service.local(), service.namespace()),
+            let host = host.unwrap_or_else(|| {
+                if service.is_in_default() {
+                    format!("{service}.ingress.{datacenter}.{domain}")
+                } else {
+                    format!("{}.ingress.{}.ns.{datacenter}.dc.{domain}", service.local(), service.namespace())
+                }
             });
             format!("{host}:{port}")
         };

@@ -73,9 +73,10 @@ fn word(dice: &mut StdRng) -> String {
             let selector = WORDS[dice.random_range(17..31)];
             let operator = WORDS[dice.random_range(5..17)];
             let value = WORDS[dice.random_range(31..38)];
-            match dice.random_bool(0.7) {
-                true => format!("{selector} {operator} {value}"),
-                false => format!("{value} {operator} {selector}"),
+            if dice.random_bool(0.7) {
+                format!("{selector} {operator} {value}")
+            } else {
+                format!("{value} {operator} {selector}")
             }
         }
         _ => (*WORDS.choose(dice).unwrap()).to_owned(),

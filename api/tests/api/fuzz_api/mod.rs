@@ -91,12 +91,13 @@ async fn faults_of(agent: &Agent, document: &Value, request: &Request) -> Option
     if matches!(method, Method::OPTIONS | Method::HEAD) || answered.status == 301 {
         return None;
     }
-    let answer = match is_json {
-        true => match serde_json::from_str::<Value>(&answered.text) {
+    let answer = if is_json {
+        match serde_json::from_str::<Value>(&answered.text) {
             Ok(answer) => Some(answer),
             Err(error) => return Some(format!("the response is not valid JSON: {error}: {}", answered.text)),
-        },
-        false => None,
+        }
+    } else {
+        None
     };
     let faults = schema::faults(document, method.as_str(), &request.path, answered.status, answer.as_ref());
     (!faults.is_empty()).then(|| format!("{} {}: {}", answered.status, answered.text, faults.join(", ")))

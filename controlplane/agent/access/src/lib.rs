@@ -238,10 +238,7 @@ impl AccessControl for Acl {
         }
         if !token.is_empty() {
             let hash = secret_hash(token);
-            return match shared.own.is_recovery(&hash) {
-                true => Ok(shared.recovery.clone()),
-                false => self.resolve(hash, state),
-            };
+            return if shared.own.is_recovery(&hash) { Ok(shared.recovery.clone()) } else { self.resolve(hash, state) };
         }
         let hash = shared.own.hash(AgentToken::Default).unwrap_or(shared.anonymous);
         self.resolve(hash, state)

@@ -96,9 +96,10 @@ impl Forwarder {
         self.adapt(&mut head)?;
         let is_safe = matches!(head.method, Method::GET | Method::HEAD | Method::OPTIONS);
         let is_small = body.size_hint().upper().is_some_and(|most| most <= KEPT_MAX);
-        let (kept, mut stream) = match is_small {
-            true => (Some(body.collect().await.map_err(|error| error.to_string())?.to_bytes()), None),
-            false => (None, Some(body)),
+        let (kept, mut stream) = if is_small {
+            (Some(body.collect().await.map_err(|error| error.to_string())?.to_bytes()), None)
+        } else {
+            (None, Some(body))
         };
         let mut until = Instant::now() + self.to.hold();
         for _ in 0..TRIES_MAX {

@@ -18,8 +18,9 @@ pub(crate) async fn blocking<T: Send + 'static>(
 
 /// Runs long work on this thread, after another thread has taken over its tasks.
 pub(crate) fn in_place<T>(work: impl FnOnce() -> T) -> T {
-    match Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
-        true => tokio::task::block_in_place(work),
-        false => work(),
+    if Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
+        tokio::task::block_in_place(work)
+    } else {
+        work()
     }
 }

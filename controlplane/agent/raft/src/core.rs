@@ -137,9 +137,10 @@ impl Core {
 
     /// The state of a member's disk. A disk counts as having space unless its server reports otherwise.
     pub(crate) fn disk_of(&self, id: u64) -> DiskState {
-        match id == self.id {
-            true => self.progress.space.state(),
-            false => self.reports.of(id).map_or(DiskState::Ok, |(state, _)| state),
+        if id == self.id {
+            self.progress.space.state()
+        } else {
+            self.reports.of(id).map_or(DiskState::Ok, |(state, _)| state)
         }
     }
 

@@ -187,9 +187,10 @@ impl LogStore {
     /// while it waits. A raft snapshot has the purged entries, and later writes queue behind the purge.
     async fn write_purge(&self, upto: LogId) -> io::Result<()> {
         // A purge beyond the end of the log raises the next watermark, which must not reach the disk first.
-        let watermark: Option<OwnedMutexGuard<Watermark>> = match Some(upto) > self.last_durable() {
-            true => Some(Arc::clone(&self.inner.watermark).lock_owned().await),
-            false => None,
+        let watermark: Option<OwnedMutexGuard<Watermark>> = if Some(upto) > self.last_durable() {
+            Some(Arc::clone(&self.inner.watermark).lock_owned().await)
+        } else {
+            None
         };
         let (done, mut written) = oneshot::channel();
         self.inner.queue.submit(Job::Purge { upto, done }).await?;

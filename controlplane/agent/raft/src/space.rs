@@ -220,9 +220,8 @@ impl Space {
             let space = Arc::clone(self);
             let write = Arc::clone(&write);
             let has_failed = stall.is_some();
-            let attempt = move || match has_failed && !space.has_room() {
-                true => Err(io::ErrorKind::StorageFull.into()),
-                false => (*write.lock())(),
+            let attempt = move || {
+                if has_failed && !space.has_room() { Err(io::ErrorKind::StorageFull.into()) } else { (*write.lock())() }
             };
             match blocking(attempt).await {
                 Err(error) if is_no_space(&error) && !self.is_closed() => {

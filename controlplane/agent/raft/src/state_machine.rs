@@ -78,9 +78,10 @@ impl StateMachine {
                 let envelope = request.envelope()?;
                 // Only the first entry since the state was published copies it.
                 let state = Arc::make_mut(&mut self.state);
-                let (reply, changed) = match matches!(envelope.command, Command::RestoreCommit { .. }) {
-                    true => in_place(|| apply_in_place(state, index, &envelope)),
-                    false => apply_in_place(state, index, &envelope),
+                let (reply, changed) = if matches!(envelope.command, Command::RestoreCommit { .. }) {
+                    in_place(|| apply_in_place(state, index, &envelope))
+                } else {
+                    apply_in_place(state, index, &envelope)
                 };
                 check_level(state)?;
                 self.check(index, &envelope.command);

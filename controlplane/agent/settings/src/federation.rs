@@ -82,8 +82,9 @@ pub(super) fn settings(draft: &mut Draft, own: &Datacenter, faults: &mut Faults)
 
 fn read_token(file: &Path, own: &Datacenter) -> Result<JoinToken, String> {
     let token = JoinToken::decode(&secret_file::read(file)?)?;
-    match token.secondary == *own {
-        true => Ok(token),
-        false => Err(format!("the token is for datacenter {}, but this one is {own}", token.secondary)),
+    if token.secondary == *own {
+        Ok(token)
+    } else {
+        Err(format!("the token is for datacenter {}, but this one is {own}", token.secondary))
     }
 }

@@ -73,9 +73,10 @@ impl MachineToken {
 /// The text is a join token.
 pub fn check_token_path(path: &str) -> Result<(), String> {
     // The JSON of every token begins with `{"`, which is `eyJ` in base64.
-    match [DATACENTER, MACHINE].iter().any(|prefix| path.contains(&format!("{prefix}eyJ"))) {
-        true => Err("expected the name of a file, found a join token: write the token to a file".to_owned()),
-        false => Ok(()),
+    if [DATACENTER, MACHINE].iter().any(|prefix| path.contains(&format!("{prefix}eyJ"))) {
+        Err("expected the name of a file, found a join token: write the token to a file".to_owned())
+    } else {
+        Ok(())
     }
 }
 

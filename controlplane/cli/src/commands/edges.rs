@@ -102,18 +102,20 @@ impl Edges {
             let from = caller.address.map_or_else(|| "(further addresses)".to_owned(), |address| address.to_string());
             [from, caller.to.to_string(), caller.connections.to_string(), crate::changes::time(&caller.last)]
         });
-        let text = match callers.is_empty() {
-            true => "No proxy has reported a caller without TLS.\n".to_owned(),
-            false => output::table_with_heading(["From", "To", "Connections", "Last"], rows),
+        let text = if callers.is_empty() {
+            "No proxy has reported a caller without TLS.\n".to_owned()
+        } else {
+            output::table_with_heading(["From", "To", "Connections", "Last"], rows)
         };
         let has_fault = !callers.is_empty() || !servers.unreported.is_empty() || !not_known.is_empty();
-        let missing = match not_known.is_empty() {
-            true => String::new(),
-            false => format!(
+        let missing = if not_known.is_empty() {
+            String::new()
+        } else {
+            format!(
                 "Callers of these services may be missing, because a server has started within the window, or a sidecar \
                  is disconnected, has connected in the last minute or has an earlier version: {}\n",
                 printable(&output::joined(&not_known, ", "))
-            ),
+            )
         };
         let elsewhere = labels::other_datacenters(&other_datacenters)
             .map(|names| format!("Ask these datacenters too, with --datacenter: {names}\n"));
@@ -142,9 +144,10 @@ impl Edges {
                 if row.host.is_some() { rule } else { "-".to_owned() },
             ]
         });
-        let text = match answer.calls.is_empty() {
-            true => "No proxy has reported a connection to a host outside the mesh.\n".to_owned(),
-            false => output::table_with_heading(["From", "Host", "Connections", "Refused", "Last", "Rule"], rows),
+        let text = if answer.calls.is_empty() {
+            "No proxy has reported a connection to a host outside the mesh.\n".to_owned()
+        } else {
+            output::table_with_heading(["From", "Host", "Connections", "Refused", "Last", "Rule"], rows)
         };
         let has_fault = answer.calls.iter().any(|row| row.refused > 0);
         Ok(View { json, text: text + &labels::unseen_outside(&answer), has_fault })

@@ -89,9 +89,10 @@ impl Lint {
             let mut view = self.view_of(Json::of(findings).context(DOING)?);
             if is_filtered && client.namespace().is_empty() && view.json == json!([]) {
                 // Scripts compare the released text.
-                match crate::output::is_terminal() {
-                    true => "No findings in what the token may read.\n".clone_into(&mut view.text),
-                    false => client.tell_if_filtered(),
+                if crate::output::is_terminal() {
+                    "No findings in what the token may read.\n".clone_into(&mut view.text)
+                } else {
+                    client.tell_if_filtered()
                 }
             }
             Ok(view)

@@ -85,9 +85,10 @@ impl Prove {
             let target = self.offline.target(client, Some((&self.http, env)), (&entries, &self.marks)).await?;
             let steps = Write::new(&target, entries, &self.marks).await?.steps;
             let answer = target.prove(&steps, &parameters).await.map_err(|error| error.failure(DOING))?;
-            let basis = match target.is_offline() {
-                true => "for the files alone, without a cluster".to_owned(),
-                false => format!("for the files and the cluster at index {}", answer.typed.index),
+            let basis = if target.is_offline() {
+                "for the files alone, without a cluster".to_owned()
+            } else {
+                format!("for the files and the cluster at index {}", answer.typed.index)
             };
             (answer, basis)
         };

@@ -125,11 +125,10 @@ impl Stat {
             let at = observed.iter().position(|service| service.name.as_str() == name);
             let service = registered.iter().find(|service| service.name.as_str() == name);
             if at.is_none() && service.is_none() {
-                return match edges.typed.remote_services.iter().any(|service| service.name.as_str() == name) {
-                    true => Ok(None),
-                    false => {
-                        Err(Failure::new(format!("Unknown service {name:?}: \"weft catalog services\" lists all")))
-                    }
+                return if edges.typed.remote_services.iter().any(|service| service.name.as_str() == name) {
+                    Ok(None)
+                } else {
+                    Err(Failure::new(format!("Unknown service {name:?}: \"weft catalog services\" lists all")))
                 };
             }
             let called = at.and_then(|at| observed.get(at));

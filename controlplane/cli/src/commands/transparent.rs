@@ -288,9 +288,10 @@ fn print_status(state_dir: &Path) -> CommandResult {
         };
         is_well &= fault.is_none();
         let older = sockets::bypassing(&Vec::from_iter(sidecar.ports.keys().copied()), state.users.proxy);
-        let well = match older.is_empty() || netns.is_some() {
-            true => "in the mesh".to_owned(),
-            false => format!("in the mesh, except for older connections from {}", output::joined(older, ", ")),
+        let well = if older.is_empty() || netns.is_some() {
+            "in the mesh".to_owned()
+        } else {
+            format!("in the mesh, except for older connections from {}", output::joined(older, ", "))
         };
         let ports = output::joined(sidecar.ports.keys(), ",");
         [sidecar.service.to_string(), output::joined(owners, ","), ports, fault.unwrap_or(well)]

@@ -58,9 +58,12 @@ fn yaml(value: &Value) -> Vec<String> {
             .enumerate()
             .map(move |(at, line)| format!("{}{line}", if at == 0 { first } else { "  " }))
     };
-    let field = |(name, value): (&String, &Value)| match has_parts(value) {
-        true => std::iter::once(format!("{}:", word(name))).chain(indented("  ", value)).collect(),
-        false => vec![format!("{}: {}", word(name), yaml(value).concat())],
+    let field = |(name, value): (&String, &Value)| {
+        if has_parts(value) {
+            std::iter::once(format!("{}:", word(name))).chain(indented("  ", value)).collect()
+        } else {
+            vec![format!("{}: {}", word(name), yaml(value).concat())]
+        }
     };
     match value {
         Value::Object(fields) if has_parts(value) => fields.iter().flat_map(field).collect(),
@@ -80,9 +83,12 @@ fn word(text: &str) -> String {
 
 /// A string of JSON without the characters that YAML forbids, and without `${`, after which HCL reads no escapes.
 fn quoted(text: &str) -> String {
-    let escaped = |c: char| match c.is_control() || ['\u{feff}', '\u{fffe}', '\u{ffff}'].contains(&c) {
-        true => format!("\\u{:04x}", u32::from(c)),
-        false => c.to_string(),
+    let escaped = |c: char| {
+        if c.is_control() || ['\u{feff}', '\u{fffe}', '\u{ffff}'].contains(&c) {
+            format!("\\u{:04x}", u32::from(c))
+        } else {
+            c.to_string()
+        }
     };
     Value::from(text).to_string().replace("${", "\\u0024{").chars().map(escaped).collect()
 }

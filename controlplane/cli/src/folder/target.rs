@@ -151,9 +151,12 @@ impl Target {
         parameters: &[(&str, &str)],
     ) -> Result<Json<ProofsRow>, Unanswered> {
         if let Some(offline) = &self.offline {
-            let in_full = |name: &str, value: &str| match ["from", "to", "except"].contains(&name) && value != "*" {
-                true => self.client.qualify(value),
-                false => value.to_owned(),
+            let in_full = |name: &str, value: &str| {
+                if ["from", "to", "except"].contains(&name) && value != "*" {
+                    self.client.qualify(value)
+                } else {
+                    value.to_owned()
+                }
             };
             let parameters: Vec<_> = parameters.iter().map(|(name, value)| (*name, in_full(name, value))).collect();
             return answer(offline.prove(requests(steps), &parameters), steps);

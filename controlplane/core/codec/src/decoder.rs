@@ -268,9 +268,10 @@ impl<'de> de::MapAccess<'de> for Items<'_> {
 
 impl<'a> Variant<'a> {
     fn content(self) -> Result<Decoder<'a>, Error> {
-        match self.has_content {
-            true => Ok(Decoder(self.source)),
-            false => Err(Error::invalid_type(Unexpected::UnitVariant, &"a variant with content")),
+        if self.has_content {
+            Ok(Decoder(self.source))
+        } else {
+            Err(Error::invalid_type(Unexpected::UnitVariant, &"a variant with content"))
         }
     }
 }

@@ -69,9 +69,10 @@ impl OtherDatacenter {
     /// The addresses at which servers of other datacenters call this datacenter.
     #[must_use]
     pub fn addresses(&self) -> BTreeSet<String> {
-        match self.gateways.is_empty() {
-            true => self.servers.iter().map(|server| server.address.clone()).collect(),
-            false => self.gateways.clone(),
+        if self.gateways.is_empty() {
+            self.servers.iter().map(|server| server.address.clone()).collect()
+        } else {
+            self.gateways.clone()
         }
     }
 

@@ -22,9 +22,10 @@ pub fn is_valid(text: &str) -> bool {
 /// # Errors
 /// What a namespace looks like.
 pub fn check(text: &str) -> Result<(), String> {
-    match text.is_empty() || is_valid(text) {
-        true => Ok(()),
-        false => Err(format!("expected up to 63 lowercase letters and digits, with '-' between them, found {text:?}")),
+    if text.is_empty() || is_valid(text) {
+        Ok(())
+    } else {
+        Err(format!("expected up to 63 lowercase letters and digits, with '-' between them, found {text:?}"))
     }
 }
 
@@ -47,9 +48,10 @@ pub fn split(full: &str) -> (&str, &str) {
 /// namespace already stays as it is.
 #[must_use]
 pub fn join(namespace: &str, local: &str) -> String {
-    match is_default(namespace) || local.is_empty() || split(local).0 == namespace {
-        true => local.to_owned(),
-        false => format!("{namespace}/{local}"),
+    if is_default(namespace) || local.is_empty() || split(local).0 == namespace {
+        local.to_owned()
+    } else {
+        format!("{namespace}/{local}")
     }
 }
 

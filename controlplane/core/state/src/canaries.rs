@@ -30,9 +30,10 @@ impl State {
         }
         let stored = self.config.get(&(Kind::Canary, name.to_owned()))?;
         let canary = stored.value.document::<Canary>()?;
-        let entry = match kind == Kind::ServiceRouter {
-            true => canary.router(StateView::untracked(self).document(name))?.into(),
-            false => canary.splitter(self.written_routes(name))?.into(),
+        let entry = if kind == Kind::ServiceRouter {
+            canary.router(StateView::untracked(self).document(name))?.into()
+        } else {
+            canary.splitter(self.written_routes(name))?.into()
         };
         let modify_index = self.touched_at(&weft_model::Topic::ConfigEntry(kind, name.to_owned()));
         Some(Indexed { value: Arc::new(entry), create_index: stored.create_index, modify_index })

@@ -34,9 +34,10 @@ impl State {
     /// The permission to read every service.
     #[must_use]
     pub const fn to_read_all_services(&self) -> Permission {
-        match self.uses_namespaces {
-            true => Permission::AllServices(AccessLevel::Read),
-            false => Permission::Prefix(NamedResource::Service, String::new(), AccessLevel::Read),
+        if self.uses_namespaces {
+            Permission::AllServices(AccessLevel::Read)
+        } else {
+            Permission::Prefix(NamedResource::Service, String::new(), AccessLevel::Read)
         }
     }
 

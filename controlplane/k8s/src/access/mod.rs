@@ -97,9 +97,10 @@ impl Access {
     /// # Errors
     /// The API server cannot reach the servers.
     pub fn check_servers(&self) -> Result<(), Error> {
-        match self.api.is_empty() {
-            true => Err(Error::Invalid("the servers are outside the cluster: set --http-addr and a token".to_owned())),
-            false => Ok(()),
+        if self.api.is_empty() {
+            Err(Error::Invalid("the servers are outside the cluster: set --http-addr and a token".to_owned()))
+        } else {
+            Ok(())
         }
     }
 

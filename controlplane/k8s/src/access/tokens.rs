@@ -93,13 +93,14 @@ async fn round(context: &Context, cluster: &Cluster, written: &mut BTreeMap<Stri
 fn rules(settings: &Settings, namespace: &str) -> String {
     let services = |prefix: &str| format!("service_prefix \"{prefix}\" {{ policy = \"read\" intentions = \"read\" }}");
     let nodes = if namespace == settings.namespace { String::new() } else { crate::names::node(&settings.cluster, "") };
-    let own = match namespace == settings.namespace {
-        true => format!("{0}\nnamespace_prefix \"\" {{ {0} }}\noperator = \"read\"", services("")),
-        false => format!(
+    let own = if namespace == settings.namespace {
+        format!("{0}\nnamespace_prefix \"\" {{ {0} }}\noperator = \"read\"", services(""))
+    } else {
+        format!(
             "{}\nnamespace \"{namespace}\" {{ {} }}",
             services(&format!("{}_{namespace}_", settings.owner())),
             services("")
-        ),
+        )
     };
     format!("node_prefix \"{nodes}\" {{ policy = \"read\" }}\n{own}\n")
 }

@@ -55,9 +55,12 @@ impl Secrets<'_> {
 
     /// The value of a key. `generate` makes it if the Secret is missing and the settings say so.
     async fn value(self, place: &SecretKey, generate: fn() -> String) -> Result<String, Error> {
-        let content = || match place.generate {
-            true => Ok(json!({&place.key: generate()})),
-            false => Err(Error::Invalid(format!("the Secret {} is missing: create it", place.name))),
+        let content = || {
+            if place.generate {
+                Ok(json!({&place.key: generate()}))
+            } else {
+                Err(Error::Invalid(format!("the Secret {} is missing: create it", place.name)))
+            }
         };
         field(&self.ensure(&place.name, content).await?, &place.key)
     }
@@ -140,12 +143,15 @@ pub(crate) async fn set_up_servers(context: &Context) -> Result<(), Error> {
         let management = context.servers.with_token(Some(secrets.value(place, new_token).await?.as_str().into()));
         for role in tokens::roles(&context.settings) {
             let created = tokens::create(&management, &context.settings, role, secrets.token(role).await?).await;
-            created.map_err(|error| match error.is(StatusCode::FORBIDDEN) {
-                true => Error::Invalid(format!(
-                    "{error}; put a management token of the servers into the Secret {}",
-                    place.name
-                )),
-                false => error,
+            created.map_err(|error| {
+                if error.is(StatusCode::FORBIDDEN) {
+                    Error::Invalid(format!(
+                        "{error}; put a management token of the servers into the Secret {}",
+                        place.name
+                    ))
+                } else {
+                    error
+                }
             })?;
         }
     }

@@ -42,9 +42,10 @@ impl Member {
         let fits =
             |selector: &Value, labels| weft_codec::json::from_value(selector).is_ok_and(|it| selects(&it, labels));
         let is_it = |peer: &Value| {
-            let is_there = match peer["namespaceSelector"].is_null() {
-                true => self.namespace.name() == policy.namespace(),
-                false => fits(&peer["namespaceSelector"], self.namespace.labels()),
+            let is_there = if peer["namespaceSelector"].is_null() {
+                self.namespace.name() == policy.namespace()
+            } else {
+                fits(&peer["namespaceSelector"], self.namespace.labels())
             };
             peer["ipBlock"].is_null()
                 && is_there
@@ -110,9 +111,12 @@ pub(super) fn patches(settings: &Settings, own: &Object, members: &[Member], pol
         let subjects = |kind| {
             members.iter().filter(move |it| policies.iter().find(|other| it.is_subject(other, kind)) == Some(policy))
         };
-        let add_rule = |field: &str, rule: Value| match policy.spec[field].is_null() {
-            true => add(format!("/spec/{field}"), json!([rule])),
-            false => add(format!("/spec/{field}/-"), rule),
+        let add_rule = |field: &str, rule: Value| {
+            if policy.spec[field].is_null() {
+                add(format!("/spec/{field}"), json!([rule]))
+            } else {
+                add(format!("/spec/{field}/-"), rule)
+            }
         };
         let admits = |it: &Member, port| {
             it.rules(policies, "Ingress")

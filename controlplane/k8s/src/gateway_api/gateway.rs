@@ -115,18 +115,22 @@ fn check(
             "spec.tls.backend and spec.infrastructure.parametersRef are not supported",
         ));
     }
-    match listeners.iter().all(|listener| listener.refusal.is_some() || listener.conflict.is_some()) {
-        true => Err(Fault::new("ListenersNotValid", "no listener is valid")),
-        false => Ok(()),
+    if listeners.iter().all(|listener| listener.refusal.is_some() || listener.conflict.is_some()) {
+        Err(Fault::new("ListenersNotValid", "no listener is valid"))
+    } else {
+        Ok(())
     }
 }
 
 fn addresses(planner: &Planner<'_, '_, '_>, gateway: &Object) -> Vec<String> {
     let service =
         planner.cluster.get(&SERVICE, &gateway.key()).filter(|service| super::deployment::belongs_to(service, gateway));
-    let of_service = |service: &Object| match service.spec["type"] == "LoadBalancer" {
-        true => load_balancer(service).map(str::to_owned).collect(),
-        false => cluster_ips(service).map(str::to_owned).collect(),
+    let of_service = |service: &Object| {
+        if service.spec["type"] == "LoadBalancer" {
+            load_balancer(service).map(str::to_owned).collect()
+        } else {
+            cluster_ips(service).map(str::to_owned).collect()
+        }
     };
     service.map(of_service).unwrap_or_default()
 }
@@ -226,11 +230,10 @@ impl PlannedGateway {
             .map(|(position, it)| (position, hosts(it)))
             .filter(|(_, hosts)| !hosts.is_empty())
             .collect();
-        match selected.is_empty() {
-            true => {
-                Err(Fault::new("NoMatchingListenerHostname", "no host name of the route matches that of a listener"))
-            }
-            false => Ok(selected),
+        if selected.is_empty() {
+            Err(Fault::new("NoMatchingListenerHostname", "no host name of the route matches that of a listener"))
+        } else {
+            Ok(selected)
         }
     }
 

@@ -194,9 +194,10 @@ fn add_router(
         all.push(json!({"Destination": {"Service": own.map_err(Fault::with("UnsupportedValue"))?}}));
     }
     let fields = router(&json!(all));
-    let added = match is_virtual {
-        true => planner.entries.add_virtual((Kind::ServiceRouter, fields), &name, &protocol, &source),
-        false => planner.entries.add(Kind::ServiceRouter, &name, &source, fields),
+    let added = if is_virtual {
+        planner.entries.add_virtual((Kind::ServiceRouter, fields), &name, &protocol, &source)
+    } else {
+        planner.entries.add(Kind::ServiceRouter, &name, &source, fields)
     };
     added.map_err(Fault::with("Conflicted"))?;
     planner.destinations.set_router((service, port), name, protocol);

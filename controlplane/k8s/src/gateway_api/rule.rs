@@ -122,9 +122,10 @@ impl Filters {
         let is_zero = |duration: &Value| !text(duration).contains(|digit: char| digit.is_ascii_digit() && digit != '0');
         let timeouts = &rule["timeouts"];
         let retry = &rule["retry"];
-        match timeouts["request"].is_string() && is_zero(&timeouts["request"]) {
-            true => set("NoTimeout", &json!(true)),
-            false => set("RequestTimeout", &timeouts["request"]),
+        if timeouts["request"].is_string() && is_zero(&timeouts["request"]) {
+            set("NoTimeout", &json!(true))
+        } else {
+            set("RequestTimeout", &timeouts["request"])
         }
         if retry.is_object() {
             set("PerTryTimeout", &timeouts["backendRequest"]);
@@ -142,9 +143,10 @@ impl Filters {
         } else if timeouts["request"].is_null() && timeouts["backendRequest"].is_string() {
             set("NoTimeout", &json!(true));
         }
-        match rule["sessionPersistence"].is_null() {
-            true => Ok(this),
-            false => Err("sessionPersistence is not supported: use the loadBalancer of a ServiceResolver".to_owned()),
+        if rule["sessionPersistence"].is_null() {
+            Ok(this)
+        } else {
+            Err("sessionPersistence is not supported: use the loadBalancer of a ServiceResolver".to_owned())
         }
     }
 

@@ -42,9 +42,12 @@ pub fn cross_sign(
     let refuse = |reason: &str| CaError::CrossSigning(reason.to_owned());
     let old_info = CertificateInfo::from_pem(&old.root_cert).map_err(CaError::Internal)?;
     let new_info = CertificateInfo::from_pem(&new.root_cert).map_err(CaError::Internal)?;
-    let old_key = CaKey::from_pem(&old.signing_key).map_err(|fault| match seal::is_sealed(&old.signing_key) {
-        true => refuse(&fault),
-        false => refuse("the old root's private key has been deleted"),
+    let old_key = CaKey::from_pem(&old.signing_key).map_err(|fault| {
+        if seal::is_sealed(&old.signing_key) {
+            refuse(&fault)
+        } else {
+            refuse("the old root's private key has been deleted")
+        }
     })?;
     if old_info.not_after < params.now {
         return Err(refuse("the old root has expired"));

@@ -103,9 +103,10 @@ pub fn plan(
 ) -> Result<Plan, CaError> {
     let checked = config::check(wanted)?;
     if state.config.is_vault() {
-        let next = match state.roots.is_empty() {
-            true => bootstrap(&state.trust_domain.parse()?, wanted, inputs, make_key),
-            false => add_root(state, checked, activation, inputs, make_key),
+        let next = if state.roots.is_empty() {
+            bootstrap(&state.trust_domain.parse()?, wanted, inputs, make_key)
+        } else {
+            add_root(state, checked, activation, inputs, make_key)
         };
         return next.map(Plan::Rotate);
     }

@@ -273,9 +273,10 @@ fn unknown_port(view: &StateView<'_>, origin: Option<&Origin>, target: &Target) 
     if instances.is_empty() || names.contains(target.port.as_str()) {
         return None;
     }
-    let known = match names.is_empty() {
-        true => "it has no named ports".to_owned(),
-        false => format!("its ports are {}", names.into_iter().collect::<Vec<_>>().join(", ")),
+    let known = if names.is_empty() {
+        "it has no named ports".to_owned()
+    } else {
+        format!("its ports are {}", names.into_iter().collect::<Vec<_>>().join(", "))
     };
     Some(Notice::new(format!("port {} of {}", target.port, target.service), format!("no instance has it; {known}")))
 }

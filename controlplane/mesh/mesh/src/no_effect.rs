@@ -145,9 +145,10 @@ fn extensions(about: &str, extensions: &[Value], notices: &mut Vec<Notice>) {
     for (position, item) in extensions.iter().enumerate() {
         match EnvoyExtension::read(item) {
             Ok(extension) if extension.settings.is_some() => {
-                let reason = match extension.is_for_other_versions {
-                    true => "does not run: ConsulVersion or EnvoyVersion excludes all versions that weft supports",
-                    false => "ConsulVersion and EnvoyVersion have no effect: the extension runs with all versions",
+                let reason = if extension.is_for_other_versions {
+                    "does not run: ConsulVersion or EnvoyVersion excludes all versions that weft supports"
+                } else {
+                    "ConsulVersion and EnvoyVersion have no effect: the extension runs with all versions"
                 };
                 let notice = || Notice::new(about, format!("EnvoyExtensions[{position}] {reason}"));
                 notices.extend(extension.names_versions.then(notice));

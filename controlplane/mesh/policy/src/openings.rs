@@ -36,9 +36,10 @@ pub(crate) fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> B
         }
     }
     let exposed = paths.into_iter().filter(|path| path.listener_port != 0).map(|path| Opening::Exposed(path.path));
-    let is_permissive = match basis == Basis::Registrations {
-        true => plan::is_permissive(view, service),
-        false => plan::is_written_permissive(view, service, &mut Vec::new()) == Some(true),
+    let is_permissive = if basis == Basis::Registrations {
+        plan::is_permissive(view, service)
+    } else {
+        plan::is_written_permissive(view, service, &mut Vec::new()) == Some(true)
     };
     exposed.chain(is_permissive.then_some(Opening::Permissive)).collect()
 }

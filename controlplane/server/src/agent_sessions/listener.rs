@@ -158,9 +158,10 @@ impl OtherAgents for AgentListener {
                 if request.uri().path() == JOIN.name {
                     return inside.join(request.into_body(), remote.ip()).await.unwrap_or_else(refusal);
                 }
-                let response = match request.uri().path().starts_with(peering::MESSAGES) {
-                    true => inside.peerings.answer(request.map(Body::new), remote.ip()).await,
-                    false => inside.datacenters.answer_token(request.map(Body::new)).await,
+                let response = if request.uri().path().starts_with(peering::MESSAGES) {
+                    inside.peerings.answer(request.map(Body::new), remote.ip()).await
+                } else {
+                    inside.datacenters.answer_token(request.map(Body::new)).await
                 };
                 admitted.fetch_or(response.status().is_success(), Ordering::Relaxed);
                 response

@@ -353,9 +353,10 @@ impl LocalStateWriter {
         }
         self.results.extend(keys);
         self.due.get_or_insert(Instant::now() + RESULTS_AFTER);
-        ProposeError::Unavailable(match is_no_space(error) {
-            true => format!("{}: the write was refused", weft_model::ErrorCode::DiskFull),
-            false => format!("cannot write to the data directory: {error}"),
+        ProposeError::Unavailable(if is_no_space(error) {
+            format!("{}: the write was refused", weft_model::ErrorCode::DiskFull)
+        } else {
+            format!("cannot write to the data directory: {error}")
         })
     }
 }

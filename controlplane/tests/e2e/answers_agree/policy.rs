@@ -126,9 +126,12 @@ fn entry(draw: &mut StdRng, (kind, name): (&str, &str)) -> Option<Value> {
         "service-splitter" => {
             draw.random_bool(0.3).then(|| json!({"Splits": [{"Weight": 50}, {"Weight": 50, "Service": target}]}))
         }
-        "service-resolver" => (name == VIRTUAL || draw.random_bool(0.4)).then(|| match draw.random() {
-            true => json!({"Redirect": {"Service": target}}),
-            false => json!({"Failover": {"*": {"Service": target}}}),
+        "service-resolver" => (name == VIRTUAL || draw.random_bool(0.4)).then(|| {
+            if draw.random() {
+                json!({"Redirect": {"Service": target}})
+            } else {
+                json!({"Failover": {"*": {"Service": target}}})
+            }
         }),
         _ => {
             let rules = ["/", "/x"].map(|path| rule(draw, path));

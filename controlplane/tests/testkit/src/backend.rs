@@ -206,9 +206,10 @@ async fn answer(
     if let Some(user) = user {
         response = response.header("x-seen-user", user);
     }
-    let response = match is_grpc {
-        true => response.header("content-type", "application/grpc").body(grpc_message(&line)),
-        false => response.body(Full::new(Bytes::from(line)).boxed()),
+    let response = if is_grpc {
+        response.header("content-type", "application/grpc").body(grpc_message(&line))
+    } else {
+        response.body(Full::new(Bytes::from(line)).boxed())
     };
     Ok(response.unwrap())
 }

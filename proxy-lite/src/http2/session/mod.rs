@@ -275,9 +275,10 @@ impl Session {
     /// Resets an HTTP/2 stream whose owner sees the reset, and then closes the stream.
     fn reset(&mut self, id: u32, code: Code, cause: ResetCause) {
         frame::number(&mut self.output, Kind::Reset, id, &[code as u32]);
-        match self.streams.contains_key(&id) {
-            true => self.break_off(id, cause),
-            false => self.remember(id, true),
+        if self.streams.contains_key(&id) {
+            self.break_off(id, cause)
+        } else {
+            self.remember(id, true)
         }
         self.wake();
     }

@@ -126,9 +126,10 @@ impl Session {
                 }
                 // A request that is cancelled before its response has caused useless work (rapid reset).
                 let is_unanswered = |stream: &Stream| stream.is_open() && !stream.has_sent_head;
-                match self.streams.get(&stream).is_some_and(is_unanswered) {
-                    true => self.guard.wasted_stream(),
-                    false => self.guard.useless(1),
+                if self.streams.get(&stream).is_some_and(is_unanswered) {
+                    self.guard.wasted_stream()
+                } else {
+                    self.guard.useless(1)
                 }
                 let is_unseen = frame::first(payload) == Some(Code::Refused as u32);
                 // The tunnel is opened again, and this connection would refuse it again.
@@ -269,9 +270,10 @@ impl Session {
         }
         let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
         let upgrades = stream.upgrades;
-        let status = match stream.is_tunnel {
-            true => self.fields.response(false, &mut Vec::new()),
-            false => stream.add_head(|text| self.fields.response(upgrades, text)),
+        let status = if stream.is_tunnel {
+            self.fields.response(false, &mut Vec::new())
+        } else {
+            stream.add_head(|text| self.fields.response(upgrades, text))
         };
         let status = status.map_err(|_| Fault::Stream(id, Code::Protocol))?;
         if stream.is_tunnel && status >= 300 {

@@ -114,9 +114,10 @@ impl Session {
         // A block that is encoded has to be sent, because it changes the tables of HPACK.
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.may_send()) else { return };
         if !fits {
-            return match self.role == Role::Server || stream.has_sent_head {
-                true => self.reset(id, Code::Internal, ResetCause::Locally),
-                false => self.break_off(id, ResetCause::Locally),
+            return if self.role == Role::Server || stream.has_sent_head {
+                self.reset(id, Code::Internal, ResetCause::Locally)
+            } else {
+                self.break_off(id, ResetCause::Locally)
             };
         }
         (stream.has_sent_head, stream.is_finished) = (true, has_ended);

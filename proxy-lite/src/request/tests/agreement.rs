@@ -216,9 +216,10 @@ impl Random {
         let mut text =
             format!("{method} {} HTTP/1.1\r\nhost: {}\r\n", self.of(&PATHS), self.of(&["a", "a:80", "b:81"]));
         for _ in 0..self.0.random_range(0..4) {
-            let header = match self.one_in(4) {
-                true => format!("cookie: {}\r\n", self.of(&["c=a", "d=1; c=ab", "c=\"1\"; c=b", "c"])),
-                false => format!("{}: {}\r\n", self.of(&["x", "X", "y"]), self.of(&["a", "ab", "a,b", "15", "1", ""])),
+            let header = if self.one_in(4) {
+                format!("cookie: {}\r\n", self.of(&["c=a", "d=1; c=ab", "c=\"1\"; c=b", "c"]))
+            } else {
+                format!("{}: {}\r\n", self.of(&["x", "X", "y"]), self.of(&["a", "ab", "a,b", "15", "1", ""]))
             };
             text.push_str(&header);
         }

@@ -258,9 +258,10 @@ fn listener() -> Listener {
 
 /// A static cluster. Clusters whose name begins with `http2` speak HTTP/2.
 pub(super) fn cluster(name: &str, endpoints: &[SocketAddr]) -> Cluster {
-    let protocol = match name.starts_with("http2") {
-        true => ProtocolConfig::Http2ProtocolOptions(Http2ProtocolOptions::default()),
-        false => ProtocolConfig::HttpProtocolOptions(Http1ProtocolOptions::default()),
+    let protocol = if name.starts_with("http2") {
+        ProtocolConfig::Http2ProtocolOptions(Http2ProtocolOptions::default())
+    } else {
+        ProtocolConfig::HttpProtocolOptions(Http1ProtocolOptions::default())
     };
     let explicit = ExplicitHttpConfig { protocol_config: Some(protocol) };
     let options = HttpProtocolOptions {

@@ -12,10 +12,13 @@ use crate::record::{self, wants};
 impl Question<'_> {
     pub(super) fn node(&self, name: &str) -> Reply {
         match self.view.node(&name.into()) {
-            Some(node) if self.readable.node(node.value.name.as_str()) => match self.settings.has_wan_addresses {
-                true => self.node_records(&node.value.at_wan_address()),
-                false => self.node_records(&node.value),
-            },
+            Some(node) if self.readable.node(node.value.name.as_str()) => {
+                if self.settings.has_wan_addresses {
+                    self.node_records(&node.value.at_wan_address())
+                } else {
+                    self.node_records(&node.value)
+                }
+            }
             Some(_) | None => Reply::missing(),
         }
     }

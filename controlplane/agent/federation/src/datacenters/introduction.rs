@@ -75,9 +75,10 @@ pub(super) fn check_description(datacenter: &OtherDatacenter) -> Result<(), Stri
         && [servers.len(), gateways.len(), roots.len()].iter().all(|count| *count <= COUNT_MAX)
         && names.chain([cluster.as_str(), primary.as_str()]).all(|name| name.len() <= LENGTH_MAX)
         && servers.iter().map(|server| &server.address).chain(gateways).all(is_address);
-    match is_valid {
-        true => Ok(()),
-        false => Err(format!("datacenter {name} does not describe its cluster and its servers correctly")),
+    if is_valid {
+        Ok(())
+    } else {
+        Err(format!("datacenter {name} does not describe its cluster and its servers correctly"))
     }
 }
 

@@ -53,9 +53,10 @@ impl Datacenters {
 
     async fn take_over(&self, primary: &Datacenter) -> Result<(), String> {
         let index = self.ask_for_handover(primary, true).await?;
-        match self.is_copied(primary, index, STEP_MAX).await {
-            true => Ok(()),
-            false => Err(format!("its last changes were not copied within {STEP_MAX:?}")),
+        if self.is_copied(primary, index, STEP_MAX).await {
+            Ok(())
+        } else {
+            Err(format!("its last changes were not copied within {STEP_MAX:?}"))
         }
     }
 

@@ -71,9 +71,10 @@ impl Registry {
             (None, None) => self.config.primary.clone().unwrap_or_default(),
         };
         let members = self.raft.cluster_state().members;
-        let gateways = match self.config.uses_gateways {
-            true => view.instances_of(ServiceKind::MeshGateway).iter().filter_map(gateway_address).collect(),
-            false => BTreeSet::new(),
+        let gateways = if self.config.uses_gateways {
+            view.instances_of(ServiceKind::MeshGateway).iter().filter_map(gateway_address).collect()
+        } else {
+            BTreeSet::new()
         };
         let datacenter = OtherDatacenter {
             name: self.name().clone(),

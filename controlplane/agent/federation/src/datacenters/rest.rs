@@ -44,9 +44,10 @@ impl Datacenters {
             body = Body::from(read.to_bytes());
         }
         // The default token of an agent is for its federation: another datacenter would refuse it, and must not learn it.
-        match self.registry().is_member(&name) {
-            true => add_default_token(&mut head, &self.0.parts.acl),
-            false => remove_default_token(&mut head),
+        if self.registry().is_member(&name) {
+            add_default_token(&mut head, &self.0.parts.acl)
+        } else {
+            remove_default_token(&mut head)
         }
         let request = Request::from_parts(head, body);
         let limit = if is_upload {

@@ -92,9 +92,10 @@ impl Datacenters {
 
     /// Answers [`ROOT_PEERS`]. Only the federation learns the names of this datacenter's peers.
     pub(super) async fn peers_for(&self, caller: &Datacenter, root_id: &str) -> Result<Vec<OpenCluster>, String> {
-        match self.registry().is_member(caller) {
-            true => Ok(self.open_peers(root_id).await),
-            false => Err(format!("datacenter {caller} does not belong to a federation with this one")),
+        if self.registry().is_member(caller) {
+            Ok(self.open_peers(root_id).await)
+        } else {
+            Err(format!("datacenter {caller} does not belong to a federation with this one"))
         }
     }
 

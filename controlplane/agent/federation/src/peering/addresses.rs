@@ -230,9 +230,10 @@ mod tests {
     async fn passes(guard: &AddressGuard, listing: Listing, host: &str, is_of_node: bool) -> bool {
         let mut node = Node { address: "192.0.2.1".into(), ..Node::default() };
         let mut service = Service::default();
-        match is_of_node {
-            true => drop(node.tagged_addresses.insert("wan".into(), host.into())),
-            false => service.address = host.into(),
+        if is_of_node {
+            drop(node.tagged_addresses.insert("wan".into(), host.into()))
+        } else {
+            service.address = host.into()
         }
         let instance = ImportedInstance { node: node.into(), service: service.into(), checks: Vec::new() };
         let mut change = Change::Set(Row::Instance(listing, instance));

@@ -56,9 +56,10 @@ impl Export for PeerExport {
         if state.is_catching_up(weft_host::now()) && state.awaited().any(|feed| matches!(feed, Feed::Primary(_))) {
             return Err("the datacenter was rebuilt, and waits for the CA roots of its federation".to_owned());
         }
-        let mut cluster = match self.session.is_acceptor() {
-            true => self.peerings.describe_acceptor(&view, name)?,
-            false => self.peerings.describe(&view, name)?,
+        let mut cluster = if self.session.is_acceptor() {
+            self.peerings.describe_acceptor(&view, name)?
+        } else {
+            self.peerings.describe(&view, name)?
         };
         let published = view.peering(name).map(|peering| peering.value.routes.clone()).unwrap_or_default();
         cluster.routes = published.into_iter().map(|(service, published)| (service, published.routes)).collect();

@@ -134,9 +134,8 @@ impl RegisterRequest {
             service.namespace.clone_from(&self.namespace);
         }
         let own = self.service.as_ref().map_or(self.namespace, |service| service.namespace.clone());
-        let checks = self.check.into_iter().chain(self.checks).map(|check| match check.namespace.is_empty() {
-            true => HealthCheck { namespace: own.clone(), ..check },
-            false => check,
+        let checks = self.check.into_iter().chain(self.checks).map(|check| {
+            if check.namespace.is_empty() { HealthCheck { namespace: own.clone(), ..check } } else { check }
         });
         let mut meta = self.node_meta;
         self.locality.into_iter().for_each(|locality| locality.write(&mut meta));

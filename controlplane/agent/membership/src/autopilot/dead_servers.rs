@@ -34,9 +34,10 @@ pub(super) fn cleanup(
     let is_due = |member: &&weft_raft::Member| {
         let Some(failed) = history.servers.get(&member.id).and_then(|state| state.failed) else { return false };
         let dead = snapshot.now.saturating_sub(failed.at);
-        match member.voter {
-            false => dead >= LEARNER_AFTER,
-            true => enough && (dead >= GONE_AFTER || (alive >= failed.voters && dead >= REPLACED_AFTER)),
+        if member.voter {
+            enough && (dead >= GONE_AFTER || (alive >= failed.voters && dead >= REPLACED_AFTER))
+        } else {
+            dead >= LEARNER_AFTER
         }
     };
     snapshot.members.iter().find(is_due).map(|member| Step::Remove(member.id))

@@ -100,9 +100,10 @@ fn closing(live: &Arc<SharedResources>, ledger: &Ledger, before: &State, after: 
     let groups = &candidates.groups;
     let views = [before, after].map(StateView::untracked);
     // Both states are committed, so one cache serves them. That of the streams would plan all destinations.
-    let cache = match groups.iter().any(|group| views.iter().any(|view| is_transparent(view, group[0].registration))) {
-        true => SharedResources::new(Arc::new(candidates.mesh(live.mesh().scope()))),
-        false => Arc::clone(live),
+    let cache = if groups.iter().any(|group| views.iter().any(|view| is_transparent(view, group[0].registration))) {
+        SharedResources::new(Arc::new(candidates.mesh(live.mesh().scope())))
+    } else {
+        Arc::clone(live)
     };
     let deadline = Instant::now() + SAMPLE_TIME;
     let mut found = Vec::new();

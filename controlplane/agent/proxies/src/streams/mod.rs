@@ -202,9 +202,10 @@ impl ResourceSource for Proxies {
         let tap = Tap::new(self.taps.clone().filter(|_| listeners.reports()), listeners == ListenerForm::OwnProxy);
         let mut stream = ProxyStream::new(shared, proxy, (token, service), key_holder, (listeners, tap))?;
         stream.confirm_at = (opening.resumes && !is_confirmed).then(|| tokio::time::Instant::now() + UNCONFIRMED_MAX);
-        stream.reports_plain_callers = match listeners == ListenerForm::OwnProxy {
-            true => has_feature(weft_names::PLAIN_CALLERS_FEATURE),
-            false => listeners.reports_plain_callers(),
+        stream.reports_plain_callers = if listeners == ListenerForm::OwnProxy {
+            has_feature(weft_names::PLAIN_CALLERS_FEATURE)
+        } else {
+            listeners.reports_plain_callers()
         };
         let is_running_envoy = opening.resumes && listeners != ListenerForm::OwnProxy;
         Ok(stream.with_asked(weft_xds::ads::first_asked(&opening.node, opening.protocol), is_running_envoy))

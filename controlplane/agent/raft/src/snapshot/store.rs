@@ -227,9 +227,10 @@ struct SparingWriter<'a> {
 
 impl Write for SparingWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = match self.space.can_spare(bytes.len() as u64) {
-            true => self.file.write(bytes),
-            false => Err(io::ErrorKind::StorageFull.into()),
+        let written = if self.space.can_spare(bytes.len() as u64) {
+            self.file.write(bytes)
+        } else {
+            Err(io::ErrorKind::StorageFull.into())
         };
         self.has_no_space |= written.as_ref().is_err_and(is_no_space);
         written

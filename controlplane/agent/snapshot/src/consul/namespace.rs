@@ -83,8 +83,9 @@ pub(super) fn identities_in(own: &str, mut identities: Identities) -> Result<Ide
 
 /// Refuses a templated policy that cannot be limited to a namespace.
 pub(super) fn check_template(name: &str) -> Result<(), String> {
-    match [Template::Service, Template::ApiGateway].iter().any(|template| template.as_str() == name) {
-        true => Ok(()),
-        false => Err(format!("the templated policy {name:?} would apply outside its namespace")),
+    if [Template::Service, Template::ApiGateway].iter().any(|template| template.as_str() == name) {
+        Ok(())
+    } else {
+        Err(format!("the templated policy {name:?} would apply outside its namespace"))
     }
 }

@@ -165,9 +165,10 @@ impl<'a> Reader<'a> {
         let id: SpiffeId = spiffe_id(common)?.parse().ok()?;
         let Identity::Service { service, .. } = id.identity() else { return None };
         let trust_domain = id.trust_domain().to_string();
-        let peer = match self.mesh.trust(self.view).value.as_ref()?.domain == trust_domain {
-            true => None,
-            false => Some(self.view.peers().into_iter().find(|(_, peer)| peer.trust_domain == trust_domain)?.0),
+        let peer = if self.mesh.trust(self.view).value.as_ref()?.domain == trust_domain {
+            None
+        } else {
+            Some(self.view.peers().into_iter().find(|(_, peer)| peer.trust_domain == trust_domain)?.0)
         };
         Some(Caller { service: short(service).as_str().into(), peer, trust_domain })
     }

@@ -21,10 +21,7 @@ pub(super) fn text(given: &str) -> Result<String, Failure> {
 pub(super) fn rules(given: &str) -> Result<String, Failure> {
     let text = text(given)?;
     let Err(faults) = Rules::parse(&text) else { return Ok(text) };
-    let hint = match Path::new(given).is_file() {
-        true => format!("\nWrite @{given} to read the file."),
-        false => String::new(),
-    };
+    let hint = if Path::new(given).is_file() { format!("\nWrite @{given} to read the file.") } else { String::new() };
     let title = given.strip_prefix('@').unwrap_or("the rules");
     Err(Failure::new(format!("failed to parse {title}: {}{hint}", faults.to_string().trim_end())))
 }

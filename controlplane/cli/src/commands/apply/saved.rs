@@ -66,9 +66,10 @@ impl SavedPlan {
     pub(super) fn read(file: &str) -> Result<Self, Failure> {
         let hint = format!("{file} is no plan of --out; config entries need -f");
         let text = input::text(file).context(&hint)?;
-        let plan = match text.trim_start().starts_with('[') {
-            true => Self { steps: weft_codec::json::from_str(&text).context(&hint)?, ..Self::default() },
-            false => weft_codec::json::from_str(&text).context(&hint)?,
+        let plan = if text.trim_start().starts_with('[') {
+            Self { steps: weft_codec::json::from_str(&text).context(&hint)?, ..Self::default() }
+        } else {
+            weft_codec::json::from_str(&text).context(&hint)?
         };
         let is_whole = plan.steps.iter().chain(&plan.unchanged).all(|step| !step.config.verb.is_empty());
         if is_whole { Ok(plan) } else { Err(Failure::new(hint)) }

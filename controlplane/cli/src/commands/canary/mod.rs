@@ -123,9 +123,10 @@ async fn list(client: &Client) -> Result<View, Failure> {
         [name, &settings.from, &settings.to, &status.phase.to_string(), &format!("{}%", status.weight), &status.reason]
             .map(String::clone)
     });
-    let text = match typed.is_empty() {
-        true => "No service has a canary.\n".to_owned(),
-        false => output::table_with_heading(["Service", "From", "To", "Phase", "Weight", "Reason"], rows),
+    let text = if typed.is_empty() {
+        "No service has a canary.\n".to_owned()
+    } else {
+        output::table_with_heading(["Service", "From", "To", "Phase", "Weight", "Reason"], rows)
     };
     Ok(View { json: raw, text, has_fault: false })
 }

@@ -64,9 +64,12 @@ impl List {
         if rows.is_empty() {
             client.tell_if_filtered();
         }
-        self.format.print(&Json { typed: rows, raw: Value::from(entries) }, |rows| match rows.is_empty() {
-            true => "There are no config entries.".to_owned(),
-            false => output::table_with_heading(["Kind", "Name"], rows.iter().cloned()),
+        self.format.print(&Json { typed: rows, raw: Value::from(entries) }, |rows| {
+            if rows.is_empty() {
+                "There are no config entries.".to_owned()
+            } else {
+                output::table_with_heading(["Kind", "Name"], rows.iter().cloned())
+            }
         })
     }
 }

@@ -104,8 +104,8 @@ impl Envoy {
                 .extend(chosen.map(|ms| settings::REPORT_INTERVAL.entry(settings::ReportInterval::Millis(ms))));
         }
         let ResolvedProxy { client, proxy, control_plane, tls_settings, .. } = &resolved;
-        let tls = match control_plane.iter().any(Address::is_secure) {
-            true => ControlPlaneTls {
+        let tls = if control_plane.iter().any(Address::is_secure) {
+            ControlPlaneTls {
                 ca_certificates: control_plane::ca_certificates(tls_settings.ca.as_deref())?,
                 client_certificate: tls_settings
                     .client_certificate
@@ -113,8 +113,9 @@ impl Envoy {
                     .map(control_plane::absolute_paths)
                     .transpose()?,
                 server_name: tls_settings.server_name.clone(),
-            },
-            false => ControlPlaneTls::default(),
+            }
+        } else {
+            ControlPlaneTls::default()
         };
         if !self.bootstrap {
             control_plane::warn_if_unreachable(control_plane, resolved.tls(env)?.as_ref()).await;

@@ -109,9 +109,10 @@ pub(super) async fn list(query: &QueryFlags, env: &Env) -> CommandResult {
 fn enforcement(answer: &Revocations) -> String {
     let open = answer.not_known.iter().map(|text| format!("Not known for {}", printable(text)));
     let all = if answer.not_known.is_empty() { "all " } else { "" };
-    let first = match answer.revocations.is_empty() {
-        true => "No certificate is revoked.".to_owned(),
-        false => format!("The revoked certificates are refused by {all}{} proxies.", answer.enforced),
+    let first = if answer.revocations.is_empty() {
+        "No certificate is revoked.".to_owned()
+    } else {
+        format!("The revoked certificates are refused by {all}{} proxies.", answer.enforced)
     };
     let peers = answer.peers.iter().map(|name| format!("The peer {} has confirmed that for its own.", printable(name)));
     Vec::from_iter(std::iter::once(first).chain(peers).chain(open)).join("\n")

@@ -44,9 +44,10 @@ pub(crate) struct Check {
 impl Check {
     pub(super) async fn run(&self) -> CommandResult {
         let kubernetes = self.context.connect().await?;
-        let lines = match self.pre {
-            true => check::before_installing(&kubernetes).await,
-            false => until_healthy(&kubernetes, non_empty(&self.namespace), self.wait.0).await,
+        let lines = if self.pre {
+            check::before_installing(&kubernetes).await
+        } else {
+            until_healthy(&kubernetes, non_empty(&self.namespace), self.wait.0).await
         };
         match self.format.format {
             Format::Pretty => output::print(&text(&lines))?,

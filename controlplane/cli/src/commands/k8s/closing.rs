@@ -97,9 +97,10 @@ impl Flags {
     async fn try_out(&self, client: &Client, entries: Vec<Value>) -> Result<Option<u8>, Failure> {
         let operation = |entry: Value| {
             let is_empty = entry["Sources"].as_array().is_some_and(Vec::is_empty);
-            match is_empty {
-                true => json!({"Config": {"Verb": "delete", "Entry": {"Kind": entry["Kind"], "Name": entry["Name"]}}}),
-                false => json!({"Config": {"Verb": "set", "Entry": entry}}),
+            if is_empty {
+                json!({"Config": {"Verb": "delete", "Entry": {"Kind": entry["Kind"], "Name": entry["Name"]}}})
+            } else {
+                json!({"Config": {"Verb": "set", "Entry": entry}})
             }
         };
         let transaction = client.put("/v1/txn").json(entries.iter().cloned().map(operation).collect());

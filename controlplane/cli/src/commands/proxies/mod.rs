@@ -149,11 +149,10 @@ impl Proxies {
         let report = wait::report(client, (index, index), self.timeout.0.saturating_sub(begun.elapsed())).await;
         let Json { typed: report, raw } = report.context("Error asking the other datacenters")?;
         view.has_fault = !report.complete;
-        view.text += &match view.has_fault {
-            true => {
-                format!("Not confirmed:\n{}{}", wait::pending_proxies(&report), wait::unreported_datacenters(&report))
-            }
-            false => "The other datacenters have confirmed it for the proxies that it concerns.\n".to_owned(),
+        view.text += &if view.has_fault {
+            format!("Not confirmed:\n{}{}", wait::pending_proxies(&report), wait::unreported_datacenters(&report))
+        } else {
+            "The other datacenters have confirmed it for the proxies that it concerns.\n".to_owned()
         };
         view.json["Federation"] = raw;
         Ok(view)
@@ -168,9 +167,10 @@ fn waits_for_certificate(id: &str, fault: &str) -> String {
 /// Sends a request for the list of all registered proxies.
 async fn all(request: Request<'_>) -> Result<Json<AllProxies>, Failure> {
     let json = request.param("all", "").fetch().await.context(FAILED)?;
-    match json.is_object() {
-        true => Json::of(json).context(FAILED),
-        false => Err(Failure::new(format!("{FAILED}: this server lists only its own proxies; upgrade it"))),
+    if json.is_object() {
+        Json::of(json).context(FAILED)
+    } else {
+        Err(Failure::new(format!("{FAILED}: this server lists only its own proxies; upgrade it")))
     }
 }
 

@@ -195,9 +195,12 @@ fn troubleshoot(from: &str, to: &str) -> String {
 
 pub(super) fn proxies(all: &AllProxies) -> Option<Part> {
     let behind = all.proxies.iter().filter(|proxy| !proxy.state.is(SyncState::InStep));
-    let behind = Vec::from_iter(behind.map(|proxy| match proxy.state.is(SyncState::Away) {
-        true => format!("{} (disconnected)", proxy.id),
-        false => format!("{} ({})", proxy.id, proxy.state),
+    let behind = Vec::from_iter(behind.map(|proxy| {
+        if proxy.state.is(SyncState::Away) {
+            format!("{} (disconnected)", proxy.id)
+        } else {
+            format!("{} ({})", proxy.id, proxy.state)
+        }
     }));
     let part = Part::counting(all.proxies.len(), "synced", &behind, "weft proxies --lagging");
     // Each change makes proxies wait for a moment.

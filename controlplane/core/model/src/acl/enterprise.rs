@@ -109,9 +109,10 @@ impl EnterpriseRules {
             }
         }
         for (resource, policy) in &inner.plain {
-            match has_default && *policy == RulePolicy::Deny {
-                true => self.rules.set_plain(*resource, *policy),
-                false => self.is_reduced = true,
+            if has_default && *policy == RulePolicy::Deny {
+                self.rules.set_plain(*resource, *policy)
+            } else {
+                self.is_reduced = true
             }
         }
         let blocks = if is_prefix { &mut self.rules.namespace_prefixes } else { &mut self.rules.namespaces };

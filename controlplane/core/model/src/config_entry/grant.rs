@@ -94,9 +94,10 @@ impl Grant {
             source: self.from.clone(),
             source_peer: String::new(),
             destination: self.to.clone(),
-            rule: match self.permissions.is_empty() {
-                true => Rule::Action(Action::Allow),
-                false => Rule::Permissions(self.permissions.clone()),
+            rule: if self.permissions.is_empty() {
+                Rule::Action(Action::Allow)
+            } else {
+                Rule::Permissions(self.permissions.clone())
             },
             jwt: None,
             is_audit: false,

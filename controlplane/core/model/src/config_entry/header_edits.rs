@@ -140,9 +140,10 @@ fn is_command(command: &str) -> bool {
     };
     let Some((argument, length)) = rest.rsplit_once(')') else { return false };
     let is_length = length.strip_prefix(':').is_some_and(|digits| digits.parse::<u16>().is_ok_and(|length| length > 0));
-    match length.is_empty() {
-        true => TIMES.contains(&name) || (WITH_ARGUMENT.contains(&name) && !argument.is_empty()),
-        false => is_length && WITH_ARGUMENT.contains(&name) && !argument.is_empty(),
+    if length.is_empty() {
+        TIMES.contains(&name) || (WITH_ARGUMENT.contains(&name) && !argument.is_empty())
+    } else {
+        is_length && WITH_ARGUMENT.contains(&name) && !argument.is_empty()
     }
 }
 

@@ -62,9 +62,10 @@ impl Service {
     /// The permission to read or write the instance.
     #[must_use]
     pub fn permission(&self, wanted: AccessLevel) -> Permission {
-        match self.has_literal_name() {
-            true => Permission::LiteralService(self.name.to_string(), wanted),
-            false => Permission::Named(NamedResource::Service, self.name.to_string(), wanted),
+        if self.has_literal_name() {
+            Permission::LiteralService(self.name.to_string(), wanted)
+        } else {
+            Permission::Named(NamedResource::Service, self.name.to_string(), wanted)
         }
     }
 }

@@ -139,9 +139,10 @@ impl Txn {
             address.port = service.port;
         }
         for port in service.ports.iter_mut().filter(|port| port.port == 0) {
-            port.port = match port.default {
-                true => service.port,
-                false => assigned(former.and_then(|former| former.port_named(&port.name)))?,
+            port.port = if port.default {
+                service.port
+            } else {
+                assigned(former.and_then(|former| former.port_named(&port.name)))?
             };
         }
         Ok(service)

@@ -211,9 +211,10 @@ impl State {
 
     fn check_room(&self, name: &str) -> Result<(), String> {
         let peerings = &self.federation.peerings;
-        match peerings.len() < PEERINGS_MAX || peerings.contains_key(name) {
-            true => Ok(()),
-            false => Err(format!("there are {PEERINGS_MAX} peerings already: delete one")),
+        if peerings.len() < PEERINGS_MAX || peerings.contains_key(name) {
+            Ok(())
+        } else {
+            Err(format!("there are {PEERINGS_MAX} peerings already: delete one"))
         }
     }
 

@@ -165,9 +165,10 @@ impl<'a> StateView<'a> {
     pub fn instances_of(&self, kind: ServiceKind) -> Vec<Instance> {
         self.note(Topic::Services);
         let State { services, derived, .. } = self.state;
-        let keys: Vec<_> = match kind.is_gateway() {
-            true => derived.gateways.iter().collect(),
-            false => services.iter().filter(|(_, service)| service.value.kind == kind).map(|(key, _)| key).collect(),
+        let keys: Vec<_> = if kind.is_gateway() {
+            derived.gateways.iter().collect()
+        } else {
+            services.iter().filter(|(_, service)| service.value.kind == kind).map(|(key, _)| key).collect()
         };
         let found = keys.into_iter().filter_map(|(node, id)| self.join(node, id));
         let of_kind = found.filter(|found| found.service.value.kind == kind);

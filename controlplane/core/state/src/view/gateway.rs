@@ -31,9 +31,12 @@ impl StateView<'_> {
 
     /// The [ordinary services](Self::ordinary_services) that a wildcard stands for.
     pub fn ordinary_services_of(&self, wildcard: &str) -> impl Iterator<Item = ServiceName> {
-        self.ordinary_services().into_iter().filter(move |name| match self.state.is_literal(name.as_str()) {
-            true => namespace::covers(wildcard, "*"),
-            false => namespace::covers(wildcard, name.as_str()),
+        self.ordinary_services().into_iter().filter(move |name| {
+            if self.state.is_literal(name.as_str()) {
+                namespace::covers(wildcard, "*")
+            } else {
+                namespace::covers(wildcard, name.as_str())
+            }
         })
     }
 

@@ -161,9 +161,8 @@ fn listed(stored: &Indexed<ConfigEntry>) -> impl Iterator<Item = Intention> {
 
 fn sorted(mut intentions: Vec<Intention>) -> Vec<Intention> {
     // An implied intention follows the stored ones with its source and destination.
-    let rank = |one: &Intention| match one.is_implied() {
-        true => (precedence(&one.source, &one.destination), false),
-        false => (one.precedence, true),
+    let rank = |one: &Intention| {
+        if one.is_implied() { (precedence(&one.source, &one.destination), false) } else { (one.precedence, true) }
     };
     intentions.sort_by_cached_key(|one| {
         (std::cmp::Reverse(rank(one)), one.destination.clone(), one.source_peer.clone(), one.source.clone())

@@ -68,9 +68,10 @@ impl<'a> From<&'a Check> for CheckRow<'a> {
             service_name: check.service_name.as_str(),
             service_tags: Some(&check.service_tags),
             kind: &check.kind,
-            definition: match check.definition_public {
-                true => Definition::Public(&check.definition),
-                false => Definition::Hidden(Nothing {}),
+            definition: if check.definition_public {
+                Definition::Public(&check.definition)
+            } else {
+                Definition::Hidden(Nothing {})
             },
             create_index: 0,
             modify_index: 0,

@@ -87,9 +87,12 @@ impl Upstreams<'_> {
 impl Serialize for Upstreams<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.1 {
-            Viewer::Agent => serializer.collect_seq(self.0.iter().map(|upstream| match upstream.untyped {
-                true => Cow::Owned(Upstream { untyped: false, ..upstream.clone() }),
-                false => Cow::Borrowed(upstream),
+            Viewer::Agent => serializer.collect_seq(self.0.iter().map(|upstream| {
+                if upstream.untyped {
+                    Cow::Owned(Upstream { untyped: false, ..upstream.clone() })
+                } else {
+                    Cow::Borrowed(upstream)
+                }
             })),
             Viewer::Catalog => serializer.collect_seq(self.0.iter().map(CatalogUpstream::from)),
         }

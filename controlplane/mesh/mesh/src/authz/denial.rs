@@ -97,9 +97,12 @@ fn label(position: usize, count: usize) -> String {
 fn name(intention: &Intention, permission: Option<usize>) -> String {
     let peer = if intention.source_peer.is_empty() { String::new() } else { escaped(&intention.source_peer) + "/" };
     // With its namespace, the source of a peer is `PEER/NAMESPACE/NAME`.
-    let [source, destination] = [&intention.source, &intention.destination].map(|name| match name.is_in_default() {
-        true => escaped(name.as_str()),
-        false => format!("{}/{}", name.namespace(), escaped(name.local())),
+    let [source, destination] = [&intention.source, &intention.destination].map(|name| {
+        if name.is_in_default() {
+            escaped(name.as_str())
+        } else {
+            format!("{}/{}", name.namespace(), escaped(name.local()))
+        }
     });
     let count = if let Rule::Permissions(all) = &intention.rule { all.len() } else { 0 };
     let permission = permission.map(|position| label(position, count)).unwrap_or_default();

@@ -46,9 +46,10 @@ impl Authorization {
                 self.notices.push(Notice::new(format!("grant {}", id.name), reason));
                 continue;
             }
-            let principal = match grant.source.is_wildcard() {
-                true => Principal::AnyBut(grant.source.clone(), Vec::new()),
-                false => Principal::Service(grant.source.clone()),
+            let principal = if grant.source.is_wildcard() {
+                Principal::AnyBut(grant.source.clone(), Vec::new())
+            } else {
+                Principal::Service(grant.source.clone())
             };
             if !self.admitted.contains(&principal) {
                 self.admitted.push(principal.clone());

@@ -180,9 +180,10 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
 
 /// The intentions that `keeps` selects. Mostly these are all, which need no copy.
 fn selected(intentions: &[Intention], keeps: fn(&Intention) -> bool) -> Cow<'_, [Intention]> {
-    match intentions.iter().all(keeps) {
-        true => intentions.into(),
-        false => intentions.iter().filter(|one| keeps(one)).cloned().collect(),
+    if intentions.iter().all(keeps) {
+        intentions.into()
+    } else {
+        intentions.iter().filter(|one| keeps(one)).cloned().collect()
     }
 }
 

@@ -45,10 +45,7 @@ fn of_rules(permissions: &[Permission], sizes: &[usize], listed: Action) -> usiz
     for (permission, size) in
         halves.map_or(permissions, |(first, _)| first).iter().zip(sizes).filter(|(one, _)| !one.audit)
     {
-        match condition::action(permission) == listed {
-            true => flat += size + excluded,
-            false => excluded += size,
-        }
+        if condition::action(permission) == listed { flat += size + excluded } else { excluded += size }
     }
     halves.map_or(flat, |(first, second)| {
         of_rules(first, sizes, listed) + excluded + of_rules(second, &sizes[first.len()..], listed)

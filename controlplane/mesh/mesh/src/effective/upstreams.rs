@@ -32,9 +32,10 @@ impl Sources {
             if upstream.mesh_gateway.mode.is_empty() {
                 upstream.mesh_gateway.mode = self.gateway(&upstream.destination_name, &upstream.destination_peer);
             }
-            let config = match upstream.destination_peer.is_empty() {
-                true => self.config(view, &upstream.destination_name, &upstream.destination_port),
-                false => self.config_at_peer(view, upstream),
+            let config = if upstream.destination_peer.is_empty() {
+                self.config(view, &upstream.destination_name, &upstream.destination_port)
+            } else {
+                self.config_at_peer(view, upstream)
             };
             fill(&mut upstream.config, &config);
         }

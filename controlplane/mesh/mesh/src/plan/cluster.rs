@@ -163,9 +163,10 @@ impl ClusterId {
     pub fn name(&self, trust_domain: &str) -> String {
         let mut name = self.target.cluster_name(trust_domain);
         // The names of peers' services have no label for a subset.
-        let customization = match self.target.peer.is_empty() || self.target.subset.is_empty() {
-            true => Some(self.customization.clone()).filter(|digest| !digest.is_empty()),
-            false => Some(digest(&format!("{} {}", self.customization, self.target.subset))),
+        let customization = if self.target.peer.is_empty() || self.target.subset.is_empty() {
+            Some(self.customization.clone()).filter(|digest| !digest.is_empty())
+        } else {
+            Some(digest(&format!("{} {}", self.customization, self.target.subset)))
         };
         let of_backend = self.target.selection.as_deref().map(|Selection { pool, backend, .. }| {
             digest(&format!(

@@ -130,11 +130,10 @@ impl TransparentListener {
         own.iter().filter(|(_, it)| !outside.contains(&it.address)).for_each(|(_, it)| self.add_own(it));
         let mut prepared = BTreeMap::new();
         for (service, instance) in others.iter().filter(|(service, _)| access.reaches(service)) {
-            match has_direct_calls(view, instance) {
-                true => {
-                    self.add_direct((plan, access), (sidecar, proxy, listeners), (service, instance), &mut prepared)
-                }
-                false => self.add_allowed((access, listeners), service, instance),
+            if has_direct_calls(view, instance) {
+                self.add_direct((plan, access), (sidecar, proxy, listeners), (service, instance), &mut prepared)
+            } else {
+                self.add_allowed((access, listeners), service, instance)
             }
         }
         others.retain(|(_, it)| !outside.contains(&it.address));

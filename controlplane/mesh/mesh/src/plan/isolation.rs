@@ -63,9 +63,8 @@ fn is_hidden(mesh: &Mesh, view: &StateView<'_>, caller: &ServiceName, to: &Targe
 /// at most once.
 pub fn hidden_from(mesh: &Mesh, view: &StateView<'_>, caller: &Caller) -> impl Fn(&Target) -> Hidden {
     let isolated = LazyCell::new(move || isolated_proxies(view, &caller.service));
-    move |to| match caller.peer.is_empty() && is_hidden(mesh, view, &caller.service, to) {
-        true => *isolated,
-        false => Hidden::FromNone,
+    move |to| {
+        if caller.peer.is_empty() && is_hidden(mesh, view, &caller.service, to) { *isolated } else { Hidden::FromNone }
     }
 }
 

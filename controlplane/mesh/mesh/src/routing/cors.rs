@@ -38,9 +38,10 @@ pub(super) fn apply(route: Route, cors: Option<&RouteCors>) -> Vec<Route> {
 fn preflight(route: &Route) -> Route {
     let mut criteria = route.criteria.clone();
     let methods = std::mem::replace(&mut criteria.methods, vec!["OPTIONS".to_owned()]);
-    let announced = match methods.is_empty() || methods.iter().any(|method| method == "OPTIONS") {
-        true => Matcher::Present,
-        false => Matcher::Text(Text::regex(methods.join("|"))),
+    let announced = if methods.is_empty() || methods.iter().any(|method| method == "OPTIONS") {
+        Matcher::Present
+    } else {
+        Matcher::Text(Text::regex(methods.join("|")))
     };
     criteria.headers.extend([header(ORIGIN, Matcher::Present), header(REQUEST_METHOD, announced)]);
     let action = Action::Respond(Respond { status: 204, body: String::new(), headers: Vec::new() });

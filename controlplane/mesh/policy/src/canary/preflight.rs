@@ -21,9 +21,12 @@ pub fn versions(view: &StateView<'_>, canary: &Canary) -> [Version; 2] {
     }
     let own = ServiceName::from(canary.name.as_str());
     let resolver = view.document::<ServiceResolver>(&canary.name);
-    [&canary.from, &canary.to].map(|name| match resolver.is_some_and(|resolver| resolver.subsets.contains_key(name)) {
-        true => Version { service: own.clone(), subset: Some(name.clone()) },
-        false => Version { service: ServiceName::new(own.namespace(), name), subset: None },
+    [&canary.from, &canary.to].map(|name| {
+        if resolver.is_some_and(|resolver| resolver.subsets.contains_key(name)) {
+            Version { service: own.clone(), subset: Some(name.clone()) }
+        } else {
+            Version { service: ServiceName::new(own.namespace(), name), subset: None }
+        }
     })
 }
 
@@ -35,11 +38,10 @@ pub(super) fn check(situation: &Situation<'_>) -> Result<String, String> {
     observed.gap.clone().map_or(Ok(()), Err)?;
     for (position, version) in [&old, &new].into_iter().enumerate() {
         if observed.healthy.values().all(|counts| counts[position] == 0) {
-            return Err(match version.subset.is_some() || view.is_in_mesh(&version.service) {
-                true => format!("{version} has no healthy instance"),
-                false => format!(
-                    "{version} is neither a subset in the service-resolver of {name}, nor a service with a sidecar"
-                ),
+            return Err(if version.subset.is_some() || view.is_in_mesh(&version.service) {
+                format!("{version} has no healthy instance")
+            } else {
+                format!("{version} is neither a subset in the service-resolver of {name}, nor a service with a sidecar")
             });
         }
     }
@@ -133,8 +135,9 @@ fn check_routes(view: &StateView<'_>, canary: &Canary, [old, new]: [&Version; 2]
         };
     }
     let current = Version::of(name, &base.splits[0]);
-    match current.includes(old) || old.includes(&current) || !view.is_in_mesh(&current.service) {
-        true => Ok(()),
-        false => Err(format!("the calls for {name} go to {current}, not to {old}")),
+    if current.includes(old) || old.includes(&current) || !view.is_in_mesh(&current.service) {
+        Ok(())
+    } else {
+        Err(format!("the calls for {name} go to {current}, not to {old}"))
     }
 }

@@ -96,9 +96,10 @@ impl Situation<'_> {
         let earlier = Canary { promotions: promotions.to_vec(), ..Canary::default() };
         let base = earlier.base(self.view.state().written_routes(&self.canary.name));
         routing.is_superseded = false;
-        match routing.share(&base).is_none() && change.phase != Phase::RolledBack {
-            true => Err(format!("the entries of {} send no calls to {} or {}", base.name, routing.old, routing.new)),
-            false => Ok(()),
+        if routing.share(&base).is_none() && change.phase != Phase::RolledBack {
+            Err(format!("the entries of {} send no calls to {} or {}", base.name, routing.old, routing.new))
+        } else {
+            Ok(())
         }
     }
 

@@ -172,13 +172,11 @@ fn stream(case: &Case<'_>, proxy: &Instance, is_needed: &dyn Fn(&str) -> bool) -
     if row.state.is(SyncState::Refused) {
         let why = row.refusal.as_ref().map_or("the token may not read the reason", |refusal| refusal.message.trim());
         let message = format!("{name} has rejected its configuration: {why}");
-        let advice = match why.contains("in use") {
-            true => "Another process has the port. Stop that process and restart the proxy, or register another port."
-                .to_owned(),
-            false => format!(
-                "Correct the setting. \"weft proxy config {} --diff\" shows the resource.",
-                quoted(row.id.as_str())
-            ),
+        let advice = if why.contains("in use") {
+            "Another process has the port. Stop that process and restart the proxy, or register another port."
+                .to_owned()
+        } else {
+            format!("Correct the setting. \"weft proxy config {} --diff\" shows the resource.", quoted(row.id.as_str()))
         };
         let is_cause = row.refusal.as_ref().is_some_and(|refusal| is_needed(&refusal.resource) || is_needed(why));
         let step = Step::failed("proxy-rejects", message, advice);

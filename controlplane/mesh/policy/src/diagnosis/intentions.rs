@@ -56,16 +56,15 @@ pub(super) fn of_refusal(case: &Case<'_>, target: &Target, refusal: &Refusal) ->
     let request = Request { method: line.method, path: line.path, ..Request::default() };
     let verdict = case.guard(&target.service).written(&case.caller(), Protocol::Http).verdict(Some(&request));
     let is_known = request.method != "OTHER" && request.path.len() <= WHOLE_PATH_MAX;
-    (verdict.action == Action::Deny).then(|| match shows_path(case, refusal) && is_known {
-        true => {
+    (verdict.action == Action::Deny).then(|| {
+        if shows_path(case, refusal) && is_known {
             let step = refused(case, target, &verdict, Some(&request));
             let other = "If this refusal is intended, ask about another request with --method and --path.";
             Step {
                 advice: Some(format!("{other} {}", step.advice.as_deref().unwrap_or_default()).trim().to_owned()),
                 ..step
             }
-        }
-        false => {
+        } else {
             let message = format!(
                 "{} has refused a request of {from}, by {}",
                 target.service,

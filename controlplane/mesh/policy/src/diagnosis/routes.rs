@@ -55,13 +55,14 @@ pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
     let of_leg = |text: &str| explanation.legs().filter_map(|leg| leg.obstacle.as_ref()).any(|one| one.text == text);
     let other = explanation.obstacle.as_ref().filter(|one| steps.is_empty() && !of_leg(&one.text));
     steps.extend(other.filter(|one| one.service.as_ref().is_none_or(|name| case.reads(name))).map(|one| {
-        match one.is_certain {
-            true => Step::failed(
+        if one.is_certain {
+            Step::failed(
                 "no-route",
                 format!("Calls to {to} fail: {}", one.text),
                 "Correct the config entries. \"weft explain\" lists the routes.",
-            ),
-            false => Step::note(format!("On the way to {to}, {}", one.text)),
+            )
+        } else {
+            Step::note(format!("On the way to {to}, {}", one.text))
         }
     }));
     steps

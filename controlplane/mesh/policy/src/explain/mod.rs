@@ -223,9 +223,10 @@ pub fn answer(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> Expl
     Explanation {
         decision: decision.filter(|_| obstacle.is_none()),
         obstacle,
-        rules: match request.is_none() && has_rules {
-            true => guard.written(&call.from, guard.ports.strictest(&call.port)).rules(),
-            false => Vec::new(),
+        rules: if request.is_none() && has_rules {
+            guard.written(&call.from, guard.ports.strictest(&call.port)).rules()
+        } else {
+            Vec::new()
         },
         upstream,
         routes,
@@ -325,9 +326,10 @@ fn upstream(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> (Upstr
         chosen.unwrap_or_else(|| (None, unregistered(&Service { name: from.clone(), ..Service::default() })));
     ports.retain(|other| port.is_none() && *other != upstream.destination_port);
     let protocol = protocol_in(&upstream.config);
-    let lookup = match upstream.destination_peer.is_empty() {
-        true => Lookup::Chain(upstream.datacenter),
-        false => Lookup::Peer(upstream.destination_peer),
+    let lookup = if upstream.destination_peer.is_empty() {
+        Lookup::Chain(upstream.datacenter)
+    } else {
+        Lookup::Peer(upstream.destination_peer)
     };
     let call = Call {
         upstream: Some(UpstreamSettings { protocol: Some(protocol), lookup }),

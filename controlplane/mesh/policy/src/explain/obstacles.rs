@@ -33,10 +33,8 @@ impl Filters {
         let refuses = || guard.compiled(view, protocol).refuse_underscores;
         let underscores =
             rules.underscores.unwrap_or_else(|| if refuses() { Underscores::Reject } else { Underscores::Allow });
-        let (paths, underscores) = match protocol.is_http() {
-            true => (Some(rules.of_paths()), underscores),
-            false => (None, Underscores::Allow),
-        };
+        let (paths, underscores) =
+            if protocol.is_http() { (Some(rules.of_paths()), underscores) } else { (None, Underscores::Allow) };
         Self { service: service.clone(), paths, underscores, general: general(mesh, view, service, port) }
     }
 

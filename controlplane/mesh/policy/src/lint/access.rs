@@ -99,9 +99,10 @@ fn open(context: &Context<'_>, service: &ServiceName) -> Vec<Finding> {
                 Opening::Permissive => !defaults.mutual_tls_mode.is_empty(),
                 Opening::Exposed(_) => !defaults.expose.paths.is_empty(),
             };
-            let place = match is_own {
-                true => (Kind::ServiceDefaults, service.as_str()),
-                false => (Kind::ProxyDefaults, PROXY_DEFAULTS_NAME),
+            let place = if is_own {
+                (Kind::ServiceDefaults, service.as_str())
+            } else {
+                (Kind::ProxyDefaults, PROXY_DEFAULTS_NAME)
             };
             findings.extend(in_first(context, [place], Code::OpenService, message));
         } else if let Some((_, instance)) = view.mesh_registrations(service).next() {

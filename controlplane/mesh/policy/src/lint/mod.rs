@@ -328,9 +328,8 @@ pub fn lint(
         let message = |notice: Notice| if notice.about == subject { notice.reason } else { notice.to_string() };
         let canary = view.document::<weft_model::config_entry::Canary>(entry.name());
         let unwritten = canary.and_then(|canary| canary.unwritten(view.state().written_routes(entry.name())));
-        let code = |notice: &Notice| match unwritten.as_ref() == Some(&notice.reason) {
-            true => Code::UnwrittenPromotion,
-            false => Code::IgnoredSetting,
+        let code = |notice: &Notice| {
+            if unwritten.as_ref() == Some(&notice.reason) { Code::UnwrittenPromotion } else { Code::IgnoredSetting }
         };
         let mut found: Vec<_> = notices.into_iter().map(|notice| (code(&notice), message(notice))).collect();
         found.extend(unknown_services::of_entry(&context, &entry));

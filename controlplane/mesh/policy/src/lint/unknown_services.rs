@@ -81,11 +81,10 @@ pub(super) fn of_target(context: &Context<'_>, role: &str, target: &Target) -> O
         return None;
     }
     let is_here = *datacenter == context.mesh.scope().datacenter;
-    let (is_registered, is_in_mesh) = match is_here {
-        true => (context.is_registered(service), context.view.is_in_mesh(service)),
-        false => {
-            context.catalog(datacenter).map(|it| (it.registered.contains(service), it.in_mesh.contains(service)))?
-        }
+    let (is_registered, is_in_mesh) = if is_here {
+        (context.is_registered(service), context.view.is_in_mesh(service))
+    } else {
+        context.catalog(datacenter).map(|it| (it.registered.contains(service), it.in_mesh.contains(service)))?
     };
     let place = if context.members.is_empty() { String::new() } else { format!(" in {datacenter}") };
     if !is_registered {

@@ -182,9 +182,10 @@ impl<'a> Comparison<'a> {
     pub(super) fn tables(&self, call: &Call) -> [Vec<Rc<Table>>; 2] {
         let is_gateway = self.states.iter().any(|state| state.calls.router.is_gateway(&call.from.service));
         self.states.each_ref().map(|state| {
-            match !call.from.peer.is_empty() || state.calls.router.is_gateway(&call.from.service) == is_gateway {
-                true => state.calls.router.tables(call).unwrap_or_default(),
-                false => Vec::new(),
+            if !call.from.peer.is_empty() || state.calls.router.is_gateway(&call.from.service) == is_gateway {
+                state.calls.router.tables(call).unwrap_or_default()
+            } else {
+                Vec::new()
             }
         })
     }
@@ -301,9 +302,12 @@ impl<'a> Comparison<'a> {
     /// The change for clients without a certificate.
     fn without_tls(&self, to: &ServiceName) -> Option<AccessChange> {
         let [was, is] = self.states.each_ref().map(|state| state.openings(to));
-        let text = |openings: &BTreeSet<Opening>| match openings.is_empty() {
-            true => "nothing".to_owned(),
-            false => openings.iter().map(Opening::to_string).collect::<Vec<_>>().join("; "),
+        let text = |openings: &BTreeSet<Opening>| {
+            if openings.is_empty() {
+                "nothing".to_owned()
+            } else {
+                openings.iter().map(Opening::to_string).collect::<Vec<_>>().join("; ")
+            }
         };
         (was != is).then(|| {
             let change = (text(&was), text(&is), Ok([None, None]));

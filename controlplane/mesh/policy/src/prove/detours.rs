@@ -90,9 +90,10 @@ fn refusals(state: &Routed<'_>, call: &Call, shows: &dyn Fn(&ServiceName) -> boo
         let way = end.way();
         let verb = if way.starts_with("failover") { "fails over to".to_owned() } else { format!("is sent {way}") };
         let port = if call.port.is_empty() { String::new() } else { format!("the port {} of ", call.port) };
-        let route = match *target == call.to {
-            true => "has a route to".to_owned(),
-            false => format!("calls {port}{} and {verb}", call.to),
+        let route = if *target == call.to {
+            "has a route to".to_owned()
+        } else {
+            format!("calls {port}{} and {verb}", call.to)
         };
         texts.push(format!("{caller} {route} {target}, which {what}"));
     }
@@ -146,15 +147,19 @@ impl Comparison<'_> {
         // A new route of a gateway takes requests that another service has got so far.
         let is_gateway = former.iter().chain(&tables).any(|table| table.listener.is_some());
         let closes = is.is_closed_if_isolated() && !tried.is_closed_if_isolated();
-        let is_worse = match is_gateway {
-            true => is.may_refuse() || is.lacks_route_of(&was),
-            false => (is.may_refuse() || closes) && was.may_allow(),
+        let is_worse = if is_gateway {
+            is.may_refuse() || is.lacks_route_of(&was)
+        } else {
+            (is.may_refuse() || closes) && was.may_allow()
         };
         let from = call.from.clone();
         let to = &call.to;
-        (is_worse && is != tried).then(|| match shows_caller && (self.shows)(to) {
-            true => format!("a trial cannot judge the new routes of {from} for {to}, which allow {is}"),
-            false => "a trial cannot judge the new routes for a service that the token may not read".to_owned(),
+        (is_worse && is != tried).then(|| {
+            if shows_caller && (self.shows)(to) {
+                format!("a trial cannot judge the new routes of {from} for {to}, which allow {is}")
+            } else {
+                "a trial cannot judge the new routes for a service that the token may not read".to_owned()
+            }
         })
     }
 }

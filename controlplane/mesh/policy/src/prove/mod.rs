@@ -142,9 +142,10 @@ pub fn unknown_names(view: &StateView<'_>, calls: &Calls, may_see: &dyn Fn(&Serv
     };
     let unknown = [&calls.from, &calls.to].into_iter().filter(|name| !name.is_wildcard() && !is_known(name));
     let notice = |name| {
-        let reason = match view.is_direct_destination(name) {
-            true => "is a direct destination: another one with a closer address decides about the hosts that both have",
-            false => "is not registered in this datacenter",
+        let reason = if view.is_direct_destination(name) {
+            "is a direct destination: another one with a closer address decides about the hosts that both have"
+        } else {
+            "is not registered in this datacenter"
         };
         Notice::new(format!("service {name}"), reason)
     };
@@ -217,9 +218,12 @@ impl<'a> Prover<'a> {
         }
         // Like an intention that denies, `Never` with `*` is about the other namespaces too.
         let is_about_all = mode != AssertionMode::Always && (calls.from == WILDCARD || calls.from == ALL);
-        let counts = |caller: &Caller| match caller.peer.is_empty() {
-            true => (is_about_all || calls.from.covers(&caller.service)) && !calls.except.contains(&caller.service),
-            false => is_about_all,
+        let counts = |caller: &Caller| {
+            if caller.peer.is_empty() {
+                (is_about_all || calls.from.covers(&caller.service)) && !calls.except.contains(&caller.service)
+            } else {
+                is_about_all
+            }
         };
         let of_sidecars: Vec<_> = self.guard.callers().collect();
         let mut others = self.inputs.all_callers();

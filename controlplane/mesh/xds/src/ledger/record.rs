@@ -148,10 +148,7 @@ impl ProxyRecord {
             return AckStatus::Refused(Arc::clone(error));
         }
         let is_included = self.offered_index.max(fresh_until) >= index;
-        match is_included && !self.unsettled.is_pending(index) {
-            true => AckStatus::Enforcing,
-            false => AckStatus::Pending,
-        }
+        if is_included && !self.unsettled.is_pending(index) { AckStatus::Enforcing } else { AckStatus::Pending }
     }
 
     /// Replaces the Raft index of the latest resource set and the changes that the proxy does not have yet. Returns

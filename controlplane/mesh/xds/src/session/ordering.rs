@@ -89,9 +89,10 @@ impl<'a> PushOrder<'a> {
     pub(super) fn removal(&self) -> Readiness {
         *self.removal.get_or_init(|| {
             let mut referrers = self.kind.referrers.iter();
-            match referrers.all(|of| self.types[*of].is_settled()) && !self.replaces_aggregate() {
-                true => Readiness::Ready,
-                false => Readiness::Later,
+            if referrers.all(|of| self.types[*of].is_settled()) && !self.replaces_aggregate() {
+                Readiness::Ready
+            } else {
+                Readiness::Later
             }
         })
     }

@@ -21,9 +21,10 @@ pub(super) fn minimal_bootstrap(protocol: Protocol, side: &Side) -> Value {
     let mut chain = json!({"filters": [filter(protocol)]});
     let endpoints = json!([{"lb_endpoints": [{"endpoint": {"address": address(side.upstream_port)}}]}]);
     let mut cluster = json!({"name": "next", "load_assignment": {"cluster_name": "next", "endpoints": endpoints}});
-    match side.is_caller {
-        true => cluster["transport_socket"] = tls(side),
-        false => chain["transport_socket"] = tls(side),
+    if side.is_caller {
+        cluster["transport_socket"] = tls(side)
+    } else {
+        chain["transport_socket"] = tls(side)
     }
     if protocol == Protocol::Http2 || protocol == Protocol::Http1 && side.is_caller {
         let options = "upstreams.http.v3.HttpProtocolOptions";

@@ -101,9 +101,10 @@ pub(crate) async fn run(weft: &Path, envoy: Option<&Path>, cases: &str, short: b
     let cores = Cores::split()?;
     let setup = BenchSetup { weft, agent: Agent::start(&AgentBinary::Weft(weft.to_owned())).await?, cores };
     let generator = cores.generator()?;
-    let rounds = match short {
-        true => Rounds { count: 3, length: Duration::from_secs(2) },
-        false => Rounds { count: 7, length: Duration::from_secs(4) },
+    let rounds = if short {
+        Rounds { count: 3, length: Duration::from_secs(2) }
+    } else {
+        Rounds { count: 7, length: Duration::from_secs(4) }
     };
     let mut outcome = compare(&setup, &ProxyKind::all(envoy), cases, generator.handle(), rounds).await;
     if let Some(envoy) = envoy.filter(|_| outcome.is_ok() && ["reporting", "names"].contains(&cases)) {

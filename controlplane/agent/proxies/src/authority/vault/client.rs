@@ -110,13 +110,13 @@ impl Client<'_> {
         let status = response.status().as_u16();
         let seconds = response.headers().get("retry-after").and_then(|value| value.to_str().ok()?.parse().ok());
         // A response that breaks off is an error: an empty one would mean that a mount has no CA.
-        let bytes =
-            Limited::new(response.into_body(), ANSWER_MAX_BYTES).collect().await.map_err(|error| match error
-                .is::<LengthLimitError>(
-            ) {
-                true => format!("the response has more than {ANSWER_MAX_BYTES} bytes"),
-                false => format!("the response is incomplete: {error}"),
-            })?;
+        let bytes = Limited::new(response.into_body(), ANSWER_MAX_BYTES).collect().await.map_err(|error| {
+            if error.is::<LengthLimitError>() {
+                format!("the response has more than {ANSWER_MAX_BYTES} bytes")
+            } else {
+                format!("the response is incomplete: {error}")
+            }
+        })?;
         let text = String::from_utf8_lossy(&bytes.to_bytes()).into_owned();
         Ok(Answer { status, retry_after: seconds.map(Duration::from_secs), text })
     }

@@ -27,17 +27,19 @@ impl LocalAuthority {
     pub(super) async fn configure_vault(&self, wanted: &CaConfig, by: Authorship) -> Result<(), AuthorityError> {
         let open = seal::state::open(&self.keys, &current_ca(&self.store)?.value);
         let wanted = secrets::resolve(wanted, &open.config, &self.local_config).map_err(|error| refused(&error))?;
-        let signed = match !self.store.current().is_secondary() && vault::needs_signature(&open, &wanted) {
-            true => Some(sign(&wanted, &open, Purpose::Setup).await?),
-            false => None,
+        let signed = if !self.store.current().is_secondary() && vault::needs_signature(&open, &wanted) {
+            Some(sign(&wanted, &open, Purpose::Setup).await?)
+        } else {
+            None
         };
         let keys = self.keys.clone();
         let store = Arc::clone(&self.store);
         self.change_as(by, move |ca| {
             let open = seal::state::open(&keys, ca);
-            let next = match store.current().is_secondary() {
-                true => CaState { config: wanted.config.clone(), ..(*open).clone() },
-                false => vault::configure(&open, wanted.clone(), signed.as_ref(), &PlanInputs::new(now()))?,
+            let next = if store.current().is_secondary() {
+                CaState { config: wanted.config.clone(), ..(*open).clone() }
+            } else {
+                vault::configure(&open, wanted.clone(), signed.as_ref(), &PlanInputs::new(now()))?
             };
             Ok((next != *open).then(|| seal::state::seal(&keys, ca, next)).transpose()?)
         })
@@ -67,9 +69,10 @@ impl LocalAuthority {
                 .await;
         }
         // Until the cluster has a root, a mistake in the server's files can be corrected there.
-        let wanted = match self.local_config.is_vault() {
-            true => config::check(&self.local_config).map_err(|error| refused(&error))?,
-            false => self.open_config(ca)?,
+        let wanted = if self.local_config.is_vault() {
+            config::check(&self.local_config).map_err(|error| refused(&error))?
+        } else {
+            self.open_config(ca)?
         };
         let signed = sign(&wanted, ca, Purpose::Setup).await?;
         self.replace(ca, Authorship::default(), move |open, inputs| {

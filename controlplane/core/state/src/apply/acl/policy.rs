@@ -27,9 +27,10 @@ impl Txn {
             }));
         }
         if self.state.policy_id(&policy.name).is_some_and(|other| other != policy.id) {
-            return Err(match create {
-                true => format!("Invalid Policy: A Policy with Name {:?} already exists", policy.name),
-                false => format!("Invalid Policy: A policy with name {:?} already exists", policy.name),
+            return Err(if create {
+                format!("Invalid Policy: A Policy with Name {:?} already exists", policy.name)
+            } else {
+                format!("Invalid Policy: A policy with name {:?} already exists", policy.name)
             });
         }
         if let Some(former) = former {

@@ -14,15 +14,15 @@ impl Txn {
         }
         role.validate_name()?;
         if self.state.derived.role_names.get(&role.name).is_some_and(|other| *other != role.id) {
-            return Err(match create {
-                true => format!("Invalid Role: A Role with Name {:?} already exists", role.name),
-                false => format!("Invalid Role: A role with name {:?} already exists", role.name),
+            return Err(if create {
+                format!("Invalid Role: A Role with Name {:?} already exists", role.name)
+            } else {
+                format!("Invalid Role: A role with name {:?} already exists", role.name)
             });
         }
         let mut stored = role.clone();
-        stored.policies = self.policy_links(&role.policies, |link| match link.id.is_nil() {
-            true => no_such("policy", link),
-            false => format!("No such policy with ID: {}", link.id),
+        stored.policies = self.policy_links(&role.policies, |link| {
+            if link.id.is_nil() { no_such("policy", link) } else { format!("No such policy with ID: {}", link.id) }
         })?;
         stored.identities.validate("role", false)?;
         stored.identities.normalize();

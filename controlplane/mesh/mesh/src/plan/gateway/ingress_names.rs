@@ -41,9 +41,10 @@ impl DnsNames {
             ends.extend(before.map(|before| format!("{before}{own}.ns.*")));
             // A namespace with the name of a datacenter or domain must not take the hosts of `default`.
             let begins_domain = self.domains.iter().any(|domain| domain.split('.').next() == Some(own));
-            match begins_domain || self.datacenters.contains(own) {
-                true => ends.extend(self.domains.iter().map(|domain| format!("{own}.{dc}.{domain}"))),
-                false => ends.push(format!("{own}.*")),
+            if begins_domain || self.datacenters.contains(own) {
+                ends.extend(self.domains.iter().map(|domain| format!("{own}.{dc}.{domain}")))
+            } else {
+                ends.push(format!("{own}.*"))
             }
         }
         ends.iter().map(|end| format!("{}.ingress.{end}", local.to_ascii_lowercase())).collect()

@@ -39,9 +39,10 @@ pub(super) fn of_requests(service: &AuthorizationService) -> Any {
     // By default, an HTTP service gets few headers. One that looks at another header would allow every request.
     let sent = list(&service.headers.sent).unwrap_or_else(|| ListStringMatcher { patterns: vec![matching(".*")] });
     any(&ExtAuthz {
-        services: Some(match service.is_grpc {
-            true => Services::GrpcService(grpc(service)),
-            false => Services::HttpService(http(service)),
+        services: Some(if service.is_grpc {
+            Services::GrpcService(grpc(service))
+        } else {
+            Services::HttpService(http(service))
         }),
         transport_api_version: ApiVersion::V3.into(),
         failure_mode_allow: service.fails_open,

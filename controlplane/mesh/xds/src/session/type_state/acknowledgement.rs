@@ -32,9 +32,10 @@ impl TypeState {
         };
         let sent = || pending.items.iter().map(|(name, _)| name);
         let named_resources = nack::named_resources(&error_detail.message, sent());
-        let mut names: Vec<Name> = match named_resources.is_empty() {
-            true => sent().cloned().collect(),
-            false => named_resources.iter().cloned().collect(),
+        let mut names: Vec<Name> = if named_resources.is_empty() {
+            sent().cloned().collect()
+        } else {
+            named_resources.iter().cloned().collect()
         };
         names.sort();
         names.truncate(nack::KEPT_NAMES);
@@ -58,9 +59,10 @@ impl TypeState {
             self.deferred.remove(&name);
             self.isolated.remove(&name);
             let covers = self.subscription.covers(&name);
-            match covers {
-                true => self.unsettled.ack(&name),
-                false => self.unsettled.resend(&name),
+            if covers {
+                self.unsettled.ack(&name)
+            } else {
+                self.unsettled.resend(&name)
             }
             if item.as_ref().is_some_and(|resource| resource.is_first()) {
                 // Now the client gets the newest version.
@@ -97,9 +99,10 @@ impl TypeState {
             // Ignore the rejection of a resource that has changed since the rejected response: its new version is sent
             // anyway.
             let touched = self.dirty.contains(&name);
-            match touched {
-                true => self.unsettled.resend(&name),
-                false => self.unsettled.refuse(&name, error),
+            if touched {
+                self.unsettled.resend(&name)
+            } else {
+                self.unsettled.refuse(&name, error)
             }
             if is_certificate {
                 self.unsettled.narrow(&name, had);

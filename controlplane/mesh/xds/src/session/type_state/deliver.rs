@@ -57,10 +57,7 @@ impl TypeState {
     pub(super) fn retry_deferred(&mut self) {
         self.response_due |= self.resumed && self.pending.is_none();
         self.deferred.iter().for_each(|name| self.unsettled.retry(name));
-        match self.isolate {
-            true => self.isolated.append(&mut self.deferred),
-            false => self.dirty.append(&mut self.deferred),
-        }
+        if self.isolate { self.isolated.append(&mut self.deferred) } else { self.dirty.append(&mut self.deferred) }
     }
 
     /// Records the result of composing an xDS response, even if there is none to send.

@@ -22,10 +22,7 @@ impl TypeState {
             Change::Delta { subscribe, initial, .. } => initial.len().max(self.subscription.len() + subscribe.len()),
         };
         let short = of.kind().short;
-        match names > limit {
-            true => Err(TooManyNames { short, names, limit }),
-            false => Ok(()),
-        }
+        if names > limit { Err(TooManyNames { short, names, limit }) } else { Ok(()) }
     }
 
     /// Changes the client's subscription, and schedules the resources that it requires.

@@ -195,9 +195,10 @@ fn route() -> impl Strategy<Value = Value> {
         http["Cookie"] = cookies.into();
         http["Hosts"] = hosts;
         http["Methods"] = methods;
-        let destination = match rewrite.starts_with('(') {
-            true => json!({ "RegexRewrite": { "Pattern": rewrite, "Substitution": r"\2x\1" } }),
-            false => json!({ "PrefixRewrite": if has_prefix { rewrite } else { "" } }),
+        let destination = if rewrite.starts_with('(') {
+            json!({ "RegexRewrite": { "Pattern": rewrite, "Substitution": r"\2x\1" } })
+        } else {
+            json!({ "PrefixRewrite": if has_prefix { rewrite } else { "" } })
         };
         json!({ "Match": { "HTTP": http }, "Destination": destination })
     })

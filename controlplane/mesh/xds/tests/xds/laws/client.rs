@@ -135,9 +135,10 @@ impl Client {
         }
         self.update_children(of);
         let acknowledgement = self.acknowledgement(of, &response.nonce, &invalid);
-        match of == Cluster && self.is_warming() {
-            true => self.late_acknowledgement = Some(acknowledgement),
-            false => self.outbox.push_back(acknowledgement),
+        if of == Cluster && self.is_warming() {
+            self.late_acknowledgement = Some(acknowledgement)
+        } else {
+            self.outbox.push_back(acknowledgement)
         }
         self.release_acknowledgement();
     }
@@ -226,10 +227,7 @@ impl Client {
             Protocol::Delta => Change::Delta {
                 subscribe: strings(&added),
                 unsubscribe: strings(&dropped),
-                initial: match first {
-                    true => self.versions(of),
-                    false => HashMap::new(),
-                },
+                initial: if first { self.versions(of) } else { HashMap::new() },
             },
             Protocol::Sotw => Change::Sotw { names: strings(&self.asked[of]), version: self.version[of].clone() },
         };
@@ -247,9 +245,10 @@ impl Client {
 
     fn acknowledgement(&self, of: ResourceType, nonce: &str, invalid: &[Arc<Resource>]) -> Request {
         let names: Vec<_> = invalid.iter().map(|r| r.name().to_string()).collect();
-        let message = match self.nack_behavior.names_invalid {
-            true => format!("Error adding/updating {}: odd", names.join(", ")),
-            false => "odd".to_owned(),
+        let message = if self.nack_behavior.names_invalid {
+            format!("Error adding/updating {}: odd", names.join(", "))
+        } else {
+            "odd".to_owned()
         };
         Request {
             of,

@@ -260,8 +260,5 @@ fn identity(protocol: Protocol) -> Identity {
 fn refs(resource: &weft_xds::set::Resource) -> String {
     let refs: Vec<_> =
         resource.refs().iter().map(|pointer| format!("{}/{}", pointer.of.kind().short, pointer.name)).collect();
-    match refs.is_empty() {
-        true => String::new(),
-        false => format!(">{}", refs.join(",")),
-    }
+    if refs.is_empty() { String::new() } else { format!(">{}", refs.join(",")) }
 }

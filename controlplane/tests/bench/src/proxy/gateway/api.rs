@@ -115,9 +115,10 @@ impl Table<'_> {
         // The instances of a gateway have the same port.
         let place = bench.kinds.iter().take_while(|other| other.name() != kind.name()).count();
         let address = SocketAddr::from(([127, 0, 0, 1 + u8::try_from(place)?], self.port));
-        let command = match matches!(kind, ProxyKind::HaProxy) {
-            true => self.haproxy(bench, address)?,
-            false => bench.command(kind, ["api", self.name], address)?,
+        let command = if matches!(kind, ProxyKind::HaProxy) {
+            self.haproxy(bench, address)?
+        } else {
+            bench.command(kind, ["api", self.name], address)?
         };
         let urls = (0..self.hosts).map(|host| url(host, self.called(host))).collect();
         let entry = Entry { address, server_name: Some(url(0, 0).0), urls };

@@ -51,9 +51,10 @@ pub(crate) async fn run(arguments: &Arguments, options: &Options) -> anyhow::Res
     let mut kinds = ProxyKind::all(arguments.envoy.as_deref());
     kinds.retain(|kind| !matches!(kind, ProxyKind::MinimalEnvoy(_)));
     kinds.retain(|kind| !arguments.peers_only || !matches!(kind, ProxyKind::Weft));
-    let rounds = match arguments.short {
-        true => Rounds { count: 1, length: Duration::from_secs(1) },
-        false => Rounds { count: 5, length: Duration::from_secs(3) },
+    let rounds = if arguments.short {
+        Rounds { count: 1, length: Duration::from_secs(1) }
+    } else {
+        Rounds { count: 5, length: Duration::from_secs(3) }
     };
     let generator = cores.generator()?;
     let bench = Bench { setup, kinds, generator: generator.handle().clone(), rounds, cases: &arguments.case, home };
