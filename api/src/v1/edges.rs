@@ -14,7 +14,7 @@ use weft_model::intention::Action;
 use weft_model::replication::{Listing, Origin};
 use weft_model::{Datacenter, GoDuration, ServiceName, rfc3339};
 use weft_policy::observed::{
-    EdgePoint, EdgeQuery, EdgeSummary, Figures, Incoming, ObservedEdge, ObservedService, RemoteService,
+    EdgePoint, EdgeQuery, EdgeSummary, Incoming, ObservedEdge, ObservedService, RemoteService, TrafficStats,
 };
 use weft_policy::verdicts::{protocol, unused};
 use weft_policy::{suggest, topology};
@@ -26,7 +26,7 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::members;
 use crate::query::Query;
-use crate::wire::edges::{CalledRow, EdgeRow, EdgesAnswer, FiguresRow, RemoteRow};
+use crate::wire::edges::{CalledRow, EdgeRow, EdgesAnswer, RemoteRow, TrafficStatsRow};
 
 const WINDOW_MIN: Duration = Duration::from_secs(10);
 const WINDOW_USUAL: Duration = Duration::from_secs(300);
@@ -38,7 +38,7 @@ pub(super) const WINDOW_MAX: Duration = Duration::from_secs(3600);
 struct PointRow {
     time: String,
     #[serde(flatten)]
-    figures: Option<Figures>,
+    figures: Option<TrafficStats>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     gap: bool,
 }
@@ -78,7 +78,7 @@ fn called(view: &StateView<'_>, service: ObservedService) -> CalledRow {
     let unobserved = protocol::is_unobserved(view, &service);
     let ObservedService { name, figures, trend, reporting, reporting_since, .. } = service;
     let exported = peers::consumers(view, &name).iter().any(|peer| view.peer(peer).is_some());
-    let calls = FiguresRow::from(figures).with_evidence(!unobserved);
+    let calls = TrafficStatsRow::from(figures).with_evidence(!unobserved);
     let reporting_since = reporting_since.map(rfc3339);
     CalledRow { name, calls, trend, reporting, reporting_since, exported, detected, unobserved }
 }

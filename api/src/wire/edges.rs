@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use weft_calls::ServersAsked;
 use weft_model::config_entry::Protocol;
 use weft_model::{Datacenter, ServiceName};
-use weft_policy::observed::Figures;
+use weft_policy::observed::TrafficStats;
 use weft_policy::suggest::Need;
 use weft_policy::verdicts::Health;
 use weft_policy::verdicts::unused::{self, UnusedRow};
@@ -22,7 +22,7 @@ pub struct EdgesAnswer {
     pub omitted: usize,
     pub edges: Vec<EdgeRow>,
     pub services: Vec<CalledRow>,
-    pub total: FiguresRow,
+    pub total: TrafficStatsRow,
     /// `None` from a server of 0.1.0.
     pub unused: Option<Vec<UnusedRow>>,
     /// Why `unused` is empty although intentions may be unused.
@@ -45,20 +45,20 @@ pub struct RemoteRow {
     pub datacenter: Datacenter,
     pub peer: String,
     #[serde(flatten)]
-    pub calls: FiguresRow,
+    pub calls: TrafficStatsRow,
 }
 
-/// Figures with the verdicts on them.
+/// Traffic statistics with the verdicts on them.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct FiguresRow {
+pub struct TrafficStatsRow {
     #[serde(flatten)]
-    pub figures: Figures,
+    pub figures: TrafficStats,
     state: Option<Health>,
     used: bool,
 }
 
-impl FiguresRow {
+impl TrafficStatsRow {
     /// Whether the figures show any traffic.
     #[must_use]
     pub fn is_used(&self) -> bool {
@@ -76,8 +76,8 @@ impl FiguresRow {
     }
 }
 
-impl From<Figures> for FiguresRow {
-    fn from(figures: Figures) -> Self {
+impl From<TrafficStats> for TrafficStatsRow {
+    fn from(figures: TrafficStats) -> Self {
         Self { state: Some(Health::of_calls(figures.error_rate)), used: unused::is_used(&figures), figures }
     }
 }
@@ -91,7 +91,7 @@ pub struct EdgeRow {
     pub datacenter: Datacenter,
     pub peer: String,
     #[serde(flatten)]
-    pub calls: FiguresRow,
+    pub calls: TrafficStatsRow,
     pub last_call: Option<String>,
     pub last_heard: String,
     pub allowed: Option<bool>,
@@ -113,7 +113,7 @@ pub struct EdgeRow {
 pub struct CalledRow {
     pub name: ServiceName,
     #[serde(flatten)]
-    pub calls: FiguresRow,
+    pub calls: TrafficStatsRow,
     pub trend: Vec<Option<f64>>,
     pub reporting: usize,
     pub reporting_since: Option<String>,

@@ -228,13 +228,13 @@ async fn an_agent_fails_over_to_another_server() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_agent_signs_the_csr_of_wefts_own_proxy() {
+async fn a_client_agent_signs_the_csr_of_the_built_in_proxy() {
     let cluster = Cluster::formed(1).await;
     let agent = cluster.agent(1).await;
     let web =
         json!({"Name": "web", "Port": 9, "Address": "127.0.0.1", "Connect": {"SidecarService": {"Port": free_port()}}});
     agent.put("/v1/agent/service/register", &web.to_string()).await;
-    let proxy = Sidecar::start_own(cluster.path(), "web", &agent.setup.address).await;
+    let proxy = Sidecar::start_built_in(cluster.path(), "web", &agent.setup.address).await;
     let certificates = proxy.certificates().await.to_string();
     assert!(certificates.contains("/svc/web"), "{certificates}");
     let server_leaves = cluster.servers[0].setup.data_dir.join("leaves");

@@ -59,7 +59,7 @@ async fn start_mesh(cluster: &Cluster, agent: &Server, proxy: ProxyKind, new: &A
         agent.put("/v1/agent/service/register", &service.to_string()).await;
         sidecars.push(match proxy {
             ProxyKind::Envoy => Sidecar::start(cluster.path(), id, std::slice::from_ref(&agent.setup.address)).await,
-            ProxyKind::Own => Sidecar::start_own(cluster.path(), id, &agent.setup.address).await,
+            ProxyKind::Own => Sidecar::start_built_in(cluster.path(), id, &agent.setup.address).await,
         });
     }
     agent.until("/v1/health/connect/api?passing", |all| all[1].is_object()).await;

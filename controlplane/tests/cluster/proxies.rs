@@ -68,7 +68,7 @@ async fn writes_and_a_new_root_wait_for_the_proxy_of_another_server() {
     let with_proxy = (leader + 1) % 3;
     let without = (leader + 2) % 3;
     register_web(&cluster.servers[with_proxy]).await;
-    let _sidecar = Sidecar::start_own(cluster.path(), "web", &cluster.servers[with_proxy].setup.address).await;
+    let _sidecar = Sidecar::start_built_in(cluster.path(), "web", &cluster.servers[with_proxy].setup.address).await;
     let agent = cluster.agent(1).await;
     assert_eq!(intend(&agent, "deny", "9s").await, (200, json!(true)));
 

@@ -17,7 +17,7 @@ async fn refusals_and_taps_reach_across_servers_and_client_agents() {
     cluster.servers[0].put("/v1/agent/service/register", &web).await;
     client.put("/v1/config", r#"{"Kind": "service-defaults", "Name": "api", "Protocol": "http"}"#).await;
     let _api = Sidecar::start(cluster.path(), "api", std::slice::from_ref(&client.setup.address)).await;
-    let _web = Sidecar::start_own(cluster.path(), "web", &cluster.servers[0].setup.address).await;
+    let _web = Sidecar::start_built_in(cluster.path(), "web", &cluster.servers[0].setup.address).await;
     first_call(upstream).await;
     client.put("/v1/connect/intentions/exact?source=web&destination=api", r#"{"Action": "deny"}"#).await;
 

@@ -12,7 +12,7 @@ use weft_proto::envoy::core::{HeaderValue, HeaderValueOption};
 use weft_proto::envoy::kind::HttpStatus;
 use weft_proto::google::rpc::Status;
 use weft_testkit::{
-    Backend, Body, Http1, Mesh, OwnProxy, Plan, Protocol, Reply, SECOND, Sidecar, callee, free_port, grpc_message,
+    Backend, Body, BuiltInProxy, Http1, Mesh, Plan, Protocol, Reply, SECOND, Sidecar, callee, free_port, grpc_message,
     until_ok,
 };
 
@@ -84,16 +84,18 @@ async fn until_status(mesh: &Mesh, wanted: u16) -> Reply {
     last.unwrap()
 }
 
-async fn a_service_decides(own: OwnProxy, protocol: &str) {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn a_service_decides(own: BuiltInProxy, protocol: &str) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     mesh.agent.write_config(&json!({ "Kind": "service-defaults", "Name": "guard", "Protocol": protocol })).await;
     let guard = Backend::answering(decide).await;
     mesh.agent.register(&callee("guard", "guard", guard.port, free_port())).await;
     let sidecar = match own {
-        OwnProxy::Neither | OwnProxy::Caller => {
+        BuiltInProxy::Neither | BuiltInProxy::Caller => {
             Sidecar::sidecar_for(&mesh.scratch, &mesh.agent, "guard", mesh.plan.xds).await
         }
-        OwnProxy::Callee | OwnProxy::Both => Sidecar::own_sidecar_for(&mesh.scratch, &mesh.agent, "guard").await,
+        BuiltInProxy::Callee | BuiltInProxy::Both => {
+            Sidecar::built_in_sidecar_for(&mesh.scratch, &mesh.agent, "guard").await
+        }
     };
     write_defaults(&mesh, false).await;
     let refused = until_status(&mesh, 401).await;
@@ -115,20 +117,20 @@ async fn a_service_decides(own: OwnProxy, protocol: &str) {
 
 #[tokio::test]
 async fn envoy_asks_an_http_service() {
-    a_service_decides(OwnProxy::Neither, "http").await;
+    a_service_decides(BuiltInProxy::Neither, "http").await;
 }
 
 #[tokio::test]
 async fn envoy_asks_a_grpc_service() {
-    a_service_decides(OwnProxy::Neither, "grpc").await;
+    a_service_decides(BuiltInProxy::Neither, "grpc").await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_asks_an_http_service() {
-    a_service_decides(OwnProxy::Both, "http").await;
+    a_service_decides(BuiltInProxy::Both, "http").await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_asks_a_grpc_service() {
-    a_service_decides(OwnProxy::Both, "grpc").await;
+    a_service_decides(BuiltInProxy::Both, "grpc").await;
 }

@@ -41,8 +41,8 @@ impl Release {
         }
         agent.register(&callee("api", "api", old.port, free_port())).await;
         agent.register(&callee("next", "next", new.port, free_port())).await;
-        let of_old = Sidecar::own_sidecar_for(&scratch, &agent, "api").await;
-        let of_new = Sidecar::own_sidecar_for(&scratch, &agent, "next").await;
+        let of_old = Sidecar::built_in_sidecar_for(&scratch, &agent, "api").await;
+        let of_new = Sidecar::built_in_sidecar_for(&scratch, &agent, "next").await;
         // The gateway starts last. A call that it refuses for lack of an endpoint would be in its first report, which the
         // first step may count.
         until("both versions run", 20 * SECOND, async || {

@@ -11,8 +11,8 @@ use tokio::net::TcpStream;
 use weft_model::config_entry::KINDS;
 use weft_model::decode::shape::{Asked, Tracer};
 use weft_testkit::{
-    Agent, Backend, Line, OwnProxy, Paths, Program, Protocol, ProxyKind, SECOND, Scratch, Sidecar, call_once, callee,
-    caller, free_port, repository, until, until_ok,
+    Agent, Backend, BuiltInProxy, Line, Paths, Program, Protocol, ProxyKind, SECOND, Scratch, Sidecar, call_once,
+    callee, caller, free_port, repository, until, until_ok,
 };
 
 /// The ports of `web`'s upstreams, of the API gateway and of the ingress gateway.
@@ -77,7 +77,7 @@ async fn write(agent: &Agent, envoys: &[Sidecar], method: &str, path: &str, entr
     reply.headers.get_all("x-weft-notice").iter().any(|line| line.to_str().unwrap().contains("Envoy closes"))
 }
 
-async fn change_all(own: OwnProxy, gateways: ProxyKind, words: &[&str]) {
+async fn change_all(own: BuiltInProxy, gateways: ProxyKind, words: &[&str]) {
     let scratch = Scratch::new();
     let api = patient().await;
     let db = Backend::tcp("db").await;
@@ -113,7 +113,7 @@ async fn change_all(own: OwnProxy, gateways: ProxyKind, words: &[&str]) {
         let former = base.iter().map(|(_, entry)| entry).find(|entry| key(entry) == key(&change));
         let mut entry = former.unwrap_or(&change).clone();
         entry.as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
-        if own == OwnProxy::Both && entry["Kind"] == "proxy-defaults" {
+        if own == BuiltInProxy::Both && entry["Kind"] == "proxy-defaults" {
             // All sidecars would listen on the same port, which only Envoys can share.
             entry.as_object_mut().unwrap().remove("Expose");
         }
@@ -135,13 +135,13 @@ async fn change_all(own: OwnProxy, gateways: ProxyKind, words: &[&str]) {
 
 #[tokio::test]
 async fn envoy_keeps_calls_unless_a_change_revokes() {
-    change_all(OwnProxy::Neither, ProxyKind::Envoy, &["keeps", "revokes"]).await;
+    change_all(BuiltInProxy::Neither, ProxyKind::Envoy, &["keeps", "revokes"]).await;
 }
 
 #[tokio::test]
 #[ignore = "takes a minute: make nightly"]
 async fn own_gateways_keep_calls() {
-    for sidecars in [OwnProxy::Both, OwnProxy::Neither] {
+    for sidecars in [BuiltInProxy::Both, BuiltInProxy::Neither] {
         change_all(sidecars, ProxyKind::Own, &["keeps"]).await;
     }
 }
@@ -149,8 +149,8 @@ async fn own_gateways_keep_calls() {
 #[tokio::test]
 #[ignore = "takes a minute: make nightly"]
 async fn a_write_announces_the_connections_that_envoy_closes() {
-    change_all(OwnProxy::Neither, ProxyKind::Envoy, &["closes"]).await;
-    change_all(OwnProxy::Both, ProxyKind::Envoy, &["keeps"]).await;
+    change_all(BuiltInProxy::Neither, ProxyKind::Envoy, &["closes"]).await;
+    change_all(BuiltInProxy::Both, ProxyKind::Envoy, &["keeps"]).await;
 }
 
 /// The fields below a path that none of the values has.
@@ -208,7 +208,7 @@ async fn envoy_finishes_its_requests_after_sigterm() {
 }
 
 #[tokio::test]
-async fn an_application_can_call_while_its_own_proxy_waits_for_a_connection_after_sigterm() {
+async fn an_application_can_call_while_its_built_in_proxy_waits_for_a_connection_after_sigterm() {
     let paths = Paths::start().await;
     let application = patient().await;
     let mut path = paths.to(application.port, Protocol::Tcp, &[Program::Own(1), Program::Own(1)]).await;

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use weft_testkit::{
-    Agent, Clock, Cluster, Federation, Line, Mesh, OwnProxy, Plan, Process, Protocol, ProxyKind, SECOND, Scratch,
+    Agent, BuiltInProxy, Clock, Cluster, Federation, Line, Mesh, Plan, Process, Protocol, ProxyKind, SECOND, Scratch,
     Sidecar, Upstream, binary, free_port, run, until, until_ok,
 };
 
@@ -41,7 +41,7 @@ async fn until_recovered(mesh: &Mesh) {
 #[tokio::test]
 async fn certificates_follow_the_clock() {
     let Some(clock) = Clock::in_own_process() else { return };
-    let mesh = Plan::of(Protocol::Tcp).with_own(OwnProxy::Caller).start().await;
+    let mesh = Plan::of(Protocol::Tcp).with_built_in(BuiltInProxy::Caller).start().await;
     mesh.agent.get(LEAF).await;
     for days in [4, 0] {
         clock.set_offset(days * DAY);
@@ -57,7 +57,7 @@ async fn certificates_follow_the_clock() {
 #[tokio::test]
 async fn proxies_with_expired_certificates_are_not_in_step() {
     let Some(clock) = Clock::in_own_process() else { return };
-    let mesh = Plan::of(Protocol::Tcp).with_own(OwnProxy::Callee).start().await;
+    let mesh = Plan::of(Protocol::Tcp).with_built_in(BuiltInProxy::Callee).start().await;
     mesh.agent.get(LEAF).await;
     // So long after its end, only an operator replaces the root.
     clock.set_offset(20 * 365 * DAY);
@@ -77,7 +77,7 @@ async fn proxies_with_expired_certificates_are_not_in_step() {
 #[tokio::test]
 async fn wefts_proxy_closes_the_connections_of_a_grant_that_has_ended_meanwhile() {
     let Some(clock) = Clock::in_own_process() else { return };
-    let mut mesh = Plan::of(Protocol::Tcp).with_own(OwnProxy::Both).start().await;
+    let mut mesh = Plan::of(Protocol::Tcp).with_built_in(BuiltInProxy::Both).start().await;
     for command in ["intention create --deny --wait web api", "intention create --for 1h --wait web api"] {
         assert_eq!(weft(&mesh, command).await.0, 0);
     }

@@ -1,7 +1,7 @@
 //! CORS policies and redirects of routers, with the same responses from Envoy and from the built-in proxy.
 
 use serde_json::json;
-use weft_testkit::{Http1, OwnProxy, Plan, Protocol, SECOND, until};
+use weft_testkit::{BuiltInProxy, Http1, Plan, Protocol, SECOND, until};
 
 /// The method, the path, the origin and the announced method of requests, each with its status and CORS headers.
 const CASES: &str = "\
@@ -28,8 +28,8 @@ const SHOWN: [(&str, &str); 6] = [
     ("age", "max-age"),
 ];
 
-async fn only_allowed_origins_get_the_headers(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn only_allowed_origins_get_the_headers(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     let mut router = json!({ "Kind": "service-router", "Name": "api", "Routes": [
         { "Match": { "HTTP": { "PathPrefix": "/a", "Methods": ["GET", "PUT"] } }, "CORS": {
             "AllowOrigins": ["https://Shop.test:443", "http://*.dev.test:3000"], "AllowMethods": ["get", "PUT"],
@@ -71,10 +71,10 @@ async fn only_allowed_origins_get_the_headers(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_applies_cors_policies() {
-    only_allowed_origins_get_the_headers(OwnProxy::Neither).await;
+    only_allowed_origins_get_the_headers(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_applies_cors_policies() {
-    only_allowed_origins_get_the_headers(OwnProxy::Both).await;
+    only_allowed_origins_get_the_headers(BuiltInProxy::Both).await;
 }

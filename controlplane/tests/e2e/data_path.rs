@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use weft_testkit::Program::{Envoy, Own};
 use weft_testkit::{
-    Agent, Backend, Failure, Http1, OwnProxy, Paths, Protocol, ProxyKind, SECOND, Scratch, Sidecar, call_once, callee,
-    caller, free_port, raw, tcp, until, until_ok, with_both_proxies,
+    Agent, Backend, BuiltInProxy, Failure, Http1, Paths, Protocol, ProxyKind, SECOND, Scratch, Sidecar, call_once,
+    callee, caller, free_port, raw, tcp, until, until_ok, with_both_proxies,
 };
 
 const HTTP_10: &str = "GET / HTTP/1.0\r\nhost: api\r\n\r\n";
@@ -221,11 +221,11 @@ async fn an_upstream_follows_its_prepared_query() {
         let mut instance = callee("db", tag, backend.port, free_port());
         instance["Tags"] = json!([tag]);
         agent.register(&instance).await;
-        running.push((Sidecar::own_sidecar_for(&scratch, &agent, tag).await, backend));
+        running.push((Sidecar::built_in_sidecar_for(&scratch, &agent, tag).await, backend));
     }
     let query = |tag| json!({ "Name": "live", "Service": { "Service": "db", "Tags": [tag] } });
     let id = agent.send("POST", "/v1/query", query("blue").to_string()).await.json()["ID"].as_str().unwrap().to_owned();
-    for own in [OwnProxy::Neither, OwnProxy::Both] {
+    for own in [BuiltInProxy::Neither, BuiltInProxy::Both] {
         let [of_query, of_service] = [free_port(), free_port()];
         let upstreams = json!([
             { "DestinationType": "prepared_query", "DestinationName": "live", "LocalBindPort": of_query },
@@ -250,7 +250,7 @@ async fn checks_reach_an_application_through_its_sidecar() {
     let backend = Backend::http("api").await;
     let agent = Agent::dev(&scratch).await;
     agent.write_config(&json!({ "Kind": "proxy-defaults", "Name": "global", "Expose": { "Checks": true } })).await;
-    for (own, name) in [(OwnProxy::Neither, "web"), (OwnProxy::Both, "api")] {
+    for (own, name) in [(BuiltInProxy::Neither, "web"), (BuiltInProxy::Both, "api")] {
         // The application does not listen on this address.
         let url = format!("http://127.0.0.2:{}/health?full", backend.port);
         let mut service = callee(name, name, backend.port, free_port());

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use weft_testkit::{
-    Agent, Backend, Http1, Line, OwnProxy, SECOND, Scratch, Sidecar, callee, caller, closing_tcp, free_port, grpc, run,
-    until, until_ok,
+    Agent, Backend, BuiltInProxy, Http1, Line, SECOND, Scratch, Sidecar, callee, caller, closing_tcp, free_port, grpc,
+    run, until, until_ok,
 };
 
 /// A backend that answers with the HTTP status in the path, and a gRPC call with the gRPC status in the method.
@@ -29,7 +29,7 @@ async fn obedient() -> Backend {
 
 /// `web` calls a subset of `api` with HTTP, `old` whose failover target is `spare`, `echo` with gRPC, `db` with TCP, and
 /// `gone`, which has no instance.
-async fn edges_count_every_call(own: OwnProxy) {
+async fn edges_count_every_call(own: BuiltInProxy) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     for (name, protocol) in [("api", "http"), ("old", "http"), ("spare", "http"), ("echo", "grpc")] {
@@ -48,7 +48,7 @@ async fn edges_count_every_call(own: OwnProxy) {
     let mut sidecars = Vec::new();
     for (name, port) in [("api", http.port), ("spare", http.port), ("echo", http.port), ("db", lines.port)] {
         agent.register(&callee(name, name, port, free_port())).await;
-        sidecars.push(Sidecar::own_sidecar_for(&scratch, &agent, name).await);
+        sidecars.push(Sidecar::built_in_sidecar_for(&scratch, &agent, name).await);
     }
     let ports = ["api", "old", "echo", "db", "gone"].map(|name| (name, free_port()));
     let upstreams = ports.map(|(name, port)| json!({ "DestinationName": name, "LocalBindPort": port }));
@@ -125,12 +125,12 @@ async fn edges_count_every_call(own: OwnProxy) {
 
 #[tokio::test]
 async fn the_edges_of_envoy_count_every_call() {
-    edges_count_every_call(OwnProxy::Neither).await;
+    edges_count_every_call(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
-async fn the_edges_of_the_own_proxy_count_every_call() {
-    edges_count_every_call(OwnProxy::Both).await;
+async fn the_edges_of_the_built_in_proxy_count_every_call() {
+    edges_count_every_call(BuiltInProxy::Both).await;
 }
 
 #[tokio::test]
@@ -148,7 +148,7 @@ async fn both_proxies_take_the_interval_that_the_servers_choose_for_a_large_mesh
         agent.put("/v1/txn", &numbers.iter().map(set).collect()).await;
     }
     agent.register(&callee("api", "api", backend.port, free_port())).await;
-    let _api = Sidecar::own_sidecar_for(&scratch, &agent, "api").await;
+    let _api = Sidecar::built_in_sidecar_for(&scratch, &agent, "api").await;
     let until_reports_are_apart = async |name: &str, port: u16, seconds: RangeInclusive<i64>| {
         let mut client = Http1::to(port);
         let mut heard = Vec::<jiff::Timestamp>::new();
@@ -161,7 +161,7 @@ async fn both_proxies_take_the_interval_that_the_servers_choose_for_a_large_mesh
         })
         .await;
     };
-    let calls_and_reports = async |name: &str, own: OwnProxy| {
+    let calls_and_reports = async |name: &str, own: BuiltInProxy| {
         let port = free_port();
         agent.register(&caller(name, free_port(), &json!([{ "DestinationName": "api", "LocalBindPort": port }]))).await;
         let sidecar = own.sidecar_for(&scratch, &agent, name).await;
@@ -169,7 +169,7 @@ async fn both_proxies_take_the_interval_that_the_servers_choose_for_a_large_mesh
         (sidecar, port)
     };
     let (_, (_own, port)) =
-        tokio::join!(calls_and_reports("envoy", OwnProxy::Neither), calls_and_reports("own", OwnProxy::Both));
+        tokio::join!(calls_and_reports("envoy", BuiltInProxy::Neither), calls_and_reports("own", BuiltInProxy::Both));
 
     // A trial of the called service shortens the interval of the built-in proxy.
     let denial =
@@ -195,8 +195,8 @@ async fn both_proxies_count_a_response_whose_caller_leaves_after_the_head() {
             }
         }
     });
-    let _api = Sidecar::own_sidecar_for(&scratch, &agent, "api").await;
-    for (name, own) in [("envoy", OwnProxy::Neither), ("own", OwnProxy::Both)] {
+    let _api = Sidecar::built_in_sidecar_for(&scratch, &agent, "api").await;
+    for (name, own) in [("envoy", BuiltInProxy::Neither), ("own", BuiltInProxy::Both)] {
         let port = free_port();
         agent.register(&caller(name, free_port(), &json!([{ "DestinationName": "api", "LocalBindPort": port }]))).await;
         let sidecar = own.sidecar_for(&scratch, &agent, name).await;

@@ -6,9 +6,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
-use weft_testkit::{BackgroundCalls, Mesh, OwnProxy, Plan, Protocol, Reply, caller, free_port, run, until, until_ok};
+use weft_testkit::{
+    BackgroundCalls, BuiltInProxy, Mesh, Plan, Protocol, Reply, caller, free_port, run, until, until_ok,
+};
 
-use crate::own_proxy::{echo, upgraded};
+use crate::built_in_proxy::{echo, upgraded};
 
 const SOON: Duration = Duration::from_secs(30);
 
@@ -50,10 +52,11 @@ async fn until_only_api_is_open(mesh: &Mesh, write: &Reply, standing: &str) {
 
 #[tokio::test]
 async fn the_first_call_after_an_enforced_write_meets_the_new_rule() {
-    for (protocol, own) in
-        [Protocol::Http, Protocol::Tcp].into_iter().flat_map(|of| [(of, OwnProxy::Neither), (of, OwnProxy::Both)])
+    for (protocol, own) in [Protocol::Http, Protocol::Tcp]
+        .into_iter()
+        .flat_map(|of| [(of, BuiltInProxy::Neither), (of, BuiltInProxy::Both)])
     {
-        let mesh = Plan::of(protocol).with_own(own).start().await;
+        let mesh = Plan::of(protocol).with_built_in(own).start().await;
         for round in 0..20 {
             let allows = round % 2 == 1;
             let reply = intend(&mesh, if allows { "allow" } else { "deny" }, "9s").await;
@@ -67,8 +70,8 @@ async fn the_first_call_after_an_enforced_write_meets_the_new_rule() {
 
 #[tokio::test]
 async fn a_proxy_that_is_stuck_or_away_is_named_and_delays_only_its_own_changes() {
-    for own in [OwnProxy::Neither, OwnProxy::Both] {
-        let mut mesh = Plan::of(Protocol::Http).denying().with_own(own).start().await;
+    for own in [BuiltInProxy::Neither, BuiltInProxy::Both] {
+        let mut mesh = Plan::of(Protocol::Http).denying().with_built_in(own).start().await;
         assert_eq!(intend(&mesh, "allow", "9s").await.status, 200);
         mesh.api.envoy.process.signal("STOP");
         let first = intend(&mesh, "deny", "200ms").await;
@@ -112,7 +115,7 @@ async fn a_proxy_that_is_stuck_or_away_is_named_and_delays_only_its_own_changes(
 
 #[tokio::test]
 async fn a_repeated_command_waits_for_all_that_its_first_run_has_written() {
-    let mesh = Plan::of(Protocol::Http).denying().with_own(OwnProxy::Both).start().await;
+    let mesh = Plan::of(Protocol::Http).denying().with_built_in(BuiltInProxy::Both).start().await;
     let dir = mesh.scratch.path().join("policies");
     std::fs::create_dir(&dir).unwrap();
     let write = |name: &str, source: &str| {
@@ -150,8 +153,8 @@ async fn a_repeated_command_waits_for_all_that_its_first_run_has_written() {
 
 #[tokio::test]
 async fn a_deregistered_proxy_is_open_while_it_runs() {
-    let check = async |own: OwnProxy| {
-        let mut mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+    let check = async |own: BuiltInProxy| {
+        let mut mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
         mesh.agent.deregister("api-1").await;
         let denied = intend(&mesh, "deny", "0s").await;
         assert!(denied.json()["Open"].to_string().contains(r#""Standing":"deregistered""#), "{}", denied.text());
@@ -164,13 +167,13 @@ async fn a_deregistered_proxy_is_open_while_it_runs() {
         mesh.api.envoy.kill();
         assert_eq!(intend(&mesh, "deny", "9s").await.header("x-weft-enforced"), Some("0/0"));
     };
-    tokio::join!(check(OwnProxy::Neither), check(OwnProxy::Both));
+    tokio::join!(check(BuiltInProxy::Neither), check(BuiltInProxy::Both));
 }
 
 #[tokio::test]
 async fn a_refusal_is_reported_with_the_proxys_text_and_blocks_no_later_change() {
-    for own in [OwnProxy::Neither, OwnProxy::Both] {
-        let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+    for own in [BuiltInProxy::Neither, BuiltInProxy::Both] {
+        let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = taken.local_addr().unwrap().port();
         let paths = json!([{ "Path": "/health", "LocalPathPort": free_port(), "ListenerPort": port }]);
@@ -189,8 +192,8 @@ async fn a_refusal_is_reported_with_the_proxys_text_and_blocks_no_later_change()
 
 #[tokio::test]
 async fn a_cut_ends_running_streams_and_allowed_callers_return() {
-    for own in [OwnProxy::Neither, OwnProxy::Both] {
-        let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+    for own in [BuiltInProxy::Neither, BuiltInProxy::Both] {
+        let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
         for is_for_all in [false, true] {
             let (mut stream, _) = until_ok("a stream begins", SOON, async || upgraded(mesh.upstream).await).await;
             assert_eq!(intend(&mesh, "allow", "9s").await.status, 200);
@@ -214,7 +217,7 @@ async fn a_cut_ends_running_streams_and_allowed_callers_return() {
 
 #[tokio::test]
 async fn a_new_root_signs_only_when_every_proxy_trusts_it_or_an_operator_forces_it() {
-    let mesh = Plan::of(Protocol::Tcp).with_own(OwnProxy::Caller).start().await;
+    let mesh = Plan::of(Protocol::Tcp).with_built_in(BuiltInProxy::Caller).start().await;
     let active = async || mesh.agent.get("/v1/connect/ca/roots").await["ActiveRootID"].clone();
     let first = active().await;
     let background = BackgroundCalls::tcp(mesh.upstream);
@@ -228,7 +231,7 @@ async fn a_new_root_signs_only_when_every_proxy_trusts_it_or_an_operator_forces_
     .await;
     assert_eq!(active().await, first);
 
-    let mut late = OwnProxy::Neither.sidecar_for(&mesh.scratch, &mesh.agent, "late").await;
+    let mut late = BuiltInProxy::Neither.sidecar_for(&mesh.scratch, &mesh.agent, "late").await;
     until("the leader activates the root", SOON, async || weft(&mesh, "connect ca rotation").await.0 == 0).await;
     let second = active().await;
     assert_ne!(second, first);

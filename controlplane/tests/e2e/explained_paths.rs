@@ -2,18 +2,18 @@
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
-use weft_testkit::{OwnProxy, Plan, Protocol, SECOND, raw, until_ok};
+use weft_testkit::{BuiltInProxy, Plan, Protocol, SECOND, raw, until_ok};
 
 const PATHS: &str =
     r"/one //one /./one /x/../one /%6fne /x\..\one /one?x=//.. /one#x /one/é /one/../two /x%2f..%2fone /old //old";
 
 #[tokio::test]
 async fn explanations_normalize_paths_like_both_proxies() {
-    tokio::join!(compare(OwnProxy::Neither), compare(OwnProxy::Both));
+    tokio::join!(compare(BuiltInProxy::Neither), compare(BuiltInProxy::Both));
 }
 
-async fn compare(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn compare(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     let plain = json!([{ "Name": "x-forwarded-proto", "Exact": "http" }]);
     let permissions = json!([
         { "Action": "allow", "HTTP": { "PathPrefix": "/one", "Header": plain } },

@@ -11,7 +11,8 @@ use weft_proto::envoy::external_processing::{
     processing_response,
 };
 use weft_testkit::{
-    Backend, Body, Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, Sidecar, callee, free_port, grpc_message, until_ok,
+    Backend, Body, BuiltInProxy, Http1, Mesh, Plan, Protocol, SECOND, Sidecar, callee, free_port, grpc_message,
+    until_ok,
 };
 
 /// A module that adds the header `x-user: wasm` to requests.
@@ -135,8 +136,8 @@ async fn envoy_runs_a_module_for_tcp_unless_it_is_for_other_versions() {
 
 #[tokio::test]
 async fn no_request_passes_without_a_required_module_for_tcp() {
-    for own in [OwnProxy::Neither, OwnProxy::Both] {
-        let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+    for own in [BuiltInProxy::Neither, BuiltInProxy::Both] {
+        let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
         let path = mesh.scratch.path().join("tcp.wasm");
         // This module replaces the method.
         let module = TCP_MODULE.replace("\"wasm\"", "\"PUT \"").replace("0) (i32.const 16)", "4) (i32.const 16)");
@@ -148,7 +149,8 @@ async fn no_request_passes_without_a_required_module_for_tcp() {
                 let item = json!({ "Name": "builtin/wasm", "Required": is_required, "Arguments": arguments });
                 let entry = json!({ "Kind": "service-defaults", "Name": service, "Protocol": "http", "EnvoyExtensions": [item] });
                 mesh.agent.write_config(&entry).await;
-                let wanted = if is_required { matches!(own, OwnProxy::Neither).then_some("PUT") } else { Some("GET") };
+                let wanted =
+                    if is_required { matches!(own, BuiltInProxy::Neither).then_some("PUT") } else { Some("GET") };
                 until_ok(&format!("{item} leads to {wanted:?}"), 5 * SECOND, async || {
                     let reply = Http1::to(mesh.upstream).get("/").await.ok().filter(|reply| reply.status == 200);
                     let text = reply.map(|reply| reply.text()).unwrap_or_default();
@@ -162,7 +164,7 @@ async fn no_request_passes_without_a_required_module_for_tcp() {
 
 #[tokio::test]
 async fn wefts_proxy_skips_extensions_unless_they_are_required() {
-    let mesh = Plan::of(Protocol::Http).with_own(OwnProxy::Both).start().await;
+    let mesh = Plan::of(Protocol::Http).with_built_in(BuiltInProxy::Both).start().await;
     let mut client = Http1::to(mesh.upstream);
     let limits = json!({ "InstanceLevel": { "RequestsPerSecond": 1 } });
     let mut required = sets_user("first");

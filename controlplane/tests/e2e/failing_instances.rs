@@ -4,7 +4,7 @@ use serde_json::json;
 
 use http::Response;
 use weft_testkit::{
-    Backend, BackgroundCalls, Failure, Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, Sidecar, callee, free_port,
+    Backend, BackgroundCalls, BuiltInProxy, Failure, Http1, Mesh, Plan, Protocol, SECOND, Sidecar, callee, free_port,
     grpc_message, until, until_ok,
 };
 
@@ -32,9 +32,9 @@ async fn failures_with_ejection(mesh: &Mesh, calls: usize) -> usize {
     failed
 }
 
-async fn failing_instances_are_left_out(own: OwnProxy) {
+async fn failing_instances_are_left_out(own: BuiltInProxy) {
     for failure in [Failure::Status, Failure::Reset, Failure::Silence] {
-        let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+        let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
         let route = json!({ "Destination": { "RequestTimeout": "300ms" } });
         mesh.agent.write_config(&json!({ "Kind": "service-router", "Name": "api", "Routes": [route] })).await;
         let second = mesh.add_instance("api-2").await;
@@ -59,18 +59,18 @@ async fn failing_instances_are_left_out(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_leaves_failing_instances_out() {
-    failing_instances_are_left_out(OwnProxy::Neither).await;
+    failing_instances_are_left_out(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_leaves_failing_instances_out() {
-    failing_instances_are_left_out(OwnProxy::Both).await;
+    failing_instances_are_left_out(BuiltInProxy::Both).await;
 }
 
 /// While an instance does not respond, requests that may be repeated are answered by the other one, and no other request
 /// is sent twice.
-async fn slow_requests_are_also_sent_to_another_instance(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn slow_requests_are_also_sent_to_another_instance(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     let second = mesh.add_instance("api-2").await;
     let never_ejects = json!({ "Defaults": { "PassiveHealthCheck": { "EnforcingConsecutive5xx": 0 } } });
     let defaults = json!({ "Kind": "service-defaults", "Name": "web", "UpstreamConfig": never_ejects });
@@ -99,12 +99,12 @@ async fn slow_requests_are_also_sent_to_another_instance(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_sends_slow_requests_also_to_another_instance() {
-    slow_requests_are_also_sent_to_another_instance(OwnProxy::Neither).await;
+    slow_requests_are_also_sent_to_another_instance(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_sends_slow_requests_also_to_another_instance() {
-    slow_requests_are_also_sent_to_another_instance(OwnProxy::Both).await;
+    slow_requests_are_also_sent_to_another_instance(BuiltInProxy::Both).await;
 }
 
 /// Lets the sidecar of `web` check the instances of its upstreams, and switches its outlier detection off.
@@ -116,8 +116,8 @@ async fn check_instances(mesh: &Mesh, mut check: serde_json::Value) {
     mesh.agent.write_config(&defaults).await;
 }
 
-async fn unhealthy_instances_are_left_out(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn unhealthy_instances_are_left_out(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     let second = mesh.add_instance("api-2").await;
     check_instances(&mesh, json!({ "HTTP": "/health" })).await;
     // A new cluster with health checks answers at once.
@@ -140,17 +140,17 @@ async fn unhealthy_instances_are_left_out(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_checks_instances() {
-    unhealthy_instances_are_left_out(OwnProxy::Neither).await;
+    unhealthy_instances_are_left_out(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_checks_instances() {
-    unhealthy_instances_are_left_out(OwnProxy::Both).await;
+    unhealthy_instances_are_left_out(BuiltInProxy::Both).await;
 }
 
 /// One instance does not answer gRPC's health service as it should, the other one does.
-async fn instances_are_asked_by_grpc(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Grpc).with_own(own).start().await;
+async fn instances_are_asked_by_grpc(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Grpc).with_built_in(own).start().await;
     let serving = Backend::answering(|_, _| {
         let response = Response::builder().header("content-type", "application/grpc");
         response.body(grpc_message(vec![8, 1])).unwrap()
@@ -173,12 +173,12 @@ async fn instances_are_asked_by_grpc(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_asks_instances_by_grpc() {
-    instances_are_asked_by_grpc(OwnProxy::Neither).await;
+    instances_are_asked_by_grpc(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_asks_instances_by_grpc() {
-    instances_are_asked_by_grpc(OwnProxy::Both).await;
+    instances_are_asked_by_grpc(BuiltInProxy::Both).await;
 }
 
 /// An HTTP server that refuses the requests above a number per second.
@@ -198,8 +198,8 @@ async fn limited(per_second: u32) -> Backend {
 
 /// The number of answered calls of 2,800 in four seconds to five instances, which can answer 2,000. `enforced` is the
 /// probability that an instance is ejected after five failures.
-async fn answered_above_capacity(own: OwnProxy, enforced: u32) -> usize {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn answered_above_capacity(own: BuiltInProxy, enforced: u32) -> usize {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     let check = json!({ "EnforcingConsecutive5xx": enforced, "BaseEjectionTime": "1s", "Interval": "1s" });
     let settings = json!({ "Defaults": { "PassiveHealthCheck": check } });
     let defaults = json!({ "Kind": "service-defaults", "Name": "web", "UpstreamConfig": settings });
@@ -211,7 +211,7 @@ async fn answered_above_capacity(own: OwnProxy, enforced: u32) -> usize {
         let backend = limited(100).await;
         let id = format!("limited-{number}");
         mesh.agent.register(&callee("api", &id, backend.port, free_port())).await;
-        running.push((Sidecar::own_sidecar_for(&mesh.scratch, &mesh.agent, &id).await, backend));
+        running.push((Sidecar::built_in_sidecar_for(&mesh.scratch, &mesh.agent, &id).await, backend));
     }
     mesh.agent.write_config(&resolver).await;
     // The instance outside the subset answers with a text.
@@ -241,7 +241,7 @@ mod alone {
     #[tokio::test]
     #[ignore = "measures a rate: make nightly"]
     async fn overloaded_instances_answer_as_much_as_without_ejection() {
-        for own in [OwnProxy::Neither, OwnProxy::Both] {
+        for own in [BuiltInProxy::Neither, BuiltInProxy::Both] {
             let with = answered_above_capacity(own, 100).await;
             let without = answered_above_capacity(own, 0).await;
             println!("{own:?}: {with} of 2800 calls with ejection, {without} without");

@@ -17,7 +17,7 @@ use weft_model::intention::{Action, DefaultPolicy};
 use weft_names::spiffe::service_id;
 
 use rules::{Request, Rule, Verdict, decide, deciding};
-use weft_testkit::{Handshake, Identity, Mesh, OwnProxy, Plan, Protocol, SECOND, until_ok};
+use weft_testkit::{BuiltInProxy, Handshake, Identity, Mesh, Plan, Protocol, SECOND, until_ok};
 
 /// Service names that an unescaped regular expression would confuse.
 const CALLERS: [&str; 4] = ["web", "w.b", "web-2", "cron"];
@@ -182,9 +182,9 @@ async fn all_agree_for_http_where_the_default_denies() {
 }
 
 #[tokio::test]
-async fn all_agree_with_wefts_own_proxy() {
-    agree_for_tcp(Plan::of(Protocol::Tcp).denying().with_own(OwnProxy::Callee)).await;
-    agree_for_http(Plan::of(Protocol::Http).with_own(OwnProxy::Callee)).await;
+async fn all_agree_with_the_built_in_proxy() {
+    agree_for_tcp(Plan::of(Protocol::Tcp).denying().with_built_in(BuiltInProxy::Callee)).await;
+    agree_for_http(Plan::of(Protocol::Http).with_built_in(BuiltInProxy::Callee)).await;
 }
 
 /// Compiles the agent's intentions inside the test, with the control plane's code.

@@ -2,7 +2,9 @@
 //! path that the service receives.
 
 use serde_json::{Value, json};
-use weft_testkit::{Handshake, Http1, Identity, Mesh, OwnProxy, Plan, Protocol, SECOND, print_times, raw, until_ok};
+use weft_testkit::{
+    BuiltInProxy, Handshake, Http1, Identity, Mesh, Plan, Protocol, SECOND, print_times, raw, until_ok,
+};
 
 /// Makes an HTTP call from `web` to `api` on a new connection, and returns the response's status.
 async fn fresh(mesh: &Mesh, method: &str, target: &str, headers: &[(&str, &str)]) -> Result<u16, String> {
@@ -40,8 +42,8 @@ async fn deny_and_allow_reach_traffic_within_a_second() {
 }
 
 /// A permission in audit mode has no effect, but the sidecar counts the requests that it would refuse.
-async fn an_audited_permission_only_counts(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn an_audited_permission_only_counts(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     let permissions = |audit: bool| {
         json!([
             { "Action": "deny", "Audit": audit, "HTTP": { "PathPrefix": "/admin" } },
@@ -68,12 +70,12 @@ async fn an_audited_permission_only_counts(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_counts_what_an_audited_permission_would_refuse() {
-    an_audited_permission_only_counts(OwnProxy::Neither).await;
+    an_audited_permission_only_counts(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_counts_what_an_audited_permission_would_refuse() {
-    an_audited_permission_only_counts(OwnProxy::Both).await;
+    an_audited_permission_only_counts(BuiltInProxy::Both).await;
 }
 
 /// After the first denied call, calls on older connections must be denied too.
@@ -132,12 +134,12 @@ async fn with_default_deny_a_request_without_a_matching_permission_is_denied() {
 /// A deny rule for a header value must match even if the header is sent twice with different values.
 #[tokio::test]
 async fn a_repeated_header_does_not_bypass_a_deny() {
-    repeated_headers_are_denied(OwnProxy::Neither).await;
-    repeated_headers_are_denied(OwnProxy::Callee).await;
+    repeated_headers_are_denied(BuiltInProxy::Neither).await;
+    repeated_headers_are_denied(BuiltInProxy::Callee).await;
 }
 
-async fn repeated_headers_are_denied(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn repeated_headers_are_denied(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     let web = Identity::of_service(&mesh.agent, "web").await;
     let role = |how: &str, value: &str| json!([{ "Name": "x-role", how: value }]);
     for (header, values) in [

@@ -71,7 +71,7 @@ impl Instance {
         // The link would pass a TCP check before the sidecar listens.
         sidecar["Check"] = json!({ "CheckID": id, "TTL": "24h", "Status": "critical" });
         agent.register(&registration).await;
-        let sidecar = Sidecar::own_sidecar_for(scratch, agent, id).await;
+        let sidecar = Sidecar::built_in_sidecar_for(scratch, agent, id).await;
         agent.put(&format!("/v1/agent/check/pass/{id}"), &Value::Null).await;
         Self { sidecar, _link: link }
     }
@@ -86,7 +86,7 @@ impl Service {
         let web = format!("web-{name}");
         let upstreams = json!([{ "DestinationName": name, "LocalBindPort": upstream }]);
         agent.register(&caller(&web, free_port(), &upstreams)).await;
-        let caller = Sidecar::own_sidecar_for(scratch, agent, &web).await;
+        let caller = Sidecar::built_in_sidecar_for(scratch, agent, &web).await;
         let service = Self { name, application, first, caller, upstream };
         service.until_one_endpoint().await;
         service
@@ -144,7 +144,7 @@ impl Mesh {
         let clients = Clients::default();
         let upstreams = self.upstreams();
         // A WebSocket to the second instance would end with that instance.
-        let websocket = crate::own_proxy::upgraded(upstreams[0]).await.unwrap();
+        let websocket = crate::built_in_proxy::upgraded(upstreams[0]).await.unwrap();
         let changes = async {
             let begin = Instant::now();
             let mut round = 0;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rustls::{CipherSuite, ProtocolVersion};
 use serde_json::json;
 use weft_testkit::{
-    Handshake, Identity, Mesh, OtherAuthority, OwnProxy, Plan, Protocol, SECOND, Sidecar, Xds, callee, caller,
+    BuiltInProxy, Handshake, Identity, Mesh, OtherAuthority, Plan, Protocol, SECOND, Sidecar, Xds, callee, caller,
     closing_tcp, free_port, raw, tcp, until, until_ok,
 };
 
@@ -53,8 +53,8 @@ async fn both_proxies_obey_the_tls_parameters_of_the_mesh() {
     const CHACHA: CipherSuite = CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256;
     const NEWEST: CipherSuite = CipherSuite::TLS13_AES_128_GCM_SHA256;
     let up_to = |max: &str, suite: CipherSuite| json!({ "TLSMinVersion": "TLSv1_2", "TLSMaxVersion": max, "CipherSuites": [suite.as_str()] });
-    for own in [OwnProxy::Both, OwnProxy::Neither] {
-        let mesh = Plan::of(Protocol::Tcp).with_own(own).start().await;
+    for own in [BuiltInProxy::Both, BuiltInProxy::Neither] {
+        let mesh = Plan::of(Protocol::Tcp).with_built_in(own).start().await;
         let web = Identity::of_service(&mesh.agent, "web").await;
         let dial = async |suite| Handshake::dial_with(mesh.api.public, &web, suite).await;
         let set = async |incoming, outgoing, wanted: [bool; 3]| {
@@ -70,7 +70,7 @@ async fn both_proxies_obey_the_tls_parameters_of_the_mesh() {
         earlier.exchange(b"hello\n").await.unwrap();
         set(up_to("TLSv1_2", AES), up_to("TLSv1_2", AES), [true, false, false]).await;
         until_ok("the call succeeds", 5 * SECOND, async || mesh.call().await).await;
-        if own == OwnProxy::Both {
+        if own == BuiltInProxy::Both {
             until("the connection with TLS 1.3 ends", 5 * SECOND, async || earlier.exchange(b"hello\n").await.is_err())
                 .await;
         }

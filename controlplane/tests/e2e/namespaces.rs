@@ -1,7 +1,7 @@
 //! Services with equal names in two namespaces.
 
 use serde_json::{Value, json};
-use weft_testkit::{Agent, Backend, Http1, OwnProxy, SECOND, Scratch, callee, caller, free_port, run, until_ok};
+use weft_testkit::{Agent, Backend, BuiltInProxy, Http1, SECOND, Scratch, callee, caller, free_port, run, until_ok};
 
 async fn answers(port: u16, wanted: &str) {
     until_ok(wanted, SECOND, async || {
@@ -12,7 +12,7 @@ async fn answers(port: u16, wanted: &str) {
     .await;
 }
 
-async fn namespaces_are_apart(own: OwnProxy) {
+async fn namespaces_are_apart(own: BuiltInProxy) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     agent
@@ -56,17 +56,17 @@ async fn namespaces_are_apart(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_keeps_namespaces_apart() {
-    namespaces_are_apart(OwnProxy::Neither).await;
+    namespaces_are_apart(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_keeps_namespaces_apart() {
-    namespaces_are_apart(OwnProxy::Both).await;
+    namespaces_are_apart(BuiltInProxy::Both).await;
 }
 
 #[tokio::test]
 async fn an_isolated_proxy_knows_other_namespaces_only_while_it_may_call_them() {
-    for own in [OwnProxy::Neither, OwnProxy::Both] {
+    for own in [BuiltInProxy::Neither, BuiltInProxy::Both] {
         let scratch = Scratch::new();
         let backend = Backend::http("db").await;
         let public = free_port();
@@ -110,7 +110,7 @@ async fn an_isolated_proxy_knows_other_namespaces_only_while_it_may_call_them() 
     }
 }
 
-async fn explanations_follow_the_failovers_of_an_isolated_proxy(own: OwnProxy) {
+async fn explanations_follow_the_failovers_of_an_isolated_proxy(own: BuiltInProxy) {
     let scratch = Scratch::new();
     let backend = Backend::http("open").await;
     let agent = Agent::dev(&scratch).await;
@@ -150,8 +150,10 @@ async fn explanations_follow_the_failovers_of_an_isolated_proxy(own: OwnProxy) {
     let mut web = caller("web", free_port(), &json!(upstreams));
     web["Connect"]["SidecarService"]["Meta"] = json!({"weft-isolated": "true"});
     agent.register(&web).await;
-    let _proxies =
-        tokio::join!(OwnProxy::Both.sidecar_for(&scratch, &agent, "open"), own.sidecar_for(&scratch, &agent, "web"));
+    let _proxies = tokio::join!(
+        BuiltInProxy::Both.sidecar_for(&scratch, &agent, "open"),
+        own.sidecar_for(&scratch, &agent, "web")
+    );
     let explained = async |to| agent.get(&format!("/v1/weft/explain?from=web&to={to}&method=GET&path=/")).await;
     let in_topology = async || {
         let topology = agent.get("/v1/weft/topology").await;
@@ -192,12 +194,12 @@ async fn explanations_follow_the_failovers_of_an_isolated_proxy(own: OwnProxy) {
 
 #[tokio::test]
 async fn explanations_follow_an_isolated_envoy() {
-    explanations_follow_the_failovers_of_an_isolated_proxy(OwnProxy::Neither).await;
+    explanations_follow_the_failovers_of_an_isolated_proxy(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn explanations_follow_an_isolated_built_in_proxy() {
-    explanations_follow_the_failovers_of_an_isolated_proxy(OwnProxy::Both).await;
+    explanations_follow_the_failovers_of_an_isolated_proxy(BuiltInProxy::Both).await;
 }
 
 #[tokio::test]

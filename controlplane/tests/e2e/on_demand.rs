@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{sleep, timeout};
 use weft_testkit::{
-    Agent, Backend, OwnProxy, SECOND, Scratch, Sidecar, Storage, free_port, in_own_network, run, until_ok,
+    Agent, Backend, BuiltInProxy, SECOND, Scratch, Sidecar, Storage, free_port, in_own_network, run, until_ok,
 };
 
 use crate::transparent::sh;
@@ -24,7 +24,7 @@ const ALIASES: u8 = 12;
 #[tokio::test]
 async fn envoy_asks_for_its_destinations() {
     if in_own_network() {
-        let (mut mesh, mut open) = first_calls(OwnProxy::Neither).await;
+        let (mut mesh, mut open) = first_calls(BuiltInProxy::Neither).await;
         first_connections_count_for_limits(&mesh).await;
         mesh.agent.kill();
         without_servers(&mut mesh).await;
@@ -38,7 +38,7 @@ async fn a_running_envoy_keeps_its_connections_until_it_restarts_and_then_asks()
     if !in_own_network() {
         return;
     }
-    let (mut mesh, _) = first_calls(OwnProxy::Neither).await;
+    let (mut mesh, _) = first_calls(BuiltInProxy::Neither).await;
     let set = async |agent: &Agent, mode: &str| {
         let entry =
             json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "transparent_destinations": mode } });
@@ -62,7 +62,7 @@ async fn a_running_envoy_keeps_its_connections_until_it_restarts_and_then_asks()
     }
 
     mesh.web.kill();
-    mesh.web = OwnProxy::Neither.sidecar_for(&mesh.scratch, &mesh.agent, "web").await;
+    mesh.web = BuiltInProxy::Neither.sidecar_for(&mesh.scratch, &mesh.agent, "web").await;
     mesh.until_held("db", 0).await;
     greeted(DB, b'm').await;
 }
@@ -72,7 +72,7 @@ async fn wefts_proxy_asks_for_its_destinations_and_forgets_them() {
     if !in_own_network() {
         return;
     }
-    let (mut mesh, mut open) = first_calls(OwnProxy::Both).await;
+    let (mut mesh, mut open) = first_calls(BuiltInProxy::Both).await;
     for (mode, forget_after_ms, addresses) in [("all", 0, 0), ("on_demand", 200, 1), ("on_demand", 0, 1)] {
         let config = json!({ "transparent_destinations": mode, "transparent_forget_after_ms": forget_after_ms });
         let entry = json!({ "Kind": "proxy-defaults", "Name": "global", "Config": config });
@@ -129,7 +129,7 @@ impl Mesh {
 }
 
 /// Calls all services but the last two aliases of `api`. Returns the first connection to `db`.
-async fn first_calls(own: OwnProxy) -> (Mesh, TcpStream) {
+async fn first_calls(own: BuiltInProxy) -> (Mesh, TcpStream) {
     sh("ip route add local 10.0.0.0/8 dev lo");
     sh("ip route add local 240.88.0.0/16 dev lo");
     sh("nft add table ip test");
@@ -160,8 +160,8 @@ async fn first_calls(own: OwnProxy) -> (Mesh, TcpStream) {
         assign(&name, &format!("10.96.1.{number}")).await;
     }
     let (api, db, web) = tokio::join!(
-        Sidecar::own_sidecar_for(&scratch, &agent, "api"),
-        Sidecar::own_sidecar_for(&scratch, &agent, "db"),
+        Sidecar::built_in_sidecar_for(&scratch, &agent, "api"),
+        Sidecar::built_in_sidecar_for(&scratch, &agent, "db"),
         own.sidecar_for(&scratch, &agent, "web"),
     );
     let mesh = Mesh { web, _others: (backend, api, db), agent, scratch };
@@ -175,7 +175,7 @@ async fn first_calls(own: OwnProxy) -> (Mesh, TcpStream) {
     let plan = mesh.agent.send("PUT", "/v1/txn?dry-run", write).await.text();
     assert_eq!(
         plan.contains("outbound_first_connections"),
-        matches!(own, OwnProxy::Neither),
+        matches!(own, BuiltInProxy::Neither),
         "only Envoy closes them: {plan}"
     );
 

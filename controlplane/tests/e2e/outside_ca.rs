@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use weft_testkit::{BackgroundCalls, Handshake, Identity, Mesh, OwnProxy, Plan, Protocol, until};
+use weft_testkit::{BackgroundCalls, BuiltInProxy, Handshake, Identity, Mesh, Plan, Protocol, until};
 
 use crate::enforced::weft;
 
@@ -23,7 +23,7 @@ fn openssl(dir: &Path, arguments: &str) -> bool {
 
 #[tokio::test]
 async fn an_outside_ca_signs_for_the_mesh_and_cannot_issue_its_identities() {
-    let mesh = Plan::of(Protocol::Tcp).with_own(OwnProxy::Caller).start().await;
+    let mesh = Plan::of(Protocol::Tcp).with_built_in(BuiltInProxy::Caller).start().await;
     let dir = mesh.scratch.path();
     let read = |name: &str| std::fs::read_to_string(dir.join(name)).unwrap();
     let sign = |request: &str, by: &str, more: &str, out: &str| {

@@ -4,7 +4,7 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use weft_testkit::{Agent, Mesh, OwnProxy, Plan, Protocol, Xds, caller, free_port, run, until_ok};
+use weft_testkit::{Agent, BuiltInProxy, Mesh, Plan, Protocol, Xds, caller, free_port, run, until_ok};
 
 const SOON: Duration = Duration::from_secs(10);
 
@@ -70,8 +70,8 @@ async fn a_disconnected_proxy_is_removed_from_the_list() {
 /// working.
 #[tokio::test]
 async fn a_nack_is_listed_with_its_reason_and_affects_no_other_resource() {
-    for own in [OwnProxy::Neither, OwnProxy::Caller] {
-        let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+    for own in [BuiltInProxy::Neither, BuiltInProxy::Caller] {
+        let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
         rejects_a_port_in_use(&mesh).await;
     }
 }

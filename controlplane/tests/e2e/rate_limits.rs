@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use weft_testkit::{Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, until_ok};
+use weft_testkit::{BuiltInProxy, Http1, Mesh, Plan, Protocol, SECOND, until_ok};
 
 async fn write_limits(mesh: &Mesh, limits: &Value) {
     let entry = json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http", "RateLimits": limits });
@@ -51,8 +51,8 @@ fn most(per_second: u32, burst: u32, time: Duration) -> u32 {
     burst + (f64::from(per_second) * time.as_secs_f64()).ceil() as u32
 }
 
-async fn limits_hold(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn limits_hold(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     let path = json!({ "PathPrefix": "/limited", "RequestsPerSecond": 10 });
     write_limits(
         &mesh,
@@ -93,16 +93,16 @@ async fn limits_hold(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_limits_requests() {
-    limits_hold(OwnProxy::Neither).await;
+    limits_hold(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_limits_requests() {
-    limits_hold(OwnProxy::Both).await;
+    limits_hold(BuiltInProxy::Both).await;
 }
 
-async fn callers_are_limited(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn callers_are_limited(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     let mut client = Http1::to(mesh.upstream);
     let callers = |named: &str| {
         json!({ "Callers": [
@@ -119,17 +119,17 @@ async fn callers_are_limited(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_limits_callers() {
-    callers_are_limited(OwnProxy::Neither).await;
+    callers_are_limited(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_limits_callers() {
-    callers_are_limited(OwnProxy::Both).await;
+    callers_are_limited(BuiltInProxy::Both).await;
 }
 
 /// A limit holds for all instances together.
-async fn instances_share_a_limit(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn instances_share_a_limit(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     let second = mesh.add_instance("api-2").await;
     // The default policy would avoid an instance whose responses were slow.
     let in_turn = json!({ "Kind": "service-resolver", "Name": "api", "LoadBalancer": { "Policy": "round_robin" } });
@@ -153,10 +153,10 @@ async fn instances_share_a_limit(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoys_share_a_limit() {
-    instances_share_a_limit(OwnProxy::Neither).await;
+    instances_share_a_limit(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxies_share_a_limit() {
-    instances_share_a_limit(OwnProxy::Both).await;
+    instances_share_a_limit(BuiltInProxy::Both).await;
 }

@@ -10,7 +10,7 @@ use weft_proto::envoy::access_log_service::access_log_service_client::AccessLogS
 use weft_proto::envoy::access_log_service::stream_access_logs_message::Identifier;
 use weft_proto::envoy::core::Node;
 use weft_testkit::{
-    Agent, Backend, Handshake, Http1, Identity, Mesh, OtherAuthority, OwnProxy, Plan, Process, Protocol, SECOND,
+    Agent, Backend, BuiltInProxy, Handshake, Http1, Identity, Mesh, OtherAuthority, Plan, Process, Protocol, SECOND,
     Scratch, Sidecar, binary, callee, free_port, run, until, until_ok,
 };
 
@@ -43,8 +43,8 @@ async fn deny_admin(agent: &Agent) -> u64 {
     until_in_force(agent).await
 }
 
-async fn refused_requests(own: OwnProxy) -> (Mesh, u64) {
-    let mesh = Plan::of(Protocol::Http).denying().with_own(own).start().await;
+async fn refused_requests(own: BuiltInProxy) -> (Mesh, u64) {
+    let mesh = Plan::of(Protocol::Http).denying().with_built_in(own).start().await;
     let forging = Backend::answering(|head, _| {
         let text = Bytes::from(format!("{:?}", head.headers.get("x-weft-rule")));
         Response::builder().status(403).header("x-weft-rule", "forged").body(Full::new(text)).unwrap()
@@ -76,7 +76,7 @@ async fn refused_requests(own: OwnProxy) -> (Mesh, u64) {
 
 #[tokio::test]
 async fn envoy_names_the_rule_of_each_refused_request_and_reports_no_other() {
-    let (mesh, revision) = refused_requests(OwnProxy::Neither).await;
+    let (mesh, revision) = refused_requests(BuiltInProxy::Neither).await;
     assert_eq!(mesh.api.envoy.stat("http.public_listener.rbac.rule_.shadow_denied").await, 300);
     assert_eq!(mesh.api.envoy.stat("access_logs.grpc_access_log.logs_written").await, 303);
     assert_eq!(mesh.web.stat("access_logs.grpc_access_log.logs_written").await, 0);
@@ -89,14 +89,14 @@ async fn envoy_names_the_rule_of_each_refused_request_and_reports_no_other() {
 }
 
 #[tokio::test]
-async fn the_own_proxy_names_the_rule_of_each_refused_request() {
-    refused_requests(OwnProxy::Both).await;
+async fn the_built_in_proxy_names_the_rule_of_each_refused_request() {
+    refused_requests(BuiltInProxy::Both).await;
 }
 
 #[tokio::test]
 async fn a_caller_that_is_refused_in_the_handshake_is_named_only_if_its_certificate_is_genuine() {
     let refused = async |own| {
-        let mesh = Plan::of(Protocol::Tcp).denying().with_own(own).start().await;
+        let mesh = Plan::of(Protocol::Tcp).denying().with_built_in(own).start().await;
         mesh.agent.intend("shop", "api", "deny").await;
         let revision = until_in_force(&mesh.agent).await;
         let shop = Identity::of_service(&mesh.agent, "shop").await;
@@ -115,8 +115,8 @@ async fn a_caller_that_is_refused_in_the_handshake_is_named_only_if_its_certific
             json!(["shop", "tcp", null, revision])
         );
     };
-    refused(OwnProxy::Neither).await;
-    refused(OwnProxy::Both).await;
+    refused(BuiltInProxy::Neither).await;
+    refused(BuiltInProxy::Both).await;
 }
 
 /// Starts `weft tap`, and waits until its only proxy is tapped.
@@ -143,8 +143,8 @@ pub(crate) async fn until_tapped(tap: &Process, expected: &[&str]) {
     .await;
 }
 
-async fn tapped_requests(own: OwnProxy) -> Mesh {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn tapped_requests(own: BuiltInProxy) -> Mesh {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     let revision = deny_admin(&mesh.agent).await;
     let mut client = Http1::to(mesh.upstream);
     client.get("/orders/before").await.unwrap();
@@ -161,7 +161,7 @@ async fn tapped_requests(own: OwnProxy) -> Mesh {
 
 #[tokio::test]
 async fn a_tap_of_envoy_changes_no_listener_and_ends_with_its_client() {
-    let mesh = tapped_requests(OwnProxy::Neither).await;
+    let mesh = tapped_requests(BuiltInProxy::Neither).await;
     let envoy = &mesh.api.envoy;
     let written = "access_logs.grpc_access_log.logs_written";
     until("an allowed request makes no entry", 10 * SECOND, async || {
@@ -177,8 +177,8 @@ async fn a_tap_of_envoy_changes_no_listener_and_ends_with_its_client() {
 }
 
 #[tokio::test]
-async fn the_own_proxy_can_be_tapped() {
-    tapped_requests(OwnProxy::Both).await;
+async fn the_built_in_proxy_can_be_tapped() {
+    tapped_requests(BuiltInProxy::Both).await;
 }
 
 #[tokio::test]

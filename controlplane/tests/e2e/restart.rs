@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use weft_testkit::{
-    BackgroundCalls, Mesh, OwnProxy, Plan, Protocol, SECOND, Sidecar, caller, free_port, until, until_ok,
+    BackgroundCalls, BuiltInProxy, Mesh, Plan, Protocol, SECOND, Sidecar, caller, free_port, until, until_ok,
 };
 
 const RECONNECT: Duration = Duration::from_secs(30);
@@ -62,8 +62,8 @@ async fn calls_and_data_survive_the_kill_of_the_agent() {
 }
 
 #[tokio::test]
-async fn calls_between_wefts_own_proxies_survive_the_kill_of_the_agent() {
-    survives_agent_kill(Plan::of(Protocol::Http).with_own(OwnProxy::Both)).await;
+async fn calls_between_the_built_in_proxies_survive_the_kill_of_the_agent() {
+    survives_agent_kill(Plan::of(Protocol::Http).with_built_in(BuiltInProxy::Both)).await;
 }
 
 async fn survives_agent_kill(plan: Plan) {

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use weft_testkit::{Agent, Http1, Mesh, OwnProxy, Plan, Protocol, Scratch, run, until_ok};
+use weft_testkit::{Agent, BuiltInProxy, Http1, Mesh, Plan, Protocol, Scratch, run, until_ok};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -31,8 +31,8 @@ async fn status(mesh: &Mesh, path: &str) -> u16 {
 
 #[tokio::test]
 async fn a_change_is_planned_applied_explained_and_rolled_back() {
-    for own in [OwnProxy::Neither, OwnProxy::Both] {
-        let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+    for own in [BuiltInProxy::Neither, BuiltInProxy::Both] {
+        let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
         let agent = &mesh.agent;
         let file = mesh.scratch.path().join("api.json");
         agent.intend("web", "api", "allow").await;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rcgen::KeyPair;
 use serde_json::{Value, json};
-use weft_testkit::{BackgroundCalls, Handshake, Identity, Line, Mesh, OwnProxy, Plan, Protocol, until_ok};
+use weft_testkit::{BackgroundCalls, BuiltInProxy, Handshake, Identity, Line, Mesh, Plan, Protocol, until_ok};
 
 /// The time limit for new leaf certificates, whose renewal is spread over time.
 const RENEWED: Duration = Duration::from_secs(60);
@@ -81,8 +81,8 @@ async fn tcp_calls_survive_two_rotations() {
 }
 
 #[tokio::test]
-async fn calls_between_wefts_own_proxies_survive_two_rotations() {
-    rotates_without_a_failed_call(Plan::of(Protocol::Http).with_own(OwnProxy::Both)).await;
+async fn calls_between_the_built_in_proxies_survive_two_rotations() {
+    rotates_without_a_failed_call(Plan::of(Protocol::Http).with_built_in(BuiltInProxy::Both)).await;
 }
 
 #[tokio::test]

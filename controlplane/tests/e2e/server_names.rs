@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use weft_testkit::{
-    Agent, OtherAuthority, OwnProxy, SECOND, Scratch, Sidecar, any_server, callee, caller, free_port, until_ok,
+    Agent, BuiltInProxy, OtherAuthority, SECOND, Scratch, Sidecar, any_server, callee, caller, free_port, until_ok,
 };
 
 /// A server that speaks TLS and sends its name.
@@ -45,13 +45,13 @@ async fn ask(config: &Arc<ClientConfig>, port: u16, name: &'static str) -> Resul
     Ok(text)
 }
 
-async fn server_names_select_the_upstream(own: OwnProxy) {
+async fn server_names_select_the_upstream(own: BuiltInProxy) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let mut sidecars = Vec::new();
     for name in ["shop", "bank"] {
         agent.register(&callee(name, name, tls_server(name).await, free_port())).await;
-        sidecars.push(Sidecar::own_sidecar_for(&scratch, &agent, name).await);
+        sidecars.push(Sidecar::built_in_sidecar_for(&scratch, &agent, name).await);
     }
     let port = free_port();
     let upstreams = json!([
@@ -80,10 +80,10 @@ async fn server_names_select_the_upstream(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_selects_upstreams_by_server_name() {
-    server_names_select_the_upstream(OwnProxy::Neither).await;
+    server_names_select_the_upstream(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_selects_upstreams_by_server_name() {
-    server_names_select_the_upstream(OwnProxy::Both).await;
+    server_names_select_the_upstream(BuiltInProxy::Both).await;
 }

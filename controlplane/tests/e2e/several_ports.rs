@@ -2,10 +2,10 @@
 
 use serde_json::json;
 use weft_testkit::{
-    Agent, Backend, Http1, OwnProxy, SECOND, Scratch, caller, closing_tcp, free_port, grpc, tcp, until_ok,
+    Agent, Backend, BuiltInProxy, Http1, SECOND, Scratch, caller, closing_tcp, free_port, grpc, tcp, until_ok,
 };
 
-async fn each_port_is_called(own: OwnProxy) {
+async fn each_port_is_called(own: BuiltInProxy) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let http = Backend::http("http").await;
@@ -63,10 +63,10 @@ async fn each_port_is_called(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_serves_several_ports() {
-    each_port_is_called(OwnProxy::Neither).await;
+    each_port_is_called(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_serves_several_ports() {
-    each_port_is_called(OwnProxy::Both).await;
+    each_port_is_called(BuiltInProxy::Both).await;
 }

@@ -1,7 +1,7 @@
 //! A long list of permissions works in both proxies, and input that is too large is refused with its limit.
 
 use serde_json::{Value, json};
-use weft_testkit::{Agent, Http1, OwnProxy, Plan, Protocol, SECOND, caller, until};
+use weft_testkit::{Agent, BuiltInProxy, Http1, Plan, Protocol, SECOND, caller, until};
 
 /// Permission N decides about the paths N and N + 1, so that each one overlaps the next one, which has the other action.
 fn alternating(count: usize) -> Value {
@@ -11,7 +11,7 @@ fn alternating(count: usize) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_of_many_alternating_permissions_decides() {
-    for plan in [Plan::of(Protocol::Http), Plan::of(Protocol::Http).denying().with_own(OwnProxy::Both)] {
+    for plan in [Plan::of(Protocol::Http), Plan::of(Protocol::Http).denying().with_built_in(BuiltInProxy::Both)] {
         let mesh = plan.start().await;
         mesh.agent.permit("web", "api", &alternating(120)).await;
         let status =

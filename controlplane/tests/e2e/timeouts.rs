@@ -1,7 +1,7 @@
 //! The time limits of gRPC calls. The called application never responds, so only a proxy can end a call.
 
 use serde_json::{Value, json};
-use weft_testkit::{Failure, Mesh, OwnProxy, Plan, Protocol, ProxyKind, SECOND, free_port, grpc_with, until_ok};
+use weft_testkit::{BuiltInProxy, Failure, Mesh, Plan, Protocol, ProxyKind, SECOND, free_port, grpc_with, until_ok};
 
 /// Headers with which a caller asks for more time.
 const MORE_TIME: [(&str, &str); 3] = [
@@ -30,7 +30,7 @@ async fn is_limited(port: u16, what: &str) {
 
 /// Starts a gateway whose listener is on `port`, and expects that it limits calls.
 async fn gateway_limits(mesh: &Mesh, kind: &str, name: &str, port: u16) {
-    let proxy = if mesh.plan.own == OwnProxy::Both { ProxyKind::Envoy } else { ProxyKind::Own };
+    let proxy = if mesh.plan.own == BuiltInProxy::Both { ProxyKind::Envoy } else { ProxyKind::Own };
     let _gateway = proxy.varied().gateway(&mesh.scratch, &mesh.agent, kind, name, free_port(), &[]).await;
     until_ok(&format!("the {kind} gateway ends a call"), 5 * SECOND, async || exceeds(port, &[]).await).await;
     is_limited(port, kind).await;
@@ -42,8 +42,8 @@ async fn request_timeouts_end_grpc_calls() {
         |ms: u32| json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "grpc", "LocalRequestTimeoutMs": ms });
     let resolver = |limit: &str| json!({ "Kind": "service-resolver", "Name": "api", "RequestTimeout": limit });
     let router = |limit: &str| json!({ "Kind": "service-router", "Name": "api", "Routes": [{ "Destination": { "RequestTimeout": limit } }] });
-    for own in [OwnProxy::Both, OwnProxy::Neither] {
-        let mesh = Plan::of(Protocol::Grpc).with_own(own).start().await;
+    for own in [BuiltInProxy::Both, BuiltInProxy::Neither] {
+        let mesh = Plan::of(Protocol::Grpc).with_built_in(own).start().await;
         mesh.api.backend.fail(Failure::Silence);
         let shorter = [("grpc-timeout", "50m")];
         assert_eq!(exceeds(mesh.upstream, &shorter).await, Ok(()), "{own:?}: the caller's deadline alone");

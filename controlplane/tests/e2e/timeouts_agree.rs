@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use http::Version;
 use tokio::time::sleep;
-use weft_testkit::{OwnProxy, SECOND, until};
+use weft_testkit::{BuiltInProxy, SECOND, until};
 
 use self::cases::{Call, Case};
 use self::mesh::Mesh;
@@ -93,7 +93,7 @@ async fn health_checks_end(mesh: &Mesh) {
 
 #[tokio::test]
 async fn every_timeout_has_the_same_outcome_as_with_envoy() {
-    let meshes = <[Mesh; 2]>::from(tokio::join!(Mesh::start(OwnProxy::Neither), Mesh::start(OwnProxy::Both)));
+    let meshes = <[Mesh; 2]>::from(tokio::join!(Mesh::start(BuiltInProxy::Neither), Mesh::start(BuiltInProxy::Both)));
     let cases = cases::all();
     // The calls begin one after the other, so that they do not wait for the processor.
     let compared = cases.iter().zip(0..).map(async |(case, number)| {

@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use weft_jwt::Signer;
-use weft_testkit::{Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, until_ok};
+use weft_testkit::{BuiltInProxy, Http1, Mesh, Plan, Protocol, SECOND, until_ok};
 
-use crate::own_proxy::upgraded;
+use crate::built_in_proxy::upgraded;
 
 /// An issuer of tokens with an endpoint for its public keys.
 struct Issuer {
@@ -81,8 +81,8 @@ async fn until_status(mesh: &Mesh, path: &str, token: &str, wanted: u16) {
     .await;
 }
 
-async fn intentions_need_tokens(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).denying().with_own(own).start().await;
+async fn intentions_need_tokens(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).denying().with_built_in(own).start().await;
     let old = Signer::new("old");
     let new = Signer::new("new");
     let issuer = Issuer::start(&old).await;
@@ -146,10 +146,10 @@ async fn intentions_need_tokens(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_verifies_tokens() {
-    intentions_need_tokens(OwnProxy::Neither).await;
+    intentions_need_tokens(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_verifies_tokens() {
-    intentions_need_tokens(OwnProxy::Both).await;
+    intentions_need_tokens(BuiltInProxy::Both).await;
 }

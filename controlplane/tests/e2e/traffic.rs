@@ -4,11 +4,11 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use weft_testkit::{
-    Backend, BackgroundCalls, Http1, Instance, Mesh, OwnProxy, Plan, Protocol, SECOND, Sidecar, callee, caller,
+    Backend, BackgroundCalls, BuiltInProxy, Http1, Instance, Mesh, Plan, Protocol, SECOND, Sidecar, callee, caller,
     free_port, until, until_ok,
 };
 
-use crate::own_proxy::upgraded;
+use crate::built_in_proxy::upgraded;
 use crate::proxies::proxy;
 
 /// The number of calls between two changes.
@@ -71,8 +71,8 @@ async fn until_answered_by(mesh: &Mesh, instance: &str) {
     .await;
 }
 
-async fn a_canary_fails_no_call(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn a_canary_fails_no_call(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     let second = mesh.add_instance("api-2").await;
     mesh.agent.write_config(&resolver(&json!({ "DefaultSubset": "v1" }))).await;
     until_answered_by(&mesh, "api-1").await;
@@ -100,12 +100,12 @@ async fn a_canary_fails_no_call(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_moves_a_canary_without_a_failed_call() {
-    a_canary_fails_no_call(OwnProxy::Neither).await;
+    a_canary_fails_no_call(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_moves_a_canary_without_a_failed_call() {
-    a_canary_fails_no_call(OwnProxy::Both).await;
+    a_canary_fails_no_call(BuiltInProxy::Both).await;
 }
 
 async fn protocol(mesh: &Mesh, name: &str) {
@@ -113,8 +113,8 @@ async fn protocol(mesh: &Mesh, name: &str) {
 }
 
 /// A service changes from HTTP/1.1 to HTTP/2 and to gRPC, and is then replaced by another service.
-async fn protocols_and_a_redirect_fail_no_call(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn protocols_and_a_redirect_fail_no_call(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     let mut websocket = upgraded(mesh.upstream).await.unwrap();
     let calls = BackgroundCalls::http(mesh.upstream);
     let version = async |expected: &str| {
@@ -133,8 +133,8 @@ async fn protocols_and_a_redirect_fail_no_call(own: OwnProxy) {
     let public = free_port();
     mesh.agent.write_config(&json!({ "Kind": "service-defaults", "Name": "next", "Protocol": "http2" })).await;
     mesh.agent.register(&callee("next", "next-1", next.port, public)).await;
-    let _next = if own == OwnProxy::Both {
-        Sidecar::own_sidecar_for(&mesh.scratch, &mesh.agent, "next-1").await
+    let _next = if own == BuiltInProxy::Both {
+        Sidecar::built_in_sidecar_for(&mesh.scratch, &mesh.agent, "next-1").await
     } else {
         Sidecar::sidecar_for(&mesh.scratch, &mesh.agent, "next-1", mesh.plan.xds).await
     };
@@ -153,16 +153,16 @@ async fn protocols_and_a_redirect_fail_no_call(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_follows_new_protocols_and_a_redirect_without_a_failed_call() {
-    protocols_and_a_redirect_fail_no_call(OwnProxy::Neither).await;
+    protocols_and_a_redirect_fail_no_call(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_follows_new_protocols_and_a_redirect_without_a_failed_call() {
-    protocols_and_a_redirect_fail_no_call(OwnProxy::Both).await;
+    protocols_and_a_redirect_fail_no_call(BuiltInProxy::Both).await;
 }
 
-async fn routes_are_obeyed(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn routes_are_obeyed(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     let router = json!({ "Kind": "service-router", "Name": "api", "Routes": [
         { "Match": { "HTTP": { "PathPrefix": "/v1" } }, "Destination": { "PrefixRewrite": "/" } },
         { "Match": { "HTTP": { "PathExact": "/old" } }, "Redirect": { "Path": "/new", "Status": 308 } },
@@ -191,16 +191,16 @@ async fn routes_are_obeyed(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_obeys_routes() {
-    routes_are_obeyed(OwnProxy::Neither).await;
+    routes_are_obeyed(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_obeys_routes() {
-    routes_are_obeyed(OwnProxy::Both).await;
+    routes_are_obeyed(BuiltInProxy::Both).await;
 }
 
-async fn failover_fails_no_call(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn failover_fails_no_call(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     let second = mesh.add_instance("api-2").await;
     mesh.agent.write_config(&resolver(&json!({ "DefaultSubset": "v1" }))).await;
     until_answered_by(&mesh, "api-1").await;
@@ -216,17 +216,17 @@ async fn failover_fails_no_call(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_fails_over_to_another_subset() {
-    failover_fails_no_call(OwnProxy::Neither).await;
+    failover_fails_no_call(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_fails_over_to_another_subset() {
-    failover_fails_no_call(OwnProxy::Both).await;
+    failover_fails_no_call(BuiltInProxy::Both).await;
 }
 
 /// Calls go to the instance in the zone of the caller, and to the other one while that is not healthy.
-async fn the_nearest_instance_is_called(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn the_nearest_instance_is_called(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     let second = mesh.add_instance("api-2").await;
     let register = async |instance: &Instance, id: &str, zone: &str, status: &str| {
         let mut service = callee("api", id, instance.backend.port, instance.public);
@@ -251,12 +251,12 @@ async fn the_nearest_instance_is_called(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_calls_the_nearest_instance() {
-    the_nearest_instance_is_called(OwnProxy::Neither).await;
+    the_nearest_instance_is_called(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_calls_the_nearest_instance() {
-    the_nearest_instance_is_called(OwnProxy::Both).await;
+    the_nearest_instance_is_called(BuiltInProxy::Both).await;
 }
 
 /// An application that answers each request with its head, and with a header in upper and lower case.
@@ -286,8 +286,8 @@ async fn echo_heads() -> u16 {
     port
 }
 
-async fn the_case_of_headers_is_kept(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn the_case_of_headers_is_kept(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     mesh.agent.register(&callee("api", "api-1", echo_heads().await, mesh.api.public)).await;
     let defaults = json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http", "PreserveHeaderCase": true });
     mesh.agent.write_config(&defaults).await;
@@ -305,17 +305,17 @@ async fn the_case_of_headers_is_kept(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_keeps_the_case_of_headers() {
-    the_case_of_headers_is_kept(OwnProxy::Neither).await;
+    the_case_of_headers_is_kept(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_keeps_the_case_of_headers() {
-    the_case_of_headers_is_kept(OwnProxy::Both).await;
+    the_case_of_headers_is_kept(BuiltInProxy::Both).await;
 }
 
 /// The connections of callers are replaced after a while, without a failed call.
-async fn connections_have_a_maximum_age(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+async fn connections_have_a_maximum_age(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
     let count =
         async |name: &str| mesh.web.stats(&format!("^cluster\\.api\\..*{name}$")).await.into_values().sum::<u64>();
     // The limit also applies to the connections that are open when it is set.
@@ -332,10 +332,10 @@ async fn connections_have_a_maximum_age(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_limits_the_age_of_connections() {
-    connections_have_a_maximum_age(OwnProxy::Neither).await;
+    connections_have_a_maximum_age(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_limits_the_age_of_connections() {
-    connections_have_a_maximum_age(OwnProxy::Both).await;
+    connections_have_a_maximum_age(BuiltInProxy::Both).await;
 }

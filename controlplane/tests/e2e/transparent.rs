@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use weft_testkit::{
-    Agent, Backend, OwnProxy, Process, ProxyKind, SECOND, Scratch, binary, free_port, in_own_network, run, test_name,
-    until_ok,
+    Agent, Backend, BuiltInProxy, Process, ProxyKind, SECOND, Scratch, binary, free_port, in_own_network, run,
+    test_name, until_ok,
 };
 
 const HERE: &str = "10.77.0.1";
@@ -37,7 +37,7 @@ pub(crate) fn sh(line: &str) {
     assert!(ended.status.success(), "{line}: {}", String::from_utf8_lossy(&ended.stderr));
 }
 
-async fn in_a_namespace(own: OwnProxy, uses_tproxy: bool) {
+async fn in_a_namespace(own: BuiltInProxy, uses_tproxy: bool) {
     if std::env::var_os(IS_APPLICATION).is_some() {
         application().await;
     } else if in_own_network() {
@@ -47,22 +47,22 @@ async fn in_a_namespace(own: OwnProxy, uses_tproxy: bool) {
 
 #[tokio::test]
 async fn envoy_is_a_transparent_proxy() {
-    in_a_namespace(OwnProxy::Neither, false).await;
+    in_a_namespace(BuiltInProxy::Neither, false).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_is_a_transparent_proxy() {
-    in_a_namespace(OwnProxy::Both, false).await;
+    in_a_namespace(BuiltInProxy::Both, false).await;
 }
 
 #[tokio::test]
 async fn envoy_takes_connections_by_tproxy() {
-    in_a_namespace(OwnProxy::Neither, true).await;
+    in_a_namespace(BuiltInProxy::Neither, true).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_takes_connections_by_tproxy() {
-    in_a_namespace(OwnProxy::Both, true).await;
+    in_a_namespace(BuiltInProxy::Both, true).await;
 }
 
 /// The application in the other namespace: writes its ports to a file, and then answers until it is killed.
@@ -116,7 +116,7 @@ async fn until_answered(url: &str, wanted: &str) {
 }
 
 /// Redirects the connections of its network namespace.
-async fn virtual_addresses_lead_to_services(own: OwnProxy, uses_tproxy: bool) {
+async fn virtual_addresses_lead_to_services(own: BuiltInProxy, uses_tproxy: bool) {
     let scratch = Scratch::new();
     let other = Process::start("namespace", &mut command("unshare --net sleep 600"), scratch.path());
     let namespace = format!("/proc/{}/ns/net", other.id());
@@ -244,16 +244,16 @@ async fn until_reported(agent: &Agent, url: &str, (protocol, answer): (&str, &st
 
 #[tokio::test]
 async fn envoy_calls_destinations_through_a_gateway() {
-    destinations_pass_a_gateway(OwnProxy::Neither).await;
+    destinations_pass_a_gateway(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_calls_destinations_through_a_gateway() {
-    destinations_pass_a_gateway(OwnProxy::Both).await;
+    destinations_pass_a_gateway(BuiltInProxy::Both).await;
 }
 
 /// Nothing listens at the address that the application has for `localhost`, so only the gateway reaches that host.
-async fn destinations_pass_a_gateway(own: OwnProxy) {
+async fn destinations_pass_a_gateway(own: BuiltInProxy) {
     if !in_own_network() {
         return;
     }
@@ -306,7 +306,7 @@ async fn destinations_pass_a_gateway(own: OwnProxy) {
     agent.write_config(&json!({ "Kind": "service-resolver", "Name": "other" })).await;
     agent.put("/v1/internal/service-virtual-ip", &json!({ "Service": "other", "ManualVIPs": ["10.1.0.1"] })).await;
     agent.register(&weft_testkit::caller("web", free_port(), &json!([]))).await;
-    let proxy = if own == OwnProxy::Both { ProxyKind::Envoy } else { ProxyKind::Own };
+    let proxy = if own == BuiltInProxy::Both { ProxyKind::Envoy } else { ProxyKind::Own };
     let gateway = proxy.varied().gateway(&scratch, &agent, "terminating", "out", free_port(), &[]).await;
     gateway.wait_for(if proxy.varied() == ProxyKind::Envoy { "LOGICAL_DNS" } else { "localhost" }).await;
     let _web = own.sidecar_for(&scratch, &agent, "web").await;

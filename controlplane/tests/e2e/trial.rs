@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 use weft_testkit::{
-    Agent, Backend, BackgroundCalls, Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, Sidecar, caller, free_port, run,
-    tcp, until, until_ok,
+    Agent, Backend, BackgroundCalls, BuiltInProxy, Http1, Mesh, Plan, Protocol, SECOND, Sidecar, caller, free_port,
+    run, tcp, until, until_ok,
 };
 
 /// The method, the path, the tenant and the number of the requests.
@@ -53,8 +53,8 @@ async fn write(agent: &Agent, entry: &Value) {
     until_in_force(agent, &agent.get("/v1/config/service-intentions/api").await["ModifyIndex"]).await;
 }
 
-async fn the_count_equals_the_later_refusals(own: OwnProxy) -> Mesh {
-    let mesh = Plan::of(Protocol::Http).denying().with_own(own).start().await;
+async fn the_count_equals_the_later_refusals(own: BuiltInProxy) -> Mesh {
+    let mesh = Plan::of(Protocol::Http).denying().with_built_in(own).start().await;
     let agent = &mesh.agent;
     // With a header in both versions, the commit does not replace Envoy's listener.
     let reads = json!({"Methods": ["GET"], "Header": [{"Name": "x-tenant", "Present": true}]});
@@ -98,12 +98,12 @@ async fn the_count_equals_the_later_refusals(own: OwnProxy) -> Mesh {
 
 #[tokio::test]
 async fn envoy_counts_the_later_refusals() {
-    the_count_equals_the_later_refusals(OwnProxy::Neither).await;
+    the_count_equals_the_later_refusals(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
-async fn the_own_proxy_counts_the_later_refusals_and_apply_keeps_the_budget() {
-    let mesh = the_count_equals_the_later_refusals(OwnProxy::Both).await;
+async fn the_built_in_proxy_counts_the_later_refusals_and_apply_keeps_the_budget() {
+    let mesh = the_count_equals_the_later_refusals(BuiltInProxy::Both).await;
     let file = mesh.scratch.path().join("api.json");
     std::fs::write(&file, intentions(&json!([{"Action": "allow", "HTTP": {"PathPrefix": "/"}}])).to_string()).unwrap();
     let file = file.to_str().unwrap();
@@ -119,7 +119,7 @@ async fn the_own_proxy_counts_the_later_refusals_and_apply_keeps_the_budget() {
 
 #[tokio::test]
 async fn the_connections_of_the_past_count_for_a_tcp_service() {
-    let mesh = Plan::of(Protocol::Tcp).denying().with_own(OwnProxy::Both).start().await;
+    let mesh = Plan::of(Protocol::Tcp).denying().with_built_in(BuiltInProxy::Both).start().await;
     let entry = json!({"Kind": "service-intentions", "Name": "api", "Sources": [{"Name": "cron", "Action": "allow"}]});
     let transaction = json!([{"Config": {"Verb": "set", "Entry": entry}}]).to_string();
     let id = &mesh.agent.send("PUT", "/v1/txn?trial=1h", transaction).await.json()["ID"];
@@ -134,7 +134,7 @@ async fn the_connections_of_the_past_count_for_a_tcp_service() {
 
 #[tokio::test]
 async fn tcp_ports_silent_services_and_routes_are_not_passed() {
-    let mesh = Plan::of(Protocol::Http).denying().with_own(OwnProxy::Both).start().await;
+    let mesh = Plan::of(Protocol::Http).denying().with_built_in(BuiltInProxy::Both).start().await;
     let agent = &mesh.agent;
     let raw = Backend::tcp("db").await;
     let local = free_port();
@@ -149,7 +149,8 @@ async fn tcp_ports_silent_services_and_routes_are_not_passed() {
     agent.register(&caller("cron", free_port(), &upstreams)).await;
     agent.intend("cron", "store", "allow").await;
     let _sidecars =
-        futures::future::join_all(["store", "cron"].map(|id| Sidecar::own_sidecar_for(&mesh.scratch, agent, id))).await;
+        futures::future::join_all(["store", "cron"].map(|id| Sidecar::built_in_sidecar_for(&mesh.scratch, agent, id)))
+            .await;
 
     let set = |entry: Value| json!({"Config": {"Verb": "set", "Entry": entry}});
     let closed = json!({"Kind": "service-intentions", "Name": "store", "Sources": [{"Name": "*", "Action": "deny"}]});
@@ -196,13 +197,13 @@ async fn tcp_ports_silent_services_and_routes_are_not_passed() {
     expect("config write --override shop --note canary FILE", 0, "").await;
     expect("explain web api", 2, "routed    to store in revision").await;
     expect("explain web api", 2, "before    allowed by intention web => api").await;
-    for cure in ["config patch --kind service-intentions --name store", r#"{"Name":"web","Action":"allow"}"#] {
-        expect("troubleshoot proxy --proxy-id web --upstream api", 2, cure).await;
+    for fix in ["config patch --kind service-intentions --name store", r#"{"Name":"web","Action":"allow"}"#] {
+        expect("troubleshoot proxy --proxy-id web --upstream api", 2, fix).await;
     }
 }
 
-async fn the_switch_passes_only_with_the_suggested_intentions(protocol: Protocol, own: OwnProxy) {
-    let mesh = Plan::of(protocol).with_own(own).start().await;
+async fn the_switch_passes_only_with_the_suggested_intentions(protocol: Protocol, own: BuiltInProxy) {
+    let mesh = Plan::of(protocol).with_built_in(own).start().await;
     let address = mesh.agent.address();
     let weft = async |command: &str| run(&Vec::from_iter(command.split(' ').chain(["--http-addr", &address]))).await;
     let switch = "operator policy set-default deny --trial 1s --min-requests 1 --wait";
@@ -255,8 +256,11 @@ async fn the_switch_passes_only_with_the_suggested_intentions(protocol: Protocol
 
 #[tokio::test]
 async fn suggestions_and_a_trial_lead_to_the_default_policy_deny() {
-    let cases =
-        [(Protocol::Http, OwnProxy::Neither), (Protocol::Http, OwnProxy::Both), (Protocol::Tcp, OwnProxy::Both)];
+    let cases = [
+        (Protocol::Http, BuiltInProxy::Neither),
+        (Protocol::Http, BuiltInProxy::Both),
+        (Protocol::Tcp, BuiltInProxy::Both),
+    ];
     futures::future::join_all(
         cases.map(|(protocol, own)| the_switch_passes_only_with_the_suggested_intentions(protocol, own)),
     )

@@ -4,7 +4,7 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use serde_json::json;
-use weft_testkit::{Mesh, OwnProxy, Plan, Protocol, caller, run, until_ok};
+use weft_testkit::{BuiltInProxy, Mesh, Plan, Protocol, caller, run, until_ok};
 
 /// Runs a command until it ends with this code and prints all these texts.
 async fn expect(mesh: &Mesh, command: &str, code: i32, texts: &[&str]) {
@@ -21,7 +21,7 @@ async fn expect(mesh: &Mesh, command: &str, code: i32, texts: &[&str]) {
 
 #[tokio::test]
 async fn each_cause_of_a_failed_call_is_named() {
-    let mut mesh = Plan::of(Protocol::Http).with_own(OwnProxy::Callee).start().await;
+    let mut mesh = Plan::of(Protocol::Http).with_built_in(BuiltInProxy::Callee).start().await;
     let admin = format!("-envoy-admin-endpoint {}", mesh.web.admin_address());
     let check = format!("troubleshoot proxy {admin} -upstream-envoy-id api");
     expect(&mesh, "proxies --wait 0", 0, &["in force on 2 of 2 proxies"]).await;

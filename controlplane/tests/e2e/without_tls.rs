@@ -1,7 +1,7 @@
 //! Calls to sidecars without TLS: to exposed paths, and during the migration to the mesh.
 
 use serde_json::json;
-use weft_testkit::{Backend, Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, free_port, until_ok};
+use weft_testkit::{Backend, BuiltInProxy, Http1, Mesh, Plan, Protocol, SECOND, free_port, until_ok};
 
 /// Waits until a request without TLS has this result: the status, or `None` if the connection fails.
 async fn until_answered(port: u16, path: &str, wanted: Option<u16>) {
@@ -12,8 +12,8 @@ async fn until_answered(port: u16, path: &str, wanted: Option<u16>) {
     .await;
 }
 
-async fn a_path_is_exposed(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).denying().with_own(own).start().await;
+async fn a_path_is_exposed(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).denying().with_built_in(own).start().await;
     let port = free_port();
     let exporter = Backend::http("exporter").await;
     let paths = json!([
@@ -34,12 +34,12 @@ async fn a_path_is_exposed(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_exposes_a_path() {
-    a_path_is_exposed(OwnProxy::Neither).await;
+    a_path_is_exposed(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_exposes_a_path() {
-    a_path_is_exposed(OwnProxy::Both).await;
+    a_path_is_exposed(BuiltInProxy::Both).await;
 }
 
 async fn set_mode(mesh: &Mesh, mode: &str) {
@@ -47,8 +47,8 @@ async fn set_mode(mesh: &Mesh, mode: &str) {
     mesh.agent.write_config(&defaults).await;
 }
 
-async fn a_migration_needs_no_tls(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).denying().with_own(own).start().await;
+async fn a_migration_needs_no_tls(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).denying().with_built_in(own).start().await;
     let public = mesh.api.public;
     set_mode(&mesh, "permissive").await;
     until_answered(public, "/", None).await;
@@ -62,10 +62,10 @@ async fn a_migration_needs_no_tls(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_accepts_calls_without_tls_during_a_migration() {
-    a_migration_needs_no_tls(OwnProxy::Neither).await;
+    a_migration_needs_no_tls(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_accepts_calls_without_tls_during_a_migration() {
-    a_migration_needs_no_tls(OwnProxy::Both).await;
+    a_migration_needs_no_tls(BuiltInProxy::Both).await;
 }

@@ -410,8 +410,8 @@ fn ca_config(draft: &Draft, faults: &mut Faults) -> Option<CaConfig> {
         Ok(_) => Some(config),
         Err(error) => {
             let is_unknown = matches!(error, CaError::UnknownProvider(_));
-            let cure = if is_unknown { ": expected \"consul\" or \"vault\"" } else { "" };
-            faults.say(format!("connect: {error}{cure}"));
+            let fix = if is_unknown { ": expected \"consul\" or \"vault\"" } else { "" };
+            faults.say(format!("connect: {error}{fix}"));
             None
         }
     }

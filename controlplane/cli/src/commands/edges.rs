@@ -10,10 +10,10 @@ use weft_model::ServiceName;
 use weft_policy::verdicts::Health;
 use weft_policy::verdicts::unused::UnusedRow;
 
-use crate::figures::{self, CallFlags};
 use crate::kubeconfig::{Connection, MeshFlags};
 use crate::labels;
 use crate::output::{self, printable};
+use crate::traffic_stats::{self, CallFlags};
 use crate::view::{View, ViewFlags};
 
 /// Show which services call each other, with requests, errors and latency
@@ -77,7 +77,7 @@ impl Edges {
             connection.read_calls(self.calls.request(client, PATH)).await.context("Error reading the calls")?;
         let edges: Vec<_> = answer.edges.iter().chain(&answer.incoming).collect();
         let has_fault = edges.iter().any(|edge| edge.calls.state() == Health::Failing);
-        Ok(View { json, text: listing(&edges, connection) + &figures::incomplete(&answer), has_fault })
+        Ok(View { json, text: listing(&edges, connection) + &traffic_stats::incomplete(&answer), has_fault })
     }
 
     async fn refused(&self, connection: &Connection) -> Result<View, Failure> {
@@ -182,7 +182,7 @@ impl Edges {
             });
         }
         let has_fault = !unused.is_empty() || answer.unused_not_known.is_some();
-        Ok(View { json, text: text + &figures::incomplete(&answer), has_fault })
+        Ok(View { json, text: text + &traffic_stats::incomplete(&answer), has_fault })
     }
 }
 
@@ -202,12 +202,14 @@ fn listing(edges: &[&EdgeRow], connection: &Connection) -> String {
             None => "-".to_owned(),
         };
         let whole = std::iter::once((to.clone(), calls));
-        let subsets =
-            calls.subsets.iter().map(move |(subset, calls)| (figures::subset(&to, connection.subset(subset)), calls));
+        let subsets = calls
+            .subsets
+            .iter()
+            .map(move |(subset, calls)| (traffic_stats::subset(&to, connection.subset(subset)), calls));
         whole.chain(subsets).map(move |(to, calls)| {
-            let p95 = figures::latency(calls.p95);
-            let open = figures::connections(calls);
-            [from.clone(), to, figures::rate(calls), figures::errors(calls), p95, open, rule.clone()]
+            let p95 = traffic_stats::latency(calls.p95);
+            let open = traffic_stats::connections(calls);
+            [from.clone(), to, traffic_stats::rate(calls), traffic_stats::errors(calls), p95, open, rule.clone()]
         })
     });
     output::table_with_heading(["From", "To", "Requests/s", "Errors", "p95", "Conns", "Allowed by"], rows)

@@ -6,13 +6,13 @@ use weft_api::wire::topology::{ServiceRow, Topology};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
 use weft_client::{Client, Json, ServiceArg};
-use weft_policy::observed::Figures;
+use weft_policy::observed::TrafficStats;
 use weft_policy::verdicts::Health;
 
-use crate::figures::{self, CallFlags};
 use crate::kubeconfig::{Connection, MeshFlags};
 use crate::labels;
 use crate::output::{self, or_empty};
+use crate::traffic_stats::{self, CallFlags};
 use crate::view::{View, ViewFlags};
 
 /// Show requests, errors and latency of each service
@@ -47,7 +47,7 @@ struct Row {
     state: Health,
     /// `2/3`: the passing and all instances.
     instances: String,
-    figures: Figures,
+    figures: TrafficStats,
     protocol: String,
     is_unobserved: bool,
     /// The service's row in the answer about the calls, with the fields above.
@@ -74,7 +74,8 @@ impl Stat {
             client.tell_if_filtered();
         }
         let has_fault = all.iter().any(|service| service.state == Health::Failing);
-        let text = listing(&all, connection) + &hints(&services, &edges.typed) + &figures::incomplete(&edges.typed);
+        let text =
+            listing(&all, connection) + &hints(&services, &edges.typed) + &traffic_stats::incomplete(&edges.typed);
         let mut json = json!({
             "Window": edges.raw["Window"],
             "Since": edges.raw["Since"],
@@ -172,7 +173,7 @@ fn protocol(registered: Option<&ServiceRow>, called: Option<&CalledRow>) -> Stri
 
 /// Says why services lack requests.
 fn hints(services: &[Row], edges: &EdgesAnswer) -> String {
-    let has_tcp = |one: &Row| one.is_unobserved || (one.protocol == "tcp" && figures::is_tcp(&one.figures));
+    let has_tcp = |one: &Row| one.is_unobserved || (one.protocol == "tcp" && traffic_stats::is_tcp(&one.figures));
     let mut text = if services.iter().any(has_tcp) { TCP_HINT.to_owned() } else { String::new() };
     let unobserved = Vec::from_iter(services.iter().filter(|one| one.is_unobserved).map(|one| one.name.as_str()));
     if !unobserved.is_empty() {
@@ -195,11 +196,11 @@ fn listing(services: &[&Row], connection: &Connection) -> String {
         return "No service of the mesh matches. Sidecars report their calls every five seconds.\n".to_owned();
     }
     let heading = ["Service", "State", "Instances", "Requests/s", "Errors", "p50", "p95", "p99", "Conns", "Protocol"];
-    let row = |name: String, state: Health, [instances, protocol]: [&str; 2], calls: &Figures| {
-        let [p50, p95, p99] = [calls.p50, calls.p95, calls.p99].map(figures::latency);
-        let rate = figures::rate(calls);
-        let errors = figures::errors(calls);
-        let open = figures::connections(calls);
+    let row = |name: String, state: Health, [instances, protocol]: [&str; 2], calls: &TrafficStats| {
+        let [p50, p95, p99] = [calls.p50, calls.p95, calls.p99].map(traffic_stats::latency);
+        let rate = traffic_stats::rate(calls);
+        let errors = traffic_stats::errors(calls);
+        let open = traffic_stats::connections(calls);
         [
             name,
             or_empty(json!(state).as_str()),
@@ -218,7 +219,7 @@ fn listing(services: &[&Row], connection: &Connection) -> String {
         rows.push(row(name.clone(), *state, [instances, protocol], calls));
         for (subset, calls) in &calls.subsets {
             rows.push(row(
-                figures::subset(name, connection.subset(subset)),
+                traffic_stats::subset(name, connection.subset(subset)),
                 Health::of_calls(calls.error_rate),
                 ["-"; 2],
                 calls,

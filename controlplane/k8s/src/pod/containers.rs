@@ -208,7 +208,7 @@ impl Containers<'_> {
     }
 
     /// The arguments of the built-in proxy, whose files are in `dir`.
-    pub(super) fn own_proxy(dir: &str, flags: &str) -> Vec<String> {
+    pub(super) fn built_in_proxy(dir: &str, flags: &str) -> Vec<String> {
         words(&format!("connect proxy --state-dir {dir}/state --admin-bind 127.0.0.1:{ADMIN_PORT} {flags}"))
     }
 
@@ -218,7 +218,7 @@ impl Containers<'_> {
         let mut container = match self.program {
             Program::Weft => {
                 let mut container =
-                    self.container(PROXY_CONTAINER, &self.settings.image, "weft", &Self::own_proxy(DIR, &threads));
+                    self.container(PROXY_CONTAINER, &self.settings.image, "weft", &Self::built_in_proxy(DIR, &threads));
                 container["env"] = json!(self.environment());
                 container
             }

@@ -81,7 +81,7 @@ impl NodeProxy {
             .extend(workload.merged_metrics.iter().map(|it| (prober::VARIABLE.to_owned(), json!([it]).to_string())));
         let excluded = containers::ports(annotations, annotations::EXCLUDE_INBOUND_PORTS, &workload)?;
         let threads = containers.threads()?.map_or(THREADS, |wanted| wanted.get().min(THREADS_MAX));
-        let arguments = Containers::own_proxy(".", &format!("--concurrency {threads}"));
+        let arguments = Containers::built_in_proxy(".", &format!("--concurrency {threads}"));
         let rules = containers.rules(&workload, &excluded)?;
         Ok(Self { arguments, variables, rules, probed_ports: probes::ports(&pod.spec) })
     }

@@ -155,10 +155,10 @@ impl Programs {
             record.refusal().map(|_| ResourceType::all().filter_map(of_type).collect())
         });
         let of_probe = self.faults().without_certificate.map(|address| {
-            let cure = "give it xDS credentials and access to the state directory";
+            let fix = "give it xDS credentials and access to the state directory";
             (
                 ResourceType::Secret,
-                format!("the gRPC server at {address} does not present the current certificate: {cure}"),
+                format!("the gRPC server at {address} does not present the current certificate: {fix}"),
             )
         });
         by_stream.into_iter().flatten().chain(of_probe).collect()

@@ -27,7 +27,7 @@ pub(crate) struct Options {
 
 /// What one round has measured.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Figures {
+pub(crate) struct Measurement {
     pub(crate) per_second: f64,
     /// CPU time per request, in microseconds.
     pub(crate) cpu_each: f64,
@@ -56,7 +56,7 @@ impl Losses {
     pub(crate) async fn judge(
         &mut self,
         case: String,
-        mut measure: impl AsyncFnMut(usize) -> anyhow::Result<Figures>,
+        mut measure: impl AsyncFnMut(usize) -> anyhow::Result<Measurement>,
     ) -> anyhow::Result<()> {
         let mut rounds = Vec::new();
         while rounds.len() < *self.rounds.start() || (is_loss(ratios(&rounds)) && rounds.len() < *self.rounds.end()) {
@@ -82,16 +82,16 @@ impl Losses {
     }
 }
 
-fn ratios(rounds: &[[Figures; 2]]) -> Figures {
-    typical(rounds.iter().map(|[own, former]| Figures {
+fn ratios(rounds: &[[Measurement; 2]]) -> Measurement {
+    typical(rounds.iter().map(|[own, former]| Measurement {
         per_second: own.per_second / former.per_second,
         cpu_each: own.cpu_each / former.cpu_each,
     }))
 }
 
-fn typical(all: impl Iterator<Item = Figures>) -> Figures {
+fn typical(all: impl Iterator<Item = Measurement>) -> Measurement {
     let (rates, times) = all.map(|figures| (figures.per_second, figures.cpu_each)).unzip();
-    Figures { per_second: interquartile_mean(rates), cpu_each: interquartile_mean(times) }
+    Measurement { per_second: interquartile_mean(rates), cpu_each: interquartile_mean(times) }
 }
 
 /// Unlike the median, this mean does not stick to the steps of CPU time, which the kernel counts in hundredths of a second.
@@ -102,7 +102,7 @@ fn interquartile_mean(mut values: Vec<f64>) -> f64 {
 }
 
 /// A ratio that is not a number is a loss too.
-fn is_loss(ratios: Figures) -> bool {
+fn is_loss(ratios: Measurement) -> bool {
     !(ratios.per_second >= 1.0 - LOSS_MAX && ratios.cpu_each <= 1.0 + LOSS_MAX)
 }
 
@@ -119,7 +119,7 @@ mod tests {
             let round = calls / 2;
             calls += 1;
             let cpu_each = (10 + round) as f64 * if build == 0 { factor(round) } else { 1.0 };
-            Ok(Figures { per_second: 1e6 / cpu_each, cpu_each })
+            Ok(Measurement { per_second: 1e6 / cpu_each, cpu_each })
         };
         losses.judge("case".to_owned(), measure).await.expect("no measurement fails");
         (!losses.cases.is_empty(), calls / 2)

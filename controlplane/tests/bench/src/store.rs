@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::client::Consistency::{Linearizable, Stale};
 use crate::cluster::{Cluster, Product, SERVERS};
-use crate::compare::{Figures, Losses, ROUND};
+use crate::compare::{Losses, Measurement, ROUND};
 use crate::http::Connection;
 use crate::load::{self, Case, Via};
 
@@ -78,7 +78,7 @@ pub(crate) async fn compare_builds(
         for &clients in counts {
             let measure = async |build: usize| {
                 let results = load::run(&clusters[build], case, clients, ROUND).await?;
-                Ok(Figures { per_second: results.per_second, cpu_each: results.cpu_each.as_secs_f64() * 1e6 })
+                Ok(Measurement { per_second: results.per_second, cpu_each: results.cpu_each.as_secs_f64() * 1e6 })
             };
             losses.judge(format!("store {}, {clients} clients", case.name()), measure).await?;
         }

@@ -44,11 +44,11 @@ async fn a_rebuilt_primary_takes_its_place_and_a_copy_does_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mistakes_are_answered_with_their_cure() {
+async fn mistakes_are_answered_with_their_fix() {
     let cluster = federation(2, "encrypt = \"pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=\"").await;
     let [dc1, dc2] = &cluster.servers[..] else { panic!("two servers") };
     weft(dc1, "datacenter promote dc2").await.unwrap();
-    for (method, path, body, cure) in [
+    for (method, path, body, fix) in [
         ("POST", "federation/token", json!({"Datacenter": "dc1"}), "weft datacenter forget dc1"),
         ("POST", "federation/token", json!({"Datacenter": "dc2"}), "needs its own"),
         ("POST", "federation/promote?dc=dc9", Value::Null, "weft catalog datacenters"),
@@ -56,7 +56,7 @@ async fn mistakes_are_answered_with_their_cure() {
         ("GET", "impact/delete-peering/west", Value::Null, "weft peering list"),
     ] {
         let (status, text) = send(dc2, method, &format!("/v1/weft/{path}"), &body).await;
-        assert!(status == 400 && text.contains(cure), "{path}: {status} {text}");
+        assert!(status == 400 && text.contains(fix), "{path}: {status} {text}");
     }
     assert!(weft(dc2, "datacenter join --dry-run").await.unwrap_err().contains("with the primary dc2"));
 }

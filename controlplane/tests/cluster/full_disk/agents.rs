@@ -25,7 +25,7 @@ async fn a_client_agent_and_a_proxy_restart_and_report_health_on_a_full_disk() {
     let address = agent.setup.http_address();
     let state = disk.0.join("proxy").display().to_string();
     let flags = ["--sidecar-for", "web", "--http-addr", &address, "--state-dir", &state];
-    let _api = Sidecar::start_own(cluster.path(), "api", &agent.setup.address).await;
+    let _api = Sidecar::start_built_in(cluster.path(), "api", &agent.setup.address).await;
     let web = Sidecar::own(cluster.path(), "web", free_port(), &flags);
     first_call(port).await;
     let has_file = |name: &str| disk.0.join("proxy").join(name).metadata().is_ok_and(|file| file.len() > 300);

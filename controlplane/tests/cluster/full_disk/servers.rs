@@ -87,7 +87,7 @@ async fn servers_with_full_disks_keep_their_membership_services_and_sessions() {
 
     // The other servers store the registration, and the serial number of the certificate.
     full.put("/v1/agent/service/register", &pair(free_port(), free_port())[0]).await;
-    let _sidecar = Sidecar::start_own(cluster.path(), "api", &full.setup.address).await;
+    let _sidecar = Sidecar::start_built_in(cluster.path(), "api", &full.setup.address).await;
     let warning = format!("the disk of server {} is full", full.setup.name);
     until_ok("autopilot reports the full disk", SOON, async || {
         let health = run(&["operator", "autopilot", "health", "--http-addr", &full.setup.http_address()]).await;

@@ -83,13 +83,13 @@ async fn services_call_a_peer_through_gateways_as_its_intentions_allow() {
     let clusters = two_clusters("default_intention_policy = \"deny\"").await;
     let ([east, west], dir) = (&clusters.servers[..], clusters.path()) else { unreachable!() };
     let backend = Backend::http("east").await;
-    let [remote, local, redirected, standby, of_own_proxy] = [(); 5].map(|()| free_port());
+    let [remote, local, redirected, standby, of_built_in_proxy] = [(); 5].map(|()| free_port());
     let at_peer = |name, port| json!({"DestinationName": name, "DestinationPeer": "supplier", "LocalBindPort": port});
     let mut upstreams = json!([at_peer("api", remote), at_peer("db", local),
         {"DestinationName": "alias", "LocalBindPort": redirected}, {"DestinationName": "db", "LocalBindPort": standby}]);
     upstreams[1]["MeshGateway"] = json!({"Mode": "local"});
     register(west, "web", 9, upstreams).await;
-    register(west, "cron", 9, json!([at_peer("api", of_own_proxy)])).await;
+    register(west, "cron", 9, json!([at_peer("api", of_built_in_proxy)])).await;
     configure(west, "service-resolver", "alias", json!({"Redirect": {"Service": "api", "Peer": "supplier"}})).await;
     configure(west, "service-resolver", "db", json!({"Failover": {"*": {"Targets": [{"Peer": "supplier"}]}}})).await;
     for name in ["api", "db"] {
@@ -104,8 +104,8 @@ async fn services_call_a_peer_through_gateways_as_its_intentions_allow() {
     let (web, api, db, _cron, _west_gateway) = tokio::join!(
         envoy(dir, west, "web"),
         envoy(dir, east, "api"),
-        Sidecar::start_own(dir, "db", &east.setup.address),
-        Sidecar::start_own(dir, "cron", &west.setup.address),
+        Sidecar::start_built_in(dir, "db", &east.setup.address),
+        Sidecar::start_built_in(dir, "cron", &west.setup.address),
         gateway(ProxyKind::Envoy, dir, west, "west-gateway"),
     );
 
@@ -114,7 +114,7 @@ async fn services_call_a_peer_through_gateways_as_its_intentions_allow() {
     let allow = |name: &str, peer: &str| json!({"Name": name, "Peer": peer, "Action": "allow"});
     let others = [allow("web", ""), allow("*", ""), allow("web", "supplier"), allow("cron", "customer")];
     configure(east, "service-intentions", "api", json!({"Sources": others})).await;
-    until_status("cron calls api", of_own_proxy, 200).await;
+    until_status("cron calls api", of_built_in_proxy, 200).await;
     until_status("web is denied", remote, 403).await;
     assert!(call_once(local).await.is_err());
     for name in ["api", "db"] {
@@ -125,7 +125,7 @@ async fn services_call_a_peer_through_gateways_as_its_intentions_allow() {
     for (what, port) in all {
         until_status(what, port, 200).await;
     }
-    until_status("cron is denied", of_own_proxy, 403).await;
+    until_status("cron is denied", of_built_in_proxy, 403).await;
 
     // Nothing links the new roots to the old ones, so the calls need the new trust bundles of both sides.
     for (server, sidecars) in [(east, vec![&api, &db]), (west, vec![&web])] {
@@ -189,7 +189,7 @@ async fn forged_identities_are_refused(policy: &str) {
     let _sidecars = tokio::join!(
         envoy(dir, east, "api"),
         envoy(dir, east, "db"),
-        Sidecar::start_own(dir, "own", &east.setup.address),
+        Sidecar::start_built_in(dir, "own", &east.setup.address),
         envoy(dir, east, "private"),
     );
 
@@ -234,7 +234,7 @@ async fn a_namespace_is_exported_and_admitted_by_its_wildcard() {
     let _gateway = gateway(ProxyKind::Own, dir, east, "east-gateway").await;
     peer(east, west).await;
     let _sidecars =
-        tokio::join!(envoy(dir, west, "bank/web"), Sidecar::start_own(dir, "shop/api", &east.setup.address));
+        tokio::join!(envoy(dir, west, "bank/web"), Sidecar::start_built_in(dir, "shop/api", &east.setup.address));
     for (source, status) in [("*", 403), ("bank/*", 200)] {
         let sources = json!([{"Name": source, "Peer": "customer", "Action": "allow"}]);
         configure(east, "service-intentions", "shop/api", json!({"Sources": sources})).await;
@@ -255,7 +255,7 @@ async fn a_revocation_waits_for_the_proxies_of_a_peer() {
     register(east, "api", 9, json!([])).await;
     export(east, "customer", &["api"]).await;
     peer(east, west).await;
-    let api = Sidecar::start_own(dir, "api", &east.setup.address).await;
+    let api = Sidecar::start_built_in(dir, "api", &east.setup.address).await;
     let distrusted = weft(west, "connect ca rotate --distrust-old").await.unwrap();
     assert!(distrusted.contains("The peer supplier has confirmed"), "{distrusted}");
 
@@ -270,7 +270,7 @@ async fn a_revocation_waits_for_the_proxies_of_a_peer() {
     assert!(report["NotKnown"].to_string().contains("the peer supplier"), "{report}");
     let row = report["Revocations"].as_array().unwrap().iter().find(|row| row["Services"] == json!(["web"]));
     assert!(row.unwrap()["Until"].as_str() > leaf["ValidBefore"].as_str(), "{report}");
-    let _api = Sidecar::start_own(dir, "api", &east.setup.address).await;
+    let _api = Sidecar::start_built_in(dir, "api", &east.setup.address).await;
     let report = get(west, "/v1/weft/ca/revocations?wait=60s").await;
     assert_eq!((&report["Peers"], &report["NotKnown"]), (&json!(["supplier"]), &json!([])));
 }

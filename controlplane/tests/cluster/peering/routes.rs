@@ -65,10 +65,10 @@ async fn the_routes_of_the_exporter_come_and_go_without_a_failed_call() {
     let _proxies = tokio::join!(
         gateway(ProxyKind::Own, dir, east, "gateway"),
         terminating(dir, east, &linked),
-        Sidecar::start_own(dir, "api", &east.setup.address),
+        Sidecar::start_built_in(dir, "api", &east.setup.address),
         envoy(dir, east, "next"),
         envoy(dir, west, "web"),
-        Sidecar::start_own(dir, "cron", &west.setup.address),
+        Sidecar::start_built_in(dir, "cron", &west.setup.address),
     );
     peer(east, west).await;
     let all = [web, cron, alias];

@@ -55,9 +55,9 @@ async fn virtual_addresses_lead_across_borders() {
     let _proxies = tokio::join!(
         gateway(ProxyKind::Envoy, dir, east, "gateway"),
         terminating(dir, here, &linked),
-        Sidecar::start_own(dir, "api", &east.setup.address),
+        Sidecar::start_built_in(dir, "api", &east.setup.address),
         envoy(dir, here, "web"),
-        Sidecar::start_own(dir, "cron", &here.setup.address),
+        Sidecar::start_built_in(dir, "cron", &here.setup.address),
     );
     let expect = async |name: &str, wanted: &str| {
         until_ok(&format!("{name} leads to {wanted}"), WAIT, async || {

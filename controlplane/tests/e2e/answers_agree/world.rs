@@ -6,7 +6,8 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 use weft_testkit::{
-    Agent, Backend, Http1, OwnProxy, ProxyKind, SECOND, Scratch, Sidecar, caller, closing_tcp, free_port, tcp, until,
+    Agent, Backend, BuiltInProxy, Http1, ProxyKind, SECOND, Scratch, Sidecar, caller, closing_tcp, free_port, tcp,
+    until,
 };
 
 use super::policy::{CALLERS, GATEWAY, HTTP, Policy, TCP, VIRTUAL};
@@ -88,7 +89,7 @@ impl World {
         let first = usize::from(draw.random::<bool>());
         let names = HTTP.into_iter().chain(TCP).chain(CALLERS).enumerate();
         let sidecars = names.map(|(at, name)| {
-            [OwnProxy::Both, OwnProxy::Neither][(first + at) % 2].sidecar_for(&scratch, &agent, name)
+            [BuiltInProxy::Both, BuiltInProxy::Neither][(first + at) % 2].sidecar_for(&scratch, &agent, name)
         });
         let gateway = ProxyKind::Own.varied().gateway(&scratch, &agent, "api", GATEWAY, free_port(), &[]);
         let (mut proxies, gateway) = tokio::join!(futures::future::join_all(sidecars), gateway);

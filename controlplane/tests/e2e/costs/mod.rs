@@ -65,7 +65,7 @@ async fn a_request_through_two_sidecars_stays_within_its_budget() {
         let sidecar = json!({"Port": free_port(), "Proxy": {"Upstreams": upstreams}, "Checks": checks});
         agent.register(&json!({"Name": name, "Port": port, "Connect": {"SidecarService": sidecar}})).await;
     }
-    let start = |name| Sidecar::own_with(&meter.binary, &scratch, &agent, name, 1);
+    let start = |name| Sidecar::built_in_with(&meter.binary, &scratch, &agent, name, 1);
     let _sidecars = tokio::join!(start("api"), start("web"));
     let open = async || HttpConnection::open(upstream, Version::HTTP_11).await.map_err(|error| error.to_string());
     let (mut connection, _) = until_ok("the upstream listens", 10 * SECOND, open).await;

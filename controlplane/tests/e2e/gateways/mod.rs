@@ -1,12 +1,12 @@
 //! Ingress, API and terminating gateways: the built-in proxy and Envoy, started with `--gateway --register`.
 
 mod api;
+mod built_in_proxy;
 mod certificate_files;
 mod client_limits;
 mod host_names;
 mod ingress;
 mod openssl;
-mod own_proxy;
 mod pki;
 mod renewals;
 mod terminating;

@@ -224,15 +224,15 @@ async fn a_terminating_gateway_originates_tls_and_demands_the_name(proxy: ProxyK
     super::certificate_files::until_reported(&agent, &[]).await;
 }
 
-with_both_proxies!(the_own_proxy_calls_a_linked_service_whose_name_dns_does_not_allow);
-async fn the_own_proxy_calls_a_linked_service_whose_name_dns_does_not_allow(proxy: ProxyKind, _: ProxyKind) {
+with_both_proxies!(the_built_in_proxy_calls_a_linked_service_whose_name_dns_does_not_allow);
+async fn the_built_in_proxy_calls_a_linked_service_whose_name_dns_does_not_allow(proxy: ProxyKind, _: ProxyKind) {
     let scratch = Scratch::new();
     let backend = Backend::tcp("db").await;
     let agent = Agent::dev(&scratch).await;
     external(&agent, "db-", ("127.0.0.1", backend.port), "1").await;
     agent.write_config(&json!({ "Kind": "terminating-gateway", "Name": "out", "Services": [{ "Name": "*" }] })).await;
     let [port] = register_caller(&agent, "web", ["db-"]).await;
-    let _web = Sidecar::own_sidecar_for(&scratch, &agent, "web").await;
+    let _web = Sidecar::built_in_sidecar_for(&scratch, &agent, "web").await;
     let _gateway = proxy.gateway(&scratch, &agent, "terminating", "out", free_port(), &[]).await;
     until_healthy(&agent, "out").await;
     until_answer(port, "db").await;

@@ -8,7 +8,7 @@ use http_body_util::{BodyExt, Full};
 use weft_proto::Message as _;
 use weft_proto::envoy::authorization::CheckRequest;
 use weft_proto::envoy::authorization::check_response::HttpResponse;
-use weft_testkit::{Backend, Body, OwnProxy, Scratch, caller, grpc_message, raw, tcp};
+use weft_testkit::{Backend, Body, BuiltInProxy, Scratch, caller, grpc_message, raw, tcp};
 
 use super::*;
 use crate::authorization::verdict;
@@ -63,7 +63,7 @@ fn with(mut extension: Value, path: &str, value: Value) -> Value {
     extension
 }
 
-async fn the_extension_decides(own: OwnProxy) {
+async fn the_extension_decides(own: BuiltInProxy) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let app = Backend::of_heads().await;
@@ -139,7 +139,7 @@ async fn the_extension_decides(own: OwnProxy) {
     // Only Envoy sends bodies. The built-in proxy does not ask without the body.
     let body = json!({ "MaxRequestBytes": 4 });
     extend("api", json!([with(by_grpc("9", local.clone()), "Config.WithRequestBody", body)])).await;
-    if own == OwnProxy::Both {
+    if own == BuiltInProxy::Both {
         expect_notice(&agent, "does not support WithRequestBody").await;
         expect(api, "/", &[("x-key", "ann")], 503).await;
     } else {
@@ -177,7 +177,7 @@ async fn the_extension_decides(own: OwnProxy) {
     extend("web", json!([])).await;
 
     // A listener of the user runs the extensions, and its own filter with the name of one of weft's.
-    if own == OwnProxy::Neither {
+    if own == BuiltInProxy::Neither {
         let mut custom: Value = serde_json::from_str(&crate::extensions::listener("public", "local_app")).unwrap();
         let nobody = json!({ "name": "envoy.filters.http.rbac", "typed_config": {
             "@type": "type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC", "rules": {} } });
@@ -194,10 +194,10 @@ async fn the_extension_decides(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_runs_the_extension_ext_authz() {
-    the_extension_decides(OwnProxy::Neither).await;
+    the_extension_decides(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_runs_the_extension_ext_authz() {
-    the_extension_decides(OwnProxy::Both).await;
+    the_extension_decides(BuiltInProxy::Both).await;
 }

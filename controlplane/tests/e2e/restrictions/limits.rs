@@ -6,11 +6,11 @@ use futures::future::join_all;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
-use weft_testkit::{Backend, OwnProxy, Plan, Protocol, Scratch, caller, tcp, until};
+use weft_testkit::{Backend, BuiltInProxy, Plan, Protocol, Scratch, caller, tcp, until};
 
 use super::*;
 
-async fn limits_hold(own: OwnProxy) {
+async fn limits_hold(own: BuiltInProxy) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let app = Backend::of_heads().await;
@@ -143,17 +143,17 @@ async fn limits_hold(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_enforces_limits() {
-    limits_hold(OwnProxy::Neither).await;
+    limits_hold(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_enforces_limits() {
-    limits_hold(OwnProxy::Both).await;
+    limits_hold(BuiltInProxy::Both).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_enforces_the_header_timeout_of_a_custom_listener() {
-    let mesh = Plan::of(Protocol::Http).with_own(OwnProxy::Both).start().await;
+    let mesh = Plan::of(Protocol::Http).with_built_in(BuiltInProxy::Both).start().await;
     let mut custom: Value = serde_json::from_str(&crate::extensions::listener("custom", "")).unwrap();
     let manager = &mut custom["filter_chains"][0]["filters"][0]["typed_config"];
     manager.as_object_mut().unwrap().remove("route_config");

@@ -13,7 +13,7 @@ use rustls_pki_types::PrivateKeyDer;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use weft_jwt::Signer;
-use weft_testkit::{Backend, OwnProxy, Plan, Protocol};
+use weft_testkit::{Backend, BuiltInProxy, Plan, Protocol};
 
 use super::*;
 
@@ -39,8 +39,8 @@ async fn tls_in_front_of(backend: u16) -> (u16, String) {
     (port, own.cert.pem())
 }
 
-async fn providers_decide(own: OwnProxy) {
-    let mesh = Plan::of(Protocol::Http).denying().with_own(own).start().await;
+async fn providers_decide(own: BuiltInProxy) {
+    let mesh = Plan::of(Protocol::Http).denying().with_built_in(own).start().await;
     let signer = Signer::new("one");
     let stranger = Signer::new("one");
     let keys = Bytes::from(signer.key_set().to_string());
@@ -111,10 +111,10 @@ async fn providers_decide(own: OwnProxy) {
 
 #[tokio::test]
 async fn envoy_enforces_the_settings_of_providers() {
-    providers_decide(OwnProxy::Neither).await;
+    providers_decide(BuiltInProxy::Neither).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_enforces_the_settings_of_providers() {
-    providers_decide(OwnProxy::Both).await;
+    providers_decide(BuiltInProxy::Both).await;
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use weft_testkit::{Agent, OwnProxy, Scratch, Sidecar, callee, caller, free_port};
+use weft_testkit::{Agent, BuiltInProxy, Scratch, Sidecar, callee, caller, free_port};
 
 use super::application::Application;
 use super::{CONNECT_LIMIT, LIMIT, SLOW};
@@ -14,7 +14,7 @@ use super::{CONNECT_LIMIT, LIMIT, SLOW};
 pub(super) const POOLED: [&str; 3] = ["pool-idle", "pool-age", "connection-age"];
 
 pub(super) struct Mesh {
-    pub(super) own: OwnProxy,
+    pub(super) own: BuiltInProxy,
     pub(super) application: Application,
     pub(super) caller: Sidecar,
     ports: BTreeMap<&'static str, u16>,
@@ -100,7 +100,7 @@ fn entries() -> Vec<Value> {
 }
 
 impl Mesh {
-    pub(super) async fn start(own: OwnProxy) -> Self {
+    pub(super) async fn start(own: BuiltInProxy) -> Self {
         let scratch = Scratch::new();
         let application = Application::start().await;
         let agent = Agent::dev(&scratch).await;

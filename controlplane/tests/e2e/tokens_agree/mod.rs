@@ -83,7 +83,7 @@ impl Pair {
         agent.register(&callee("api", "api-2", backend.port, second)).await;
         let proxies = [
             (Sidecar::sidecar_for(&scratch, &agent, "api-1", Xds::Delta).await, first, None),
-            (Sidecar::own_sidecar_for(&scratch, &agent, "api-2").await, second, None),
+            (Sidecar::built_in_sidecar_for(&scratch, &agent, "api-2").await, second, None),
         ];
         let caller = Identity::of_service(&agent, "web").await;
         Self { proxies, caller, marker: Signer::new("marker"), writes: 0, _backend: backend, agent, _scratch: scratch }
@@ -197,12 +197,12 @@ async fn agree(rounds: usize, generator: StdRng) {
 }
 
 #[tokio::test]
-async fn the_own_proxy_agrees_with_envoy_about_random_tokens() {
+async fn the_built_in_proxy_agrees_with_envoy_about_random_tokens() {
     agree(15, StdRng::seed_from_u64(1)).await;
 }
 
 #[tokio::test]
 #[ignore = "takes a minute: make nightly"]
-async fn the_own_proxy_agrees_with_envoy_about_many_random_tokens() {
+async fn the_built_in_proxy_agrees_with_envoy_about_many_random_tokens() {
     agree(300, generator()).await;
 }

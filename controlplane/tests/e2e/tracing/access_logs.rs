@@ -1,7 +1,7 @@
 //! The extension `builtin/otel-access-logging`.
 
 use serde_json::{Value, json};
-use weft_testkit::{Agent, OwnProxy, SECOND, Scratch, Sidecar, callee, free_port, until};
+use weft_testkit::{Agent, BuiltInProxy, SECOND, Scratch, Sidecar, callee, free_port, until};
 
 use super::collector::Collector;
 use super::{CALLER, Pair, TRACE, assert_all_accepted, call, traceparent, write_defaults};
@@ -20,7 +20,7 @@ async fn access_logs_reach_a_collector_by_its_address_and_as_a_service() {
     write_defaults(&agent, "tracing", json!({ "endpoint": by_address.address(), "sampling": 0 })).await;
     agent.write_config(&json!({ "Kind": "service-defaults", "Name": "otel", "Protocol": "grpc" })).await;
     agent.register(&callee("otel", "otel", in_mesh.backend.port, free_port())).await;
-    let _sidecar = Sidecar::own_sidecar_for(&scratch, &agent, "otel").await;
+    let _sidecar = Sidecar::built_in_sidecar_for(&scratch, &agent, "otel").await;
     log_to(&agent, "api", json!({ "Config": { "GrpcService": { "Target": { "URI": by_address.address() } } } })).await;
     let config = json!({
         "LogName": "calls",
@@ -35,7 +35,7 @@ async fn access_logs_reach_a_collector_by_its_address_and_as_a_service() {
         "ResourceAttributes": { "team": "a" },
     });
     log_to(&agent, "web", json!({ "ListenerType": "outbound", "Config": config })).await;
-    let mut pair = Pair::start(&scratch, &agent, OwnProxy::Neither).await;
+    let mut pair = Pair::start(&scratch, &agent, BuiltInProxy::Neither).await;
     until("web reaches the collector in the mesh", 20 * SECOND, async || {
         pair.web.get("/first").await.is_ok() && !in_mesh.all().is_empty()
     })

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use weft_testkit::{
-    Agent, Backend, Handshake, Identity, OwnProxy, SECOND, Scratch, Sidecar, Xds, callee, free_port, until_ok,
+    Agent, Backend, BuiltInProxy, Handshake, Identity, SECOND, Scratch, Sidecar, Xds, callee, free_port, until_ok,
 };
 
 use super::collector::Collector;
@@ -75,7 +75,7 @@ async fn the_json_of_listeners_sets_the_tracer_and_invalid_json_gives_a_notice()
     };
     let manager = "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
     write(json!({ "@type": format!("type.googleapis.com/{manager}.Tracing"), "provider": zipkin() })).await;
-    let mut pair = Pair::start(&scratch, &agent, OwnProxy::Neither).await;
+    let mut pair = Pair::start(&scratch, &agent, BuiltInProxy::Neither).await;
     // Envoy's default is to trace all requests.
     let seen = call(&mut pair.web, &[]).await;
     for service in ["web", "api"] {

@@ -10,7 +10,9 @@ use bytes::Bytes;
 use http::Response;
 use http_body_util::Full;
 use serde_json::{Map, Value, json};
-use weft_testkit::{Agent, Backend, Http1, OwnProxy, SECOND, Scratch, Sidecar, callee, caller, free_port, until_ok};
+use weft_testkit::{
+    Agent, Backend, BuiltInProxy, Http1, SECOND, Scratch, Sidecar, callee, caller, free_port, until_ok,
+};
 
 /// The number of spans after which Envoy sends them. Fewer spans wait for a timer.
 const SPANS: u64 = 5;
@@ -30,18 +32,18 @@ struct Pair {
 }
 
 impl Pair {
-    async fn start(scratch: &Scratch, agent: &Agent, own: OwnProxy) -> Self {
+    async fn start(scratch: &Scratch, agent: &Agent, own: BuiltInProxy) -> Self {
         let backend = echo_headers().await;
         let port = free_port();
         agent.register(&callee("api", "api", backend.port, free_port())).await;
         agent
             .register(&caller("web", free_port(), &json!([{ "DestinationName": "api", "LocalBindPort": port }])))
             .await;
-        let sidecar = async |id, is_own: OwnProxy| {
-            let kind = if own == is_own { OwnProxy::Both } else { own };
+        let sidecar = async |id, is_own: BuiltInProxy| {
+            let kind = if own == is_own { BuiltInProxy::Both } else { own };
             kind.sidecar_for(scratch, agent, id).await
         };
-        let (api, web) = tokio::join!(sidecar("api", OwnProxy::Callee), sidecar("web", OwnProxy::Caller));
+        let (api, web) = tokio::join!(sidecar("api", BuiltInProxy::Callee), sidecar("web", BuiltInProxy::Caller));
         Self { web: when_ready(port).await, _parts: (backend, api, web) }
     }
 }

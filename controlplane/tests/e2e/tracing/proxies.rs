@@ -1,7 +1,7 @@
 //! The setting `tracing` of proxies.
 
 use serde_json::{Value, json};
-use weft_testkit::{Agent, OwnProxy, ProxyKind, SECOND, Scratch, free_port, until, until_ok, with_both_proxies};
+use weft_testkit::{Agent, BuiltInProxy, ProxyKind, SECOND, Scratch, free_port, until, until_ok, with_both_proxies};
 
 use super::collector::Collector;
 use super::{CALLER, Pair, TRACE, assert_all_accepted, call, echo_headers, traceparent, when_ready, write_defaults};
@@ -14,17 +14,17 @@ fn parent(headers: &Value) -> &str {
 
 #[tokio::test]
 async fn sidecars_continue_w3c_traces_and_begin_a_share_of_their_own() {
-    w3c(OwnProxy::Caller).await;
-    w3c(OwnProxy::Callee).await;
+    w3c(BuiltInProxy::Caller).await;
+    w3c(BuiltInProxy::Callee).await;
 }
 
 #[tokio::test]
 async fn with_b3_sidecars_continue_traces_of_both_kinds_of_headers() {
-    b3(OwnProxy::Caller).await;
-    b3(OwnProxy::Callee).await;
+    b3(BuiltInProxy::Caller).await;
+    b3(BuiltInProxy::Callee).await;
 }
 
-async fn w3c(own: OwnProxy) {
+async fn w3c(own: BuiltInProxy) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let collector = Collector::start().await;
@@ -54,7 +54,7 @@ async fn w3c(own: OwnProxy) {
     assert_all_accepted(&agent).await;
 }
 
-async fn b3(own: OwnProxy) {
+async fn b3(own: BuiltInProxy) {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let collector = Collector::start().await;
@@ -99,11 +99,11 @@ async fn gateways_make_two_spans_and_a_terminating_gateway_writes_no_headers(pro
 }
 
 #[tokio::test]
-async fn wefts_own_proxy_serves_without_its_collector_and_passes_the_headers_of_other_tracers() {
+async fn the_built_in_proxy_serves_without_its_collector_and_passes_the_headers_of_other_tracers() {
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     write_defaults(&agent, "envoy_tracing_json", json!("{}")).await;
-    let mut pair = Pair::start(&scratch, &agent, OwnProxy::Both).await;
+    let mut pair = Pair::start(&scratch, &agent, BuiltInProxy::Both).await;
     let w3c = traceparent(CALLER);
     let headers = [("traceparent", w3c.as_str()), ("tracestate", "a=b"), ("x-b3-traceid", TRACE), ("b3", "0")];
     let seen = call(&mut pair.web, &headers).await;

@@ -64,7 +64,7 @@ pub use cluster::Cluster;
 pub use datacenter::{Datacenter, Federation};
 pub use isolation::{in_own_network, in_own_process, skip, test_name};
 pub use link::Link;
-pub use mesh::{Instance, Mesh, OwnProxy, Plan, Protocol, callee, caller};
+pub use mesh::{BuiltInProxy, Instance, Mesh, Plan, Protocol, callee, caller};
 pub use pair::{first_call, pair};
 pub use path::{Paths, Program, SidecarPath, serve};
 pub use process::{Output, Process, binary, envoy_binary, repository, run};

@@ -36,17 +36,17 @@ impl Protocol {
 /// Which sidecars are the built-in proxy instead of Envoy: that of the caller, that of the called service, both or
 /// neither.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum OwnProxy {
+pub enum BuiltInProxy {
     Neither,
     Caller,
     Callee,
     Both,
 }
 
-impl OwnProxy {
-    /// Reads `WEFT_OWN_PROXY`: caller, callee or both. Tests that read Envoy's counters fail without Envoy.
+impl BuiltInProxy {
+    /// Reads `WEFT_BUILT_IN_PROXY`: caller, callee or both. Tests that read Envoy's counters fail without Envoy.
     fn from_env() -> Self {
-        match std::env::var("WEFT_OWN_PROXY").as_deref() {
+        match std::env::var("WEFT_BUILT_IN_PROXY").as_deref() {
             Ok("caller") => Self::Caller,
             Ok("callee") => Self::Callee,
             Ok("both") => Self::Both,
@@ -57,7 +57,7 @@ impl OwnProxy {
     /// Starts the sidecar of a service in a test where all sidecars under test are the built-in proxy or all are Envoy.
     pub async fn sidecar_for(self, scratch: &Scratch, agent: &Agent, id: &str) -> Sidecar {
         match self {
-            Self::Both => Sidecar::own_sidecar_for(scratch, agent, id).await,
+            Self::Both => Sidecar::built_in_sidecar_for(scratch, agent, id).await,
             Self::Neither | Self::Caller | Self::Callee => Sidecar::sidecar_for(scratch, agent, id, Xds::Delta).await,
         }
     }
@@ -68,7 +68,7 @@ impl OwnProxy {
 pub struct Plan {
     pub protocol: Protocol,
     pub xds: Xds,
-    pub own: OwnProxy,
+    pub own: BuiltInProxy,
     pub agent: Storage,
     /// The default intention policy, `allow` or `deny`.
     pub default: &'static str,
@@ -103,7 +103,7 @@ impl Plan {
         Self {
             protocol,
             xds: Xds::Delta,
-            own: OwnProxy::from_env(),
+            own: BuiltInProxy::from_env(),
             agent: Storage::Memory,
             default: "allow",
             all_stats: false,
@@ -119,7 +119,7 @@ impl Plan {
         Self { default: "deny", ..self }
     }
 
-    pub fn with_own(self, own: OwnProxy) -> Self {
+    pub fn with_built_in(self, own: BuiltInProxy) -> Self {
         Self { own, ..self }
     }
 
@@ -150,8 +150,10 @@ impl Plan {
         let upstreams = json!([{ "DestinationName": "api", "LocalBindPort": upstream }]);
         agent.register(&caller("web", web_public, &upstreams)).await;
         let web = match self.own {
-            OwnProxy::Caller | OwnProxy::Both => Sidecar::own_sidecar_for(&scratch, &agent, "web").await,
-            OwnProxy::Callee | OwnProxy::Neither => Sidecar::sidecar_for(&scratch, &agent, "web", self.xds).await,
+            BuiltInProxy::Caller | BuiltInProxy::Both => Sidecar::built_in_sidecar_for(&scratch, &agent, "web").await,
+            BuiltInProxy::Callee | BuiltInProxy::Neither => {
+                Sidecar::sidecar_for(&scratch, &agent, "web", self.xds).await
+            }
         };
         let mesh = Mesh { web, web_public, api, upstream, agent, plan: self, scratch };
         until_ok("the first call succeeds", FIRST_CALL, async || mesh.call().await).await;
@@ -169,8 +171,8 @@ impl Instance {
         let public = free_port();
         agent.register(&callee("api", id, backend.port, public)).await;
         let envoy = match plan.own {
-            OwnProxy::Callee | OwnProxy::Both => Sidecar::own_sidecar_for(scratch, agent, id).await,
-            OwnProxy::Caller | OwnProxy::Neither => Sidecar::sidecar_for(scratch, agent, id, plan.xds).await,
+            BuiltInProxy::Callee | BuiltInProxy::Both => Sidecar::built_in_sidecar_for(scratch, agent, id).await,
+            BuiltInProxy::Caller | BuiltInProxy::Neither => Sidecar::sidecar_for(scratch, agent, id, plan.xds).await,
         };
         Self { backend, envoy, public }
     }

@@ -101,8 +101,8 @@ impl Paths {
         let Self { agent, scratch, .. } = self;
         match program {
             Program::Envoy => Sidecar::sidecar_for(scratch, agent, id, Xds::Delta).await,
-            Program::Own(threads) => Sidecar::own_with(&binary(), scratch, agent, id, *threads).await,
-            Program::Released(weft) => Sidecar::own_with(weft, scratch, agent, id, 1).await,
+            Program::Own(threads) => Sidecar::built_in_with(&binary(), scratch, agent, id, *threads).await,
+            Program::Released(weft) => Sidecar::built_in_with(weft, scratch, agent, id, 1).await,
         }
     }
 

@@ -35,7 +35,7 @@ macro_rules! with_both_proxies {
             use $crate::ProxyKind::{Envoy, Own};
 
             #[tokio::test]
-            async fn own_gateway() {
+            async fn built_in_gateway() {
                 super::$test(Own.varied(), Envoy.varied()).await;
             }
 
@@ -87,7 +87,7 @@ impl ProxyKind {
     async fn start(self, scratch: &Scratch, agent: &Agent, id: &str, flags: &[&str]) -> Sidecar {
         let launched = match self {
             Self::Envoy => Sidecar::envoy_of(scratch, agent, id, flags),
-            Self::Own => Sidecar::launch_own_at(free_port(), scratch, agent, id, flags),
+            Self::Own => Sidecar::launch_built_in_at(free_port(), scratch, agent, id, flags),
         };
         launched.live().await
     }
@@ -104,29 +104,29 @@ impl Sidecar {
     }
 
     /// Starts the built-in proxy as the sidecar of a service, and waits until it is live.
-    pub async fn own_sidecar_for(scratch: &Scratch, agent: &Agent, id: &str) -> Self {
-        Self::launch_own(scratch, agent, id).live().await
+    pub async fn built_in_sidecar_for(scratch: &Scratch, agent: &Agent, id: &str) -> Self {
+        Self::launch_built_in(scratch, agent, id).live().await
     }
 
     /// Starts the built-in proxy without waiting until it is live.
-    pub fn launch_own(scratch: &Scratch, agent: &Agent, id: &str) -> Self {
-        Self::launch_own_at(free_port(), scratch, agent, id, &["--sidecar-for", id])
+    pub fn launch_built_in(scratch: &Scratch, agent: &Agent, id: &str) -> Self {
+        Self::launch_built_in_at(free_port(), scratch, agent, id, &["--sidecar-for", id])
     }
 
     /// Starts a new process of the built-in proxy, which replaces `former` by hot restart.
     pub fn take_over(scratch: &Scratch, agent: &Agent, id: &str, former: &Self) -> Self {
-        Self::launch_own_at(former.admin.port(), scratch, agent, id, &["--sidecar-for", id, "--hot-restart"])
+        Self::launch_built_in_at(former.admin.port(), scratch, agent, id, &["--sidecar-for", id, "--hot-restart"])
     }
 
     /// Starts the built-in proxy of this weft binary with this number of worker threads, and waits until it is live.
-    pub async fn own_with(weft: &Path, scratch: &Scratch, agent: &Agent, id: &str, threads: usize) -> Self {
+    pub async fn built_in_with(weft: &Path, scratch: &Scratch, agent: &Agent, id: &str, threads: usize) -> Self {
         let address = agent.address();
         let threads = threads.to_string();
         let flags = ["--sidecar-for", id, "--http-addr", &address, "--state-dir", "", "--concurrency", &threads];
-        Self::own_by(weft, scratch.path(), id, free_port(), &flags).live().await
+        Self::built_in_by(weft, scratch.path(), id, free_port(), &flags).live().await
     }
 
-    fn launch_own_at(admin: u16, scratch: &Scratch, agent: &Agent, id: &str, more: &[&str]) -> Self {
+    fn launch_built_in_at(admin: u16, scratch: &Scratch, agent: &Agent, id: &str, more: &[&str]) -> Self {
         let address = agent.address();
         let state = state_dir(scratch, id);
         let flags = ["--http-addr", &address, "--state-dir", state.to_str().unwrap()];
@@ -182,7 +182,7 @@ impl Sidecar {
     pub async fn start_gateway(proxy: ProxyKind, dir: &Path, id: &str, server: &str) -> Self {
         match proxy {
             ProxyKind::Envoy => Self::envoy_at(&binary(), dir, ["--proxy-id", id], &[server.to_owned()]).await,
-            ProxyKind::Own => Self::own_at(dir, ["--proxy-id", id], server).await,
+            ProxyKind::Own => Self::built_in_at(dir, ["--proxy-id", id], server).await,
         }
     }
 
@@ -193,11 +193,11 @@ impl Sidecar {
     }
 
     /// Starts the built-in proxy as the sidecar of a service that is registered with this agent.
-    pub async fn start_own(dir: &Path, id: &str, agent: &str) -> Self {
-        Self::own_at(dir, ["--sidecar-for", id], agent).await
+    pub async fn start_built_in(dir: &Path, id: &str, agent: &str) -> Self {
+        Self::built_in_at(dir, ["--sidecar-for", id], agent).await
     }
 
-    async fn own_at(dir: &Path, [flag, id]: [&str; 2], agent: &str) -> Self {
+    async fn built_in_at(dir: &Path, [flag, id]: [&str; 2], agent: &str) -> Self {
         let http = format!("{agent}:8500");
         let flags = [flag, id, "--http-addr", &http, "--concurrency", "1", "--state-dir", ""];
         Self::own(dir, id, free_port(), &flags).live().await
@@ -216,10 +216,10 @@ impl Sidecar {
 
     /// Starts `weft connect proxy` with these flags.
     pub fn own(dir: &Path, name: &str, admin: u16, flags: &[&str]) -> Self {
-        Self::own_by(&binary(), dir, name, admin, flags)
+        Self::built_in_by(&binary(), dir, name, admin, flags)
     }
 
-    fn own_by(weft: &Path, dir: &Path, name: &str, admin: u16, flags: &[&str]) -> Self {
+    fn built_in_by(weft: &Path, dir: &Path, name: &str, admin: u16, flags: &[&str]) -> Self {
         let mut command = Command::new(weft);
         command.args(["connect", "proxy", "--admin-bind", &format!("127.0.0.1:{admin}")]).args(flags);
         // Without this setting, the allocator keeps freed memory, so that the process would seem to use it.

@@ -286,12 +286,12 @@ mod tests {
     fn refusals_say_what_to_do() {
         let own = of("dc1", "dc1", 0, "a");
         let late = Introduction { at: Timestamp::default().plus(2 * SKEW_MAX), ..of("dc2", "dc1", 0, "") };
-        for (other, cure) in [
+        for (other, fix) in [
             (of("dc1", "dc1", 0, "a"), "needs its own"),
             (of("dc2", "dc2", 0, "b"), "set the same primary_datacenter"),
             (late.clone(), "synchronize the clocks"),
         ] {
-            assert!(met(&own, &other).unwrap_err().contains(cure), "{cure}");
+            assert!(met(&own, &other).unwrap_err().contains(fix), "{fix}");
         }
         let through_secondary = met(&of("dc3", "dc2", 0, ""), &of("dc2", "dc1", 0, "a"));
         assert!(through_secondary.unwrap_err().contains("dc2 has dc1"));

@@ -69,7 +69,7 @@ use tap::Tap;
 
 /// The value by which the built-in proxy asks for its form of listeners, in the xDS node metadata. Older servers know only
 /// numbers there, and send listeners that do not report.
-pub const OWN_PROXY_FORM: &str = "own-proxy";
+pub const BUILT_IN_PROXY_FORM: &str = "own-proxy";
 
 /// The same for `weft connect grpc`.
 pub const PROXYLESS_FORM: &str = "proxyless";
@@ -199,15 +199,15 @@ impl ResourceSource for Proxies {
         let has_feature = |name: &str| opening.node.client_features.iter().any(|feature| feature == name);
         let key_holder = if has_feature(OWN_KEY) { KeyHolder::Proxy } else { KeyHolder::Agent };
         let listeners = listener_form(&opening.node);
-        let tap = Tap::new(self.taps.clone().filter(|_| listeners.reports()), listeners == ListenerForm::OwnProxy);
+        let tap = Tap::new(self.taps.clone().filter(|_| listeners.reports()), listeners == ListenerForm::BuiltInProxy);
         let mut stream = ProxyStream::new(shared, proxy, (token, service), key_holder, (listeners, tap))?;
         stream.confirm_at = (opening.resumes && !is_confirmed).then(|| tokio::time::Instant::now() + UNCONFIRMED_MAX);
-        stream.reports_plain_callers = if listeners == ListenerForm::OwnProxy {
+        stream.reports_plain_callers = if listeners == ListenerForm::BuiltInProxy {
             has_feature(weft_names::PLAIN_CALLERS_FEATURE)
         } else {
             listeners.reports_plain_callers()
         };
-        let is_running_envoy = opening.resumes && listeners != ListenerForm::OwnProxy;
+        let is_running_envoy = opening.resumes && listeners != ListenerForm::BuiltInProxy;
         Ok(stream.with_asked(weft_xds::ads::first_asked(&opening.node, opening.protocol), is_running_envoy))
     }
 }
@@ -339,8 +339,8 @@ fn identify(node: &envoy::core::Node, own: &NodeName) -> ProxyId {
 /// The form of the listeners for which a proxy asks.
 fn listener_form(node: &envoy::core::Node) -> ListenerForm {
     let asked = metadata(node, LISTENER_FORM);
-    if matches!(asked, Some(Value::StringValue(form)) if form == OWN_PROXY_FORM) {
-        return ListenerForm::OwnProxy;
+    if matches!(asked, Some(Value::StringValue(form)) if form == BUILT_IN_PROXY_FORM) {
+        return ListenerForm::BuiltInProxy;
     }
     if matches!(asked, Some(Value::StringValue(form)) if form == PROXYLESS_FORM) {
         return ListenerForm::Proxyless;

@@ -12,7 +12,7 @@ pub(super) struct Tap {
     /// `None`: the listeners of the proxy cannot be tapped.
     switches: Option<TapSwitches>,
     /// Whether the proxy can detect protocols.
-    is_own_proxy: bool,
+    is_built_in_proxy: bool,
     percents: Percents,
 }
 
@@ -34,20 +34,20 @@ impl Percents {
 }
 
 impl Tap {
-    pub(super) fn new(switches: Option<TapSwitches>, is_own_proxy: bool) -> Self {
-        Self { switches, is_own_proxy, percents: Percents::default() }
+    pub(super) fn new(switches: Option<TapSwitches>, is_built_in_proxy: bool) -> Self {
+        Self { switches, is_built_in_proxy, percents: Percents::default() }
     }
 
     /// Takes over the switches of the proxy's service, and of those in its `compiled` resources. Returns whether they have changed.
     pub(super) fn update(&mut self, service: &ServiceName, compiled: &ResourceSet) -> bool {
-        let called = self.is_own_proxy.then_some(compiled);
+        let called = self.is_built_in_proxy.then_some(compiled);
         let wanted = self.switches.as_ref().map(|all| Percents::of(&all.borrow(), service, called)).unwrap_or_default();
         std::mem::replace(&mut self.percents, wanted) != self.percents
     }
 
     /// Waits until [`update`](Self::update) would change something. Cancel safe.
     pub(super) async fn changed(&mut self, service: &ServiceName, compiled: &ResourceSet) {
-        let called = self.is_own_proxy.then_some(compiled);
+        let called = self.is_built_in_proxy.then_some(compiled);
         if let Some(switches) = &mut self.switches
             && switches.wait_for(|all| Percents::of(all, service, called) != self.percents).await.is_ok()
         {

@@ -6,7 +6,7 @@ use std::ops::{AddAssign, Index, SubAssign};
 use prost::encoding::{decode_varint, encode_varint};
 use serde::{Deserialize, Serialize};
 use weft_model::config_entry::canary::BOUNDS_MS;
-use weft_policy::observed::Figures;
+use weft_policy::observed::TrafficStats;
 
 /// The position of the first latency bucket in [`Counts`].
 const BUCKETS: usize = Count::Timeouts as usize + 1;
@@ -68,8 +68,8 @@ impl Counts {
     }
 
     /// The figures of calls that were counted during so many seconds.
-    pub(super) fn figures(&self, seconds: u64, connections: Option<u64>) -> Figures {
-        Figures {
+    pub(super) fn figures(&self, seconds: u64, connections: Option<u64>) -> TrafficStats {
+        TrafficStats {
             requests: self[Count::Requests],
             requests_per_second: ratio(self[Count::Requests], seconds),
             errors: self[Count::Errors],

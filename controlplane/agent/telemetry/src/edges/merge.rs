@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use weft_calls::ServersAsked;
 use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_policy::observed::{
-    EdgeHistory, EdgePoint, EdgeSummary, Figures, ObservedEdge, ObservedService, PortProtocol, RemoteService,
+    EdgeHistory, EdgePoint, EdgeSummary, ObservedEdge, ObservedService, PortProtocol, RemoteService, TrafficStats,
 };
 
 use super::counts::{Count, Counts, ratio};
@@ -67,7 +67,7 @@ impl Sum {
         other.subsets.iter().for_each(|(name, more)| *self.subsets.entry(name.clone()).or_default() += more);
     }
 
-    fn figures(&self, question: &Question, open: Option<u64>) -> Figures {
+    fn figures(&self, question: &Question, open: Option<u64>) -> TrafficStats {
         let seconds = self.coverage.within(question.start..question.now.seconds() + 1);
         let all = self.counts[Count::Requests];
         let rate =
@@ -75,10 +75,10 @@ impl Sum {
         let of = |counts: &Counts, open| {
             let figures = counts.figures(seconds, open);
             let share = rate.zip(ratio(figures.requests, all)).map(|(rate, share)| rate * share);
-            Figures { requests_per_second: share.or(figures.requests_per_second), ..figures }
+            TrafficStats { requests_per_second: share.or(figures.requests_per_second), ..figures }
         };
         let subsets = self.subsets.iter().map(|(name, counts)| (name.clone(), of(counts, None)));
-        Figures { subsets: subsets.collect(), ..of(&self.counts, open) }
+        TrafficStats { subsets: subsets.collect(), ..of(&self.counts, open) }
     }
 }
 

@@ -237,7 +237,7 @@ pub(super) fn node(proxy: &bootstrap::Proxy) -> Node {
         ("node_name", &proxy.node),
         // The proxy uses its datacenter as a label of its statistics.
         ("datacenter", &proxy.datacenter),
-        (weft_model::envoy::LISTENER_FORM, weft_proxies::streams::OWN_PROXY_FORM),
+        (weft_model::envoy::LISTENER_FORM, weft_proxies::streams::BUILT_IN_PROXY_FORM),
     ];
     let fields = metadata.map(|(key, value)| (key.to_owned(), text(value)));
     Node {

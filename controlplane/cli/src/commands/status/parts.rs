@@ -14,7 +14,7 @@ use weft_api::wire::prove::{ProofResult, ProofsRow};
 use weft_api::wire::topology::Topology;
 use weft_policy::diagnosis::quoted;
 use weft_policy::lint::{Code, Severity};
-use weft_policy::observed::Figures;
+use weft_policy::observed::TrafficStats;
 use weft_policy::observed::proxies::{AllProxies, ProxyRow, SyncState};
 use weft_policy::verdicts::Health;
 
@@ -162,7 +162,7 @@ pub(super) fn services(topology: &Topology, edges: &EdgesAnswer, newest: &EdgesA
         Vec::from_iter(all.iter().filter(state).map(|it| it.name.to_string()).chain(remote))
     };
     // A rate limit answers 429, which is no error of the service.
-    let is_rejecting = |calls: &Figures| calls.client_errors >= REJECTED_MIN.max(calls.requests / 4);
+    let is_rejecting = |calls: &TrafficStats| calls.client_errors >= REJECTED_MIN.max(calls.requests / 4);
     let rejecting =
         edges.services.iter().filter(|it| is_rejecting(&it.calls.figures) && all.iter().any(|one| one.name == it.name));
     let lists = [

@@ -8,7 +8,7 @@ use weft_client::env::Env;
 use weft_client::failure::CommandResult;
 
 use crate::output::{self, Format, FormatFlag, printable};
-use crate::{figures, labels};
+use crate::{labels, traffic_stats};
 use feed::{FeedFlags, status_line};
 pub(crate) use top::Top;
 use weft_api::wire::access_logs::{TapLine, TappedRow};
@@ -54,7 +54,7 @@ fn request_line(request: &TappedRow) -> String {
     let to = called(request);
     let status = request.status.map_or_else(|| "-".to_owned(), |status| status.to_string());
     let refused = request.rule.as_ref().map(|rule| format!("refused by {}", labels::rule(rule, request.revision)));
-    let took = figures::latency(request.duration);
+    let took = traffic_stats::latency(request.duration);
     let why = refused.as_ref().unwrap_or(details);
     printable(&format!("{}  {from} → {to}  {method} {path}  {status}  {took}  {why}", time_of_day(time)))
 }

@@ -16,7 +16,7 @@ use weft_policy::observed::TapStatus;
 use super::called;
 use super::feed::{FeedFlags, status_line};
 use crate::output::{self, Format, FormatFlag};
-use crate::{figures, labels, view};
+use crate::{labels, traffic_stats, view};
 
 const REDRAW_EVERY: Duration = Duration::from_secs(1);
 
@@ -139,7 +139,7 @@ impl Table {
         let heading = heading.map(str::to_owned).to_vec();
         let rows = self.sorted().into_iter().take(SHOWN_MAX).map(|(key, row)| {
             let counts = [row.count, row.errors, row.refused].map(|count| count.to_string());
-            let times = [row.best, row.worst, row.last].map(figures::latency);
+            let times = [row.best, row.worst, row.last].map(traffic_stats::latency);
             key.iter().cloned().chain(counts).chain(times).collect()
         });
         let table = output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>());

@@ -21,7 +21,7 @@ pub(super) fn diagnosis(Diagnosis { verdict, steps }: &Diagnosis, http: &HttpFla
     }
 }
 
-/// A step with its cure, whose commands go to the agent that has answered.
+/// A step with its fix, whose commands go to the agent that has answered.
 pub(super) fn step(step: &Step, http: &HttpFlags) -> String {
     let mark = match step.outcome {
         Outcome::Passed => '✓',

@@ -28,7 +28,7 @@ pub struct LocalApp {
     pub source: Source,
     /// The address at which Envoy reaches the application with [`Source::Caller`]; `None`: the kernel chooses one.
     pub own_address: Option<IpAddr>,
-    pub is_for_own_proxy: bool,
+    pub is_for_built_in_proxy: bool,
     /// The header of the PROXY protocol with which each connection begins.
     pub proxy_header: Option<ProxyProtocol>,
 }
@@ -63,7 +63,7 @@ impl LocalApp {
             keeps_header_case: false,
             source: Source::Localhost,
             own_address: None,
-            is_for_own_proxy: false,
+            is_for_built_in_proxy: false,
             proxy_header: None,
         }
     }
@@ -77,11 +77,11 @@ impl LocalApp {
         (form, is_listener_ours): (ListenerForm, bool),
     ) -> Self {
         let config = Opaque::new("", [&proxy.config]);
-        let is_for_own_proxy = form == ListenerForm::OwnProxy;
+        let is_for_built_in_proxy = form == ListenerForm::BuiltInProxy;
 
         let wanted = match view.resolve_for(&CALLER_ADDRESS, &proxy.config).value {
             // Envoy cannot try another way if the rules are missing, or if the application listens on 127.0.0.1 only.
-            CallerAddress::Auto if proxy.is_transparent() && is_for_own_proxy => Source::Caller,
+            CallerAddress::Auto if proxy.is_transparent() && is_for_built_in_proxy => Source::Caller,
             CallerAddress::Original => Source::Caller,
             CallerAddress::Auto | CallerAddress::Proxy => Source::Proxy,
             CallerAddress::Localhost => Source::Localhost,
@@ -93,7 +93,7 @@ impl LocalApp {
         };
         let is_default = host.is_some_and(|ip| ip == Ipv4Addr::LOCALHOST || sidecar.address.parse() == Ok(ip));
         let source = match wanted {
-            Source::Caller if host.is_some() && (is_for_own_proxy || (is_default && is_listener_ours)) => {
+            Source::Caller if host.is_some() && (is_for_built_in_proxy || (is_default && is_listener_ours)) => {
                 Source::Caller
             }
             Source::Caller | Source::Proxy if host.is_some_and(|ip| ip.is_ipv4() && ip.is_loopback()) => Source::Proxy,
@@ -108,10 +108,13 @@ impl LocalApp {
         let has_own_bind =
             ConfigKey::BindAddress.get(&proxy.config).is_some() && !transparent::has_default(sidecar, BIND_ADDRESS);
         let own_address = sidecar.address.parse().ok().filter(|own: &IpAddr| {
-            source == Source::Caller && !is_for_own_proxy && !own.is_loopback() && (!has_own_bind || host == Some(*own))
+            source == Source::Caller
+                && !is_for_built_in_proxy
+                && !own.is_loopback()
+                && (!has_own_bind || host == Some(*own))
         });
         let proxy_header = ProxyProtocol::read(&config, &mut Vec::new());
-        Self { local, source, own_address, is_for_own_proxy, proxy_header, ..self }
+        Self { local, source, own_address, is_for_built_in_proxy, proxy_header, ..self }
     }
 }
 

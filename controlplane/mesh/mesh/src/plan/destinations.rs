@@ -80,7 +80,7 @@ pub(super) fn add(
             }
             (None, Some(host)) => {
                 let hosts = listener.hosts.entry(port).or_default();
-                if listener.form == ListenerForm::OwnProxy && !hosts.by_server_name.contains_key(&host) {
+                if listener.form == ListenerForm::BuiltInProxy && !hosts.by_server_name.contains_key(&host) {
                     let outbound = prepared.as_ref().map(|(outbound, _)| outbound);
                     let via = outbound.and_then(|outbound| gateway_cluster(plan, mesh, view, &service, outbound));
                     // The proxy would reject the whole listener for a name that it cannot parse.
@@ -197,7 +197,7 @@ impl TransparentListener {
     /// a rule about a name, so a denied name closes its port.
     #[must_use]
     pub fn networks(&self) -> Vec<(Option<Network>, u16, String, bool)> {
-        let rules = self.outside.list.iter().filter(|_| self.form != ListenerForm::OwnProxy);
+        let rules = self.outside.list.iter().filter(|_| self.form != ListenerForm::BuiltInProxy);
         let all: BTreeSet<_> = rules
             .filter_map(|Rule { pattern, port, is_allowed, .. }| match pattern {
                 Pattern::Network(network) => Some((Some(network.bits()), !is_allowed, Some(*network), *port)),
@@ -246,7 +246,7 @@ impl TransparentListener {
                 Ok(cluster.name(&trust.domain))
             });
             let cluster = cluster.map_err(|why| plan.notice(about, format!("{why}; the calls are refused"))).ok();
-            let cluster = cluster.filter(|_| self.form == ListenerForm::OwnProxy);
+            let cluster = cluster.filter(|_| self.form == ListenerForm::BuiltInProxy);
             for rule in Arc::make_mut(&mut self.outside).list.iter_mut().filter(|it| it.via.as_ref() == Some(&name)) {
                 (rule.is_allowed, rule.via) = (cluster.is_some(), cluster.clone());
             }

@@ -104,7 +104,7 @@ pub(super) fn add(
 /// `envoy_prometheus_bind_addr` for that, and an upgrade must not open a port of a running gateway.
 pub(super) fn add_to_gateway(plan: &mut Plan, view: &StateView<'_>, gateway: &Gateway<'_>) {
     let Some(proxy) = gateway.service.proxy.as_deref().filter(|proxy| !proxy.expose.paths.is_empty()) else { return };
-    if gateway.form != ListenerForm::OwnProxy {
+    if gateway.form != ListenerForm::BuiltInProxy {
         plan.notice(&gateway.about, "Expose.Paths has no effect if Envoy runs the gateway");
     } else if let Some(address) = gateway.addresses.first() {
         let paths = proxy.expose.paths.iter().map(|path| (path.clone(), None)).collect();

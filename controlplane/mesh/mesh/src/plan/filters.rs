@@ -254,7 +254,7 @@ impl Planner<'_> {
                 let place = (self.proxy, about.as_str());
                 let settings = (*config, is_required);
                 let service = AuthorizationService::of_extension(self.plan, self.mesh, self.view, place, settings);
-                if let Some(argument) = service.needs_envoy().filter(|_| self.form == ListenerForm::OwnProxy) {
+                if let Some(argument) = service.needs_envoy().filter(|_| self.form == ListenerForm::BuiltInProxy) {
                     return Err(format!("the built-in proxy does not support {argument} of {name}: use Envoy"));
                 }
                 self.add_authorizer(is_outbound, (&name, &filter), service);
@@ -279,7 +279,7 @@ impl Planner<'_> {
         if let Some(reason) = tcp_fault {
             self.filters(is_outbound).refuse_tcp(reason);
         }
-        if is_required && self.form == ListenerForm::OwnProxy {
+        if is_required && self.form == ListenerForm::BuiltInProxy {
             let reason = format!("the built-in proxy does not support {name}, which is Required: use Envoy");
             self.filters(is_outbound).http_fault.get_or_insert(reason);
         }
@@ -320,7 +320,7 @@ impl Planner<'_> {
     /// Adds a WebAssembly module to TCP listeners. A required one also gets the connections of HTTP listeners.
     fn add_tcp(&mut self, is_outbound: bool, name: &str, settings: ExtensionSettings, is_required: bool) {
         const OWN: &str = "the built-in proxy does not support builtin/wasm: use Envoy";
-        if self.form != ListenerForm::OwnProxy {
+        if self.form != ListenerForm::BuiltInProxy {
             let name = format!("tcp-{name}{}", self.suffix);
             let kind = settings.kind();
             let filter = ConnectionFilter::Wasm(ExtensionFilterRef { name: name.clone(), kind, is_required });

@@ -176,7 +176,7 @@ fn add_listener(
             let app = app.of_sidecar(view, (service, proxy), (inbound.form, listener.is_none()));
             let inbound = Inbound {
                 has_separate_callers: is_own && inbound.form.separates_callers(inbound.protocol),
-                passes_caller: app.source == Source::Caller && !app.is_for_own_proxy,
+                passes_caller: app.source == Source::Caller && !app.is_for_built_in_proxy,
                 ..inbound
             };
             plan.parts.insert(extensions::replaced(Part::Inbound(Arc::new(inbound)), listener));
@@ -429,5 +429,5 @@ fn local(proxy: &Proxy) -> Result<Local, String> {
 /// The log index of the last event after which the connections to a service end. Only the built-in proxy can close those of a
 /// revoked certificate alone.
 pub(super) fn last_cut(view: &StateView<'_>, service: &ServiceName, form: ListenerForm) -> u64 {
-    view.last_cut(service).max(if form == ListenerForm::OwnProxy { 0 } else { view.last_revoked_caller(service) })
+    view.last_cut(service).max(if form == ListenerForm::BuiltInProxy { 0 } else { view.last_revoked_caller(service) })
 }

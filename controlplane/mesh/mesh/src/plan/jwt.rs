@@ -36,7 +36,7 @@ pub struct TokenProvider {
     /// The number of verified JWTs that a proxy remembers.
     pub cache_size: u32,
     /// Whether the settings are for the built-in proxy.
-    pub is_for_own_proxy: bool,
+    pub is_for_built_in_proxy: bool,
 }
 
 /// The place of a JWT in a request.
@@ -68,7 +68,7 @@ impl Tokens {
 
     /// The same providers for a proxy with this form of listeners.
     pub(super) fn for_form(mut self, form: ListenerForm) -> Self {
-        self.0.iter_mut().for_each(|provider| provider.is_for_own_proxy = form == ListenerForm::OwnProxy);
+        self.0.iter_mut().for_each(|provider| provider.is_for_built_in_proxy = form == ListenerForm::BuiltInProxy);
         self
     }
 
@@ -160,7 +160,7 @@ impl TokenProvider {
                 .map(|forwarding| (forwarding.header_name, forwarding.pad_forward_payload_header)),
             claim_headers: provider.claim_headers.into_iter().map(|one| (one.claim, one.header)).collect(),
             cache_size: provider.cache_config.map_or(0, |cache| cache.size),
-            is_for_own_proxy: false,
+            is_for_built_in_proxy: false,
         }
     }
 }

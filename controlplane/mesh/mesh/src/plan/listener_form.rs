@@ -23,7 +23,7 @@ pub enum ListenerForm {
     /// port of a gateway that answers `/ready`.
     Handshaking,
     /// The listeners of the built-in proxy: as needed, and reporting.
-    OwnProxy,
+    BuiltInProxy,
     /// The listeners of a gRPC program that takes the place of a sidecar.
     Proxyless,
 }
@@ -31,7 +31,7 @@ pub enum ListenerForm {
 impl ListenerForm {
     /// The checks of entries plan for the default form, whichever proxy runs.
     pub(crate) fn is_surely_envoy(self) -> bool {
-        ![Self::OwnProxy, Self::default()].contains(&self)
+        ![Self::BuiltInProxy, Self::default()].contains(&self)
     }
 
     /// The form of the Envoys that this version starts.
@@ -64,7 +64,7 @@ impl ListenerForm {
 
     /// Whether a listener can accept connections both with and without a header of the PROXY protocol.
     pub(super) const fn has_optional_proxy_header(self) -> bool {
-        matches!(self, Self::Handshaking | Self::OwnProxy)
+        matches!(self, Self::Handshaking | Self::BuiltInProxy)
     }
 
     /// Whether listeners have the same filters and options for all HTTP protocols and settings.
@@ -76,20 +76,20 @@ impl ListenerForm {
     /// Whether the proxy sends refused calls to the agent, and all requests while it is tapped.
     #[must_use]
     pub const fn reports(self) -> bool {
-        matches!(self, Self::Reporting | Self::OwnProxy) || self.is_tolerant()
+        matches!(self, Self::Reporting | Self::BuiltInProxy) || self.is_tolerant()
     }
 
     /// Whether a permissive listener sends the addresses of its callers without TLS to the agent, and a transparent one
     /// those of the hosts outside the mesh.
     #[must_use]
     pub const fn reports_plain_callers(self) -> bool {
-        matches!(self, Self::Handshaking | Self::OwnProxy)
+        matches!(self, Self::Handshaking | Self::BuiltInProxy)
     }
 
     /// Whether the TCP listeners of a gateway can choose an instance by the address of the client.
     #[must_use]
     pub const fn hashes_source(self) -> bool {
-        matches!(self, Self::OwnProxy) || self.is_tolerant()
+        matches!(self, Self::BuiltInProxy) || self.is_tolerant()
     }
 
     /// Whether a listener with this protocol stays the same when intentions allow a new caller. HTTP listeners have their

@@ -60,7 +60,7 @@ impl ListenerLimits {
     pub(super) fn in_form(self, form: ListenerForm) -> Self {
         match form {
             ListenerForm::Tolerant | ListenerForm::Handshaking => self,
-            ListenerForm::OwnProxy => Self { idle_ms: None, ..self },
+            ListenerForm::BuiltInProxy => Self { idle_ms: None, ..self },
             ListenerForm::AsNeeded | ListenerForm::Uniform | ListenerForm::Reporting | ListenerForm::Proxyless => {
                 Self::default()
             }

@@ -114,7 +114,7 @@ impl TransparentListener {
         networks: BTreeSet<Network>,
         idle_timeout_ms: u64,
     ) -> Vec<Self> {
-        if self.form != ListenerForm::OwnProxy {
+        if self.form != ListenerForm::BuiltInProxy {
             return vec![Self { coverage: Coverage::Asked { networks, asked: asked.clone() }, ..self }];
         }
         if networks.is_empty() {

@@ -70,7 +70,7 @@ pub struct RouteTable {
     pub name: String,
     pub protocol: Protocol,
     /// Whether the table is for the built-in proxy.
-    pub is_for_own_proxy: bool,
+    pub is_for_built_in_proxy: bool,
     pub default_timeout: DefaultTimeout,
     pub retries_connects: bool,
     pub routing: Arc<Routing>,
@@ -260,11 +260,11 @@ pub(super) fn prepare_chain(
     policy.is_customized = upstream.destination_type == DestinationType::PreparedQuery;
     policy.remote = remote_targets::targets(mesh, view, &plan.registration, upstream, &routing);
     let (customization, mut parts) = policy.clusters(&name, &routing, plan, view);
-    let is_for_own_proxy = listeners.form == ListenerForm::OwnProxy;
+    let is_for_built_in_proxy = listeners.form == ListenerForm::BuiltInProxy;
     let table = RouteTable {
         name: name.clone(),
         protocol: policy.protocol,
-        is_for_own_proxy,
+        is_for_built_in_proxy,
         default_timeout: DefaultTimeout::of(view),
         retries_connects: crate::settings::retries_connects(view),
         routing,
@@ -307,7 +307,7 @@ pub(super) fn prepare_chain(
         }
     }));
     // When a port stops speaking HTTP, Envoy's draining connections still need routes to clusters that exist.
-    if policy.protocol.is_http() || (has_backends && listeners.is_sidecar && !is_for_own_proxy) {
+    if policy.protocol.is_http() || (has_backends && listeners.is_sidecar && !is_for_built_in_proxy) {
         parts.push(Part::Routes(Arc::new(table)));
     }
     Ok((outbound, parts))

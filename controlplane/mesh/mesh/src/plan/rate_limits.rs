@@ -59,7 +59,7 @@ pub enum CallerKey {
 
 impl CallerKey {
     fn of(view: &StateView<'_>, form: ListenerForm) -> Self {
-        if form == ListenerForm::OwnProxy || view.datacenters().is_empty() {
+        if form == ListenerForm::BuiltInProxy || view.datacenters().is_empty() {
             Self::SpiffeId
         } else {
             Self::WithoutDatacenter

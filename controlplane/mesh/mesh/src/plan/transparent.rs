@@ -175,7 +175,8 @@ pub(super) fn add(
     listener.add_services(plan, mesh, view, (sidecar, proxy, listeners), &services);
     destinations::add(&mut listener, plan, mesh, view, (sidecar, listeners));
     plan.parts.insert(Part::Passthrough(listener.others()));
-    plan.parts.extend((listener.form == ListenerForm::OwnProxy).then_some(Part::Passthrough(Passthrough::Anywhere)));
+    plan.parts
+        .extend((listener.form == ListenerForm::BuiltInProxy).then_some(Part::Passthrough(Passthrough::Anywhere)));
     let others = listener.chains.values().filter_map(|chain| match chain {
         TransparentChain::Passthrough(to) | TransparentChain::Detecting(to) => Some(Part::Passthrough(to.clone())),
         TransparentChain::Outside { is_allowed } => Some(Part::Passthrough(Passthrough::outside(*is_allowed))),
@@ -323,7 +324,7 @@ impl TransparentListener {
     /// Where the default chain leads. An earlier version of the built-in proxy knows no rules, so any deny closes that chain.
     #[must_use]
     pub fn others(&self) -> Passthrough {
-        let is_own = self.form == ListenerForm::OwnProxy;
+        let is_own = self.form == ListenerForm::BuiltInProxy;
         Passthrough::outside(if is_own { self.outside.allows_all() } else { !self.outside.denies_others })
     }
 

@@ -4,8 +4,8 @@ use weft_model::discovery_chain::Target;
 use weft_model::health::CheckStatus;
 use weft_state::Instance;
 
-use super::cure::{Document, quoted};
 use super::evidence::{Series, Symptom, find};
+use super::fix::{Document, quoted};
 use super::{Case, filters, instances, limits, protocols, routes};
 use crate::diagnosis::report::{Outcome, Step};
 use crate::observed::CallCounts;
@@ -85,13 +85,13 @@ impl<'a> Delivery<'a> {
                 format!("{why} the port {port}. If that is its port for callers, send the calls there."),
             );
             let step =
-                self.case.cured(step, Document::Registration(sidecar), &Patch::set("/Proxy/LocalServicePort", port));
+                self.case.with_fix(step, Document::Registration(sidecar), &Patch::set("/Proxy/LocalServicePort", port));
             let is_wrong =
                 |one: &Instance| one.service.value.port == own.local_service_port && one.service.value.ports.is_empty();
             return Some(match application.filter(is_wrong) {
                 Some(one) => Step {
                     advice: step.advice.clone(),
-                    ..self.case.cured(step, Document::Registration(&one), &Patch::set("/Port", port))
+                    ..self.case.with_fix(step, Document::Registration(&one), &Patch::set("/Port", port))
                 },
                 None => step,
             });

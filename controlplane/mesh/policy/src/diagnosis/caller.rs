@@ -9,7 +9,7 @@ use weft_model::replication::Origin;
 use weft_model::{ServiceName, rfc3339};
 use weft_state::{Instance, StateView};
 
-use super::cure::{Document, Field};
+use super::fix::{Document, Field};
 use super::{Case, instances, placed, proxy};
 use crate::diagnosis::report::{Outcome, Step};
 use crate::explain::Question;
@@ -104,7 +104,7 @@ fn without_upstream(case: &Case<'_>, sidecar: &Instance, replicas: &[Instance]) 
         let message =
             format!("{lacks}, but one for {}, which is not registered", upstreams(sidecar)[at].destination_name);
         let step = Step::failed("upstream-typo", message, format!("Did you mean {to}?"));
-        return case.cured(
+        return case.with_fix(
             step,
             document,
             &Patch::set(format!("/Proxy/Upstreams/{at}/DestinationName"), reference(case, to)),
@@ -129,7 +129,7 @@ fn without_upstream(case: &Case<'_>, sidecar: &Instance, replicas: &[Instance]) 
         upstream["DestinationPort"] = port.into();
     }
     let advice = format!("Add it, and let the application call 127.0.0.1:{local}, or put in the port that it calls.");
-    case.cured(Step::failed("no-upstream", lacks, advice), document, &Patch::insert("/Proxy/Upstreams/-", upstream))
+    case.with_fix(Step::failed("no-upstream", lacks, advice), document, &Patch::insert("/Proxy/Upstreams/-", upstream))
 }
 
 /// A name that means the same service in the documents of all namespaces.

@@ -7,7 +7,7 @@ use weft_model::config_entry::Kind;
 use weft_model::discovery_chain::Target;
 use weft_model::intention::Rule;
 
-use super::cure::{Document, Field};
+use super::fix::{Document, Field};
 use super::{Case, id, instances, intentions};
 use crate::diagnosis::report::{Outcome, Step};
 use crate::explain::{Leg, Question, answer};
@@ -45,7 +45,7 @@ pub(super) fn authorizer<'a>(case: &Case<'_>, target: &'a Target) -> Option<Fiel
         .filter(|_| target.peer.is_empty())
 }
 
-/// Follows the call of the target's sidecar to its authorization service. No cure removes or bypasses that service.
+/// Follows the call of the target's sidecar to its authorization service. No fix removes or bypasses that service.
 fn authorizer_fault(case: &Case<'_>, target: &Target) -> Option<Step> {
     let settings = case.view.service_defaults(target.service.as_str())?.ext_authz.filter(|it| !it.fail_open)?;
     let name =

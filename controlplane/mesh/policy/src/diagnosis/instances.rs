@@ -8,7 +8,7 @@ use weft_model::health::{Check, CheckStatus, NODE_MAINTENANCE, SERF_HEALTH, SERV
 use weft_model::{ServiceName, rfc3339};
 use weft_state::Instance;
 
-use super::cure::{Document, quoted};
+use super::fix::{Document, quoted};
 use super::{ACKNOWLEDGE_MAX, Case, evidence, placed, routes};
 use crate::diagnosis::report::{Outcome, Step};
 use crate::explain::Leg;
@@ -128,7 +128,7 @@ pub(super) fn without_sidecar(case: &Case<'_>, service: &ServiceName) -> Step {
     }
     let step =
         Step::failed("no-sidecar", format!("{service} is registered without a sidecar"), "Register one, and start it.");
-    let step = case.cured(step, Document::Registration(instance), &Patch::set("/Connect/SidecarService", json!({})));
+    let step = case.with_fix(step, Document::Registration(instance), &Patch::set("/Connect/SidecarService", json!({})));
     if step.commands.is_empty() { step } else { started(case, step, instance, "sidecar-for") }
 }
 

@@ -14,14 +14,14 @@ use weft_model::{ServiceName, rfc3339};
 use weft_state::StateView;
 use weft_state::history::Subject;
 
-use super::cure::{Document, quoted};
+use super::fix::{Document, quoted};
 use super::{Case, caller, protocols};
 use crate::diagnosis::report::Step;
 use crate::explain::{Leg, Question};
 use crate::observed::Refusal;
 use crate::patch::Patch;
 
-/// The number of former versions of an entry in which a cure is searched.
+/// The number of former versions of an entry in which a fix is searched.
 const VERSIONS_MAX: usize = 8;
 
 /// A longer path of a refusal may have been shortened to the characters that fit in 256 bytes.
@@ -191,7 +191,7 @@ fn allowed(
     let entry = case.view.document::<ServiceIntentions>(service.as_str());
     let is_shut = matching.first().is_none_or(|one| one.rule == Rule::Action(Action::Deny));
     let former = is_shut.then(|| former_intention(case, service)).flatten();
-    // Without a request, the cure copies whole permissions with their JWTs.
+    // Without a request, the fix copies whole permissions with their JWTs.
     let needs_jwt = |one: &Intention| {
         let in_permission = matches!(&one.rule, Rule::Permissions(all) if all.iter().any(|it| it.jwt.is_some()));
         one.jwt.is_some() || (in_permission && request.is_some())
@@ -244,7 +244,7 @@ fn allowed(
         if !peer.is_empty() {
             source["Peer"] = peer.into();
         }
-        let mut step = case.cured(step, document, &Patch::insert("/Sources/-", source));
+        let mut step = case.with_fix(step, document, &Patch::insert("/Sources/-", source));
         let names = [from, service].map(|name| quoted(&caller::reference(case, name)));
         let is_plain = permissions.is_empty()
             && peer.is_empty()
@@ -256,7 +256,7 @@ fn allowed(
         return step;
     };
     if request.is_some() && !sources[at].audit && !sources[at].permissions.is_empty() {
-        return case.cured(step, document, &Patch::insert(format!("/Sources/{at}/Permissions/0"), value[0].clone()));
+        return case.with_fix(step, document, &Patch::insert(format!("/Sources/{at}/Permissions/0"), value[0].clone()));
     }
     // An intention with an ID cannot have permissions.
     let others = ["Action", "Permissions", "Audit", "LegacyID"]
@@ -264,7 +264,7 @@ fn allowed(
         .filter(|name| *name != key && (key, *name) != ("Action", "LegacyID"));
     let remove =
         others.filter_map(|name| Some(case.field(document, &format!("/Sources/{at}/{name}"))?.pointer)).collect();
-    case.cured(step, document, &Patch { remove, ..Patch::set(format!("/Sources/{at}/{key}"), value) })
+    case.with_fix(step, document, &Patch { remove, ..Patch::set(format!("/Sources/{at}/{key}"), value) })
 }
 
 /// The last grant that has allowed the caller anything, if no intention for the service was written since its start.

@@ -5,7 +5,7 @@ use weft_model::config_entry::Kind;
 use weft_model::txn::KUBERNETES_SOURCE;
 
 use super::Case;
-use super::cure::{Document, quoted};
+use super::fix::{Document, quoted};
 use super::report::Step;
 use crate::patch::Patch;
 

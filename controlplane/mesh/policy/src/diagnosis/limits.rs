@@ -1,4 +1,4 @@
-//! The timeouts and limits that have failed calls. A cure raises one, or returns to its default.
+//! The timeouts and limits that have failed calls. A fix raises one, or returns to its default.
 
 use serde_json::{Value, json};
 use weft_mesh::routing::DefaultTimeout;
@@ -7,7 +7,7 @@ use weft_model::config_entry::Kind;
 use weft_model::discovery_chain::Target;
 use weft_state::Instance;
 
-use super::cure::{Document, Field};
+use super::fix::{Document, Field};
 use super::{Case, placed, routes};
 use crate::diagnosis::report::Step;
 
@@ -73,7 +73,7 @@ pub(super) fn timeout(case: &Case<'_>, target: &Target, share: &str) -> Step {
                      timeout than the default of 15 s."
                 }
             });
-            case.cured(
+            case.with_fix(
                 step,
                 Document::Entry(Kind::ServiceResolver, &target.service),
                 &crate::patch::Patch::set("/RequestTimeout", "60s"),
@@ -119,7 +119,7 @@ pub(super) fn circuit_breaker(case: &Case<'_>, caller: &Instance, share: &str) -
             .map(|it| (it.pointer.clone(), json!(BREAKER)))
             .collect();
         let step = step.advising(&format!("Or raise {first}, and the limits beside it."));
-        return case.cured(step, first.document, &crate::patch::Patch { set, ..Default::default() });
+        return case.with_fix(step, first.document, &crate::patch::Patch { set, ..Default::default() });
     }
     raised(case, step, lowest(fields), BREAKER)
 }
@@ -159,5 +159,5 @@ pub(super) fn rate(case: &Case<'_>, target: &Target, calls: u32, share: &str) ->
     patch.set.extend(
         burst.filter(|it| it.value != 0 && amount(&it.value) < Some(higher)).map(|it| (it.pointer, json!(higher))),
     );
-    Some(case.cured(step, document, &patch))
+    Some(case.with_fix(step, document, &patch))
 }

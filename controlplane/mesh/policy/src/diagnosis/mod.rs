@@ -1,4 +1,4 @@
-//! Finds the cause of a failing call, and its cure. Without IO: `v1/troubleshoot.rs` collects what proxies have reported.
+//! Finds the cause of a failing call, and its fix. Without IO: `v1/troubleshoot.rs` collects what proxies have reported.
 //!
 //! ```text
 //! caller ─> routes ─> instances ─> intentions ─> filters ─> traffic ─> Diagnosis
@@ -9,9 +9,9 @@
 
 mod application;
 mod caller;
-mod cure;
 mod evidence;
 mod filters;
+mod fix;
 mod instances;
 mod intentions;
 mod kubernetes;
@@ -45,8 +45,8 @@ use crate::observed::proxies::{ProxyResources, ProxyRow, SyncState};
 use crate::observed::{PlainCaller, ProxyOutcomes, Refusal};
 
 pub use caller::called_name;
-pub use cure::quoted;
 pub use evidence::{may_change, refusals_due};
+pub use fix::quoted;
 pub use plain::PLAIN_MAX;
 
 /// The largest number of targets that are followed.
@@ -69,7 +69,7 @@ pub struct Case<'a> {
     pub seen: &'a Observations,
     /// The permissions of the reader.
     pub allows: &'a dyn Fn(&Permission) -> bool,
-    /// A config entry as the API returns it, because cures name its fields.
+    /// A config entry as the API returns it, because fixes name its fields.
     pub shown: fn(Indexed<ConfigEntry>) -> Value,
     /// Whether the routes contain something that the reader may not read.
     pub hides_routes: bool,
@@ -174,7 +174,7 @@ fn configuration(case: &Case<'_>) -> Vec<Step> {
     }
     for leg in legs {
         let of_instances = instances::of_leg(case, leg);
-        // An intention for a misspelt name would be no cure.
+        // An intention for a misspelt name would be no fix.
         let exists = of_instances.iter().all(|step| !matches!(step.code.as_str(), "not-registered" | "unknown-port"));
         steps.extend(of_instances);
         if exists {

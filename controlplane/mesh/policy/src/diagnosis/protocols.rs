@@ -10,7 +10,7 @@ use weft_model::discovery_chain::{Target, protocol};
 use weft_model::intention::Rule;
 use weft_state::Instance;
 
-use super::cure::{Document, Field, quoted};
+use super::fix::{Document, Field, quoted};
 use super::{Case, placed};
 use crate::diagnosis::report::Step;
 use crate::observed::Sample;
@@ -66,7 +66,7 @@ fn declared(case: &Case<'_>, step: Step, target: &Target, field: Option<Field<'_
             case.changed(step, &own, Value::Null)
         }
         Some(field) => case.changed(step, &field, wanted.as_str().into()),
-        None => case.cured(step, defaults(target), &Patch::set("/Protocol", wanted.as_str())),
+        None => case.with_fix(step, defaults(target), &Patch::set("/Protocol", wanted.as_str())),
     }
 }
 

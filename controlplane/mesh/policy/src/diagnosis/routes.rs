@@ -10,7 +10,7 @@ use weft_model::decode::spelling_hint;
 use weft_model::discovery_chain::Target;
 use weft_state::StateView;
 
-use super::cure::{Document, Field};
+use super::fix::{Document, Field};
 use super::{Case, caller};
 use crate::diagnosis::report::{Outcome, Step};
 use crate::explain::{Action, Explanation, Leg, Question, Route, answer};
@@ -113,7 +113,7 @@ fn reply(case: &Case<'_>, route: &Route) -> Option<Step> {
         (Some(own), Some(request)) => {
             let only = json!({"PathExact": request.bare_path(), "Methods": [request.method], "Callers": [caller::reference(case, from)]});
             let step = step.advising("If this request should pass, put a route for it before that one.");
-            case.cured(step, own.document, &Patch::insert(own.pointer, json!({"Match": {"HTTP": only}})))
+            case.with_fix(step, own.document, &Patch::insert(own.pointer, json!({"Match": {"HTTP": only}})))
         }
         (_, None) if !is_for_all(route) => Step::unknown(step.message, "Name the request with --method and --path."),
         _ => step.advising("Correct the route."),
@@ -155,7 +155,7 @@ pub(super) fn rerouted(case: &Case<'_>, step: Step, target: &Target) -> Step {
     let callers = case.callers();
     let of_upstream = || callers.iter().find_map(|sidecar| of_upstream(case, sidecar, target));
     match changes(case, target).into_iter().take(TRIES_MAX).find(helps).or_else(of_upstream) {
-        Some((field, patch)) => case.cured(
+        Some((field, patch)) => case.with_fix(
             step.advising(&format!("Or change what sends the calls there: {field}.")),
             field.document,
             &patch,

@@ -7,8 +7,8 @@ use weft_model::config_entry::Kind;
 use weft_model::discovery_chain::Target;
 
 use super::application::Delivery;
-use super::cure::quoted;
 use super::evidence::{self, Series, Symptom, find};
+use super::fix::quoted;
 use super::{Case, caller, filters, has, instances, intentions, limits, placed, protocols, routes};
 use crate::diagnosis::report::{Outcome, Step};
 use crate::explain::Question;
@@ -30,8 +30,8 @@ struct Traffic<'a> {
     delivery: Delivery<'a>,
     /// The index of the last change that can break calls without a sign in the configuration.
     changed: u64,
-    /// The index of the last change that can have cured them.
-    cured: u64,
+    /// The index of the last change that can have fixed them.
+    fixed: u64,
 }
 
 pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
@@ -111,10 +111,10 @@ impl<'a> Traffic<'a> {
             .chain([Topic::DefaultPolicy]);
         let checks = case.sidecars(target).into_iter().flat_map(|one| one.checks).map(|check| check.modify_index);
         let ruled = rules.map(|topic| case.view.state().touched_at(&topic)).max().unwrap_or_default();
-        let cured = checks.fold(changed.max(routed).max(ruled), u64::max);
+        let fixed = checks.fold(changed.max(routed).max(ruled), u64::max);
         let depends = routes::legs(case.explanation).any(|leg| leg.call.target == *target && leg.decision.is_none());
         let changed = if depends { changed.max(ruled) } else { changed };
-        Self { case, target, sent: case.sent(target), delivery, changed, cured }
+        Self { case, target, sent: case.sent(target), delivery, changed, fixed }
     }
 
     /// `None` if no call says anything about the present.
@@ -147,7 +147,7 @@ impl<'a> Traffic<'a> {
         let is_refusal = self.case.seen.refusals.iter().any(|one| one.pair.to == self.target.service)
             && filters::authorizer(self.case, self.target).is_none()
             && !self.delivery.has(|counts| counts.forbidden);
-        let is_past = *since < self.cured;
+        let is_past = *since < self.fixed;
         let is_other = is_refusal && (is_past || self.case.question.request.is_some());
         let failed = counts.failures().saturating_sub(if is_other { counts.forbidden } else { 0 });
         failed.saturating_sub(if is_past { counts.without_endpoint } else { 0 })
@@ -209,7 +209,7 @@ impl<'a> Traffic<'a> {
     fn cause(&self, one: &Series<'_>, sample: &Sample) -> Option<Step> {
         let Self { case, target, delivery, .. } = self;
         let share = |symptom: Symptom| find(std::slice::from_ref(one), self.changed, symptom).map(|(_, share)| share);
-        let is_current = sample.until >= self.cured;
+        let is_current = sample.until >= self.fixed;
         let of_caller =
             share(|it| it.timeouts).filter(|_| is_current).map(|share| limits::timeout(case, target, &share));
         of_caller
@@ -219,18 +219,18 @@ impl<'a> Traffic<'a> {
             .or_else(|| delivery.hanging().filter(|_| sample.counts.lacks_answer() && is_current))
             .or_else(|| delivery.silent().filter(|_| sample.counts.errors() > 0 || sample.counts.requests == 0))
             .or_else(|| {
-                one.cluster.showing(self.cured, CallCounts::failures).and_then(|_| delivery.erring(&sample.counts))
+                one.cluster.showing(self.fixed, CallCounts::failures).and_then(|_| delivery.erring(&sample.counts))
             })
             .or_else(|| {
                 let of_connections = || self.limited(sample).map(|count| sample.share(count));
                 limits::rate(case, target, one.cluster.calls(), &share(|it| it.rate_limited).or_else(of_connections)?)
             })
             .or_else(|| {
-                one.cluster.showing(self.cured, CallCounts::failures)?;
+                one.cluster.showing(self.fixed, CallCounts::failures)?;
                 protocols::detected_errors(case, target, sample)
             })
             .or_else(|| self.denied(sample, &share).filter(|_| is_current))
-            .or_else(|| self.lost(one, sample).filter(|_| sample.since >= self.cured && !delivery.has_errors()))
+            .or_else(|| self.lost(one, sample).filter(|_| sample.since >= self.fixed && !delivery.has_errors()))
     }
 
     /// Requests that a filter of the called sidecar has answered.
@@ -252,7 +252,7 @@ impl<'a> Traffic<'a> {
         }
         // The status of a gRPC call is not reported.
         let of_grpc =
-            || share(|it| it.grpc_errors.saturating_sub(it.server_errors)).filter(|_| sample.since >= self.cured);
+            || share(|it| it.grpc_errors.saturating_sub(it.server_errors)).filter(|_| sample.since >= self.fixed);
         let of_jwt = |share: String| {
             Some(Step::failed(
                 "jwt",
@@ -289,12 +289,12 @@ impl<'a> Traffic<'a> {
         let own = placed(&one.proxy);
         let share = sample.share(self.failed(one, sample));
         // Proxies apply a change a moment after its log entry.
-        let is_settled = one.cluster.samples.get(1).is_none_or(|former| former.since >= self.cured);
+        let is_settled = one.cluster.samples.get(1).is_none_or(|former| former.since >= self.fixed);
         if !is_settled && self.failed(one, sample) < counts.calls() {
             return None;
         }
         if counts.failures() > 0 {
-            one.cluster.showing(self.cured, CallCounts::failures)?;
+            one.cluster.showing(self.fixed, CallCounts::failures)?;
         }
         let sidecars = case.sidecars(target);
         let is_full = |it: &&Series<'_>| {

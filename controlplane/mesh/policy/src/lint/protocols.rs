@@ -22,12 +22,12 @@ pub fn undeclared_protocol(view: &StateView<'_>, service: &ObservedService) -> V
             "" => format!("Protocol = {protocol:?}"),
             port => format!("PortProtocols = {{ {port:?} = {protocol:?} }}"),
         };
-        let cure = match defaults {
+        let fix = match defaults {
             Some(_) => format!("add {field} to its service-defaults"),
             None => format!("write Kind = \"service-defaults\" Name = {name:?} {field}"),
         };
         let meta = defaults.as_ref().map(|defaults| defaults.meta.clone()).unwrap_or_default();
-        Code::UndeclaredProtocol.finding("service", name, &meta, format!("its callers speak {protocol}: {cure}"))
+        Code::UndeclaredProtocol.finding("service", name, &meta, format!("its callers speak {protocol}: {fix}"))
     };
     detected(view, service).into_iter().filter_map(|(port, all)| finding((port, common(&all)?))).collect()
 }

@@ -46,7 +46,7 @@ impl EdgeQuery {
 /// The figures of calls, as their callers see them. Times are in milliseconds; `None` is unknown.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct Figures {
+pub struct TrafficStats {
     pub requests: u64,
     pub requests_per_second: Option<f64>,
     /// Responses with a status of 5xx, failed gRPC calls, and failed connections to TCP services.
@@ -66,7 +66,7 @@ pub struct Figures {
     pub timeouts: u64,
     /// The part of the calls that went to each subset of the service.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub subsets: BTreeMap<String, Figures>,
+    pub subsets: BTreeMap<String, TrafficStats>,
 }
 
 /// The sums of edges in a window.
@@ -79,7 +79,7 @@ pub struct EdgeSummary {
     pub omitted: usize,
     pub edges: Vec<ObservedEdge>,
     pub services: Vec<ObservedService>,
-    pub total: Figures,
+    pub total: TrafficStats,
     /// The edges from callers in other datacenters, each with that datacenter.
     pub incoming: Vec<(Datacenter, ObservedEdge)>,
     pub remote_services: Vec<RemoteService>,
@@ -93,7 +93,7 @@ pub struct RemoteService {
     pub name: ServiceName,
     pub datacenter: Datacenter,
     pub peer: String,
-    pub figures: Figures,
+    pub figures: TrafficStats,
 }
 
 /// The calls from one service to another.
@@ -104,7 +104,7 @@ pub struct ObservedEdge {
     /// The datacenter of the called service; empty for this one.
     pub datacenter: Datacenter,
     pub peer: String,
-    pub figures: Figures,
+    pub figures: TrafficStats,
     pub last_call: Option<Timestamp>,
     /// The time of the last report of one of the caller's proxies.
     pub last_heard: Timestamp,
@@ -117,7 +117,7 @@ pub type PortProtocol = (String, Protocol);
 #[derive(Debug)]
 pub struct ObservedService {
     pub name: ServiceName,
-    pub figures: Figures,
+    pub figures: TrafficStats,
     /// The requests per second in equal steps of the window, oldest first.
     pub trend: Vec<Option<f64>>,
     /// The protocols that callers have detected in their TCP connections.
@@ -144,5 +144,5 @@ pub struct EdgeHistory {
 #[derive(Debug)]
 pub struct EdgePoint {
     pub time: Timestamp,
-    pub figures: Option<Figures>,
+    pub figures: Option<TrafficStats>,
 }

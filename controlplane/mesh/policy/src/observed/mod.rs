@@ -11,8 +11,8 @@ pub use access_logs::{
     ReportingProxy, RequestLine, TapEvent, TapQuery, TapStatus, TappedRequest,
 };
 pub use edges::{
-    EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Figures, Incoming, ObservedEdge, ObservedService, PortProtocol,
-    RemoteService,
+    EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Incoming, ObservedEdge, ObservedService, PortProtocol,
+    RemoteService, TrafficStats,
 };
 pub use outcomes::{CallCounts, ClusterOutcomes, OutcomesQuery, ProxyOutcomes, Sample};
 pub use trial::{JudgedRequests, TrialCounts, TrialPair};

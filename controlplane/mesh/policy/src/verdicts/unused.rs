@@ -11,11 +11,11 @@ use weft_model::names::namespace;
 use weft_model::{ServiceName, Timestamp, rfc3339};
 use weft_state::StateView;
 
-use crate::observed::{EdgeQuery, EdgeSummary, Figures};
+use crate::observed::{EdgeQuery, EdgeSummary, TrafficStats};
 
 /// Whether the figures show any traffic. A call that has failed counts too.
-pub fn is_used(figures: &Figures) -> bool {
-    let Figures { requests, errors, connections, connections_opened, bytes_sent, bytes_received, .. } = *figures;
+pub fn is_used(figures: &TrafficStats) -> bool {
+    let TrafficStats { requests, errors, connections, connections_opened, bytes_sent, bytes_received, .. } = *figures;
     [requests, errors, connections.unwrap_or(0), connections_opened, bytes_sent, bytes_received] != [0; 6]
 }
 
@@ -115,13 +115,13 @@ mod tests {
 
     #[test]
     fn any_traffic_is_use() {
-        let none = Figures { connections: Some(0), ..Figures::default() };
+        let none = TrafficStats { connections: Some(0), ..TrafficStats::default() };
         assert!(!is_used(&none));
-        assert!(is_used(&Figures { requests: 1, ..none.clone() }));
-        assert!(is_used(&Figures { errors: 1, ..none.clone() }));
-        assert!(is_used(&Figures { connections: Some(1), ..none.clone() }));
-        assert!(is_used(&Figures { connections_opened: 1, ..none.clone() }));
-        assert!(is_used(&Figures { bytes_received: 1, ..none }));
+        assert!(is_used(&TrafficStats { requests: 1, ..none.clone() }));
+        assert!(is_used(&TrafficStats { errors: 1, ..none.clone() }));
+        assert!(is_used(&TrafficStats { connections: Some(1), ..none.clone() }));
+        assert!(is_used(&TrafficStats { connections_opened: 1, ..none.clone() }));
+        assert!(is_used(&TrafficStats { bytes_received: 1, ..none }));
     }
 
     #[test]
@@ -135,7 +135,7 @@ mod tests {
         let service = |name: &str| ObservedService {
             detected: Default::default(),
             name: name.into(),
-            figures: Figures::default(),
+            figures: TrafficStats::default(),
             trend: Vec::new(),
             reporting: 1,
             reported_until: None,
@@ -146,7 +146,7 @@ mod tests {
             to: "api".into(),
             datacenter: "".into(),
             peer: String::new(),
-            figures: Figures::default(),
+            figures: TrafficStats::default(),
             last_call: Some(Timestamp(1)),
             last_heard: Timestamp(1),
         };

@@ -14,7 +14,7 @@ use weft_model::trial::Trial;
 use weft_model::{Command, Envelope, RequestId, Timestamp, Topic, TransparentTopic};
 use weft_policy::affected::Affected;
 use weft_policy::lint::{OtherCatalogs, lint};
-use weft_policy::observed::{EdgeSummary, Figures, ObservedService};
+use weft_policy::observed::{EdgeSummary, ObservedService, TrafficStats};
 use weft_policy::trial::{self, Budget, Limit, Reports};
 use weft_state::{State, StateView, apply};
 
@@ -200,7 +200,7 @@ fn a_trial_waits_until_an_idle_caller_has_reported_after_its_beginning() {
     let gaps = |reported_until| {
         let of = |name: &str| ObservedService {
             name: name.into(),
-            figures: Figures::default(),
+            figures: TrafficStats::default(),
             trend: Vec::new(),
             detected: Default::default(),
             reporting: 1,

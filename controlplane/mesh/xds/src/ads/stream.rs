@@ -43,7 +43,7 @@ pub(super) fn refused(node: &str, refusal: StreamRefused) -> Status {
 pub(super) struct Stream<'a> {
     config: &'a Config,
     node: String,
-    is_own_proxy: bool,
+    is_built_in_proxy: bool,
     session: Session,
     asked: AskedAddresses,
     substitutes: Substitutes,
@@ -64,12 +64,12 @@ impl<'a> Stream<'a> {
         let number = shared.ledger.next_stream();
         let age = config.age_max.map(|age| age.mul_f64(rand::random_range(0.9..1.1)));
         let session = Session::new(identity.protocol, number, config.limits.clone());
-        let is_own_proxy = identity.agent.split(' ').next() == Some("weft");
+        let is_built_in_proxy = identity.agent.split(' ').next() == Some("weft");
         Self {
             config,
             node: identity.node.clone(),
-            is_own_proxy,
-            session: if is_own_proxy {
+            is_built_in_proxy,
+            session: if is_built_in_proxy {
                 // The versions that can ask for destinations also let a connection wait for its chain.
                 session.without_former_versions().with_warmed_chains(!asked.can_ask())
             } else if config.serves_grpc_libraries {
@@ -101,7 +101,7 @@ impl<'a> Stream<'a> {
             }
             // The former set would take from a reconnecting Envoy the destinations that it has just named.
             if let Some((asked, resumes_asking)) =
-                self.asked.take_changed(|| self.is_own_proxy || self.session.is_settled(ResourceType::Cluster))
+                self.asked.take_changed(|| self.is_built_in_proxy || self.session.is_settled(ResourceType::Cluster))
             {
                 subscription.ask(asked, resumes_asking);
                 match subscription.changed().await {

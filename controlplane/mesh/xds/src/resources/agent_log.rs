@@ -101,7 +101,7 @@ fn with_open_connections(mut proxy: TcpProxy, name: &str, form: ListenerForm) ->
         AccessLogFilter { filter_specifier: Some(FilterSpecifier::LogTypeFilter(filter)) }
     };
     // The built-in proxy needs no options, and its earlier versions would reject them.
-    if form != ListenerForm::OwnProxy {
+    if form != ListenerForm::BuiltInProxy {
         for log in &mut proxy.access_log {
             let at_end = of_types(&[AccessLogType::TcpConnectionEnd]);
             log.filter = Some(match log.filter.take() {

@@ -43,7 +43,7 @@ pub(super) fn exposed(name: &str, port: &ExposedPort, path: &ExposedPath) -> Res
     let is_on_loopback = matches!(&path.local, Local::Tcp { host, .. } if host == "127.0.0.1");
     let app = LocalApp {
         source: if is_on_loopback { port.source } else { Source::Localhost },
-        is_for_own_proxy: port.form == ListenerForm::OwnProxy,
+        is_for_built_in_proxy: port.form == ListenerForm::BuiltInProxy,
         ..LocalApp::at(path.local.clone(), path.protocol)
     };
     named(name, &app)
@@ -60,8 +60,12 @@ fn named(name: &str, app: &LocalApp) -> Resource {
     Resource::of(&match (app.source, &app.local) {
         (Source::Localhost, _) | (_, Local::Pipe { .. }) => cluster,
         // Earlier versions of the built-in proxy ignore metadata, but would reject a cluster with Envoy's settings.
-        (Source::Proxy, _) if app.is_for_own_proxy => Cluster { metadata: Some(marked(PROXY_METADATA)), ..cluster },
-        (Source::Caller, _) if app.is_for_own_proxy => Cluster { metadata: Some(marked(CALLER_METADATA)), ..cluster },
+        (Source::Proxy, _) if app.is_for_built_in_proxy => {
+            Cluster { metadata: Some(marked(PROXY_METADATA)), ..cluster }
+        }
+        (Source::Caller, _) if app.is_for_built_in_proxy => {
+            Cluster { metadata: Some(marked(CALLER_METADATA)), ..cluster }
+        }
         (Source::Proxy, _) => Cluster { upstream_bind_config: Some(bound(OF_PROXY.into(), &[])), ..cluster },
         (Source::Caller, Local::Tcp { port, .. }) => to_caller(cluster, app.own_address, *port),
     })

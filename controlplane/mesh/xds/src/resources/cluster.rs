@@ -303,7 +303,10 @@ fn verified(spec: &Spec, rules: &TlsRules, trust_domain: &str) -> Cluster {
             &spec.pool,
             spec.pings,
         ),
-        metadata: spec.pings.filter(|_| matches!(spec.protocol, Protocol::Tcp | Protocol::Http)).map(own_proxy_pings),
+        metadata: spec
+            .pings
+            .filter(|_| matches!(spec.protocol, Protocol::Tcp | Protocol::Http))
+            .map(built_in_proxy_pings),
         transport_socket: (!target.is_plain()).then(|| match &spec.peer {
             Some(service) => tls::to_peer(rules, spec.protocol, &target.peer, service),
             None => tls::upstream(rules, spec.protocol, &target.sni(trust_domain), &identity),
@@ -423,7 +426,7 @@ pub(super) fn protocol_options(
 
 /// The pings of a cluster without HTTP/2 options. The built-in proxy also uses HTTP/2 for such a cluster if the endpoint
 /// offers it. Envoy ignores this metadata.
-fn own_proxy_pings(pings: Pings) -> Metadata {
+fn built_in_proxy_pings(pings: Pings) -> Metadata {
     let number = |ms: u64| Value { kind: Some(value::Kind::NumberValue(u32::try_from(ms).unwrap_or(u32::MAX).into())) };
     let fields = [("interval_ms", pings.interval_ms), ("timeout_ms", pings.timeout_ms)];
     let fields = fields.into_iter().map(|(name, ms)| (name.to_owned(), number(ms))).collect();

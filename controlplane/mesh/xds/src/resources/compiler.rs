@@ -276,7 +276,7 @@ impl ProxyCompiler {
                 is_on_demand(&view, it) && !(self.has_all_destinations && is_on_demand_after_restart(&view, it))
             };
             let asked = self.asked.as_ref().filter(|_| service.as_deref().is_some_and(asks));
-            if let Some(service) = service.as_ref().filter(|_| self.listeners != ListenerForm::OwnProxy) {
+            if let Some(service) = service.as_ref().filter(|_| self.listeners != ListenerForm::BuiltInProxy) {
                 self.has_all_destinations = asked.is_none() && is_transparent(&view, service);
             }
             if std::mem::replace(&mut self.is_on_demand, asked.is_some()) != asked.is_some() || is_new {

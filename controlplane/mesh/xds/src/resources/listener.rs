@@ -36,7 +36,7 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, chain: FilterChain, setting
         additional_addresses: with_ipv6(&inbound.bind, inbound.has_ipv6.then_some(Ipv6Addr::UNSPECIFIED)),
         ..listener(name, &inbound.bind, inbound.balance, Vec::new(), None)
     };
-    if inbound.passes_caller || (inbound.keeps_called_port && inbound.form != ListenerForm::OwnProxy) {
+    if inbound.passes_caller || (inbound.keeps_called_port && inbound.form != ListenerForm::BuiltInProxy) {
         by_called_port(&mut listener, inbound, settings);
     } else if inbound.is_permissive {
         add_plain_text(&mut listener, filter::plain_text(inbound, settings), inbound.keeps_called_port);

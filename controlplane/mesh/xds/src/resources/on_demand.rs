@@ -54,7 +54,7 @@ pub(super) fn resources(spec: &TransparentListener, trust_domain: &str, settings
     let mut found = Vec::new();
     for (chain, planned) in listener.filter_chains.iter_mut().zip(spec.chains.values()) {
         let has_backends = matches!(planned, TransparentChain::Upstream(to) if !to.split.is_empty());
-        if has_backends && spec.form != ListenerForm::OwnProxy {
+        if has_backends && spec.form != ListenerForm::BuiltInProxy {
             found.extend(separate(chain, format!("tcp_proxy:{}", chain.name)));
         }
     }

@@ -30,7 +30,7 @@ use super::{access_log, filter};
 const INSPECTION_MS: u64 = 1000;
 
 pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings: &Settings) -> Listener {
-    let with_rules = |rules: &Rules| (spec.form == ListenerForm::OwnProxy).then(|| metadata(rules));
+    let with_rules = |rules: &Rules| (spec.form == ListenerForm::BuiltInProxy).then(|| metadata(rules));
     let chains = spec.chains.iter().map(|(name, chain)| FilterChain {
         name: name.clone(),
         metadata: if let TransparentChain::Outside { is_allowed } = chain {

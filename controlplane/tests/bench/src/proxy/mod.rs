@@ -24,7 +24,7 @@ use tempfile::TempDir;
 use tokio::runtime::Handle;
 
 use crate::agent::{Agent, AgentBinary};
-use crate::compare::{Figures, Losses, ROUND};
+use crate::compare::{Losses, Measurement, ROUND};
 use cores::Cores;
 use load::{Load, ProxyResults};
 use pair::{BenchSetup, Pair, ProxyKind};
@@ -161,7 +161,7 @@ pub(crate) async fn compare_builds(builds: [&Path; 2], cases: &str, losses: &mut
                 }
                 let measure = async |build: usize| {
                     let results = load::run(generator.handle(), (protocol, load), &running[build].0, ROUND).await?;
-                    Ok(Figures { per_second: results.per_second, cpu_each: results.cpu_each })
+                    Ok(Measurement { per_second: results.per_second, cpu_each: results.cpu_each })
                 };
                 losses.judge(format!("proxy {case}"), measure).await?;
             }

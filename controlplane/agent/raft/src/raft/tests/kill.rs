@@ -60,7 +60,7 @@ async fn acknowledged_writes_survive_kill_9() {
     assert_kept(dir.path(), acknowledged).await;
 }
 
-/// A file size limit stands for the errors of a disk that waiting for space does not cure.
+/// A file size limit stands for the errors of a disk that waiting for space does not fix.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_write_aborts_the_process_and_loses_nothing() {
     let dir = tempfile::tempdir().unwrap();

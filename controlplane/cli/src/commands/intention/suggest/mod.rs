@@ -26,7 +26,7 @@ use weft_policy::suggest::Need;
 
 use crate::commands::config::export;
 use crate::document::render::Syntax;
-use crate::{document, figures, labels, output};
+use crate::{document, labels, output, traffic_stats};
 
 const NOTHING: &str = "There is no intention to suggest.\n";
 
@@ -146,7 +146,7 @@ impl Suggest {
             section("Left out", rows(&left_out)),
             section("Not observed", coverage.gaps),
         ];
-        let report = report.into_iter().flatten().collect::<String>() + &figures::incomplete(&edges);
+        let report = report.into_iter().flatten().collect::<String>() + &traffic_stats::incomplete(&edges);
         self.finish(&report, &extended(&stored, &added), &stored)
     }
 

@@ -189,10 +189,10 @@ impl<'a> Edge<'a> {
     pub(super) fn complete(&self, host: VirtualHost) -> VirtualHost {
         let mut filters = self.listeners.extensions.outbound.http.iter();
         let has_shared_limit = filters.any(|filter| filter.kind == ExtensionKind::SharedLimit);
-        let is_for_own_proxy = self.listeners.form == ListenerForm::OwnProxy;
+        let is_for_built_in_proxy = self.listeners.form == ListenerForm::BuiltInProxy;
         VirtualHost {
             has_shared_limit,
-            is_for_own_proxy,
+            is_for_built_in_proxy,
             default_timeout: DefaultTimeout::of(self.view),
             retries_connects: crate::settings::retries_connects(self.view),
             ..host

@@ -160,7 +160,7 @@ pub struct VirtualHost {
     pub response_headers: HeaderEdits,
     /// Whether requests count for a limit that all instances of the gateway share.
     pub has_shared_limit: bool,
-    pub is_for_own_proxy: bool,
+    pub is_for_built_in_proxy: bool,
     pub default_timeout: DefaultTimeout,
     pub retries_connects: bool,
     /// The routes in matching order.

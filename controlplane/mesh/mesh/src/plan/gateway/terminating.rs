@@ -191,7 +191,7 @@ impl Planner<'_> {
             "its wildcards and networks need the protocol tcp"
         } else if !linked.ca_file.is_empty() {
             "the gateway cannot begin TLS for a wildcard or a network"
-        } else if self.gateway.form == ListenerForm::OwnProxy {
+        } else if self.gateway.form == ListenerForm::BuiltInProxy {
             self.plan.parts.insert(Part::Passthrough(Passthrough::Anywhere));
             return Some(Arc::new(outside::of_gateway(&self.mesh.outside(self.view).value, service)));
         } else {

@@ -66,7 +66,7 @@ pub(super) fn plan(
     let table = RouteTable {
         name,
         protocol: Protocol::Grpc,
-        is_for_own_proxy: false,
+        is_for_built_in_proxy: false,
         default_timeout: Default::default(),
         retries_connects: false,
         routing,

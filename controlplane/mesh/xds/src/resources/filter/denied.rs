@@ -48,7 +48,7 @@ pub(in crate::resources) fn requests(rule: &str, form: ListenerForm, settings: &
         })),
         http_filters: filters.into(),
         // Envoy would refuse the next request of an open connection also after the call is allowed.
-        common_http_protocol_options: (form != ListenerForm::OwnProxy)
+        common_http_protocol_options: (form != ListenerForm::BuiltInProxy)
             .then(|| HttpProtocolOptions { max_requests_per_connection: Some(uint(1)), ..Default::default() }),
         http_protocol_options: Some(hcm::tolerant(Http1ProtocolOptions::default())),
         upgrade_configs: vec![UpgradeConfig { upgrade_type: "websocket".to_owned(), ..UpgradeConfig::default() }],

@@ -13,7 +13,7 @@ use super::rbac;
 /// The name and the policy. Only Envoy evaluates conditions; the built-in proxy reads the end in the name. gRPC has no
 /// condition on time, and keeps the policy until the leader has deleted the grant.
 pub(super) fn policy(grant: &GrantRule, trust_domain: &str, form: ListenerForm) -> (String, Policy) {
-    let is_envoy = !matches!(form, ListenerForm::OwnProxy | ListenerForm::Proxyless);
+    let is_envoy = !matches!(form, ListenerForm::BuiltInProxy | ListenerForm::Proxyless);
     let policy = Policy {
         principals: vec![rbac::principal(&grant.principal, trust_domain)],
         permissions: vec![rbac::permission(&grant.condition)],

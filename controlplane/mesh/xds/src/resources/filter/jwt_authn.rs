@@ -46,7 +46,7 @@ struct Unit {
 /// The settings of the filter.
 pub(in crate::resources) fn settings(tokens: &Tokens) -> Resource {
     // The built-in proxy finds shared locations and headers itself, and its version 0.1.0 would reject their requirements.
-    let is_plain = tokens.0.iter().any(|spec| spec.is_for_own_proxy);
+    let is_plain = tokens.0.iter().any(|spec| spec.is_for_built_in_proxy);
     let shared = if is_plain { BTreeMap::new() } else { shared_locations(tokens) };
     let units = units(tokens, &shared);
     let chains = if is_plain { BTreeMap::new() } else { shared_headers(&units) };

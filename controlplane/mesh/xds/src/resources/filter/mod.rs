@@ -173,7 +173,7 @@ pub(super) fn passthrough(cluster: &str, settings: &Settings) -> Filter {
 /// The filter for connections to hosts outside the mesh. The built-in proxy reports them without a log.
 pub(super) fn outside(to: &Passthrough, form: ListenerForm, settings: &Settings) -> Filter {
     let mut proxy = tcp_proxy::passthrough(&weft_mesh::names::passthrough(to, ""), settings);
-    if form != ListenerForm::OwnProxy && form.reports_plain_callers() {
+    if form != ListenerForm::BuiltInProxy && form.reports_plain_callers() {
         proxy = agent_log::with_outside(proxy, *to == Passthrough::Anywhere);
     }
     network(tcp_proxy::NAME, weft_proto::any(&proxy))

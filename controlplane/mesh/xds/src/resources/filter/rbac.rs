@@ -121,7 +121,7 @@ fn rules(authorization: &Authorization, form: ListenerForm) -> Rbac {
         deny(&mut policies, (SEVERAL_DOMAINS, listed), forged);
     }
     // The built-in proxy gets the holders with its roots, and gRPC matches no subject.
-    if !authorization.revoked.is_empty() && !matches!(form, ListenerForm::OwnProxy | ListenerForm::Proxyless) {
+    if !authorization.revoked.is_empty() && !matches!(form, ListenerForm::BuiltInProxy | ListenerForm::Proxyless) {
         deny(&mut policies, (REVOKED, listed), any_of(authorization.revoked.iter().map(revoked).collect()));
     }
     let action = match listed {

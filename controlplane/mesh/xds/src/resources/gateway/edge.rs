@@ -31,7 +31,7 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
             EdgeTraffic::Http(_) => false,
         };
         // The built-in proxy closes no connection when its listener changes.
-        if has_weights && spec.form != ListenerForm::OwnProxy {
+        if has_weights && spec.form != ListenerForm::BuiltInProxy {
             resources.extend(filter::separate(built, format!("{}/{}", spec.name, chain.server_names.join(","))));
         }
     }
@@ -40,7 +40,7 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
         address: Some(bind_address(&spec.bind)),
         traffic_direction: TrafficDirection::Outbound.into(),
         listener_filters: proxy_protocol(spec).into_iter().chain(has_server_names.then(tls_inspector)).collect(),
-        metadata: (spec.proxy_header == ProxyHeader::Optional && spec.form == ListenerForm::OwnProxy).then(|| {
+        metadata: (spec.proxy_header == ProxyHeader::Optional && spec.form == ListenerForm::BuiltInProxy).then(|| {
             Metadata {
                 filter_metadata: [(OPTIONAL_PROXY_HEADER.to_owned(), Default::default())].into(),
                 ..Metadata::default()
@@ -64,7 +64,7 @@ pub(super) fn filters(traffic: &EdgeTraffic, trust_domain: &str, settings: &Sett
 fn proxy_protocol(spec: &EdgeListener) -> Option<ListenerFilter> {
     let is_optional = spec.proxy_header == ProxyHeader::Optional;
     // The listener's metadata takes the place of the filter, with which an older version would demand the header.
-    if is_optional && spec.form == ListenerForm::OwnProxy {
+    if is_optional && spec.form == ListenerForm::BuiltInProxy {
         return None;
     }
     let config = ProxyProtocol { allow_requests_without_proxy_protocol: is_optional, ..ProxyProtocol::default() };

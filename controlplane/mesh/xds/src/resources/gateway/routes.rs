@@ -85,7 +85,7 @@ fn of_group(host: &plan::VirtualHost, group: &RouteGroup, trust_domain: &str) ->
     let name = |target: &Target| group.clusters.get(target).map(|id| id.name(trust_domain)).unwrap_or_default();
     let clusters = Clusters {
         protocol: group.protocol,
-        is_for_own_proxy: host.is_for_own_proxy,
+        is_for_built_in_proxy: host.is_for_built_in_proxy,
         default_timeout: host.default_timeout,
         retries_connects: host.retries_connects,
         name: &name,

@@ -37,7 +37,7 @@ const RESELECT_MAX: i64 = 5;
 /// The clusters to which routes send requests.
 pub(in crate::resources) struct Clusters<'a> {
     pub(in crate::resources) protocol: Protocol,
-    pub(in crate::resources) is_for_own_proxy: bool,
+    pub(in crate::resources) is_for_built_in_proxy: bool,
     pub(in crate::resources) default_timeout: DefaultTimeout,
     pub(in crate::resources) retries_connects: bool,
     /// Returns the name of a target's cluster.
@@ -56,7 +56,8 @@ pub(in crate::resources) fn routes(spec: &Spec, to: &Clusters<'_>) -> Vec<Route>
     else {
         return vec![all];
     };
-    let unsent = forward.retries.as_ref().filter(|_| !to.is_for_own_proxy).map(Retries::of_unsent).unwrap_or_default();
+    let unsent =
+        forward.retries.as_ref().filter(|_| !to.is_for_built_in_proxy).map(Retries::of_unsent).unwrap_or_default();
     if unsent.is_empty() && action.hedge_policy.is_none() {
         return vec![all];
     }
@@ -134,19 +135,19 @@ fn forwarding(forward: &Forward, to: &Clusters<'_>) -> RouteAction {
         host_rewrite_specifier: host,
         timeout: timeouts.request_ms.map(millis),
         idle_timeout: timeouts.idle_ms.map(millis),
-        max_stream_duration: deadlines(to.protocol, timeouts.request_ms, to.is_for_own_proxy),
+        max_stream_duration: deadlines(to.protocol, timeouts.request_ms, to.is_for_built_in_proxy),
         retry_policy: forward
             .retries
             .as_ref()
             .map(|retries| retry_policy(retries, timeouts, to.protocol))
-            .or_else(|| (to.retries_connects && !to.is_for_own_proxy).then(|| connect_retries(timeouts)))
+            .or_else(|| (to.retries_connects && !to.is_for_built_in_proxy).then(|| connect_retries(timeouts)))
             .or_else(|| one_try(timeouts)),
         hedge_policy: forward
             .retries
             .as_ref()
             .and_then(|retries| retries.hedge_ms)
             .map(|_| HedgePolicy { hedge_on_per_try_timeout: true, ..HedgePolicy::default() }),
-        hash_policy: forward.hash.iter().map(|policy| hash_policy(policy, to.is_for_own_proxy)).collect(),
+        hash_policy: forward.hash.iter().map(|policy| hash_policy(policy, to.is_for_built_in_proxy)).collect(),
         request_mirror_policies: forward.mirrors.iter().map(mirror).collect(),
         ..RouteAction::default()
     }
@@ -261,14 +262,14 @@ fn retry_policy(retries: &Retries, timeouts: Timeouts, protocol: Protocol) -> Re
     }
 }
 
-pub(super) fn hash_policy(policy: &HashPolicy, is_for_own_proxy: bool) -> route_action::HashPolicy {
+pub(super) fn hash_policy(policy: &HashPolicy, is_for_built_in_proxy: bool) -> route_action::HashPolicy {
     let header =
         |name: &str, regex_rewrite| PolicySpecifier::Header(Header { header_name: name.to_owned(), regex_rewrite });
     let specifier = match &policy.hashed {
         Hashed::Header(name) => header(name, None),
         Hashed::SourceIp => header("x-forwarded-for", None),
         // Older versions of the built-in proxy reject a rewrite, but skip a header that no request has.
-        Hashed::Caller(address) if is_for_own_proxy => header(&format!("{CONSTANT_HASH_HEADER}{address}"), None),
+        Hashed::Caller(address) if is_for_built_in_proxy => header(&format!("{CONSTANT_HASH_HEADER}{address}"), None),
         Hashed::Caller(address) => header(":method", Some(regex_rewrite("^.+$", &address.to_ascii_lowercase()))),
         Hashed::Connection => PolicySpecifier::ConnectionProperties(ConnectionProperties { source_ip: true }),
         Hashed::Cookie { name, path, ttl_ms } => PolicySpecifier::Cookie(Cookie {

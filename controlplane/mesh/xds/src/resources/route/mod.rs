@@ -31,7 +31,7 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
         hash_policy: linked
             .iter()
             .flat_map(|linked| &linked.hash)
-            .map(|it| action::hash_policy(it, inbound.form == ListenerForm::OwnProxy))
+            .map(|it| action::hash_policy(it, inbound.form == ListenerForm::BuiltInProxy))
             .collect(),
         // The caller's proxy limits the time of a request. A second limit here would end requests for which the caller
         // allows more time.
@@ -40,7 +40,7 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
         max_stream_duration: deadlines(
             inbound.protocol,
             inbound.request_timeout_ms,
-            inbound.form == ListenerForm::OwnProxy,
+            inbound.form == ListenerForm::BuiltInProxy,
         ),
         rate_limits: if has_shared_limit { vec![ratelimit::of_route()] } else { Vec::new() },
         ..RouteAction::default()
@@ -53,7 +53,8 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
     let decides = (rbac::HTTP.to_owned(), rbac::http_rules(authorization, inbound.form));
     let names = rule::of_host(authorization).filter(|_| inbound.form.reports());
     // The header of the application's responses is removed. The built-in proxy does that without a setting.
-    let removed = (inbound.form.reports() && inbound.form != ListenerForm::OwnProxy).then(|| RULE_HEADER.to_owned());
+    let removed =
+        (inbound.form.reports() && inbound.form != ListenerForm::BuiltInProxy).then(|| RULE_HEADER.to_owned());
     let drops_identity = http.drop_client_cert_header && inbound.form.is_tolerant();
     let host = VirtualHost {
         request_headers_to_remove: drops_identity.then(|| "x-forwarded-client-cert".to_owned()).into_iter().collect(),
@@ -107,7 +108,7 @@ pub(super) fn outbound(table: &RouteTable, trust_domain: &str) -> Resource {
 pub(super) fn to_clusters(table: &RouteTable, name: impl Fn(&Target) -> String) -> RouteConfiguration {
     let clusters = action::Clusters {
         protocol: table.protocol,
-        is_for_own_proxy: table.is_for_own_proxy,
+        is_for_built_in_proxy: table.is_for_built_in_proxy,
         default_timeout: table.default_timeout,
         retries_connects: table.retries_connects,
         name: &name,
@@ -124,10 +125,10 @@ pub(super) fn to_clusters(table: &RouteTable, name: impl Fn(&Target) -> String) 
 ///
 /// Envoy ignores the `timeout` of a route with these settings, so they repeat the limit. The built-in proxy takes it from
 /// `timeout`, and its version 0.1.0 would reject a route with `max_stream_duration`.
-fn deadlines(protocol: Protocol, limit_ms: Option<u64>, is_for_own_proxy: bool) -> Option<MaxStreamDuration> {
+fn deadlines(protocol: Protocol, limit_ms: Option<u64>, is_for_built_in_proxy: bool) -> Option<MaxStreamDuration> {
     let limit = limit_ms.filter(|ms| *ms > 0).map(millis);
     (protocol == Protocol::Grpc).then(|| MaxStreamDuration {
-        max_stream_duration: limit.filter(|_| !is_for_own_proxy),
+        max_stream_duration: limit.filter(|_| !is_for_built_in_proxy),
         grpc_timeout_header_max: Some(limit.unwrap_or_default()),
         ..MaxStreamDuration::default()
     })

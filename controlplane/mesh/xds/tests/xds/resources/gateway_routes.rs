@@ -21,13 +21,13 @@ use super::world::{Case, shared, step};
 use super::{authority, golden};
 
 #[test]
-fn the_own_proxy_takes_the_route_tables_of_all_cases() {
+fn the_built_in_proxy_takes_the_route_tables_of_all_cases() {
     for folder in golden::cases() {
         let case = Case::parse(&std::fs::read_to_string(folder.join("case.json")).unwrap());
         let state = case.state(authority::fixed());
         let of = ResourceType::RouteConfiguration;
         for proxy in case.proxy_ids() {
-            let mut stream = ProxyCompiler::new(case.shared(), proxy).with_listeners(ListenerForm::OwnProxy);
+            let mut stream = ProxyCompiler::new(case.shared(), proxy).with_listeners(ListenerForm::BuiltInProxy);
             let _ = stream.update(&state, &BTreeSet::new());
             for table in stream.compiled().iter(of) {
                 assert_eq!(weft_proxy_lite::check_resource(of.kind().type_url, table.body()), Ok(()), "{folder:?}");
@@ -138,7 +138,7 @@ impl Gateway {
 
 fn compile(cache: &Arc<SharedResources>, state: &State) -> ProxyCompiler {
     let id = ProxyId { node: "n1".into(), id: "edge".into() };
-    let mut stream = ProxyCompiler::new(cache.clone(), id).with_listeners(ListenerForm::OwnProxy);
+    let mut stream = ProxyCompiler::new(cache.clone(), id).with_listeners(ListenerForm::BuiltInProxy);
     let _ = stream.update(state, &BTreeSet::new());
     stream
 }

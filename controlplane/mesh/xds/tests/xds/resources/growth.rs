@@ -90,7 +90,8 @@ impl Ring {
 
     fn connect(&self, cache: &Arc<SharedResources>, service: usize, instance: usize) -> ProxyCompiler {
         let id = ProxyId { node: format!("n{service}-{instance}").as_str().into(), id: "app-sidecar-proxy".into() };
-        let mut stream = ProxyCompiler::new(cache.clone(), id).without_leaf().with_listeners(ListenerForm::OwnProxy);
+        let mut stream =
+            ProxyCompiler::new(cache.clone(), id).without_leaf().with_listeners(ListenerForm::BuiltInProxy);
         let view = StateView::new(&self.state);
         let address = |name: String| view.mesh_destination(&name.as_str().into()).virtual_ip.unwrap();
         stream.ask(self.callees(service).map(address).into_iter().collect());

@@ -1,6 +1,7 @@
 //! Tests of the xDS resources that are compiled from a state for each proxy.
 
 pub(crate) mod authority;
+mod built_in_proxy;
 mod datacenters;
 mod default_timeout;
 mod dry_run;
@@ -11,7 +12,6 @@ mod installations;
 mod laws;
 mod misdirected;
 mod on_demand;
-mod own_proxy;
 mod render;
 mod revocations;
 mod scale;

@@ -21,7 +21,7 @@ use weft_xds::set::ResourceType;
 use super::authority;
 use super::world::{shared, step};
 
-const FORMS: [ListenerForm; 2] = [ListenerForm::OwnProxy, ListenerForm::LATEST];
+const FORMS: [ListenerForm; 2] = [ListenerForm::BuiltInProxy, ListenerForm::LATEST];
 
 #[test]
 fn a_change_wakes_a_proxy_only_if_it_concerns_an_asked_address() {
@@ -88,11 +88,12 @@ fn the_resources_and_topics_of_a_proxy_do_not_grow_with_the_mesh() {
 }
 
 #[test]
-fn a_destination_of_the_own_proxy_is_shared_and_sent_alone() {
+fn a_destination_of_the_built_in_proxy_is_shared_and_sent_alone() {
     let state = mesh(4, true);
     let live = shared(Allow);
     let [first, second] = ["s2", "s3"].map(|name| virtual_ip(&state, name));
-    let set = |name, asked: Asked| compiled(&live, &state, (name, ListenerForm::OwnProxy), &asked).compiled().clone();
+    let set =
+        |name, asked: Asked| compiled(&live, &state, (name, ListenerForm::BuiltInProxy), &asked).compiled().clone();
     let one = set("s0", [first].into());
     let two = set("s0", [first, second].into());
     let other = set("s1", [second].into());

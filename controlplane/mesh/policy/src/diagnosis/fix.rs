@@ -121,7 +121,7 @@ impl Case<'_> {
     }
 
     /// Adds the command for a patch to a step, or the reason why there is none.
-    pub(super) fn cured(&self, step: Step, document: Document<'_>, patch: &Patch) -> Step {
+    pub(super) fn with_fix(&self, step: Step, document: Document<'_>, patch: &Patch) -> Step {
         let current = self.read(document);
         if current.is_null() {
             return step;
@@ -190,9 +190,9 @@ impl Case<'_> {
         place.map(|place| format!(" --datacenter {}", quoted(place.primary.as_str()))).unwrap_or_default()
     }
 
-    /// Like [`Self::cured`], with a new value for a field; `null` removes it.
+    /// Like [`Self::with_fix`], with a new value for a field; `null` removes it.
     pub(super) fn changed(&self, step: Step, field: &Field<'_>, value: Value) -> Step {
-        self.cured(step, field.document, &field.patch(value))
+        self.with_fix(step, field.document, &field.patch(value))
     }
 }
 

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use weft_jwt::Signer;
-use weft_testkit::{Mesh, OwnProxy, Plan, Protocol, SECOND, until, until_ok};
+use weft_testkit::{BuiltInProxy, Mesh, Plan, Protocol, SECOND, until, until_ok};
 
 /// Writes an entry that the proxy cannot obey, and takes the change back.
 async fn refuses_until_undone(mesh: &Mesh, entry: &Value, reason: &str, former: &Value) {
@@ -21,7 +21,7 @@ async fn refuses_until_undone(mesh: &Mesh, entry: &Value, reason: &str, former: 
 
 #[tokio::test]
 async fn calls_are_refused_until_a_rejected_change_is_taken_back() {
-    let mesh = Plan::of(Protocol::Http).with_own(OwnProxy::Both).start().await;
+    let mesh = Plan::of(Protocol::Http).with_built_in(BuiltInProxy::Both).start().await;
     let extended = |service: &str, extensions: Value| json!({ "Kind": "service-defaults", "Name": service, "Protocol": "http", "EnvoyExtensions": extensions });
     for (service, resource, direction, field, value) in [
         ("web", "cluster", "outbound", "per_connection_buffer_high_watermark_timeout", json!("1s")),

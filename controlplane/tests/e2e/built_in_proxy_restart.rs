@@ -4,7 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use weft_testkit::{Handshake, Identity, Mesh, OwnProxy, Plan, Protocol, SECOND, Sidecar, state_dir, until, until_ok};
+use weft_testkit::{
+    BuiltInProxy, Handshake, Identity, Mesh, Plan, Protocol, SECOND, Sidecar, state_dir, until, until_ok,
+};
 
 /// After this time, a proxy has certainly written a change to its state directory, which it does within a second.
 const WRITTEN: Duration = Duration::from_millis(1500);
@@ -34,13 +36,13 @@ async fn restart(mesh: &mut Mesh) {
     mesh.agent.kill();
     mesh.web.kill();
     mesh.api.envoy.kill();
-    mesh.api.envoy = Sidecar::own_sidecar_for(&mesh.scratch, &mesh.agent, "api-1").await;
-    mesh.web = Sidecar::own_sidecar_for(&mesh.scratch, &mesh.agent, "web").await;
+    mesh.api.envoy = Sidecar::built_in_sidecar_for(&mesh.scratch, &mesh.agent, "api-1").await;
+    mesh.web = Sidecar::built_in_sidecar_for(&mesh.scratch, &mesh.agent, "web").await;
 }
 
 #[tokio::test]
 async fn killed_proxies_restart_with_their_last_intentions_without_an_agent() {
-    let mut mesh = Plan::of(Protocol::Tcp).with_own(OwnProxy::Both).durable().denying().start().await;
+    let mut mesh = Plan::of(Protocol::Tcp).with_built_in(BuiltInProxy::Both).durable().denying().start().await;
     let [web, other] =
         [Identity::of_service(&mesh.agent, "web").await, Identity::of_service(&mesh.agent, "other").await];
     restart(&mut mesh).await;
@@ -77,7 +79,7 @@ async fn killed_proxies_restart_with_their_last_intentions_without_an_agent() {
 
 #[tokio::test]
 async fn a_proxy_with_a_damaged_certificate_is_not_live_until_its_agent_is_back() {
-    let mut mesh = Plan::of(Protocol::Http).with_own(OwnProxy::Both).durable().start().await;
+    let mut mesh = Plan::of(Protocol::Http).with_built_in(BuiltInProxy::Both).durable().start().await;
     let dir = state_dir(&mesh.scratch, "api-1");
     is_written(&dir).await;
     mesh.agent.kill();
@@ -87,7 +89,7 @@ async fn a_proxy_with_a_damaged_certificate_is_not_live_until_its_agent_is_back(
     let last = bytes.len() - 10;
     bytes[last] ^= 1;
     fs::write(&file, bytes).unwrap();
-    mesh.api.envoy = Sidecar::launch_own(&mesh.scratch, &mesh.agent, "api-1");
+    mesh.api.envoy = Sidecar::launch_built_in(&mesh.scratch, &mesh.agent, "api-1");
     until_ok("the log has the reason", RECONNECT, async || match mesh.api.envoy.log() {
         log if log.contains("certificate: the file is damaged") && log.contains("the control plane at") => Ok(()),
         log => Err(log),
@@ -100,8 +102,8 @@ async fn a_proxy_with_a_damaged_certificate_is_not_live_until_its_agent_is_back(
 }
 
 #[tokio::test]
-async fn the_agent_never_has_the_private_keys_of_wefts_own_proxies() {
-    let mesh = Plan::of(Protocol::Http).with_own(OwnProxy::Both).durable().start().await;
+async fn the_agent_never_has_the_private_keys_of_the_built_in_proxies() {
+    let mesh = Plan::of(Protocol::Http).with_built_in(BuiltInProxy::Both).durable().start().await;
     let leaves = mesh.scratch.path().join("data/leaves");
     let kept = fs::read_dir(&leaves).map_or(0, Iterator::count);
     assert_eq!(kept, 0, "expected no private keys in {}", leaves.display());

@@ -2,7 +2,7 @@
 
 use weft_api::wire::edges::EdgesAnswer;
 use weft_client::{Client, Request, ServiceArg};
-use weft_policy::observed::Figures;
+use weft_policy::observed::TrafficStats;
 
 use crate::labels;
 
@@ -38,16 +38,16 @@ fn known<T>(value: Option<T>, format: impl Fn(T) -> String) -> String {
     value.map_or_else(|| "-".to_owned(), format)
 }
 
-pub(crate) fn connections(figures: &Figures) -> String {
+pub(crate) fn connections(figures: &TrafficStats) -> String {
     known(figures.connections, |count| count.to_string())
 }
 
 /// A TCP service has connections and no requests.
-pub(crate) fn is_tcp(figures: &Figures) -> bool {
+pub(crate) fn is_tcp(figures: &TrafficStats) -> bool {
     figures.requests == 0 && figures.error_rate.is_some()
 }
 
-pub(crate) fn rate(figures: &Figures) -> String {
+pub(crate) fn rate(figures: &TrafficStats) -> String {
     known(figures.requests_per_second.filter(|_| !is_tcp(figures)), |rate| match rate {
         0.0 => "0".to_owned(),
         ..0.1 => "<0.1".to_owned(),
@@ -55,7 +55,7 @@ pub(crate) fn rate(figures: &Figures) -> String {
     })
 }
 
-pub(crate) fn errors(figures: &Figures) -> String {
+pub(crate) fn errors(figures: &TrafficStats) -> String {
     known(figures.error_rate, |rate| match rate {
         0.0 => "0%".to_owned(),
         ..0.001 => "<0.1%".to_owned(),

@@ -1,4 +1,4 @@
-//! Breaks a working mesh in each way of `cures.table`. `weft troubleshoot web api` has to name the cause, and its cure, run by
+//! Breaks a working mesh in each way of `suggested_fixes.table`. `weft troubleshoot web api` has to name the cause, and its fix, run by
 //! a shell as printed, has to make the call work and to change nothing else. `FAULTS=text` chooses faults by their title.
 
 use std::os::unix::process::CommandExt as _;
@@ -19,12 +19,12 @@ const MESHES: usize = 5;
 const SERVICES: [&str; 3] = ["web", "api-1", "other"];
 
 #[tokio::test]
-async fn faults_have_their_cause_and_cure_with_envoy() {
+async fn faults_have_their_cause_and_fix_with_envoy() {
     try_faults(ProxyKind::Envoy, 0).await;
 }
 
 #[tokio::test]
-async fn faults_have_their_cause_and_cure_with_wefts_proxy() {
+async fn faults_have_their_cause_and_fix_with_wefts_proxy() {
     try_faults(ProxyKind::Own, 0).await;
 }
 
@@ -37,7 +37,7 @@ async fn the_other_half_of_the_faults() {
 
 /// Tries every second fault, beginning with the one at `first`.
 async fn try_faults(kind: ProxyKind, first: usize) {
-    let table = std::fs::read_to_string(repository().join("controlplane/tests/e2e/cures.table")).unwrap();
+    let table = std::fs::read_to_string(repository().join("controlplane/tests/e2e/suggested_fixes.table")).unwrap();
     let mut parts = table.split("\n== ");
     let wanted = std::env::var("FAULTS").unwrap_or_default();
     let functions = parts.next().unwrap();
@@ -78,7 +78,7 @@ impl Fault<'_> {
 }
 
 struct World {
-    /// The process groups of cures that have started a proxy.
+    /// The process groups of fixes that have started a proxy.
     groups: Vec<u32>,
     sidecars: Vec<Sidecar>,
     applications: [Option<JoinHandle<()>>; 2],
@@ -132,13 +132,13 @@ impl World {
         let is_named = fault.all("cause").all(|text| cause.contains(&text.replace("$API", &self.ports[0].to_string())));
         let commands: Vec<_> = cause.lines().filter(|line| line.starts_with("    ")).collect();
         if code != 2 || !is_named || commands.is_empty() == fault.all("by hand").next().is_none() {
-            return Err(format!("another cause or cure:\n{printed}"));
+            return Err(format!("another cause or fix:\n{printed}"));
         }
         let before = self.shell("kept").await.1;
         for action in commands.into_iter().chain(fault.all("by hand")) {
             self.act(action).await?;
         }
-        self.until_green(request, &ask).await.map_err(|why| format!("{printed}after the cure: {why}"))?;
+        self.until_green(request, &ask).await.map_err(|why| format!("{printed}after the fix: {why}"))?;
         let after = self.shell("kept").await.1;
         let paths = fault.all("closed").next().unwrap_or("/admin").split_whitespace();
         for (port, path) in paths.map(|path| (self.ports[2], path)).chain([(self.ports[3], "/ok")]) {

@@ -4,10 +4,10 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use weft_testkit::{
-    Http1, Line, Mesh, OwnProxy, Plan, Protocol, SECOND, grpc, http2_at_once, raw, until_ok, websocket,
+    BuiltInProxy, Http1, Line, Mesh, Plan, Protocol, SECOND, grpc, http2_at_once, raw, until_ok, websocket,
 };
 
-const SIDES: [OwnProxy; 3] = [OwnProxy::Caller, OwnProxy::Callee, OwnProxy::Both];
+const SIDES: [BuiltInProxy; 3] = [BuiltInProxy::Caller, BuiltInProxy::Callee, BuiltInProxy::Both];
 
 /// Checks that a deny and an allow intention take effect within a second.
 async fn follows_intentions(mesh: &Mesh) {
@@ -24,7 +24,7 @@ async fn follows_intentions(mesh: &Mesh) {
 #[tokio::test]
 async fn tcp_connections_work_and_are_closed_when_their_caller_is_denied() {
     for own in SIDES {
-        let mesh = Plan::of(Protocol::Tcp).with_own(own).start().await;
+        let mesh = Plan::of(Protocol::Tcp).with_built_in(own).start().await;
         let mut open = TcpStream::connect(("127.0.0.1", mesh.upstream)).await.unwrap();
         open.write_all(b"hello\n").await.unwrap();
         let mut answer = [0; 12];
@@ -42,7 +42,7 @@ async fn tcp_connections_work_and_are_closed_when_their_caller_is_denied() {
 #[tokio::test]
 async fn http1_requests_work_with_keep_alive_and_large_bodies() {
     for own in SIDES {
-        let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+        let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
         let mut kept = Http1::to(mesh.upstream);
         for _ in 0..3 {
             assert_eq!(kept.get("/a?b").await.unwrap().text(), "api-1 GET /a?b", "{own:?}");
@@ -91,12 +91,12 @@ pub(crate) async fn echo(stream: &mut TcpStream) {
 #[tokio::test]
 async fn websockets_work_and_are_closed_when_their_caller_is_denied() {
     for own in SIDES {
-        let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+        let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
         let mut open = upgraded(mesh.upstream).await.unwrap();
         for _ in 0..3 {
             echo(&mut open).await;
         }
-        if own != OwnProxy::Caller {
+        if own != BuiltInProxy::Caller {
             mesh.agent.intend("web", "api", "deny").await;
             let ended = tokio::time::timeout(SECOND * 3, open.read(&mut [0; 12])).await;
             assert!(matches!(ended, Ok(Ok(0) | Err(_))), "{own:?}: {ended:?}");
@@ -106,20 +106,22 @@ async fn websockets_work_and_are_closed_when_their_caller_is_denied() {
 
 #[tokio::test]
 async fn requests_and_websockets_work_with_http2_between_sidecars() {
-    for own in [OwnProxy::Neither, OwnProxy::Caller, OwnProxy::Callee, OwnProxy::Both] {
-        let mesh = Plan::of(Protocol::Http).with_own(own).with_all_stats().start().await;
+    for own in [BuiltInProxy::Neither, BuiltInProxy::Caller, BuiltInProxy::Callee, BuiltInProxy::Both] {
+        let mesh = Plan::of(Protocol::Http).with_built_in(own).with_all_stats().start().await;
         let entry =
             json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http", "HTTP2BetweenSidecars": true });
         mesh.agent.write_config(&entry).await;
         // The called service's sidecar counts HTTP/2 connections, if it is Envoy; otherwise that of the caller does.
         let (proxy, filter) = match own {
-            OwnProxy::Neither | OwnProxy::Caller => (&mesh.api.envoy, "public_listener.downstream_cx_http2_total"),
-            OwnProxy::Callee | OwnProxy::Both => (&mesh.web, "cluster.api.*upstream_cx_http2_total"),
+            BuiltInProxy::Neither | BuiltInProxy::Caller => {
+                (&mesh.api.envoy, "public_listener.downstream_cx_http2_total")
+            }
+            BuiltInProxy::Callee | BuiltInProxy::Both => (&mesh.web, "cluster.api.*upstream_cx_http2_total"),
         };
         until_ok(&format!("{own:?}: HTTP/2"), 3 * SECOND, async || {
             mesh.call().await?;
             let counts = proxy.stats(filter).await;
-            if own == OwnProxy::Both || counts.values().any(|count| *count > 0) {
+            if own == BuiltInProxy::Both || counts.values().any(|count| *count > 0) {
                 Ok(())
             } else {
                 Err(format!("{counts:?}"))
@@ -138,7 +140,7 @@ async fn requests_and_websockets_work_with_http2_between_sidecars() {
 #[tokio::test]
 async fn concurrent_http2_streams_work_with_bodies_and_trailers() {
     for own in SIDES {
-        let mesh = Plan::of(Protocol::Grpc).with_own(own).start().await;
+        let mesh = Plan::of(Protocol::Grpc).with_built_in(own).start().await;
         let reply = grpc(mesh.upstream, "/test.Echo/Say").await.unwrap();
         assert_eq!(
             (reply.trailers["grpc-status"].as_bytes(), reply.header("x-version")),
@@ -169,8 +171,8 @@ async fn concurrent_http2_streams_work_with_bodies_and_trailers() {
 
 #[tokio::test]
 async fn a_drained_proxy_refuses_new_connections_and_keeps_open_ones() {
-    for own in [OwnProxy::Callee, OwnProxy::Caller] {
-        let mesh = Plan::of(Protocol::Tcp).with_own(own).start().await;
+    for own in [BuiltInProxy::Callee, BuiltInProxy::Caller] {
+        let mesh = Plan::of(Protocol::Tcp).with_built_in(own).start().await;
         let mut open = Line::open(mesh.upstream).await.unwrap();
         assert_eq!(open.exchange("first").await.unwrap(), "api-1 first", "{own:?}");
         mesh.web.post("/drain_listeners").await;
@@ -187,8 +189,8 @@ async fn a_drained_proxy_refuses_new_connections_and_keeps_open_ones() {
 
 #[tokio::test]
 async fn idle_connections_are_closed_after_the_idle_timeout() {
-    for own in [OwnProxy::Neither, OwnProxy::Both] {
-        let mesh = Plan::of(Protocol::Tcp).with_own(own).start().await;
+    for own in [BuiltInProxy::Neither, BuiltInProxy::Both] {
+        let mesh = Plan::of(Protocol::Tcp).with_built_in(own).start().await;
         let config = json!({ "local_idle_timeout_ms": 300 });
         mesh.agent.write_config(&json!({ "Kind": "proxy-defaults", "Name": "global", "Config": config })).await;
         until_ok("an idle connection is closed", SECOND * 10, async || {

@@ -18,7 +18,7 @@ use super::{authority, golden};
 const REJECTED: [&str; 3] = ["comes from an SDS server", "the filter lua-", "the filter ext-proc-"];
 
 #[test]
-fn the_own_proxy_knows_every_field_in_the_resources_of_sidecars_and_gateways() {
+fn the_built_in_proxy_knows_every_field_in_the_resources_of_sidecars_and_gateways() {
     let mut checked = 0;
     let mut faults = Vec::new();
     for folder in golden::cases() {
@@ -26,7 +26,7 @@ fn the_own_proxy_knows_every_field_in_the_resources_of_sidecars_and_gateways() {
         let state = case.state(authority::fixed());
         let shared = case.shared();
         for proxy in case.proxy_ids() {
-            let mut compiler = ProxyCompiler::new(shared.clone(), proxy).with_listeners(ListenerForm::OwnProxy);
+            let mut compiler = ProxyCompiler::new(shared.clone(), proxy).with_listeners(ListenerForm::BuiltInProxy);
             let _ = compiler.update(&state, &BTreeSet::new());
             if let Some(service) = compiler.service().cloned() {
                 set_leaves(&mut compiler, &state, &authority::fixed_leaf(service.as_str()));
@@ -57,7 +57,7 @@ fn the_own_proxy_knows_every_field_in_the_resources_of_sidecars_and_gateways() {
 fn only_metadata_announces_an_optional_proxy_header() {
     let case = Case::parse(include_str!("../../golden/handshaking-listeners/case.json"));
     let mut compiler =
-        ProxyCompiler::new(case.shared(), case.proxy_ids().remove(0)).with_listeners(ListenerForm::OwnProxy);
+        ProxyCompiler::new(case.shared(), case.proxy_ids().remove(0)).with_listeners(ListenerForm::BuiltInProxy);
     let _ = compiler.update(&case.state(authority::fixed()), &BTreeSet::new());
     let ready = compiler.compiled().get(ResourceType::Listener, "ready:0.0.0.0:8443").unwrap();
     let ready = Listener::decode(ready.body().clone()).unwrap();

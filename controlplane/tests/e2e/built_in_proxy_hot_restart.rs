@@ -7,11 +7,11 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use weft_proxy_lite::Predecessor;
 use weft_testkit::{
-    Agent, Backend, BackgroundCalls, Http1, Line, Mesh, OwnProxy, Plan, Process, Protocol, Scratch, Sidecar, binary,
-    callee, caller, free_port, state_dir, until, until_ok,
+    Agent, Backend, BackgroundCalls, BuiltInProxy, Http1, Line, Mesh, Plan, Process, Protocol, Scratch, Sidecar,
+    binary, callee, caller, free_port, state_dir, until, until_ok,
 };
 
-use crate::own_proxy::upgraded;
+use crate::built_in_proxy::upgraded;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -30,8 +30,8 @@ async fn wait_exited(proxy: &mut Sidecar) {
 
 #[tokio::test]
 async fn a_new_process_takes_over_without_a_failed_call() {
-    let mut http = Plan::of(Protocol::Http).with_own(OwnProxy::Both).start().await;
-    let mut tcp = Plan::of(Protocol::Tcp).with_own(OwnProxy::Both).start().await;
+    let mut http = Plan::of(Protocol::Http).with_built_in(BuiltInProxy::Both).start().await;
+    let mut tcp = Plan::of(Protocol::Tcp).with_built_in(BuiltInProxy::Both).start().await;
     let background = [BackgroundCalls::http(http.upstream), BackgroundCalls::tcp(tcp.upstream)];
     let mut websocket = upgraded(http.upstream).await.unwrap();
     let mut line = Line::open(tcp.upstream).await.unwrap();
