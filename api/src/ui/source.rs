@@ -60,9 +60,9 @@ mod tests {
             for entry in std::fs::read_dir(folder).unwrap() {
                 let path = entry.unwrap().path();
                 if path.is_dir() {
-                    folders.push(path)
+                    folders.push(path);
                 } else {
-                    drop(found.insert(path.strip_prefix(&root).unwrap().display().to_string()))
+                    found.insert(path.strip_prefix(&root).unwrap().display().to_string());
                 }
             }
         }

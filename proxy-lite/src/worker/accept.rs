@@ -84,7 +84,7 @@ fn start((accepted, assigned): (Accepted, Option<Assigned>), current: &ListenerH
                 }
                 ConnectionSource::Redirected { uses_tproxy, .. } => {
                     let called =
-                        if uses_tproxy { stream.local_addr().ok() } else { first_bytes::called(&stream, remote) };
+                        if *uses_tproxy { stream.local_addr().ok() } else { first_bytes::called(&stream, remote) };
                     // A client that calls the listener itself would make the proxy call itself for ever.
                     let is_other = |called: &SocketAddr| {
                         NetAddr::Ip(*called) != live.address && Some(*called) != live.admission.ipv6
