@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds optimized binaries. It says first how long that takes, and then how far it is.
-# usage: build-optimized.sh NAME...        NAME: a binary of this workspace
+# usage: build-optimized.sh NAME...        NAME: weft or weft-bench
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/env.sh
@@ -49,4 +49,5 @@ progress() {
     done
 }
 
-cargo build --workspace --locked --release --color never "${@/#/--bin=}" 2>&1 | progress
+# With --workspace, the binary would get the features that the simulation needs, such as tokio's test clock.
+cargo build --locked --release --color never "${@/#/--package=}" 2>&1 | progress

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds release binaries into $CARGO_TARGET_DIR/dist/stripped, without paths of the build machine. The debug
 # information of each binary is in NAME.debug beside it, where debuggers, profilers and panic backtraces look for it.
-# usage: dist.sh NAME...        NAME: a binary of this workspace
+# usage: dist.sh NAME...        NAME: weft or weft-bench
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/env.sh
@@ -19,7 +19,7 @@ export CFLAGS="${places[*]/#/-ffile-prefix-map=}"
 export CXXFLAGS=$CFLAGS
 # mimalloc contains the time of its compilation; a constant time gives every build the same bytes.
 export SOURCE_DATE_EPOCH=0
-CARGO_INCREMENTAL=0 cargo build --workspace --profile dist --locked "${@/#/--bin=}"
+CARGO_INCREMENTAL=0 cargo build --profile dist --locked "${@/#/--package=}"
 
 out=$CARGO_TARGET_DIR/dist/stripped
 mkdir -p "$out"

@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# Build settings, sourced by the Makefile and the scripts: if one of them changes, cargo rebuilds RocksDB or all crates.
+# Settings that make builds faster, sourced by the Makefile and the scripts. If one changes, cargo rebuilds RocksDB or all
+# crates. A setting that changes the program belongs in .cargo/config.toml, where plain cargo finds it too.
 export WEFT_CACHE=${WEFT_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weft}
 export PATH="$HOME/.cargo/bin:$PATH"
 # Builds link the RocksDB that setup.sh provides. Only dist.sh links one that is compiled on this machine.
@@ -11,5 +12,3 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$WEFT_CACHE/target}
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 # rustc's allocator uses transparent huge pages, which saves up to a fifth of its time in a virtual machine.
 export MALLOC_CONF=thp:always,metadata_thp:always
-# aws-lc seeds its random numbers from the kernel. Its default source, CPU jitter, is slow to start in each process.
-export AWS_LC_SYS_NO_JITTER_ENTROPY=1

@@ -19,6 +19,8 @@ if [ ! -x "$binary" ]; then
     tree=$(mktemp -d "$WEFT_CACHE/released.XXXXXX")
     trap 'git worktree remove --force "$tree"' EXIT
     git worktree add --quiet --detach "$tree" "$commit" >&2
+    # Releases before 0.4.0 do not have this setting in their .cargo/config.toml.
+    export AWS_LC_SYS_NO_JITTER_ENTROPY=1
     # With a shared target directory cargo would mix up the crates of the two versions.
     (cd "$tree" && CARGO_TARGET_DIR=$tree/target CARGO_PROFILE_DEV_DEBUG=0 \
         cargo build --workspace --bin weft --locked --profile $profile) >&2

@@ -80,10 +80,10 @@ if [ -n "$full" ]; then
     }
     step "the build is reproducible in another folder"
     rm -rf "$work/target"
-    # Install as a user would: from another folder and without scripts/env.sh.
+    # Install as a user would: from a fresh clone and without scripts/env.sh.
+    git clone --quiet . "$work/clone"
     (cd "$work" && env -i HOME="$HOME" PATH="$HOME/.cargo/bin:/usr/bin:/bin" CARGO_TARGET_DIR="$work/target" \
-        cargo install --quiet --git "file://$(git -C "$OLDPWD" rev-parse --path-format=absolute --git-common-dir)" \
-        --rev "$(git -C "$OLDPWD" rev-parse HEAD)" --locked --root "$work/installed" weft)
+        cargo install --quiet --locked --path clone/controlplane/cli --root "$work/installed")
     unshare --net bash -euc "ip link set lo up; $tests/smoke-test.sh '$work/installed/bin/weft'"
     step "the binary from cargo install works"
 fi
