@@ -17,7 +17,10 @@ install -m 755 "$binary" "$made/bin/weft"
 "$(dirname "$0")/manual.sh" "$share/doc/weft/manual"
 
 as_root=()
-{ mkdir -p "$prefix" && [ -w "$prefix" ]; } 2>/dev/null || as_root=(sudo)
+if ! { mkdir -p "$prefix" && [ -w "$prefix" ]; } 2>/dev/null; then
+    echo "installing weft, its completions and its manual into $prefix with sudo; PREFIX= chooses another folder" >&2
+    as_root=(sudo)
+fi
 (cd "$made" && find . -type f -printf '%P\n') | while read -r file; do
     "${as_root[@]}" install -D -m "$(stat -c %a "$made/$file")" "$made/$file" "$prefix/$file"
 done

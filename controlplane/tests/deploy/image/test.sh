@@ -6,7 +6,10 @@ here=$(cd "$(dirname "$0")" && pwd)
 weft=$(realpath "$1")
 layout=$2
 as_root=()
-[ "$(id -u)" = 0 ] || as_root=(sudo)
+if [ "$(id -u)" != 0 ]; then
+    echo "running the test's containers with sudo" >&2
+    as_root=(sudo)
+fi
 work=$(mktemp -d)
 trap '"${as_root[@]}" rm -rf "$work"' EXIT
 

@@ -12,7 +12,10 @@ shift
 if [ $$ != 1 ]; then
     tools=$("$here/../../../../scripts/kubernetes.sh")
     as_root=()
-    [ "$(id -u)" = 0 ] || as_root=(sudo --preserve-env)
+    if [ "$(id -u)" != 0 ]; then
+        echo "starting the test cluster with sudo, in namespaces of its own" >&2
+        as_root=(sudo --preserve-env)
+    fi
     namespaces=(--mount --net --uts --pid)
     [ -e /sys/fs/cgroup/cgroup.controllers ] || namespaces+=(--cgroup)
     exec "${as_root[@]}" env KUBERNETES_TOOLS="$tools" PATH="$tools:$PATH:/usr/sbin" \
