@@ -7,4 +7,9 @@ source scripts/env.sh
 nextest=$(scripts/cargo-tool.sh cargo-nextest)
 WEFT_ENVOY=$(scripts/envoy.sh)
 export WEFT_ENVOY
+
+# nextest hides the output of a test that passes, and so the message of one that skips itself.
+if [ "$(id -u)" != 0 ]; then
+    echo "The tests of nftables and full disks need root and will skip themselves. Run \`make test\` as root to include them." >&2
+fi
 exec "$nextest" nextest run --workspace --locked "$@"

@@ -116,7 +116,7 @@ fn scripts(is_selected: fn(&Block) -> bool) -> Vec<(PathBuf, String)> {
 
 fn check<'a>(pages: impl Iterator<Item = &'a (PathBuf, String)>) {
     if let Err(reason) = in_namespaces(&["true"]).output().map_err(|error| error.to_string()).and_then(succeeded) {
-        return skip(&format!("`unshare` cannot create namespaces on this system: {reason}"));
+        return skip(&format!("this test needs user namespaces: enable them, or run `make test` as root ({reason})"));
     }
     let failures: Vec<_> = pages.filter_map(|(page, script)| play(repository(), page, script).err()).collect();
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));
@@ -170,10 +170,14 @@ fn play(clone: &Path, page: &Path, script: &str) -> Result<(), String> {
     let work = tempfile::tempdir().unwrap();
     let tools = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(binary(), tools.path().join("weft")).unwrap();
-    for (name, variable) in [("envoy", "WEFT_ENVOY"), ("consul", "WEFT_CONSUL"), ("weft-released", "WEFT_RELEASED")] {
-        // A program that fails also hides an Envoy that is installed on this machine.
-        let is_hidden = name == "envoy" && WITHOUT_ENVOY.iter().any(|stem| page.file_stem().unwrap() == *stem);
-        if let Some(program) = if is_hidden { Some("/bin/false".into()) } else { std::env::var_os(variable) } {
+
+    // A program that fails also hides an Envoy that is installed on this machine.
+    let hides_envoy = WITHOUT_ENVOY.iter().any(|stem| page.file_stem().unwrap() == *stem);
+    let envoy = if hides_envoy { "/bin/false".into() } else { weft_testkit::envoy_binary() };
+    std::os::unix::fs::symlink(envoy, tools.path().join("envoy")).unwrap();
+
+    for (name, variable) in [("consul", "WEFT_CONSUL"), ("weft-released", "WEFT_RELEASED")] {
+        if let Some(program) = std::env::var_os(variable) {
             std::os::unix::fs::symlink(program, tools.path().join(name)).unwrap();
         }
     }

@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const DEBUG: &str = "/v1/weft/debug/raft";
 
 pub(crate) fn released() -> PathBuf {
-    std::env::var_os("WEFT_RELEASED").expect("WEFT_RELEASED names the released binary").into()
+    weft_testkit::program_from("WEFT_RELEASED", "scripts/released.sh")
 }
 
 /// The setup for a server that runs the released version.

@@ -18,7 +18,7 @@ fn envoy_accepts_every_recorded_bootstrap() {
 fn refusal(file: &Path) -> Option<String> {
     let mut command = Command::new(envoy_binary());
     command.args(["--mode", "validate", "--disable-hot-restart", "--log-level", "error", "--config-path"]).arg(file);
-    let output = command.output().expect("cannot run Envoy: set WEFT_ENVOY, or put envoy on PATH");
+    let output = command.output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
     (!output.status.success()).then(|| format!("{}: {errors}", file.display()))
 }

@@ -272,8 +272,8 @@ async fn a_tcp_service_can_have_any_name() {
 #[ignore = "needs the released binary: make nightly"]
 async fn a_released_proxy_and_this_one_call_each_other() {
     let paths = Paths::start().await;
-    let weft = std::env::var_os("WEFT_RELEASED_PROXY").expect("WEFT_RELEASED_PROXY");
-    let released = Program::Released(weft.into());
+    let weft = weft_testkit::program_from("WEFT_RELEASED_PROXY", "scripts/released.sh f6b08cca");
+    let released = Program::Released(weft);
     connections_work_beside_idle_ones(&paths, &[Own(2), released.clone()]).await;
     connections_work_beside_idle_ones(&paths, &[released.clone(), Own(2)]).await;
     for pair in [[Own(2), released.clone()], [released, Own(2)]] {

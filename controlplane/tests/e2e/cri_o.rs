@@ -18,7 +18,7 @@ struct Node {
 impl Node {
     fn new() -> Self {
         let node =
-            Self { scratch: Scratch::new(), programs: std::env::var_os("WEFT_OCICNI").expect("WEFT_OCICNI").into() };
+            Self { scratch: Scratch::new(), programs: weft_testkit::program_from("WEFT_OCICNI", "scripts/ocicni.sh") };
         node.sh("mkdir bin net netns cache; mount -t tmpfs none netns");
         // Otherwise the bridge changes its address with its ports, which fails its CHECK.
         node.sh("ip link add cni0 address 02:00:00:00:00:01 type bridge");

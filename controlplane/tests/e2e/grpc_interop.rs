@@ -2,7 +2,7 @@
 //! without a declared protocol.
 //! `WEFT_GRPC_INTEROP` is the folder of the programs, which `scripts/grpc-interop.sh` builds.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
@@ -56,7 +56,7 @@ async fn the_interop_cases_and_a_busy_stream_of_grpc_go_pass() {
     if !in_own_network() {
         return;
     }
-    let programs = PathBuf::from(std::env::var_os("WEFT_GRPC_INTEROP").expect("WEFT_GRPC_INTEROP"));
+    let programs = weft_testkit::program_from("WEFT_GRPC_INTEROP", "scripts/grpc-interop.sh");
     let scratch = Scratch::new();
     let paths = Paths::start().await;
     let port = free_port();

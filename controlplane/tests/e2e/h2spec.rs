@@ -1,8 +1,6 @@
 //! Tests the HTTP/2 conformance of the upstream listener of the built-in proxy with h2spec (`WEFT_H2SPEC` is the path of
 //! the binary).
 
-use std::path::PathBuf;
-
 use tokio::process::Command;
 use weft_testkit::Program::Own;
 use weft_testkit::{Backend, Paths, Protocol, SECOND, http2_at_once, until};
@@ -35,8 +33,7 @@ impl Report {
 }
 
 async fn run_h2spec(port: u16) -> Report {
-    let binary =
-        std::env::var_os("WEFT_H2SPEC").map(PathBuf::from).expect("WEFT_H2SPEC must be the path of the h2spec binary");
+    let binary = weft_testkit::program_from("WEFT_H2SPEC", "scripts/h2spec.sh");
     let port = port.to_string();
     // Seconds to wait for a response in each case.
     let timeout = ["--timeout", "5"];

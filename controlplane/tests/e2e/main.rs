@@ -1,7 +1,7 @@
 //! End-to-end tests with real processes: a `weft agent`, sidecars (Envoy or the built-in proxy), and backends inside the
 //! test process.
 //!
-//! `WEFT_ENVOY` is the path of the Envoy binary (`make test` sets it); the default is `envoy` on PATH.
+//! `weft_testkit::envoy_binary` says where the tests look for Envoy.
 #![allow(clippy::unwrap_used)]
 
 mod answers_agree;

@@ -5,7 +5,7 @@ mod setups;
 mod stranger;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output};
 
 use weft_testkit::{Process, SECOND, Scratch, binary, in_own_network, seeded, until};
@@ -31,7 +31,7 @@ async fn random_files_start_as_validated_and_open_no_port_silently() {
 #[ignore = "takes minutes, and needs Consul in WEFT_CONSUL"]
 async fn many_random_files_open_no_port_silently_that_a_real_consul_closes() {
     if in_own_network() {
-        let consul = PathBuf::from(std::env::var_os("WEFT_CONSUL").expect("WEFT_CONSUL names a Consul binary"));
+        let consul = weft_testkit::program_from("WEFT_CONSUL", "scripts/consul.sh");
         check_random_files(300, Some(&consul)).await;
     }
 }

@@ -2,7 +2,6 @@
 //! which `scripts/grpc-interop.sh` builds them.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::process::Command;
 
 use rustls_pki_types::CertificateDer;
@@ -141,7 +140,7 @@ impl Mesh {
 }
 
 fn command(kind: Kind) -> Command {
-    let programs = PathBuf::from(std::env::var_os("WEFT_GRPC_INTEROP").expect("WEFT_GRPC_INTEROP"));
+    let programs = weft_testkit::program_from("WEFT_GRPC_INTEROP", "scripts/grpc-interop.sh");
     match kind {
         Kind::Go | Kind::Envoy | Kind::Own => Command::new(programs.join("proxyless")),
         Kind::Python => {

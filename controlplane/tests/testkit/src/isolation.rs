@@ -1,5 +1,6 @@
 //! Tests that need a process or a network namespace of their own, and tests that lack the privileges to run.
 
+use std::io::Write as _;
 use std::process::Command;
 
 /// Set for the process in which a test runs again.
@@ -9,7 +10,10 @@ const ISOLATED: &str = "WEFT_TEST_ISOLATED";
 pub fn skip(why: &str) {
     let is_forbidden = std::env::var_os("WEFT_NO_SKIP").is_some_and(|value| !value.is_empty());
     assert!(!is_forbidden, "WEFT_NO_SKIP is set, but this test cannot run: {why}");
-    eprintln!("skipped: {why}");
+
+    // `cargo test` hides what a passing test prints with `eprintln!`, but not what it writes to the stream itself.
+    let line = format!("skipped {}: {why}\n", test_name());
+    std::io::stderr().write_all(line.as_bytes()).unwrap();
 }
 
 /// The name of the running test with its modules, which the test harness has given to the test's thread.
@@ -42,7 +46,7 @@ pub fn in_own_network() -> bool {
         command.args(["--net", "--mount"]).arg(std::env::current_exe().unwrap());
         run_again(command);
     } else {
-        skip("this test needs root and nftables");
+        skip(&format!("this test needs root and nftables: run `make test ONLY={}` as root", test_name()));
     }
     false
 }

@@ -5,18 +5,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 
-use super::{SECOND, until_ok};
-
-/// The `weft` under test: `WEFT_BIN`, or the one in the build directory of the running test.
-pub fn binary() -> PathBuf {
-    let built = || std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("weft");
-    std::env::var_os("WEFT_BIN").map_or_else(built, PathBuf::from)
-}
-
-/// The path of Envoy: `WEFT_ENVOY`, which `make test` sets, or `envoy` on PATH.
-pub fn envoy_binary() -> PathBuf {
-    std::env::var_os("WEFT_ENVOY").map_or_else(|| PathBuf::from("envoy"), PathBuf::from)
-}
+use super::{SECOND, binary, until_ok};
 
 /// The root of the source tree.
 pub fn repository() -> &'static Path {

@@ -20,7 +20,7 @@ pub(crate) struct Consul {
 
 impl Consul {
     pub(crate) async fn start(settings: &Value) -> Self {
-        let binary = std::env::var_os("WEFT_CONSUL").expect("WEFT_CONSUL names a Consul binary");
+        let binary = weft_testkit::program_from("WEFT_CONSUL", "scripts/consul.sh");
         let directory = tempfile::tempdir().unwrap();
         let mut config = settings.clone();
         let ours = json!({
