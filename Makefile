@@ -11,7 +11,7 @@ BUILD := cargo build --workspace --locked --test published_descriptors
 CHECKED := --workspace --locked --target-dir "$$CARGO_TARGET_DIR/check"
 DEPLOY_TESTS := controlplane/tests/deploy
 
-.PHONY: help setup build build-tests dist package stack outside image release install manual demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check code-size fix bench compare jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
+.PHONY: help setup build build-tests dist package stack outside image release install manual demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
 
 help: ## list the make targets
 	@echo 'weft: a service mesh in one binary'
@@ -97,6 +97,9 @@ check: setup ## check the lock file, licences, format, scripts, clippy and docs;
 	@scripts/lint.sh
 	@$(ENV); cargo clippy $(CHECKED) --all-targets -- -D warnings
 	@$(ENV); RUSTDOCFLAGS='-D warnings' cargo doc $(CHECKED) --no-deps
+
+advisories: setup ## check the locked dependencies against the RustSec database of advisories; needs the network
+	@$(ENV); $$(scripts/cargo-tool.sh cargo-deny) --locked check advisories
 
 code-size: build ## check that the code of the dev binary is within its budget
 	@$(ENV); scripts/code-size.sh "$$CARGO_TARGET_DIR/debug/weft"
