@@ -11,7 +11,7 @@ BUILD := cargo build --workspace --locked --test published_descriptors
 CHECKED := --workspace --locked --target-dir "$$CARGO_TARGET_DIR/check"
 DEPLOY_TESTS := controlplane/tests/deploy
 
-.PHONY: help setup build build-tests dist package stack outside image release install manual demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
+.PHONY: help setup build build-tests dist linker-scripts package stack outside image release install manual demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
 
 help: ## list the make targets
 	@echo 'weft: a service mesh in one binary'
@@ -29,6 +29,9 @@ build-tests: setup ## build the dev binaries and all tests
 
 dist: setup ## build the binary for packages, reproducibly and with debug information, and print its path
 	@$(ENV); scripts/dist.sh weft; echo "built $$CARGO_TARGET_DIR/dist/stripped/weft"
+
+linker-scripts: dist ## check that the linker scripts still name the functions of the optimized binary
+	@$(ENV); scripts/check-function-order.py "$$CARGO_TARGET_DIR/dist/stripped/weft.debug"
 
 package: build ## build a Debian package of the dev build and test it on a minimal Debian under systemd
 	@$(ENV); $(DEPLOY_TESTS)/debian/test.sh "$$CARGO_TARGET_DIR/debug/weft"

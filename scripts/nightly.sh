@@ -13,7 +13,7 @@ unset MAKEFLAGS
 form=${1:-}
 case $form in
     nightly)
-        stages=(build release clients stack outside ui-endurance real-servers slow-tests gateways teams kubernetes conformance conformance-node
+        stages=(build release linker-scripts clients stack outside ui-endurance real-servers slow-tests gateways teams kubernetes conformance conformance-node
             conformance-envoy without-k8s sim fuzz-api fuzz measuring-tests deadlines upgrades jepsen wan-outage enforced recovery selftest compare)
         ;;
     soak)
@@ -34,6 +34,7 @@ run() {
     case $1 in
         build) make build-tests ;;
         release) make release FULL="$(size '' 1)" ;;
+        linker-scripts) make linker-scripts ;;
         clients) shipped make clients VIA="$(size client server)" ;;
         stack | outside | conformance) shipped make "$1" ;;
         conformance-*) shipped make conformance PROXY="${1#*-}" ;;
@@ -65,7 +66,7 @@ run() {
 # The stages of `alone` judge times, so nothing runs beside them.
 group() {
     case $1 in
-        build | release) echo first ;;
+        build | release | linker-scripts) echo first ;;
         clients | stack | outside | ui-endurance | real-servers | slow-tests | gateways | teams) echo tests ;;
         kubernetes | conformance*) echo cluster ;;
         without-k8s | sim | fuzz-api | fuzz) echo spare ;;

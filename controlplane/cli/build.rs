@@ -13,7 +13,7 @@ fn main() {
         // Generic code is often equal for several types.
         println!("cargo::rustc-link-arg=-Wl,--icf=all");
         // The first script that names a function places it; see scripts/order-functions.py.
-        for script in ["proxy.ld", "sidecar.ld", "server.ld"] {
+        for script in ["linker/proxy.ld", "linker/sidecar.ld", "linker/server.ld"] {
             println!("cargo::rerun-if-changed={script}");
             println!("cargo::rustc-link-arg-bins=-T{}/{script}", env!("CARGO_MANIFEST_DIR"));
         }

@@ -1,0 +1,63 @@
+#!/usr/bin/env python3
+"""Fails if a linker script in controlplane/cli/linker names too many functions that the binary no longer has.
+
+usage: check-function-order.py BINARY       an optimized weft with its symbols, such as weft.debug of `make dist`
+
+The linker ignores a pattern that matches nothing. So when functions are renamed, or the compiler or a dependency changes,
+the scripts lose their effect without any error.
+"""
+
+import bisect
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+SCRIPTS = Path(__file__).resolve().parent.parent / "controlplane/cli/linker"
+# Even a fresh script has a few such patterns, because `make dist` and `make install` do not inline the same functions.
+STALE_SHARE_MAX = 0.05
+# A function's section is named after its symbol, with a further prefix if the compiler knows how often it runs.
+PATTERN = re.compile(r"(?<=[( ])\.text\.(?:unlikely\.|startup\.|hot\.)?([^ )]+)")
+
+
+def symbols_of(binary: str) -> list[str]:
+    listing = subprocess.run(["nm", "--defined-only", "--format=just-symbols", binary], capture_output=True, text=True, check=False)
+    if not listing.stdout:
+        sys.exit(f"expected a binary with symbols: {listing.stderr.strip()}")
+    return sorted(listing.stdout.split())
+
+
+def matches(pattern: str, sorted_symbols: list[str]) -> bool:
+    """Whether a symbol has this name, or this prefix if the pattern ends with a star."""
+    prefix = pattern.removesuffix("*")
+    position = bisect.bisect_left(sorted_symbols, prefix)
+    if position == len(sorted_symbols):
+        return False
+
+    symbol = sorted_symbols[position]
+    return symbol.startswith(prefix) if pattern.endswith("*") else symbol == pattern
+
+
+def is_fresh(script: Path, sorted_symbols: list[str]) -> bool:
+    patterns = PATTERN.findall(script.read_text())
+    stale = [pattern for pattern in patterns if not matches(pattern, sorted_symbols)]
+    print(f"{script.name}: {len(stale)} of {len(patterns)} patterns match no function")
+
+    if patterns and len(stale) <= STALE_SHARE_MAX * len(patterns):
+        return True
+    print(f"{script.name} is stale: run `scripts/order-functions.py {script.stem}`", file=sys.stderr)
+    return False
+
+
+def main() -> None:
+    if len(sys.argv) != 2:
+        sys.exit(__doc__)
+
+    symbols = symbols_of(sys.argv[1])
+    results = [is_fresh(script, symbols) for script in sorted(SCRIPTS.glob("*.ld"))]
+    if not results or not all(results):
+        sys.exit(1)
+
+
+if __name__ == "__main__":
+    main()
