@@ -33,7 +33,7 @@ pub(crate) async fn count_up(mut client: Client, key: String, stop: Arc<AtomicBo
             ));
         }
         // Read every third value from another server than the one that answered the write.
-        if count % 3 == 0 {
+        if count.is_multiple_of(3) {
             client.next_server();
         }
         let read = client.ask("GET", &format!("/v1/kv/{key}"), "").await?.json();
