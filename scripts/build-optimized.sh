@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/env.sh
 
-# The CPU time from "Build times" in CONTRIBUTING.md, and an estimate of the part that more cores cannot shorten.
+# The CPU time from docs/development/builds.md, and an estimate of the part that more cores cannot shorten.
 cpu_minutes=22
 serial_minutes=5
 

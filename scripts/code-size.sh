@@ -15,6 +15,6 @@ elif [ $((bytes / 1000)) -gt "$budget" ]; then
     nm --print-size --radix=d --demangle --defined-only "$1" |
         awk '$3 ~ /[tT]/ { size = $2; $1 = $2 = $3 = ""; kb[$0] += size / 1000; copies[$0]++ }
             END { for (name in kb) printf "%6d %5d%s\n", kb[name], copies[name], name }' | sort -rn | sed -n 1,30p
-    echo "The code is over its budget. See \"Build times\" in CONTRIBUTING.md." >&2
+    echo "The code is over its budget. See docs/development/builds.md." >&2
     exit 1
 fi

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 fn relative_links_name_existing_files_and_headings() {
     let clone = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
     let mut broken = Vec::new();
-    for page in [".", "docs", "docs/book", "docs/book/reference", "docs/decisions", "jepsen"]
+    for page in [".", "docs", "docs/book", "docs/book/reference", "docs/decisions", "docs/development", "jepsen"]
         .iter()
         .flat_map(|folder| pages(&clone.join(folder)))
     {

@@ -281,7 +281,7 @@ fn indexed_fields(line: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn the_maps_of_the_source_name_files_that_exist() {
     let files = all_sources();
-    for page in ["docs/ARCHITECTURE.md", "CONTRIBUTING.md"] {
+    for page in ["docs/ARCHITECTURE.md", "CONTRIBUTING.md", "docs/development/recipes.md"] {
         let text = fs::read_to_string(root().join(page)).unwrap();
         let named = text.split('`').filter(|code| code.ends_with(".rs") && !code.contains(['<', ' ']));
         let missing: Vec<_> = named.filter(|name| !files.iter().any(|file| file.ends_with(name))).collect();
