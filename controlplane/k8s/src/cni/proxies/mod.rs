@@ -1,9 +1,11 @@
 //! Runs a proxy for each pod of the node that has asked for one
 //! ([reasons](../../../../../docs/decisions/0034-node-proxies-outlive-their-agent.md)).
 //!
-//! The processes leave the container of the agent, so they go on when it is replaced. All that a new agent needs to know is in
-//! their control groups and in their directories.
+//! The proxies leave the agent's container, so they keep running when it is replaced. A new agent finds all that it needs to
+//! know in their control groups and directories.
 
+mod cgroup;
+mod directory;
 mod pod;
 mod process;
 pub(crate) mod rules;
@@ -13,7 +15,6 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -33,7 +34,10 @@ use crate::kubernetes::watch::Watch;
 use crate::kubernetes::{Key, Kubernetes, Object, text};
 use crate::report::{Reporter, Retries};
 use crate::webhook::node::{self, Question, Wish};
-use pod::{Pod, Supervised};
+use pod::{Pod, PodProxy};
+
+/// The running pods of the node that have asked for a proxy, by UID.
+type Pods = BTreeMap<String, Arc<Pod>>;
 
 /// The settings for the proxies of a node.
 pub struct Proxies {
@@ -43,7 +47,7 @@ pub struct Proxies {
     pub controller: String,
     /// The file with the agent's token for the controller.
     pub bearer_token_file: PathBuf,
-    /// A directory of the node that ends with its next start.
+    /// A directory of the node that a reboot empties.
     pub state_dir: PathBuf,
     /// The node's `/sys/fs/cgroup`.
     pub cgroup_dir: PathBuf,
@@ -58,7 +62,7 @@ pub struct Proxies {
     pub nft: fn(&str) -> Result<(), String>,
 }
 
-/// What the work for all pods shares.
+/// The state that the proxies of all pods share.
 struct Node<'a> {
     settings: &'a Proxies,
     controller: Http,
@@ -66,12 +70,12 @@ struct Node<'a> {
     required_dir: PathBuf,
     /// The copy of the network configuration, which keeps the plugin for the pods in that directory.
     own_config: PathBuf,
-    /// Held while the rules of the node are written.
+    /// Held while the node's nftables rules are written.
     writing: tokio::sync::Mutex<()>,
 }
 
 impl Proxies {
-    /// Keeps the proxies of the pods that a field selector selects. Returns only with an error.
+    /// Runs the proxies of the pods that match the field selector `fields`. Returns only with an error.
     pub(super) async fn run(
         &self,
         kubernetes: &Kubernetes,
@@ -85,41 +89,28 @@ impl Proxies {
             .await;
         let node =
             Node { settings: self, controller, required_dir, own_config, writing: tokio::sync::Mutex::default() };
-        let (sender, mut pods) = watch::channel(BTreeMap::new());
+
+        let (sender, pods) = watch::channel(Pods::new());
         let watch = Watch { resource: POD, labels: "weft.internal/injected=node", read: |pod| Pod::read(&pod) };
         let watching = watch.run_with_fields(fields, kubernetes.clone(), Reporter::default(), |table| {
-            let running =
-                table.values().filter_map(|pod| Some((Option::as_ref(pod)?.uid.clone(), Option::clone(pod)?)));
-            sender.send_replace(running.collect::<BTreeMap<_, Arc<Pod>>>());
+            let running = table.values().filter_map(|pod| Option::as_ref(pod));
+            sender.send_replace(running.map(|pod| (pod.uid.clone(), Arc::clone(pod))).collect());
         });
-        let supervising = async {
-            // Before the first list, all pods would seem to be gone.
-            pods.changed().await.map_err(io::Error::other)?;
-            let mut known = BTreeSet::new();
-            let mut tasks = FuturesUnordered::new();
-            loop {
-                let left = [&self.state_dir, &node.required_dir].into_iter().flat_map(fs::read_dir).flatten().flatten();
-                let left = left.filter_map(|entry| entry.file_name().into_string().ok());
-                let all: Vec<_> = pods.borrow_and_update().keys().cloned().chain(left).collect();
-                for uid in all.into_iter().filter(|uid| known.insert(uid.clone())) {
-                    tasks.push(Supervised::new(&node, uid).run(pods.clone()));
-                }
-                tokio::select! {
-                    changed = pods.changed() => changed.map_err(io::Error::other)?,
-                    Some(uid) = tasks.next() => drop(known.remove(&uid)),
-                }
-            }
-        };
-        tokio::select! { () = watching => Ok(()), outcome = supervising => outcome }
+
+        tokio::select! {
+            () = watching => Ok(()),
+            result = node.run_proxies(pods) => result,
+        }
     }
 
+    /// Builds a client for the controller, which trusts the CA in the installation's webhook configuration.
     async fn find_controller(&self, kubernetes: &Kubernetes) -> Result<Http, Error> {
         let webhooks: Object = kubernetes.read(&MUTATING_WEBHOOKS.path_of(&Key::new("", &self.installation))).await?;
         let bundle = STANDARD.decode(text(&webhooks.webhooks[0]["clientConfig"]["caBundle"])).unwrap_or_default();
         Http::of(&self.controller, Some(&String::from_utf8_lossy(&bundle)), None)
     }
 
-    /// Stops all TCP connections of a pod's new network, until its proxy runs.
+    /// Blocks new TCP connections in a pod's new network namespace until its proxy runs.
     pub(super) async fn close(&self, uid: &str, netns: &Path) -> io::Result<()> {
         self.write_rules(File::open(netns)?, rules::closed(process::user_of(uid))).await
     }
@@ -131,6 +122,33 @@ impl Proxies {
 }
 
 impl Node<'_> {
+    /// Runs one task for each pod. A pod that is gone but has left files on the node gets one too, which cleans up.
+    async fn run_proxies(&self, mut pods: watch::Receiver<Pods>) -> io::Result<()> {
+        // Before the first list, all pods would seem to be gone.
+        pods.changed().await.map_err(io::Error::other)?;
+
+        let mut uids_with_task = BTreeSet::new();
+        let mut tasks = FuturesUnordered::new();
+        loop {
+            let mut uids: Vec<_> = pods.borrow_and_update().keys().cloned().collect();
+            uids.extend(file_names(&self.settings.state_dir));
+            uids.extend(file_names(&self.required_dir));
+            for uid in uids {
+                if uids_with_task.insert(uid.clone()) {
+                    tasks.push(PodProxy::new(self, uid).run(pods.clone()));
+                }
+            }
+
+            tokio::select! {
+                changed = pods.changed() => changed.map_err(io::Error::other)?,
+                Some(removed_uid) = tasks.next() => {
+                    uids_with_task.remove(&removed_uid);
+                }
+            }
+        }
+    }
+
+    /// Sends the controller a request about a pod.
     async fn ask<T: DeserializeOwned>(&self, pod: &Pod, wish: Wish) -> io::Result<T> {
         // The kubelet renews the token in the file.
         let bearer_token = fs::read_to_string(&self.settings.bearer_token_file)?.trim().into();
@@ -140,6 +158,8 @@ impl Node<'_> {
     }
 }
 
-/// The pause between two looks at a pod whose proxy runs, and at one that waits.
-const PAUSE: Duration = Duration::from_secs(1);
-const SHORT_PAUSE: Duration = Duration::from_millis(100);
+/// The names in a directory; none if it cannot be read.
+fn file_names(dir: &Path) -> Vec<String> {
+    let Ok(entries) = fs::read_dir(dir) else { return Vec::new() };
+    entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect()
+}

@@ -1,44 +1,50 @@
 //! Keeps the proxy of one pod running: finds its network, starts and replaces the process, and writes the rules.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, chown};
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::process::Signal;
 use serde::de::IgnoredAny;
-use serde::{Deserialize, Serialize};
+use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
+use weft_supervisor::{Generation, OnTimeout, Policy, Processes as _, Shutdown, Step, Supervisor};
 
-use super::process::{self, Group};
-use super::{Node, PAUSE, SHORT_PAUSE, rules};
+use super::cgroup::ControlGroup;
+use super::directory::{PodDirectory, Record};
+use super::{Node, Pods, process, rules};
 use crate::cni::agent::in_network;
 use crate::cni::installation::absent;
 use crate::kubernetes::{Key, Object, items, text};
 use crate::pod::{ADMIN_PORT, NodeProxy, NodeState, REDIRECT_CONTAINER};
 use crate::report::{Reporter, Retries};
-use crate::webhook::login::{CA_FILE, Credentials, TOKEN_FILE};
 use crate::webhook::node::Wish;
 
-/// The number of processes of one pod, of which all but one only finish their connections.
-const GENERATIONS_MAX: usize = 5;
+const POLICY: Policy = Policy { restart_pause: Duration::from_secs(1), hot_restart: true, max_generations: Some(5) };
+/// A replaced process keeps its connections for practically ever, unless there are too many generations.
 const DRAIN_TIME: &str = "--drain-time=8760h";
-/// The time that a proxy gets to end.
-const STOP_MAX: Duration = Duration::from_secs(10);
-const LOG_BYTES_MAX: u64 = 64 << 10;
 
-/// The files in the directory of a pod. Only `STATE` belongs to the user of the proxy.
-const RECORD: &str = "record.json";
-const LOG: &str = "log";
-const STATE: &str = "state";
+const GRACEFULLY: Shutdown = Shutdown {
+    grace_period: Duration::from_secs(10),
+    on_timeout: OnTimeout::Kill,
+    poll_interval: Duration::from_millis(100),
+};
+const IMMEDIATELY: Shutdown = Shutdown { grace_period: Duration::ZERO, ..GRACEFULLY };
 
-/// What the agent keeps of a pod that runs.
+/// The usual time between two checks of a pod. A change of the pod causes a check, too.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The time until the next check if a process is about to start or has just started.
+const STARTING_INTERVAL: Duration = Duration::from_millis(100);
+/// The time until the next check if the proxy or the node is not ready yet.
+const NOT_READY_INTERVAL: Duration = Duration::from_millis(200);
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What the agent needs to know of a running pod.
 #[derive(PartialEq)]
 pub(super) struct Pod {
     pub(super) key: Key,
@@ -70,288 +76,353 @@ impl Pod {
     }
 }
 
-/// What a later agent needs to know about a pod.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-struct Record {
-    /// The newest process, its revision, and the inode of its network.
-    pid: i32,
-    revision: String,
-    network: u64,
-    proxy: Option<NodeProxy>,
-    probed: Vec<SocketAddr>,
-    /// The connections from before the first rules that are still open; `None` until then.
-    older: Option<BTreeSet<String>>,
+/// The open network namespace of a pod.
+struct Network {
+    namespace: File,
+    /// The containers through which it was found. The pod has this namespace for as long as one of them runs.
+    containers: BTreeSet<String>,
 }
 
-pub(super) struct Supervised<'a> {
+/// The proxy of one pod, with all that it has on the node.
+pub(super) struct PodProxy<'a> {
     node: &'a Node<'a>,
+    /// The UID of the pod.
     uid: String,
-    dir: PathBuf,
-    group: Group,
+    /// The Unix user of the proxy.
+    user: u32,
+    dir: PodDirectory,
+    supervisor: Supervisor<ControlGroup>,
     record: Record,
-    /// The network of the pod, and the containers by which it was found.
-    network: Option<(File, BTreeSet<String>)>,
+    network: Option<Network>,
     /// The process for which this agent has written the rules.
     has_rules_for: Option<i32>,
-    started: Option<Instant>,
 }
 
-impl<'a> Supervised<'a> {
+impl<'a> PodProxy<'a> {
+    /// Picks up the processes and the record that a previous agent may have left.
     pub(super) fn new(node: &'a Node<'a>, uid: String) -> Self {
-        let dir = node.settings.state_dir.join(&uid);
-        let group = Group::of(&node.settings.cgroup_dir, &uid);
-        let record = Record::read(&dir).unwrap_or_default();
-        Self { node, uid, dir, group, record, network: None, has_rules_for: None, started: None }
+        let user = process::user_of(&uid);
+        let dir = PodDirectory::at(node.settings.state_dir.join(&uid));
+        let supervisor = Supervisor::new(ControlGroup::of_pod(&node.settings.cgroup_dir, &uid));
+        let record = dir.read_record().unwrap_or_default();
+        Self { node, uid, user, dir, supervisor, record, network: None, has_rules_for: None }
     }
 
-    /// Returns the UID when the pod is gone, and all that it had on the node.
-    pub(super) async fn run(mut self, mut pods: watch::Receiver<BTreeMap<String, Arc<Pod>>>) -> String {
-        let name = pods.borrow().get(&self.uid).map_or_else(|| self.uid.clone(), |pod| pod.key.to_string());
+    /// Follows the pod until it is gone and its proxy is removed from the node. Returns the pod's UID.
+    pub(super) async fn run(mut self, mut pods: watch::Receiver<Pods>) -> String {
+        let name = match pods.borrow().get(&self.uid) {
+            Some(pod) => pod.key.to_string(),
+            None => self.uid.clone(),
+        };
         let mut retries = Retries::new(Reporter::default(), format!("the proxy of {name}"));
+
         loop {
             self.relay_log(&name);
+
             let pod = pods.borrow_and_update().get(&self.uid).cloned();
-            let outcome = match &pod {
-                Some(pod) if pod.state == NodeState::Left => self.leave(pod).await.map(|()| PAUSE),
-                Some(pod) => self.follow(pod).await,
-                // The rules stay, because the containers may still run.
-                None => self.remove().await.map(|()| Duration::ZERO),
+            let next_check = match &pod {
+                Some(pod) if pod.state == NodeState::Left => self.leave_mesh(pod).await.map(|()| CHECK_INTERVAL),
+                Some(pod) => self.reconcile(pod).await,
+                // The rules in the pod's namespace stay, because its containers may still run.
+                None => match self.remove().await {
+                    Ok(()) => return self.uid,
+                    Err(error) => Err(error),
+                },
             };
-            match outcome {
-                Ok(_) if pod.is_none() => return self.uid,
+
+            match next_check {
                 Ok(pause) => {
                     retries.succeeded();
-                    let changes = async { pods.wait_for(|all| all.get(&self.uid) != pod.as_ref()).await.is_ok() };
-                    let _ = timeout(pause, changes).await;
+                    let pod_changed = pods.wait_for(|latest| latest.get(&self.uid) != pod.as_ref());
+                    let _ = timeout(pause, pod_changed).await;
                 }
                 Err(error) => retries.failed(error).await,
             }
         }
     }
 
-    /// Takes the next step towards a proxy that serves the pod. Returns the time until the next look.
-    async fn follow(&mut self, pod: &Pod) -> io::Result<Duration> {
-        let required = self.node.required_dir.join(&self.uid);
-        let user = process::user_of(&self.uid);
-        if !pod.waits && !required.exists() {
-            File::create(required)?.sync_all()?;
-            File::open(&self.node.required_dir)?.sync_all()?;
-        }
-        // Without the copy, the pod could start unprotected after a boot.
-        if pod.state == NodeState::Joining && !pod.waits && !self.node.own_config.exists() {
-            return Ok(2 * SHORT_PAUSE);
-        }
-        let Some(network) = self.find_network(pod).await? else { return Ok(PAUSE) };
-        let inode = network.metadata()?.ino();
-        if self.record.network != inode {
-            // The pod has a new sandbox, which may have been made without the plugin.
-            if pod.state.gets_calls() && !pod.waits {
-                self.node.settings.write_rules(network.try_clone()?, rules::closed(user)).await?;
+    /// Takes the next step towards a proxy that serves the pod: starts it, redirects the pod's traffic once it is ready, and
+    /// tells the controller. Returns the time until the next check.
+    async fn reconcile(&mut self, pod: &Pod) -> io::Result<Duration> {
+        // Unless an init container waits for the rules, only the CNI plugin protects the pod after a reboot. For that it
+        // needs a marker file and weft's copy of the network configuration.
+        if !pod.waits {
+            self.mark_plugin_required()?;
+            if pod.state == NodeState::Joining && !self.node.own_config.exists() {
+                return Ok(NOT_READY_INTERVAL);
             }
-            self.stop(Duration::ZERO).await;
-            self.record.older = None;
         }
-        let processes = self.group.processes();
-        if processes.len() > GENERATIONS_MAX {
-            process::signal(processes[0], Signal::TERM);
+
+        let Some(network) = self.find_network(pod).await? else { return Ok(CHECK_INTERVAL) };
+        if network.metadata()?.ino() != self.record.network {
+            self.reset_for_new_network(pod, &network).await?;
         }
-        let runs = processes.contains(&self.record.pid);
-        if !runs || self.record.revision != self.node.settings.revision {
-            if self.started.is_none_or(|started| started.elapsed() >= PAUSE) {
-                self.start(pod, network, runs).await?;
+
+        let latest =
+            Generation { pid: self.record.pid, is_outdated: self.record.revision != self.node.settings.revision };
+        match self.supervisor.next_step(&POLICY, Some(latest)) {
+            Step::Keep => {}
+            Step::Wait => return Ok(STARTING_INTERVAL),
+            step @ (Step::Start | Step::Replace) => {
+                self.start(pod, network, step).await?;
+                return Ok(STARTING_INTERVAL);
             }
-            return Ok(SHORT_PAUSE);
         }
-        let probed = self.record.proxy.iter().flat_map(|proxy| &proxy.probed_ports);
-        let probed: Vec<_> =
-            probed.flat_map(|port| pod.addresses.iter().map(|address| SocketAddr::new(*address, *port))).collect();
-        if self.has_rules_for != Some(self.record.pid) || probed != self.record.probed {
-            if !in_network(network.try_clone()?, is_ready).await? {
-                return Ok(2 * SHORT_PAUSE);
+
+        let probed = self.probed_addresses(pod);
+        let are_rules_current = self.has_rules_for == Some(self.record.pid) && probed == self.record.probed;
+        if !are_rules_current {
+            if !in_network(network.try_clone()?, is_proxy_ready).await? {
+                return Ok(NOT_READY_INTERVAL);
             }
             self.record.probed = probed;
             self.write_rules(pod, network).await?;
         }
+
+        self.report_progress(pod).await?;
+        Ok(CHECK_INTERVAL)
+    }
+
+    /// Durably notes that the pod must not get a network without the CNI plugin.
+    fn mark_plugin_required(&self) -> io::Result<()> {
+        let marker = self.node.required_dir.join(&self.uid);
+        if !marker.exists() {
+            File::create(marker)?.sync_all()?;
+            File::open(&self.node.required_dir)?.sync_all()?;
+        }
+        Ok(())
+    }
+
+    /// Starts over in a new sandbox of the pod, which the processes in the previous one cannot serve.
+    async fn reset_for_new_network(&mut self, pod: &Pod, network: &File) -> io::Result<()> {
+        // The sandbox may have been created without the plugin, and would then be unprotected until the proxy runs.
+        if pod.state.gets_calls() && !pod.waits {
+            self.node.settings.write_rules(network.try_clone()?, rules::closed(self.user)).await?;
+        }
+
+        self.supervisor.stop(IMMEDIATELY).await;
+        self.record.older = None;
+        Ok(())
+    }
+
+    /// The addresses at which the kubelet probes the pod.
+    fn probed_addresses(&self, pod: &Pod) -> Vec<SocketAddr> {
+        let Some(proxy) = &self.record.proxy else { return Vec::new() };
+
+        let mut probed = Vec::new();
+        for &port in &proxy.probed_ports {
+            probed.extend(pod.addresses.iter().map(|&address| SocketAddr::new(address, port)));
+        }
+        probed
+    }
+
+    /// Tells the controller whether the pod has fully joined the mesh, or still has connections that bypass the proxy.
+    async fn report_progress(&mut self, pod: &Pod) -> io::Result<()> {
         let older = self.record.older.get_or_insert_default();
         if !older.is_empty() {
-            let open = process::connections(self.record.pid, user, true);
+            let open = process::connections(self.record.pid, self.user, true);
             older.retain(|inode| open.contains(inode));
         }
+
         let state = if older.is_empty() { NodeState::Joined } else { NodeState::OlderConnections };
-        if state != pod.state && pod.state <= NodeState::Joined {
+        let is_leaving = pod.state > NodeState::Joined;
+        if state != pod.state && !is_leaving {
             self.node.ask::<IgnoredAny>(pod, Wish::Reached(state)).await?;
         }
-        Ok(PAUSE)
+        Ok(())
     }
 
+    /// Returns the pod's network namespace. While no container runs, that is the last known one, if any.
     async fn find_network(&mut self, pod: &Pod) -> io::Result<Option<File>> {
-        let is_known = self.network.as_ref().is_some_and(|(_, known)| !known.is_disjoint(&pod.containers));
-        let containers = pod.containers.clone();
-        if !is_known
-            && !containers.is_empty()
-            && let Some(found) = spawn_blocking(move || process::network_of(&containers)).await??
-        {
-            self.network = Some((found, pod.containers.clone()));
+        let is_known = self.network.as_ref().is_some_and(|network| !network.containers.is_disjoint(&pod.containers));
+        if !is_known && !pod.containers.is_empty() {
+            let containers = pod.containers.clone();
+            if let Some(namespace) = spawn_blocking(move || process::network_of(&containers)).await?? {
+                self.network = Some(Network { namespace, containers: pod.containers.clone() });
+            }
         }
-        self.network.as_ref().map(|(file, _)| file.try_clone()).transpose()
+
+        self.network.as_ref().map(|network| network.namespace.try_clone()).transpose()
     }
 
-    /// Starts a process, which takes over from the one that `runs`.
-    async fn start(&mut self, pod: &Pod, network: File, runs: bool) -> io::Result<()> {
+    /// Starts a proxy process in the pod's network namespace, and records it for a later agent.
+    async fn start(&mut self, pod: &Pod, network: File, step: Step) -> io::Result<()> {
         let settings = self.node.settings;
-        let user = process::user_of(&self.uid);
-        fs::DirBuilder::new().recursive(true).mode(0o711).create(&self.dir)?;
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(self.dir.join(STATE))?;
-        chown(self.dir.join(STATE), Some(user), Some(user))?;
-        if !self.dir.join(TOKEN_FILE).exists() {
-            let Credentials { token, ca } = self.node.ask(pod, Wish::Login).await?;
-            self.save(CA_FILE, ca.as_bytes(), user)?;
-            self.save(TOKEN_FILE, token.reveal().as_bytes(), user)?;
+        self.dir.create(self.user)?;
+        if !self.dir.has_credentials() {
+            let credentials = self.node.ask(pod, Wish::Login).await?;
+            self.dir.save_credentials(&credentials, self.user)?;
         }
-        // A proxy that has ended returns without the controller.
-        let known = self.record.proxy.clone().filter(|_| !runs);
-        let (proxy, revision): (NodeProxy, _) = match known {
-            Some(known) => (known, self.record.revision.clone()),
-            None => (self.node.ask(pod, Wish::Proxy).await?, settings.revision.clone()),
+
+        // A proxy that has exited restarts with its recorded settings, so that it does not depend on the controller. If
+        // they are outdated, a hot restart follows.
+        let (proxy, revision) = match &self.record.proxy {
+            Some(recorded) if step == Step::Start => (recorded.clone(), self.record.revision.clone()),
+            _ => (self.node.ask(pod, Wish::Proxy).await?, settings.revision.clone()),
         };
-        let log = File::options().append(true).create(true).mode(0o600).open(self.dir.join(LOG))?;
-        let mut command = tokio::process::Command::new(std::env::current_exe()?);
-        command
-            .args(["k8s", "cni", "proxy", &format!("--user={user}"), "--"])
-            .args(&proxy.arguments)
-            .args(["--hot-restart", DRAIN_TIME]);
-        command.env_clear().envs(proxy.variables.iter().cloned()).current_dir(&self.dir).process_group(0);
-        let inode = network.metadata()?.ino();
-        let mut child = command.stdin(network).stdout(log.try_clone()?).stderr(log).spawn()?;
+
+        let network_inode = network.metadata()?.ino();
+        let mut child = self.spawn(&proxy, network)?;
         let pid = child.id().unwrap_or_default();
-        self.started = Some(Instant::now());
-        self.group.add(pid, settings).inspect_err(|_| drop(child.start_kill()))?;
-        (self.record.pid, self.record.network) = (pid.cast_signed(), inode);
-        (self.record.revision, self.record.proxy) = (revision, Some(proxy));
+        self.supervisor.record_start();
+        if let Err(error) = self.supervisor.processes.add(pid, settings) {
+            // Outside of its control group, the process could never be found again.
+            let _ = child.start_kill();
+            return Err(error);
+        }
+
+        self.record.pid = pid.cast_signed();
+        self.record.network = network_inode;
+        self.record.revision = revision;
+        self.record.proxy = Some(proxy);
         tracing::info!("the proxy of {} runs as process {pid}", pod.key);
-        self.save_record()
+        self.dir.save_record(&self.record)
     }
 
+    /// Spawns the command that calls [`process::become_proxy`], with the network namespace as its standard input.
+    fn spawn(&self, proxy: &NodeProxy, network: File) -> io::Result<Child> {
+        let log = self.dir.open_log()?;
+        Command::new(std::env::current_exe()?)
+            .args(["k8s", "cni", "proxy", &format!("--user={}", self.user), "--"])
+            .args(&proxy.arguments)
+            .args(["--hot-restart", DRAIN_TIME])
+            .env_clear()
+            .envs(proxy.variables.iter().cloned())
+            .current_dir(self.dir.path())
+            .process_group(0)
+            .stdin(network)
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .spawn()
+    }
+
+    /// Redirects the pod's traffic to its proxy, except for the kubelet's probes. The first time, it also records the
+    /// connections that are already open, because these continue without the proxy.
     async fn write_rules(&mut self, pod: &Pod, network: File) -> io::Result<()> {
         let settings = self.node.settings;
-        let user = process::user_of(&self.uid);
-        let mut flags = self.record.proxy.iter().flat_map(|proxy| proxy.rules.clone()).collect::<Vec<_>>();
-        flags.push(format!("--proxy-uid={user}"));
-        flags.extend(rules::PROBE_SOURCES.map(|source| format!("--exclude-inbound-address={source}")));
-        let script = (settings.script)(&flags).map_err(io::Error::other)?;
-        self.save_record()?;
-        self.write_rules_of_node().await?;
-        // In a closed network, a connection that is being opened will pass the proxy.
         let pid = self.record.pid;
-        let is_open = pod.state == NodeState::Joining;
-        let before = process::connections(pid, user, is_open);
+        let script = (settings.script)(&self.redirect_flags()).map_err(io::Error::other)?;
+
+        // The node's rules for probes are built from the saved records, and must be in place before the pod's rules.
+        self.dir.save_record(&self.record)?;
+        self.write_rules_of_node().await?;
+
+        // Only a joining pod has an open network. In a blocked one, a connection attempt is repeated and reaches the proxy.
+        let include_connecting = pod.state == NodeState::Joining;
+        let mut bypassing = process::connections(pid, self.user, include_connecting);
         settings.write_rules(network, rules::replacing(&(script + &rules::only_probes(&self.record.probed)))).await?;
-        self.record.older.get_or_insert_with(|| &before | &process::connections(pid, user, is_open));
-        self.has_rules_for = Some(self.record.pid);
+        if self.record.older.is_none() {
+            // More connections may have been opened while the rules were written.
+            bypassing.extend(process::connections(pid, self.user, include_connecting));
+            self.record.older = Some(bypassing);
+        }
+
+        self.has_rules_for = Some(pid);
         tracing::info!("redirected the pod {}", pod.key);
-        self.save_record()
+        self.dir.save_record(&self.record)
     }
 
+    /// The flags of `weft connect redirect-traffic` that describe the pod's rules.
+    fn redirect_flags(&self) -> Vec<String> {
+        let mut flags = self.record.proxy.as_ref().map(|proxy| proxy.rules.clone()).unwrap_or_default();
+        flags.push(format!("--proxy-uid={}", self.user));
+        flags.extend(rules::PROBE_SOURCES.map(|source| format!("--exclude-inbound-address={source}")));
+        flags
+    }
+
+    /// Rewrites the node's rules for the probes of all pods. They give probes a special source address, and drop the packets
+    /// that forge it.
     async fn write_rules_of_node(&self) -> io::Result<()> {
         let _turn = self.node.writing.lock().await;
-        let all =
-            fs::read_dir(&self.node.settings.state_dir)?.flatten().filter_map(|entry| Record::read(&entry.path()));
-        let probed: BTreeSet<_> = all.flat_map(|record| record.probed).collect();
+
+        let mut probed = BTreeSet::new();
+        for entry in fs::read_dir(&self.node.settings.state_dir)?.flatten() {
+            if let Some(record) = PodDirectory::at(entry.path()).read_record() {
+                probed.extend(record.probed);
+            }
+        }
+        let has_probes = !probed.is_empty();
+
         let nft = self.node.settings.nft;
         let write = move || {
-            // A kernel may lack this family. With br_netfilter, the packets of bridges pass the other rules.
-            let setting = |family| fs::read_to_string(format!("/proc/sys/net/bridge/bridge-nf-call-{family}tables"));
-            let passes_rules =
-                || ["ip", "ip6"].into_iter().all(|family| setting(family).is_ok_and(|on| on.trim() == "1"));
-            let has_bridge = || {
-                fs::read_dir("/sys/class/net")
-                    .is_ok_and(|all| all.flatten().any(|it| it.path().join("bridge").exists()))
-            };
-            if let Err(why) = nft(&rules::of_bridges(!probed.is_empty()))
-                && !probed.is_empty()
+            // A kernel may lack the bridge family of nftables. That matters only if nothing else filters bridged packets.
+            if let Err(why) = nft(&rules::of_bridges(has_probes))
+                && has_probes
                 && has_bridge()
-                && !passes_rules()
+                && !has_bridge_netfilter()
             {
-                return Err(format!("pods on a bridge could forge probes: load the module br_netfilter: {why}"));
+                let message = format!("pods on a bridge could forge probes: load the module br_netfilter: {why}");
+                return Err(io::Error::other(message));
             }
-            nft(&rules::of_probes(&Vec::from_iter(probed)))
+            nft(&rules::of_probes(&Vec::from_iter(probed))).map_err(io::Error::other)
         };
-        spawn_blocking(write).await?.map_err(io::Error::other)
+        spawn_blocking(write).await?
     }
 
-    async fn leave(&mut self, pod: &Pod) -> io::Result<()> {
+    /// Removes the rules and the proxy of a pod that keeps running, and tells the controller.
+    async fn leave_mesh(&mut self, pod: &Pod) -> io::Result<()> {
         if let Some(network) = self.find_network(pod).await? {
-            // The ends of the proxy's connections reach the application only while their addresses are translated.
+            // The empty chains stay until the proxy has stopped: the application sees the proxy close a connection only
+            // while its addresses are still translated.
             self.node.settings.write_rules(network.try_clone()?, rules::emptied()).await?;
-            self.stop(STOP_MAX).await;
+            self.supervisor.stop(GRACEFULLY).await;
             self.node.settings.write_rules(network, rules::replacing("")).await?;
-        } else if !self.group.processes().is_empty() {
-            // Only a container that runs tells the network with the rules.
+        } else if !self.supervisor.processes.pids().is_empty() {
+            // The namespace with the rules can be found only through a running container, so try again later.
             return Ok(());
         }
+
         self.remove().await?;
-        self.node.ask::<IgnoredAny>(pod, Wish::Reached(NodeState::Left)).await.map(drop)
+        self.node.ask::<IgnoredAny>(pod, Wish::Reached(NodeState::Left)).await?;
+        Ok(())
     }
 
+    /// Stops the proxy, and removes its control group, its files and its part of the node's rules.
     async fn remove(&mut self) -> io::Result<()> {
-        self.stop(STOP_MAX).await;
-        self.group.remove()?;
-        absent(fs::remove_dir_all(&self.dir))?;
+        self.supervisor.stop(GRACEFULLY).await;
+        self.supervisor.processes.remove()?;
+        absent(fs::remove_dir_all(self.dir.path()))?;
         absent(fs::remove_file(self.node.required_dir.join(&self.uid)))?;
-        (self.record, self.has_rules_for) = Default::default();
+
+        self.record = Record::default();
+        self.has_rules_for = None;
         self.write_rules_of_node().await
     }
 
-    /// Ends all processes, which get this much time for their requests.
-    async fn stop(&self, grace: Duration) {
-        let start = Instant::now();
-        self.group.processes().into_iter().for_each(|pid| process::signal(pid, Signal::TERM));
-        while let processes @ [_, ..] = &self.group.processes()[..] {
-            processes.iter().filter(|_| start.elapsed() >= grace).for_each(|pid| process::signal(*pid, Signal::KILL));
-            sleep(SHORT_PAUSE).await;
+    /// Moves the proxy's output into the agent's log.
+    fn relay_log(&self, pod_name: &str) {
+        let Ok(output) = self.dir.take_log() else { return };
+        for line in output.lines() {
+            tracing::info!("{pod_name}: {line}");
         }
-    }
-
-    /// A proxy outlives the pipe of the agent's log, so it writes into a file.
-    fn relay_log(&self, name: &str) {
-        let (Ok(mut file), mut bytes) = (File::options().read(true).write(true).open(self.dir.join(LOG)), Vec::new())
-        else {
-            return;
-        };
-        if (&mut file).take(LOG_BYTES_MAX).read_to_end(&mut bytes).is_ok_and(|length| length > 0)
-            && file.set_len(0).is_ok()
-        {
-            String::from_utf8_lossy(&bytes).lines().for_each(|line| tracing::info!("{name}: {line}"));
-        }
-    }
-
-    fn save_record(&self) -> io::Result<()> {
-        self.save(RECORD, &weft_codec::json::to_vec(&self.record)?, 0)
-    }
-
-    fn save(&self, name: &str, content: &[u8], user: u32) -> io::Result<()> {
-        let temporary = self.dir.join("new");
-        weft_base::secret_file::replace(&temporary, content, weft_base::secret_file::Durability::Replaceable)?;
-        chown(&temporary, Some(user), Some(user))?;
-        fs::rename(temporary, self.dir.join(name))
     }
 }
 
-impl Record {
-    fn read(dir: &std::path::Path) -> Option<Self> {
-        weft_codec::json::from_slice(&fs::read(dir.join(RECORD)).ok()?).ok()
-    }
+/// Whether one of the node's network interfaces is a bridge.
+fn has_bridge() -> bool {
+    let Ok(interfaces) = fs::read_dir("/sys/class/net") else { return false };
+    interfaces.flatten().any(|interface| interface.path().join("bridge").exists())
 }
 
-/// Whether the proxy in the network of this thread has its configuration. Blocks.
-fn is_ready() -> bool {
-    let ask = || {
-        let mut admin = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, ADMIN_PORT).into(), PAUSE)?;
-        let mut status = [0; 12];
-        admin.set_read_timeout(Some(PAUSE))?;
-        admin.write_all(b"GET /ready HTTP/1.1\r\nhost: proxy\r\nconnection: close\r\n\r\n")?;
-        admin.read_exact(&mut status).map(|()| status.ends_with(b" 200"))
-    };
-    ask().unwrap_or_default()
+/// Whether the module br_netfilter passes bridged packets through the rules for both IPv4 and IPv6.
+fn has_bridge_netfilter() -> bool {
+    ["ip", "ip6"].into_iter().all(|family| {
+        let setting = fs::read_to_string(format!("/proc/sys/net/bridge/bridge-nf-call-{family}tables"));
+        setting.is_ok_and(|value| value.trim() == "1")
+    })
+}
+
+/// Whether the proxy in the network namespace of this thread has its configuration. Blocks.
+fn is_proxy_ready() -> bool {
+    query_readiness().unwrap_or(false)
+}
+
+fn query_readiness() -> io::Result<bool> {
+    let mut admin = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, ADMIN_PORT).into(), ADMIN_TIMEOUT)?;
+    admin.set_read_timeout(Some(ADMIN_TIMEOUT))?;
+    admin.write_all(b"GET /ready HTTP/1.1\r\nhost: proxy\r\nconnection: close\r\n\r\n")?;
+
+    let mut status_line = [0; "HTTP/1.1 200".len()];
+    admin.read_exact(&mut status_line)?;
+    Ok(status_line.ends_with(b" 200"))
 }

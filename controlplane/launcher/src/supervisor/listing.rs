@@ -1,0 +1,114 @@
+//! Lists the sidecars of the agent for `--all`, and saves the list for a start without the agent.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Once;
+use std::time::Duration;
+
+use tokio::time::timeout;
+use weft_client::failure::{Context, Failure};
+use weft_client::{Client, ClientError, encode_segment};
+use weft_model::catalog::ServiceKind;
+use weft_proxy_lite::StateDir;
+use weft_state::wire::service::AgentService;
+
+/// How long the agent may take to list its sidecars.
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The file with the IDs of the sidecars. [`super::dir_name`] gives no proxy a directory of this name.
+const SAVED_IDS: &str = ".sidecars";
+
+/// The IDs of the proxies that should run. They are usable even if there was a failure.
+pub(super) struct Listing {
+    pub(super) ids: BTreeSet<String>,
+    pub(super) failure: Option<Failure>,
+}
+
+/// Asks the agent for its sidecars. If that fails, the listing has the `running` proxies and those of the saved list.
+pub(super) async fn list(client: &Client, dir: &StateDir, running: BTreeSet<String>) -> Listing {
+    let query = async {
+        let client = client.clone().with_service_tokens().await?;
+        registered_sidecars(&client, &running).await.map_err(Failure::new)
+    };
+    let answer = timeout(LIST_TIMEOUT, query).await.unwrap_or_else(|_| Err(Failure::new("it does not answer")));
+    let saved = read_saved(dir);
+
+    match answer.context("cannot list the agent's sidecars") {
+        Ok(ids) if saved.as_ref() == Some(&ids) => Listing { ids, failure: None },
+        Ok(ids) => {
+            let failure = save(dir, &ids).context("cannot save the list of sidecars").err();
+            Listing { ids, failure }
+        }
+        Err(failure) => {
+            let mut ids = running;
+            ids.extend(saved.unwrap_or_default());
+            Listing { ids, failure: Some(failure) }
+        }
+    }
+}
+
+fn read_saved(dir: &StateDir) -> Option<BTreeSet<String>> {
+    let Ok(Some(file)) = dir.read(SAVED_IDS, "") else { return None };
+    weft_codec::json::from_slice(&file.content).ok()
+}
+
+fn save(dir: &StateDir, ids: &BTreeSet<String>) -> io::Result<()> {
+    dir.write(SAVED_IDS, "", weft_codec::json::to_vec(ids)?)
+}
+
+/// The IDs of the sidecars that are registered with the agent.
+async fn registered_sidecars(client: &Client, running: &BTreeSet<String>) -> Result<BTreeSet<String>, ClientError> {
+    let answer = client.get("/v1/agent/services").param("filter", r#"Kind == "connect-proxy""#).send().await?;
+    let mut ids = sidecar_ids(&answer.read()?);
+    if answer.is_filtered() && ids.is_empty() && client.token().is_none() {
+        warn_once_of_missing_token();
+    }
+
+    // The list omits the sidecars that the token may not read, which is no reason to stop their proxies.
+    for id in running {
+        if !ids.contains(id) && may_be_registered(client, id).await? {
+            ids.insert(id.clone());
+        }
+    }
+    Ok(ids)
+}
+
+/// Returns `false` only if the agent says that the sidecar does not exist.
+async fn may_be_registered(client: &Client, id: &str) -> Result<bool, ClientError> {
+    match client.get(format!("/v1/agent/service/{}", encode_segment(id))).send_optional().await {
+        // A server that waits for a restore gets the registrations of its own node back with the snapshot.
+        Ok(None) => Ok(client.awaits_restore().await),
+        Ok(Some(_)) | Err(ClientError::Status { .. }) => Ok(true),
+        Err(error) => Err(error),
+    }
+}
+
+fn warn_once_of_missing_token() {
+    static WARNING: Once = Once::new();
+    WARNING.call_once(|| {
+        tracing::warn!(
+            "no sidecar starts, because this agent has no tokens for its services: give --token-file a token of \
+             \"weft acl token create --service-identity NAME\", with that flag for each service"
+        );
+    });
+}
+
+fn sidecar_ids(services: &BTreeMap<String, AgentService<'_>>) -> BTreeSet<String> {
+    let sidecars = services.iter().filter(|(_, service)| service.kind.is(ServiceKind::ConnectProxy));
+    sidecars.map(|(id, _)| id.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_sidecars_are_listed() {
+        let services = json!({"web": {"Kind": ""}, "web-sidecar-proxy": {"Kind": "connect-proxy"}});
+        assert_eq!(
+            sidecar_ids(&weft_client::parse_value(&services).unwrap()),
+            BTreeSet::from(["web-sidecar-proxy".to_owned()])
+        );
+    }
+}
