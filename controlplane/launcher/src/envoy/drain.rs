@@ -1,4 +1,4 @@
-//! Lets Envoy finish its calls after SIGTERM, at which it would end them all.
+//! Lets Envoy finish its calls after SIGTERM, on which it would otherwise exit immediately.
 //!
 //! Envoy keeps the process ID of `weft connect envoy`, and runs with SIGTERM blocked. A child process sees the pending signal,
 //! drains Envoy through its admin interface, and ends it with SIGINT. A parent process could not do that for service
@@ -34,12 +34,12 @@ pub struct Drain {
     pub pid: u32,
     pub admin: SocketAddr,
     pub grace_period: Duration,
-    /// The application of a sidecar may need its upstreams to finish a request.
+    /// A sidecar drains only inbound listeners, because its application may need upstreams to finish a request.
     pub is_sidecar: bool,
 }
 
 impl Drain {
-    /// `Some` in the child process.
+    /// Reads the settings from the environment. Only the child process has them.
     pub fn of(env: &Env) -> Option<Self> {
         weft_codec::json::from_str(env.plain(VARIABLE)?).ok()
     }
@@ -47,35 +47,44 @@ impl Drain {
     /// Blocks SIGTERM for the programs that this thread executes, and starts the child process. Returns the path of the
     /// child's standard input, into which an Envoy with the admin port 0 has to write its address.
     pub fn start(&self) -> io::Result<String> {
-        self.is_pending().ok_or_else(|| io::Error::other("/proc does not show pending signals"))?;
-        let mut child = Command::new(std::env::current_exe()?);
-        child
-            .args(["connect", "envoy"])
-            .env(VARIABLE, weft_codec::json::to_string(self)?)
-            .stdin(super::start::memory_file()?);
-        let blocked = block_signal(Signal::TERM.as_raw());
-        if let Some(error) = blocked.err().filter(|error| !matches!(error, Error::SignalAlreadyBlocked(_))) {
-            return Err(io::Error::other(error.to_string()));
+        if self.is_sigterm_pending().is_none() {
+            return Err(io::Error::other("/proc does not show pending signals"));
         }
+
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args(["connect", "envoy"]).env(VARIABLE, weft_codec::json::to_string(self)?);
+        command.stdin(super::start::memory_file()?).stdout(Stdio::null());
         // Signals that a terminal or logrotate sends to Envoy's process group must not end the child.
-        let started = child.process_group(0).stdout(Stdio::null()).spawn();
-        if started.is_err() {
-            // The same call has just worked in the other direction.
-            let _ = unblock_signal(Signal::TERM.as_raw());
+        command.process_group(0);
+
+        match block_signal(Signal::TERM.as_raw()) {
+            Ok(()) | Err(Error::SignalAlreadyBlocked(_)) => {}
+            Err(error) => return Err(io::Error::other(error.to_string())),
         }
-        started.map(|child| format!("/proc/{}/fd/0", child.id()))
+
+        match command.spawn() {
+            Ok(child) => Ok(format!("/proc/{}/fd/0", child.id())),
+            Err(error) => {
+                // Without the child, Envoy has to handle SIGTERM itself. Unblocking cannot fail where blocking has worked.
+                let _ = unblock_signal(Signal::TERM.as_raw());
+                Err(error)
+            }
+        }
     }
 
-    /// The work of the child process. It ends when Envoy has ended.
+    /// The main function of the child process: waits until Envoy gets SIGTERM, drains it, and stops it.
     pub async fn run(&self) -> CommandResult {
-        while self.envoy().is_some() && self.is_pending() != Some(true) {
+        while self.running_envoy().is_some() && self.is_sigterm_pending() != Some(true) {
             sleep(POLL).await;
         }
-        if self.envoy().is_some() && timeout(self.grace_period, self.drain()).await.is_err() {
+
+        if self.running_envoy().is_some() && timeout(self.grace_period, self.drain()).await.is_err() {
             eprintln!("==> Calls are still running {:?} after SIGTERM, and end now", self.grace_period);
         }
+
         for signal in std::iter::repeat_n(Signal::INT, INTERRUPTS).chain([Signal::KILL]) {
-            if self.envoy().is_none_or(|envoy| kill_process(envoy, signal).is_err()) {
+            let Some(envoy) = self.running_envoy() else { break };
+            if kill_process(envoy, signal).is_err() {
                 break;
             }
             sleep(POLL).await;
@@ -83,41 +92,58 @@ impl Drain {
         Ok(DONE)
     }
 
-    fn envoy(&self) -> Option<Pid> {
+    /// Envoy's process ID. `None` once Envoy has exited, which gives this process another parent.
+    fn running_envoy(&self) -> Option<Pid> {
         getppid().filter(|parent| parent.as_raw_nonzero().get().unsigned_abs() == self.pid)
     }
 
-    fn is_pending(&self) -> Option<bool> {
+    /// Whether Envoy has been sent the SIGTERM that it blocks. `None` if `/proc` does not say.
+    fn is_sigterm_pending(&self) -> Option<bool> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid)).ok()?;
         let mask = status.lines().find_map(|line| line.strip_prefix("ShdPnd:"))?;
-        Some(u64::from_str_radix(mask.trim(), 16).ok()? & (1 << (Signal::TERM.as_raw() - 1)) != 0)
+        let pending = u64::from_str_radix(mask.trim(), 16).ok()?;
+
+        let sigterm_bit = 1 << (Signal::TERM.as_raw() - 1);
+        Some(pending & sigterm_bit != 0)
     }
 
-    /// Returns when no call is running, or when the admin interface does not answer.
+    /// Closes Envoy's listeners and waits until no call is running. Gives up with `None` if the admin interface does not answer.
     async fn drain(&self) -> Option<()> {
-        let mut flags = HttpFlags::default();
-        flags.http_addr = Some(match self.admin.port() {
-            0 => io::read_to_string(io::stdin()).ok().filter(|address| !address.is_empty())?,
-            _ => self.admin.to_string(),
-        });
-        let admin = flags.client(&Env::default()).ok()?;
-        let drain = || admin.post("/drain_listeners").param_if("inboundonly", self.is_sidecar.then_some("1"));
+        let admin = self.admin_client()?;
+
         // The first request asks clients to disconnect, and the second one closes the ports.
-        drain().param("graceful", "1").send().await.ok()?;
-        drain().send().await.ok()?;
-        // After the first count of 0, the end of a response may still be in Envoy's buffers.
-        let mut idle = 0;
-        while idle < 2 {
+        let request = || admin.post("/drain_listeners").param_if("inboundonly", self.is_sidecar.then_some("1"));
+        request().param("graceful", "1").send().await.ok()?;
+        request().send().await.ok()?;
+
+        // After the first poll without calls, the end of a response may still be in Envoy's buffers.
+        let mut idle_polls = 0;
+        while idle_polls < 2 {
             sleep(POLL).await;
-            idle = if has_calls(&admin).await? { 0 } else { idle + 1 };
+            idle_polls = if has_calls(&admin).await? { 0 } else { idle_polls + 1 };
         }
         Some(())
     }
+
+    fn admin_client(&self) -> Option<Client> {
+        let address = if self.admin.port() == 0 {
+            // Envoy has chosen a port, and has written its address to the file that is this process's standard input.
+            io::read_to_string(io::stdin()).ok().filter(|address| !address.is_empty())?
+        } else {
+            self.admin.to_string()
+        };
+
+        let mut flags = HttpFlags::default();
+        flags.http_addr = Some(address);
+        flags.client(&Env::default()).ok()
+    }
 }
 
-/// Envoy also counts each forwarded TCP connection as a request.
+/// Whether Envoy has active requests, other than its streams to the agent. It counts a forwarded TCP connection as a request.
 async fn has_calls(admin: &Client) -> Option<bool> {
     let gauges = admin.get("/stats").param("filter", "upstream_rq_active$").send().await.ok()?.text();
+
+    // A line reads `cluster.NAME.upstream_rq_active: COUNT`.
     let is_to_agent = |line: &str| matches!(line.split('.').nth(1), Some(AGENT_CLUSTER | RELAY_CLUSTER));
     Some(gauges.lines().any(|line| !is_to_agent(line) && !line.ends_with(": 0")))
 }

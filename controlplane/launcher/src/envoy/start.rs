@@ -27,9 +27,10 @@ const DRAIN_SECONDS: &str = "1";
 const DRAIN_STRATEGY: &str = "--drain-strategy";
 /// Envoy's drain strategy. With `gradual` and a drain time of one second, Envoy would tell no HTTP client to reconnect,
 /// and requests in progress at the end of the drain time would fail.
-const AT_ONCE: &str = "immediate";
+const IMMEDIATE: &str = "immediate";
 
-/// Replaces this process with Envoy. Returns only on failure.
+/// Starts the helper processes, and replaces this process with Envoy. `extra` has the user's arguments for Envoy.
+/// Returns only on failure.
 pub fn replace_process(
     binary: &str,
     bootstrap: &str,
@@ -37,26 +38,33 @@ pub fn replace_process(
     drain: &Drain,
     relay: Option<&(Relay, Socket)>,
 ) -> Failure {
-    let file = match inheritable(bootstrap) {
+    let bootstrap_file = match bootstrap_file(bootstrap) {
         Ok(file) => file,
         Err(error) => return Failure::new(format!("==> cannot pass the bootstrap to Envoy: {}", plain_io(&error))),
     };
+
     let mut arguments = arguments(extra);
-    // After a hot restart, the old Envoy gets SIGTERM, and the admin interface belongs to the new one.
-    if !drain.grace_period.is_zero() && !names(extra, HOT_RESTART) {
+    // A hot restart rules out draining: the old Envoy gets SIGTERM when the admin interface already belongs to the new one.
+    if !drain.grace_period.is_zero() && !has_any_flag(extra, HOT_RESTART) {
         match drain.start() {
-            Ok(path) if drain.admin.port() == 0 && !names(extra, &[ADMIN_FILE]) => {
-                arguments.extend([ADMIN_FILE.into(), path.into()])
+            Ok(address_file) => {
+                // If Envoy chooses its admin port, the draining process learns it through this file.
+                if drain.admin.port() == 0 && !has_any_flag(extra, &[ADMIN_FILE]) {
+                    arguments.extend([ADMIN_FILE.into(), address_file.into()]);
+                }
             }
-            Ok(_) => {}
             Err(error) => eprintln!("==> SIGTERM will end Envoy's running calls: {}", plain_io(&error)),
         }
     }
-    // The relay inherits the blocked SIGTERM, so it lasts as long as the drain.
-    if let Some(Err(error)) = relay.map(|(relay, socket)| relay.start(socket)) {
+
+    // The relay starts second and inherits the blocked SIGTERM, so it keeps running while Envoy drains.
+    if let Some((relay, socket)) = relay
+        && let Err(error) = relay.start(socket)
+    {
         return Failure::new(format!("==> cannot start the relay of Envoy's configuration: {}", plain_io(&error)));
     }
-    let error = Command::new(binary).args(arguments).stdin(file).exec();
+
+    let error = Command::new(binary).args(arguments).stdin(bootstrap_file).exec();
     if error.kind() == ErrorKind::NotFound && !binary.contains('/') {
         return Failure::new(format!(
             "==> Couldn't find {binary} on PATH: install Envoy, or name it with --envoy-binary"
@@ -65,7 +73,7 @@ pub fn replace_process(
     Failure::new(format!("==> Failed to exec {binary}: {}", plain_io(&error)))
 }
 
-fn inheritable(bootstrap: &str) -> io::Result<File> {
+fn bootstrap_file(bootstrap: &str) -> io::Result<File> {
     let mut file = memory_file()?;
     file.write_all(bootstrap.as_bytes())?;
     file.rewind()?;
@@ -80,29 +88,29 @@ pub(crate) fn memory_file() -> io::Result<File> {
 /// Envoy's arguments: those of the user, and defaults for what the user did not set.
 fn arguments(extra: &[OsString]) -> Vec<OsString> {
     let mut arguments: Vec<OsString> = vec!["--config-path".into(), "/dev/fd/0".into()];
+
     // Hot restart shares memory between all Envoys of a host, so it is off unless the user sets it up.
-    if !names(extra, HOT_RESTART) && !names(extra, &["--disable-hot-restart"]) {
+    if !has_any_flag(extra, HOT_RESTART) && !has_any_flag(extra, &["--disable-hot-restart"]) {
         arguments.push("--disable-hot-restart".into());
     }
-    if !names(extra, &[DRAIN_TIME]) {
+
+    if !has_any_flag(extra, &[DRAIN_TIME]) {
         arguments.extend([DRAIN_TIME.into(), DRAIN_SECONDS.into()]);
-        if !names(extra, &[DRAIN_STRATEGY]) {
-            arguments.extend([DRAIN_STRATEGY.into(), AT_ONCE.into()]);
+        if !has_any_flag(extra, &[DRAIN_STRATEGY]) {
+            arguments.extend([DRAIN_STRATEGY.into(), IMMEDIATE.into()]);
         }
     }
+
     arguments.extend_from_slice(extra);
     arguments
 }
 
-/// Whether one of these flags is among Envoy's arguments.
-fn names(arguments: &[OsString], flags: &[&str]) -> bool {
-    let is = |argument: &OsString, flag: &str| {
-        argument
-            .to_str()
-            .and_then(|argument| argument.strip_prefix(flag))
-            .is_some_and(|rest| rest.is_empty() || rest.starts_with('='))
-    };
-    arguments.iter().any(|argument| flags.iter().any(|flag| is(argument, flag)))
+/// Whether one of these flags is among the arguments, as `--flag` or `--flag=value`.
+fn has_any_flag(arguments: &[OsString], flags: &[&str]) -> bool {
+    arguments.iter().filter_map(|argument| argument.to_str()).any(|argument| {
+        let name = argument.split_once('=').map_or(argument, |(name, _value)| name);
+        flags.contains(&name)
+    })
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use weft_model::envoy::{EnvoyVersion, NEWEST, OLDEST};
 pub fn check(binary: &str) -> Result<(), Failure> {
     // If the Envoy binary cannot run, the later attempt to start it reports the error.
     let Ok(output) = Command::new(binary).arg("--version").stdin(Stdio::null()).output() else { return Ok(()) };
+
     match check_release(&String::from_utf8_lossy(&output.stdout)) {
         VersionSupport::Supported => Ok(()),
         VersionSupport::Unverified(why) => {
@@ -32,9 +33,10 @@ enum VersionSupport {
 }
 
 /// Checks the version in the output of `envoy --version`: `envoy  version: COMMIT/1.40.0/Clean/RELEASE/BoringSSL`.
-fn check_release(said: &str) -> VersionSupport {
-    let release = said.split_once("version:").and_then(|(_, version)| version.split('/').nth(1)).unwrap_or_default();
+fn check_release(output: &str) -> VersionSupport {
+    let release = output.split_once("version:").and_then(|(_, version)| version.split('/').nth(1)).unwrap_or_default();
     let range = format!("{OLDEST} to {NEWEST} are supported");
+
     match EnvoyVersion::parse(release) {
         Some(version) if version < OLDEST => VersionSupport::TooOld(format!("Envoy {release} is too old: {range}")),
         Some(version) if version > NEWEST => {

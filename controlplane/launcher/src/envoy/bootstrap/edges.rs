@@ -19,6 +19,23 @@ const REPORTED: &str = concat!(
 /// An OpenTelemetry sink that sends the changes of these statistics under their full names, so that it does not depend
 /// on the tags of statistics, which users can replace.
 pub(super) fn sink(proxy: &Proxy, token: &str, interval_ms: Option<u64>) -> Value {
+    json!({
+        "name": "envoy.stat_sinks.open_telemetry",
+        "typed_config": {
+            "@type": SINK,
+            "grpc_service": agent_service(token),
+            "report_counters_as_deltas": true,
+            "report_histograms_as_deltas": true,
+            "emit_tags_as_attributes": false,
+            "use_tag_extracted_name": false,
+            "resource_detectors": [{ "name": "static", "typed_config": identity(proxy, interval_ms) }],
+            "custom_metric_conversions": { "matcher_list": { "matchers": [drop_unreported()] } },
+        },
+    })
+}
+
+/// A matcher that drops the statistics that the control plane does not need.
+fn drop_unreported() -> Value {
     // `server.live` is sent even without traffic.
     let regex =
         format!(r"server\.live|(?:cluster\.local_app[^.]*\.|{})(?:{REPORTED})", weft_names::stats::service_cluster());
@@ -31,29 +48,23 @@ pub(super) fn sink(proxy: &Proxy, token: &str, interval_ms: Option<u64>) -> Valu
         },
         "value_match": { "safe_regex": { "google_re2": {}, "regex": regex } },
     });
-    let drop_others = json!({
+
+    json!({
         "predicate": { "not_matcher": { "single_predicate": is_reported } },
         "on_match": { "action": { "name": "drop", "typed_config": { "@type": format!("{SINK}.DropAction") } } },
-    });
+    })
+}
+
+/// The attributes that tell the control plane which proxy a report is from.
+fn identity(proxy: &Proxy, interval_ms: Option<u64>) -> Value {
     let mut identity = json!({
         "@type": "type.googleapis.com/envoy.extensions.tracers.opentelemetry.resource_detectors.v3.StaticConfigResourceDetectorConfig",
         "attributes": { "service.name": proxy.service, "service.instance.id": proxy.id, "weft.node": proxy.node },
     });
-    // A report without calls has no point that tells the interval.
+
+    // A report without calls has no data point from which the interval could be derived.
     if let Some(ms) = interval_ms {
         identity["attributes"][weft_names::stats::REPORT_INTERVAL_ATTRIBUTE] = json!(ms.to_string());
     }
-    json!({
-        "name": "envoy.stat_sinks.open_telemetry",
-        "typed_config": {
-            "@type": SINK,
-            "grpc_service": agent_service(token),
-            "report_counters_as_deltas": true,
-            "report_histograms_as_deltas": true,
-            "emit_tags_as_attributes": false,
-            "use_tag_extracted_name": false,
-            "resource_detectors": [{ "name": "static", "typed_config": identity }],
-            "custom_metric_conversions": { "matcher_list": { "matchers": [drop_others] } },
-        },
-    })
+    identity
 }

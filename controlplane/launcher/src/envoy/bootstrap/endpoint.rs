@@ -22,30 +22,35 @@ pub(super) fn address(address: &Address) -> Value {
 
 /// Envoy's JSON for a cluster of interchangeable endpoints. Its type is `STRICT_DNS` if an address is a host name, else
 /// `STATIC`.
-pub(super) fn cluster(name: &str, to: &[Address]) -> Value {
-    let is_named = |to: &Address| matches!(to, Address::Tcp { host, .. } if host.parse::<IpAddr>().is_err());
-    let named = to.iter().any(is_named);
-    let endpoints: Vec<_> = to.iter().map(|to| json!({ "endpoint": { "address": address(to) } })).collect();
+pub(super) fn cluster(name: &str, targets: &[Address]) -> Value {
+    let needs_dns = targets.iter().any(is_host_name);
+    let endpoints: Vec<_> =
+        targets.iter().map(|target| json!({ "endpoint": { "address": address(target) } })).collect();
+
     let mut cluster = json!({
         "name": name,
-        "type": if named { "STRICT_DNS" } else { "STATIC" },
+        "type": if needs_dns { "STRICT_DNS" } else { "STATIC" },
         "connect_timeout": "1s",
         "load_assignment": {
             "cluster_name": name,
             "endpoints": [{ "lb_endpoints": endpoints }],
         },
     });
-    if named {
+    if needs_dns {
         // By default Envoy uses only a name's IPv6 addresses if it has any, but the control plane may listen on IPv4.
         cluster["dns_lookup_family"] = json!("ALL");
     }
     cluster
 }
 
+fn is_host_name(address: &Address) -> bool {
+    matches!(address, Address::Tcp { host, .. } if host.parse::<IpAddr>().is_err())
+}
+
 /// Envoy's JSON for an HTTP/2 cluster with keepalive, which detects a peer that disappeared without closing the
 /// connection.
-pub(super) fn http2_cluster(name: &str, to: &[Address]) -> Value {
-    let mut cluster = cluster(name, to);
+pub(super) fn http2_cluster(name: &str, targets: &[Address]) -> Value {
+    let mut cluster = cluster(name, targets);
     // The time includes the TLS handshake, which waits in a queue when all proxies of a server connect at once.
     cluster["connect_timeout"] = json!("5s");
     cluster["typed_extension_protocol_options"] = json!({
@@ -65,6 +70,7 @@ pub(super) fn add_token(cluster: &mut Value, token: &str) {
     if token.is_empty() {
         return;
     }
+
     // In the value of a header, `%` begins a command operator.
     let header = json!({ "key": "x-consul-token", "value": token.replace('%', "%%") });
     cluster["typed_extension_protocol_options"][HTTP_OPTIONS]["http_filters"] = json!([{

@@ -72,11 +72,14 @@ const BUCKETS: [u32; 12] = [1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 5000, 30_0
 
 /// Envoy's `stats_matcher`.
 pub(super) fn matcher() -> Value {
-    let patterns = |kind: &'static str, texts: &'static [&str]| texts.iter().map(move |text| json!({ kind: text }));
-    let plain = patterns("prefix", PREFIXES).chain(patterns("suffix", SUFFIXES)).chain(patterns("contains", FILTERS));
-    let expressions =
-        json!({ "safe_regex": { "regex": format!("{IN_TRUST_DOMAIN}{OF_MESH}|{}", EXPRESSIONS.join("|")) } });
-    json!({ "inclusion_list": { "patterns": plain.chain([expressions]).collect::<Vec<_>>() } })
+    let mut patterns = Vec::new();
+    patterns.extend(PREFIXES.iter().map(|prefix| json!({ "prefix": prefix })));
+    patterns.extend(SUFFIXES.iter().map(|suffix| json!({ "suffix": suffix })));
+    patterns.extend(FILTERS.iter().map(|filter| json!({ "contains": filter })));
+
+    let regex = format!("{IN_TRUST_DOMAIN}{OF_MESH}|{}", EXPRESSIONS.join("|"));
+    patterns.push(json!({ "safe_regex": { "regex": regex } }));
+    json!({ "inclusion_list": { "patterns": patterns } })
 }
 
 /// Envoy's `histogram_bucket_settings` for the latency of requests.

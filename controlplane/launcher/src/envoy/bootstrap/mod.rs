@@ -22,6 +22,7 @@ use weft_model::envoy::LISTENER_FORM;
 use weft_model::secret::Secret;
 use weft_names::namespace;
 
+pub use options::ConfigError;
 use options::Options;
 
 /// The registered proxy that Envoy runs as.
@@ -69,51 +70,34 @@ pub(crate) const RELAY_CLUSTER: &str = "local_agent_relay";
 ///
 /// # Errors
 /// Names the key of the proxy's config that is invalid or not supported.
-pub fn build(proxy: &Proxy, settings: &EnvoySettings, env: &Env) -> Result<Value, String> {
+pub fn build(proxy: &Proxy, settings: &EnvoySettings, env: &Env) -> Result<Value, ConfigError> {
     let options = Options::read(&proxy.config, env)?;
+
     let mut bootstrap = json!({
-        "admin": {
-            "access_log": [{
-                "name": "envoy.access_loggers.file",
-                "typed_config": {
-                    "@type": "type.googleapis.com/envoy.extensions.access_loggers.file.v3.FileAccessLog",
-                    "path": settings.admin_access_log,
-                },
-            }],
-            "address": endpoint::socket(settings.admin),
-        },
+        "admin": admin(settings),
         "node": node(proxy),
         "static_resources": static_resources(settings, &options),
         "stats_config": options.stats_config.clone().unwrap_or_else(|| stats::config(proxy, &options)),
         "dynamic_resources": dynamic_resources(settings),
-        "layered_runtime": {
-            "layers": [{
-                "name": "base",
-                // Intentions compile to regular expressions that exceed Envoy's default program size.
-                "static_layer": { "re2.max_program_size.error_level": 1_048_576 },
-            }, {
-                "name": "weft",
-                "rtds_layer": {
-                    "name": "weft",
-                    // Agents of version 0.1.0 do not answer.
-                    "rtds_config": { "ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": "1s" },
-                },
-            }],
-        },
+        "layered_runtime": layered_runtime(),
     });
-    if !options.keeps_all_stats && options.stats_config.is_none() {
+
+    let has_default_stats = !options.keeps_all_stats && options.stats_config.is_none();
+    if has_default_stats {
         bootstrap["deferred_stat_options"] = json!({ "enable_deferred_creation_stats": true });
     }
-    bootstrap["stats_sinks"] = options
-        .stats_sinks
-        .into_iter()
-        .chain([edges::sink(proxy, settings.token.reveal(), options.report_interval_ms)])
-        .collect();
+
+    // Besides the user's sinks, there is always one that reports calls to the control plane.
+    let mut sinks = options.stats_sinks;
+    sinks.push(edges::sink(proxy, settings.token.reveal(), options.report_interval_ms));
+    bootstrap["stats_sinks"] = Value::Array(sinks);
+
     // A transparent proxy passes its first connections to an address through an internal listener.
     bootstrap["bootstrap_extensions"] = json!([{
         "name": "envoy.bootstrap.internal_listener",
         "typed_config": { "@type": "type.googleapis.com/envoy.extensions.bootstrap.internal_listener.v3.InternalListener" },
     }]);
+
     if let Some(interval) = options.stats_flush_interval {
         bootstrap["stats_flush_interval"] = json!(interval);
     }
@@ -123,8 +107,39 @@ pub fn build(proxy: &Proxy, settings: &EnvoySettings, env: &Env) -> Result<Value
     Ok(bootstrap)
 }
 
-/// Whether an Envoy with this config takes the interval of reports that the servers choose. All its sinks of statistics have
-/// one interval, so an Envoy with a sink of the user does not.
+fn admin(settings: &EnvoySettings) -> Value {
+    json!({
+        "access_log": [{
+            "name": "envoy.access_loggers.file",
+            "typed_config": {
+                "@type": "type.googleapis.com/envoy.extensions.access_loggers.file.v3.FileAccessLog",
+                "path": settings.admin_access_log,
+            },
+        }],
+        "address": endpoint::socket(settings.admin),
+    })
+}
+
+/// Envoy's runtime settings: a fixed layer, and above it one from the control plane.
+fn layered_runtime() -> Value {
+    json!({
+        "layers": [{
+            "name": "base",
+            // Intentions compile to regular expressions that exceed Envoy's default program size.
+            "static_layer": { "re2.max_program_size.error_level": 1_048_576 },
+        }, {
+            "name": "weft",
+            "rtds_layer": {
+                "name": "weft",
+                // The timeout is short because agents of version 0.1.0 never send this layer.
+                "rtds_config": { "ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": "1s" },
+            },
+        }],
+    })
+}
+
+/// Whether the servers may choose the report interval of an Envoy with this config. All statistics sinks of an Envoy share
+/// one interval, so they may not if the user has configured a sink.
 pub fn takes_chosen_interval(config: &Map<String, Value>) -> bool {
     weft_mesh::report_interval::in_config(config).is_none() && !options::sets_flushes(config)
 }
@@ -132,8 +147,9 @@ pub fn takes_chosen_interval(config: &Map<String, Value>) -> bool {
 impl Proxy {
     /// The namespace of the proxy's registration.
     pub fn namespace(&self) -> &str {
-        let (of_service, _) = namespace::split(&self.service);
-        if namespace::split(&self.id).0 == of_service { of_service } else { namespace::DEFAULT }
+        let (service_namespace, _) = namespace::split(&self.service);
+        let (id_namespace, _) = namespace::split(&self.id);
+        if id_namespace == service_namespace { service_namespace } else { namespace::DEFAULT }
     }
 }
 
@@ -151,35 +167,47 @@ fn node(proxy: &Proxy) -> Value {
     })
 }
 
+/// The clusters and listeners that do not come over xDS: those for the control plane and for exposed admin pages, and the
+/// user's own.
 fn static_resources(settings: &EnvoySettings, options: &Options) -> Value {
-    let mut control_plane = endpoint::http2_cluster(AGENT_CLUSTER, &settings.control_plane);
-    endpoint::add_token(&mut control_plane, settings.token.reveal());
-    if settings.control_plane.iter().any(Address::is_secure) {
-        control_plane["transport_socket"] = transport::socket(&settings.control_plane, &settings.tls);
+    let mut clusters = vec![control_plane_cluster(settings)];
+    if let Some(socket) = &settings.relay {
+        clusters.push(endpoint::http2_cluster(RELAY_CLUSTER, &[Address::Unix(socket.clone())]));
     }
-    let mut clusters = vec![control_plane];
-    clusters.extend(settings.relay.clone().map(|path| endpoint::http2_cluster(RELAY_CLUSTER, &[Address::Unix(path)])));
-    let mut listeners: Vec<_> = options.exposed_pages.iter().map(static_listener::listener).collect();
-    if !listeners.is_empty() {
+    if !options.exposed_pages.is_empty() {
         clusters.push(static_listener::admin_cluster(settings.admin));
     }
-    clusters.extend(options.clusters.iter().cloned());
-    listeners.extend(options.listeners.iter().cloned());
+    clusters.extend_from_slice(&options.clusters);
+
+    let mut listeners: Vec<_> = options.exposed_pages.iter().map(static_listener::listener).collect();
+    listeners.extend_from_slice(&options.listeners);
+
     if listeners.is_empty() {
         return json!({ "clusters": clusters });
     }
     json!({ "clusters": clusters, "listeners": listeners })
 }
 
+fn control_plane_cluster(settings: &EnvoySettings) -> Value {
+    let mut cluster = endpoint::http2_cluster(AGENT_CLUSTER, &settings.control_plane);
+    endpoint::add_token(&mut cluster, settings.token.reveal());
+    if settings.control_plane.iter().any(Address::is_secure) {
+        cluster["transport_socket"] = transport::socket(&settings.control_plane, &settings.tls);
+    }
+    cluster
+}
+
+/// Makes Envoy fetch its listeners and clusters over one incremental ADS stream, from the relay if there is one.
 fn dynamic_resources(settings: &EnvoySettings) -> Value {
-    // Envoy waits without a timeout for its first listeners and clusters, because it serves nothing without them.
-    let over_ads = json!({ "ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": "0s" });
-    // By default, Envoy waits up to 30 seconds between attempts, and keeps its old intentions that long after an outage.
     let mut agent = agent_service(settings.token.reveal());
     if settings.relay.is_some() {
         agent["envoy_grpc"]["cluster_name"] = json!(RELAY_CLUSTER);
     }
+    // By default, Envoy waits up to 30 seconds between attempts, and keeps its old intentions that long after an outage.
     agent["envoy_grpc"]["retry_policy"] = json!({"retry_back_off": {"base_interval": "0.5s", "max_interval": "5s"}});
+
+    // Envoy waits without a timeout for its first listeners and clusters, because it serves nothing without them.
+    let over_ads = json!({ "ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": "0s" });
     json!({
         "lds_config": over_ads,
         "cds_config": over_ads,

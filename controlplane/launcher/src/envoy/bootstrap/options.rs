@@ -8,7 +8,27 @@ use weft_client::env::Env;
 use weft_model::catalog::ConfigKey;
 
 use super::endpoint;
-use super::static_listener::{ADMIN_PAGES, AdminPage, ExposedPage};
+use super::static_listener::{ADMIN_PAGES, ExposedPage};
+
+/// A key of a proxy's config that cannot be used in Envoy's bootstrap.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfigError {
+    #[error(
+        "{key} is not supported: use envoy_extra_static_clusters_json, envoy_extra_static_listeners_json, \
+         envoy_extra_stats_sinks_json or envoy_tracing_json to add to the bootstrap"
+    )]
+    Unsupported { key: &'static str },
+    #[error("{key}: expected {expected}, found {found}")]
+    UnexpectedValue { key: &'static str, expected: &'static str, found: Value },
+    #[error("{key}: expected {expected}, found {found:?}")]
+    UnexpectedText { key: &'static str, expected: &'static str, found: String },
+    #[error("{key}: expected a list of strings")]
+    NotAList { key: &'static str },
+    #[error("{key}: {error}")]
+    InvalidJson { key: &'static str, error: serde_json::Error },
+    #[error("{key}: ${name} is not set in the environment")]
+    UnsetVariable { key: &'static str, name: String },
+}
 
 /// The parsed and validated `envoy_*` keys of a proxy's config.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -63,30 +83,31 @@ impl Options {
     ///
     /// # Errors
     /// Names the first key that is invalid or not supported.
-    pub(super) fn read(config: &Map<String, Value>, env: &Env) -> Result<Self, String> {
-        let keys = Keys { config, env };
+    pub(super) fn read(config: &Map<String, Value>, env: &Env) -> Result<Self, ConfigError> {
         if let Some(key) = REFUSED.iter().find(|key| config.contains_key(**key)) {
-            return Err(format!(
-                "{key} is not supported: use envoy_extra_static_clusters_json, envoy_extra_static_listeners_json, \
-                 envoy_extra_stats_sinks_json or envoy_tracing_json to add to the bootstrap"
-            ));
+            return Err(ConfigError::Unsupported { key });
         }
-        let mut stats_sinks =
-            SINKS.iter().filter_map(|sink| keys.sink(sink).transpose()).collect::<Result<Vec<_>, _>>()?;
-        stats_sinks.extend(keys.fragments("envoy_extra_stats_sinks_json")?);
-        let own_interval = keys.text("envoy_stats_flush_interval")?;
-        let report_interval_ms = weft_mesh::report_interval::in_config(config).filter(|_| own_interval.is_none());
+
+        let keys = Keys { config, env };
+        let stats_sinks = keys.sinks()?;
+
+        // Envoy has one flush interval for all sinks. Unless the user sets it directly, it follows weft's report interval.
+        let mut stats_flush_interval = keys.text("envoy_stats_flush_interval")?;
+        let mut report_interval_ms = None;
+        if stats_flush_interval.is_none()
+            && let Some(ms) = weft_mesh::report_interval::in_config(config)
+        {
+            stats_flush_interval = Some(format!("{}.{:03}s", ms / 1000, ms % 1000));
+            report_interval_ms = Some(ms);
+        }
+
         Ok(Self {
-            exposed_pages: ADMIN_PAGES
-                .iter()
-                .filter_map(|page| keys.exposed_page(page).transpose())
-                .collect::<Result<_, _>>()?,
+            exposed_pages: keys.exposed_pages()?,
             stats_sinks,
             keeps_all_stats: keys.keeps_all_stats()?,
             stats_tags: keys.tags()?,
             stats_config: keys.json("envoy_stats_config_json")?,
-            stats_flush_interval: own_interval
-                .or(report_interval_ms.map(|ms| format!("{}.{:03}s", ms / 1000, ms % 1000))),
+            stats_flush_interval,
             report_interval_ms,
             tracing: keys.json("envoy_tracing_json")?,
             clusters: keys.fragments("envoy_extra_static_clusters_json")?,
@@ -102,99 +123,139 @@ pub(super) fn sets_flushes(config: &Map<String, Value>) -> bool {
     keys.any(|key| config.get(key).is_some_and(|value| !value.is_null() && value != ""))
 }
 
+/// Reads single keys of a proxy's config.
 struct Keys<'a> {
     config: &'a Map<String, Value>,
     env: &'a Env,
 }
 
 impl Keys<'_> {
-    fn text(&self, key: &str) -> Result<Option<String>, String> {
+    /// Reads a string. `null` and the empty string count as absent.
+    fn text(&self, key: &'static str) -> Result<Option<String>, ConfigError> {
         match self.config.get(key) {
             None | Some(Value::Null) => Ok(None),
-            Some(Value::String(text)) => Ok(Some(text.clone()).filter(|text| !text.is_empty())),
-            Some(other) => Err(format!("{key}: expected a string, found {other}")),
+            Some(Value::String(text)) if text.is_empty() => Ok(None),
+            Some(Value::String(text)) => Ok(Some(text.clone())),
+            Some(other) => Err(ConfigError::UnexpectedValue { key, expected: "a string", found: other.clone() }),
         }
     }
 
-    fn json(&self, key: &str) -> Result<Option<Value>, String> {
-        let text = self.text(key)?;
-        text.map(|text| serde_json::from_str(&text).map_err(|error| format!("{key}: {error}"))).transpose()
+    /// Reads a string that contains JSON.
+    fn json(&self, key: &'static str) -> Result<Option<Value>, ConfigError> {
+        let Some(text) = self.text(key)? else { return Ok(None) };
+        let value = serde_json::from_str(&text).map_err(|error| ConfigError::InvalidJson { key, error })?;
+        Ok(Some(value))
     }
 
     /// Parses the value of an `envoy_*` key that holds comma-separated JSON objects, with or without the brackets of a
     /// list.
-    fn fragments(&self, key: &str) -> Result<Vec<Value>, String> {
+    fn fragments(&self, key: &'static str) -> Result<Vec<Value>, ConfigError> {
         let Some(text) = self.text(key)? else { return Ok(Vec::new()) };
         let list = if text.trim_start().starts_with('[') { text } else { format!("[{text}]") };
-        serde_json::from_str(&list).map_err(|error| format!("{key}: {error}"))
+        serde_json::from_str(&list).map_err(|error| ConfigError::InvalidJson { key, error })
     }
 
-    fn keeps_all_stats(&self) -> Result<bool, String> {
-        match self.text("weft_stats")?.as_deref() {
+    fn keeps_all_stats(&self) -> Result<bool, ConfigError> {
+        let key = "weft_stats";
+        match self.text(key)?.as_deref() {
             None | Some("essential") => Ok(false),
             Some("all") => Ok(true),
-            Some(other) => Err(format!("weft_stats: expected \"essential\" or \"all\", found {other:?}")),
-        }
-    }
-
-    fn tags(&self) -> Result<Vec<(String, String)>, String> {
-        const KEY: &str = "envoy_stats_tags";
-        let list = self.config.get(KEY).map(|list| list.as_array().ok_or(format!("{KEY}: expected a list of strings")));
-        let tags = list.transpose()?.into_iter().flatten();
-        tags.map(|tag| {
-            let pair = tag.as_str().and_then(|tag| tag.split_once('='));
-            let (name, value) = pair.ok_or_else(|| format!("{KEY}: expected \"name=value\", found {tag}"))?;
-            Ok((name.to_owned(), value.to_owned()))
-        })
-        .collect()
-    }
-
-    fn exposed_page(&self, page: &'static AdminPage) -> Result<Option<ExposedPage>, String> {
-        let key = page.key;
-        let Some(text) = self.text(key)? else { return Ok(None) };
-        let text = self.expand_variables(key, &text)?;
-        let bind: SocketAddr = text.parse().map_err(|_| format!("{key}: expected IP:PORT, found {text:?}"))?;
-        let takes_proxy_header = page.is_health_check() && ConfigKey::ProxyProtocol.is_on(self.config);
-        Ok(Some(ExposedPage { page, bind, takes_proxy_header }))
-    }
-
-    fn sink(&self, sink: &Sink) -> Result<Option<Value>, String> {
-        let &Sink { key, name, message, takes_unix } = sink;
-        let Some(url) = self.text(key)? else { return Ok(None) };
-        let url = self.expand_variables(key, &url)?;
-        let address = match url.split_once("://") {
-            Some(("udp", address)) => {
-                parse_udp_address(address).ok_or_else(|| format!("{key}: expected udp://IP:PORT, found {url:?}"))?
+            Some(other) => {
+                Err(ConfigError::UnexpectedText { key, expected: r#""essential" or "all""#, found: other.to_owned() })
             }
-            Some(("unix", path)) if takes_unix => Address::Unix(path.into()),
-            _ => return Err(format!("{key}: expected udp://IP:PORT, found {url:?}")),
-        };
-        Ok(Some(json!({
-            "name": name,
-            "typed_config": {
-                "@type": format!("type.googleapis.com/{message}"),
-                "address": endpoint::address(&address),
-            },
-        })))
+        }
     }
 
-    /// In the value of an `envoy_*` key, replaces `$NAME` and `${NAME}` with environment variables.
-    fn expand_variables(&self, key: &str, text: &str) -> Result<String, String> {
-        let mut pieces = text.split('$');
-        let mut filled = pieces.next().unwrap_or_default().to_owned();
-        for piece in pieces {
-            let (name, rest) = match piece.strip_prefix('{').and_then(|braced| braced.split_once('}')) {
-                Some(parts) => parts,
-                None => piece.split_at(piece.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(piece.len())),
+    /// The names and values of the user's statistics tags.
+    fn tags(&self) -> Result<Vec<(String, String)>, ConfigError> {
+        let key = "envoy_stats_tags";
+        let Some(list) = self.config.get(key) else { return Ok(Vec::new()) };
+        let list = list.as_array().ok_or(ConfigError::NotAList { key })?;
+
+        let mut tags = Vec::new();
+        for tag in list {
+            let Some((name, value)) = tag.as_str().and_then(|tag| tag.split_once('=')) else {
+                return Err(ConfigError::UnexpectedValue { key, expected: r#""name=value""#, found: tag.clone() });
             };
-            let value = self.env.plain(name).ok_or_else(|| format!("{key}: ${name} is not set in the environment"))?;
-            filled = format!("{filled}{value}{rest}");
+            tags.push((name.to_owned(), value.to_owned()));
         }
-        Ok(filled)
+        Ok(tags)
+    }
+
+    /// The admin pages for which the config has a listen address.
+    fn exposed_pages(&self) -> Result<Vec<ExposedPage>, ConfigError> {
+        let mut exposed = Vec::new();
+        for page in ADMIN_PAGES {
+            let Some(address) = self.expanded_text(page.key)? else { continue };
+            let Ok(bind) = address.parse() else {
+                return Err(ConfigError::UnexpectedText { key: page.key, expected: "IP:PORT", found: address });
+            };
+
+            let takes_proxy_header = page.is_health_check() && ConfigKey::ProxyProtocol.is_on(self.config);
+            exposed.push(ExposedPage { page, bind, takes_proxy_header });
+        }
+        Ok(exposed)
+    }
+
+    /// Envoy's JSON for the user's statistics sinks: first those given by a URL, then those given as JSON.
+    fn sinks(&self) -> Result<Vec<Value>, ConfigError> {
+        let mut sinks = Vec::new();
+        for sink in SINKS {
+            let Some(url) = self.expanded_text(sink.key)? else { continue };
+            let Some(address) = sink.parse_url(&url) else {
+                return Err(ConfigError::UnexpectedText { key: sink.key, expected: "udp://IP:PORT", found: url });
+            };
+
+            sinks.push(json!({
+                "name": sink.name,
+                "typed_config": {
+                    "@type": format!("type.googleapis.com/{}", sink.message),
+                    "address": endpoint::address(&address),
+                },
+            }));
+        }
+
+        sinks.extend(self.fragments("envoy_extra_stats_sinks_json")?);
+        Ok(sinks)
+    }
+
+    /// Reads a string, and replaces `$NAME` and `${NAME}` in it with environment variables.
+    fn expanded_text(&self, key: &'static str) -> Result<Option<String>, ConfigError> {
+        let Some(text) = self.text(key)? else { return Ok(None) };
+
+        let mut pieces = text.split('$');
+        let mut expanded = pieces.next().unwrap_or_default().to_owned();
+        for piece in pieces {
+            let (name, rest) = split_variable_name(piece);
+            let value =
+                self.env.plain(name).ok_or_else(|| ConfigError::UnsetVariable { key, name: name.to_owned() })?;
+            expanded.push_str(value);
+            expanded.push_str(rest);
+        }
+        Ok(Some(expanded))
     }
 }
 
-fn parse_udp_address(address: &str) -> Option<Address> {
-    let address: SocketAddr = address.trim_end_matches('/').parse().ok()?;
-    Some(Address::plain(address))
+/// Splits the text after a `$` into the name of the variable and the rest.
+fn split_variable_name(text: &str) -> (&str, &str) {
+    if let Some(braced) = text.strip_prefix('{')
+        && let Some(name_and_rest) = braced.split_once('}')
+    {
+        return name_and_rest;
+    }
+    let name_end = text.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(text.len());
+    text.split_at(name_end)
+}
+
+impl Sink {
+    fn parse_url(&self, url: &str) -> Option<Address> {
+        match url.split_once("://")? {
+            ("udp", address) => {
+                let address: SocketAddr = address.trim_end_matches('/').parse().ok()?;
+                Some(Address::plain(address))
+            }
+            ("unix", path) if self.takes_unix => Some(Address::Unix(path.into())),
+            _ => None,
+        }
+    }
 }

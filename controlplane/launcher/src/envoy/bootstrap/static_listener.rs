@@ -64,16 +64,17 @@ pub(super) fn admin_cluster(admin: SocketAddr) -> Value {
     endpoint::cluster(ADMIN_CLUSTER, &[Address::plain(SocketAddr::new(reachable, admin.port()))])
 }
 
-/// Builds the listener.
+/// Envoy's JSON for the listener of one exposed page.
 pub(super) fn listener(exposed: &ExposedPage) -> Value {
     let mut listener = json!({
         "name": exposed.page.listener,
         "address": endpoint::socket(exposed.bind),
         "filter_chains": [{ "filters": [{
             "name": "envoy.filters.network.http_connection_manager",
-            "typed_config": manager(exposed.page),
+            "typed_config": connection_manager(exposed.page),
         }] }],
     });
+
     if exposed.takes_proxy_header {
         listener["listener_filters"] = json!([{
             "name": "envoy.filters.listener.proxy_protocol",
@@ -86,30 +87,28 @@ pub(super) fn listener(exposed: &ExposedPage) -> Value {
     listener
 }
 
-fn manager(page: &AdminPage) -> Value {
+/// An HTTP connection manager that forwards the page's path to the admin interface, and answers all others with 404.
+fn connection_manager(page: &AdminPage) -> Value {
+    let to_admin = json!({
+        "match": { "path": page.path },
+        "route": { "cluster": ADMIN_CLUSTER, "prefix_rewrite": page.admin_path },
+    });
+    let not_found = json!({ "match": { "prefix": "/" }, "direct_response": { "status": 404 } });
+
     let mut manager = json!({
         "@type": "type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager",
         "stat_prefix": page.listener,
         "codec_type": "HTTP1",
         "route_config": {
             "name": page.listener,
-            "virtual_hosts": [{
-                "name": page.listener,
-                "domains": ["*"],
-                "routes": [
-                    {
-                        "match": { "path": page.path },
-                        "route": { "cluster": ADMIN_CLUSTER, "prefix_rewrite": page.admin_path },
-                    },
-                    { "match": { "prefix": "/" }, "direct_response": { "status": 404 } },
-                ],
-            }],
+            "virtual_hosts": [{ "name": page.listener, "domains": ["*"], "routes": [to_admin, not_found] }],
         },
         "http_filters": [{
             "name": "envoy.filters.http.router",
             "typed_config": { "@type": "type.googleapis.com/envoy.extensions.filters.http.router.v3.Router" },
         }],
     });
+
     if page.is_health_check() {
         // HAProxy checks with HTTP/1.0 by default.
         manager["http_protocol_options"] = json!({ "accept_http_10": true, "default_host_for_http_10": "localhost" });

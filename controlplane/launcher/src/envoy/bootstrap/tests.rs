@@ -27,7 +27,7 @@ fn check(case: &Path) {
     let env = Env::from([("HOST_IP", "10.1.2.3")]);
     let (file, text) = match build(&proxy(&input), &settings(&input), &env) {
         Ok(bootstrap) => ("bootstrap.json", format!("{bootstrap:#}")),
-        Err(error) => ("error.txt", error),
+        Err(error) => ("error.txt", error.to_string()),
     };
     let golden = case.join(file);
     let text = format!("{text}\n");

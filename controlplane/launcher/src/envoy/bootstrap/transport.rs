@@ -9,22 +9,25 @@ use weft_client::Address;
 use super::ControlPlaneTls;
 
 /// Envoy's TLS transport socket of the control plane's cluster.
-pub(super) fn socket(to: &[Address], tls: &ControlPlaneTls) -> Value {
+pub(super) fn socket(addresses: &[Address], tls: &ControlPlaneTls) -> Value {
+    // The server's certificate must have one of these names.
     let names: Vec<&str> = match &tls.server_name {
         Some(name) => vec![name],
-        None => to.iter().filter_map(host).collect(),
+        None => addresses.iter().filter_map(host).collect(),
     };
+
     let mut common = json!({
         "tls_params": { "tls_minimum_protocol_version": "TLSv1_2" },
         "alpn_protocols": ["h2"],
         "validation_context": {
             "trusted_ca": { "inline_string": tls.ca_certificates },
-            "match_typed_subject_alt_names": names.iter().map(|name| matcher(name)).collect::<Vec<_>>(),
+            "match_typed_subject_alt_names": names.iter().map(|name| san_matcher(name)).collect::<Vec<_>>(),
         },
     });
     if let Some((cert, key)) = &tls.client_certificate {
         common["tls_certificates"] = json!([{ "certificate_chain": file(cert), "private_key": file(key) }]);
     }
+
     let mut context = json!({
         "@type": "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext",
         "common_tls_context": common,
@@ -35,6 +38,7 @@ pub(super) fn socket(to: &[Address], tls: &ControlPlaneTls) -> Value {
     {
         context["sni"] = json!(name);
     }
+
     json!({ "name": "tls", "typed_config": context })
 }
 
@@ -45,7 +49,7 @@ fn host(address: &Address) -> Option<&str> {
     }
 }
 
-fn matcher(name: &str) -> Value {
+fn san_matcher(name: &str) -> Value {
     let kind = if name.parse::<IpAddr>().is_ok() { "IP_ADDRESS" } else { "DNS" };
     json!({ "san_type": kind, "matcher": { "exact": name } })
 }

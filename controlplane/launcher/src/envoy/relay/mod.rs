@@ -1,20 +1,21 @@
-//! Gives Envoy the certificate files of a gateway. Envoy itself notices only some ways of replacing a file, loses all
-//! certificates of a listener with one wrong key, and reports no certificate that clients refuse.
+//! Reads a gateway's certificate files for Envoy. Envoy itself misses some ways of replacing a file, loses all certificates
+//! of a listener if one key is wrong, and does not report certificates that clients will refuse.
 //!
 //! ```text
 //! agent <─ADS─> relay <─ADS on a Unix socket─> Envoy
 //!                 └── reads and checks the files that secrets name
 //! ```
 //!
-//! The relay passes all other resources on unchanged, and private keys only to Envoy. It is a child process of a supervisor,
-//! which is a child process of Envoy, so that Envoy's configuration depends on no process that cannot come back.
+//! The relay forwards all other resources unchanged, and sends private keys only to Envoy. Envoy's configuration depends on the
+//! relay, so a supervisor restarts it. That supervisor is a child process of Envoy.
 
 mod secrets;
 mod streams;
 
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::{self, IsTerminal as _};
 use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
+use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::os::unix::process::{CommandExt as _, parent_id};
 use std::path::{Path, PathBuf};
@@ -31,9 +32,11 @@ use weft_client::failure::{CommandResult, Context as _, DONE};
 /// The environment variable that makes `weft connect envoy` one of the child processes. Its value is a [`Relay`] in JSON.
 const VARIABLE: &str = "WEFT_ENVOY_RELAY";
 
-const POLL: Duration = Duration::from_millis(200);
+/// How often a child process checks that its parent is still running.
+const PARENT_POLL: Duration = Duration::from_millis(200);
+const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
-/// What a child process knows. Its standard input is the listening socket.
+/// The settings of the relay process or of its supervisor. Their standard input is the listening socket.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Relay {
     /// The addresses of the control plane.
@@ -51,21 +54,25 @@ pub struct Socket {
 }
 
 impl Socket {
+    /// Binds the socket in a private directory, and then deletes that directory.
     pub fn bind() -> io::Result<Self> {
-        let dir =
-            tempfile::Builder::new().permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700)).tempdir()?;
-        // The path of the directory may be too long for a socket.
-        let opened = File::open(dir.path())?;
-        let path = format!("/proc/self/fd/{}/xds", opened.as_raw_fd());
-        let listener = UnixListener::bind(&path)?;
-        let socket = Self { listener, file: rustix::fs::open(&path, OFlags::PATH, Mode::empty())? };
+        let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir()?;
+
+        // The directory's own path may be too long for a socket address.
+        let dir_handle = File::open(dir.path())?;
+        let short_path = format!("/proc/self/fd/{}/xds", dir_handle.as_raw_fd());
+        let listener = UnixListener::bind(&short_path)?;
+        let file = rustix::fs::open(&short_path, OFlags::PATH, Mode::empty())?;
+        let socket = Self { listener, file };
         dir.close()?;
-        // The `/proc` of some sandboxes does not lead to a deleted socket.
+
+        // Try one connection, because in some sandboxes a deleted socket cannot be reached through `/proc`.
         UnixStream::connect(socket.path())?;
         socket.listener.accept()?;
         Ok(socket)
     }
 
+    /// The path at which Envoy connects. It stays valid because Envoy keeps the ID of this process.
     pub fn path(&self) -> PathBuf {
         format!("/proc/{}/fd/{}", std::process::id(), self.file.as_raw_fd()).into()
     }
@@ -76,7 +83,7 @@ impl Relay {
         Self { addresses, tls, parent: std::process::id(), is_supervisor: true }
     }
 
-    /// `Some` in a child process.
+    /// Reads the settings from the environment. Only the child processes have them.
     pub fn of(env: &Env) -> Option<Self> {
         weft_codec::json::from_str(env.plain(VARIABLE)?).ok()
     }
@@ -98,14 +105,15 @@ impl Relay {
         Ok(command)
     }
 
-    /// The work of a child process. It ends when its parent has ended.
+    /// The main function of the relay and of its supervisor. Each runs until its parent exits.
     pub async fn run(&self) -> CommandResult {
         let log = tracing_subscriber::fmt().with_writer(io::stderr).with_ansi(io::stderr().is_terminal());
         // A closed standard error must not end the process. Another subscriber that is already installed gets the log.
         let _ = log.log_internal_errors(false).try_init();
+
         let orphaned = async {
             while parent_id() == self.parent {
-                sleep(POLL).await;
+                sleep(PARENT_POLL).await;
             }
         };
         let work = async { if self.is_supervisor { self.supervise().await } else { self.serve().await } };
@@ -115,15 +123,19 @@ impl Relay {
         }
     }
 
+    /// Runs the relay as a child process, and restarts it whenever it exits.
     async fn supervise(&self) -> io::Result<()> {
         let relay = Self { parent: std::process::id(), is_supervisor: false, ..self.clone() };
         loop {
-            // After an upgrade, the file of the program is another one.
+            // This path leads to the running version of weft, even after an upgrade has replaced the installed file.
             let mut command = tokio::process::Command::from(relay.command(Path::new("/proc/self/exe"))?);
-            let ended = command.kill_on_drop(true).status().await;
-            let why = ended.map_or_else(|error| error.to_string(), |status| status.to_string());
+            let why = match command.kill_on_drop(true).status().await {
+                Ok(status) => status.to_string(),
+                Err(error) => error.to_string(),
+            };
+
             tracing::warn!("the relay of Envoy's configuration has ended, and starts again: {why}");
-            sleep(5 * POLL).await;
+            sleep(RESTART_PAUSE).await;
         }
     }
 

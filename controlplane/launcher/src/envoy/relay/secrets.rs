@@ -1,4 +1,4 @@
-//! What the relay changes in the messages about secrets. Envoy gets the content of usable files instead of their names, and
+//! Rewrites the xDS messages about secrets. Envoy gets the content of usable files instead of their names, and
 //! the control plane gets a rejection (NACK) with the reason for a secret that cannot be used.
 
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use weft_proxy_lite::{ReportedFaults, WatchedSecret};
 use weft_xds::ads::placeholder;
 use weft_xds::set::{ResourceType, is_users_secret};
 
-/// The beginning of the nonce of a response that comes from the relay itself. The name of its secret follows.
+/// A renewal is a response that the relay itself sends when files have changed. Its nonce is this prefix and the secret's name.
 const RENEWAL: &str = "renewal:";
 
 #[derive(Default)]
@@ -21,10 +21,16 @@ pub(super) struct Secrets {
     reported: ReportedFaults,
     /// Whether a fault may have changed since the last report.
     is_report_due: bool,
-    /// The nonce of the response that Envoy has yet to answer, with the faults of its secrets.
-    rejection: Option<(String, String)>,
+    rejection: Option<PendingRejection>,
 }
 
+/// A response with unusable secrets that Envoy has yet to answer. The relay turns Envoy's ACK of it into a NACK.
+struct PendingRejection {
+    nonce: String,
+    message: String,
+}
+
+/// A secret that a user has configured, and that the relay checks periodically.
 struct Watched {
     secret: WatchedSecret,
     /// The resource as the control plane has sent it.
@@ -32,7 +38,7 @@ struct Watched {
     /// The secret with the last usable content of its files.
     content: Option<Any>,
     /// The content before the last renewal.
-    former: Option<Any>,
+    previous_content: Option<Any>,
     /// Whether Envoy has yet to answer a renewal.
     is_unanswered: bool,
     /// The error with which Envoy has rejected the last renewal.
@@ -41,116 +47,166 @@ struct Watched {
 
 impl Secrets {
     /// Begins a new stream, and returns the renewals that Envoy may lack.
-    pub(super) fn begin(&mut self) -> Vec<DeltaDiscoveryResponse> {
-        (self.reported, self.rejection) = Default::default();
-        self.check();
-        self.watched.values().filter(|it| it.is_unanswered).map(Watched::renewal).collect()
+    pub(super) fn begin_stream(&mut self) -> Vec<DeltaDiscoveryResponse> {
+        self.reported = ReportedFaults::default();
+        self.rejection = None;
+
+        self.check_files();
+        self.watched.values().filter(|watched| watched.is_unanswered).map(Watched::renewal).collect()
     }
 
-    /// Checks all secrets, and returns the responses with new contents.
-    pub(super) fn check(&mut self) -> Vec<DeltaDiscoveryResponse> {
+    /// Checks all secrets, and returns a renewal for each one whose files have a new, usable content.
+    pub(super) fn check_files(&mut self) -> Vec<DeltaDiscoveryResponse> {
         self.is_report_due = true;
-        let renewal = |watched: &mut Watched| {
-            watched.former = watched.content.replace(any(&watched.secret.check()?));
-            (watched.is_unanswered, watched.refusal) = (true, None);
-            Some(watched.renewal())
-        };
-        self.watched.values_mut().filter_map(renewal).collect()
+
+        let mut renewals = Vec::new();
+        for watched in self.watched.values_mut() {
+            let Some(content) = watched.secret.check() else { continue };
+            watched.previous_content = watched.content.replace(any(&content));
+            watched.is_unanswered = true;
+            watched.refusal = None;
+            renewals.push(watched.renewal());
+        }
+        renewals
     }
 
-    /// The request that makes the control plane send the secrets again whose faults it does not know.
-    pub(super) fn report(&mut self) -> Option<DeltaDiscoveryRequest> {
-        std::mem::take(&mut self.is_report_due).then_some(())?;
-        let faults = self.watched.iter().filter_map(|(name, it)| Some((name.clone(), it.fault()?.to_owned())));
-        let mut names = self.reported.update(faults.collect());
-        names.retain(|name| self.watched.contains_key(name));
-        (!names.is_empty()).then(|| DeltaDiscoveryRequest {
+    /// Subscribes again to the secrets whose fault has changed. xDS can report a fault only in the answer to a response, and
+    /// this request makes the control plane send one.
+    pub(super) fn report_changed_faults(&mut self) -> Option<DeltaDiscoveryRequest> {
+        if !self.is_report_due {
+            return None;
+        }
+        self.is_report_due = false;
+
+        let faults =
+            self.watched.iter().filter_map(|(name, watched)| Some((name.clone(), watched.fault()?.to_owned())));
+        let mut changed = self.reported.update(faults.collect());
+        changed.retain(|name| self.watched.contains_key(name));
+        if changed.is_empty() {
+            return None;
+        }
+
+        Some(DeltaDiscoveryRequest {
             type_url: type_url().to_owned(),
-            resource_names_subscribe: names,
+            resource_names_subscribe: changed,
             ..DeltaDiscoveryRequest::default()
         })
     }
 
-    /// A request of Envoy as the control plane gets it. The control plane ignores the answers to renewals.
-    pub(super) fn request(&mut self, mut request: DeltaDiscoveryRequest) -> DeltaDiscoveryRequest {
+    /// Prepares a request of Envoy for the control plane. Only requests about secrets change.
+    pub(super) fn rewrite_request(&mut self, mut request: DeltaDiscoveryRequest) -> DeltaDiscoveryRequest {
         if request.type_url != type_url() {
             return request;
         }
         for name in &request.resource_names_unsubscribe {
             self.watched.remove(name);
         }
-        // After its restart, the relay needs the secrets that Envoy has.
+
+        // A restarted relay does not know the secrets that Envoy already has. Without a version, they are sent again.
         for (name, version) in &mut request.initial_resource_versions {
             if is_users_secret(name) && !self.watched.contains_key(name) {
                 version.clear();
             }
         }
-        if let Some(renewed) = request.response_nonce.strip_prefix(RENEWAL).and_then(|name| self.watched.get_mut(name))
+
+        // The answer to a renewal is meant for the relay. The control plane ignores its nonce.
+        if let Some(name) = request.response_nonce.strip_prefix(RENEWAL)
+            && let Some(watched) = self.watched.get_mut(name)
         {
-            renewed.answered(request.error_detail.take());
+            watched.note_answer(request.error_detail.take());
         }
-        if let Some((_, message)) = self.rejection.take_if(|(nonce, _)| *nonce == request.response_nonce) {
+
+        // Envoy has not seen the unusable secrets of the response that it answers, so the relay rejects them in its place.
+        if let Some(rejection) = self.rejection.take_if(|rejection| rejection.nonce == request.response_nonce) {
             let code = tonic::Code::InvalidArgument.into();
-            request.error_detail.get_or_insert(Status { code, message, ..Status::default() });
+            request.error_detail.get_or_insert(Status { code, message: rejection.message, ..Status::default() });
         }
         request
     }
 
-    /// A response of the control plane as Envoy gets it.
-    pub(super) fn response(&mut self, mut response: DeltaDiscoveryResponse) -> DeltaDiscoveryResponse {
+    /// Prepares a response of the control plane for Envoy: secrets that name files get the content of these files. Faults
+    /// are kept until Envoy answers the response.
+    pub(super) fn rewrite_response(&mut self, mut response: DeltaDiscoveryResponse) -> DeltaDiscoveryResponse {
         if response.type_url != type_url() {
             return response;
         }
         for name in &response.removed_resources {
             self.watched.remove(name);
         }
+
         let mut faults = Vec::new();
-        for sent in std::mem::take(&mut response.resources) {
-            let Some(watched) = self.watch(&sent) else {
-                response.resources.push(sent);
+        for resource in std::mem::take(&mut response.resources) {
+            let Some(watched) = self.watch(&resource) else {
+                response.resources.push(resource);
                 continue;
             };
-            faults.extend(watched.fault().map(|fault| format!("{}: {fault}", sent.name)));
+
+            if let Some(fault) = watched.fault() {
+                faults.push(format!("{}: {fault}", resource.name));
+            }
             match watched.for_envoy() {
-                Some(resource) => response.resources.push(resource),
-                // Envoy then stops waiting for the secret, keeps its former content, and uses the other certificates.
-                None => response.removed_resources.push(sent.name),
+                Some(with_content) => response.resources.push(with_content),
+                // The files have never been usable. A removal makes Envoy stop waiting for the secret, keep any content
+                // that it has, and use the other certificates.
+                None => response.removed_resources.push(resource.name),
             }
         }
+
         if !faults.is_empty() {
-            (self.rejection, self.is_report_due) = (Some((response.nonce.clone(), faults.join("; "))), true);
+            self.rejection = Some(PendingRejection { nonce: response.nonce.clone(), message: faults.join("; ") });
+            self.is_report_due = true;
         }
         response
     }
 
+    /// Starts watching a secret, or continues to if it is unchanged. `None` if it is not of a kind that needs watching.
     fn watch(&mut self, sent: &Resource) -> Option<&Watched> {
-        let known = self.watched.remove(&sent.name).filter(|known| known.sent == *sent);
-        let watched = known.or_else(|| {
-            let wire = sent.resource.as_ref().filter(|_| is_users_secret(&sent.name))?;
-            let mut secret = WatchedSecret::of(&Secret::from_slice(&wire.value).ok()?)?;
-            let content = secret.check().map(|content| any(&content));
-            Some(Watched { secret, sent: sent.clone(), content, former: None, is_unanswered: false, refusal: None })
-        })?;
+        let watched = match self.watched.remove(&sent.name) {
+            Some(known) if known.sent == *sent => known,
+            _ => Watched::new(sent)?,
+        };
         Some(self.watched.entry(sent.name.clone()).or_insert(watched))
     }
 }
 
 impl Watched {
-    /// Envoy stores a secret that it rejects, which then spoils its listener. The report of the refusal makes the control
-    /// plane send the secret again, and Envoy gets the former content with it.
-    fn answered(&mut self, error: Option<Status>) {
-        if let Some(error) = error.filter(|_| self.is_unanswered) {
-            self.content = self.former.take().or_else(|| Some(any(&placeholder(&self.sent.resource.as_ref()?.value)?)));
+    /// Decodes a user's secret and checks it for the first time. `None` for other secrets.
+    fn new(sent: &Resource) -> Option<Self> {
+        if !is_users_secret(&sent.name) {
+            return None;
+        }
+
+        let decoded = Secret::from_slice(&sent.resource.as_ref()?.value).ok()?;
+        let mut secret = WatchedSecret::of(&decoded)?;
+        let content = secret.check().map(|content| any(&content));
+        Some(Self { secret, sent: sent.clone(), content, previous_content: None, is_unanswered: false, refusal: None })
+    }
+
+    /// Notes Envoy's answer to a renewal, and rolls the content back if Envoy has rejected it.
+    ///
+    /// Envoy stores even a secret that it rejects, which then breaks its listener. Reporting the refusal makes the control
+    /// plane send the secret again, and that response brings Envoy the previous content.
+    fn note_answer(&mut self, error: Option<Status>) {
+        if self.is_unanswered
+            && let Some(error) = error
+        {
+            self.content = self.previous_content.take().or_else(|| self.placeholder());
             self.refusal = Some(error.message);
         }
         self.is_unanswered = false;
+    }
+
+    /// The content to roll back to if there is no previous one.
+    fn placeholder(&self) -> Option<Any> {
+        let encoded = &self.sent.resource.as_ref()?.value;
+        Some(any(&placeholder(encoded)?))
     }
 
     fn fault(&self) -> Option<&str> {
         self.secret.fault().or(self.refusal.as_deref())
     }
 
-    /// `None`: the files have not been usable yet.
+    /// The resource that Envoy gets. `None` if its files have never been usable.
     fn for_envoy(&self) -> Option<Resource> {
         let content = if self.secret.has_files() { self.content.clone() } else { self.sent.resource.clone() };
         Some(Resource { resource: Some(content?), ..self.sent.clone() })

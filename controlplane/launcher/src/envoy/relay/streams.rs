@@ -24,19 +24,25 @@ use weft_proxy_lite::ControlPlane;
 use super::secrets::Secrets;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// The control plane has a lower limit.
+/// The maximum size of a request. It is generous, because the control plane enforces a lower one.
 const REQUEST_MAX: usize = 64 << 20;
 
 type Responses = mpsc::Sender<Result<DeltaDiscoveryResponse, Status>>;
 
 /// A stream that Envoy has opened.
-type Call = (Request<Streaming<DeltaDiscoveryRequest>>, Responses);
+struct EnvoyStream {
+    request: Request<Streaming<DeltaDiscoveryRequest>>,
+    responses: Responses,
+}
 
-struct Service(mpsc::Sender<Call>);
+/// The ADS service, which hands each new stream to [`relay_all`].
+struct Service(mpsc::Sender<EnvoyStream>);
 
+/// Accepts Envoy's connections, and relays its streams to the control plane at `addresses`.
 pub(super) async fn serve(socket: UnixListener, addresses: &[String], tls: Option<&TlsSettings>) {
-    let (sender, calls) = mpsc::channel(1);
+    let (sender, streams) = mpsc::channel(1);
     let service = AggregatedDiscoveryServiceServer::new(Service(sender)).max_decoding_message_size(REQUEST_MAX);
+
     let accepting = async {
         let mut server = Server::new(weft_http::grpc_builder(), Duration::MAX);
         loop {
@@ -46,29 +52,33 @@ pub(super) async fn serve(socket: UnixListener, addresses: &[String], tls: Optio
     };
     tokio::select! {
         () = accepting => {}
-        () = relay_all(calls, addresses, tls) => {}
+        () = relay_all(streams, addresses, tls) => {}
     }
 }
 
-/// Envoy has one stream at a time.
-async fn relay_all(mut calls: mpsc::Receiver<Call>, addresses: &[String], tls: Option<&TlsSettings>) {
+/// Relays one stream after the other, since Envoy has only one at a time. Each stream goes to the next address.
+async fn relay_all(mut streams: mpsc::Receiver<EnvoyStream>, addresses: &[String], tls: Option<&TlsSettings>) {
     let mut secrets = Secrets::default();
     let mut control_plane = ControlPlane { addresses: Vec::new(), tls: None, token: None };
+
     for address in addresses.iter().cycle() {
-        let Some((request, responses)) = calls.recv().await else { return };
+        let Some(EnvoyStream { request, responses }) = streams.recv().await else { return };
         control_plane.token = request.metadata().get("x-consul-token").cloned();
+
         let relayed = async {
             read_tls(&mut control_plane, tls)?;
-            relay(&mut secrets, (request.into_inner(), &responses), &control_plane, address).await
+            relay(&mut secrets, request.into_inner(), &responses, &control_plane, address).await
         };
         tokio::select! {
-            Err(status) = relayed => drop(responses.send(Err(status)).await),
+            Err(status) = relayed => {
+                let _ = responses.send(Err(status)).await;
+            }
             () = responses.closed() => {}
         }
     }
 }
 
-/// Reads the files for TLS with the control plane. If that fails, their former content stays.
+/// Reads the files for TLS with the control plane. If that fails, their previous content stays in use.
 fn read_tls(control_plane: &mut ControlPlane, settings: Option<&TlsSettings>) -> Result<(), Status> {
     let Some(settings) = settings else { return Ok(()) };
     match Tls::new(settings, &Env::default()) {
@@ -79,36 +89,53 @@ fn read_tls(control_plane: &mut ControlPlane, settings: Option<&TlsSettings>) ->
     Ok(())
 }
 
-/// The error is the status with which Envoy's stream ends, which may be OK.
+/// Forwards messages in both directions, rewritten by `secrets`, and sends Envoy the certificate files that have changed.
+///
+/// Always returns the status with which Envoy's stream ends, which may be OK. Failed sends are ignored: if one side has gone,
+/// the next read from that side has the reason.
 async fn relay(
     secrets: &mut Secrets,
-    (mut of_envoy, to_envoy): (Streaming<DeltaDiscoveryRequest>, &Responses),
+    mut from_envoy: Streaming<DeltaDiscoveryRequest>,
+    to_envoy: &Responses,
     control_plane: &ControlPlane,
     address: &str,
 ) -> Result<Infallible, Status> {
-    // If the other side of a channel has gone, the next message from that side has the reason.
-    let ended = || Status::ok("");
-    let first = of_envoy.message().await?.ok_or_else(ended)?;
-    // Renewals also arrive while no control plane answers.
-    for response in secrets.begin() {
-        let _ = to_envoy.send(Ok(response)).await;
+    let first_request = next_message(&mut from_envoy).await?;
+
+    // This comes before connecting, so that Envoy gets renewed certificates even while the control plane is down.
+    for renewal in secrets.begin_stream() {
+        let _ = to_envoy.send(Ok(renewal)).await;
     }
-    let opened = control_plane.open_ads(address, vec![secrets.request(first)]).await;
-    let (to_agent, mut of_agent) = opened.map_err(|error| Status::unavailable(format!("{address}: {error:#}")))?;
-    let mut checks = interval(CHECK_EVERY);
-    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
+    let opened = control_plane.open_ads(address, vec![secrets.rewrite_request(first_request)]).await;
+    let (to_agent, mut from_agent) = opened.map_err(|error| Status::unavailable(format!("{address}: {error:#}")))?;
+
+    let mut file_checks = interval(CHECK_EVERY);
+    file_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            request = of_envoy.message() => drop(to_agent.send(secrets.request(request?.ok_or_else(ended)?)).await),
-            response = of_agent.message() => drop(to_envoy.send(Ok(secrets.response(response?.ok_or_else(ended)?))).await),
-            _ = checks.tick() => for response in secrets.check() {
-                let _ = to_envoy.send(Ok(response)).await;
-            },
+            request = next_message(&mut from_envoy) => {
+                let _ = to_agent.send(secrets.rewrite_request(request?)).await;
+            }
+            response = next_message(&mut from_agent) => {
+                let _ = to_envoy.send(Ok(secrets.rewrite_response(response?))).await;
+            }
+            _ = file_checks.tick() => {
+                for renewal in secrets.check_files() {
+                    let _ = to_envoy.send(Ok(renewal)).await;
+                }
+            }
         }
-        if let Some(request) = secrets.report() {
+
+        if let Some(request) = secrets.report_changed_faults() {
             let _ = to_agent.send(request).await;
         }
     }
+}
+
+/// Reads a message. The regular end of the stream is an error with the status OK.
+async fn next_message<T>(stream: &mut Streaming<T>) -> Result<T, Status> {
+    stream.message().await?.ok_or_else(|| Status::ok(""))
 }
 
 #[tonic::async_trait]
@@ -128,7 +155,8 @@ impl AggregatedDiscoveryService for Service {
         request: Request<Streaming<DeltaDiscoveryRequest>>,
     ) -> Result<Response<Self::DeltaAggregatedResourcesStream>, Status> {
         let (sender, mut responses) = mpsc::channel(16);
-        self.0.send((request, sender)).await.map_err(|_| Status::unavailable("the relay has ended"))?;
+        let stream = EnvoyStream { request, responses: sender };
+        self.0.send(stream).await.map_err(|_| Status::unavailable("the relay has ended"))?;
         Ok(Response::new(futures::stream::poll_fn(move |context| responses.poll_recv(context)).boxed()))
     }
 }
