@@ -38,11 +38,14 @@ impl Certificates {
     /// Replaces all files: grpc-java uses a new certificate only when the file of the roots has changed too, and vice versa.
     pub(super) fn write(&self, dir: &Path) -> io::Result<()> {
         let is_first_in_use = fs::read_link(dir.join(LINK)).is_ok_and(|target| target == Path::new(DIRECTORIES[0]));
-        let next = DIRECTORIES[usize::from(is_first_in_use)];
+        let next = if is_first_in_use { DIRECTORIES[1] } else { DIRECTORIES[0] };
+
         DirBuilder::new().recursive(true).mode(0o700).create(dir.join(next))?;
         for (name, text) in FILES.into_iter().zip([&self.chain, &self.key, &self.roots]) {
             weft_base::secret_file::replace(&dir.join(next).join(name), text.as_bytes(), Durability::Replaceable)?;
         }
+
+        // Renaming a new link over the old one switches all three files atomically.
         let temporary = dir.join(LINK).with_extension("tmp");
         weft_base::secret_file::remove(&temporary)?;
         symlink(next, &temporary)?;

@@ -17,8 +17,8 @@ pub(super) struct UnusedConnections(Arc<Arc<()>>);
 /// The share of one connection in [`UnusedConnections`], until its first request.
 pub(super) struct Unused(Mutex<Option<Arc<()>>>);
 
-/// grpc-java sends the socket's path as `:authority`, and gRPC's C core its percent-encoded form. The crate `h2` resets
-/// such streams, so it reads the requests with another authority.
+/// A socket that rewrites the `:authority` of the requests that are read from it. grpc-java sends the socket's path there, and
+/// gRPC's C core its percent-encoded form, and the crate `h2` would reset such streams.
 pub(super) struct Connection {
     socket: UnixStream,
     rewriter: AuthorityRewriter,
@@ -46,6 +46,8 @@ impl Unused {
 impl AsyncRead for Connection {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
+
+        // The rewriter may need several reads before it has output, and returning no bytes would mean the end of the stream.
         while this.rewritten.is_empty() {
             let mut bytes = [0; 4096];
             let mut read = ReadBuf::new(&mut bytes);
@@ -55,6 +57,7 @@ impl AsyncRead for Connection {
             }
             this.rewriter.receive(read.filled(), &mut this.rewritten).map_err(io::Error::other)?;
         }
+
         let length = this.rewritten.len().min(buffer.remaining());
         buffer.put_slice(this.rewritten.drain(..length).as_slice());
         Poll::Ready(Ok(()))

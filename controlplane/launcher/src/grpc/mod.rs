@@ -30,9 +30,11 @@ pub async fn run(path: &Path, node: Node, control_plane: &ControlPlane) -> Comma
     let unusable = format!("cannot use the directory {} (--state-dir chooses another one)", path.display());
     let files = Files::open(path).context(&unusable)?;
     let socket = files.listen().context(&unusable)?;
-    let programs = Programs::new(files.former_streams());
+
+    let programs = Programs::new(files.previous_streams());
     let dir = files.dir().to_owned();
     let relay = Relay::new(node, files, programs.clone());
+
     tokio::select! {
         _ = stop_signal()? => {}
         () = relay.run(control_plane) => {}

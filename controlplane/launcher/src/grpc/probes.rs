@@ -1,7 +1,7 @@
 //! Finds out what xDS does not tell: whether a program runs without a stream, and whether a server uses the certificate.
-//! gRPC acknowledges its configuration also if it cannot read the files.
+//! gRPC acknowledges its configuration even if it cannot read the files.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -11,6 +11,7 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
+use weft_client::failure::Failure;
 use weft_net::tls::{self, Trust};
 
 use super::certificates::Certificates;
@@ -21,79 +22,117 @@ const PAUSE: Duration = Duration::from_secs(1);
 const GRACE: Duration = Duration::from_secs(3);
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
-/// Since when all probes of one kind have failed.
+/// Hides the faults of one kind of probe until they have lasted for [`GRACE`].
 #[derive(Default)]
-struct Failing(Option<Instant>);
+struct Debounce {
+    failing_since: Option<Instant>,
+}
 
-impl Failing {
-    /// Notes the result of a probe, and returns its fault if that has lasted.
+impl Debounce {
+    /// Notes the result of a probe, and returns its fault if probes have been failing for long enough.
     fn lasting<T>(&mut self, fault: Option<T>) -> Option<T> {
-        self.0 = fault.as_ref().map(|_| self.0.unwrap_or_else(Instant::now));
-        fault.filter(|_| self.0.is_some_and(|since| since.elapsed() >= GRACE))
+        if fault.is_none() {
+            self.failing_since = None;
+            return None;
+        }
+
+        let since = self.failing_since.get_or_insert_with(Instant::now);
+        if since.elapsed() >= GRACE { fault } else { None }
     }
 }
 
-/// Probes the programs forever. `dir` is the state directory.
+/// Probes the programs forever, and publishes their lasting faults. `dir` is the state directory.
 pub(super) async fn run(programs: &Programs, dir: &Path) -> Infallible {
-    let mut streams = Failing::default();
-    let mut handshakes = Failing::default();
-    let mut verified = Verified::default();
-    let mut logged = None;
+    let mut stream_faults = Debounce::default();
+    let mut certificate_faults = Debounce::default();
+    let mut verified = VerifiedServers::default();
+    let mut logged_address = None;
+
     loop {
         sleep(PAUSE).await;
         let summary = programs.summary();
-        let lacks_stream = streams.lasting(programs.missing(&summary).await).is_some();
-        let fault = handshakes.lasting(verified.check(programs, summary.servers.keys(), dir).await.err());
-        let without_certificate = fault.as_ref().map(|(address, _)| *address);
-        if let Some((address, reason)) = fault.filter(|_| without_certificate != logged) {
+
+        let missing_stream = programs.missing_stream(&summary).await;
+        let lacks_stream = stream_faults.lasting(missing_stream).is_some();
+
+        let handshakes = verified.check(programs, summary.servers.keys(), dir).await;
+        let fault = certificate_faults.lasting(handshakes.err());
+        if let Some(CertificateFault { address, reason }) = &fault
+            && logged_address != Some(*address)
+        {
             tracing::warn!("the gRPC server at {address} does not use the certificate files: {reason}");
         }
-        logged = without_certificate;
+        let without_certificate = fault.map(|fault| fault.address);
+        logged_address = without_certificate;
+
         programs.set_faults(Faults { lacks_stream, without_certificate });
     }
 }
 
-/// The servers that have presented `chain`, with their xDS streams, which change with the process.
-#[derive(Default)]
-struct Verified {
-    chain: String,
-    servers: BTreeSet<(SocketAddr, BTreeSet<u64>)>,
+/// A gRPC server that has not presented the current certificate.
+struct CertificateFault {
+    address: SocketAddr,
+    reason: Failure,
 }
 
-impl Verified {
-    /// Shakes hands once with each server that has a stream, and again when the certificate has changed.
+/// The gRPC servers that have presented the certificate `chain`.
+#[derive(Default)]
+struct VerifiedServers {
+    chain: String,
+    /// The xDS streams that each server had at that time. A restarted server has different ones.
+    streams: BTreeMap<SocketAddr, BTreeSet<u64>>,
+}
+
+impl VerifiedServers {
+    /// Checks with a TLS handshake that each server presents the current certificate, and stops at the first one that does
+    /// not. A verified server is checked again only when its xDS streams or the certificate have changed.
     async fn check(
         &mut self,
         programs: &Programs,
         addresses: impl Iterator<Item = &SocketAddr>,
         dir: &Path,
-    ) -> Result<(), (SocketAddr, String)> {
+    ) -> Result<(), CertificateFault> {
         let chain = Certificates::read(dir).chain;
         if chain != self.chain {
-            *self = Self { chain, servers: BTreeSet::new() };
+            self.chain = chain;
+            self.streams.clear();
         }
-        for address in addresses {
-            let server = (*address, programs.servers([address]).await);
-            if server.1.is_empty() || self.servers.contains(&server) {
+
+        for &address in addresses {
+            // A server without a stream is a matter for the other probe.
+            let streams = programs.server_streams([&address]).await;
+            if streams.is_empty() || self.streams.get(&address) == Some(&streams) {
                 continue;
             }
-            let Ok(connection) = programs.connect(*address).await else { continue };
-            expect_certificate(connection, &self.chain, dir).await.map_err(|reason| (*address, reason))?;
-            self.servers.retain(|(other, _)| other != address);
-            self.servers.insert(server);
+
+            let Ok(connection) = programs.connect(address).await else { continue };
+            if let Err(reason) = expect_certificate(connection, &self.chain, dir).await {
+                return Err(CertificateFault { address, reason });
+            }
+            self.streams.insert(address, streams);
         }
         Ok(())
     }
 }
 
-async fn expect_certificate(connection: TcpStream, chain: &str, dir: &Path) -> Result<(), String> {
-    let expected = CertificateDer::from_pem_slice(chain.as_bytes()).map_err(|error| error.to_string())?;
+/// Performs a TLS handshake, and fails unless the server presents the first certificate of `chain`.
+async fn expect_certificate(connection: TcpStream, chain: &str, dir: &Path) -> Result<(), Failure> {
+    let expected = CertificateDer::from_pem_slice(chain.as_bytes()).map_err(Failure::new)?;
+
     // Without a client certificate, the server would log a failed handshake.
-    let [certificate, key, _] = Certificates::paths(dir);
-    let config = tls::config(Trust::Anyone, Some((&certificate, &key))).map_err(|error| format!("{error:#}"))?;
-    // An address is not sent as server name. gRPC's C core logs an error for a name that its certificate lacks.
-    let handshake = timeout(HANDSHAKE_MAX, tls::connect(connection, config, "127.0.0.1", "h2")).await;
-    let stream = handshake.map_err(|_| "the TLS handshake has timed out")??;
-    let is_expected = stream.get_ref().1.peer_certificates().and_then(<[_]>::first) == Some(&expected);
-    if is_expected { Ok(()) } else { Err("it presents another certificate".to_owned()) }
+    let [certificate, key, _roots] = Certificates::paths(dir);
+    let config =
+        tls::config(Trust::Anyone, Some((&certificate, &key))).map_err(|error| Failure::new(format!("{error:#}")))?;
+
+    // With an IP address as the server name, no SNI is sent. gRPC's C core logs an error for an SNI that its certificate lacks.
+    let stream = match timeout(HANDSHAKE_MAX, tls::connect(connection, config, "127.0.0.1", "h2")).await {
+        Ok(handshake) => handshake.map_err(Failure::new)?,
+        Err(_) => return Err(Failure::new("the TLS handshake has timed out")),
+    };
+
+    let (_, session) = stream.get_ref();
+    if session.peer_certificates().unwrap_or_default().first() != Some(&expected) {
+        return Err(Failure::new("it presents another certificate"));
+    }
+    Ok(())
 }

@@ -19,7 +19,7 @@ use weft_model::ServiceName;
 use weft_xds::ads::{Ads, Config};
 use weft_xds::ledger::{Ledger, PolicyChange};
 use weft_xds::resources::proxyless::{Summary, server_name};
-use weft_xds::session::Offer;
+use weft_xds::session::{Holding, Offer};
 use weft_xds::set::{ResourceSet, ResourceType};
 use weft_xds::source::{Freshness, Notices, Opening, ResourceSource, StreamRefused, Subscription};
 
@@ -28,7 +28,7 @@ use super::java;
 
 /// gRPC's longest pause between two attempts to connect, with its jitter.
 const RECONNECT_MAX: Duration = Duration::from_secs(150);
-/// A program that hangs keeps its stream, because it still has its former rules.
+/// Practically no timeout: the stream of a hanging program stays open, to show that the program still has its previous rules.
 const ANSWER_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// How long a program gets to ask for the resources that an accepted one refers to. It does not have to ask for all.
 const FOLLOW_MAX: Duration = Duration::from_secs(10);
@@ -48,31 +48,43 @@ pub(super) struct Faults {
     pub(super) without_certificate: Option<SocketAddr>,
 }
 
-/// Cheap to clone.
+/// A sign that a program runs without an xDS stream, and so may not enforce the current rules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum MissingStream {
+    #[error("not all programs have connected again since the restart of this command")]
+    NotReconnected,
+    #[error("a program has connected to the xDS socket, but has sent no valid request")]
+    NoRequest,
+    #[error("the program that listens on {0} has not asked for its rules over xDS")]
+    UnsubscribedServer(SocketAddr),
+}
+
+/// The xDS server for the programs, and what it knows about them. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Programs {
-    /// The index counts the offers; 0: there is none yet.
+    /// The resources for the programs. Its index counts the offers, and is 0 before the first one.
     offer: watch::Sender<Offer>,
     ledger: Ledger,
     unused: UnusedConnections,
     faults: watch::Sender<Faults>,
-    /// The number of streams of the former process, until as many have connected or `expected_until` has passed.
+    /// The number of streams of the previous process, until as many have connected or `expected_until` has passed.
     expected: Arc<AtomicUsize>,
     expected_until: Instant,
 }
 
 impl Programs {
-    pub(super) fn new(former_streams: usize) -> Self {
+    pub(super) fn new(previous_streams: usize) -> Self {
         Self {
             offer: watch::Sender::default(),
             ledger: Ledger::default(),
             unused: UnusedConnections::default(),
             faults: watch::Sender::default(),
-            expected: Arc::new(former_streams.into()),
+            expected: Arc::new(previous_streams.into()),
             expected_until: Instant::now() + RECONNECT_MAX,
         }
     }
 
+    /// Serves ADS on the socket forever.
     pub(super) async fn serve(&self, socket: UnixListener) -> Infallible {
         let config = Config {
             serves_grpc_libraries: true,
@@ -81,6 +93,7 @@ impl Programs {
             ..Config::default()
         };
         let ads = Routes::new(Ads::new(self.clone(), self.ledger.clone(), config)).prepare();
+
         let mut server = Server::new(weft_http::grpc_builder(), Duration::MAX);
         loop {
             let (connection, unused) = self.unused.accept(accept_unix(&socket).await);
@@ -106,67 +119,69 @@ impl Programs {
     }
 
     /// Replaces the programs' resources. A removed cluster stays while a program subscribes to it, because calls that have
-    /// chosen the former route would fail without it.
+    /// chosen the previous route would fail without it.
     pub(super) async fn offer(&self, mut set: ResourceSet) {
-        let holdings = self.ledger.all_holdings().await.into_iter().flat_map(|(_, holdings)| holdings);
-        for used in holdings.filter(|it| matches!(it.of, ResourceType::Cluster | ResourceType::ClusterLoadAssignment)) {
-            if set.get(used.of, &used.name).is_none() {
-                set.extend(used.offered);
+        for (_stream, holdings) in self.ledger.all_holdings().await {
+            for holding in holdings {
+                let is_cluster = matches!(holding.of, ResourceType::Cluster | ResourceType::ClusterLoadAssignment);
+                if is_cluster && set.get(holding.of, &holding.name).is_none() {
+                    set.extend(holding.offered);
+                }
             }
         }
+
         self.offer.send_modify(|offer| *offer = Offer { index: offer.index + 1, set });
     }
 
-    /// Waits until each connected program has accepted or rejected all resources so far. gRPC acknowledges routes at once,
-    /// but keeps the former ones until it has asked for their clusters and endpoints, and has received them (gRFC A74).
-    pub(super) async fn answered(&self) {
-        self.decided().await;
+    /// Waits until each connected program has accepted or rejected all resources so far. gRPC acknowledges routes immediately,
+    /// but keeps the previous ones until it has asked for their clusters and endpoints, and has received them (gRFC A74).
+    pub(super) async fn wait_for_answers(&self) {
+        let index = self.offer.borrow().index;
+        let whole_offer = PolicyChange { index, services: None, touches: &|_| true, builds_on: &|_| false };
+        self.ledger.wait_policy_decided(whole_offer).await;
+
         let deadline = Instant::now() + FOLLOW_MAX;
-        while self.lack_referenced().await && Instant::now() < deadline {
+        while self.any_stream_awaits_reference().await && Instant::now() < deadline {
             sleep(FOLLOW_PAUSE).await;
         }
     }
 
-    /// Whether a stream has accepted a resource, but not yet one that it refers to.
-    async fn lack_referenced(&self) -> bool {
+    async fn any_stream_awaits_reference(&self) -> bool {
         let streams = self.ledger.all_holdings().await;
         let offer = self.offer.borrow();
-        streams.iter().any(|(_, all)| {
-            let answered = all.iter().filter(|it| it.held.is_some() || it.is_rejected);
-            let answered: BTreeSet<_> = answered.map(|it| (it.of, &*it.name)).collect();
-            let mut referenced = all.iter().filter_map(|it| it.acked.as_ref()).flat_map(|it| it.refs());
-            referenced.any(|to| offer.set.get(to.of, &to.name).is_some() && !answered.contains(&(to.of, &*to.name)))
-        })
+        streams.iter().any(|(_, holdings)| awaits_reference(holdings, &offer.set))
     }
 
-    async fn decided(&self) {
-        let index = self.offer.borrow().index;
-        let all = PolicyChange { index, services: None, touches: &|_| true, builds_on: &|_| false };
-        self.ledger.wait_policy_decided(all).await;
-    }
-
+    /// What the programs currently reject. A server that does not present the certificate counts as rejecting the secrets.
     pub(super) fn rejections(&self) -> Rejections {
-        // All rejections of a stream count while one of them holds.
         let by_stream: Vec<Rejections> = self.ledger.records(|record| {
-            let of_type = |of: ResourceType| {
-                let nack = record.types.get(of.kind().short)?.last_nack.as_ref()?;
-                Some((of, format!("{}: {}", record.identity.agent, nack.message)))
-            };
-            record.refusal().map(|_| ResourceType::all().filter_map(of_type).collect())
+            // Skip the streams that no longer refuse anything. Of the others, the last NACK of every type counts.
+            record.refusal()?;
+
+            let mut rejections = Rejections::new();
+            for resource_type in ResourceType::all() {
+                if let Some(status) = record.types.get(resource_type.kind().short)
+                    && let Some(nack) = &status.last_nack
+                {
+                    rejections.insert((resource_type, format!("{}: {}", record.identity.agent, nack.message)));
+                }
+            }
+            Some(rejections)
         });
-        let of_probe = self.faults().without_certificate.map(|address| {
+        let mut rejections: Rejections = by_stream.into_iter().flatten().collect();
+
+        if let Some(address) = self.faults().without_certificate {
             let fix = "give it xDS credentials and access to the state directory";
-            (
-                ResourceType::Secret,
-                format!("the gRPC server at {address} does not present the current certificate: {fix}"),
-            )
-        });
-        by_stream.into_iter().flatten().chain(of_probe).collect()
+            let message = format!("the gRPC server at {address} does not present the current certificate: {fix}");
+            rejections.insert((ResourceType::Secret, message));
+        }
+        rejections
     }
 
-    /// The number of streams, including those of the former process that may still connect.
+    /// The number of streams, including those of the previous process that may still connect.
     pub(super) fn streams(&self) -> usize {
-        if self.connected() >= self.expected.load(Ordering::Relaxed) || Instant::now() >= self.expected_until {
+        let have_all_reconnected = self.connected() >= self.expected.load(Ordering::Relaxed);
+        if have_all_reconnected || Instant::now() >= self.expected_until {
             self.expected.store(0, Ordering::Relaxed);
         }
         self.connected().max(self.expected.load(Ordering::Relaxed))
@@ -177,44 +192,50 @@ impl Programs {
     }
 
     /// Whether one of these streams is still open.
-    pub(super) fn has_any(&self, streams: &BTreeSet<u64>) -> bool {
+    pub(super) fn is_any_open(&self, streams: &BTreeSet<u64>) -> bool {
         let open: Vec<u64> = self.ledger.records(|record| Some(record.stream));
         open.iter().any(|stream| streams.contains(stream))
     }
 
     /// The streams that have the rules of a server at one of these addresses.
-    pub(super) async fn servers(&self, addresses: impl IntoIterator<Item = &SocketAddr>) -> BTreeSet<u64> {
+    pub(super) async fn server_streams(&self, addresses: impl IntoIterator<Item = &SocketAddr>) -> BTreeSet<u64> {
         let names: BTreeSet<_> = addresses.into_iter().map(server_name).collect();
-        let mut streams = self.ledger.all_holdings().await;
-        streams.retain(|(_, all)| {
-            all.iter().any(|it| it.of == ResourceType::RouteConfiguration && names.contains(&*it.name))
-        });
-        streams.into_iter().map(|(stream, _)| stream).collect()
+        let is_server_route =
+            |holding: &Holding| holding.of == ResourceType::RouteConfiguration && names.contains(&*holding.name);
+
+        let mut streams = BTreeSet::new();
+        for (stream, holdings) in self.ledger.all_holdings().await {
+            if holdings.iter().any(is_server_route) {
+                streams.insert(stream);
+            }
+        }
+        streams
     }
 
     /// Waits until no program is known to run without a stream.
-    pub(super) async fn all_connected(&self, summary: &Summary) {
-        let mut logged = String::new();
-        while let Some(reason) = self.missing(summary).await {
-            if reason != logged {
+    pub(super) async fn wait_for_all_streams(&self, summary: &Summary) {
+        let mut logged = None;
+        while let Some(reason) = self.missing_stream(summary).await {
+            if logged != Some(reason) {
                 tracing::warn!("changes do not count as enforced: {reason}");
-                logged = reason;
+                logged = Some(reason);
             }
             sleep(PROBE_PAUSE).await;
         }
     }
 
-    /// Why a program may run without a stream.
-    pub(super) async fn missing(&self, summary: &Summary) -> Option<String> {
+    /// Looks for a sign that a program runs without a stream.
+    pub(super) async fn missing_stream(&self, summary: &Summary) -> Option<MissingStream> {
         if self.streams() > self.connected() {
-            return Some("not all programs have connected again since the restart of this command".to_owned());
+            return Some(MissingStream::NotReconnected);
         }
         if self.unused.exist() {
-            return Some("a program has connected to the xDS socket, but has sent no valid request".to_owned());
+            return Some(MissingStream::NoRequest);
         }
+
         for address in summary.servers.keys() {
-            if self.servers([address]).await.is_empty() && self.may_listen(*address).await {
-                return Some(format!("the program that listens on {address} has not asked for its rules over xDS"));
+            if self.server_streams([address]).await.is_empty() && self.may_listen(*address).await {
+                return Some(MissingStream::UnsubscribedServer(*address));
             }
         }
         None
@@ -222,33 +243,57 @@ impl Programs {
 
     /// Whether a program may be listening in the place of the sidecar's listener at `address`.
     async fn may_listen(&self, address: SocketAddr) -> bool {
-        self.connect(address).await.err().is_none_or(|error| error.kind() == ErrorKind::TimedOut)
+        match self.connect(address).await {
+            Ok(_) => true,
+            Err(error) => error.kind() == ErrorKind::TimedOut,
+        }
     }
 
     /// Connects to the program that listens in the place of the sidecar's listener at `address`.
     pub(super) async fn connect(&self, address: SocketAddr) -> io::Result<TcpStream> {
-        let probe = |to: SocketAddr| timeout(PROBE_MAX, TcpStream::connect(to));
-        let refusal = match probe(address).await? {
+        let refusal = match timeout(PROBE_MAX, TcpStream::connect(address)).await? {
             Ok(connection) => return Ok(connection),
             Err(refusal) => refusal,
         };
-        // A connection to the unspecified address misses a server that listens only on the address of the instance. That
-        // one may be behind NAT, so a timeout says nothing.
-        let own = self.instance_address(address.port()).filter(|_| address.ip().is_unspecified());
-        let Some(own) = own else { return Err(refusal) };
-        probe(own).await.unwrap_or(Err(refusal))
+
+        // A connection to the unspecified address misses a server that listens only on the instance's address, so try that
+        // too. It may be behind NAT, so a timeout there means nothing.
+        if address.ip().is_unspecified()
+            && let Some(instance) = self.instance_address(address.port())
+            && let Ok(connected) = timeout(PROBE_MAX, TcpStream::connect(instance)).await
+        {
+            return connected;
+        }
+        Err(refusal)
     }
 
+    /// The instance's own address with this port, which is part of the name of a listener.
     fn instance_address(&self, port: u16) -> Option<SocketAddr> {
         let offer = self.offer.borrow();
         let prefix = server_name("");
         let listeners = offer.set.iter(ResourceType::Listener);
-        let mut addresses = listeners.filter_map(|it| it.name().strip_prefix(&prefix)?.parse::<SocketAddr>().ok());
+        let mut addresses =
+            listeners.filter_map(|listener| listener.name().strip_prefix(&prefix)?.parse::<SocketAddr>().ok());
         addresses.find(|address| address.port() == port && !address.ip().is_unspecified())
     }
 }
 
-/// Only the owner of the directory can connect, who can also read the private key.
+/// Whether a stream has accepted a resource, but has not yet answered an offered resource that the accepted one refers to.
+fn awaits_reference(holdings: &[Holding], offered: &ResourceSet) -> bool {
+    let answered: BTreeSet<_> = holdings
+        .iter()
+        .filter(|holding| holding.held.is_some() || holding.is_rejected)
+        .map(|holding| (holding.of, &*holding.name))
+        .collect();
+
+    let accepted = holdings.iter().filter_map(|holding| holding.acked.as_ref());
+    accepted.flat_map(|resource| resource.refs()).any(|reference| {
+        let is_offered = offered.get(reference.of, &reference.name).is_some();
+        is_offered && !answered.contains(&(reference.of, &*reference.name))
+    })
+}
+
+/// Streams need no authorization: only the owner of the directory can connect, who can read the private key anyway.
 impl ResourceSource for Programs {
     type Subscription = Offers;
 
@@ -261,6 +306,7 @@ impl ResourceSource for Programs {
     }
 }
 
+/// The subscription of one stream to the programs' resources.
 pub(super) struct Offers {
     offers: watch::Receiver<Offer>,
     is_for_java: bool,

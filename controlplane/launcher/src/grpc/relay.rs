@@ -1,4 +1,8 @@
-//! The ADS stream to the agent, for which the command is one proxy. It acknowledges a response only after the programs have.
+//! The ADS stream to the agent, which sees all programs as one proxy. A response is acknowledged only after the programs have
+//! acknowledged it.
+//!
+//! A cut is a write with `--cut`, which asks proxies to end running calls. gRPC cannot do that, so the relay rejects a cut until
+//! the servers that were running at that time have exited. The cut is then settled.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -38,28 +42,27 @@ pub(super) struct Relay {
     /// Whether a program lacked a stream at the last review.
     lacked_stream: bool,
     /// The streams of the servers that were running at the last cut.
-    uncut: BTreeSet<u64>,
+    uncut_streams: BTreeSet<u64>,
     /// The index of the last cut that no longer waits for a server to end.
     settled_cut: u64,
 }
 
 impl Relay {
     pub(super) fn new(node: Node, files: Files, programs: Programs) -> Self {
-        let (cache, rejections, lacked_stream, uncut) = Default::default();
         Self {
             settled_cut: files.settled_cut(),
             node,
             files,
             programs,
-            cache,
+            cache: Cache::default(),
             backoff: RECONNECT,
-            rejections,
-            lacked_stream,
-            uncut,
+            rejections: Rejections::new(),
+            lacked_stream: false,
+            uncut_streams: BTreeSet::new(),
         }
     }
 
-    /// Follows the agent forever. Without it, programs keep and get the last configuration.
+    /// Follows the agent forever. While it is unreachable, programs are served the last configuration.
     pub(super) async fn run(mut self, control_plane: &ControlPlane) {
         for address in control_plane.addresses.iter().cycle() {
             if let Err(failure) = self.follow(control_plane, address).await {
@@ -70,34 +73,33 @@ impl Relay {
         }
     }
 
-    /// Runs one stream. Ends without an error if its answers no longer hold, so that the next stream corrects them.
+    /// Runs one stream: passes the agent's responses on to the programs, and answers each one when they have.
+    ///
+    /// xDS cannot take an ACK or NACK back. So this returns `Ok` when one no longer holds, and the next stream corrects it.
     async fn follow(&mut self, control_plane: &ControlPlane, address: &str) -> Result<(), Failure> {
         self.rejections = self.programs.rejections();
-        let mut first = self.cache.first_requests();
-        if let Some(request) = first.first_mut() {
-            request.node = Some(self.node.clone());
-            if self.programs.streams() > 0 {
-                // A server that may be behind sends nothing to a client with resources.
-                request.initial_resource_versions.insert(Summary::NAME.to_owned(), String::new());
-            }
-        }
-        let opened = control_plane.open_ads(address, first).await;
-        let (sender, mut responses) = opened.map_err(|error| Failure::new(format!("{error:#}")))?;
-        let mut answers = FuturesUnordered::new();
+        let opened = control_plane.open_ads(address, self.first_requests()).await;
+        let (to_agent, mut from_agent) = opened.map_err(|error| Failure::new(format!("{error:#}")))?;
+
+        let mut pending_answers = FuturesUnordered::new();
         let mut reviews = interval(REVIEW);
         loop {
             let requests = tokio::select! {
-                response = responses.message() => {
+                response = from_agent.message() => {
                     let response = response.map_err(|status| Failure::new(status.message()))?;
                     let response = response.ok_or_else(|| Failure::new("the agent has ended the stream"))?;
-                    let Some(of) = ResourceType::from_type_url(&response.type_url) else { continue };
-                    let former = Summary::of(&self.cache.set);
-                    let requests = self.apply(of, &response).await?;
-                    let is_uncut = of == ResourceType::Runtime && self.note_cut(former).await;
-                    answers.push(self.answer(of, response.nonce, is_uncut));
-                    requests
+                    let Some(resource_type) = ResourceType::from_type_url(&response.type_url) else { continue };
+
+                    let previous_summary = Summary::of(&self.cache.set);
+                    let subscription_changes = self.apply(resource_type, &response).await?;
+
+                    // The summary is a runtime resource. It may ask to cut running calls, which gRPC cannot do.
+                    let is_summary = resource_type == ResourceType::Runtime;
+                    let is_cut_pending = is_summary && self.track_cut(previous_summary).await;
+                    pending_answers.push(self.answer(resource_type, response.nonce, is_cut_pending));
+                    subscription_changes
                 }
-                Some(answer) = answers.next() => vec![answer],
+                Some(answer) = pending_answers.next() => vec![answer],
                 _ = reviews.tick() => {
                     self.save_progress();
                     if self.are_answers_outdated().await {
@@ -106,24 +108,41 @@ impl Relay {
                     continue;
                 }
             };
+
             for request in requests {
-                // If the stream has ended, the next response has the reason.
-                let _ = sender.send(request).await;
+                // If the stream has ended, the next read has the reason.
+                let _ = to_agent.send(request).await;
             }
         }
+    }
+
+    /// The requests that open a stream. The first one identifies the proxy.
+    fn first_requests(&mut self) -> Vec<DeltaDiscoveryRequest> {
+        let mut requests = self.cache.first_requests();
+        if let Some(first) = requests.first_mut() {
+            first.node = Some(self.node.clone());
+            // Running programs must not get older rules than they have. A server that may be behind sends nothing to a
+            // client that claims to have resources.
+            if self.programs.streams() > 0 {
+                first.initial_resource_versions.insert(Summary::NAME.to_owned(), String::new());
+            }
+        }
+        requests
     }
 
     /// Passes a response on to the programs, and returns the changes of subscriptions.
     async fn apply(
         &mut self,
-        of: ResourceType,
+        resource_type: ResourceType,
         response: &DeltaDiscoveryResponse,
     ) -> Result<Vec<DeltaDiscoveryRequest>, Failure> {
-        let requests = self.cache.receive(of, response)?;
-        if of == ResourceType::Secret {
+        let requests = self.cache.receive(resource_type, response)?;
+        if resource_type == ResourceType::Secret {
             self.files.write_certificates(&self.cache.set).context("cannot write the certificates")?;
             self.backoff.reset();
         }
+
+        // The first offer, and the bootstrap file with which programs can start, wait until all resources have arrived.
         if !self.programs.has_offer() {
             if !self.cache.is_complete() {
                 return Ok(requests);
@@ -131,81 +150,98 @@ impl Relay {
             let path = self.files.write_bootstrap(&self.node).context("cannot write the bootstrap file")?;
             tracing::info!("start the program with GRPC_XDS_BOOTSTRAP={}", path.display());
         }
+
         self.programs.offer(self.cache.set.clone()).await;
         Ok(requests)
     }
 
-    /// Returns whether the summary has a cut that has left the calls of a server running. That also holds for later rules,
-    /// because their ACK would count for the cut too.
-    async fn note_cut(&mut self, former: Option<Summary>) -> bool {
+    /// Notes the cut of a new summary, and returns whether it is still pending. Later summaries repeat the cut and have to be
+    /// rejected too, because their ACK would also count for it.
+    async fn track_cut(&mut self, previous: Option<Summary>) -> bool {
         let Some(summary) = Summary::of(&self.cache.set) else { return false };
-        if former.is_some_and(|former| former.cut != summary.cut) {
-            self.uncut.clear();
+        if previous.is_some_and(|previous| previous.cut != summary.cut) {
+            self.uncut_streams.clear();
         }
-        summary.cut != self.settled_cut && !self.settle_cut(&summary).await
+
+        summary.cut != self.settled_cut && !self.try_settle_cut(&summary).await
     }
 
-    /// Settles the cut of the summary if the servers have ended that were running at that time.
-    async fn settle_cut(&mut self, summary: &Summary) -> bool {
+    /// Settles the summary's cut if all servers that were running at that time have exited. Returns whether it is settled.
+    async fn try_settle_cut(&mut self, summary: &Summary) -> bool {
         // A server that has lost its stream may have calls from before the cut, too.
-        if self.programs.missing(summary).await.is_some() {
+        if self.programs.missing_stream(summary).await.is_some() {
             return false;
         }
-        if self.uncut.is_empty() {
-            self.uncut = self.programs.servers(summary.servers.keys()).await;
+        if self.uncut_streams.is_empty() {
+            self.uncut_streams = self.programs.server_streams(summary.servers.keys()).await;
         }
-        // The calls of a server go on after it has lost its listener.
-        if !self.programs.has_any(&self.uncut) {
+
+        // Only the end of its stream shows that a server has exited: its calls continue after it has lost its listener.
+        if !self.programs.is_any_open(&self.uncut_streams) {
             self.settled_cut = summary.cut;
         }
         self.settled_cut == summary.cut
     }
 
-    /// The ACK or NACK of a response, once its effect on the programs is known.
+    /// Returns a future that waits until a response has taken effect in the programs, and then yields its ACK or NACK.
     fn answer(
         &self,
-        of: ResourceType,
+        resource_type: ResourceType,
         response_nonce: String,
-        is_uncut: bool,
+        is_cut_pending: bool,
     ) -> impl Future<Output = DeltaDiscoveryRequest> + use<> {
         let programs = self.programs.clone();
         let roots_read_at = self.files.roots_read_at;
         let summary = Summary::of(&self.cache.set).unwrap_or_default();
+
         async move {
-            if of == ResourceType::Runtime {
-                programs.all_connected(&summary).await;
+            // The ACK of the summary says that the rules are enforced, which needs a stream to every program.
+            if resource_type == ResourceType::Runtime {
+                programs.wait_for_all_streams(&summary).await;
             }
-            if of == ResourceType::Secret {
+
+            // Programs read secrets from files, and never acknowledge them.
+            if resource_type == ResourceType::Secret {
                 sleep_until(roots_read_at).await;
             } else {
-                programs.answered().await;
+                programs.wait_for_answers().await;
             }
-            if matches!(of, ResourceType::Listener | ResourceType::RouteConfiguration) {
+
+            // gRPC acknowledges these types shortly before it applies them.
+            if matches!(resource_type, ResourceType::Listener | ResourceType::RouteConfiguration) {
                 sleep(APPLY).await;
             }
-            let rejection = programs.rejections().into_iter().find(|(rejected, _)| *rejected == of);
-            let message = rejection.map(|(_, message)| message).or_else(|| is_uncut.then(|| CANNOT_CUT.to_owned()));
-            let code = tonic::Code::InvalidArgument.into();
+
             DeltaDiscoveryRequest {
-                type_url: of.kind().type_url.to_owned(),
+                type_url: resource_type.kind().type_url.to_owned(),
                 response_nonce,
-                error_detail: message.map(|message| Status { code, message, ..Status::default() }),
+                error_detail: reason_for_nack(&programs, resource_type, is_cut_pending),
                 ..DeltaDiscoveryRequest::default()
             }
         }
     }
 
-    /// A program may reject a resource long after its ACK, when it first dials a target, and a rejection ends with its program.
-    /// A program may also start without a stream.
+    /// Whether an ACK or NACK of the current stream no longer holds.
     async fn are_answers_outdated(&mut self) -> bool {
-        if let Some(summary) = Summary::of(&self.cache.set).filter(|summary| summary.cut != self.settled_cut)
-            && self.settle_cut(&summary).await
+        // A rejected cut can be acknowledged once its servers have exited.
+        if let Some(summary) = Summary::of(&self.cache.set)
+            && summary.cut != self.settled_cut
+            && self.try_settle_cut(&summary).await
         {
             return true;
         }
-        // The next stream does not acknowledge the summary until that program has a stream.
-        let lacked_stream = std::mem::replace(&mut self.lacked_stream, self.programs.faults().lacks_stream);
-        (self.lacked_stream && !lacked_stream) || self.programs.rejections() != self.rejections
+
+        // If a program has started without a stream, the summary must not count as acknowledged until it has one.
+        let lacks_stream = self.programs.faults().lacks_stream;
+        let newly_lacks_stream = lacks_stream && !self.lacked_stream;
+        self.lacked_stream = lacks_stream;
+        if newly_lacks_stream {
+            return true;
+        }
+
+        // A program may reject a resource long after the ACK, when it first dials a target. A rejection also ends when its
+        // program exits.
+        self.programs.rejections() != self.rejections
     }
 
     fn save_progress(&self) {
@@ -213,4 +249,15 @@ impl Relay {
             tracing::warn!("cannot write to the state directory: {error}");
         }
     }
+}
+
+/// Why a response is rejected: a program has rejected its type, or else a cut is pending. `None` means an ACK.
+fn reason_for_nack(programs: &Programs, resource_type: ResourceType, is_cut_pending: bool) -> Option<Status> {
+    let rejection = programs.rejections().into_iter().find(|(rejected_type, _)| *rejected_type == resource_type);
+    let message = match rejection {
+        Some((_, message)) => message,
+        None if is_cut_pending => CANNOT_CUT.to_owned(),
+        None => return None,
+    };
+    Some(Status { code: tonic::Code::InvalidArgument.into(), message, ..Status::default() })
 }
