@@ -27,25 +27,35 @@ pub(super) fn of(target: &str, status: StatusCode, code: Option<ErrorCode>, toke
 
 /// The error of a response and its fix, for a person. `hint` is the result of [`of`].
 pub(super) fn sentence(
-    (status, code, text): (StatusCode, Option<ErrorCode>, &str),
+    status: StatusCode,
+    code: Option<ErrorCode>,
+    text: &str,
     hint: &str,
     sent: &TokenSource,
 ) -> String {
-    // The text is Consul's, with the accessor ID of the token, or a paragraph about the anonymous one.
-    let need = text.split_once(" lacks permission ").filter(|_| code == Some(ErrorCode::Denied));
-    let need = need.map(|(_, rest)| rest.split_once(". The anonymous").map_or(rest, |(need, _)| need));
-    match (need, &sent.token) {
-        (Some(need), None) => format!("this needs a token with the permission {need}: give one {ANOTHER_TOKEN}."),
-        (Some(need), Some(_)) => format!(
+    if code == Some(ErrorCode::Denied)
+        && let Some(need) = missing_permission(text)
+    {
+        if sent.token.is_none() {
+            return format!("this needs a token with the permission {need}: give one {ANOTHER_TOKEN}.");
+        }
+        return format!(
             "the token from {} lacks the permission {need}: use another token, or add that to a policy of this one.",
             sent.source
-        ),
-        (None, _) if code == Some(ErrorCode::AclNotFound) && !hint.is_empty() => hint.to_owned(),
-        (None, _) => {
-            let text = if text.is_empty() { status.canonical_reason().unwrap_or_default() } else { text };
-            if hint.is_empty() { text.to_owned() } else { format!("{}. {hint}", text.trim_end_matches('.')) }
-        }
+        );
     }
+    if code == Some(ErrorCode::AclNotFound) && !hint.is_empty() {
+        return hint.to_owned();
+    }
+
+    let text = if text.is_empty() { status.canonical_reason().unwrap_or_default() } else { text };
+    if hint.is_empty() { text.to_owned() } else { format!("{}. {hint}", text.trim_end_matches('.')) }
+}
+
+/// The permission in Consul's text for a denial, which also has the token's accessor ID or a paragraph on the anonymous token.
+fn missing_permission(text: &str) -> Option<&str> {
+    let (_, rest) = text.split_once(" lacks permission ")?;
+    rest.split(". The anonymous").next()
 }
 
 fn forbidden(target: &str, code: Option<ErrorCode>, token_source: &TokenSource) -> String {
@@ -89,7 +99,7 @@ mod tests {
         let read = |text: &str, sent: &TokenSource| {
             let status = StatusCode::FORBIDDEN;
             let code = ErrorCode::of(text);
-            sentence((status, code, text), &of("/v1/kv/a", status, code, sent), sent)
+            sentence(status, code, text, &of("/v1/kv/a", status, code, sent), sent)
         };
         assert_eq!(
             read("Permission denied: token with AccessorID '5f4e' lacks permission 'key:write' on \"a\"", &sent),

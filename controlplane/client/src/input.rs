@@ -1,6 +1,6 @@
 //! Reads files and standard input.
 
-use std::io::Read as _;
+use std::io::{self, Read as _};
 use std::path::Path;
 
 use weft_model::decode;
@@ -13,23 +13,37 @@ pub const STDIN: &str = "-";
 /// The size limit of a document, far above that of any request.
 const TEXT_BYTES_MAX: u64 = 32 << 20;
 
+/// Why a file or standard input cannot be used. The message does not contain the file's name.
+#[derive(Debug, thiserror::Error)]
+pub enum InputError {
+    #[error("{}", plain_io(.0))]
+    Io(#[from] io::Error),
+    #[error("the text is too large: at most {TEXT_BYTES_MAX} bytes are allowed")]
+    TooLarge,
+    #[error(transparent)]
+    Encoding(#[from] decode::TextError),
+    /// Certificates are in another format. The advice says how to convert them.
+    #[error("{advice}")]
+    NotPem { advice: String },
+}
+
 /// Reads the bytes of a file, or of standard input for `-`. Only values of keys and PEM files are read as bytes; all
 /// other input is read with [`text`].
 ///
 /// # Errors
 /// The file cannot be read. The error does not contain the file's name.
-pub fn bytes(path: impl AsRef<Path>) -> Result<Vec<u8>, String> {
+pub fn bytes(path: impl AsRef<Path>) -> Result<Vec<u8>, InputError> {
     read(path.as_ref(), u64::MAX)
 }
 
-fn read(path: &Path, bytes_max: u64) -> Result<Vec<u8>, String> {
+fn read(path: &Path, bytes_max: u64) -> Result<Vec<u8>, InputError> {
     let mut bytes = Vec::new();
-    let read = if path == Path::new(STDIN) {
-        std::io::stdin().take(bytes_max).read_to_end(&mut bytes)
+    if path == Path::new(STDIN) {
+        io::stdin().take(bytes_max).read_to_end(&mut bytes)?;
     } else {
-        std::fs::File::open(path).and_then(|file| file.take(bytes_max).read_to_end(&mut bytes))
-    };
-    read.map(|_| bytes).map_err(|error| plain_io(&error))
+        std::fs::File::open(path)?.take(bytes_max).read_to_end(&mut bytes)?;
+    }
+    Ok(bytes)
 }
 
 /// Reads the text of a file, or of standard input for `-`. The text may be UTF-8 or UTF-16, with or without byte order
@@ -37,19 +51,22 @@ fn read(path: &Path, bytes_max: u64) -> Result<Vec<u8>, String> {
 ///
 /// # Errors
 /// The file cannot be read or decoded. The error does not contain the file's name.
-pub fn text(path: impl AsRef<Path>) -> Result<String, String> {
+pub fn text(path: impl AsRef<Path>) -> Result<String, InputError> {
     decoded(&read(path.as_ref(), TEXT_BYTES_MAX + 1)?)
 }
 
 /// Like [`text`], for certificates in PEM. The error for another format says how to convert it.
-pub fn certificates(path: impl AsRef<Path>) -> Result<String, String> {
+pub fn certificates(path: impl AsRef<Path>) -> Result<String, InputError> {
     let bytes = read(path.as_ref(), TEXT_BYTES_MAX + 1)?;
-    decode::other_than_pem(&bytes).map_or_else(|| decoded(&bytes), Err)
+    if let Some(advice) = decode::other_than_pem(&bytes) {
+        return Err(InputError::NotPem { advice });
+    }
+    decoded(&bytes)
 }
 
-fn decoded(bytes: &[u8]) -> Result<String, String> {
+fn decoded(bytes: &[u8]) -> Result<String, InputError> {
     if bytes.len() as u64 > TEXT_BYTES_MAX {
-        return Err(format!("the text is too large: at most {TEXT_BYTES_MAX} bytes are allowed"));
+        return Err(InputError::TooLarge);
     }
-    decode::text(bytes).map(Into::into).map_err(|error| error.to_string())
+    Ok(decode::text(bytes)?.into_owned())
 }

@@ -45,7 +45,7 @@ pub use error::ClientError;
 pub use flags::{HttpFlags, non_empty};
 pub use json::{Json, parse, parse_value, retain_rows};
 use notice::Notices;
-pub use probe::{check_control_plane, fails_handshake};
+pub use probe::{ProbeError, check_control_plane, fails_handshake};
 pub use service_arg::ServiceArg;
 pub use tls::{Tls, TlsSettings};
 pub use url::{encode_key, encode_segment};
@@ -236,17 +236,29 @@ impl Client {
         self.request(http::Method::DELETE, path.as_ref())
     }
 
+    /// Begins a request, with the client's parameters for the datacenter, the namespace and writes.
     fn request(&self, method: http::Method, path: &str) -> Request<'_> {
-        let target = format!("{}{path}", self.path_prefix);
-        let body = Body::Empty;
         let is_write = method != http::Method::GET;
-        let method_keeps_rules = !is_write || method == http::Method::DELETE;
-        let request = Request { client: self, method, target, headers: Vec::new(), body, timeout: REQUEST_TIMEOUT };
-        // Tokens have no namespaces. The agent refuses one where it would change the meaning of rules.
-        let is_global = path.starts_with("/v1/acl/log") || (path.starts_with("/v1/acl/") && method_keeps_rules);
-        let namespace = Some(self.namespace()).filter(|name| !name.is_empty() && !is_global);
-        let request = request.param_if("dc", self.datacenter.as_deref()).param_if("ns", namespace);
-        self.write_params.iter().filter(|_| is_write).fold(request, |request, (name, value)| request.param(name, value))
+        // Tokens have no namespaces. Only a write of ACL rules sends one, so that the agent can refuse it where it would
+        // change their meaning.
+        let may_write_rules = is_write && method != http::Method::DELETE;
+        let is_login_or_logout = path.starts_with("/v1/acl/log");
+        let is_global = is_login_or_logout || (path.starts_with("/v1/acl/") && !may_write_rules);
+
+        let target = format!("{}{path}", self.path_prefix);
+        let mut request =
+            Request { client: self, method, target, headers: Vec::new(), body: Body::Empty, timeout: REQUEST_TIMEOUT };
+
+        request = request.param_if("dc", self.datacenter.as_deref());
+        if !is_global && !self.namespace().is_empty() {
+            request = request.param("ns", self.namespace());
+        }
+        if is_write {
+            for (name, value) in &self.write_params {
+                request = request.param(name, value);
+            }
+        }
+        request
     }
 }
 

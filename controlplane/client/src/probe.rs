@@ -24,14 +24,35 @@ const TRUST: &str = "check the CA (--grpc-ca-file), the server's name (--tls-ser
 
 const ADDRESS: &str = "give the control plane's address with --grpc-addr";
 
+/// No control plane answers at an address. The message names the flag that fixes this.
+#[derive(Debug, thiserror::Error)]
+#[error("{address}: {fault}")]
+pub struct ProbeError {
+    address: Address,
+    fault: ProbeFault,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum ProbeFault {
+    #[error("no answer within {seconds} seconds; {ADDRESS}", seconds = PROBE_TIMEOUT.as_secs())]
+    Timeout,
+    #[error("{why}; {ADDRESS}", why = plain_io(.0))]
+    Unreachable(io::Error),
+    #[error("{why}; {TRUST}", why = .0.why)]
+    Handshake(ConnectError),
+    #[error("{}", not_grpc(.0))]
+    NotGrpc(io::Error),
+    #[error("{}; if the port uses TLS, give --grpc-addr https://{authority}", not_grpc(.error))]
+    NotGrpcWithoutTls { error: io::Error, authority: String },
+}
+
 /// Connects to a control plane as a proxy does, and waits for the server's HTTP/2 SETTINGS frame.
 ///
 /// # Errors
 /// Describes the fault, and the flag that fixes it.
-pub async fn check_control_plane(address: &Address, tls: Option<&Tls>) -> Result<(), String> {
-    let outcome = timeout(PROBE_TIMEOUT, connect(address, tls)).await;
-    let late = || Err(format!("no answer within {} seconds; {ADDRESS}", PROBE_TIMEOUT.as_secs()));
-    outcome.unwrap_or_else(|_| late()).map_err(|why| format!("{address}: {why}"))
+pub async fn check_control_plane(address: &Address, tls: Option<&Tls>) -> Result<(), ProbeError> {
+    let connected = timeout(PROBE_TIMEOUT, connect(address, tls)).await.unwrap_or(Err(ProbeFault::Timeout));
+    connected.map_err(|fault| ProbeError { address: address.clone(), fault })
 }
 
 /// Whether a control plane accepts a connection, and the TLS handshake with it fails.
@@ -42,24 +63,26 @@ pub async fn fails_handshake(address: &Address, tls: &Tls) -> bool {
     matches!(timeout(PROBE_TIMEOUT, handshake).await, Ok(Some(_)))
 }
 
-async fn connect(address: &Address, tls: Option<&Tls>) -> Result<(), String> {
+async fn connect(address: &Address, tls: Option<&Tls>) -> Result<(), ProbeFault> {
     let Address::Tcp { host, port, security } = address else { return Ok(()) };
-    let connected = TcpStream::connect((host.as_str(), *port)).await;
-    let stream = connected.map_err(|error| format!("{}; {ADDRESS}", plain_io(&error)))?;
-    let tls_failed = |error: ConnectError| format!("{}; {TRUST}", error.why);
-    match (security, tls) {
-        (Security::Tls, Some(tls)) => {
-            let stream = tls.handshake(stream, address, host).await.map_err(tls_failed)?;
-            let refused = |error: io::Error| match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-                Some(fault) => tls_failed(ConnectError::handshake_failed(address, fault, tls.has_client_certificate)),
-                None => not_grpc(&error),
-            };
-            receive_settings(stream).await.map_err(refused)
+    let stream = TcpStream::connect((host.as_str(), *port)).await.map_err(ProbeFault::Unreachable)?;
+
+    if *security == Security::Tls
+        && let Some(tls) = tls
+    {
+        let stream = tls.handshake(stream, address, host).await.map_err(ProbeFault::Handshake)?;
+        let Err(error) = receive_settings(stream).await else { return Ok(()) };
+
+        // With TLS 1.3, a client learns only at its first read that the server has refused its certificate.
+        if let Some(tls_error) = error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            let refusal = ConnectError::handshake_failed(address, tls_error, tls.has_client_certificate);
+            return Err(ProbeFault::Handshake(refusal));
         }
-        (Security::Tls | Security::Plain, _) => receive_settings(stream).await.map_err(|error| {
-            format!("{}; if the port uses TLS, give --grpc-addr https://{}", not_grpc(&error), address.authority())
-        }),
+        return Err(ProbeFault::NotGrpc(error));
     }
+
+    let received = receive_settings(stream).await;
+    received.map_err(|error| ProbeFault::NotGrpcWithoutTls { error, authority: address.authority() })
 }
 
 fn not_grpc(error: &io::Error) -> String {

@@ -90,7 +90,7 @@ async fn check_status(
     let text = String::from_utf8_lossy(&text).trim().to_owned();
     let code = ErrorCode::of_response(header.as_ref().map(AsRef::as_ref), &text);
     let hint = hints::of(&request.target, status, code, token_source);
-    let sentence = request.client.is_terminal.then(|| hints::sentence((status, code, &text), &hint, token_source));
+    let sentence = request.client.is_terminal.then(|| hints::sentence(status, code, &text, &hint, token_source));
     Err(ClientError::Status { status, text, code, index, hint, sentence })
 }
 

@@ -31,7 +31,11 @@ impl Client {
 
     /// As [`Self::with_service_tokens`], with a directory that the agent has named before.
     pub fn with_token_dir(self, dir: Option<PathBuf>) -> Result<Self, Failure> {
-        let Some(dir) = dir.filter(|_| self.token().is_none()) else { return Ok(self) };
+        if self.token().is_some() {
+            return Ok(self);
+        }
+        let Some(dir) = dir else { return Ok(self) };
+
         let any = self.full_name("any");
         Self { token_dir: Some(dir), ..self }.for_namespace_of(&any)
     }

@@ -96,5 +96,6 @@ impl Init {
 
 fn read_token(file: &str) -> Result<JoinToken, String> {
     check_token_path(file)?;
-    input::text(file).and_then(|text| JoinToken::decode(&text)).map_err(|fault| format!("{file}: {fault}"))
+    let text = input::text(file).map_err(|error| format!("{file}: {error}"))?;
+    JoinToken::decode(&text).map_err(|fault| format!("{file}: {fault}"))
 }
