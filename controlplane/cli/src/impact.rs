@@ -17,13 +17,14 @@ pub(crate) async fn dry_run(request: Request<'_>) -> CommandResult {
 pub(crate) fn text(Impact { known, stopped, not_known, notes }: &Impact) -> String {
     let mut lines = vec![format!("Calls that stop: {} of {known} known", stopped.len())];
     if !stopped.is_empty() {
-        let rows = stopped.iter().map(|one| {
-            let last_call = one.call.last_call.as_deref().map_or("not reported".to_owned(), crate::changes::time);
-            [one.call.from.to_string(), one.call.to.to_string(), last_call, one.reason.clone()]
+        let rows = stopped.iter().map(|stopped| {
+            let last_call = stopped.call.last_call.as_deref().map_or("not reported".to_owned(), crate::changes::time);
+            [stopped.call.from.to_string(), stopped.call.to.to_string(), last_call, stopped.reason.clone()]
                 .map(|cell| printable(&cell))
         });
         lines.push(output::table_with_heading(["From", "To", "Last call", "Why"], rows).trim_end().to_owned());
     }
+
     lines.extend(not_known.iter().map(|why| format!("Not known: {}", printable(why))));
     lines.extend(notes.iter().map(|note| format!("Note: {}", printable(note))));
     lines.join("\n")

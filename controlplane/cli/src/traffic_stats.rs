@@ -48,7 +48,8 @@ pub(crate) fn is_tcp(figures: &TrafficStats) -> bool {
 }
 
 pub(crate) fn rate(figures: &TrafficStats) -> String {
-    known(figures.requests_per_second.filter(|_| !is_tcp(figures)), |rate| match rate {
+    let requests_per_second = if is_tcp(figures) { None } else { figures.requests_per_second };
+    known(requests_per_second, |rate| match rate {
         0.0 => "0".to_owned(),
         ..0.1 => "<0.1".to_owned(),
         _ => format!("{rate:.1}"),

@@ -153,6 +153,7 @@ impl Edges {
         Ok(View { json, text: text + &labels::unseen_outside(&answer), has_fault })
     }
 
+    /// Lists the intentions that no call has used, among those that the flags select.
     async fn unused(&self, connection: &Connection) -> Result<View, Failure> {
         let client = &connection.client;
         // The server gives its verdict only on all calls, so the request has no `from` and `to`.
@@ -164,23 +165,29 @@ impl Edges {
             json["Unused"] = json!([]);
             json["UnusedNotKnown"] = json!(answer.unused_not_known);
         }
+
+        let is_selected = |flag: Option<&ServiceArg>, name: &ServiceName| {
+            flag.is_none_or(|service| name.as_str() == service.full(client))
+        };
         let mut unused = answer.unused.take().unwrap_or_default();
-        let is =
-            |wanted: Option<&ServiceArg>, name: &ServiceName| wanted.is_none_or(|it| name.as_str() == it.full(client));
-        retain_rows(&mut unused, &mut json["Unused"], |one| {
-            is(self.calls.from.as_ref(), &one.from)
-                && is(self.calls.to.as_ref(), &one.to)
-                && [&one.from, &one.to].iter().any(|end| connection.shows(end.as_str()))
+        retain_rows(&mut unused, &mut json["Unused"], |intention| {
+            is_selected(self.calls.from.as_ref(), &intention.from)
+                && is_selected(self.calls.to.as_ref(), &intention.to)
+                && (connection.shows(intention.from.as_str()) || connection.shows(intention.to.as_str()))
         });
+
         let text = match &answer.unused_not_known {
             Some(reason) => format!("It is not known which intentions are unused: {}.\n", printable(reason)),
             None => unused_listing(&unused),
         };
+
+        // The JSON output omits the calls themselves.
         if let Some(fields) = json.as_object_mut() {
             fields.retain(|name, _| {
                 !matches!(name.as_str(), "Edges" | "Services" | "Total" | "Incoming" | "RemoteServices")
             });
         }
+
         let has_fault = !unused.is_empty() || answer.unused_not_known.is_some();
         Ok(View { json, text: text + &traffic_stats::incomplete(&answer), has_fault })
     }

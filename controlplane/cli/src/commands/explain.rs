@@ -181,17 +181,29 @@ impl Asked<'_> {
     fn listing(&self, result: Line, explanation: &ExplanationRow) -> String {
         let mut lines = vec![result];
         lines.extend(explanation.not_covered.iter().map(|text| ("except", printable(text))));
+
+        // Several legs may have the same outage, and the result may already name it.
         let outages = legs(explanation).filter_map(|leg| leg.outage.as_ref());
-        for (reason, advice) in outages.map(|one| (&one.reason, &one.advice)).collect::<BTreeSet<_>>() {
-            lines.extend((explanation.fails.as_ref() != Some(reason)).then(|| ("outage", printable(reason))));
+        let outages: BTreeSet<_> = outages.map(|outage| (&outage.reason, &outage.advice)).collect();
+        for (reason, advice) in outages {
+            if explanation.fails.as_ref() != Some(reason) {
+                lines.push(("outage", printable(reason)));
+            }
             lines.push(("advice", printable(advice)));
         }
+
         lines.extend(provenance(explanation));
         lines.extend(explanation.rules.iter().map(|rule| ("rule", format!("{}   {}", name(rule), rule.text))));
         lines.extend(explanation.upstream.as_ref().and_then(|upstream| self.upstream(upstream)));
+
         let is_decided = explanation.decision.is_some();
-        lines.extend(explanation.routes.iter().flatten().flat_map(|route| self.route(route, is_decided)));
-        lines.extend((!explanation.fault.is_empty()).then(|| ("no route", explanation.fault.clone())));
+        for route in explanation.routes.iter().flatten() {
+            lines.extend(self.route(route, is_decided));
+        }
+        if !explanation.fault.is_empty() {
+            lines.push(("no route", explanation.fault.clone()));
+        }
+
         lines.into_iter().map(|(word, text)| format!("{word:<10}{text}\n")).collect()
     }
 
@@ -235,11 +247,13 @@ impl Asked<'_> {
         let mut text = format!("{failover}{}, {} %", self.target(target), leg.percent);
         text += &instances(leg, target);
         text += &gateways(target);
+
         let sent = self.call.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
         if let Some(path) = leg.path.as_deref().filter(|path| *path != sent) {
             text += &format!(", path {path}");
         }
-        if let Some((word, by)) = leg.decision.as_ref().map(decided).filter(|_| !is_decided) {
+        if !is_decided && let Some(decision) = &leg.decision {
+            let (word, by) = decided(decision);
             text += &format!(", {word} {by}");
         }
         text

@@ -68,7 +68,8 @@ impl Stat {
         let topology = client.get("/v1/weft/topology").read().await.context("Error listing services")?;
         let mut services = self.services(client, &edges, &topology)?;
         let mut remote = self.remote_services(client, &edges);
-        [&mut services, &mut remote].into_iter().for_each(|rows| rows.retain(|row| connection.shows(&row.name)));
+        services.retain(|row| connection.shows(&row.name));
+        remote.retain(|row| connection.shows(&row.name));
         let all: Vec<_> = services.iter().chain(&remote).collect();
         if all.is_empty() {
             client.tell_if_filtered();
@@ -110,61 +111,84 @@ impl Stat {
         .collect()
     }
 
-    /// The figures of the selected services, each with its state and instances.
+    /// The statistics of the selected services, each with its state and instances.
     fn services(&self, client: &Client, edges: &Json<EdgesAnswer>, topology: &Topology) -> Result<Vec<Row>, Failure> {
-        let observed = &edges.typed.services;
-        let registered = &topology.services;
-        let mut names = Vec::from_iter(self.services.iter().map(|name| name.full(client)));
-        if names.is_empty() {
-            let is_filtered = self.calls.from.is_some() || self.calls.to.is_some();
-            let in_mesh = registered.iter().filter(|service| service.mesh && !is_filtered).map(|service| &service.name);
-            names = observed.iter().map(|service| &service.name).chain(in_mesh).map(ToString::to_string).collect();
-            names.sort();
-            names.dedup();
+        let mut rows = Vec::new();
+        for name in self.selected_names(client, &edges.typed, topology) {
+            match local_row(&name, edges, topology) {
+                Some(row) => rows.push(row),
+                // The services of other datacenters and of peers are listed separately.
+                None if edges.typed.remote_services.iter().any(|service| service.name.as_str() == name) => {}
+                None => {
+                    return Err(Failure::new(format!("Unknown service {name:?}: \"weft catalog services\" lists all")));
+                }
+            }
         }
-        let row = |name: String| {
-            let at = observed.iter().position(|service| service.name.as_str() == name);
-            let service = registered.iter().find(|service| service.name.as_str() == name);
-            if at.is_none() && service.is_none() {
-                return if edges.typed.remote_services.iter().any(|service| service.name.as_str() == name) {
-                    Ok(None)
-                } else {
-                    Err(Failure::new(format!("Unknown service {name:?}: \"weft catalog services\" lists all")))
-                };
-            }
-            let called = at.and_then(|at| observed.get(at));
-            let calls = called.map(|it| &it.calls);
-            let is_unobserved = called.is_some_and(|it| it.unobserved);
-            let checks = service.map_or(Health::Unknown, ServiceRow::state);
-            let state = calls.map_or(checks, |calls| Health::of_service(checks, calls.state()));
-            let state = if is_unobserved { state.without_evidence() } else { state };
-            let protocol = protocol(service, called);
-            let (instances, passing) = service.map_or((0, 0), |service| (service.instances, service.passing));
-            let mut json = at.map_or_else(|| json!({ "Name": name }), |at| edges.raw["Services"][at].clone());
-            for (key, value) in [("State", json!(state)), ("Instances", json!(instances)), ("Passing", json!(passing))]
-            {
-                json[key] = value;
-            }
-            let figures = calls.map(|calls| calls.figures.clone()).unwrap_or_default();
-            Ok(Some(Row {
-                name,
-                state,
-                instances: format!("{passing}/{instances}"),
-                figures,
-                protocol,
-                is_unobserved,
-                json,
-            }))
-        };
-        names.into_iter().map(row).filter_map(Result::transpose).collect()
+        Ok(rows)
     }
+
+    /// The services in the arguments. By default those with calls, and without `--from` and `--to` all others in the mesh too.
+    fn selected_names(&self, client: &Client, edges: &EdgesAnswer, topology: &Topology) -> Vec<String> {
+        if !self.services.is_empty() {
+            return self.services.iter().map(|name| name.full(client)).collect();
+        }
+
+        let mut names: Vec<_> = edges.services.iter().map(|service| service.name.to_string()).collect();
+        if self.calls.from.is_none() && self.calls.to.is_none() {
+            let in_mesh = topology.services.iter().filter(|service| service.mesh);
+            names.extend(in_mesh.map(|service| service.name.to_string()));
+        }
+        names.sort();
+        names.dedup();
+        names
+    }
+}
+
+/// Combines the calls to a service with its registration. `None` if it has neither.
+fn local_row(name: &str, edges: &Json<EdgesAnswer>, topology: &Topology) -> Option<Row> {
+    let position = edges.typed.services.iter().position(|service| service.name.as_str() == name);
+    let called = position.map(|position| &edges.typed.services[position]);
+    let registered = topology.services.iter().find(|service| service.name.as_str() == name);
+    if called.is_none() && registered.is_none() {
+        return None;
+    }
+
+    // The state of the health checks is combined with that of the calls.
+    let mut state = registered.map_or(Health::Unknown, ServiceRow::state);
+    if let Some(called) = called {
+        state = Health::of_service(state, called.calls.state());
+        if called.unobserved {
+            state = state.without_evidence();
+        }
+    }
+    let instances = registered.map_or(0, |service| service.instances);
+    let passing = registered.map_or(0, |service| service.passing);
+
+    // The JSON output keeps all fields that the server has sent.
+    let mut json = match position {
+        Some(position) => edges.raw["Services"][position].clone(),
+        None => json!({ "Name": name }),
+    };
+    for (key, value) in [("State", json!(state)), ("Instances", json!(instances)), ("Passing", json!(passing))] {
+        json[key] = value;
+    }
+
+    Some(Row {
+        name: name.to_owned(),
+        state,
+        instances: format!("{passing}/{instances}"),
+        figures: called.map(|called| called.calls.figures.clone()).unwrap_or_default(),
+        protocol: protocol(registered, called),
+        is_unobserved: called.is_some_and(|called| called.unobserved),
+        json,
+    })
 }
 
 /// `http`, `grpc (detected)` or `unknown`.
 fn protocol(registered: Option<&ServiceRow>, called: Option<&CalledRow>) -> String {
     match called {
         Some(CalledRow { detected, .. }) if !detected.is_empty() => {
-            format!("{} (detected)", output::joined(detected.iter().map(|one| one.as_str()), ","))
+            format!("{} (detected)", output::joined(detected.iter().map(|protocol| protocol.as_str()), ","))
         }
         Some(CalledRow { unobserved: true, .. }) => "unknown".to_owned(),
         Some(_) | None => registered.map_or_else(|| "-".to_owned(), |service| service.protocol.clone()),
@@ -173,14 +197,18 @@ fn protocol(registered: Option<&ServiceRow>, called: Option<&CalledRow>) -> Stri
 
 /// Says why services lack requests.
 fn hints(services: &[Row], edges: &EdgesAnswer) -> String {
-    let has_tcp = |one: &Row| one.is_unobserved || (one.protocol == "tcp" && traffic_stats::is_tcp(&one.figures));
+    let has_tcp =
+        |service: &Row| service.is_unobserved || (service.protocol == "tcp" && traffic_stats::is_tcp(&service.figures));
     let mut text = if services.iter().any(has_tcp) { TCP_HINT.to_owned() } else { String::new() };
-    let unobserved = Vec::from_iter(services.iter().filter(|one| one.is_unobserved).map(|one| one.name.as_str()));
+
+    let unobserved =
+        Vec::from_iter(services.iter().filter(|service| service.is_unobserved).map(|service| service.name.as_str()));
     if !unobserved.is_empty() {
         let names = output::printable(&unobserved.join(", "));
         text += &format!("No proxy counts the requests to {names}: declare the protocol, also if it is tcp.\n");
     }
-    let exported = edges.services.iter().filter(|one| one.exported).map(|one| one.name.as_str());
+
+    let exported = edges.services.iter().filter(|service| service.exported).map(|service| service.name.as_str());
     let exported: Vec<_> = exported.filter(|name| services.iter().any(|listed| listed.name == *name)).collect();
     if !exported.is_empty() {
         text += &format!(

@@ -9,7 +9,7 @@ use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::topology::Topology;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
-use weft_client::{ClientError, Request};
+use weft_client::{Client, ClientError, Request};
 use weft_model::{ErrorCode, ServiceName};
 use weft_policy::observed::proxies::AllProxies;
 
@@ -39,81 +39,110 @@ const WINDOW: &str = "1m";
 impl Status {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let connection = self.mesh.connect(env, []).await?;
-        self.view.show(async || read(&connection).await.map(|all| view(all, &self.mesh))).await
+        self.view.show(async || read(&connection).await.map(|report| view(report, &self.mesh))).await
     }
 }
 
-async fn read(connection: &Connection) -> Result<Parts, Failure> {
+/// Queries the API, and judges each part of the mesh.
+async fn read(connection: &Connection) -> Result<Report, Failure> {
     let client = &connection.client.clone().expecting_filtered();
-    let mut all = Parts { found: Vec::new(), is_all: true };
-    let trouble = match client.get("/v1/status/leader").read::<String>().await {
-        Ok(leader) => leader.is_empty().then(|| "there is no leader".to_owned()),
-        Err(ClientError::Status { status, text, .. }) if status.is_server_error() => Some(text),
-        Err(error) => return Err(error).context("Error reading the status"),
-    };
-    if let Some(trouble) = trouble {
-        all.found.push(parts::no_leader(&trouble));
-        return Ok(all);
+    if let Some(outage) = cluster_outage(client).await? {
+        return Ok(Report { parts: vec![outage], is_complete: true });
     }
-    if client.awaits_restore().await {
-        all.found.push(parts::no_authority());
-        return Ok(all);
-    }
+
     let answer = client.get("/v1/weft/topology").send().await.context("Error listing services")?;
     let mut topology: Topology = answer.read().context("Error listing services")?;
-    let is_hidden = answer.is_filtered() && topology.services.is_empty();
-    if is_hidden && client.token().is_none() {
+    let are_services_hidden = answer.is_filtered() && topology.services.is_empty();
+    if are_services_hidden && client.token().is_none() {
         return Err(Failure::new("The state of the mesh is not known without a token."));
     }
-    all.is_all = !answer.is_filtered();
-    let shows = |name: &ServiceName| connection.shows(name.as_str()) && client.includes(name.as_str());
-    topology.services.retain(|service| shows(&service.name));
-    let calls = |path| client.get(path).param("window", WINDOW);
-    let mut edges = calls("/v1/weft/edges").read::<EdgesAnswer>().await;
-    let newest = client.get("/v1/weft/edges").param("window", "10s").read::<EdgesAnswer>().await;
-    let mut newest = newest.unwrap_or_default();
-    let mut refusals = calls("/v1/weft/refusals").read::<RefusalsAnswer>().await;
-    let mut proxies = client.get("/v1/weft/proxies").param("all", "").read::<AllProxies>().await;
-    edges.iter_mut().chain([&mut newest]).for_each(|it| it.edges.retain(|edge| shows(&edge.from) || shows(&edge.to)));
-    refusals.iter_mut().for_each(|it| it.pairs.retain(|pair| pair.from.iter().chain([&pair.to]).any(shows)));
-    proxies.iter_mut().for_each(|it| it.proxies.retain(|proxy| shows(&proxy.service)));
 
-    all.read("Servers", client.get("/v1/operator/autopilot/state"), parts::servers).await;
-    all.read("Agents", client.get("/v1/agent/members"), |rows: &Vec<_>| parts::agents(rows)).await;
-    all.found.extend(edges.as_ref().ok().and_then(parts::reports));
-    all.add("Services", edges, |edges| {
-        Some(if is_hidden { parts::hidden() } else { parts::services(&topology, edges, &newest) })
+    let is_shown = |name: &ServiceName| connection.shows(name.as_str()) && client.includes(name.as_str());
+    topology.services.retain(|service| is_shown(&service.name));
+    let mut traffic = Traffic::read(client).await;
+    traffic.retain(is_shown);
+
+    let mut report = Report { parts: Vec::new(), is_complete: !answer.is_filtered() };
+    report.read("Servers", client.get("/v1/operator/autopilot/state"), parts::servers).await;
+    report.read("Agents", client.get("/v1/agent/members"), |rows: &Vec<_>| parts::agents(rows)).await;
+
+    if let Ok(edges) = &traffic.edges {
+        report.parts.extend(parts::reports(edges));
+    }
+    report.add("Services", traffic.edges, |edges| {
+        Some(if are_services_hidden { parts::hidden() } else { parts::services(&topology, edges, &traffic.newest) })
     });
-    all.add("Proxies", proxies, parts::proxies);
-    all.add("Refused", refusals, parts::refusals);
+    report.add("Proxies", traffic.proxies, parts::proxies);
+    report.add("Refused", traffic.refusals, parts::refusals);
 
     let findings = client.get("/v1/weft/lint").read::<Vec<_>>().await;
     let protections = findings.as_deref().ok().and_then(parts::protections);
-    all.add("Config", findings, |findings| Some(parts::lint(findings)));
-    all.found.extend(protections);
+    report.add("Config", findings, |findings| Some(parts::lint(findings)));
+    report.parts.extend(protections);
 
-    all.read("Invariants", client.get("/v1/weft/prove"), parts::invariants).await;
-    all.read("Canaries", client.get("/v1/weft/canaries"), |rows: &Vec<_>| parts::canaries(rows)).await;
-    all.read("Datacenter", client.get("/v1/weft/datacenters"), parts::datacenters).await;
-    all.read("Peers", client.get("/v1/peerings"), |rows: &Vec<_>| parts::peers(rows)).await;
+    report.read("Invariants", client.get("/v1/weft/prove"), parts::invariants).await;
+    report.read("Canaries", client.get("/v1/weft/canaries"), |rows: &Vec<_>| parts::canaries(rows)).await;
+    report.read("Datacenter", client.get("/v1/weft/datacenters"), parts::datacenters).await;
+    report.read("Peers", client.get("/v1/peerings"), |rows: &Vec<_>| parts::peers(rows)).await;
+
     if connection.is_kubernetes() {
-        // These commands need an agent.
-        let needs_agent =
-            |next: &&mut String| !["weft stat", "weft troubleshoot"].iter().any(|it| next.starts_with(it));
-        for next in all.found.iter_mut().filter_map(|part| part.next.as_mut()).filter(needs_agent) {
-            "weft k8s check".clone_into(next);
+        report.suggest_kubernetes_commands();
+    }
+    Ok(report)
+}
+
+/// The only line of the status if the cluster has no leader or no CA.
+async fn cluster_outage(client: &Client) -> Result<Option<Part>, Failure> {
+    match client.get("/v1/status/leader").read::<String>().await {
+        Ok(leader) if leader.is_empty() => Ok(Some(parts::no_leader("there is no leader"))),
+        Ok(_) => Ok(client.awaits_restore().await.then(parts::no_authority)),
+        Err(ClientError::Status { status, text, .. }) if status.is_server_error() => Ok(Some(parts::no_leader(&text))),
+        Err(error) => Err(error).context("Error reading the status"),
+    }
+}
+
+/// The API's answers about proxies and their calls.
+struct Traffic {
+    /// The calls of the last minute.
+    edges: Result<EdgesAnswer, ClientError>,
+    /// The calls of the last seconds. Empty if they cannot be read.
+    newest: EdgesAnswer,
+    refusals: Result<RefusalsAnswer, ClientError>,
+    proxies: Result<AllProxies, ClientError>,
+}
+
+impl Traffic {
+    async fn read(client: &Client) -> Self {
+        Self {
+            edges: client.get("/v1/weft/edges").param("window", WINDOW).read().await,
+            newest: client.get("/v1/weft/edges").param("window", "10s").read().await.unwrap_or_default(),
+            refusals: client.get("/v1/weft/refusals").param("window", WINDOW).read().await,
+            proxies: client.get("/v1/weft/proxies").param("all", "").read().await,
         }
     }
-    Ok(all)
+
+    /// Keeps the calls and proxies that involve a shown service.
+    fn retain(&mut self, is_shown: impl Fn(&ServiceName) -> bool) {
+        self.newest.edges.retain(|edge| is_shown(&edge.from) || is_shown(&edge.to));
+        if let Ok(answer) = &mut self.edges {
+            answer.edges.retain(|edge| is_shown(&edge.from) || is_shown(&edge.to));
+        }
+        if let Ok(answer) = &mut self.refusals {
+            answer.pairs.retain(|pair| pair.from.as_ref().is_some_and(&is_shown) || is_shown(&pair.to));
+        }
+        if let Ok(answer) = &mut self.proxies {
+            answer.proxies.retain(|proxy| is_shown(&proxy.service));
+        }
+    }
 }
 
-struct Parts {
-    found: Vec<Part>,
+struct Report {
+    parts: Vec<Part>,
     /// Whether the token may read the whole mesh.
-    is_all: bool,
+    is_complete: bool,
 }
 
-impl Parts {
+impl Report {
     async fn read<T: DeserializeOwned + Default>(
         &mut self,
         name: &'static str,
@@ -128,37 +157,66 @@ impl Parts {
         let part = match answer {
             Ok(answer) => judge(&answer),
             Err(ClientError::Status { code: Some(ErrorCode::Denied), .. }) => {
-                self.is_all = false;
+                self.is_complete = false;
                 None
             }
             // The server is older than this feature.
             Err(ClientError::Status { code: Some(ErrorCode::UnknownPath), .. }) => None,
             Err(error) => Some(Part::new(State::Unknown, format!("not known: {error}"))),
         };
-        self.found.extend(part.map(|part| Part { name, ..part }));
+        if let Some(part) = part {
+            self.parts.push(Part { name, ..part });
+        }
+    }
+
+    /// Replaces the suggested commands that need an agent, and so do not work with only a kubeconfig file.
+    fn suggest_kubernetes_commands(&mut self) {
+        for command in self.parts.iter_mut().filter_map(|part| part.next.as_mut()) {
+            if !command.starts_with("weft stat") && !command.starts_with("weft troubleshoot") {
+                "weft k8s check".clone_into(command);
+            }
+        }
     }
 }
 
-fn view(Parts { found: mut parts, is_all }: Parts, mesh: &MeshFlags) -> View {
-    parts.iter_mut().filter_map(|part| part.next.as_mut()).for_each(|next| *next = mesh.in_context(next));
-    let parts = &parts;
+/// Formats the report: a table of the parts, a verdict, and the commands to run next.
+fn view(report: Report, mesh: &MeshFlags) -> View {
+    let Report { mut parts, is_complete } = report;
+    for command in parts.iter_mut().filter_map(|part| part.next.as_mut()) {
+        *command = mesh.in_context(command);
+    }
+
     let has_fault = parts.iter().any(|part| matches!(part.state, State::Failing | State::Unknown));
-    let rows = parts.iter().map(|part| [format!("{} {}", part.state.sign(), part.name), part.summary.clone()]);
-    let scope = if is_all { "" } else { ", as far as the token may read it" };
-    let verdict = match (has_fault, parts.iter().any(|part| part.state == State::Note)) {
-        (true, _) => "The mesh needs attention. Next:".to_owned(),
-        (false, true) => format!("No part of the mesh fails{scope}. To look into the notes (!):"),
-        (false, false) => format!("The mesh is well{scope}. Next:"),
+    let scope = if is_complete { "" } else { ", as far as the token may read it" };
+    let verdict = if has_fault {
+        "The mesh needs attention. Next:".to_owned()
+    } else if parts.iter().any(|part| part.state == State::Note) {
+        format!("No part of the mesh fails{scope}. To look into the notes (!):")
+    } else {
+        format!("The mesh is well{scope}. Next:")
     };
-    let of = |state| parts.iter().filter(move |part| part.state == state).filter_map(|part| part.next.as_deref());
-    let mut next = Vec::new();
-    for command in [State::Failing, State::Unknown, State::Note, State::Well].into_iter().flat_map(of) {
-        if !next.contains(&command) {
-            next.push(command);
+
+    let next = match next_commands(&parts).as_slice() {
+        [] => format!("  {}\n", mesh.in_context("weft stat")),
+        commands => commands.iter().map(|command| format!("  {}\n", output::printable(command))).collect(),
+    };
+
+    let rows = parts.iter().map(|part| [format!("{} {}", part.state.sign(), part.name), part.summary.clone()]);
+    let text = format!("{}\n{verdict}\n{next}", output::table(&Vec::from_iter(rows)));
+    View { json: json!({"Healthy": !has_fault, "Complete": is_complete, "Parts": parts}), text, has_fault }
+}
+
+/// The distinct commands that the parts suggest, the most urgent first.
+fn next_commands(parts: &[Part]) -> Vec<&str> {
+    let mut commands = Vec::new();
+    for state in [State::Failing, State::Unknown, State::Note, State::Well] {
+        for part in parts.iter().filter(|part| part.state == state) {
+            if let Some(command) = part.next.as_deref()
+                && !commands.contains(&command)
+            {
+                commands.push(command);
+            }
         }
     }
-    let next: String = next.iter().map(|command| format!("  {}\n", output::printable(command))).collect();
-    let next = if next.is_empty() { format!("  {}\n", mesh.in_context("weft stat")) } else { next };
-    let text = format!("{}\n{verdict}\n{next}", output::table(&Vec::from_iter(rows)));
-    View { json: json!({"Healthy": !has_fault, "Complete": is_all, "Parts": parts}), text, has_fault }
+    commands
 }

@@ -11,7 +11,8 @@ use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::operator::StateAnswer;
 use weft_api::wire::peering::PeeringRow;
 use weft_api::wire::prove::{ProofResult, ProofsRow};
-use weft_api::wire::topology::Topology;
+use weft_api::wire::topology::{ServiceRow, Topology};
+use weft_model::ServiceName;
 use weft_policy::diagnosis::quoted;
 use weft_policy::lint::{Code, Severity};
 use weft_policy::observed::TrafficStats;
@@ -72,14 +73,17 @@ impl Part {
         let count = format!("{} of {total} {word}", total - others.len());
         match others {
             [] => Self::new(State::Well, count),
-            _ => Self::new(State::Failing, format!("{count}; not: {}", some(others))).then(command),
+            _ => Self::new(State::Failing, format!("{count}; not: {}", abbreviated(others))).then(command),
         }
     }
 }
 
-fn some(names: &[String]) -> String {
-    let more = names.len().checked_sub(NAMES_MAX + 1).map(|more| format!(" and {} more", more + 1));
-    names[..names.len().min(NAMES_MAX)].join(", ") + &more.unwrap_or_default()
+/// Lists the first names, and counts the others: `a, b, c and 2 more`.
+fn abbreviated(names: &[String]) -> String {
+    if names.len() <= NAMES_MAX {
+        return names.join(", ");
+    }
+    format!("{} and {} more", names[..NAMES_MAX].join(", "), names.len() - NAMES_MAX)
 }
 
 pub(super) fn no_leader(trouble: &str) -> Part {
@@ -108,7 +112,7 @@ pub(super) fn reports(edges: &EdgesAnswer) -> Option<Part> {
         ([], _) => Part::new(State::Unknown, "calls are missing, because a server has no room for them".to_owned())
             .then("weft stat"),
         _ => {
-            let summary = format!("calls are missing, because there is no answer from {}", some(&silent));
+            let summary = format!("calls are missing, because there is no answer from {}", abbreviated(&silent));
             Part::new(State::Unknown, summary).then("weft members")
         }
     };
@@ -116,7 +120,8 @@ pub(super) fn reports(edges: &EdgesAnswer) -> Option<Part> {
 }
 
 pub(super) fn servers(state: &StateAnswer) -> Option<Part> {
-    let unhealthy = Vec::from_iter(state.servers.values().filter(|it| !it.healthy).map(|it| it.name.clone()));
+    let unhealthy =
+        Vec::from_iter(state.servers.values().filter(|server| !server.healthy).map(|server| server.name.clone()));
     let mut part = Part::counting(state.servers.len(), "healthy", &unhealthy, "weft operator autopilot state");
     part.summary += &match state.failure_tolerance {
         0 => "; none may fail".to_owned(),
@@ -128,65 +133,113 @@ pub(super) fn servers(state: &StateAnswer) -> Option<Part> {
 pub(super) fn agents(members: &[Member]) -> Option<Part> {
     const ALIVE: u8 = 1;
     const LEFT: u8 = 3;
-    let is_client = |it: &&Member| it.tags.get("role").is_none_or(|role| role != "consul") && it.status != LEFT;
+    let is_client =
+        |member: &&Member| member.tags.get("role").is_none_or(|role| role != "consul") && member.status != LEFT;
     let clients = Vec::from_iter(members.iter().filter(is_client));
-    let lost = Vec::from_iter(clients.iter().filter(|it| it.status != ALIVE).map(|it| it.name.clone()));
+    let lost = Vec::from_iter(clients.iter().filter(|member| member.status != ALIVE).map(|member| member.name.clone()));
     (!clients.is_empty()).then(|| Part::counting(clients.len(), "client agents connected", &lost, "weft members"))
 }
 
-/// `edges` are the calls of the last minute, and `newest` those of its last seconds.
+/// Names the services that need attention. `edges` are the calls of the last minute, and `newest` those of its last seconds.
 pub(super) fn services(topology: &Topology, edges: &EdgesAnswer, newest: &EdgesAnswer) -> Part {
-    let all = Vec::from_iter(topology.services.iter().filter(|service| service.name != weft_model::names::SERVERS));
-    if all.is_empty() {
+    let registered: Vec<_> =
+        topology.services.iter().filter(|service| service.name != weft_model::names::SERVERS).collect();
+    if registered.is_empty() {
         return Part::new(State::Well, "none is registered".to_owned()).then("weft services register --help");
     }
-    let [mut by_calls, by_newest]: [HashMap<_, _>; 2] =
-        [edges, newest].map(|answer| answer.services.iter().map(|it| (&it.name, it.calls.state())).collect());
-    let mut recovered = Vec::new();
-    for service in &all {
-        match [by_calls.get(&service.name), by_newest.get(&service.name)] {
-            [Some(Health::Failing), Some(Health::Healthy)] => {
-                by_calls.remove(&service.name);
-                recovered.push(service.name.to_string());
+
+    let troubled = TroubledServices::find(&registered, edges, newest);
+    let details = troubled.describe();
+    if details.is_empty() {
+        return Part::new(State::Well, format!("{} registered, none failing", registered.len()));
+    }
+
+    let state = if troubled.failing.is_empty() { State::Note } else { State::Failing };
+    Part::new(state, format!("{} registered{details}", registered.len())).then(command_for_calls(edges, newest))
+}
+
+/// The names of the services that need attention, by the reason.
+#[derive(Default)]
+struct TroubledServices {
+    failing: Vec<String>,
+    degraded: Vec<String>,
+    recovered: Vec<String>,
+    rejecting: Vec<String>,
+}
+
+impl TroubledServices {
+    /// Judges registered services by their health checks and calls, and remote ones by their calls alone.
+    fn find(registered: &[&ServiceRow], edges: &EdgesAnswer, newest: &EdgesAnswer) -> Self {
+        let mut troubled = Self::default();
+        let last_minute = health_of_calls(edges);
+        let last_seconds = health_of_calls(newest);
+
+        for service in registered {
+            // The newest calls correct the verdict on the whole minute where they contradict it.
+            let calls = match (last_minute.get(&service.name), last_seconds.get(&service.name)) {
+                (Some(Health::Failing), Some(Health::Healthy)) => {
+                    troubled.recovered.push(service.name.to_string());
+                    Health::Unknown
+                }
+                (Some(Health::Healthy), Some(Health::Failing)) => Health::Degraded,
+                (Some(&health), _) => health,
+                (None, _) => Health::Unknown,
+            };
+            troubled.add_if_unhealthy(service.name.to_string(), Health::of_service(service.state(), calls));
+        }
+
+        for remote in &edges.remote_services {
+            let name = labels::placed(remote.name.as_str(), Some(&remote.datacenter), Some(&remote.peer));
+            troubled.add_if_unhealthy(name, remote.calls.state());
+        }
+
+        for called in &edges.services {
+            if is_rejecting(&called.calls.figures) && registered.iter().any(|service| service.name == called.name) {
+                troubled.rejecting.push(called.name.to_string());
             }
-            [Some(Health::Healthy), Some(Health::Failing)] => drop(by_calls.insert(&service.name, Health::Degraded)),
-            _ => {}
+        }
+        troubled
+    }
+
+    fn add_if_unhealthy(&mut self, name: String, health: Health) {
+        if health == Health::Failing {
+            self.failing.push(name);
+        } else if health == Health::Degraded {
+            self.degraded.push(name);
         }
     }
-    let with = |wanted: Health| {
-        let state = |it: &&&weft_api::wire::topology::ServiceRow| {
-            Health::of_service(it.state(), by_calls.get(&it.name).copied().unwrap_or(Health::Unknown)) == wanted
-        };
-        let remote = edges.remote_services.iter().filter(|it| it.calls.state() == wanted);
-        let remote = remote.map(|it| labels::placed(it.name.as_str(), Some(&it.datacenter), Some(&it.peer)));
-        Vec::from_iter(all.iter().filter(state).map(|it| it.name.to_string()).chain(remote))
-    };
-    // A rate limit answers 429, which is no error of the service.
-    let is_rejecting = |calls: &TrafficStats| calls.client_errors >= REJECTED_MIN.max(calls.requests / 4);
-    let rejecting =
-        edges.services.iter().filter(|it| is_rejecting(&it.calls.figures) && all.iter().any(|one| one.name == it.name));
-    let lists = [
-        ("failing", with(Health::Failing)),
-        ("degraded", with(Health::Degraded)),
-        ("recovered in the last minute", recovered),
-        ("many 4xx answers", rejecting.map(|it| it.name.to_string()).collect()),
-    ];
-    let state = match lists.iter().position(|(_, names)| !names.is_empty()) {
-        Some(0) => State::Failing,
-        Some(_) => State::Note,
-        None => return Part::new(State::Well, format!("{} registered, none failing", all.len())),
-    };
-    let lists =
-        lists.iter().filter(|(_, names)| !names.is_empty()).map(|(word, names)| format!("; {word}: {}", some(names)));
-    let call = newest
-        .edges
-        .iter()
-        .chain(&edges.edges)
-        .find(|edge| edge.calls.state() == Health::Failing && edge.peer.is_empty());
-    let call =
-        call.or_else(|| edges.edges.iter().find(|edge| is_rejecting(&edge.calls.figures) && edge.peer.is_empty()));
-    let next = call.map_or_else(|| "weft stat".to_owned(), |edge| troubleshoot(edge.from.as_str(), edge.to.as_str()));
-    Part::new(state, format!("{} registered{}", all.len(), lists.collect::<String>())).then(next)
+
+    /// `; failing: a, b; degraded: c`. Empty if no service needs attention.
+    fn describe(&self) -> String {
+        let lists = [
+            ("failing", &self.failing),
+            ("degraded", &self.degraded),
+            ("recovered in the last minute", &self.recovered),
+            ("many 4xx answers", &self.rejecting),
+        ];
+        let with_names = lists.into_iter().filter(|(_, names)| !names.is_empty());
+        with_names.map(|(reason, names)| format!("; {reason}: {}", abbreviated(names))).collect()
+    }
+}
+
+fn health_of_calls(answer: &EdgesAnswer) -> HashMap<&ServiceName, Health> {
+    answer.services.iter().map(|service| (&service.name, service.calls.state())).collect()
+}
+
+/// Whether many requests get a 4xx status. These do not count as errors of the service, but may come from a rate limit.
+fn is_rejecting(calls: &TrafficStats) -> bool {
+    calls.client_errors >= REJECTED_MIN.max(calls.requests / 4)
+}
+
+/// The command that examines a failing call, or else a rejected one. Calls to peers are skipped.
+fn command_for_calls(edges: &EdgesAnswer, newest: &EdgesAnswer) -> String {
+    let failing = newest.edges.iter().chain(&edges.edges).filter(|edge| edge.calls.state() == Health::Failing);
+    let rejected = edges.edges.iter().filter(|edge| is_rejecting(&edge.calls.figures));
+
+    match failing.chain(rejected).find(|edge| edge.peer.is_empty()) {
+        Some(edge) => troubleshoot(edge.from.as_str(), edge.to.as_str()),
+        None => "weft stat".to_owned(),
+    }
 }
 
 fn troubleshoot(from: &str, to: &str) -> String {
@@ -212,21 +265,26 @@ pub(super) fn proxies(all: &AllProxies) -> Option<Part> {
 }
 
 pub(super) fn refusals(answer: &RefusalsAnswer) -> Option<Part> {
-    let all = || answer.pairs.iter().chain(&answer.outgoing);
-    let most = all().max_by_key(|pair| pair.count)?;
-    let mut pairs =
-        Vec::from_iter(all().map(|it| format!("{} → {}", labels::caller(it.from.as_ref(), it.peer.as_deref()), it.to)));
+    let refused = answer.pairs.iter().chain(&answer.outgoing);
+    let most_frequent = refused.clone().max_by_key(|pair| pair.count)?;
+
+    let mut pairs = Vec::new();
+    for pair in refused {
+        pairs.push(format!("{} → {}", labels::caller(pair.from.as_ref(), pair.peer.as_deref()), pair.to));
+    }
     pairs.sort();
     pairs.dedup();
-    let from = most.from.as_ref().filter(|_| most.peer.is_none());
-    let next =
-        from.map_or_else(|| "weft edges --refused".to_owned(), |from| troubleshoot(from.as_str(), most.to.as_str()));
-    Some(Part::new(State::Note, format!("in the last minute: {}", some(&pairs))).then(next))
+
+    let next = match &most_frequent.from {
+        Some(from) if most_frequent.peer.is_none() => troubleshoot(from.as_str(), most_frequent.to.as_str()),
+        _ => "weft edges --refused".to_owned(),
+    };
+    Some(Part::new(State::Note, format!("in the last minute: {}", abbreviated(&pairs))).then(next))
 }
 
 pub(super) fn lint(findings: &[Finding]) -> Part {
-    let [errors, warnings] =
-        [Severity::Error, Severity::Warning].map(|level| findings.iter().filter(|it| it.severity.is(level)).count());
+    let [errors, warnings] = [Severity::Error, Severity::Warning]
+        .map(|level| findings.iter().filter(|finding| finding.severity.is(level)).count());
     let state = if errors > 0 { State::Failing } else { State::Note };
     match errors + warnings {
         0 => Part::new(State::Well, "no errors, no warnings".to_owned()),
@@ -252,16 +310,16 @@ pub(super) fn protections(findings: &[Finding]) -> Option<Part> {
         clauses.push(format!("turned off by {}", settings.join(", ")));
     }
     if !sidecars.is_empty() {
-        clauses.push(format!("turned off in the registration of {}", some(&sidecars)));
+        clauses.push(format!("turned off in the registration of {}", abbreviated(&sidecars)));
     }
     if !names(Code::UnrevocableCertificates, "datacenter").is_empty() {
         clauses.push("older certificates cannot be revoked".to_owned());
     }
     if !allowing.is_empty() {
-        clauses.push(format!("no default deny for {}", some(&allowing)));
+        clauses.push(format!("no default deny for {}", abbreviated(&allowing)));
     }
     if !plain_text.is_empty() {
-        clauses.push(format!("plain text accepted in {}", some(&plain_text)));
+        clauses.push(format!("plain text accepted in {}", abbreviated(&plain_text)));
     }
     if clauses.is_empty() {
         return None;
@@ -286,24 +344,35 @@ pub(super) fn canaries(rows: &[CanaryRow]) -> Option<Part> {
     let running = Vec::from_iter(rows.iter().filter(|row| !row.status.phase.has_ended()));
     let next = format!("weft canary status {}", quoted(&running.first()?.name));
     let each = Vec::from_iter(running.iter().map(|row| format!("{} ({})", row.name, row.status)));
-    Some(Part::new(State::Note, some(&each)).then(next))
+    Some(Part::new(State::Note, abbreviated(&each)).then(next))
 }
 
 pub(super) fn datacenters(overview: &Overview) -> Option<Part> {
     const NEXT: &str = "weft datacenter list";
     if let Some(problem) = overview.problems.first() {
-        let own = problem.split('`').nth(1).filter(|command| command.starts_with("weft "));
-        return Some(Part::new(State::Failing, problem.clone()).then(own.unwrap_or(NEXT)));
+        return Some(Part::new(State::Failing, problem.clone()).then(quoted_command(problem).unwrap_or(NEXT)));
     }
-    let lost = Vec::from_iter(overview.others.iter().filter(|it| !it.reachable).map(|it| it.name.to_string()));
-    (!overview.others.is_empty()).then(|| Part::counting(overview.others.len(), "others reachable", &lost, NEXT))
+    if overview.others.is_empty() {
+        return None;
+    }
+
+    let unreachable = overview.others.iter().filter(|datacenter| !datacenter.reachable);
+    let unreachable: Vec<_> = unreachable.map(|datacenter| datacenter.name.to_string()).collect();
+    Some(Part::counting(overview.others.len(), "others reachable", &unreachable, NEXT))
+}
+
+/// The command that a problem names in backticks as its fix. The API has problems only as text, with no field for the fix.
+fn quoted_command(problem: &str) -> Option<&str> {
+    problem.split('`').nth(1).filter(|quoted| quoted.starts_with("weft "))
 }
 
 pub(super) fn peers(peerings: &[PeeringRow]) -> Option<Part> {
     // A peering is pending until the other side has used its token.
-    let all = Vec::from_iter(peerings.iter().filter(|it| it.state != "PENDING"));
-    let lost = Vec::from_iter(all.iter().filter(|it| it.state != "ACTIVE").map(|it| it.name.clone()));
-    (!all.is_empty()).then(|| Part::counting(all.len(), "active", &lost, "weft peering list"))
+    let established = Vec::from_iter(peerings.iter().filter(|peering| peering.state != "PENDING"));
+    let lost = Vec::from_iter(
+        established.iter().filter(|peering| peering.state != "ACTIVE").map(|peering| peering.name.clone()),
+    );
+    (!established.is_empty()).then(|| Part::counting(established.len(), "active", &lost, "weft peering list"))
 }
 
 #[cfg(test)]

@@ -9,14 +9,15 @@ use crate::output::printable;
 /// The steps up to the first cause.
 pub(super) fn diagnosis(Diagnosis { verdict, steps }: &Diagnosis, http: &HttpFlags) -> String {
     let mut parts = steps.split_inclusive(|step| step.outcome == Outcome::Failed);
-    let text: String = parts.next().unwrap_or_default().iter().map(|one| step(one, http)).collect();
-    let more = parts.flatten().filter(|step| step.outcome == Outcome::Failed).count();
-    text + &match (verdict, more) {
+    let text: String = parts.next().unwrap_or_default().iter().map(|shown| step(shown, http)).collect();
+    let further_causes = parts.flatten().filter(|step| step.outcome == Outcome::Failed).count();
+
+    text + &match (verdict, further_causes) {
         (Verdict::Works, _) => "The call works.".to_owned(),
         (Verdict::Unknown, _) => "Whether the call works is not known.".to_owned(),
         (Verdict::Fails, 0) => "The call fails.".to_owned(),
         (Verdict::Fails, _) => {
-            format!("The call fails. Further causes: {more}. Run this command again after the fix.")
+            format!("The call fails. Further causes: {further_causes}. Run this command again after the fix.")
         }
     }
 }

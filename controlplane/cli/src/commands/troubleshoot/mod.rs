@@ -82,7 +82,10 @@ impl Troubleshoot {
     }
 
     async fn diagnose(&self, client: &Client, is_kubernetes: bool) -> CommandResult {
-        self.to.iter().try_for_each(|to| super::explain::refuse_host(to.given()))?;
+        if let Some(to) = &self.to {
+            super::explain::refuse_host(to.given())?;
+        }
+
         let read = async || {
             let request = client.get(PATH).service("from", self.from.as_ref()).service("to", self.to.as_ref());
             let request = match self.timeout {
@@ -90,8 +93,13 @@ impl Troubleshoot {
                 None => self.call.add_to(request).timeout(ANSWER_MAX),
             };
             let Json { mut typed, raw } = request.read_json::<Diagnosis>().await.context("Error following the call")?;
-            let commands = typed.steps.iter_mut().flat_map(|step| &mut step.commands);
-            commands.filter(|command| !command.starts_with("weft ")).for_each(|it| *it = self.mesh.in_context(it));
+
+            for command in typed.steps.iter_mut().flat_map(|step| &mut step.commands) {
+                if !command.starts_with("weft ") {
+                    *command = self.mesh.in_context(command);
+                }
+            }
+
             let applies = |code: &str| is_kubernetes && typed.steps.iter().any(|step| step.code.as_str() == code);
             let hints: String =
                 KUBERNETES_HINTS.iter().filter(|(code, _)| applies(code)).map(|(_, hint)| *hint).collect();
