@@ -119,15 +119,18 @@ pub(crate) fn plan_of_policy(plan: &Plan) -> String {
     if plan.changes.is_empty() {
         return listing(&[]);
     }
+
     let mut lines = Vec::new();
     for row in &plan.changes {
         lines.extend(change(&row.change, row.modify_index));
-        lines.extend(row.overwrites.iter().map(|one| format!("    overwrites {}", revision(one))));
+        lines.extend(row.overwrites.iter().map(|overwritten| format!("    overwrites {}", revision(overwritten))));
     }
+
     lines.extend(plan.access.iter().flat_map(access));
     if plan.has_more_access {
         lines.push("Access: more pairs of services change, and are not shown".to_owned());
     }
+
     for notice in &plan.notices {
         let is_listed_with_proxies = plan.proxies.services.iter().any(|service| service.notices.contains(notice));
         if !is_listed_with_proxies {

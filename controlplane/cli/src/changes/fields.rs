@@ -54,25 +54,38 @@ fn differences(before: &Fields, after: &Fields) -> Vec<String> {
     lines
 }
 
-/// The fields of a document. With `names_sources`, a new source of intentions does not move the others.
+/// Flattens a document into its fields. With `names_sources`, the path of an intention's source has its name instead of its
+/// position, so that a new source does not show as a change of the others.
 fn fields(document: &Value, names_sources: bool) -> Fields {
     let defaults = defaults(document);
-    let mut found = Vec::new();
-    for (name, value) in
-        document.as_object().into_iter().flatten().filter(|(name, _)| !OMITTED.contains(&name.as_str()))
-    {
-        match value.as_array().filter(|_| names_sources && name == "Sources") {
-            Some(sources) => sources.iter().enumerate().for_each(|(at, source)| {
-                let peer = source["Peer"].as_str().map(|peer| format!("{peer}/")).unwrap_or_default();
-                let path = format!("Sources[{peer}{}]", source["Name"].as_str().unwrap_or_default());
-                let mut source = source.clone();
-                retain(&mut source, |name| !OMITTED_IN_SOURCES.contains(&name));
-                item(&path, &source, defaults[name].get(at), &mut found);
-            }),
-            None => collect(&join("", name), value, defaults.get(name), &mut found),
+    let mut fields = Vec::new();
+    for (name, value) in document.as_object().into_iter().flatten() {
+        if OMITTED.contains(&name.as_str()) {
+            continue;
+        }
+
+        if names_sources
+            && name == "Sources"
+            && let Some(sources) = value.as_array()
+        {
+            for (position, source) in sources.iter().enumerate() {
+                collect_source(source, defaults[name].get(position), &mut fields);
+            }
+        } else {
+            collect(&join("", name), value, defaults.get(name), &mut fields);
         }
     }
-    found
+    fields
+}
+
+/// Adds the fields of an intention's source, below a path such as `Sources[web]` or `Sources[peer/web]`.
+fn collect_source(source: &Value, default: Option<&Value>, fields: &mut Fields) {
+    let peer = source["Peer"].as_str().map(|peer| format!("{peer}/")).unwrap_or_default();
+    let path = format!("Sources[{peer}{}]", source["Name"].as_str().unwrap_or_default());
+
+    let mut source = source.clone();
+    retain(&mut source, |name| !OMITTED_IN_SOURCES.contains(&name));
+    item(&path, &source, default, fields);
 }
 
 /// The entry as the agent would return it without its empty values. So an empty value that is there too has no meaning,
@@ -171,7 +184,7 @@ mod tests {
         ] {
             let after = entry(kind, after);
             for shown in [lines(&entry(kind, before), &after), lines(&Value::Null, &after)] {
-                assert!(shown.iter().any(|one| one.contains(line)), "{line}: {shown:?}");
+                assert!(shown.iter().any(|text| text.contains(line)), "{line}: {shown:?}");
             }
         }
         let defaults = entry("service-defaults", json!({ "Protocol": "http" }));

@@ -78,26 +78,37 @@ impl Lint {
             return Err(Failure::new("These flags are for the check of files: name a file or a folder"));
         }
         if let Some(snapshot) = &self.snapshot {
-            return self.view.show(async || self.read_snapshot(snapshot).map(|found| self.view_of(found))).await;
+            return self.view.show(async || self.read_snapshot(snapshot).map(|findings| self.view_of(findings))).await;
         }
+
         let client = self.http.client(env)?.writing_with("override", &self.overrides).expecting_filtered();
-        let read = async || {
-            let (findings, is_filtered) = match paths.as_slice() {
-                [] => client.get(PATH).send().await.and_then(|it| Ok((it.read()?, it.is_filtered()))).context(DOING)?,
-                paths => (self.check_files(paths, client.clone(), env).await?.into(), false),
-            };
-            let mut view = self.view_of(Json::of(findings).context(DOING)?);
-            if is_filtered && client.namespace().is_empty() && view.json == json!([]) {
-                // Scripts compare the released text.
-                if crate::output::is_terminal() {
-                    "No findings in what the token may read.\n".clone_into(&mut view.text)
-                } else {
-                    client.tell_if_filtered()
-                }
-            }
-            Ok(view)
+        if paths.is_empty() {
+            return self.view.show(async || self.check_cluster(&client).await).await;
+        }
+
+        let check_files = async || {
+            let findings = self.check_files(&paths, client.clone(), env).await?;
+            Ok(self.view_of(Json::of(findings.into()).context(DOING)?))
         };
-        self.view.show(read).await
+        self.view.show(check_files).await
+    }
+
+    /// Fetches the findings about the running cluster.
+    async fn check_cluster(&self, client: &Client) -> Result<View, Failure> {
+        let answer = client.get(PATH).send().await.context(DOING)?;
+        let findings = answer.read().context(DOING)?;
+        let mut view = self.view_of(Json::of(findings).context(DOING)?);
+
+        // An empty result would mislead if ACLs have hidden findings. Scripts compare the released text, so only a terminal
+        // gets a different one.
+        if answer.is_filtered() && client.namespace().is_empty() && view.json == json!([]) {
+            if crate::output::is_terminal() {
+                "No findings in what the token may read.\n".clone_into(&mut view.text);
+            } else {
+                client.tell_if_filtered();
+            }
+        }
+        Ok(view)
     }
 
     async fn check_files(&self, paths: &[String], client: Client, env: &Env) -> Result<Vec<Value>, Failure> {
@@ -105,7 +116,7 @@ impl Lint {
             Ok(entries) => entries,
             Err(Invalid(faults)) => return Ok(faults.iter().map(|(file, fault)| invalid(file, fault)).collect()),
         };
-        let target = self.offline.target(client, Some((&self.http, env)), (&entries, &self.marks)).await?;
+        let target = self.offline.target(client, Some((&self.http, env)), &entries, &self.marks).await?;
         let Write { steps, omitted } = Write::new(&target, entries, &self.marks).await?;
         if !omitted.is_empty() {
             eprintln!("Notice: of {} unchanged entries, only new findings are shown", omitted.len());

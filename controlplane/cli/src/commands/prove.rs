@@ -82,7 +82,7 @@ impl Prove {
             (answer, basis)
         } else {
             let entries = files::read(&self.file, self.marks.purpose(), client.namespace())?;
-            let target = self.offline.target(client, Some((&self.http, env)), (&entries, &self.marks)).await?;
+            let target = self.offline.target(client, Some((&self.http, env)), &entries, &self.marks).await?;
             let steps = Write::new(&target, entries, &self.marks).await?.steps;
             let answer = target.prove(&steps, &parameters).await.map_err(|error| error.failure(DOING))?;
             let basis = if target.is_offline() {

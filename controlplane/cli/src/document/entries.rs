@@ -25,35 +25,59 @@ pub(crate) fn parse(title: &str, text: &str) -> Result<Vec<Document>, Failure> {
     if documents.is_empty() {
         return Err(Failure::new(format!("{title} has no config entry: it is empty, or has only comments")));
     }
-    match documents.iter().find_map(|one| Some((one.place(), what_else(&one.value)?))) {
-        Some((place, what)) => Err(Failure::new(format!("{place} is no config entry: {what}"))),
-        None => Ok(documents),
+
+    for document in &documents {
+        if let Some(what) = what_else(&document.value) {
+            return Err(Failure::new(format!("{} is no config entry: {what}", document.place())));
+        }
     }
+    Ok(documents)
 }
 
 /// Why a YAML file in a folder is taken for that of another program. `None` if any part of it may be meant as a config entry:
 /// a damaged entry must be an error, because `--prune` would delete a skipped one.
 pub(crate) fn foreign(path: &str, text: &str) -> Option<&'static str> {
-    let kinds = || KINDS.iter().map(|row| row.name).chain([DEFAULT_POLICY]);
+    const NO_ENTRY: &str = "it has no config entry";
     let Ok(documents) = split(path, text) else {
-        let is_kind = |word: &str| kinds().any(|kind| kind == word);
-        let words: Vec<_> =
-            text.split(|c: char| !c.is_alphanumeric() && c != '-').filter(|it| !it.is_empty()).collect();
-        let names_kind = words.windows(2).any(|pair| pair[0].eq_ignore_ascii_case("kind") && is_kind(pair[1]));
-        return (!names_kind || words.contains(&"apiVersion")).then_some("it has no config entry");
+        return if may_be_damaged_entry(text) { None } else { Some(NO_ENTRY) };
     };
-    let may_be_entry = |value: &Value| {
-        let is_like_kind = |(key, value): (&String, &Value)| {
-            spelling_hint(&key.to_lowercase(), ["kind"].into_iter()).is_some()
-                && value.as_str().is_some_and(|kind| spelling_hint(&kind.to_lowercase(), kinds()).is_some())
-        };
-        value.as_object().into_iter().flatten().any(is_like_kind)
-            || (field(value, "Name").is_some() && ENTRY_KEYS.iter().any(|key| field(value, key).is_some()))
-    };
-    let (resources, others): (Vec<_>, Vec<_>) =
-        documents.iter().map(|one| &one.value).partition(|one| is_resource(one));
-    let why = if resources.is_empty() { "it has no config entry" } else { "it has resources of Kubernetes" };
-    (!others.into_iter().any(may_be_entry)).then_some(why)
+
+    let mut reason = NO_ENTRY;
+    for document in &documents {
+        if is_resource(&document.value) {
+            reason = "it has resources of Kubernetes";
+        } else if may_be_entry(&document.value) {
+            return None;
+        }
+    }
+    Some(reason)
+}
+
+fn kind_names() -> impl Iterator<Item = &'static str> + Clone {
+    KINDS.iter().map(|kind| kind.name).chain([DEFAULT_POLICY])
+}
+
+/// Whether a text that cannot be parsed names a kind of config entry, and is no Kubernetes manifest.
+fn may_be_damaged_entry(text: &str) -> bool {
+    let words: Vec<_> =
+        text.split(|c: char| !c.is_alphanumeric() && c != '-').filter(|word| !word.is_empty()).collect();
+    let names_kind =
+        words.windows(2).any(|pair| pair[0].eq_ignore_ascii_case("kind") && kind_names().any(|kind| kind == pair[1]));
+    names_kind && !words.contains(&"apiVersion")
+}
+
+/// Whether a document has the `Kind` of a config entry, even if misspelled, or a `Name` and a key that is typical of entries.
+fn may_be_entry(document: &Value) -> bool {
+    for (key, value) in document.as_object().into_iter().flatten() {
+        if spelling_hint(&key.to_lowercase(), ["kind"].into_iter()).is_some()
+            && let Some(kind) = value.as_str()
+            && spelling_hint(&kind.to_lowercase(), kind_names()).is_some()
+        {
+            return true;
+        }
+    }
+
+    field(document, "Name").is_some() && ENTRY_KEYS.iter().any(|key| field(document, key).is_some())
 }
 
 pub(crate) fn is_yaml(path: impl AsRef<Path>) -> bool {
@@ -68,30 +92,62 @@ pub(crate) fn has_extension(path: impl AsRef<Path>, known: &[&str]) -> bool {
 /// error is shown.
 fn split(title: &str, text: &str) -> Result<Vec<Document>, Failure> {
     if has_extension(title, &["toml"]) {
-        return Document::parse(title, text).map(|one| vec![one]);
+        return Ok(vec![Document::parse(title, text)?]);
     }
-    let as_yaml = || yaml::parse(text).map(items);
-    let as_hcl = || {
-        hcl::parse_all(text, &["Kind", "Name"]).map(items).inspect(|all| {
-            // The warnings about the text are those of the first document.
-            let warnings =
-                all.iter().enumerate().flat_map(|(at, one)| hcl::warnings(if at == 0 { text } else { "" }, one));
-            warnings.chain(unclear_beginnings(text, all)).for_each(|warning| eprintln!("Warning: {title}: {warning}"));
-        })
-    };
-    let has_kind = |all: &Vec<hcl::Document>| all.iter().any(|one| field(&one.value, "Kind").is_some());
-    let is_yaml_line = |line: &str| line.trim_start_matches(['-', ' ']).to_ascii_lowercase().starts_with("kind: ");
-    let parsed = if is_yaml(title) {
-        match as_yaml() {
-            Ok(all) if has_kind(&all) => Ok(all),
-            other if text.lines().any(is_yaml_line) => other,
-            other => as_hcl().ok().filter(has_kind).map_or(other, Ok),
-        }
-    } else {
-        as_hcl().or_else(|error| if text.lines().any(is_yaml_line) { as_yaml() } else { Err(error) })
-    };
-    let all = parsed.map_err(|error| with_hint(error, text)).context(format!("failed to parse {title}"))?;
-    Ok(all.into_iter().map(|one| Document { title: title.to_owned(), value: one.value, places: one.places }).collect())
+
+    let parsed = if is_yaml(title) { parse_yaml_or_hcl(title, text) } else { parse_hcl_or_yaml(title, text) };
+    let documents = parsed.map_err(|error| with_hint(error, text)).context(format!("failed to parse {title}"))?;
+
+    let with_title =
+        |parsed: hcl::Document| Document { title: title.to_owned(), value: parsed.value, places: parsed.places };
+    Ok(documents.into_iter().map(with_title).collect())
+}
+
+/// Parses YAML, and falls back to HCL if only that yields an entry.
+fn parse_yaml_or_hcl(title: &str, text: &str) -> Result<Vec<hcl::Document>, hcl::HclError> {
+    let as_yaml = yaml::parse(text).map(items);
+    if as_yaml.as_deref().is_ok_and(has_kind) || has_yaml_kind_line(text) {
+        return as_yaml;
+    }
+
+    match parse_hcl(title, text) {
+        Ok(documents) if has_kind(&documents) => Ok(documents),
+        _ => as_yaml,
+    }
+}
+
+/// Parses HCL, and falls back to YAML if that fails and the text looks like YAML.
+fn parse_hcl_or_yaml(title: &str, text: &str) -> Result<Vec<hcl::Document>, hcl::HclError> {
+    match parse_hcl(title, text) {
+        Err(_) if has_yaml_kind_line(text) => yaml::parse(text).map(items),
+        as_hcl => as_hcl,
+    }
+}
+
+/// Parses HCL or JSON, and prints the warnings.
+fn parse_hcl(title: &str, text: &str) -> Result<Vec<hcl::Document>, hcl::HclError> {
+    let documents = items(hcl::parse_all(text, &["Kind", "Name"])?);
+
+    let mut warnings = Vec::new();
+    for (position, document) in documents.iter().enumerate() {
+        // The text itself is checked only once, with the first document.
+        let text = if position == 0 { text } else { "" };
+        warnings.extend(hcl::warnings(text, document));
+    }
+    warnings.extend(unclear_beginnings(text, &documents));
+
+    for warning in warnings {
+        eprintln!("Warning: {title}: {warning}");
+    }
+    Ok(documents)
+}
+
+fn has_kind(documents: &[hcl::Document]) -> bool {
+    documents.iter().any(|document| field(&document.value, "Kind").is_some())
+}
+
+fn has_yaml_kind_line(text: &str) -> bool {
+    text.lines().any(|line| line.trim_start_matches(['-', ' ']).to_ascii_lowercase().starts_with("kind: "))
 }
 
 /// Warnings about entries that begin inside a paragraph, whose first keys then belong to the entry before.
@@ -163,7 +219,9 @@ mod tests {
     use super::*;
 
     fn values(title: &str, text: &str) -> Result<Value, String> {
-        parse(title, text).map(|all| all.into_iter().map(|one| one.value).collect()).map_err(|fault| fault.message)
+        parse(title, text)
+            .map(|all| all.into_iter().map(|document| document.value).collect())
+            .map_err(|fault| fault.message)
     }
 
     #[test]

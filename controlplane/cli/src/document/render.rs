@@ -51,26 +51,41 @@ fn hcl(value: &Value) -> String {
 
 /// The lines of a value in block style.
 fn yaml(value: &Value) -> Vec<String> {
-    let has_parts = |value: &Value| value.get(0).is_some() || value.as_object().is_some_and(|one| !one.is_empty());
-    let indented = |first: &'static str, value: &Value| {
-        yaml(value)
-            .into_iter()
-            .enumerate()
-            .map(move |(at, line)| format!("{}{line}", if at == 0 { first } else { "  " }))
-    };
-    let field = |(name, value): (&String, &Value)| {
-        if has_parts(value) {
-            std::iter::once(format!("{}:", word(name))).chain(indented("  ", value)).collect()
-        } else {
-            vec![format!("{}: {}", word(name), yaml(value).concat())]
-        }
-    };
     match value {
-        Value::Object(fields) if has_parts(value) => fields.iter().flat_map(field).collect(),
-        Value::Array(items) if has_parts(value) => items.iter().flat_map(|item| indented("- ", item)).collect(),
+        Value::Object(fields) if is_yaml_block(value) => {
+            fields.iter().flat_map(|(name, value)| yaml_field(name, value)).collect()
+        }
+        Value::Array(items) if is_yaml_block(value) => {
+            items.iter().flat_map(|item| indented_yaml("- ", item)).collect()
+        }
         Value::String(text) => vec![word(text)],
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => vec![value.to_string()],
     }
+}
+
+/// Whether a value needs lines of its own: a list or an object that is not empty.
+fn is_yaml_block(value: &Value) -> bool {
+    value.as_array().is_some_and(|items| !items.is_empty())
+        || value.as_object().is_some_and(|fields| !fields.is_empty())
+}
+
+fn yaml_field(name: &str, value: &Value) -> Vec<String> {
+    if !is_yaml_block(value) {
+        return vec![format!("{}: {}", word(name), yaml(value).concat())];
+    }
+
+    let mut lines = vec![format!("{}:", word(name))];
+    lines.extend(indented_yaml("  ", value));
+    lines
+}
+
+/// The lines of a value, with `first_prefix` before the first one and two spaces before the others.
+fn indented_yaml(first_prefix: &str, value: &Value) -> Vec<String> {
+    let mut lines = yaml(value);
+    for (position, line) in lines.iter_mut().enumerate() {
+        line.insert_str(0, if position == 0 { first_prefix } else { "  " });
+    }
+    lines
 }
 
 /// A text without quotes, if HCL and all versions of YAML read it as text.
@@ -118,7 +133,7 @@ mod tests {
             let document = json!({ "Kind": "mesh", "Config": value });
             for syntax in [Syntax::Hcl, Syntax::Json, Syntax::Yaml] {
                 let read = entries::parse(&format!("x.{}", syntax.extension()), &syntax.render(&document)).unwrap();
-                prop_assert_eq!(read.iter().map(|one| &one.value).collect::<Vec<_>>(), [&document]);
+                prop_assert_eq!(read.iter().map(|entry| &entry.value).collect::<Vec<_>>(), [&document]);
             }
         }
     }

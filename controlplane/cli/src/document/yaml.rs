@@ -50,7 +50,7 @@ impl Reader<'_> {
                 | Event::Comment(..) => continue,
                 Event::StreamEnd | Event::SequenceEnd | Event::MappingEnd => break,
                 Event::Scalar(text, style, ..) => {
-                    let typed = (style == ScalarStyle::Plain && !is_tagged).then(|| typed(&text)).flatten();
+                    let typed = if style == ScalarStyle::Plain && !is_tagged { typed(&text) } else { None };
                     Document { value: typed.unwrap_or_else(|| text.into()), places: Places::new(at) }
                 }
                 Event::SequenceStart(..) => self.list(at, depth + 1)?,

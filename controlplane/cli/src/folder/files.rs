@@ -59,33 +59,49 @@ pub(crate) fn read(paths: &[String], purpose: Purpose, namespace: &str) -> Resul
 pub(crate) fn list(paths: &[String], purpose: Purpose) -> Result<Vec<String>, Failure> {
     let mut files = Vec::new();
     let mut faults = Vec::new();
-    let prunes = purpose == Purpose::Prune;
     for path in paths {
-        if !Path::new(path).is_dir() {
-            let error = Path::new(path).metadata().err().filter(|_| path != input::STDIN);
-            faults.extend(error.map(|error| format!("cannot read {path}: {}", plain_io(&error))));
+        if Path::new(path).is_dir() {
+            let mut contents = Found::default();
+            find(Path::new(path), &mut contents)?;
+            faults.extend(check_folder(path, &contents, purpose));
+            files.extend(contents.files);
+        } else if path != input::STDIN
+            && let Err(error) = Path::new(path).metadata()
+        {
+            faults.push(format!("cannot read {path}: {}", plain_io(&error)));
+        } else {
             files.push(path.clone());
-            continue;
-        }
-        let mut found = Found::default();
-        find(Path::new(path), &mut found)?;
-        if found.files.is_empty() && purpose != Purpose::Base {
-            faults.push(format!("no .hcl, .json or .toml file in {path}, and no YAML file with a config entry"));
-        }
-        files.append(&mut found.files);
-        for link in found.broken_links {
-            if prunes { faults.push(link) } else { eprintln!("Warning: {link}") }
-        }
-        for folder in found.empty.iter().filter(|_| prunes) {
-            let text = format!("the folder {} is empty, so its former entries would be pruned", folder.display());
-            if folder.is_symlink() {
-                faults.push(format!("{text}: remove the link"))
-            } else {
-                eprintln!("Warning: {text}")
-            }
         }
     }
+
     if faults.is_empty() { Ok(files) } else { Err(Failure::new(faults.join("\n"))) }
+}
+
+/// Looks for signs that files are missing from a folder. Returns those that stop the command, and warns of the others.
+fn check_folder(path: &str, contents: &Found, purpose: Purpose) -> Vec<String> {
+    let mut faults = Vec::new();
+    if contents.files.is_empty() && purpose != Purpose::Base {
+        faults.push(format!("no .hcl, .json or .toml file in {path}, and no YAML file with a config entry"));
+    }
+
+    if purpose != Purpose::Prune {
+        for link in &contents.broken_links {
+            eprintln!("Warning: {link}");
+        }
+        return faults;
+    }
+
+    // Pruning deletes the entries of missing files, so the rules are stricter.
+    faults.extend_from_slice(&contents.broken_links);
+    for folder in &contents.empty {
+        let text = format!("the folder {} is empty, so its former entries would be pruned", folder.display());
+        if folder.is_symlink() {
+            faults.push(format!("{text}: remove the link"));
+        } else {
+            eprintln!("Warning: {text}");
+        }
+    }
+    faults
 }
 
 /// Reads and validates the entries of all files.
@@ -138,15 +154,19 @@ fn find(folder: &Path, found: &mut Found) -> Result<(), Failure> {
     if !found.folders.insert(folder.canonicalize().context(format!("cannot read {}", folder.display()))?) {
         return Ok(());
     }
+
     let listed = std::fs::read_dir(folder).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let mut listed = listed.context(format!("cannot read {}", folder.display()))?;
-    listed.retain(|one| !one.file_name().as_encoded_bytes().starts_with(b"."));
+    listed.retain(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
     listed.sort_by_cached_key(std::fs::DirEntry::file_name);
-    for one in listed {
-        let path = one.path();
+
+    for entry in listed {
+        let path = entry.path();
         if path.is_dir() {
             find(&path, found)?;
-            found.empty.extend(path.read_dir().is_ok_and(|mut inner| inner.next().is_none()).then_some(path));
+            if path.read_dir().is_ok_and(|mut entries| entries.next().is_none()) {
+                found.empty.push(path);
+            }
         } else if let Some(why) = skipped(&path) {
             eprintln!("Warning: skipping {}: {why}", printable(&path.to_string_lossy()));
         } else if entries::has_extension(&path, &EXTENSIONS) && (path.exists() || !entries::is_yaml(&path)) {

@@ -31,12 +31,16 @@ impl MarkFlags {
 
     /// The mark whose entries are deleted if no file has them.
     pub(crate) fn pruned(&self) -> Option<&str> {
-        self.mark.as_deref().filter(|_| self.prune)
+        if self.prune { self.mark.as_deref() } else { None }
     }
 
     /// Gives a document without a mark that of the `stored` entry. Returns whether it has done so.
     pub(crate) fn keep(&self, stored: &Value, document: &mut Value) -> bool {
-        let Some(mark) = of_stored(stored).filter(|_| !self.take_over && of(document).is_none()) else { return false };
+        if self.take_over || of(document).is_some() {
+            return false;
+        }
+        let Some(mark) = of_stored(stored) else { return false };
+
         set(document, &mark);
         true
     }

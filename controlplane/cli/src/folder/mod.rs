@@ -29,19 +29,25 @@ pub(crate) struct Write {
 }
 
 impl Write {
+    /// Builds the steps that write the entries of the files, and with `--prune` delete the owned entries that no file has.
     pub(crate) async fn new(target: &Target, mut entries: Entries, flags: &MarkFlags) -> Result<Self, Failure> {
         let mark = flags.mark.as_deref();
         if flags.prune && mark.is_none() && !target.is_offline() {
             return Err(Failure::new("--prune needs --mark, which names the entries that the files own"));
         }
         if let Some(mark) = mark {
-            entries.values_mut().for_each(|document| marks::set(document, mark));
+            for document in entries.values_mut() {
+                marks::set(document, mark);
+            }
         }
+
+        // The common case does not need to read the stored entries.
         let mut steps = entries.clone().into_iter().map(Step::set).collect::<Vec<_>>();
         let mut omitted = Vec::new();
         if !flags.prune && !target.is_offline() && transaction::fits(&steps) {
             return Ok(Self { steps, omitted });
         }
+
         let stored = target.stored(&steps, |_| true).await?;
         let missing = stored.entries.iter().filter(|(object, entry)| {
             let is_owned = mark.is_none() || marks::of_stored(entry).as_deref() == mark;
@@ -50,11 +56,16 @@ impl Write {
         let deletions: Vec<_> = missing.map(|(object, entry)| deletion(object, entry)).collect();
         if flags.prune {
             steps.extend(deletions);
-        } else if let Some(first) = deletions.first().filter(|_| target.is_offline()) {
+        } else if target.is_offline()
+            && let Some(first) = deletions.first()
+        {
             let count = deletions.len();
             let first = printable(&first.object);
             eprintln!("Warning: without --prune, the entries that only --base has are kept: {count}, such as {first}");
         }
+
+        // If the transaction is too large, omit the writes that would change nothing. To compare equal, an entry first needs
+        // the stored mark that it would keep.
         if !transaction::fits(&steps) {
             for step in steps.iter_mut().filter(|step| entries.contains_key(&step.object)) {
                 flags.keep(stored.entries.get(&step.object).unwrap_or(&Value::Null), &mut step.config.entry);

@@ -57,8 +57,11 @@ pub(crate) fn meta(entry: &Value, key: &str) -> Option<String> {
 
 /// The IDs of the intentions in an entry of the API, by the peer and the name of their source.
 pub(crate) fn intention_ids(entry: &Value) -> BTreeMap<(String, String), String> {
-    let sources = parse_value::<Intentions<'_>>(entry).unwrap_or_default().sources.into_iter();
-    sources
-        .filter_map(|one| Some(((one.peer.to_string(), one.name.to_string()), one.legacy_id?.into_owned())))
-        .collect()
+    let mut ids = BTreeMap::new();
+    for source in parse_value::<Intentions<'_>>(entry).unwrap_or_default().sources {
+        if let Some(id) = source.legacy_id {
+            ids.insert((source.peer.to_string(), source.name.to_string()), id.into_owned());
+        }
+    }
+    ids
 }

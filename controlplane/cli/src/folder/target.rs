@@ -31,8 +31,14 @@ pub(crate) struct OfflineFlags {
     #[arg(long, value_name = "PATH")]
     base: Vec<String>,
     /// Default intention policy without a cluster, unless a file sets it [default: allow]
-    #[arg(long, value_name = "POLICY", value_parser = ["allow", "deny"])]
-    default_intention_policy: Option<String>,
+    #[arg(long, value_name = "POLICY")]
+    default_intention_policy: Option<PolicyFlag>,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum PolicyFlag {
+    Allow,
+    Deny,
 }
 
 pub(crate) struct Target {
@@ -62,7 +68,8 @@ impl OfflineFlags {
         &self,
         client: Client,
         fallback: Option<(&HttpFlags, &Env)>,
-        (entries, flags): (&Entries, &MarkFlags),
+        entries: &Entries,
+        flags: &MarkFlags,
     ) -> Result<Target, Failure> {
         let why = if self.is_chosen() {
             String::new()
@@ -73,26 +80,39 @@ impl OfflineFlags {
         } else {
             return Ok(Target { client, offline: None });
         };
+
         eprintln!("Notice: {why}the files are checked without a cluster: its services and other entries are not known");
+        let offline = self.offline_state(&client, entries, flags)?;
+        Ok(Target { client, offline: Some(offline) })
+    }
+
+    /// Builds the state that stands in for a cluster: the default intention policy, and the entries of `--base`.
+    fn offline_state(&self, client: &Client, entries: &Entries, flags: &MarkFlags) -> Result<Offline, Failure> {
         let mut base = files::read(&self.base, Purpose::Base, client.namespace())?;
-        if self.default_intention_policy.is_none()
-            && [entries, &base].iter().all(|all| !all.contains_key(DEFAULT_POLICY))
-        {
+
+        let is_policy_in_files = entries.contains_key(DEFAULT_POLICY) || base.contains_key(DEFAULT_POLICY);
+        if self.default_intention_policy.is_none() && !is_policy_in_files {
             eprintln!("Notice: the default intention policy is taken to be allow; --default-intention-policy sets it");
         }
-        let denies = self.default_intention_policy.as_deref() == Some("deny");
-        let policy = if denies { DefaultPolicy::Deny } else { DefaultPolicy::Allow };
-        let mut offline = Offline::new(client.datacenter().unwrap_or("dc1").into(), policy);
-        if !self.base.is_empty() {
-            // An earlier version of the files was applied with the same mark.
-            if let Some(mark) = flags.mark.as_deref() {
-                base.values_mut().filter(|one| marks::of(one).is_none()).for_each(|one| marks::set(one, mark));
-            }
-            let steps: Vec<_> = base.into_iter().map(Step::set).collect();
-            let refused = |refusal| Unanswered::of(refusal, &steps).failure("Error reading --base");
-            offline = offline.with_base(requests(&steps)).map_err(refused)?;
+        let policy = match self.default_intention_policy {
+            Some(PolicyFlag::Deny) => DefaultPolicy::Deny,
+            Some(PolicyFlag::Allow) | None => DefaultPolicy::Allow,
+        };
+
+        let offline = Offline::new(client.datacenter().unwrap_or("dc1").into(), policy);
+        if self.base.is_empty() {
+            return Ok(offline);
         }
-        Ok(Target { client, offline: Some(offline) })
+
+        // The base is an earlier version of the files, which was applied with the same mark.
+        if let Some(mark) = flags.mark.as_deref() {
+            for document in base.values_mut().filter(|document| marks::of(document).is_none()) {
+                marks::set(document, mark);
+            }
+        }
+        let steps: Vec<_> = base.into_iter().map(Step::set).collect();
+        let refused = |refusal| Unanswered::of(refusal, &steps).failure("Error reading --base");
+        offline.with_base(requests(&steps)).map_err(refused)
     }
 }
 
@@ -189,7 +209,9 @@ impl Target {
 impl Unanswered {
     fn of(refusal: Refusal, steps: &[Step]) -> Self {
         match refusal {
-            Refusal::Operations(errors) => Self::of_steps(errors.into_iter().map(|one| (one.op, one.what)), steps),
+            Refusal::Operations(errors) => {
+                Self::of_steps(errors.into_iter().map(|error| (error.op, error.what)), steps)
+            }
             Refusal::Request(why) => Self::Failed(why),
         }
     }

@@ -130,7 +130,7 @@ impl Apply {
         let entries = files::read(&self.file, self.marks.purpose(), client.namespace())?;
         let only_prints = self.dry_run && !self.detailed_exitcode && !needs_cluster && self.out.is_none();
         let target =
-            self.offline.target(client, only_prints.then_some((&self.http, env)), (&entries, &self.marks)).await?;
+            self.offline.target(client, only_prints.then_some((&self.http, env)), &entries, &self.marks).await?;
         let write = Write::new(&target, entries, &self.marks).await?;
         Ok((target, write))
     }
@@ -189,26 +189,33 @@ impl Apply {
 
     /// Refuses to take over an entry that has another mark, and warns of other writes to entries that have an owner.
     fn check_owners(&self, plan: &Plan, kept: &[String]) -> Result<(), Failure> {
-        let mut taken = Vec::new();
+        let mut refusals = Vec::new();
         for PlannedChange { change, .. } in &plan.changes {
-            let (Some(before), Some(after)) = (&change.before, &change.after) else { continue };
+            let Some(before) = &change.before else { continue };
+            let Some(after) = &change.after else { continue };
             let object = changes::object(&change.subject);
             let warn = |text: String| eprintln!("Warning: {}", printable(&format!("{object} {text}")));
+
             if let Some(cluster) = stored::meta(before, KUBERNETES_OWNER) {
                 warn(format!("comes from a resource in the Kubernetes cluster {cluster:?}: change it there"));
             }
-            let Some(was) = marks::of_stored(before) else { continue };
+
+            let Some(mark) = marks::of_stored(before) else { continue };
             if let Some(why) = self.marks.refusal(before, after) {
-                taken.push(format!("{object}: {why}"));
-            } else if marks::of_stored(after).as_ref() != Some(&was) {
-                warn(format!("loses the mark {was:?}, so --prune with that mark will not delete it"));
+                refusals.push(format!("{object}: {why}"));
+            } else if marks::of_stored(after).as_ref() != Some(&mark) {
+                warn(format!("loses the mark {mark:?}, so --prune with that mark will not delete it"));
             } else if kept.contains(&object) {
-                warn(format!("keeps the mark {was:?}, so the next apply with that mark overwrites it"));
+                warn(format!("keeps the mark {mark:?}, so the next apply with that mark overwrites it"));
             }
         }
+        if refusals.is_empty() {
+            return Ok(());
+        }
+
         // An entry that another mark has taken is drift, too.
         let code = if self.detailed_exitcode { HAS_CHANGES } else { FAILED };
-        if taken.is_empty() { Ok(()) } else { Err(nothing_written(taken).with_code(code)) }
+        Err(nothing_written(refusals).with_code(code))
     }
 
     /// With `--wait`, waits once for all entries. Proxies may still lack the earlier changes of those that this run has left
@@ -259,15 +266,23 @@ impl Apply {
 /// The transaction of a plan. With `--prune`, it fails if an entry with the mark has changed since the plan.
 fn request<'a>(client: &'a Client, reviewed: &SavedPlan) -> Request<'a> {
     let request = transaction::request(client, &reviewed.steps);
-    let mark = reviewed.pruned_mark.as_deref();
-    let index = reviewed.index.filter(|_| mark.is_some() && !reviewed.steps.is_empty()).map(|index| index.to_string());
-    request.param_if("mark", mark).param_if("mark-index", index.as_deref())
+    let Some(mark) = &reviewed.pruned_mark else { return request };
+
+    let request = request.param("mark", mark);
+    match reviewed.index {
+        Some(index) if !reviewed.steps.is_empty() => request.param("mark-index", &index.to_string()),
+        _ => request,
+    }
 }
 
 /// Like [`request`], for the dry run whose effects are compared with the reviewed ones.
 fn guarded<'a>(client: &'a Client, reviewed: &SavedPlan) -> Request<'a> {
-    let index = reviewed.index.filter(|_| reviewed.is_truncated()).map(|index| index.to_string());
-    request(client, reviewed).param_if("policy-index", index.as_deref())
+    let request = request(client, reviewed);
+    match reviewed.index {
+        // The effects of a truncated plan cannot all be compared, so the policy must not have changed at all.
+        Some(index) if reviewed.is_truncated() => request.param("policy-index", &index.to_string()),
+        _ => request,
+    }
 }
 
 fn check_reviewed(reviewed: &SavedPlan, plan: &Json<Plan>) -> Result<(), Failure> {
@@ -283,8 +298,10 @@ fn check_reviewed(reviewed: &SavedPlan, plan: &Json<Plan>) -> Result<(), Failure
     Err(nothing_written(lines.chain(["Make a new plan, and review it.".to_owned()])))
 }
 
-/// Writes the steps. `is_delayed`: time has passed since the review, so the write depends on the state at `planned_at`, whose
-/// effects are reviewed ones.
+/// Writes the steps of a reviewed plan.
+///
+/// If time has passed since the review (`is_delayed`), the write succeeds only if the policy is still as it was at the index
+/// `planned_at`. After a change of the policy, it is retried as long as a new dry run has the reviewed effects.
 async fn commit(
     client: &Client,
     reviewed: &SavedPlan,
@@ -293,13 +310,18 @@ async fn commit(
 ) -> Result<(), Failure> {
     let steps = &reviewed.steps;
     for _ in 0..ATTEMPTS_MAX {
-        let index = planned_at.filter(|_| is_delayed).map(|index| index.to_string());
-        let Err(error) = request(client, reviewed).param_if("policy-index", index.as_deref()).send().await else {
-            return Ok(());
-        };
-        if !is_delayed || !transaction::errors(&error).iter().any(|(position, _)| *position >= steps.len()) {
+        let mut write = request(client, reviewed);
+        if is_delayed && let Some(index) = planned_at {
+            write = write.param("policy-index", &index.to_string());
+        }
+        let Err(error) = write.send().await else { return Ok(()) };
+
+        // The server reports a failed condition at a position after those of the steps.
+        let has_failed_condition = transaction::errors(&error).iter().any(|(position, _)| *position >= steps.len());
+        if !is_delayed || !has_failed_condition {
             return Err(refused(&error, steps));
         }
+
         let plan = dry_run(guarded(client, reviewed), steps).await?;
         check_reviewed(reviewed, &plan)?;
         planned_at = plan.typed.index;

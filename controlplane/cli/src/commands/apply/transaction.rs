@@ -43,7 +43,7 @@ impl Step {
 }
 
 /// The answer to a transaction.
-pub(crate) type Outcome = TxnAnswer<Vec<ResultRow<'static>>>;
+pub(crate) type TransactionAnswer = TxnAnswer<Vec<ResultRow<'static>>>;
 
 /// The request for a transaction of these steps.
 pub(crate) fn request<'a>(client: &'a Client, steps: &[Step]) -> Request<'a> {
@@ -89,14 +89,14 @@ pub(crate) fn planned(steps: &[Step], plan: &Plan) -> (Vec<Step>, Vec<Step>) {
 /// The reasons for which a transaction has failed, each with the position of its step. A condition follows the steps.
 pub(crate) fn errors(error: &ClientError) -> Vec<(usize, String)> {
     let ClientError::Status { status: StatusCode::CONFLICT, text, .. } = error else { return Vec::new() };
-    let outcome: Outcome = parse(text.as_bytes()).unwrap_or_default();
+    let answer: TransactionAnswer = parse(text.as_bytes()).unwrap_or_default();
     let reason = |error: &ErrorRow| {
         let position = error.op_index.unwrap_or(usize::MAX);
         let what = one_line(&error.what);
         let is_stale = ErrorCode::of(&what) == Some(ErrorCode::StaleIndex);
         (position, if is_stale { "the entry has changed since the plan was made".to_owned() } else { what })
     };
-    outcome.errors.iter().flatten().map(reason).collect()
+    answer.errors.iter().flatten().map(reason).collect()
 }
 
 /// The error for a transaction that has failed, with the entry of each operation that was refused.

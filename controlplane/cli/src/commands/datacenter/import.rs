@@ -94,7 +94,7 @@ impl Import {
         if self.steps.is_empty() {
             return Ok(None);
         }
-        let written = transaction::request(primary, &self.steps).read::<transaction::Outcome>().await;
+        let written = transaction::request(primary, &self.steps).read::<transaction::TransactionAnswer>().await;
         let written = written.map_err(|error| refused(&error, &self.steps)).context("Not joined")?;
         let Some([ResultRow::Config { modify_index, .. }, ..]) = written.results.as_deref() else { return Ok(None) };
         Ok(Some(*modify_index))

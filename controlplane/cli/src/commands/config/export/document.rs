@@ -90,7 +90,9 @@ fn remove(value: &mut Value, path: &[String]) {
         (Value::Array(items), _) => items.iter_mut().for_each(|item| remove(item, path)),
         (Value::Object(fields), [last]) => fields.retain(|name, field| name != last || !may_be_default(name, field)),
         (Value::Object(fields), [first, rest @ ..]) => {
-            fields.get_mut(first).into_iter().for_each(|field| remove(field, rest))
+            if let Some(field) = fields.get_mut(first) {
+                remove(field, rest);
+            }
         }
         _ => {}
     }

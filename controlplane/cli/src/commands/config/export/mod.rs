@@ -258,9 +258,14 @@ impl Export {
 
 /// Whether the file of the entry `KIND/NAME` has a certificate with its private key.
 fn has_private_key(path: &Path, object: &str) -> bool {
-    let documents = || entries::load(&path.to_string_lossy()).unwrap_or_default().into_iter();
-    kind_and_name(object).0 == Kind::InlineCertificate.as_str()
-        && documents().any(|one| ConfigEntry::decode(one.value).is_ok_and(|entry| document::has_secret(&entry)))
+    let (kind, _) = kind_and_name(object);
+    if kind != Kind::InlineCertificate.as_str() {
+        return false;
+    }
+
+    let documents = entries::load(&path.to_string_lossy()).unwrap_or_default();
+    let mut entries = documents.into_iter().filter_map(|document| ConfigEntry::decode(document.value).ok());
+    entries.any(|entry| document::has_secret(&entry))
 }
 
 /// The document of the default intention policy; `None` if the token may not read it.
