@@ -132,22 +132,17 @@ impl GrantFlags {
         note: Option<&str>,
         meta: &Meta,
     ) -> Result<(), Failure> {
-        let ([from, to], Some(duration)) = (services, self.duration) else {
-            return Err(Failure::new(
-                "Error: expected a source, a destination and --for, as in: web payments --for 2h",
-            ));
-        };
+        const USAGE: &str = "Error: expected a source, a destination and --for, as in: web payments --for 2h";
+        let [from, to] = services else { return Err(Failure::new(USAGE)) };
+        let Some(duration) = self.duration else { return Err(Failure::new(USAGE)) };
         if from.starts_with("peer:") {
             return Err(Failure::new("Error: the source of a grant cannot be the service of a peer"));
         }
         let from = full_name(client, from)?;
         let to = full_name(client, to)?;
-        let id = self.name.clone().unwrap_or_else(|| format!("{:08x}", rand::random::<u32>()));
-        let prefix = Grant::name_of(&to.as_str().into(), "");
-        let name = if id.starts_with(&prefix) { id } else { prefix + &id };
-        let http = json!({ "Methods": self.method, "PathPrefix": self.path_prefix, "PathExact": self.path_exact });
-        let is_limited = !self.method.is_empty() || self.path_prefix.is_some() || self.path_exact.is_some();
-        let permissions = Vec::from_iter(is_limited.then(|| json!({ "Action": "allow", "HTTP": http })));
+
+        let name = self.entry_name(&to);
+        let permissions = self.permissions();
         let reason = self.reason.as_deref().or(note).map(str::trim);
         let document = json!({
             "Kind": "grant", "Name": name, "From": from, "To": to, "Permissions": permissions, "Reason": reason, "Meta": meta,
@@ -155,10 +150,29 @@ impl GrantFlags {
         let client = client.clone().without_namespace();
         let request = client.put("/v1/config").param("for", &duration.to_string()).json(document);
         request.send().await.context("Error creating the grant")?;
-        // A secondary datacenter may not have its copy yet.
-        let stored = client.get(format!("{PATH}/{}", encode_segment(&name))).read::<Grant>().await;
-        let end = stored.map_or_else(|_| format!("for {duration}"), |grant| format!("until {}", grant.until));
+
+        // Only the stored grant has the end time. A secondary datacenter may not have its copy yet.
+        let end = match client.get(format!("{PATH}/{}", encode_segment(&name))).read::<Grant>().await {
+            Ok(grant) => format!("until {}", grant.until),
+            Err(_) => format!("for {duration}"),
+        };
         output::print(&printable(&format!("Created: {from} => {to} (allow {end}, grant {name})")))
+    }
+
+    /// The name of the config entry: the destination's prefix, and then `--name` or a random ID.
+    fn entry_name(&self, destination: &str) -> String {
+        let id = self.name.clone().unwrap_or_else(|| format!("{:08x}", rand::random::<u32>()));
+        let prefix = Grant::name_of(&destination.into(), "");
+        if id.starts_with(&prefix) { id } else { prefix + &id }
+    }
+
+    /// The HTTP permissions that limit the grant. Empty if it allows all calls.
+    fn permissions(&self) -> Vec<serde_json::Value> {
+        if self.method.is_empty() && self.path_prefix.is_none() && self.path_exact.is_none() {
+            return Vec::new();
+        }
+        let http = json!({ "Methods": self.method, "PathPrefix": self.path_prefix, "PathExact": self.path_exact });
+        vec![json!({ "Action": "allow", "HTTP": http })]
     }
 }
 

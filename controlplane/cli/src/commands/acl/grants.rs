@@ -36,25 +36,29 @@ impl Grants {
 
     /// The identities and the templated policy in the flags.
     pub(super) fn identities(&self, namespace: &str) -> Result<IdentityRows, Failure> {
-        let template = |name: &String| -> Result<_, Failure> {
-            let mut template_variables = self.var.as_deref().map(variables).transpose()?;
-            if let Some(named) = template_variables.as_mut().filter(|_| name != "builtin/node") {
-                named.name = weft_names::namespace::qualify(namespace, &named.name);
-            }
-            Ok(TemplatedPolicyBody {
-                template_name: name.clone(),
-                template_variables,
-                ..TemplatedPolicyBody::default()
-            })
-        };
+        let services = self.service_identity.iter().map(|given| weft_names::namespace::qualify(namespace, given));
+        let templates = self.templated_policy.iter().map(|name| self.templated_policy_body(name, namespace));
+
         Ok(IdentityRows {
-            service_identities: self
-                .service_identity
-                .iter()
-                .map(|given| service(&weft_names::namespace::qualify(namespace, given)))
-                .collect(),
+            service_identities: services.map(|qualified| service(&qualified)).collect(),
             node_identities: self.node_identity.iter().map(|given| node(given)).collect::<Result<_, _>>()?,
-            templated_policies: self.templated_policy.iter().map(template).collect::<Result<_, _>>()?,
+            templated_policies: templates.collect::<Result<_, _>>()?,
+        })
+    }
+
+    fn templated_policy_body(&self, template: &str, namespace: &str) -> Result<TemplatedPolicyBody, Failure> {
+        let mut template_variables = self.var.as_deref().map(variables).transpose()?;
+        // Nodes have no namespaces.
+        if template != "builtin/node"
+            && let Some(variables) = &mut template_variables
+        {
+            variables.name = weft_names::namespace::qualify(namespace, &variables.name);
+        }
+
+        Ok(TemplatedPolicyBody {
+            template_name: template.to_owned(),
+            template_variables,
+            ..TemplatedPolicyBody::default()
         })
     }
 }

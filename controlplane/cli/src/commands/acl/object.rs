@@ -58,10 +58,14 @@ impl<T: DeserializeOwned + Default> Kind<T> {
             (None, Some(name)) => ("name", name),
             (None, None) => return Err(Failure::new(format!("Must specify the {noun} by --id or --name"))),
         };
-        let all: Vec<T> = client.get(self.list_path).read().await.context(format!("Error determining {noun} ID"))?;
-        let fits = |[id, name]: &[&str; 2]| if field == "id" { id.starts_with(wanted) } else { *name == wanted };
-        let found: Vec<_> = all.iter().map(self.id_and_name).filter(fits).collect();
-        match found.as_slice() {
+
+        let objects: Vec<T> =
+            client.get(self.list_path).read().await.context(format!("Error determining {noun} ID"))?;
+        let is_by_id = id.is_some();
+        let fits = |[id, name]: &[&str; 2]| if is_by_id { id.starts_with(wanted) } else { *name == wanted };
+        let matching: Vec<_> = objects.iter().map(self.id_and_name).filter(fits).collect();
+
+        match matching.as_slice() {
             [[id, _]] => Ok((*id).to_owned()),
             [] => Err(Failure::new(format!("Error determining {noun} ID: No such {noun} with {field} {wanted}"))),
             _ => Err(Failure::new(format!("Error determining {noun} ID: {wanted} matches several"))),

@@ -24,20 +24,33 @@ impl MetaFields {
     /// Formats the fields of an ACL object, one per line, and after them its hash and its create and modify indexes.
     /// `width` is the width of the column with the field names.
     fn lines(self, width: usize, fields: &Fields<'_>, hash: Option<&str>, indexes: [u64; 2]) -> String {
-        let bytes = hash.filter(|_| self == Self::Hex).and_then(|hash| STANDARD.decode(hash).ok());
-        let hex = bytes.map(|bytes| joined(bytes.iter().map(|byte| format!("{byte:02x}")), ""));
+        let hash = hash.map(|hash| self.format_hash(hash));
         let [created, modified] = indexes.map(|index| index.to_string());
-        let meta = [
-            ("Hash", hex.as_deref().or(hash)),
-            ("Create Index", Some(created.as_str())),
-            ("Modify Index", Some(modified.as_str())),
-        ];
-        let line = |(name, value): (&str, Option<&str>)| {
-            let line = format!("{:width$}{}", format!("{name}:"), value?);
-            Some(format!("{}\n", line.trim_end()))
-        };
-        let shown: String = fields.iter().copied().filter_map(line).collect();
-        if self == Self::Hidden { shown } else { shown + &meta.into_iter().filter_map(line).collect::<String>() }
+
+        let mut shown = fields.to_vec();
+        if self != Self::Hidden {
+            shown.push(("Hash", hash.as_deref()));
+            shown.push(("Create Index", Some(&created)));
+            shown.push(("Modify Index", Some(&modified)));
+        }
+
+        let mut text = String::new();
+        for (name, value) in shown {
+            let Some(value) = value else { continue };
+            let line = format!("{:width$}{value}", format!("{name}:"));
+            text.push_str(line.trim_end());
+            text.push('\n');
+        }
+        text
+    }
+
+    fn format_hash(self, base64: &str) -> String {
+        if self == Self::Hex
+            && let Ok(bytes) = STANDARD.decode(base64)
+        {
+            return joined(bytes.iter().map(|byte| format!("{byte:02x}")), "");
+        }
+        base64.to_owned()
     }
 }
 
@@ -85,10 +98,12 @@ pub(super) fn token(token: &TokenRow, meta: MetaFields) -> String {
 
 /// A token, and below it its roles and policies in full if the answer has them.
 pub(super) fn expanded_token(row: &TokenRow, meta: MetaFields) -> String {
-    let roles = row.expanded.iter().flat_map(|all| &all.expanded_roles).map(|one| role(one, MetaFields::Base64));
-    let policies =
-        row.expanded.iter().flat_map(|all| &all.expanded_policies).map(|one| policy(one, MetaFields::Base64));
-    joined([token(row, meta)].into_iter().chain(roles).chain(policies), "\n")
+    let mut sections = vec![token(row, meta)];
+    if let Some(expanded) = &row.expanded {
+        sections.extend(expanded.expanded_roles.iter().map(|row| role(row, MetaFields::Base64)));
+        sections.extend(expanded.expanded_policies.iter().map(|row| policy(row, MetaFields::Base64)));
+    }
+    sections.join("\n")
 }
 
 pub(super) fn policy(policy: &PolicyRow, meta: MetaFields) -> String {

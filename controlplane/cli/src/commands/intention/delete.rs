@@ -2,6 +2,7 @@
 
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context};
+use weft_model::intention::Action;
 
 use super::selector::IntentionSelector;
 use crate::commands::grant;
@@ -25,22 +26,31 @@ impl Delete {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let selector = IntentionSelector::read(&self.target)?;
         let client = self.write.client(env)?;
-        // The API accepts the deletion of a missing intention, but a mistyped name should be an error.
-        let found = selector.fetch(&client).await.context("Error reading the intention")?;
-        // Whoever undoes `create --for` must not delete the denial that the grant has suspended.
-        let allows = found.as_ref().is_some_and(|one| super::show::action(&one.typed) == "allow");
-        if self.target.len() == 2 && grant::revoke(&client, &self.target).await? && !allows {
-            if let Some(kept) = found {
-                output::print(&format!(
-                    "Kept: {}. Run the command again to delete it.",
-                    super::show::line(&kept.typed)
-                ))?;
+        let existing = selector.fetch(&client).await.context("Error reading the intention")?;
+
+        // Undoing `create --for` revokes the grant, and must not delete a deny rule that the grant has suspended.
+        let has_revoked_grant = self.target.len() == 2 && grant::revoke(&client, &self.target).await?;
+        let is_plain_allow = existing.as_ref().is_some_and(|intention| is_plain_allow(&intention.typed));
+        if has_revoked_grant && !is_plain_allow {
+            if let Some(kept) = existing {
+                let kept = super::show::line(&kept.typed);
+                output::print(&format!("Kept: {kept}. Run the command again to delete it."))?;
             }
             return self.write.finish(&client).await;
         }
-        found.ok_or_else(|| selector.not_found())?;
+
+        // The API accepts the deletion of a missing intention, but a mistyped name should be an error.
+        if existing.is_none() {
+            return Err(selector.not_found());
+        }
         selector.delete(&client).await.context("Error deleting the intention")?;
         output::print("Intention deleted.")?;
         self.write.finish(&client).await
     }
+}
+
+/// Whether an intention allows all calls, and is not in audit mode.
+fn is_plain_allow(intention: &super::show::Intention) -> bool {
+    let allows = intention.action.as_ref().is_some_and(|action| action.is(Action::Allow));
+    allows && !intention.audit && intention.permissions.as_ref().is_none_or(Vec::is_empty)
 }

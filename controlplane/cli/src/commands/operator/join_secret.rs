@@ -35,29 +35,41 @@ impl JoinSecret {
             Err(ClientError::Status { status: http::StatusCode::BAD_REQUEST, .. }) => Vec::new(),
             answer => answer.context("Error listing peerings")?,
         };
-        let agents = members.iter().filter(|one| one.status == FAILED).map(|one| format!("the agent {}", one.name));
-        let others = overview
-            .others
-            .iter()
-            .filter(|one| !one.reachable)
-            .map(|one| format!("the datacenter {}: {}", one.name, one.error));
-        // Only a peer that dials this cluster verifies its servers.
-        let peers = peerings.iter().filter(|one| one.peer_id.is_none()).filter_map(|one| match &*one.state {
-            "PENDING" => Some(format!("the peer {}, which has not used its token", one.name)),
-            "ESTABLISHING" | "FAILING" => Some(format!("the peer {}", one.name)),
-            _ => None,
-        });
-        let away: String = agents.chain(others).chain(peers).map(|who| format!("  {}\n", printable(&who))).collect();
+
+        let disconnected = disconnected(&members, &overview, &peerings);
+        let away: String = disconnected.iter().map(|party| format!("  {}\n", printable(party))).collect();
         if away.is_empty() {
             return output::finish(&format!(
                 "Nobody is {}. The next round of a rotation can begin.",
                 crate::labels::sync_state("away")
             ));
         }
+
         output::print(&format!(
             "{}, and locked out by the next round of a rotation:\n{away}Wait until they are connected, or remove them.",
             if output::is_terminal() { "Disconnected" } else { "Away" }
         ))?;
         Ok(FOUND_FAULT)
     }
+}
+
+/// Describes the agents, datacenters and peers that cannot learn of a new secret at present.
+fn disconnected(members: &[Member], overview: &Overview, peerings: &[PeeringRow]) -> Vec<String> {
+    let mut parties = Vec::new();
+    for agent in members.iter().filter(|member| member.status == FAILED) {
+        parties.push(format!("the agent {}", agent.name));
+    }
+    for datacenter in overview.others.iter().filter(|datacenter| !datacenter.reachable) {
+        parties.push(format!("the datacenter {}: {}", datacenter.name, datacenter.error));
+    }
+
+    // Only a peer that dials this cluster verifies its servers.
+    for peering in peerings.iter().filter(|peering| peering.peer_id.is_none()) {
+        match &*peering.state {
+            "PENDING" => parties.push(format!("the peer {}, which has not used its token", peering.name)),
+            "ESTABLISHING" | "FAILING" => parties.push(format!("the peer {}", peering.name)),
+            _ => {}
+        }
+    }
+    parties
 }

@@ -71,10 +71,12 @@ impl Policy {
             Self::SetDefault { policy, trial, dry_run, write } => {
                 let client = write.client(env)?;
                 let document = json!(DefaultPolicyDocument { default_policy: policy });
+
                 let tried = client.post(format!("{DEFAULT_POLICY}/trial")).json(document.clone());
-                if let Some(code) = try_first(&client, (trial, *dry_run), tried).await? {
+                if let Some(code) = try_first(&client, trial, *dry_run, tried).await? {
                     return Ok(code);
                 }
+
                 let request = client.put(DEFAULT_POLICY).json(document);
                 request.send().await.context("Error setting the default intention policy")?;
                 output::print(&format!("Default intention policy set to {policy}"))?;
@@ -82,18 +84,20 @@ impl Policy {
             }
             Self::SetOutside { policy, service, trial, dry_run, write } => {
                 let client = write.client(env)?;
-                let (kind, name) =
-                    service.as_ref().map_or(("mesh", "mesh".to_owned()), |it| ("service-defaults", it.full(&client)));
+                let (kind, name) = match service {
+                    Some(service) => ("service-defaults", service.full(&client)),
+                    None => ("mesh", "mesh".to_owned()),
+                };
                 let client = client.without_namespace();
-                let steps = [with_outside(&client, (kind, &name), policy).await?];
-                if let Some(code) = try_first(&client, (trial, *dry_run), transaction::request(&client, &steps)).await?
-                {
+                let steps = [with_outside(&client, kind, &name, policy).await?];
+
+                let tried = transaction::request(&client, &steps);
+                if let Some(code) = try_first(&client, trial, *dry_run, tried).await? {
                     return Ok(code);
                 }
-                transaction::request(&client, &steps)
-                    .send()
-                    .await
-                    .map_err(|error| transaction::refused(&error, &steps))?;
+
+                let request = transaction::request(&client, &steps);
+                request.send().await.map_err(|error| transaction::refused(&error, &steps))?;
                 output::print(&format!("Outside set to {policy} in {kind}/{name}"))?;
                 write.wait.finish(&client).await
             }
@@ -104,7 +108,8 @@ impl Policy {
 /// Runs the trial that the flags ask for. Returns the exit code if nothing is to be written.
 async fn try_first(
     client: &Client,
-    (flags, dry_run): (&TrialFlags, bool),
+    flags: &TrialFlags,
+    dry_run: bool,
     tried: Request<'_>,
 ) -> Result<Option<u8>, Failure> {
     if let Some(report) = flags.run(client, tried).await? {
@@ -113,11 +118,15 @@ async fn try_first(
             return Ok(Some(FOUND_FAULT));
         }
     }
-    dry_run.then(|| output::finish("Dry run: nothing was written.")).transpose()
+
+    if dry_run {
+        return output::finish("Dry run: nothing was written.").map(Some);
+    }
+    Ok(None)
 }
 
 /// The step that changes only `Outside` in an entry, unless somebody writes the entry in between.
-async fn with_outside(client: &Client, (kind, name): (&str, &str), policy: &str) -> Result<Step, Failure> {
+async fn with_outside(client: &Client, kind: &str, name: &str, policy: &str) -> Result<Step, Failure> {
     let mut step = Step::editing(client, kind, name).await?;
     step.config.entry["Outside"] = policy.into();
     Ok(step)

@@ -34,7 +34,8 @@ pub(super) fn write(folder: &Path, suggested: &[Value], rules: &Rules, format: S
         let refuse = |path: &Path, why: &str| {
             Err(Failure::new(printable(&format!("No file was written: {} {why}", path.display()))))
         };
-        let (path, syntax) = match (!is_destination).then(|| existing.remove(name)).flatten() {
+        let existing_file = if is_destination { None } else { existing.remove(name) };
+        let (path, syntax) = match existing_file {
             Some(Existing { path, syntax: Some(syntax), .. }) if force => (path, syntax),
             Some(Existing { path, syntax: Some(_), .. }) => return refuse(&path, "exists. Overwrite it with --force"),
             Some(Existing { path, .. }) => {
@@ -59,18 +60,31 @@ pub(super) fn write(folder: &Path, suggested: &[Value], rules: &Rules, format: S
 
 /// The `service-intentions` entries in a folder, by name. Invalid files are left to `apply`, which refuses them.
 fn read(folder: &Path, rules: &Rules) -> Result<BTreeMap<String, Existing>, Failure> {
-    let mut found = BTreeMap::new();
-    let paths = Vec::from_iter(folder.is_dir().then(|| folder.display().to_string()));
-    for file in files::list(&paths, Purpose::Base)? {
+    let mut existing = BTreeMap::new();
+    if !folder.is_dir() {
+        return Ok(existing);
+    }
+
+    for file in files::list(&[folder.display().to_string()], Purpose::Base)? {
         let documents = entries::load(&file).unwrap_or_default();
-        let syntax =
-            [Syntax::Hcl, Syntax::Json].into_iter().find(|one| entries::has_extension(&file, &[one.extension()]));
-        let syntax = syntax.or(entries::is_yaml(&file).then_some(Syntax::Yaml)).filter(|_| documents.len() == 1);
-        for entry in documents.into_iter().filter_map(|one| ConfigEntry::decode(one.value).ok()) {
-            let Some(own) = entry.document::<ServiceIntentions>() else { continue };
-            let is_stored = rules.get(&own.name).is_some_and(|one| one.sources == own.sources && one.jwt == own.jwt);
-            found.insert(own.name.to_string(), Existing { path: PathBuf::from(&file), syntax, is_stored });
+        // A file with several entries cannot be rewritten.
+        let syntax = if documents.len() == 1 { syntax_of(&file) } else { None };
+
+        for document in documents {
+            let Ok(entry) = ConfigEntry::decode(document.value) else { continue };
+            let Some(in_file) = entry.document::<ServiceIntentions>() else { continue };
+            let stored = rules.get(&in_file.name);
+            let is_stored = stored.is_some_and(|stored| stored.sources == in_file.sources && stored.jwt == in_file.jwt);
+            existing.insert(in_file.name.to_string(), Existing { path: PathBuf::from(&file), syntax, is_stored });
         }
     }
-    Ok(found)
+    Ok(existing)
+}
+
+/// The syntax that a file's extension stands for, if weft can write it.
+fn syntax_of(file: &str) -> Option<Syntax> {
+    if entries::is_yaml(file) {
+        return Some(Syntax::Yaml);
+    }
+    [Syntax::Hcl, Syntax::Json].into_iter().find(|syntax| entries::has_extension(file, &[syntax.extension()]))
 }

@@ -98,55 +98,64 @@ impl Suggest {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?.expecting_filtered();
         // Callers and wildcards of all namespaces count.
-        let all = client.clone().without_namespace();
-        let intentions = async || {
-            all.get("/v1/config/service-intentions").read::<Vec<Value>>().await.context("Error reading the intentions")
-        };
+        let unscoped = client.clone().without_namespace();
         if self.outside {
-            let stored = intentions().await?;
-            let request = all.get("/v1/weft/outside").param("window", &self.window);
-            let request = request.param_if("from", self.from.as_ref().map(|from| from.full(&client)).as_deref());
-            let answer: OutsideAnswer = request.read().await.context("Error reading the calls")?;
-            let outside::Suggestion { entries, added, left_out } =
-                outside::suggest(&answer.calls, &stored, self.refused);
-            let claims = "The names are those that the applications have sent: check each one before you allow it.\n";
-            let added = section("New intentions", added).map_or_else(|| NOTHING.to_owned(), |added| added + claims);
-            let report = added + &section("Left out", left_out).unwrap_or_default() + &labels::unseen_outside(&answer);
-            return self.finish(&report, &entries, &stored);
+            self.suggest_for_egress(&client, &unscoped).await
+        } else {
+            self.suggest_for_mesh(&client, &unscoped).await
         }
-        let mut edges: EdgesAnswer = all
-            .get("/v1/weft/edges")
-            .param("window", &self.window)
-            .param("needs", "")
-            .read()
-            .await
-            .context("Error reading the calls")?;
-        let proxies = all.get("/v1/weft/proxies").param("all", "").read().await.context("Error reading the proxies")?;
-        let mut topology: Topology =
-            all.get("/v1/weft/topology").param("needs", "").read().await.context("Error reading the services")?;
-        let stored = intentions().await?;
+    }
+
+    /// Suggests the entries for the observed calls to hosts outside the mesh. `unscoped` is `client` without its namespace.
+    async fn suggest_for_egress(&self, client: &Client, unscoped: &Client) -> CommandResult {
+        let stored = stored_intentions(unscoped).await?;
+        let caller = self.from.as_ref().map(|from| from.full(client));
+        let request =
+            unscoped.get("/v1/weft/outside").param("window", &self.window).param_if("from", caller.as_deref());
+        let answer: OutsideAnswer = request.read().await.context("Error reading the calls")?;
+
+        let outside::Suggestion { entries, added, left_out } = outside::suggest(&answer.calls, &stored, self.refused);
+
+        let caution = "The names are those that the applications have sent: check each one before you allow it.\n";
+        let mut report = match section("New intentions", added) {
+            Some(added) => added + caution,
+            None => NOTHING.to_owned(),
+        };
+        report.extend(section("Left out", left_out));
+        report += &labels::unseen_outside(&answer);
+        self.finish(&report, &entries, &stored)
+    }
+
+    /// Suggests the intentions for the calls between services. `unscoped` is `client` without its namespace.
+    async fn suggest_for_mesh(&self, client: &Client, unscoped: &Client) -> CommandResult {
+        let request = unscoped.get("/v1/weft/edges").param("window", &self.window).param("needs", "");
+        let mut edges: EdgesAnswer = request.read().await.context("Error reading the calls")?;
+        let request = unscoped.get("/v1/weft/proxies").param("all", "");
+        let proxies = request.read().await.context("Error reading the proxies")?;
+        let request = unscoped.get("/v1/weft/topology").param("needs", "");
+        let mut topology: Topology = request.read().await.context("Error reading the services")?;
+        let stored = stored_intentions(unscoped).await?;
+
+        // An older server does not say which calls need an intention, so work that out from the stored rules.
         if !topology.has_needs {
-            let offline = stored_rules(&all, &stored).await?;
-            edges
-                .edges
-                .iter_mut()
-                .chain(&mut edges.incoming)
-                .for_each(|it| it.need = Some(offline.need(&it.from, &it.to)));
-            topology.calls.iter_mut().for_each(|it| it.need = Some(offline.need(&it.from, &it.to)));
+            let offline = stored_rules(unscoped, &stored).await?;
+            for edge in edges.edges.iter_mut().chain(&mut edges.incoming) {
+                edge.need = Some(offline.need(&edge.from, &edge.to));
+            }
+            for call in &mut topology.calls {
+                call.need = Some(offline.need(&call.from, &call.to));
+            }
         }
 
-        let (added, left_out) = self.sort(&client, &edges, &topology.calls);
+        let (added, left_out) = self.sort(client, &edges, &topology.calls);
         let coverage = coverage::of(&edges, &proxies, &topology.services, age);
-        let rows = |pairs: &Pairs<'_>| {
-            Vec::from_iter(pairs.iter().map(|((from, to), text)| [format!("{from} => {to}"), text.clone()]))
-        };
-        let report = [
-            section(&coverage.summary, coverage.seen).or(Some(format!("{}.\n", coverage.summary))),
-            section("New intentions", rows(&added)).or(Some(NOTHING.to_owned())),
-            section("Left out", rows(&left_out)),
-            section("Not observed", coverage.gaps),
-        ];
-        let report = report.into_iter().flatten().collect::<String>() + &traffic_stats::incomplete(&edges);
+
+        let mut report =
+            section(&coverage.summary, coverage.seen).unwrap_or_else(|| format!("{}.\n", coverage.summary));
+        report += section("New intentions", rows(&added)).as_deref().unwrap_or(NOTHING);
+        report.extend(section("Left out", rows(&left_out)));
+        report.extend(section("Not observed", coverage.gaps));
+        report += &traffic_stats::incomplete(&edges);
         self.finish(&report, &extended(&stored, &added), &stored)
     }
 
@@ -249,6 +258,14 @@ async fn stored_rules(client: &Client, intentions: &[Value]) -> Result<Offline, 
         Refusal::Request(text) => text,
     };
     offline.map_err(reasons).context("The servers are older, and have entries that this version of weft refuses")
+}
+
+async fn stored_intentions(client: &Client) -> Result<Vec<Value>, Failure> {
+    client.get("/v1/config/service-intentions").read().await.context("Error reading the intentions")
+}
+
+fn rows(pairs: &Pairs<'_>) -> Vec<[String; 2]> {
+    pairs.iter().map(|((from, to), text)| [format!("{from} => {to}"), text.clone()]).collect()
 }
 
 /// The entries of the destinations of `added`: the stored documents with the new sources.

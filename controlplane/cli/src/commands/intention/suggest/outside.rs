@@ -64,8 +64,7 @@ pub(super) fn suggest(rows: &[OutsideRow], stored: &[Value], with_refused: bool)
 /// Different hosts get different names.
 fn name(host: &str, port: u16) -> ServiceName {
     let is_plain = host.len() <= HOST_MAX && !host.contains(['-', '_', ':']);
-    let text: String =
-        host.chars().take(HOST_MAX).map(|it| if it.is_ascii_alphanumeric() { it } else { '-' }).collect();
+    let text: String = host.chars().take(HOST_MAX).map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect();
     let suffix = if is_plain { String::new() } else { format!("-{}", digest(host)) };
     format!("outside-{text}-{port}{suffix}").into()
 }

@@ -64,30 +64,39 @@ impl Recover {
 
 /// The servers that `peers` selects as members of the recovered cluster. The server whose data directory is recovered
 /// is always one of them.
-fn chosen(own: u64, known: &BTreeMap<u64, Server>, peers: &[String]) -> Result<BTreeMap<u64, Server>, Failure> {
-    let mut members = BTreeMap::new();
-    let this =
-        known.get(&own).ok_or_else(|| Failure::new("Error recovering: this server is not a member of its cluster"))?;
-    members.insert(own, Server { read_replica: false, ..this.clone() });
+fn chosen(own_id: u64, known: &BTreeMap<u64, Server>, peers: &[String]) -> Result<BTreeMap<u64, Server>, Failure> {
+    let Some(this_server) = known.get(&own_id) else {
+        return Err(Failure::new("Error recovering: this server is not a member of its cluster"));
+    };
+    let mut members = BTreeMap::from([(own_id, Server { read_replica: false, ..this_server.clone() })]);
+
     for peer in peers {
-        let (name, address) = peer.split_once('=').map_or((peer.as_str(), None), |(name, at)| (name, Some(at)));
-        let mut found = known
-            .iter()
-            .filter(|(id, server)| server.name == name || server.server_id == name || id.to_string() == name);
-        let (Some((id, server)), None) = (found.next(), found.next()) else {
-            return Err(Failure::new(format!(
-                "Error recovering: {name:?} is not one of these servers\n{}",
-                table(known)
-            )));
+        let (name, new_address) = match peer.split_once('=') {
+            Some((name, address)) => (name, Some(address)),
+            None => (peer.as_str(), None),
         };
-        let mut server = members.get(id).unwrap_or(server).clone();
-        if let Some(address) = address {
+
+        let (id, server) = find_server(known, name)?;
+        let member = members.entry(id).or_insert_with(|| server.clone());
+        if let Some(address) = new_address {
             check_address(address)?;
-            server.address = address.to_owned();
+            address.clone_into(&mut member.address);
         }
-        members.insert(*id, server);
     }
     Ok(members)
+}
+
+/// Finds the only server with this node name, server ID or Raft ID. Returns it with its Raft ID.
+fn find_server<'a>(known: &'a BTreeMap<u64, Server>, name: &str) -> Result<(u64, &'a Server), Failure> {
+    let matching: Vec<_> = known
+        .iter()
+        .filter(|(id, server)| server.name == name || server.server_id == name || id.to_string() == name)
+        .collect();
+
+    match matching[..] {
+        [(&id, server)] => Ok((id, server)),
+        _ => Err(Failure::new(format!("Error recovering: {name:?} is not one of these servers\n{}", table(known)))),
+    }
 }
 
 fn check_address(address: &str) -> Result<(), Failure> {
