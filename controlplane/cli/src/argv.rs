@@ -348,7 +348,8 @@ mod tests {
 
         #[test]
         fn no_command_changes_a_value(value in values(), next in values()) {
-            let (value, next) = (OsStr::from_bytes(&value), OsStr::from_bytes(&next));
+            let value = OsStr::from_bytes(&value);
+            let next = OsStr::from_bytes(&next);
             for command in lenient_leaves(Cli::command()) {
                 let mut parsed = parser(&command);
                 let is_valued_flag = |arg: &&Arg| !arg.is_positional() && matches!(kind(arg), FlagKind::Valued);

@@ -63,30 +63,36 @@ pub(crate) fn connection_flags() -> Command {
 
 /// The tree with the help that people read.
 pub(crate) fn shortened(root: Command) -> Command {
-    let group = |(title, names): (&str, &str)| {
-        let commands = names.split(' ').filter_map(|name| root.find_subcommand(name));
-        let lines = commands.map(|it| format!("  {:14}{}\n", it.get_name(), crate::output::or_empty(it.get_about())));
-        format!("{title}:\n{}", lines.collect::<String>())
-    };
-    let template = format!(
-        "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{}{{after-help}}",
-        GROUPS.map(group).join("\n").trim_end()
-    );
+    let groups = GROUPS.map(|(title, names)| command_group(&root, title, names)).join("\n");
+    let template = format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\n{}{{after-help}}", groups.trim_end());
+
     let flags = connection_flags();
     root.help_template(template).mut_subcommands(|command| without(&flags, command))
 }
 
+/// Lists the commands with these space-separated names under a title.
+fn command_group(root: &Command, title: &str, names: &str) -> String {
+    let mut text = format!("{title}:\n");
+    for command in names.split(' ').filter_map(|name| root.find_subcommand(name)) {
+        text += &format!("  {:14}{}\n", command.get_name(), crate::output::or_empty(command.get_about()));
+    }
+    text
+}
+
+/// In the help of each command that has all the connection `flags`, replaces them with one pointer to their own page.
 fn without(flags: &Command, command: Command) -> Command {
-    let has = |command: &Command, id| command.get_arguments().any(|flag| flag.get_id() == id);
-    let command = command.mut_subcommands(|below| without(flags, below));
-    if !flags.get_arguments().all(|flag| has(&command, flag.get_id())) {
+    let command = command.mut_subcommands(|subcommand| without(flags, subcommand));
+    if !flags.get_arguments().all(|flag| has_flag(&command, flag)) {
         return command;
     }
+
     let examples = crate::output::or_empty(command.get_after_help());
-    let hidden = command.mut_args(|flag| {
-        if flags.get_arguments().any(|it| it.get_id() == flag.get_id()) { flag.hide(true) } else { flag }
-    });
-    hidden.after_help(format!("{examples}\n\n{CONNECTION}"))
+    let command = command.mut_args(|flag| if has_flag(flags, &flag) { flag.hide(true) } else { flag });
+    command.after_help(format!("{examples}\n\n{CONNECTION}"))
+}
+
+fn has_flag(command: &Command, flag: &clap::Arg) -> bool {
+    command.get_arguments().any(|argument| argument.get_id() == flag.get_id())
 }
 
 #[cfg(test)]

@@ -72,10 +72,11 @@ impl Connection {
 
     /// The name of a subset in a table. The controller names the pods of a Service by its name and a digest.
     pub(crate) fn subset<'a>(&self, name: &'a str) -> &'a str {
-        let is_digest = |end: &str| end.len() == 6 && end.chars().all(|it| it.is_ascii_hexdigit());
-        name.rsplit_once('-')
-            .filter(|(_, end)| self.is_kubernetes() && is_digest(end))
-            .map_or(name, |(service, _)| service)
+        let is_digest = |suffix: &str| suffix.len() == 6 && suffix.bytes().all(|byte| byte.is_ascii_hexdigit());
+        match name.rsplit_once('-') {
+            Some((service, suffix)) if self.is_kubernetes() && is_digest(suffix) => service,
+            _ => name,
+        }
     }
 }
 
@@ -112,7 +113,8 @@ impl MeshFlags {
         std::future::ready(self.of_agent(env).map(Connection::with_agent)).await
     }
 
-    /// `port` is that of the forwarder.
+    /// Connects to an agent, or else to the servers in the cluster of the kubeconfig file through a local forwarder at `port`.
+    /// In Kubernetes, it also resolves the service `arguments` to their names in the mesh.
     #[cfg(feature = "k8s")]
     pub(crate) async fn connect_at(
         &self,
@@ -123,12 +125,17 @@ impl MeshFlags {
         let client = self.of_agent(env)?;
         let context = weft_client::non_empty(&self.context);
         let has_agent = context.is_none() && (self.http.names_agent(env) || !client.is_absent().await);
-        let kubernetes = if has_agent { None } else { Some(weft_k8s::Kubernetes::connect(context).await) };
-        let kubernetes = match kubernetes {
-            Some(Ok(kubernetes)) => kubernetes,
-            Some(Err(error)) if context.is_some() => return Err(Failure::new(error)),
-            Some(Err(_)) | None => return Ok(Connection::with_agent(client)),
+        if has_agent {
+            return Ok(Connection::with_agent(client));
+        }
+
+        let kubernetes = match weft_k8s::Kubernetes::connect(context).await {
+            Ok(kubernetes) => kubernetes,
+            Err(error) if context.is_some() => return Err(Failure::new(error)),
+            // Nobody has asked for Kubernetes, so let the first request report that no agent runs.
+            Err(_) => return Ok(Connection::with_agent(client)),
         };
+
         let namespace =
             self.short_namespace.as_deref().or(Some(self.http.namespace(env))).filter(|name| !name.is_empty());
         let access = Access::open(&kubernetes, namespace).await.map_err(|error| match context {
@@ -138,17 +145,18 @@ impl MeshFlags {
                 client.address()
             )),
         })?;
+
         for argument in arguments {
-            access
-                .service_of(argument.given())
-                .await
-                .map_err(Failure::new)?
-                .into_iter()
-                .for_each(|name| argument.stands_for(name));
+            if let Some(name) = access.service_of(argument.given()).await.map_err(Failure::new)? {
+                argument.stands_for(name);
+            }
         }
-        let only = namespace
-            .filter(|_| arguments.is_empty())
-            .map(|_| if access.mirror.is_empty() { "default" } else { &access.mirror }.to_owned());
+
+        // As in kubectl, a namespace limits the output, unless services are named.
+        let mesh_namespace = if access.mirror.is_empty() { "default" } else { &access.mirror };
+        let is_limited = namespace.is_some() && arguments.is_empty();
+        let only = is_limited.then(|| mesh_namespace.to_owned());
+
         let (client, forwarder) = forwarded(&self.http, access.into(), port).await?;
         Ok(Connection { client, forwarder: Some(forwarder), only })
     }

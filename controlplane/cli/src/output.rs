@@ -144,7 +144,15 @@ pub(crate) fn pairs(meta: &Meta) -> Vec<String> {
 
 /// Escapes control characters, so that a text of a user cannot control the terminal.
 pub(crate) fn printable(text: &str) -> String {
-    text.chars().map(|one| if one.is_control() { one.escape_default().to_string() } else { one.to_string() }).collect()
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        if character.is_control() {
+            escaped.extend(character.escape_default());
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
 }
 
 /// Like [`table`], with the names of the columns in the first line.

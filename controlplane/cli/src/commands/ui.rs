@@ -44,7 +44,7 @@ impl Ui {
         let page = first_page(&connection.client);
         #[cfg(feature = "k8s")]
         if let Some(forwarder) = &connection.forwarder {
-            return self.show(env, (forwarder.server.address, &page), forwarder.key.reveal()).await;
+            return self.show(env, forwarder.server.address, &page, forwarder.key.reveal()).await;
         }
         check_token(&connection.client).await?;
         let key = uuid::Uuid::new_v4().to_string();
@@ -56,24 +56,27 @@ impl Ui {
             Router::new(|_| Box::pin(std::future::ready(Loopback::error(StatusCode::NOT_FOUND, String::new()))));
         let server =
             Loopback::start(port, &key, weft_api::with_ui(settings, nothing), api).await.map_err(Failure::new)?;
-        self.show(env, (server.address, &page), &key).await
+        self.show(env, server.address, &page, &key).await
     }
 
-    async fn show(&self, env: &Env, (address, page): (SocketAddr, &str), key: &str) -> CommandResult {
+    async fn show(&self, env: &Env, address: SocketAddr, page: &str, key: &str) -> CommandResult {
         let stop = weft_client::process::stop_signal()?;
         let url = format!("http://{address}/ui/{page}#token={key}");
         output::print(&url)?;
+
         let has_display = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| env.plain(name).is_some());
-        let program = env.plain("BROWSER").or(has_display.then_some("xdg-open"));
-        let page = program.filter(|_| env.is_terminal && !self.no_browser).and_then(|program| open(program, &url).ok());
-        eprintln!(
-            "{} Ctrl-C ends the UI.",
-            if page.is_some() {
-                "If no browser opens, open this address in one."
-            } else {
-                "Open this address in a browser."
-            }
-        );
+        let browser = env.plain("BROWSER").or(has_display.then_some("xdg-open"));
+        let opened_page = match browser {
+            Some(browser) if env.is_terminal && !self.no_browser => open(browser, &url).ok(),
+            _ => None,
+        };
+
+        let advice = if opened_page.is_some() {
+            "If no browser opens, open this address in one."
+        } else {
+            "Open this address in a browser."
+        };
+        eprintln!("{advice} Ctrl-C ends the UI.");
         stop.await;
         Ok(DONE)
     }

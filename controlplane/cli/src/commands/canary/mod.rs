@@ -76,10 +76,10 @@ impl Canary {
         match self {
             Self::Start(start) => start.run(env).await,
             Self::Status(status) => status.run(env).await,
-            Self::Pause(action) => action.run(env, "pause").await,
-            Self::Resume(action) => action.run(env, "resume").await,
-            Self::Promote(action) => action.run(env, "promote").await,
-            Self::Abort(action) => action.run(env, "abort").await,
+            Self::Pause(command) => command.run(env, Verb::Pause).await,
+            Self::Resume(command) => command.run(env, Verb::Resume).await,
+            Self::Promote(command) => command.run(env, Verb::Promote).await,
+            Self::Abort(command) => command.run(env, Verb::Abort).await,
         }
     }
 }
@@ -98,12 +98,34 @@ impl Status {
     }
 }
 
+/// What a command does to a running canary.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verb {
+    Pause,
+    Resume,
+    Promote,
+    Abort,
+}
+
+impl Verb {
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Pause => "pause",
+            Self::Resume => "resume",
+            Self::Promote => "promote",
+            Self::Abort => "abort",
+        }
+    }
+}
+
 impl Action {
-    async fn run(&self, env: &Env, action: &str) -> CommandResult {
+    async fn run(&self, env: &Env, verb: Verb) -> CommandResult {
+        let action = verb.as_str();
         let client = self.note.add_to(self.http.client(env)?.expecting_filtered());
         let answer = client.post(path(&self.service)).param("action", action).read().await;
         let row: CanaryRow = answer.context(format!("Cannot {action} the canary of {}", self.service))?;
-        let wanted = if action == "abort" { row.status.phase } else { Phase::Promoted };
+
+        let wanted = if verb == Verb::Abort { row.status.phase } else { Phase::Promoted };
         finish(&client, row, self.wait.then_some(wanted)).await
     }
 }

@@ -84,9 +84,11 @@ impl Nodes {
 
     fn cells(&self, [node, id, address, datacenter]: [&str; 4], maps: [&Option<Cow<'_, Meta>>; 2]) -> Vec<String> {
         let id = if self.detailed { id } else { id.split('-').next().unwrap_or(id) };
-        let maps = maps.map(|map| map.as_deref().map(output::pairs).unwrap_or_default().join(", "));
-        let cells = [node, id, address, datacenter].map(str::to_owned);
-        cells.into_iter().chain(maps.into_iter().filter(|_| self.detailed)).collect()
+        let mut cells = Vec::from([node, id, address, datacenter].map(str::to_owned));
+        if self.detailed {
+            cells.extend(maps.map(|map| map.as_deref().map(output::pairs).unwrap_or_default().join(", ")));
+        }
+        cells
     }
 
     fn table(&self, rows: &[Vec<String>]) -> String {

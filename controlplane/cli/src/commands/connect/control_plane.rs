@@ -21,13 +21,9 @@ pub(super) fn addresses(
     has_ca: bool,
 ) -> Result<Vec<Address>, Failure> {
     if let Some(given) = given {
-        let read = |one: &str| Address::parse(one.trim(), "gRPC address", GRPC, Security::Plain);
-        let found = given.split(',').map(read).collect::<Result<Vec<_>, _>>()?;
-        if found.iter().any(|one| one.is_secure() != found[0].is_secure()) {
-            return Err(Failure::new(format!("gRPC address {given:?}: expected https:// for all or for none")));
-        }
-        return Ok(found);
+        return parse_addresses(given);
     }
+
     let host = match http {
         // With an IP address instead of `localhost`, Envoy need not repeat DNS queries.
         Address::Tcp { host, .. } if host == "localhost" => "127.0.0.1".to_owned(),
@@ -36,6 +32,19 @@ pub(super) fn addresses(
     };
     let (port, security) = grpc_port(agent, has_ca)?;
     Ok(vec![Address::Tcp { host, port, security }])
+}
+
+/// Parses comma-separated gRPC addresses, which must agree on the use of TLS.
+fn parse_addresses(given: &str) -> Result<Vec<Address>, Failure> {
+    let mut addresses = Vec::new();
+    for text in given.split(',') {
+        addresses.push(Address::parse(text.trim(), "gRPC address", GRPC, Security::Plain)?);
+    }
+
+    if addresses.iter().any(|address| address.is_secure() != addresses[0].is_secure()) {
+        return Err(Failure::new(format!("gRPC address {given:?}: expected https:// for all or for none")));
+    }
+    Ok(addresses)
 }
 
 /// The agent's gRPC port, from the fields in which different versions of Consul return it.

@@ -142,10 +142,17 @@ impl Envoy {
 
 /// The relay of a gateway that can have certificates in files.
 async fn relay(resolved: &ResolvedProxy) -> Option<(Relay, Socket)> {
-    matches!(resolved.kind, ServiceKind::ApiGateway | ServiceKind::TerminatingGateway).then_some(())?;
-    let warn =
-        |why: &String| eprintln!("Warning: Envoy reads certificate files itself, and only when they are moved: {why}");
-    prepare_relay(resolved).await.inspect_err(warn).ok()
+    if !matches!(resolved.kind, ServiceKind::ApiGateway | ServiceKind::TerminatingGateway) {
+        return None;
+    }
+
+    match prepare_relay(resolved).await {
+        Ok(relay) => Some(relay),
+        Err(why) => {
+            eprintln!("Warning: Envoy reads certificate files itself, and only when they are moved: {why}");
+            None
+        }
+    }
 }
 
 async fn prepare_relay(resolved: &ResolvedProxy) -> Result<(Relay, Socket), String> {

@@ -99,8 +99,13 @@ impl GatewayFlags {
 
     /// A flag that is given without `--gateway`, and so in the meaning that it has for Consul's built-in proxy.
     pub(super) fn flag_of_builtin_proxy(&self) -> Option<&'static str> {
-        let flag = self.service.as_ref().map(|_| "--service").or(self.register.then_some("--register"));
-        flag.filter(|_| non_empty(&self.gateway).is_none() && !self.mesh_gateway)
+        if non_empty(&self.gateway).is_some() || self.mesh_gateway {
+            return None;
+        }
+        if self.service.is_some() {
+            return Some("--service");
+        }
+        self.register.then_some("--register")
     }
 
     fn service(&self) -> Option<&str> {
@@ -244,11 +249,17 @@ impl HostPort {
     fn parse(written: &str) -> Result<Self, String> {
         let text = expand_addresses(written)?;
         let expected = || format!("expected one address like 10.0.0.1:8443, found {text:?}");
-        let is_ip = text.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-        let (host, port) = match text.rsplit_once(':').filter(|_| !is_ip) {
-            Some((host, port)) => (host, Some(port.parse().ok().filter(|port| *port != 0).ok_or_else(expected)?)),
-            None => (text.as_str(), None),
+
+        // The last colon of a bare IPv6 address does not begin a port.
+        let is_bare_ip = text.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+        let (host, port) = match text.rsplit_once(':') {
+            Some((host, port)) if !is_bare_ip => match port.parse() {
+                Ok(0) | Err(_) => return Err(expected()),
+                Ok(port) => (host, Some(port)),
+            },
+            _ => (text.as_str(), None),
         };
+
         let host = host.trim_matches(['[', ']']);
         let is_name = host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
         if !is_name && host.parse::<IpAddr>().is_err() {

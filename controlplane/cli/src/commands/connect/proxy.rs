@@ -127,7 +127,7 @@ impl Proxy {
         let requested_id = &*self.gateway.requested_id(&self.sidecar, env)?;
         let path = self.state_dir.as_ref().map_or_else(|| default_dir(env, requested_id), PathBuf::from);
         // With --hot-restart, the process that uses the state directory releases the directory to this process.
-        let predecessor = self.hot_restart.then(|| ask_predecessor(&path)).flatten();
+        let predecessor = if self.hot_restart { ask_predecessor(&path) } else { None };
         let known = path.is_dir().then(|| open_state(&path));
         let (resolved, source) = self.resolve(env, known.as_ref().and_then(Option::as_ref)).await?;
         // The state directory is created only now, so that an ID that the agent does not know leaves no directory

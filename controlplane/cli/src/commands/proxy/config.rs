@@ -133,7 +133,7 @@ fn state(resource: &ResourceRow) -> &'static str {
 
 fn table(resources: &[ResourceRow]) -> String {
     let rows =
-        resources.iter().map(|one| [one.r#type.to_string(), one.name.clone(), state(one).to_owned(), details(one)]);
+        resources.iter().map(|row| [row.r#type.to_string(), row.name.clone(), state(row).to_owned(), details(row)]);
     output::table_with_heading(["Type", "Name", "State", "Details"], rows)
 }
 

@@ -71,17 +71,27 @@ impl Register {
                 return Err(Failure::new("Service registration requires arguments or flags, not both."));
             }
             (Some(service), []) => vec![service],
-            (None, files) => definitions::load(files, &|it| definitions::is_valid(it, self.http.namespace(env)))?
-                .into_iter()
-                .map(|it| (weft_names::namespace::join(&it.service.namespace, it.service.name.as_str()), it.written))
-                .collect(),
+            (None, _) => self.load_files(env)?,
         };
+
+        // Find the tokens of all services first, so that nothing is registered if one is missing.
         let client = self.http.client(env)?.with_service_tokens().await?;
         let clients = services.iter().map(|(name, _)| client.for_service(name)).collect::<Result<Vec<_>, _>>()?;
         for (client, (name, body)) in clients.into_iter().zip(services) {
             register(&client, &name, body, self.replace_existing_checks).await?;
         }
         Ok(DONE)
+    }
+
+    /// The full name and the JSON of each service in the files.
+    fn load_files(&self, env: &Env) -> Result<Vec<(String, Value)>, Failure> {
+        let namespace = self.http.namespace(env);
+        let mut services = Vec::new();
+        for definition in definitions::load(&self.files, &|service| definitions::is_valid(service, namespace))? {
+            let name = weft_names::namespace::join(&definition.service.namespace, definition.service.name.as_str());
+            services.push((name, definition.written));
+        }
+        Ok(services)
     }
 
     /// Builds the name and the request body of a service from the flags. Returns `None` without flags.

@@ -72,6 +72,6 @@ fn table(sessions: &[SessionRow<'_>]) -> String {
     let heading = ["ID", "Name", "Node", "TTL", "Behavior"];
     let rows = sessions
         .iter()
-        .map(|one| [one.id.as_str(), &one.name, one.node.as_str(), &one.ttl, &one.behavior].map(str::to_owned));
+        .map(|row| [row.id.as_str(), &row.name, row.node.as_str(), &row.ttl, &row.behavior].map(str::to_owned));
     if sessions.is_empty() { String::new() } else { output::table_with_heading(heading, rows) }
 }
