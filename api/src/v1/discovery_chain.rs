@@ -70,7 +70,7 @@ fn overrides(call: &Call) -> Result<Overrides, ApiError> {
     }
     let wanted: Customization = crate::body::decode_value(document, DECODE_FAILED)?;
     let mode = wanted.override_mesh_gateway.mode;
-    if !["", "none", "local", "remote"].contains(&mode.as_str()) {
+    if mode.is_unknown() {
         return Err(ApiError::bad_request("Invalid OverrideMeshGateway.Mode parameter"));
     }
     Ok(Overrides {

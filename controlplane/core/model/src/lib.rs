@@ -41,6 +41,7 @@ pub mod replication;
 pub mod secret;
 pub mod session;
 pub mod settings;
+mod string_enum;
 pub mod time;
 pub mod topic;
 pub mod trial;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use weft_model::config_entry::MutualTlsMode;
 use weft_model::config_entry::canary::{Phase, Status};
 use weft_model::config_entry::{
     Canary, ConfigEntry, Kind, MESH_NAME, ProxyDefaults, ServiceDefaults, ServiceIntentions, TerminatingGateway,
@@ -96,8 +97,10 @@ pub(crate) fn notices(entry: &ConfigEntry) -> Vec<String> {
 }
 
 fn is_permissive(entry: &ConfigEntry) -> bool {
-    entry.document::<ServiceDefaults>().is_some_and(|defaults| defaults.mutual_tls_mode == "permissive")
-        || entry.document::<ProxyDefaults>().is_some_and(|defaults| defaults.mutual_tls_mode == "permissive")
+    entry.document::<ServiceDefaults>().is_some_and(|defaults| defaults.mutual_tls_mode == MutualTlsMode::Permissive)
+        || entry
+            .document::<ProxyDefaults>()
+            .is_some_and(|defaults| defaults.mutual_tls_mode == MutualTlsMode::Permissive)
 }
 
 /// The name of an object in the metadata of its entries.

@@ -91,7 +91,7 @@ fn kind(view: &StateView<'_>, router: &Router<'_>, destination: &MeshDestination
         let own = view.document::<ServiceDefaults>(name.as_str()).map(|own| {
             let is_direct = own.transparent_proxy.as_ref().is_some_and(|it| it.dialed_directly);
             let flags = [own.protocol.is_empty(), own.max_request_headers_kb.is_some(), is_direct];
-            (flags, own.mesh_gateway.mode.clone(), BTreeSet::from_iter(own.port_protocols.values().cloned()))
+            (flags, own.mesh_gateway.mode.to_string(), BTreeSet::from_iter(own.port_protocols.values().cloned()))
         });
         let for_all = Vec::from_iter(for_all.map(|source| (source.name.clone(), source.action.map(|it| it.as_str()))));
         (name.namespace().to_owned(), protocol(view, name.as_str()), for_all, own)

@@ -7,7 +7,7 @@
 //! ```
 
 use weft_model::Datacenter;
-use weft_model::catalog::ServiceKind;
+use weft_model::catalog::{MeshGatewayMode, ServiceKind};
 use weft_model::discovery_chain::Target;
 use weft_model::replication::{Listing, Origin};
 use weft_state::{Instance, StateView};
@@ -29,8 +29,13 @@ pub enum GatewayMode {
 impl GatewayMode {
     /// Parses `MeshGateway.Mode`. `None` if the mode is not set or unknown.
     #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
-        [Self::None, Self::Local, Self::Remote].into_iter().find(|mode| mode.as_str() == text)
+    pub fn parse(written: &MeshGatewayMode) -> Option<Self> {
+        match written {
+            MeshGatewayMode::None => Some(Self::None),
+            MeshGatewayMode::Local => Some(Self::Local),
+            MeshGatewayMode::Remote => Some(Self::Remote),
+            MeshGatewayMode::Unset | MeshGatewayMode::Unknown(_) => None,
+        }
     }
 
     /// The value of `MeshGateway.Mode`.

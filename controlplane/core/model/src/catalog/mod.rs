@@ -22,7 +22,9 @@ pub use ports::{
     EXCLUDED_PORTS_META, PERMISSIVE_META, REDIRECTED_PORTS_META, STABLE_PORTS_META, ServicePort, find_port,
     settle as settle_ports,
 };
-pub use proxy::{DestinationType, Expose, ExposePath, MeshGateway, Proxy, ProxyMode, TransparentProxy, Upstream};
+pub use proxy::{
+    DestinationType, Expose, ExposePath, MeshGateway, MeshGatewayMode, Proxy, ProxyMode, TransparentProxy, Upstream,
+};
 pub use settings::{ConfigKey, as_flag, as_whole_number, is_same_setting, nearest_setting, setting};
 
 /// The metadata key that has the value `1` for mesh gateways that forward connections to servers.

@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 use super::ConfigKey;
 use crate::is_default;
 use crate::names::{Datacenter, ServiceId, ServiceName};
+use crate::string_enum::string_enum;
 
 /// Whether applications call the proxy's listeners, or the proxy intercepts all of their connections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,9 +77,20 @@ impl TransparentProxy {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MeshGateway {
-    /// The mesh gateway mode: `none`, `local`, `remote`, or empty if it is not set.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub mode: String,
+    #[serde(skip_serializing_if = "MeshGatewayMode::is_empty")]
+    pub mode: MeshGatewayMode,
+}
+
+string_enum! {
+    /// The mesh gateway to which a proxy sends its calls to another datacenter.
+    pub enum MeshGatewayMode {
+        /// The proxy connects to the instances directly.
+        None = "none",
+        /// A gateway in the proxy's own datacenter.
+        Local = "local",
+        /// A gateway in the target's datacenter.
+        Remote = "remote",
+    }
 }
 
 /// `Expose`: HTTP paths that can be called through the sidecar without mutual TLS.

@@ -4,14 +4,15 @@ use serde::{Deserialize, Serialize};
 
 use super::shared::{is_default, not_one_of, validate_percent};
 use crate::faults::Faults;
+use crate::string_enum::string_enum;
 use crate::time::GoDuration;
 
 /// The load balancing settings: `LoadBalancer` of a `service-resolver`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LoadBalancer {
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub policy: String,
+    #[serde(skip_serializing_if = "LoadBalancerPolicy::is_empty")]
+    pub policy: LoadBalancerPolicy,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ring_hash_config: Option<RingHash>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -59,8 +60,8 @@ pub struct LeastRequest {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HashPolicy {
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub field: String,
+    #[serde(skip_serializing_if = "HashField::is_empty")]
+    pub field: HashField,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub field_value: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -86,8 +87,25 @@ pub struct CookieConfig {
 /// The largest hash ring that Envoy accepts.
 pub const RING_MAX: u64 = 8_388_608;
 
-const POLICIES: [&str; 6] = ["", "random", "round_robin", "least_request", "ring_hash", "maglev"];
-const FIELDS: [&str; 4] = ["", "header", "cookie", "query_parameter"];
+string_enum! {
+    /// The algorithm that chooses an instance for a request.
+    pub enum LoadBalancerPolicy {
+        Random = "random",
+        RoundRobin = "round_robin",
+        LeastRequest = "least_request",
+        RingHash = "ring_hash",
+        Maglev = "maglev",
+    }
+}
+
+string_enum! {
+    /// The kind of request field that a hash policy reads.
+    pub enum HashField {
+        Header = "header",
+        Cookie = "cookie",
+        QueryParameter = "query_parameter",
+    }
+}
 
 impl LoadBalancer {
     pub(super) fn has_additions(&self) -> bool {
@@ -95,17 +113,19 @@ impl LoadBalancer {
     }
 
     pub(super) fn validate(&self, faults: &mut Faults) {
-        let policy = self.policy.as_str();
-        if !POLICIES.contains(&policy) {
-            faults.say(format!("Bad LoadBalancer policy: {}", not_one_of(policy, &POLICIES)));
+        let policy = &self.policy;
+        if policy.is_unknown() {
+            faults.say(format!("Bad LoadBalancer policy: {}", not_one_of(policy.as_str(), LoadBalancerPolicy::NAMES)));
         }
-        if policy != "ring_hash" && self.ring_hash_config.is_some() {
+        if *policy != LoadBalancerPolicy::RingHash && self.ring_hash_config.is_some() {
             faults.say(format!("Bad LoadBalancer configuration. RingHashConfig specified for incompatible load balancing policy {policy:?}"));
         }
-        if policy != "least_request" && self.least_request_config.is_some() {
+        if *policy != LoadBalancerPolicy::LeastRequest && self.least_request_config.is_some() {
             faults.say(format!("Bad LoadBalancer configuration. LeastRequestConfig specified for incompatible load balancing policy {policy:?}"));
         }
-        if !self.hash_policies.is_empty() && !matches!(policy, "ring_hash" | "maglev") {
+        if !self.hash_policies.is_empty()
+            && !matches!(policy, LoadBalancerPolicy::RingHash | LoadBalancerPolicy::Maglev)
+        {
             faults.say(format!(
                 "Bad LoadBalancer configuration: HashPolicies specified for non-hash-based Policy: {policy:?}"
             ));
@@ -129,7 +149,10 @@ impl LoadBalancer {
             hashed.validate(&format!("Bad LoadBalancer HashPolicy[{position}]: "), faults);
         }
         if let Some(slow_start) = &self.slow_start {
-            if !matches!(policy, "" | "least_request" | "round_robin") {
+            if !matches!(
+                policy,
+                LoadBalancerPolicy::Unset | LoadBalancerPolicy::LeastRequest | LoadBalancerPolicy::RoundRobin
+            ) {
                 faults.add(
                     "LoadBalancer.SlowStart",
                     format!("has no effect with Policy {policy:?}, only with \"least_request\" and \"round_robin\""),
@@ -146,12 +169,12 @@ impl LoadBalancer {
 
 impl HashPolicy {
     fn validate(&self, begin: &str, faults: &mut Faults) {
-        let field = self.field.as_str();
+        let field = &self.field;
         if self.field_value.chars().any(char::is_control) {
             faults.say(format!("{begin}FieldValue cannot contain line breaks and other control characters"));
         }
-        if !FIELDS.contains(&field) {
-            faults.say(format!("{begin}{}", not_one_of(field, &FIELDS)));
+        if field.is_unknown() {
+            faults.say(format!("{begin}{}", not_one_of(field.as_str(), HashField::NAMES)));
         }
         match (self.source_ip, field.is_empty()) {
             (true, false) => {
@@ -164,7 +187,7 @@ impl HashPolicy {
             (true, true) | (false, false) => {}
         }
         if let Some(cookie) = &self.cookie_config {
-            if field != "cookie" {
+            if *field != HashField::Cookie {
                 faults.say(format!("{begin}cookie_config provided for {field:?}"));
             }
             if cookie.session && !cookie.ttl.is_zero() {

@@ -8,6 +8,7 @@ use crate::catalog::Meta;
 use crate::faults::Faults;
 use crate::feature::{LONG_RESPONSES, OUTSIDE};
 use crate::intention::DefaultPolicy;
+use crate::string_enum::string_enum;
 
 /// The only valid name of a `mesh` entry.
 pub const MESH_NAME: &str = "mesh";
@@ -95,10 +96,10 @@ pub struct HttpIncoming {
 pub struct RequestNormalization {
     pub insecure_disable_path_normalization: bool,
     pub merge_slashes: bool,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub path_with_escaped_slashes_action: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub headers_with_underscores_action: String,
+    #[serde(skip_serializing_if = "EscapedSlashesAction::is_empty")]
+    pub path_with_escaped_slashes_action: EscapedSlashesAction,
+    #[serde(skip_serializing_if = "UnderscoresAction::is_empty")]
+    pub headers_with_underscores_action: UnderscoresAction,
 }
 
 /// The settings of the whole mesh for cluster peering.
@@ -108,15 +109,25 @@ pub struct Peering {
     pub peer_through_mesh_gateways: bool,
 }
 
-const ESCAPED_SLASHES: [&str; 6] = [
-    "",
-    "IMPLEMENTATION_SPECIFIC_DEFAULT",
-    "KEEP_UNCHANGED",
-    "REJECT_REQUEST",
-    "UNESCAPE_AND_REDIRECT",
-    "UNESCAPE_AND_FORWARD",
-];
-const UNDERSCORES: [&str; 4] = ["", "ALLOW", "REJECT_REQUEST", "DROP_HEADER"];
+string_enum! {
+    /// What a proxy does with a request whose path has an escaped slash or backslash.
+    pub enum EscapedSlashesAction {
+        ImplementationDefault = "IMPLEMENTATION_SPECIFIC_DEFAULT",
+        KeepUnchanged = "KEEP_UNCHANGED",
+        RejectRequest = "REJECT_REQUEST",
+        UnescapeAndRedirect = "UNESCAPE_AND_REDIRECT",
+        UnescapeAndForward = "UNESCAPE_AND_FORWARD",
+    }
+}
+
+string_enum! {
+    /// What a proxy does with a request that has an underscore in a header name.
+    pub enum UnderscoresAction {
+        Allow = "ALLOW",
+        RejectRequest = "REJECT_REQUEST",
+        DropHeader = "DROP_HEADER",
+    }
+}
 
 impl Entry for Mesh {
     /// Neither reads nor the log have the name, so an entry that kept it would differ from its own copies.
@@ -165,16 +176,16 @@ impl Mesh {
 impl RequestNormalization {
     fn validate(&self, faults: &mut Faults) {
         let place = "HTTP.Incoming.RequestNormalization";
-        if !ESCAPED_SLASHES.contains(&self.path_with_escaped_slashes_action.as_str()) {
+        if self.path_with_escaped_slashes_action.is_unknown() {
             faults.add(
                 format!("{place}.PathWithEscapedSlashesAction"),
-                not_one_of(&self.path_with_escaped_slashes_action, &ESCAPED_SLASHES),
+                not_one_of(self.path_with_escaped_slashes_action.as_str(), EscapedSlashesAction::NAMES),
             );
         }
-        if !UNDERSCORES.contains(&self.headers_with_underscores_action.as_str()) {
+        if self.headers_with_underscores_action.is_unknown() {
             faults.add(
                 format!("{place}.HeadersWithUnderscoresAction"),
-                not_one_of(&self.headers_with_underscores_action, &UNDERSCORES),
+                not_one_of(self.headers_with_underscores_action.as_str(), UnderscoresAction::NAMES),
             );
         }
     }

@@ -74,8 +74,12 @@ pub use jwt_provider::{
 };
 pub use kind::Chains;
 pub use kind::{CHAIN_KINDS, ConfigEntry, Document, ENTERPRISE_KINDS, KINDS, Kind, KindRow};
-pub use load_balancer::{CookieConfig, HashPolicy, LeastRequest, LoadBalancer, RING_MAX, RingHash, SlowStart};
-pub use mesh::{HttpConfig, MESH_NAME, Mesh, MeshTls, RequestNormalization, TlsDirection};
+pub use load_balancer::{
+    CookieConfig, HashField, HashPolicy, LeastRequest, LoadBalancer, LoadBalancerPolicy, RING_MAX, RingHash, SlowStart,
+};
+pub use mesh::{
+    EscapedSlashesAction, HttpConfig, MESH_NAME, Mesh, MeshTls, RequestNormalization, TlsDirection, UnderscoresAction,
+};
 pub use otel_access_log::{LogRetries, OtelAccessLog};
 pub use property_override::{PatchedResource, PropertyPatch};
 pub use protocol::Protocol;
@@ -85,8 +89,9 @@ pub use rate_limits::{
 };
 pub use service_defaults::{Destination, ServiceDefaults};
 pub use service_intentions::{ServiceIntentions, Source};
-pub(crate) use service_resolver::LOCAL_FIRST;
-pub use service_resolver::{PrioritizeByLocality, Redirect, ResolverFailover, ResolverTarget, ServiceResolver, Subset};
+pub use service_resolver::{
+    LocalityMode, PrioritizeByLocality, Redirect, ResolverFailover, ResolverTarget, ServiceResolver, Subset,
+};
 pub use service_router::{
     Route, RouteAbort, RouteBackOff, RouteCookie, RouteCors, RouteDelay, RouteDestination, RouteFault, RouteGrpc,
     RouteHeader, RouteHttpMatch, RouteMatch, RouteMirror, RouteQueryParam, RouteRange, RouteRedirect,
@@ -94,6 +99,7 @@ pub use service_router::{
 };
 pub(crate) use service_splitter::percent;
 pub use service_splitter::{ServiceSplitter, Split, Sticky, StickyCookie};
+pub use shared::MutualTlsMode;
 pub use spelling::Spelling;
 pub use tcp_route::{TcpRoute, TcpRouteService};
 pub use terminating_gateway::{LinkedService, TerminatingGateway};

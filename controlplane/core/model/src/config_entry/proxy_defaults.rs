@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::shared::{self, is_default};
-use super::{Entry, LOCAL_FIRST, PrioritizeByLocality, envoy_extension};
+use super::{Entry, LocalityMode, MutualTlsMode, PrioritizeByLocality, envoy_extension};
 use crate::catalog::{Expose, MeshGateway, Meta, ProxyMode, TransparentProxy, setting};
 use crate::decode::{self, Flavor};
 use crate::faults::Faults;
@@ -25,8 +25,8 @@ pub struct ProxyDefaults {
     pub mode: ProxyMode,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transparent_proxy: Option<TransparentProxy>,
-    #[serde(rename = "MutualTLSMode", skip_serializing_if = "String::is_empty")]
-    pub mutual_tls_mode: String,
+    #[serde(rename = "MutualTLSMode", skip_serializing_if = "MutualTlsMode::is_empty")]
+    pub mutual_tls_mode: MutualTlsMode,
     pub mesh_gateway: MeshGateway,
     pub expose: Expose,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -62,7 +62,8 @@ impl ProxyDefaults {
     #[expect(clippy::disallowed_methods, reason = "reads a field of `PrioritizeByLocality`")]
     pub fn is_local_first(&self) -> bool {
         let settings = self.prioritize_by_locality.as_ref().and_then(Value::as_object);
-        settings.and_then(|settings| setting(settings, "Mode")).and_then(Value::as_str) == Some(LOCAL_FIRST)
+        settings.and_then(|settings| setting(settings, "Mode")).and_then(Value::as_str)
+            == Some(LocalityMode::Failover.as_str())
     }
 }
 

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use weft_names::outside::Pattern;
 
+use super::MutualTlsMode;
 use super::shared::{self, is_default};
 use super::{Entry, ExternalAuthorization, RateLimits, UpstreamConfig, envoy_extension};
 use crate::catalog::{Expose, MeshGateway, Meta, ProxyMode, TransparentProxy};
@@ -28,8 +29,8 @@ pub struct ServiceDefaults {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transparent_proxy: Option<TransparentProxy>,
     /// The mutual TLS mode: `strict`, `permissive`, or empty if it is not set.
-    #[serde(rename = "MutualTLSMode", skip_serializing_if = "String::is_empty")]
-    pub mutual_tls_mode: String,
+    #[serde(rename = "MutualTLSMode", skip_serializing_if = "MutualTlsMode::is_empty")]
+    pub mutual_tls_mode: MutualTlsMode,
     pub mesh_gateway: MeshGateway,
     pub expose: Expose,
     #[serde(rename = "ExternalSNI", skip_serializing_if = "String::is_empty")]

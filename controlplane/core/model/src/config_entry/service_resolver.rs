@@ -12,6 +12,7 @@ use crate::catalog::Meta;
 use crate::faults::Faults;
 use crate::feature::{BACKENDS, ENTRY_ADDITIONS};
 use crate::filter;
+use crate::string_enum::string_enum;
 use crate::time::{GoDuration, Timeout};
 
 /// The `service-resolver` config entry.
@@ -51,13 +52,18 @@ pub struct ServiceResolver {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PrioritizeByLocality {
-    /// `failover`: instances in the zone of the proxy get the requests, then those in its region. `none` or empty: all
-    /// instances do.
-    pub mode: String,
+    pub mode: LocalityMode,
 }
 
-/// The only mode of `PrioritizeByLocality` that has an effect.
-pub(crate) const LOCAL_FIRST: &str = "failover";
+string_enum! {
+    /// Whether proxies prefer nearby instances.
+    pub enum LocalityMode {
+        /// All instances get requests, as they do if the mode is not set.
+        None = "none",
+        /// Instances in the proxy's zone get the requests, and then those in its region.
+        Failover = "failover",
+    }
+}
 
 /// A subset of a service's instances, selected by a filter.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -193,7 +199,7 @@ impl Entry for ServiceResolver {
 
 impl PrioritizeByLocality {
     pub(super) fn validate(&self, faults: &mut Faults) {
-        if !matches!(self.mode.as_str(), "" | "none" | LOCAL_FIRST) {
+        if self.mode.is_unknown() {
             let message = format!("must be \"none\" or \"failover\", not {:?}", self.mode);
             faults.add("PrioritizeByLocality.Mode", message);
         }

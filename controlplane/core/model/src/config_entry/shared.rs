@@ -3,16 +3,25 @@
 use crate::catalog::{Expose, MeshGateway};
 use crate::faults::Faults;
 pub(super) use crate::is_default;
+use crate::string_enum::string_enum;
 use crate::{re2, regexp};
 
-pub(super) fn validate_mutual_tls_mode(mode: &str, faults: &mut Faults) {
-    if !matches!(mode, "" | "strict" | "permissive") {
+string_enum! {
+    /// Whether a sidecar also accepts connections without mutual TLS.
+    pub enum MutualTlsMode {
+        Strict = "strict",
+        Permissive = "permissive",
+    }
+}
+
+pub(super) fn validate_mutual_tls_mode(mode: &MutualTlsMode, faults: &mut Faults) {
+    if mode.is_unknown() {
         faults.add("MutualTLSMode", format!("must be \"strict\" or \"permissive\", not {mode:?}"));
     }
 }
 
 pub(super) fn validate_mesh_gateway(gateway: &MeshGateway, faults: &mut Faults) {
-    if !matches!(gateway.mode.as_str(), "" | "none" | "local" | "remote") {
+    if gateway.mode.is_unknown() {
         faults.add("MeshGateway.Mode", format!("must be \"none\", \"local\" or \"remote\", not {:?}", gateway.mode));
     }
 }

@@ -27,6 +27,7 @@ pub use protocol::{protocol, set_protocol};
 pub use target::{Client, CompiledTarget, Selection, Target, is_ambiguous};
 
 use crate::Datacenter;
+use crate::catalog::MeshGatewayMode;
 use crate::config_entry::{ConfigEntry, Kind, LoadBalancer, Route, Split, Sticky, percent};
 use crate::time::{GoDuration, Timeout};
 
@@ -62,7 +63,7 @@ pub struct Overrides {
     /// The protocol of the upstream. Empty means no override.
     pub protocol: String,
     /// The mesh gateway mode of the upstream. Empty means no override.
-    pub mesh_gateway_mode: String,
+    pub mesh_gateway_mode: MeshGatewayMode,
     /// The datacenter of the caller, if the chain is compiled for another one.
     pub caller_datacenter: Option<Datacenter>,
 }

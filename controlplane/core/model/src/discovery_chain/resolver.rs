@@ -9,7 +9,7 @@ use super::target::Change;
 use super::{CONNECT_TIMEOUT, CompiledResolver, CompiledTarget, Failover, Node, NodeKind, STEPS_MAX, Target};
 use crate::catalog::MeshGateway;
 use crate::config_entry::{
-    ConfigEntry, Kind, LOCAL_FIRST, PROXY_DEFAULTS_NAME, ProxyDefaults, ResolverFailover, ResolverTarget,
+    ConfigEntry, Kind, LocalityMode, PROXY_DEFAULTS_NAME, ProxyDefaults, ResolverFailover, ResolverTarget,
     ServiceDefaults, ServiceResolver,
 };
 use crate::time::{GoDuration, Timeout};
@@ -30,7 +30,7 @@ impl Compiler<'_> {
         self.targets.insert(id.clone(), compiled);
         let by_locality = resolver.and_then(|resolver| resolver.prioritize_by_locality.as_ref());
         node.is_local_first = match by_locality {
-            Some(own) => own.mode == LOCAL_FIRST,
+            Some(own) => own.mode == LocalityMode::Failover,
             None => self.read(PROXY_DEFAULTS_NAME, ProxyDefaults::is_local_first) == Some(true),
         };
         let Some(resolver) = resolver else {

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 use weft_model::ServiceName;
 use weft_model::Topic;
-use weft_model::catalog::{Proxy, ProxyMode, Service, ServiceKind, Upstream, is_same_setting};
+use weft_model::catalog::{MeshGatewayMode, Proxy, ProxyMode, Service, ServiceKind, Upstream, is_same_setting};
 use weft_model::config_entry::{CLUSTER_DEFAULTS_NAME, Kind};
 use weft_model::config_entry::{EnvoyExtension, PROXY_DEFAULTS_NAME, Protocol, ProxyDefaults, ServiceDefaults};
 use weft_state::StateView;
@@ -186,9 +186,9 @@ fn fill_rest(proxy: &mut Proxy, own: &ServiceDefaults, proxy_defaults: &ProxyDef
     proxy.envoy_extensions = central.chain(registered).cloned().collect();
 }
 
-/// The first text that is not empty.
-fn first(texts: &[&str]) -> String {
-    texts.iter().find(|text| !text.is_empty()).copied().unwrap_or_default().to_owned()
+/// The first of these modes that is set.
+fn first(modes: &[&MeshGatewayMode]) -> MeshGatewayMode {
+    modes.iter().copied().find(|mode| !mode.is_empty()).cloned().unwrap_or_default()
 }
 
 /// Adds to `config` the settings of the config entries in `central` that it lacks, also in nested maps. Keys are

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 use weft_model::ServiceName;
-use weft_model::catalog::{DestinationType, MeshGateway, Proxy, Upstream};
+use weft_model::catalog::{DestinationType, MeshGateway, MeshGatewayMode, Proxy, Upstream};
 use weft_model::config_entry::{ProxyDefaults, ServiceDefaults, UpstreamDefaults};
 use weft_model::discovery_chain::set_protocol;
 use weft_state::StateView;
@@ -20,7 +20,7 @@ pub(super) struct Sources {
     pub(super) own: ServiceDefaults,
     pub(super) proxy_defaults: ProxyDefaults,
     /// The mesh gateway mode in the proxy's registration.
-    pub(super) registered_gateway: String,
+    pub(super) registered_gateway: MeshGatewayMode,
 }
 
 impl Sources {
@@ -65,7 +65,7 @@ impl Sources {
         self.own.upstream_config.as_ref()?.overrides.iter().find(|one| one.name == name.as_str() && one.peer == peer)
     }
 
-    pub(super) fn gateway(&self, name: &ServiceName, peer: &str) -> String {
+    pub(super) fn gateway(&self, name: &ServiceName, peer: &str) -> MeshGatewayMode {
         let mode = |settings: Option<&UpstreamDefaults>| {
             settings.map(|settings| settings.mesh_gateway.mode.clone()).unwrap_or_default()
         };

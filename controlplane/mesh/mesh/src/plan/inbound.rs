@@ -7,6 +7,7 @@ use weft_model::ServiceName;
 use weft_model::catalog::{
     ConfigKey, Indexed, PERMISSIVE_META, Proxy, REDIRECTED_PORTS_META, STABLE_PORTS_META, Service,
 };
+use weft_model::config_entry::MutualTlsMode;
 use weft_model::config_entry::Protocol;
 use weft_model::registration::transparent;
 use weft_state::StateView;
@@ -320,8 +321,8 @@ pub fn is_written_permissive(view: &StateView<'_>, service: &ServiceName, notice
     let own = view.service_defaults(service.as_str()).map(|defaults| defaults.mutual_tls_mode);
     let general = || view.proxy_defaults().map(|defaults| defaults.mutual_tls_mode);
     let mode = own.filter(|mode| !mode.is_empty()).or_else(general).unwrap_or_default();
-    if mode != "permissive" {
-        return (mode == "strict").then_some(false);
+    if mode != MutualTlsMode::Permissive {
+        return (mode == MutualTlsMode::Strict).then_some(false);
     }
     let is_allowed = view.mesh().is_some_and(|mesh| mesh.allow_enabling_permissive_mutual_tls);
     if !is_allowed {

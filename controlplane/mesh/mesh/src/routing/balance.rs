@@ -1,6 +1,6 @@
 //! The load balancing policy of a target, from `LoadBalancer` of its service-resolver.
 
-use weft_model::config_entry::{self, LoadBalancer, RING_MAX};
+use weft_model::config_entry::{self, HashField, LoadBalancer, LoadBalancerPolicy, RING_MAX};
 
 use crate::defaults::Defaults;
 
@@ -70,19 +70,19 @@ impl Balance {
         let settings = settings.unwrap_or(&unset);
         let size = |size: u64| Some(size).filter(|size| *size > 0);
         let slow_start = settings.slow_start.as_ref().map(SlowStart::of);
-        match settings.policy.as_str() {
-            "round_robin" => Self::RoundRobin { slow_start },
-            "" if defaults.are_consuls() => Self::RoundRobin { slow_start },
-            "random" => Self::Random,
-            "maglev" => Self::Maglev,
-            "ring_hash" => {
+        match settings.policy {
+            LoadBalancerPolicy::RoundRobin => Self::RoundRobin { slow_start },
+            LoadBalancerPolicy::Unset if defaults.are_consuls() => Self::RoundRobin { slow_start },
+            LoadBalancerPolicy::Random => Self::Random,
+            LoadBalancerPolicy::Maglev => Self::Maglev,
+            LoadBalancerPolicy::RingHash => {
                 let ring = settings.ring_hash_config.clone().unwrap_or_default();
                 let max_size = size(ring.maximum_ring_size.min(RING_MAX));
                 // Envoy's default minimum is 1024, and it rejects a maximum below the minimum.
                 let min_size = size(ring.minimum_ring_size.min(RING_MAX)).or(max_size.filter(|max| *max < 1024));
                 Self::RingHash { min_size, max_size }
             }
-            _ => {
+            LoadBalancerPolicy::LeastRequest | LoadBalancerPolicy::Unset | LoadBalancerPolicy::Unknown(_) => {
                 let choices = settings.least_request_config.as_ref().map_or(0, |config| config.choice_count);
                 Self::LeastRequest { choices: choices.max(Self::CHOICES), slow_start }
             }
@@ -117,10 +117,10 @@ impl HashPolicy {
 
     pub(super) fn of(settings: &config_entry::HashPolicy) -> Self {
         let name = settings.field_value.clone();
-        let hashed = match settings.field.as_str() {
-            "header" => Hashed::Header(name.to_ascii_lowercase()),
-            "query_parameter" => Hashed::QueryParameter(name),
-            "cookie" => {
+        let hashed = match settings.field {
+            HashField::Header => Hashed::Header(name.to_ascii_lowercase()),
+            HashField::QueryParameter => Hashed::QueryParameter(name),
+            HashField::Cookie => {
                 let cookie = settings.cookie_config.as_ref();
                 let ttl = cookie.filter(|cookie| cookie.session || !cookie.ttl.is_zero());
                 Hashed::Cookie {
@@ -129,7 +129,7 @@ impl HashPolicy {
                     ttl_ms: ttl.map(|cookie| super::forward::millis(cookie.ttl)),
                 }
             }
-            _ => Hashed::SourceIp,
+            HashField::Unset | HashField::Unknown(_) => Hashed::SourceIp,
         };
         Self { hashed, is_terminal: settings.terminal }
     }

@@ -2,6 +2,7 @@
 //! identity.
 
 use weft_model::config_entry::Mesh;
+use weft_model::config_entry::{EscapedSlashesAction, UnderscoresAction};
 use weft_names::path::{EscapedSlashes, PathRules};
 
 /// HTTP settings of public listeners.
@@ -73,17 +74,20 @@ impl HttpRules {
             normalize_path: !normalization.insecure_disable_path_normalization,
             guard_paths: unset.guard_paths && !normalization.insecure_disable_path_normalization,
             merge_slashes: normalization.merge_slashes,
-            escaped_slashes: match normalization.path_with_escaped_slashes_action.as_str() {
-                "REJECT_REQUEST" => EscapedSlashes::Reject,
-                "UNESCAPE_AND_REDIRECT" => EscapedSlashes::Redirect,
-                "UNESCAPE_AND_FORWARD" => EscapedSlashes::Forward,
-                _ => EscapedSlashes::Keep,
+            escaped_slashes: match normalization.path_with_escaped_slashes_action {
+                EscapedSlashesAction::RejectRequest => EscapedSlashes::Reject,
+                EscapedSlashesAction::UnescapeAndRedirect => EscapedSlashes::Redirect,
+                EscapedSlashesAction::UnescapeAndForward => EscapedSlashes::Forward,
+                EscapedSlashesAction::KeepUnchanged
+                | EscapedSlashesAction::ImplementationDefault
+                | EscapedSlashesAction::Unset
+                | EscapedSlashesAction::Unknown(_) => EscapedSlashes::Keep,
             },
-            underscores: match normalization.headers_with_underscores_action.as_str() {
-                "ALLOW" => Some(Underscores::Allow),
-                "REJECT_REQUEST" => Some(Underscores::Reject),
-                "DROP_HEADER" => Some(Underscores::Drop),
-                _ => unset.underscores,
+            underscores: match normalization.headers_with_underscores_action {
+                UnderscoresAction::Allow => Some(Underscores::Allow),
+                UnderscoresAction::RejectRequest => Some(Underscores::Reject),
+                UnderscoresAction::DropHeader => Some(Underscores::Drop),
+                UnderscoresAction::Unset | UnderscoresAction::Unknown(_) => unset.underscores,
             },
             ..unset
         }
