@@ -51,7 +51,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
         display_name: body.display_name,
         description: body.description,
         max_token_ttl: body.max_token_ttl,
-        token_locality: body.token_locality,
+        token_locality: body.token_locality.as_str().into(),
         config: body.config,
     };
     let state = call.host.store.current();

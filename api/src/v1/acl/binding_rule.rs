@@ -45,7 +45,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
         description: body.description,
         auth_method: body.auth_method,
         selector: body.selector,
-        bind_type: body.bind_type,
+        bind_type: body.bind_type.as_str().into(),
         bind_name: body.bind_name,
         bind_vars: body.bind_vars.map(|variables| variables.name),
     };

@@ -7,7 +7,7 @@ use weft_host::access::{LoginError, binding};
 use weft_host::documents::acl::LoginRequest;
 use weft_host::now;
 use weft_model::ErrorCode;
-use weft_model::acl::{AclOp, Token, TokenForm};
+use weft_model::acl::{AclOp, Token, TokenForm, TokenLocality};
 use weft_state::{StateView, secret_hash};
 
 use super::{propose, secret, token};
@@ -35,7 +35,7 @@ pub(crate) async fn login(call: Call) -> Outcome {
     let mut granted = Token {
         accessor: Uuid::new_v4(),
         description: description(&request.meta),
-        local: method.token_locality != "global",
+        local: method.token_locality != TokenLocality::Global,
         auth_method: method.name.clone(),
         expires: Some(method.max_token_ttl).filter(|ttl| !ttl.is_zero()).map(|ttl| created.plus(ttl.0)),
         created,

@@ -6,8 +6,8 @@
 
 use serde_json::{Map, Value, json};
 use weft_model::acl::{
-    BindingRule, Identities, Link, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token, is_identity_name, is_name,
-    is_service_identity,
+    BindType, BindingRule, Identities, Link, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token, is_identity_name,
+    is_name, is_service_identity,
 };
 use weft_model::filter::{CLAIMS, Filter, SERVICE_ACCOUNT};
 use weft_model::names::namespace;
@@ -36,22 +36,24 @@ pub fn grant(rule: &BindingRule, verified: &Verified, datacenter: &str, token: &
         return;
     }
     let Ok(name) = fill_in(&rule.bind_name, verified) else { return };
-    let name = if rule.bind_type == "service" && has_own_slashes(&rule.bind_name, &name) {
+    let name = if rule.bind_type == BindType::Service && has_own_slashes(&rule.bind_name, &name) {
         namespace::qualify("", &name)
     } else {
         name
     };
     let Identities { services, nodes, templates } = &mut token.identities;
-    match rule.bind_type.as_str() {
-        "service" if is_service_identity(&name) && has_own_slashes(&rule.bind_name, &name) => {
+    match rule.bind_type {
+        BindType::Service if is_service_identity(&name) && has_own_slashes(&rule.bind_name, &name) => {
             services.push(ServiceIdentity { service: name, datacenters: Vec::new() });
         }
-        "node" if is_identity_name(&name) => {
+        BindType::Node if is_identity_name(&name) => {
             nodes.push(NodeIdentity { node: name, datacenter: datacenter.to_owned() });
         }
-        "role" if is_name(&name, 256) => token.roles.push(Link::named(&name)),
-        "policy" if is_name(name.trim_start_matches("builtin/"), 128) => token.policies.push(Link::named(&name)),
-        "templated-policy" => {
+        BindType::Role if is_name(&name, 256) => token.roles.push(Link::named(&name)),
+        BindType::Policy if is_name(name.trim_start_matches("builtin/"), 128) => {
+            token.policies.push(Link::named(&name))
+        }
+        BindType::TemplatedPolicy => {
             let Ok(variable) = fill_in(rule.bind_vars.as_deref().unwrap_or_default(), verified) else { return };
             if !has_own_slashes(rule.bind_vars.as_deref().unwrap_or_default(), &variable) {
                 return;
@@ -62,7 +64,12 @@ pub fn grant(rule: &BindingRule, verified: &Verified, datacenter: &str, token: &
                 templates.push(policy);
             }
         }
-        _ => {}
+        BindType::Service
+        | BindType::Node
+        | BindType::Role
+        | BindType::Policy
+        | BindType::Unset
+        | BindType::Unknown(_) => {}
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 use weft_host::access::binding;
-use weft_model::acl::{AclOp, AuthMethod, BindingRule};
+use weft_model::acl::{AclOp, AuthMethod, BindType, BindingRule};
 use weft_model::names::namespace::DEFAULT;
 use weft_state::StateView;
 
@@ -81,10 +81,12 @@ impl Import<'_> {
         let defaults = self.default_rules(&rule, own, known)?;
         // Consul refuses a login that binds nothing. Here the rules for the defaults would admit it.
         let view = StateView::new(&self.state);
-        let always_binds = match rule.bind_type.as_str() {
-            "role" => view.roles().iter().any(|role| role.value.name == rule.bind_name),
-            "policy" => view.policies().iter().any(|policy| policy.value.name == rule.bind_name),
-            _ => true,
+        let always_binds = match &rule.bind_type {
+            BindType::Role => view.roles().iter().any(|role| role.value.name == rule.bind_name),
+            BindType::Policy => view.policies().iter().any(|policy| policy.value.name == rule.bind_name),
+            BindType::Service | BindType::Node | BindType::TemplatedPolicy | BindType::Unset | BindType::Unknown(_) => {
+                true
+            }
         };
         if !always_binds && !defaults.is_empty() {
             return Err("may bind nothing, and such a login would get the defaults of its namespace".to_owned());
@@ -97,12 +99,13 @@ impl Import<'_> {
     fn default_rules(&self, rule: &BindingRule, own: &str, known: &Links) -> Result<Vec<BindingRule>, String> {
         let [policies, roles] = self.default_links(own, known)?;
         let view = StateView::new(&self.state);
-        let policies = policies.iter().filter_map(|link| Some(("policy", view.policy(link.id)?.value.name.clone())));
-        let roles = roles.iter().filter_map(|link| Some(("role", view.role(link.id)?.value.name.clone())));
-        let bind = |(bind_type, bind_name): (&str, String)| BindingRule {
+        let policies =
+            policies.iter().filter_map(|link| Some((BindType::Policy, view.policy(link.id)?.value.name.clone())));
+        let roles = roles.iter().filter_map(|link| Some((BindType::Role, view.role(link.id)?.value.name.clone())));
+        let bind = |(bind_type, bind_name): (BindType, String)| BindingRule {
             id: Uuid::new_v4(),
             description: format!("A default of the namespace {own}"),
-            bind_type: bind_type.to_owned(),
+            bind_type,
             bind_name,
             bind_vars: None,
             ..rule.clone()
@@ -113,20 +116,22 @@ impl Import<'_> {
 
 /// The rule with the names that the objects of its namespace have in weft.
 fn within(own: &str, mut rule: BindingRule) -> Result<BindingRule, String> {
-    match rule.bind_type.as_str() {
+    match &rule.bind_type {
         _ if own == DEFAULT => {}
-        "service" => rule.bind_name = format!("{own}/{}", rule.bind_name),
-        "role" | "policy" => rule.bind_name = acl_name(own, &rule.bind_name),
-        "templated-policy" => {
+        BindType::Service => rule.bind_name = format!("{own}/{}", rule.bind_name),
+        BindType::Role | BindType::Policy => rule.bind_name = acl_name(own, &rule.bind_name),
+        BindType::TemplatedPolicy => {
             check_template(&rule.bind_name)?;
             rule.bind_vars = rule.bind_vars.map(|name| format!("{own}/{name}"));
         }
-        other => return Err(format!("only the namespace \"default\" can have the BindType {other:?}")),
+        other @ (BindType::Node | BindType::Unset | BindType::Unknown(_)) => {
+            return Err(format!("only the namespace \"default\" can have the BindType {other:?}"));
+        }
     }
     Ok(rule)
 }
 
 fn may_bind(rule: &BindingRule, name: &str) -> bool {
     let fits = rule.bind_name.split_once("${").map_or(rule.bind_name == name, |(start, _)| name.starts_with(start));
-    fits && matches!(rule.bind_type.as_str(), "role" | "policy")
+    fits && matches!(rule.bind_type, BindType::Role | BindType::Policy)
 }

@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 use uuid::Uuid;
 
 use super::policy::is_name;
+use crate::string_enum::string_enum;
 use crate::time::GoDuration;
 
 /// An auth method, with which clients log in to get a token. Debug output shows only the keys of its configuration,
@@ -23,7 +24,7 @@ pub struct AuthMethod {
     /// The TTL of the tokens that clients get by logging in. Zero means that they are valid until logout.
     pub max_token_ttl: GoDuration,
     /// The datacenters in which the auth method's tokens are valid: this one if empty or `local`, all if `global`.
-    pub token_locality: String,
+    pub token_locality: TokenLocality,
     /// The auth method's configuration, whose keys depend on `kind`. The server checks it before it proposes the auth
     /// method.
     pub config: Map<String, Value>,
@@ -37,10 +38,29 @@ pub struct BindingRule {
     pub description: String,
     pub auth_method: String,
     pub selector: String,
-    pub bind_type: String,
+    pub bind_type: BindType,
     pub bind_name: String,
     /// The name of the service or node for which the bound templated policy grants access.
     pub bind_vars: Option<String>,
+}
+
+string_enum! {
+    /// Whether the tokens of an auth method are valid in this datacenter only, or in all.
+    pub enum TokenLocality {
+        Local = "local",
+        Global = "global",
+    }
+}
+
+string_enum! {
+    /// The kind of identity or link that a binding rule adds to a token.
+    pub enum BindType {
+        Service = "service",
+        Role = "role",
+        Node = "node",
+        Policy = "policy",
+        TemplatedPolicy = "templated-policy",
+    }
 }
 
 impl AuthMethod {
@@ -96,7 +116,7 @@ impl AuthMethod {
         if ttl.0 > TTL.1 && level < crate::feature::LONG_TOKENS {
             return Err(format!("MaxTokenTTL {ttl} cannot be more than {}", GoDuration(TTL.1)));
         }
-        if !matches!(self.token_locality.as_str(), "" | "local" | "global") {
+        if self.token_locality.is_unknown() {
             return Err("Invalid Auth Method: TokenLocality should be one of 'local' or 'global'".to_owned());
         }
         Ok(())
@@ -122,13 +142,13 @@ impl BindingRule {
         if self.bind_type.is_empty() {
             return Err("Invalid Binding Rule: no BindType is set".to_owned());
         }
-        if !matches!(self.bind_type.as_str(), "service" | "role" | "node" | "policy" | "templated-policy") {
+        if self.bind_type.is_unknown() {
             return Err(format!("Invalid Binding Rule: unknown BindType {:?}", self.bind_type));
         }
         if self.bind_name.is_empty() {
             return Err("Invalid Binding Rule: no BindName is set".to_owned());
         }
-        if self.bind_vars.is_some() && self.bind_type != "templated-policy" {
+        if self.bind_vars.is_some() && self.bind_type != BindType::TemplatedPolicy {
             return Err("invalid Binding Rule: BindVars cannot be set when bind type is not templated-policy.".into());
         }
         Ok(())

@@ -33,7 +33,7 @@ mod text;
 mod token;
 
 pub use access_level::{AccessLevel, RulePolicy};
-pub use auth_method::{AuthMethod, BindingRule};
+pub use auth_method::{AuthMethod, BindType, BindingRule, TokenLocality};
 pub use authorizer::{Authorizer, Fallback};
 pub use builtin::{Template, management, node_identity, read_only, service_identity};
 pub use enterprise::EnterpriseRules;
