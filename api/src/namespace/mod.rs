@@ -104,7 +104,7 @@ impl Scope {
         };
         let given = read("ns", "X-Consul-Namespace", &|name| {
             if namespaces.apply() {
-                namespace::check(name)
+                namespace::check(name).map_err(String::from)
             } else {
                 Err("Namespaces are a Consul Enterprise feature for keys, sessions and ACL objects: only services have them in weft".to_owned())
             }

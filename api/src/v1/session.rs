@@ -65,7 +65,7 @@ fn lock_delay(value: &Value) -> Result<GoDuration, ApiError> {
     let refused = |text: String| ApiError::bad_request(format!("{DECODE_FAILED}: {text}"));
     match value {
         Value::Null => Ok(GoDuration(Session::LOCK_DELAY_DEFAULT)),
-        Value::String(text) => GoDuration::parse(text).map_err(refused),
+        Value::String(text) => GoDuration::parse(text).map_err(|error| refused(error.to_string())),
         Value::Number(number) => match number.as_u64() {
             Some(seconds) if seconds < SECONDS_BELOW => Ok(GoDuration::from_secs(seconds)),
             Some(nanos) => Ok(GoDuration(std::time::Duration::from_nanos(nanos))),

@@ -43,7 +43,10 @@ fn expires(body: &TokenBody, created: Timestamp) -> Result<Option<Timestamp>, Ap
     let (is_negative, ttl) = match &body.expiration_ttl {
         Value::String(text) if !text.is_empty() => {
             let magnitude = text.strip_prefix('-');
-            (magnitude.is_some(), GoDuration::parse(magnitude.unwrap_or(text)).map_err(refused)?)
+            (
+                magnitude.is_some(),
+                GoDuration::parse(magnitude.unwrap_or(text)).map_err(|error| refused(error.to_string()))?,
+            )
         }
         Value::Number(nanos) => {
             let magnitude = nanos.as_i64().unwrap_or(i64::MAX);

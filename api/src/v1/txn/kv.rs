@@ -46,7 +46,7 @@ impl KvRequest {
         Ok(match self.verb.as_str() {
             "set" => KvVerb::Set,
             "cas" => KvVerb::Cas { index },
-            "lock" => KvVerb::Lock { session: self.locker().and_then(SessionId::parse)? },
+            "lock" => KvVerb::Lock { session: SessionId::parse(self.locker()?)? },
             // An invalid session ID holds no lock, so there is none to release.
             "unlock" => KvVerb::Unlock {
                 session: SessionId::parse(self.locker()?).map_err(|_| {

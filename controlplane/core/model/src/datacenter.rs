@@ -24,10 +24,10 @@ impl Datacenter {
     ///
     /// # Errors
     /// The name is empty, or has other characters than letters, digits, `-` and `_`.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, InvalidDatacenter> {
         let name = text.to_ascii_lowercase();
         if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_') {
-            return Err(format!("{name:?} is invalid: use only letters, digits, - and _"));
+            return Err(InvalidDatacenter { name });
         }
         Ok(name.into())
     }
@@ -169,3 +169,12 @@ pub enum FederationOp {
     /// Empties the list of the objects that have come back after their deletion. The objects stay.
     KeepRevived,
 }
+
+/// A text that is not the name of a datacenter.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{name:?} is invalid: use only letters, digits, - and _")]
+pub struct InvalidDatacenter {
+    pub name: String,
+}
+
+crate::into_message!(InvalidDatacenter);

@@ -127,3 +127,17 @@ impl fmt::Display for Faults {
 }
 
 impl std::error::Error for Faults {}
+
+/// Lets error types convert into their message.
+///
+/// Faults, API responses and the replies of the log carry errors as text, and take any `impl Into<String>`.
+#[macro_export]
+macro_rules! into_message {
+    ($($error:ty),+) => {
+        $(impl From<$error> for String {
+            fn from(error: $error) -> Self {
+                error.to_string()
+            }
+        })+
+    };
+}

@@ -17,17 +17,17 @@ pub use weft_names::namespace::{self, ALL};
 ///
 /// # Errors
 /// Consul's text for an invalid UUID.
-pub fn parse_uuid(text: &str) -> Result<Uuid, String> {
+pub fn parse_uuid(text: &str) -> Result<Uuid, UuidError> {
     /// The length of a UUID in text form, including the hyphens.
     const LENGTH: usize = 36;
     if text.len() != LENGTH {
-        return Err(format!("index error: {}", crate::ErrorCode::InvalidUuid));
+        return Err(UuidError::WrongLength);
     }
     let hyphens = text.matches('-').count();
     if hyphens > 4 {
-        return Err(format!("index error: UUID should have maximum of 4 \"-\"; got {hyphens}"));
+        return Err(UuidError::TooManyHyphens(hyphens));
     }
-    Uuid::parse_str(text).map_err(|error| format!("index error: Invalid UUID: {error}"))
+    Uuid::parse_str(text).map_err(UuidError::Malformed)
 }
 
 macro_rules! name_type {
@@ -258,3 +258,16 @@ pub const WILDCARD: &str = "*";
 
 /// The service under which the servers themselves are registered.
 pub const SERVERS: &str = "consul";
+
+/// Why a text is not a UUID. The messages are Consul's.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UuidError {
+    #[error("index error: {}", crate::ErrorCode::InvalidUuid)]
+    WrongLength,
+    #[error("index error: UUID should have maximum of 4 \"-\"; got {0}")]
+    TooManyHyphens(usize),
+    #[error("index error: Invalid UUID: {0}")]
+    Malformed(uuid::Error),
+}
+
+crate::into_message!(UuidError);

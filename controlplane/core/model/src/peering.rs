@@ -189,13 +189,22 @@ impl ServiceProtocols {
 ///
 /// # Errors
 /// The name is not a DNS label in lower case.
-pub fn check_name(name: &str) -> Result<(), String> {
+pub fn check_name(name: &str) -> Result<(), InvalidPeerName> {
     let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     if (1..=63).contains(&name.len()) && name.bytes().all(is_plain) && !name.starts_with('-') && !name.ends_with('-') {
         return Ok(());
     }
-    Err(format!(
-        "{name:?} is not a valid peer name: use 1 to 63 lower-case letters, digits and '-', and begin and end with a \
-         letter or digit"
-    ))
+    Err(InvalidPeerName { name: name.to_owned() })
 }
+
+/// A peer name that is not a DNS label in lower case.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{name:?} is not a valid peer name: use 1 to 63 lower-case letters, digits and '-', and begin and end \
+     with a letter or digit"
+)]
+pub struct InvalidPeerName {
+    pub name: String,
+}
+
+crate::into_message!(InvalidPeerName);

@@ -10,7 +10,7 @@ const SIZE_MAX: usize = 1 << 20;
 ///
 /// # Errors
 /// The text that Go's `regexp` package gives.
-pub fn compile(text: &str) -> Result<Regex, String> {
+pub fn compile(text: &str) -> Result<Regex, RegexpError> {
     RegexBuilder::new(text).size_limit(SIZE_MAX).build().map_err(|error| {
         let shown = error.to_string();
         // The last line of the `regex` crate's message names the error. The lines before it show the expression.
@@ -26,9 +26,11 @@ pub fn compile(text: &str) -> Result<Regex, String> {
             _ if what.contains("look-around") => "invalid or unsupported Perl syntax",
             other => other,
         };
-        let operator = text.find(['*', '+', '?']).filter(|_| go.ends_with("repetition operator"));
+
+        // For a misplaced repetition operator, Go shows only the operator.
+        let operator = if go.ends_with("repetition operator") { text.find(['*', '+', '?']) } else { None };
         let shown = operator.map_or(text, |at| &text[at..=at]);
-        format!("error parsing regexp: {go}: `{shown}`")
+        RegexpError { reason: go.to_owned(), excerpt: shown.to_owned() }
     })
 }
 
@@ -57,6 +59,16 @@ fn size_bound(hir: &Hir) -> usize {
     (states + 2) * STATE
 }
 
+/// An invalid regular expression, described as Go's `regexp` package does.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("error parsing regexp: {reason}: `{excerpt}`")]
+pub struct RegexpError {
+    pub reason: String,
+    pub excerpt: String,
+}
+
+crate::into_message!(RegexpError);
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -73,7 +85,7 @@ mod tests {
 
     #[test]
     fn errors_have_gos_texts() {
-        let refused = |text: &str| compile(text).unwrap_err();
+        let refused = |text: &str| compile(text).unwrap_err().to_string();
         assert_eq!(refused("(("), "error parsing regexp: missing closing ): `((`");
         assert_eq!(refused("a)"), "error parsing regexp: unexpected ): `a)`");
         assert_eq!(refused("[a"), "error parsing regexp: missing closing ]: `[a`");

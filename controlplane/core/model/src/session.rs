@@ -6,7 +6,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::names::UuidError;
 use crate::names::{CheckId, NodeName, parse_uuid};
+use crate::time::DurationError;
 use crate::time::GoDuration;
 
 /// The id of a session. The proposer of the session's command chooses it.
@@ -57,8 +59,8 @@ impl SessionId {
     ///
     /// # Errors
     /// Consul's text for an invalid id.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        parse_uuid(text).map(Self).map_err(|reason| format!("failed session lookup: {reason}"))
+    pub fn parse(text: &str) -> Result<Self, SessionError> {
+        parse_uuid(text).map(Self).map_err(SessionError::InvalidId)
     }
 }
 
@@ -82,11 +84,11 @@ impl Behavior {
     ///
     /// # Errors
     /// Consul's error text.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, SessionError> {
         match text {
             "" | "release" => Ok(Self::Release),
             "delete" => Ok(Self::Delete),
-            other => Err(format!("Invalid Behavior setting '{other}'")),
+            other => Err(SessionError::UnknownBehavior(other.to_owned())),
         }
     }
 }
@@ -105,18 +107,17 @@ impl Session {
     ///
     /// # Errors
     /// Consul's error text.
-    pub fn parse_ttl(text: &str, least: Duration) -> Result<Option<GoDuration>, String> {
+    pub fn parse_ttl(text: &str, least: Duration) -> Result<Option<GoDuration>, SessionError> {
         if text.is_empty() {
             return Ok(None);
         }
-        let ttl = GoDuration::parse(text).map_err(|error| format!("Session TTL '{text}' invalid: {error}"))?;
+        let ttl = GoDuration::parse(text).map_err(|error| SessionError::InvalidTtl { text: text.to_owned(), error })?;
         if !ttl.is_zero() && !(least..=Self::TTL_MAX).contains(&ttl.0) {
-            return Err(format!(
-                "Invalid Session TTL '{}', must be between [{}={}]",
-                ttl.0.as_nanos(),
-                GoDuration(least),
-                GoDuration(Self::TTL_MAX)
-            ));
+            return Err(SessionError::TtlOutOfRange {
+                ttl: ttl.0,
+                min: GoDuration(least),
+                max: GoDuration(Self::TTL_MAX),
+            });
         }
         Ok((!ttl.is_zero()).then_some(ttl))
     }
@@ -126,3 +127,18 @@ impl Session {
         self.node_checks.iter().chain(self.service_checks.iter().map(|check| &check.id))
     }
 }
+
+/// An invalid field of a session. The messages are Consul's.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SessionError {
+    #[error("failed session lookup: {0}")]
+    InvalidId(UuidError),
+    #[error("Invalid Behavior setting '{0}'")]
+    UnknownBehavior(String),
+    #[error("Session TTL '{text}' invalid: {error}")]
+    InvalidTtl { text: String, error: DurationError },
+    #[error("Invalid Session TTL '{}', must be between [{min}={max}]", .ttl.as_nanos())]
+    TtlOutOfRange { ttl: Duration, min: GoDuration, max: GoDuration },
+}
+
+crate::into_message!(SessionError);

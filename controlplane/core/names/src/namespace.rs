@@ -20,13 +20,9 @@ pub fn is_valid(text: &str) -> bool {
 /// Checks a field that names a namespace, and may be empty.
 ///
 /// # Errors
-/// What a namespace looks like.
-pub fn check(text: &str) -> Result<(), String> {
-    if text.is_empty() || is_valid(text) {
-        Ok(())
-    } else {
-        Err(format!("expected up to 63 lowercase letters and digits, with '-' between them, found {text:?}"))
-    }
+/// The text is neither empty nor a valid name.
+pub fn check(text: &str) -> Result<(), InvalidNamespace> {
+    if text.is_empty() || is_valid(text) { Ok(()) } else { Err(InvalidNamespace { found: text.to_owned() }) }
 }
 
 /// Whether a field that names a namespace, and may be empty, stands for [`DEFAULT`].
@@ -91,6 +87,19 @@ pub fn closest<'a, T>(items: &'a [T], name: impl Fn(&T) -> &str, service: &str) 
         let covering = items.iter().filter(|item| covers(name(item), service));
         covering.min_by_key(|item| (is_wildcard(name(item)), name(item) == ALL))
     })
+}
+
+/// A text that is not the name of a namespace.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected up to 63 lowercase letters and digits, with '-' between them, found {found:?}")]
+pub struct InvalidNamespace {
+    pub found: String,
+}
+
+impl From<InvalidNamespace> for String {
+    fn from(error: InvalidNamespace) -> Self {
+        error.to_string()
+    }
 }
 
 #[cfg(test)]

@@ -75,8 +75,8 @@ fn protocols(view: &StateView<'_>, service: &ServiceName) -> ServiceProtocols {
 pub(super) fn check(cluster: &PeerCluster) -> Result<(), String> {
     let fault = |field: &str, why: String| format!("the peer has sent an invalid {field}: {why}");
     cluster.trust_domain.parse::<TrustDomain>().map_err(|error| fault("trust domain", error.to_string()))?;
-    Datacenter::parse(cluster.datacenter.as_str()).map_err(|why| fault("datacenter", why))?;
-    peering::check_name(&cluster.name_for_us).map_err(|why| fault("name for this cluster", why))?;
+    Datacenter::parse(cluster.datacenter.as_str()).map_err(|why| fault("datacenter", why.to_string()))?;
+    peering::check_name(&cluster.name_for_us).map_err(|why| fault("name for this cluster", why.to_string()))?;
     if !(1..=ROOTS_MAX).contains(&cluster.roots.len()) {
         return Err(fault("trust bundle", format!("expected 1 to {ROOTS_MAX} roots, found {}", cluster.roots.len())));
     }

@@ -86,7 +86,7 @@ fn holds(rule: &BindingRule, verified: &Verified) -> bool {
 /// another kind would hold for everybody.
 fn selector(rule: &BindingRule, identity: &Verified) -> Result<Filter, String> {
     let is_account = identity.values.keys().any(|name| name.starts_with("serviceaccount."));
-    Filter::parse(&rule.selector, if is_account { &SERVICE_ACCOUNT } else { &CLAIMS })
+    Ok(Filter::parse(&rule.selector, if is_account { &SERVICE_ACCOUNT } else { &CLAIMS })?)
 }
 
 /// The identity's variables as a JSON object, on which selectors are evaluated: `value.team` becomes a nested field.

@@ -26,7 +26,8 @@ pub(crate) struct Team {
 }
 
 fn checked(text: &str) -> Result<String, String> {
-    namespace::check(if text.is_empty() { "-" } else { text }).map(|()| text.to_owned())
+    namespace::check(if text.is_empty() { "-" } else { text })?;
+    Ok(text.to_owned())
 }
 
 impl Team {

@@ -5,6 +5,7 @@ use serde_json::{Map, Value};
 
 use super::{Kind, spelling};
 use crate::catalog::is_same_setting;
+use crate::names::namespace::InvalidNamespace;
 use crate::names::{WILDCARD, namespace};
 
 pub(super) const NAMESPACE: &str = "Namespace";
@@ -132,14 +133,14 @@ pub fn set_default(document: &mut Value, namespace: &str) {
 ///
 /// # Errors
 /// A namespace is invalid, or does not fit the kind or the name.
-pub fn to_full_names(kind: Kind, document: &mut Value) -> Result<(), String> {
+pub fn to_full_names(kind: Kind, document: &mut Value) -> Result<(), NamespaceError> {
     let Some(object) = document.as_object_mut() else { return Ok(()) };
     let own = text(object, NAMESPACE);
     if kind == Kind::Invariant && !namespace::is_default(&own) {
-        return Err(format!("Namespace: an invariant has only full names: begin its Name and each To with \"{own}/\""));
+        return Err(NamespaceError::OnInvariant(own));
     }
     if !kind.has_namespaces() && !namespace::is_default(&own) {
-        return Err(format!("Namespace: {} applies to all namespaces, and cannot be in {own:?}", kind.as_str()));
+        return Err(NamespaceError::OnGlobalKind { kind, namespace: own });
     }
     let form = if kind.is_of_service() { Service } else { Entry };
     qualify(object, &Reference("", "Name", form), ("", ""))?;
@@ -149,7 +150,7 @@ pub fn to_full_names(kind: Kind, document: &mut Value) -> Result<(), String> {
 }
 
 /// Replaces the names of services in an item of `EnvoyExtensions` by full names.
-pub(crate) fn qualify_extension(extension: &mut Value, namespace: &str) -> Result<(), String> {
+pub(crate) fn qualify_extension(extension: &mut Value, namespace: &str) -> Result<(), NamespaceError> {
     OF_EXTENSIONS
         .iter()
         .try_for_each(|one| visit(extension, one.0, &mut |object| qualify(object, one, (namespace, ""))))
@@ -177,12 +178,16 @@ pub(super) fn inherited<'a>(own: &'a str, name: &str) -> &'a str {
 }
 
 /// `entry` has the field `Namespace` and the full name of the entry.
-fn qualify(object: &mut Object, Reference(path, key, form): &Reference, entry: (&str, &str)) -> Result<(), String> {
+fn qualify(
+    object: &mut Object,
+    Reference(path, key, form): &Reference,
+    entry: (&str, &str),
+) -> Result<(), NamespaceError> {
     let given = text(object, NAMESPACE);
     let name = text(object, key);
-    let fault = |reason: String| format!("{}: {reason}", [path, NAMESPACE].join(".").trim_start_matches('.'));
+    let namespace_field = || [path, NAMESPACE].join(".").trim_start_matches('.').to_owned();
     if given != WILDCARD || name != WILDCARD {
-        namespace::check(&given).map_err(fault)?;
+        namespace::check(&given).map_err(|error| NamespaceError::Invalid { field: namespace_field(), error })?;
     }
     let within = if given.is_empty() { inherited(entry.0, &name) } else { &given };
     if namespace::is_default(&given)
@@ -192,7 +197,7 @@ fn qualify(object: &mut Object, Reference(path, key, form): &Reference, entry: (
         return Ok(());
     }
     if !namespace::is_default(&given) && name.split_once('/').is_some_and(|(first, _)| first != given) {
-        return Err(fault(format!("is {given:?}, but {key} is {name:?}")));
+        return Err(NamespaceError::ContradictsName { field: namespace_field(), namespace: given, key, name });
     }
     // A target with only a namespace is the entry's own service there.
     if name.is_empty() && !given.is_empty() && *key == "Service" {
@@ -232,7 +237,7 @@ fn separate(object: &mut Object, Reference(_, key, form): &Reference, own: &str)
     }
 }
 
-type Visited = Result<(), String>;
+type Visited = Result<(), NamespaceError>;
 
 /// Calls `act` for each object of a document that can have a reference.
 pub(super) fn each(
@@ -291,3 +296,18 @@ pub(super) fn set(object: &mut Object, key: &str, text: &str) {
         None => drop(object.insert(key.to_owned(), text.into())),
     }
 }
+
+/// Why the `Namespace` of a config entry, or of a reference in it, is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NamespaceError {
+    #[error("Namespace: an invariant has only full names: begin its Name and each To with \"{0}/\"")]
+    OnInvariant(String),
+    #[error("Namespace: {} applies to all namespaces, and cannot be in {namespace:?}", .kind.as_str())]
+    OnGlobalKind { kind: Kind, namespace: String },
+    #[error("{field}: {error}")]
+    Invalid { field: String, error: InvalidNamespace },
+    #[error("{field}: is {namespace:?}, but {key} is {name:?}")]
+    ContradictsName { field: String, namespace: String, key: &'static str, name: String },
+}
+
+crate::into_message!(NamespaceError);

@@ -4,6 +4,7 @@ use std::num::IntErrorKind;
 
 use regex::{Regex, RegexBuilder};
 
+use super::FilterError;
 use super::expression::{Operator, Written};
 use super::schema::Schema;
 
@@ -40,12 +41,12 @@ pub(super) enum Value {
 }
 
 impl Condition {
-    pub(super) fn check(written: Written, schema: &'static Schema) -> Result<Self, String> {
+    pub(super) fn check(written: Written, schema: &'static Schema) -> Result<Self, FilterError> {
         let Written { selector, operator, value } = written;
         let (steps, leaf) = resolve(&selector, schema)?;
         let shown = selector.join(".");
         if !leaf.allows(operator) {
-            return Err(format!("Invalid match operator {:?} for selector {shown:?}", operator.as_str()));
+            return Err(FilterError::InvalidOperator { operator: operator.as_str(), selector: shown });
         }
         Ok(Self { steps, operator, value: coerce(&value, operator, leaf, &shown)? })
     }
@@ -53,7 +54,7 @@ impl Condition {
 
 /// Resolves a filter's selector to a path and the type of its value. Errors show the selector up to the first unknown
 /// name.
-fn resolve(selector: &[String], schema: &'static Schema) -> Result<(Vec<Step>, &'static Schema), String> {
+fn resolve(selector: &[String], schema: &'static Schema) -> Result<(Vec<Step>, &'static Schema), FilterError> {
     let mut steps = Vec::with_capacity(selector.len());
     let mut here = schema;
     for (position, name) in selector.iter().enumerate() {
@@ -72,13 +73,14 @@ fn resolve(selector: &[String], schema: &'static Schema) -> Result<(Vec<Step>, &
             }
             Schema::Text | Schema::Int | Schema::Bool | Schema::List(_) => None,
         };
-        here = inner.ok_or_else(|| format!("Selector {:?} is not valid", selector[..=position].join(".")))?;
+        here = inner.ok_or_else(|| FilterError::UnknownSelector(selector[..=position].join(".")))?;
     }
     Ok((steps, here))
 }
 
-fn coerce(text: &str, operator: Operator, leaf: &Schema, selector: &str) -> Result<Value, String> {
-    let failed = |reason: String| format!("Failed to coerce value {text:?} for selector {selector:?}: {reason}");
+fn coerce(text: &str, operator: Operator, leaf: &Schema, selector: &str) -> Result<Value, FilterError> {
+    let failed =
+        |reason: String| FilterError::InvalidValue { value: text.to_owned(), selector: selector.to_owned(), reason };
     match operator {
         Operator::IsEmpty | Operator::IsNotEmpty => Ok(Value::Nothing),
         Operator::In | Operator::NotIn => Ok(Value::Text(text.to_owned())),
@@ -87,7 +89,7 @@ fn coerce(text: &str, operator: Operator, leaf: &Schema, selector: &str) -> Resu
             built.map(Value::Pattern).map_err(|error| {
                 let reason = error.to_string();
                 let reason = reason.lines().last().unwrap_or_default().trim();
-                format!("Failed to compile regular expression {text:?}: {reason}")
+                FilterError::InvalidPattern { pattern: text.to_owned(), reason: reason.to_owned() }
             })
         }
         Operator::Equal | Operator::NotEqual => match leaf {

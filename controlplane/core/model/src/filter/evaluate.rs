@@ -153,10 +153,10 @@ mod tests {
                 "Failed to coerce value \"99999999999999999999\" for selector \"Service.Port\": strconv.ParseInt: parsing \"99999999999999999999\": value out of range",
             ),
         ] {
-            let error = Filter::parse(text, &HEALTH_ROW).unwrap_err();
+            let error = Filter::parse(text, &HEALTH_ROW).unwrap_err().to_string();
             assert_eq!(error, expected, "{text}");
         }
-        let error = Filter::parse("Node.Node matches `(`", &HEALTH_ROW).unwrap_err();
+        let error = Filter::parse("Node.Node matches `(`", &HEALTH_ROW).unwrap_err().to_string();
         assert!(error.contains("Failed to compile regular expression \"(\""), "{error}");
     }
 }

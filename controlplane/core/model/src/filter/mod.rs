@@ -34,10 +34,9 @@ impl Filter {
     ///
     /// # Errors
     /// Consul's error text for a syntax error, or for an invalid selector, operator or value.
-    pub fn parse(text: &str, schema: &'static Schema) -> Result<Self, String> {
-        let checked =
-            parser::parse(text).and_then(|expression| expression.try_map(&|found| Condition::check(found, schema)));
-        checked.map(Self)
+    pub fn parse(text: &str, schema: &'static Schema) -> Result<Self, FilterError> {
+        let expression = parser::parse(text).map_err(FilterError::Syntax)?;
+        expression.try_map(&|condition| Condition::check(condition, schema)).map(Self)
     }
 
     /// Whether the filter matches the element.
@@ -58,8 +57,8 @@ impl Filter {
 ///
 /// # Errors
 /// Consul's error text for a syntax error.
-pub fn check_syntax(text: &str) -> Result<(), String> {
-    parser::parse(text).map(drop)
+pub fn check_syntax(text: &str) -> Result<(), FilterError> {
+    parser::parse(text).map(drop).map_err(FilterError::Syntax)
 }
 
 /// The number of regular expressions in a filter, each of which can take a megabyte; 0 if the syntax is invalid.
@@ -75,3 +74,20 @@ pub fn count_patterns(text: &str) -> usize {
     };
     parser::parse(text).and_then(|expression| expression.try_map(&add)).map_or(0, |_| count.get())
 }
+
+/// Why a filter is invalid. The messages are Consul's.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FilterError {
+    #[error("{0}")]
+    Syntax(String),
+    #[error("Selector {0:?} is not valid")]
+    UnknownSelector(String),
+    #[error("Invalid match operator {operator:?} for selector {selector:?}")]
+    InvalidOperator { operator: &'static str, selector: String },
+    #[error("Failed to coerce value {value:?} for selector {selector:?}: {reason}")]
+    InvalidValue { value: String, selector: String, reason: String },
+    #[error("Failed to compile regular expression {pattern:?}: {reason}")]
+    InvalidPattern { pattern: String, reason: String },
+}
+
+crate::into_message!(FilterError);

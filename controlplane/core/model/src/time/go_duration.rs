@@ -28,8 +28,8 @@ impl GoDuration {
     ///
     /// # Errors
     /// The error text of Go's `time.ParseDuration`.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let invalid = || format!("time: invalid duration {text:?}");
+    pub fn parse(text: &str) -> Result<Self, DurationError> {
+        let invalid = || DurationError::Invalid { text: text.to_owned() };
         let mut rest = text.strip_prefix('+').unwrap_or(text);
         if rest == "0" {
             return Ok(Self::default());
@@ -37,19 +37,24 @@ impl GoDuration {
         if rest.is_empty() {
             return Err(invalid());
         }
+
+        // Add up the pairs of a number and a unit, as in "1h30m".
         let mut nanos = 0f64;
         while !rest.is_empty() {
             let number_len = rest
                 .find(|c: char| !(c.is_ascii_digit() || c == '.'))
-                .ok_or_else(|| format!("time: missing unit in duration {text:?}"))?;
+                .ok_or_else(|| DurationError::MissingUnit { text: text.to_owned() })?;
             let number: f64 = rest[..number_len].parse().map_err(|_| invalid())?;
             rest = &rest[number_len..];
+
             let unit_len = rest.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(rest.len());
             let unit = &rest[..unit_len];
-            let scale = unit_nanos(unit).ok_or_else(|| format!("time: unknown unit {unit:?} in duration {text:?}"))?;
+            let scale = unit_nanos(unit)
+                .ok_or_else(|| DurationError::UnknownUnit { unit: unit.to_owned(), text: text.to_owned() })?;
             nanos += number * scale;
             rest = &rest[unit_len..];
         }
+
         if nanos > i64::MAX as f64 {
             return Err(invalid());
         }
@@ -159,6 +164,19 @@ impl Visitor<'_> for DurationVisitor {
     }
 }
 
+/// Why a text is not a duration. The messages are those of Go's `time.ParseDuration`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DurationError {
+    #[error("time: invalid duration {text:?}")]
+    Invalid { text: String },
+    #[error("time: missing unit in duration {text:?}")]
+    MissingUnit { text: String },
+    #[error("time: unknown unit {unit:?} in duration {text:?}")]
+    UnknownUnit { unit: String, text: String },
+}
+
+crate::into_message!(DurationError);
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -174,9 +192,9 @@ mod tests {
 
     #[test]
     fn invalid_durations_give_gos_errors() {
-        assert_eq!(GoDuration::parse("abc").unwrap_err(), "time: invalid duration \"abc\"");
-        assert_eq!(GoDuration::parse("2").unwrap_err(), "time: missing unit in duration \"2\"");
-        assert_eq!(GoDuration::parse("2d").unwrap_err(), "time: unknown unit \"d\" in duration \"2d\"");
+        assert_eq!(GoDuration::parse("abc").unwrap_err().to_string(), "time: invalid duration \"abc\"");
+        assert_eq!(GoDuration::parse("2").unwrap_err().to_string(), "time: missing unit in duration \"2\"");
+        assert_eq!(GoDuration::parse("2d").unwrap_err().to_string(), "time: unknown unit \"d\" in duration \"2d\"");
         assert!(GoDuration::parse("-5s").is_err());
     }
 }

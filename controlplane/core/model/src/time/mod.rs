@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use jiff::fmt::temporal::DateTimePrinter;
 use serde::{Deserialize, Serialize};
 
-pub use go_duration::GoDuration;
+pub use go_duration::{DurationError, GoDuration};
 pub use timeout::Timeout;
 
 /// Nanoseconds since the Unix epoch. Apply uses only timestamps that the proposer has put into the command.

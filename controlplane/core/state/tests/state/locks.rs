@@ -95,16 +95,19 @@ fn errors_have_consuls_texts() {
     world.check("c1", CheckStatus::Critical);
     let critical = create(&|session| session.node_checks.push("c1".into()));
     assert_eq!(world.run(critical).unwrap_err(), refused("Check 'c1' is in critical state"));
-    assert_eq!(Behavior::parse("bogus").unwrap_err(), "Invalid Behavior setting 'bogus'");
+    assert_eq!(Behavior::parse("bogus").unwrap_err().to_string(), "Invalid Behavior setting 'bogus'");
     assert_eq!(
-        Session::parse_ttl("5s", Session::TTL_MIN).unwrap_err(),
+        Session::parse_ttl("5s", Session::TTL_MIN).unwrap_err().to_string(),
         "Invalid Session TTL '5000000000', must be between [10s=24h0m0s]"
     );
     assert_eq!(
-        Session::parse_ttl("abc", Session::TTL_MIN).unwrap_err(),
+        Session::parse_ttl("abc", Session::TTL_MIN).unwrap_err().to_string(),
         "Session TTL 'abc' invalid: time: invalid duration \"abc\""
     );
-    assert_eq!(SessionId::parse("abc").unwrap_err(), "failed session lookup: index error: UUID must be 36 characters");
+    assert_eq!(
+        SessionId::parse("abc").unwrap_err().to_string(),
+        "failed session lookup: index error: UUID must be 36 characters"
+    );
 }
 
 /// Commands that invalidate a session on the node `n1` that depends on the check `c1`.
